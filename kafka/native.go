@@ -15,7 +15,7 @@ import (
 
 // features includes routing, without which the broker would forward publishes to other leaders.
 const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
-	wire.FeaturePartitioner | wire.FeatureFiveRetries
+	wire.FeaturePartitioner | wire.FeatureKafkaProducers
 
 // native is a connection to a broker in Margay's own protocol.
 type native struct {
@@ -181,6 +181,8 @@ func partitionError(err error) *errcode.Error {
 		out.Code = errcode.OutOfOrderSequenceNumber
 	case is == code.ProducerUnknown:
 		out.Code = errcode.UnknownProducerID
+	case is == code.TakenOver:
+		out.Code = errcode.InvalidProducerEpoch
 	case is == code.StorageFull, is == code.Quarantined:
 		out.Code = errcode.KafkaStorageError
 	case is == code.NotFound, is == code.Deleted:

@@ -200,10 +200,15 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	}
 	*buf = b
 	deadline, _ := ctx.Deadline()
-	p.call = c.producer.lane.start(&wire.Publish{
+	request := &wire.Publish{
 		Log: p.topic.ID, Shard: p.shard, Previous: p.link.previous, Batch: b,
 		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)),
-	})
+	}
+	if p.chain.idempotent {
+		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
+		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
+	}
+	p.call = c.producer.lane.start(request)
 	return nil
 }
 

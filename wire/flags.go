@@ -21,6 +21,8 @@ const (
 	FlagDerive uint8 = 1 << 1
 	// FlagGenerations of Publish: the generation of each condition follows the conditions.
 	FlagGenerations uint8 = 1 << 2
+	// FlagEpoch of Publish: the producer's family and epoch precede the batch.
+	FlagEpoch uint8 = 1 << 3
 	// FlagState of Watched: the body ends with Now and LastLoss.
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
@@ -49,7 +51,7 @@ func (t Type) flags() uint8 {
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:
-		return FlagConditions | FlagDerive | FlagGenerations
+		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch
 	case TypeWatched:
 		return FlagState
 	case TypePublished:

@@ -24,6 +24,11 @@ type Publish struct {
 	// Derives lists the records that the leader computes from the log and the batch, in ascending
 	// order. Flag FlagDerive.
 	Derives []Derive
+	// Family, unless 0, stands for an idempotent Kafka producer, which has one producer id for each
+	// Epoch. The shard refuses an older epoch than the family's newest, and recognizes retries only
+	// among the last five batches. Flag FlagEpoch.
+	Family uint64
+	Epoch  uint16
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
@@ -40,7 +45,10 @@ type Condition struct {
 	Generation uint64
 }
 
-const conditionSize = 4 + 8
+const (
+	conditionSize = 4 + 8
+	epochSize     = 8 + 2
+)
 
 // PublishHead is the size of the body before the batch when it has no flags; see Head.
 const PublishHead = 16 + 4 + 8 + 1 + 4
@@ -56,6 +64,9 @@ func (f *Publish) Head() int {
 	}
 	if len(f.Derives) > 0 {
 		n += 4 + deriveSize*len(f.Derives)
+	}
+	if f.Family != 0 {
+		n += epochSize
 	}
 	return n
 }
@@ -73,6 +84,9 @@ func (f *Publish) Flags() (flags uint8) {
 	}
 	if f.hasGenerations() {
 		flags |= FlagGenerations
+	}
+	if f.Family != 0 {
+		flags |= FlagEpoch
 	}
 	return flags
 }
@@ -114,6 +128,10 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if len(f.Derives) > 0 {
 		dst = appendDerives(dst, f.Derives)
 	}
+	if f.Family != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Family)
+		dst = binary.LittleEndian.AppendUint16(dst, f.Epoch)
+	}
 	return dst
 }
 
@@ -144,6 +162,11 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	f.Derives = f.Derives[:0]
 	if flags&FlagDerive != 0 {
 		f.Derives = c.derives(f.Derives)
+	}
+	f.Family, f.Epoch = 0, 0
+	if flags&FlagEpoch != 0 {
+		f.Family = c.id()
+		f.Epoch = c.u16()
 	}
 	f.Batch = c.rest()
 	return c.done()

@@ -165,6 +165,7 @@ func samples() []sample {
 		{"publish_conditions_derive", 6, &Publish{
 			Log: log, Shard: 2, Conditions: []Condition{{Record: 1, Version: 500}}, Derives: []Derive{{1, OpAdd}}, Batch: batch.Batch("\x01"),
 		}},
+		{"publish_epoch", 6, &Publish{Log: log, Previous: 41, Family: 1 << 40, Epoch: 3, Batch: batch.Batch("\x01")}},
 		{"published", 6, &Published{
 			BaseOffset: 500, Generation: 7, AppendTime: 1_700_000_000_000_002, Count: 10, Replicas: 3,
 			Reached: ReachedFlushed | ReachedCommitted,
@@ -332,6 +333,10 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		for _, x := range conditions {
 			delete(x.(map[string]any), "generation")
 		}
+	}
+	if t == TypePublish && flags&FlagEpoch == 0 {
+		delete(body, "family")
+		delete(body, "epoch")
 	}
 	if t == TypeSubscribed && flags&FlagDurable == 0 {
 		for _, s := range body["shards"].([]any) {

@@ -173,6 +173,8 @@ func maxBody(t wire.Type) uint32 {
 		return batch.MaxLast + 4<<10
 	case wire.TypeGet:
 		return wire.MaxGetKeys*(batch.MaxKey+8) + 4<<10
+	case wire.TypeList:
+		return batch.MaxRecord + batch.MaxKey + 4<<10 // it continues after a key, which a Kafka client may have written
 	case wire.TypeSettle:
 		return maxSettleFrame
 	case wire.TypeExtend:
@@ -239,7 +241,7 @@ func badFrame(err error) error {
 
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries
+	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

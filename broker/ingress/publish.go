@@ -61,7 +61,11 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		}
 		return refused
 	}
-	b, err := batch.CheckProduced(f.Batch, l.conn.srv.cfg.Batch)
+	features, limits := wire.Features(l.conn.features.Load()), l.conn.srv.cfg.Batch
+	if features.Has(wire.FeatureKafkaProducers) {
+		limits = limits.Widened()
+	}
+	b, err := batch.CheckProduced(f.Batch, limits)
 	if err != nil {
 		return batchError(err)
 	}
@@ -79,7 +83,8 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To = r
-	if wire.Features(l.conn.features.Load()).Has(wire.FeatureFiveRetries) {
+	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
+	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {
 		r.Publish.RetryWindow = 5
 	}
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes

@@ -17,6 +17,8 @@ type upstream struct {
 	conn    session.Conn
 	control *session.Lane
 	token   string
+	// features are the client's, because some of them change how the leader treats a publish.
+	features wire.Features
 	// misdirected is set if the address has led to another broker. The next request dials again.
 	misdirected atomic.Bool
 }
@@ -48,7 +50,7 @@ func (c *conn) upstreamTo(ctx context.Context, address string) (*upstream, error
 		if err != nil {
 			return nil, err
 		}
-		slot.current = &upstream{conn: conn}
+		slot.current = &upstream{conn: conn, features: wire.Features(c.features.Load())}
 	}
 	if err := slot.current.authenticate(ctx, token); err != nil {
 		slot.close()
@@ -75,7 +77,7 @@ func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
 		}
 		// FeatureRouting keeps the other broker from forwarding a second time.
 		hello := &wire.Hello{
-			VersionMin: wire.Version, VersionMax: wire.Version, Features: served | wire.FeatureRouting,
+			VersionMin: wire.Version, VersionMax: wire.Version, Features: u.features | wire.FeatureRouting,
 			Client: "margay-broker",
 		}
 		if err := u.control.Call(hello, &wire.HelloOk{}); err != nil {

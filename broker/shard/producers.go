@@ -4,6 +4,7 @@ package shard
 
 import (
 	"slices"
+	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -22,6 +23,7 @@ type stored struct {
 // arrive before the original commits.
 type producer struct {
 	window []stored // ascending by sequence and by offset; never empty
+	epoch  Epoch    // zero unless it is a Kafka producer
 }
 
 func (p *producer) newest() *stored { return &p.window[len(p.window)-1] }
@@ -33,36 +35,43 @@ type producers struct {
 	byID   map[uint64]*producer
 	max    int
 	closed []CloseProducer // not yet forgotten, oldest first
+
+	kafka     int               // number of entries that have an epoch
+	families  map[uint64]uint64 // id of each family's newest epoch
+	announced announcement      // the latest one; it applies to the next new entry with its id
+	evictAt   int64             // shard time (us) before which evict does nothing
 }
 
 func newProducers(e env) producers {
-	return producers{env: e, byID: map[uint64]*producer{}, max: e.cfg.MaxProducers}
+	return producers{env: e, byID: map[uint64]*producer{}, families: map[uint64]uint64{}, max: e.cfg.MaxProducers}
 }
 
 func (t *producers) len() int { return len(t.byID) }
 
+// native returns the number of producers that have no epoch.
+func (t *producers) native() int { return len(t.byID) - t.kafka }
+
 // check returns the original if the batch is a retry, an error if it is refused, or neither if it
 // may be appended.
-func (t *producers) check(id, seq, previous uint64, retryWindow int, now int64) (*stored, *code.Error) {
+func (t *producers) check(publish *Publish, now int64) (*stored, *code.Error) {
+	id, seq, previous := publish.Batch.ProducerID(), publish.Batch.ProducerSequence(), publish.Previous
+	if err := t.checkEpoch(publish); err != nil {
+		return nil, err
+	}
 	p := t.byID[id]
 	if p == nil {
 		if previous != 0 {
 			return nil, code.New(code.ProducerUnknown, "producer %x is unknown to the shard, but continues from sequence %d", id, previous)
 		}
-		if len(t.byID) >= t.max && !t.evict(now) {
-			return nil, code.New(code.ProducersFull,
-				"the shard has reached its limit of %d producers active within %s: reuse or close publishers", t.max, ProducerIdle).
-				With(code.DetailLimit, uint64(t.max))
-		}
-		return nil, nil
+		return nil, t.admit(publish.Epoch, now)
 	}
 	last := p.newest().sequence
 	if seq > last && previous == last {
 		return nil, nil
 	}
 	window := p.window
-	if retryWindow > 0 {
-		window = window[max(len(window)-retryWindow, 0):]
+	if publish.RetryWindow > 0 {
+		window = window[max(len(window)-publish.RetryWindow, 0):]
 	}
 	if i, ok := slices.BinarySearchFunc(window, seq, func(s stored, want uint64) int { return cmpUint(s.sequence, want) }); ok {
 		return &window[i], nil
@@ -74,6 +83,24 @@ func (t *producers) check(id, seq, previous uint64, retryWindow int, now int64) 
 		return nil, err.WithClass(code.ClassUnknown)
 	}
 	return nil, err
+}
+
+// admit refuses a new producer if its kind has reached its limit. The kinds have separate limits, so
+// that neither can lock the other out.
+func (t *producers) admit(e Epoch, now int64) *code.Error {
+	if t.native() >= t.max || t.kafka >= t.max {
+		t.evict(now) // long before the limit of Kafka producers, to keep checkpoints small
+	}
+	count, limit := t.native(), t.max
+	if e.Family != 0 {
+		count, limit = t.kafka, t.max*kafkaProducerFactor
+	}
+	if count < limit {
+		return nil
+	}
+	return code.New(code.ProducersFull,
+		"the shard has reached its limit of %d producers active within %s: reuse or close publishers", limit, ProducerIdle).
+		With(code.DetailLimit, uint64(limit))
 }
 
 func cmpUint(a, b uint64) int {
@@ -100,13 +127,45 @@ func (t *producers) end(id uint64) uint64 {
 func (t *producers) store(id uint64, s stored, ceiling uint64) {
 	p := t.byID[id]
 	if p == nil {
-		p = &producer{}
-		t.byID[id] = p
+		p = t.add(id)
+	}
+	// A Kafka producer keeps committed batches in addition to its pending ones, which could fill so
+	// short a window.
+	for p.epoch.Family != 0 && len(p.window) >= kafkaWindow && p.window[kafkaWindow-1].base < ceiling {
+		p.window = p.window[1:]
 	}
 	for len(p.window) >= ProducerWindow && p.window[0].base < ceiling {
 		p.window = p.window[1:]
 	}
 	p.window = append(p.window, s)
+}
+
+// add creates the entry of a producer, with an empty window that the caller must fill.
+func (t *producers) add(id uint64) *producer {
+	p := &producer{}
+	t.byID[id] = p
+	if t.announced.id == id {
+		p.epoch = t.announced.epoch
+		t.announced = announcement{}
+		t.kafka++
+		t.noteEpoch(id, p.epoch)
+	}
+	return p
+}
+
+// remove forgets a producer, if it is known.
+func (t *producers) remove(id uint64) {
+	p := t.byID[id]
+	if p == nil {
+		return
+	}
+	delete(t.byID, id)
+	if p.epoch.Family != 0 {
+		t.kafka--
+	}
+	if t.families[p.epoch.Family] == id {
+		delete(t.families, p.epoch.Family)
+	}
 }
 
 // cut forgets the batches from offset on.
@@ -116,20 +175,29 @@ func (t *producers) cut(offset uint64) {
 			p.window = p.window[:len(p.window)-1]
 		}
 		if len(p.window) == 0 {
-			delete(t.byID, id)
+			t.remove(id)
 		}
+	}
+	for id, p := range t.byID { // a removed epoch may have replaced one that remains
+		t.noteEpoch(id, p.epoch)
 	}
 }
 
-// evict forgets producers that have been idle for longer than any client retries, and reports
-// whether a new one fits. Evicting an active producer would let its retry be stored twice.
-func (t *producers) evict(now int64) bool {
+// evict forgets producers that have been idle for longer than any client retries. Evicting an active
+// producer would let its retry be stored twice. It scans the table at most once per second.
+func (t *producers) evict(now int64) {
+	if now < t.evictAt {
+		return
+	}
+	oldest := now
 	for id, p := range t.byID {
 		if now-p.newest().appendTime > ProducerIdle.Microseconds() {
-			delete(t.byID, id)
+			t.remove(id)
+			continue
 		}
+		oldest = min(oldest, p.newest().appendTime)
 	}
-	return len(t.byID) < t.max
+	t.evictAt = max(oldest+ProducerIdle.Microseconds(), now+time.Second.Microseconds())
 }
 
 // CloseProducer reports that a producer will send nothing more, not even a retry, so that the shard
@@ -160,7 +228,7 @@ func (t *producers) forgetClosed(now int64, n int, eff *Effects) {
 	var removed []batch.Entry
 	for _, p := range t.closed[:n] {
 		if t.end(p.ID) == p.end { // otherwise the ID is in use again
-			delete(t.byID, p.ID)
+			t.remove(p.ID)
 			removed = append(removed, batch.Producer{ID: p.ID})
 		}
 	}
@@ -195,6 +263,9 @@ func (t *producers) entries() []batch.Producer {
 	slices.Sort(ids)
 	out := make([]batch.Producer, 0, len(ids))
 	for _, id := range ids {
+		if epoch := t.byID[id].epoch; epoch.Family != 0 {
+			out = append(out, announcement{id, epoch}.entry())
+		}
 		w := t.byID[id].window
 		w = w[max(0, len(w)-ProducerWindow):]
 		e := batch.Producer{ID: id, LastSequence: w[len(w)-1].sequence, Generation: w[len(w)-1].generation, LastAppend: w[len(w)-1].appendTime}
@@ -210,15 +281,15 @@ func (t *producers) entries() []batch.Producer {
 
 // load applies a producer entry. An empty window removes the producer.
 func (t *producers) load(e batch.Producer) {
+	t.remove(e.ID)
 	if len(e.Window) == 0 {
-		delete(t.byID, e.ID)
+		t.announced = announcementOf(e)
 		return
 	}
-	p := &producer{}
+	p := t.add(e.ID)
 	for _, s := range e.Window {
 		p.window = append(p.window, stored{
 			sequence: s.Sequence, base: s.BaseOffset, count: s.Count, appendTime: s.AppendTime, generation: s.Generation,
 		})
 	}
-	t.byID[e.ID] = p
 }

@@ -13,16 +13,15 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
-	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()
-	if id != 0 {
-		if c.producers.len() >= c.producers.max && c.producers.byID[id] == nil {
+	if id := p.Batch.ProducerID(); id != 0 {
+		if c.producers.native() >= c.producers.max && c.producers.byID[id] == nil {
 			c.producers.forgetClosed(now, len(c.producers.closed), eff)
 		}
-		was, err := c.producers.check(id, seq, p.Previous, p.RetryWindow, c.log.at(now))
+		was, err := c.producers.check(p, c.log.at(now))
 		if err != nil {
 			// The error names the producer's last sequence, which must commit before the publisher
 			// continues from it.
-			c.replies.refuseAfter(p, c.producers.end(id), err, eff)
+			c.replies.refuseAfter(p, c.producers.decidedBy(p), err, eff)
 			return
 		}
 		if was != nil {
@@ -86,6 +85,7 @@ func (c *Core) admit(p *Publish) *code.Error {
 func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects) {
 	c.log.rollFor(now, int64(p.Batch.Size()), eff)
 	c.log.open(now, eff)
+	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
 	if settled != nil {
 		c.queue.groups.Settle(c.log.length, settled)
 	}

@@ -59,6 +59,8 @@ type Publish struct {
 	// RetryWindow is how many of the producer's newest batches this one may repeat. Zero means
 	// [ProducerWindow].
 	RetryWindow int
+	// Epoch is set if the producer is an idempotent Kafka producer.
+	Epoch Epoch
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The

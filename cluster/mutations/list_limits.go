@@ -27,8 +27,8 @@ func limitRules() []mutation {
 			name: "expire-producers-by-the-last-append",
 			why:  "A full producer table prevents appends, so no producer would ever become idle.",
 			file: "broker/shard/publish.go",
-			old:  "p.Previous, p.RetryWindow, c.log.at(now))",
-			new:  "p.Previous, p.RetryWindow, c.log.lastAppend)",
+			old:  "check(p, c.log.at(now))",
+			new:  "check(p, c.log.lastAppend)",
 
 			caught: by("broker/shard", "TestIdleProducersExpireWithoutAppends"),
 		},

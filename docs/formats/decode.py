@@ -740,7 +740,8 @@ FRAMES = {
     20: (
         "publish",
         [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
-        + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2), ("batch", "rest")],
+        + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
+        + [("family", "Q", 8), ("epoch", "H", 8), ("batch", "rest")],
     ),
     21: (
         "published",
@@ -1026,6 +1027,7 @@ def read_body(name, flags, raw):
             indexes = [x["record"] for x in out[part]]
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
+        need(out.get("family", 1), "value")
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1), "value")
     elif name in ("published", "watched"):

@@ -2,7 +2,10 @@
 
 package batch
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Default limits, sent to every client in the hello. MaxBatch is also an absolute bound: no stored
 // batch is larger, under any configuration.
@@ -45,6 +48,15 @@ func (l Limits) Effective() Limits {
 		HeaderBytes: bound(l.HeaderBytes, MaxHeaderBytes, MaxBatch),
 		Records:     bound(l.Records, MaxRecords, maxDecodeCount),
 	}
+}
+
+// Widened returns the effective limits, with keys and headers as large as their record may be. Readers
+// of every release accept such records. The number of headers keeps a bound, because a decoded header
+// takes twenty times the memory of an empty encoded one.
+func (l Limits) Widened() Limits {
+	l = l.Effective()
+	l.Key, l.HeaderBytes, l.Headers = l.Record, l.Record, math.MaxUint16
+	return l
 }
 
 func bound(v, def, most int) int {

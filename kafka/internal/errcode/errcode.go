@@ -45,6 +45,7 @@ const (
 	PolicyViolation                    int16 = 44
 	OutOfOrderSequenceNumber           int16 = 45
 	DuplicateSequenceNumber            int16 = 46
+	InvalidProducerEpoch               int16 = 47
 	TransactionalIDAuthorizationFailed int16 = 53
 	KafkaStorageError                  int16 = 56
 	SaslAuthenticationFailed           int16 = 58

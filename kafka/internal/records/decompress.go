@@ -30,6 +30,10 @@ const (
 // longer than Margay's.
 const maxPlain = batch.MaxBatch + 1<<20
 
+// maxZstdWindow is the largest window that libzstd declares. At level 22 it declares 128 MiB, however
+// small the input is.
+const maxZstdWindow = 1 << 31
+
 // xerialMagic starts the snappy framing of the Java client. Two 32-bit versions follow it.
 const xerialMagic = "\x82SNAPPY\x00"
 
@@ -66,13 +70,13 @@ func (d *decompressor) decompress(codec uint16, src []byte) ([]byte, *errcode.Er
 		d.lz4.Reset(&d.source)
 		err = d.readAll(d.lz4)
 	case codecZstd:
-		err = d.unzstd()
+		err = d.unzstd(src)
 	default:
 		return nil, errcode.New(errcode.UnsupportedCompressionType, "compression type %d is unknown", codec)
 	}
 	switch {
-	case errors.Is(err, errPlainTooLarge), errors.Is(err, zstd.ErrDecoderSizeExceeded), errors.Is(err, zstd.ErrWindowSizeExceeded):
-		return nil, errcode.New(errcode.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes", batch.MaxBatch)
+	case errors.Is(err, errPlainTooLarge):
+		return nil, errcode.New(errcode.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes: lower batch.size", batch.MaxBatch)
 	case err != nil: // the checksum matched, so a retry would fail too
 		return nil, errcode.New(errcode.InvalidRecord, "decompress the batch: %v", err)
 	}
@@ -102,17 +106,29 @@ func (d *decompressor) readAll(r io.Reader) error {
 	}
 }
 
-func (d *decompressor) unzstd() (err error) {
+// unzstd decodes straight into d.plain, whose capacity is the limit. Reading a stream instead would
+// allocate the whole window that the frame declares.
+func (d *decompressor) unzstd(src []byte) (err error) {
 	if d.zstd == nil {
-		d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPlain))
+		d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(maxZstdWindow))
 		if err != nil {
 			return err
 		}
 	}
-	if err := d.zstd.Reset(&d.source); err != nil {
+	d.grow(1 << 20) // enough for most batches
+	out, err := d.zstd.DecodeAll(src, d.plain)
+	if errors.Is(err, zstd.ErrDecoderSizeExceeded) && cap(d.plain) < maxPlain {
+		d.grow(maxPlain)
+		out, err = d.zstd.DecodeAll(src, d.plain)
+	}
+	switch {
+	case errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		return errPlainTooLarge
+	case err != nil:
 		return err
 	}
-	return d.readAll(d.zstd)
+	d.plain = out
+	return nil
 }
 
 // unsnappy accepts one raw block, or blocks in the framing of the Java client.

@@ -44,9 +44,9 @@ func Append(dst []byte, src Source, from uint64) (out []byte, next uint64, err e
 			h.seal(out)
 			h.count = 0
 		}
-		millis := max(r.Timestamp/1000, 0) // clients reject negative timestamps
+		millis := restore(&r)
 		if h.count == 0 {
-			h = header{at: len(out), base: offset, firstTime: millis}
+			h = header{at: len(out), base: offset, firstTime: millis, maxTime: millis}
 			out = append(out, make([]byte, headerSize)...)
 		}
 		h.count, h.lastDelta, h.maxTime = h.count+1, uint32(offset-h.base), max(h.maxTime, millis)
@@ -89,9 +89,6 @@ func (h *header) seal(out []byte) {
 
 func appendRecord(dst []byte, r *batch.Record, timeDelta, offsetDelta int64) []byte {
 	headers := r.Headers
-	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
-		headers = headers[1:] // producing it again would be refused
-	}
 	size := 1 + varintSize(timeDelta) + varintSize(offsetDelta) + fieldSize(len(r.Key)) + fieldSize(len(r.Value)) +
 		varintSize(int64(len(headers)))
 	for i := range headers {
@@ -102,7 +99,7 @@ func appendRecord(dst []byte, r *batch.Record, timeDelta, offsetDelta int64) []b
 	dst = appendNullable(appendNullable(dst, r.Key), r.Value)
 	dst = binary.AppendVarint(dst, int64(len(headers)))
 	for i := range headers {
-		dst = appendField(appendField(dst, headers[i].Key), headers[i].Value)
+		dst = appendNullable(appendField(dst, headers[i].Key), headers[i].Value)
 	}
 	return dst
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"math"
 	"sync"
 
 	"margay.dev/kafka/internal/cursor"
@@ -55,11 +54,11 @@ func Check(data []byte) (Produced, *errcode.Error) {
 	case len(data) < headerSize || data[posMagic] != magic || int64(be.Uint32(data[posLength:])) != int64(len(data)-posLeaderEpoch):
 		return nil, errcode.New(errcode.InvalidRecord, "a partition's records must be exactly one batch of message format 2")
 	case be.Uint32(data[posCRC:]) != crc32.Checksum(data[posAttributes:], castagnoli):
-		return nil, errcode.New(errcode.CorruptMessage, "the batch's checksum does not match")
+		return nil, errcode.New(errcode.CorruptMessage, "the batch's checksum does not match: check the client and the network")
 	}
 	switch p := Produced(data); {
 	case p.attributes()&(attrTransactional|attrControl) != 0:
-		return nil, errcode.New(errcode.InvalidRecord, "transactions are not supported")
+		return nil, errcode.New(errcode.InvalidRecord, "transactions are not supported: remove transactional.id")
 	case p.Count() < 1:
 		return nil, errcode.New(errcode.InvalidRecord, "the batch has no records")
 	case p.ProducerID() >= 0 && p.BaseSequence() < 0:
@@ -94,11 +93,18 @@ func (p Produced) WorkingMemory() int64 {
 // Target describes the Margay batch to build.
 type Target struct {
 	Producer, Sequence uint64
-	// Now replaces missing timestamps, in Unix microseconds.
+	// Now is the time that native readers see if a timestamp is missing or too large, in Unix
+	// microseconds.
 	Now int64
 	// CheckKey, if set, may refuse the key of any record.
 	CheckKey func(key []byte) *errcode.Error
+	// Invalid, if set, is called for each record that is to blame for the batch's refusal, up to
+	// maxInvalid times.
+	Invalid func(index int32, why *errcode.Error)
 }
+
+// maxInvalid bounds the records that a response names as invalid.
+const maxInvalid = 100
 
 // Transcoder converts produced batches. It is safe for concurrent use.
 type Transcoder struct {
@@ -109,13 +115,14 @@ type Transcoder struct {
 type scratch struct {
 	decompressor
 	builder *batch.Builder
-	headers []batch.Header
+	headers []batch.Header // the first is kept free for extrasHeader
+	extras  []byte
 }
 
-// NewTranscoder returns a transcoder that enforces a broker's limits.
+// NewTranscoder returns a transcoder that enforces a broker's limits on batches and records.
 func NewTranscoder(limits batch.Limits) *Transcoder {
-	t := &Transcoder{limits: limits.Effective()}
-	t.pool.New = func() any { return &scratch{builder: batch.NewBuilder(limits)} }
+	t := &Transcoder{limits: limits.Widened()}
+	t.pool.New = func() any { return &scratch{builder: batch.NewBuilder(t.limits), headers: make([]batch.Header, 1)} }
 	return t
 }
 
@@ -123,7 +130,7 @@ func NewTranscoder(limits batch.Limits) *Transcoder {
 // compressed, the result is compressed with zstd.
 func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, *errcode.Error) {
 	if int(p.Count()) > t.limits.Records {
-		return nil, errcode.New(errcode.MessageTooLarge, "the batch has %d records, and the limit is %d", p.Count(), t.limits.Records)
+		return nil, errcode.New(errcode.MessageTooLarge, "the batch has %d records, and the limit is %d: lower batch.size", p.Count(), t.limits.Records)
 	}
 	s := t.pool.Get().(*scratch)
 	defer t.pool.Put(s)
@@ -133,15 +140,8 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 	if refusal != nil {
 		return nil, refusal
 	}
-	c := cursor.Cursor{Rest: plain}
-	first := int64(be.Uint64(p[posFirstTimestamp:]))
-	for i := range p.Count() {
-		if refusal := t.add(s, c.Bytes(c.Varint()), first, &to); refusal != nil {
-			return nil, errcode.New(refusal.Code, "record %d: %s", i, refusal.Message)
-		}
-	}
-	if !c.Done() {
-		return nil, errcode.New(errcode.InvalidRecord, "the batch has more than the %d records that it declares", p.Count())
+	if refusal := t.addAll(s, p, plain, &to); refusal != nil {
+		return nil, refusal
 	}
 	compression := batch.Zstd
 	if codec == codecNone {
@@ -154,6 +154,51 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 	return b, nil
 }
 
+// addAll decodes the records of p from plain into the builder, and returns the first refusal. It
+// continues after an invalid record, so that the producer learns of the others too.
+func (t *Transcoder) addAll(s *scratch, p Produced, plain []byte, to *Target) (first *errcode.Error) {
+	c := cursor.Cursor{Rest: plain}
+	base, invalid := int64(be.Uint64(p[posFirstTimestamp:])), 0
+	for i := range p.Count() {
+		refusal := t.add(s, c.Bytes(c.Varint()), base, to)
+		if refusal == nil {
+			continue
+		}
+		if first == nil {
+			first = errcode.New(refusal.Code, "record %d: %s", i, refusal.Message)
+		}
+		if refusal.Code == errcode.MessageTooLarge || c.Bad || to.Invalid == nil || invalid == maxInvalid {
+			break
+		}
+		to.Invalid(i, refusal)
+		invalid++
+	}
+	if first == nil && !c.Done() {
+		return errcode.New(errcode.InvalidRecord, "the batch has more than the %d records that it declares", p.Count())
+	}
+	return first
+}
+
+// readHeaders decodes count headers, which are valid until the next call. A null value is nil. It
+// reports false if a name is null.
+func (s *scratch) readHeaders(c *cursor.Cursor, count int) (headers []batch.Header, ok bool) {
+	for i := 1; i <= count; i++ {
+		name := c.Bytes(c.Varint())
+		if name == nil {
+			return nil, false
+		}
+		if i == len(s.headers) {
+			s.headers = append(s.headers, batch.Header{})
+		}
+		h := &s.headers[i]
+		if h.Key != string(name) {
+			h.Key = string(name)
+		}
+		h.Value = c.Bytes(c.Varint())
+	}
+	return s.headers[1 : 1+count], true
+}
+
 // add decodes one record into the builder. first is the batch's base timestamp.
 func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *errcode.Error {
 	c := cursor.Cursor{Rest: encoded}
@@ -162,33 +207,22 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	c.Varint() // the offset delta; the shard assigns consecutive offsets
 	r := batch.Record{Key: c.Bytes(c.Varint()), Value: c.Bytes(c.Varint()), Timestamp: to.Now}
 	count := c.Varint()
-	if count > int64(t.limits.Headers) {
-		return errcode.New(errcode.InvalidRecord, "%d headers exceed the limit of %d", count, t.limits.Headers)
+	if most := t.limits.Headers - 1; count > int64(most) { // one is for extrasHeader
+		return errcode.New(errcode.InvalidRecord, "%d headers exceed the limit of %d: move some into the value", count, most)
 	}
-	headerBytes := len(c.Rest)
-	for i := 0; i < int(count) && !c.Bad; i++ {
-		if i == len(s.headers) {
-			s.headers = append(s.headers, batch.Header{})
-		}
-		h := &s.headers[i]
-		if name := c.Bytes(c.Varint()); h.Key != string(name) {
-			h.Key = string(name)
-		}
-		h.Value, r.Headers = c.Bytes(c.Varint()), s.headers[:i+1]
+	headers, named := s.readHeaders(&c, int(max(count, 0)))
+	if !named || !c.Done() || count < 0 {
+		return errcode.New(errcode.InvalidRecord, "the record is malformed: report this to the client's authors")
 	}
-	switch {
-	case !c.Done() || count < 0:
-		return errcode.New(errcode.InvalidRecord, "the record is malformed")
-	case millis > math.MaxInt64/1000:
-		return errcode.New(errcode.InvalidTimestamp, "timestamp %d is out of range: use Unix milliseconds", millis)
-	case len(r.Key) > t.limits.Key:
-		return errcode.New(errcode.InvalidRecord, "the key of %d bytes exceeds the limit of %d", len(r.Key), t.limits.Key)
-	case headerBytes > t.limits.HeaderBytes:
-		return errcode.New(errcode.InvalidRecord, "headers of %d bytes exceed the limit of %d", headerBytes, t.limits.HeaderBytes)
-	case count > 0 && r.Headers[0].Key == batch.DedupHeader:
-		return errcode.New(errcode.InvalidRecord, "%q is reserved as a record's first header", batch.DedupHeader)
-	case millis >= 0:
+	if fitsMicros(millis) {
 		r.Timestamp = millis * 1000
+	}
+	r.Headers = headers
+	var needed bool
+	s.extras, needed = appendExtras(s.extras[:0], millis, headers)
+	if needed {
+		s.headers[0] = batch.Header{Key: extrasHeader, Value: s.extras}
+		r.Headers = s.headers[:1+len(headers)]
 	}
 	if to.CheckKey != nil {
 		if refusal := to.CheckKey(r.Key); refusal != nil {
@@ -199,9 +233,9 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	case err == nil:
 		return nil
 	case errors.Is(err, batch.ErrFull):
-		return errcode.New(errcode.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes", t.limits.Batch)
+		return errcode.New(errcode.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes: lower batch.size", t.limits.Batch)
 	case errors.Is(err, batch.ErrTooLarge):
-		return errcode.New(errcode.MessageTooLarge, "%v", err)
+		return errcode.New(errcode.MessageTooLarge, "%v: send smaller records", err)
 	default:
 		return errcode.New(errcode.InvalidRecord, "%v", err)
 	}

@@ -141,22 +141,19 @@ func TestInvalidBatchesAreRefused(t *testing.T) {
 		data []byte
 		want int16
 	}{
-		"null":            {nil, errcode.InvalidRecord},
-		"old format":      {changed(posMagic, 1), errcode.UnsupportedForMessageFormat},
-		"checksum":        {changed(posFirstTimestamp, 9), errcode.CorruptMessage},
-		"two batches":     {append(one(kmsg.Record{}), one(kmsg.Record{})...), errcode.InvalidRecord},
-		"transactional":   {wrap(attrTransactional, 1, encode(kmsg.Record{})), errcode.InvalidRecord},
-		"unknown codec":   {wrap(5, 1, encode(kmsg.Record{})), errcode.UnsupportedCompressionType},
-		"no records":      {wrap(0, 0, nil), errcode.InvalidRecord},
-		"count too high":  {wrap(0, 2, encode(kmsg.Record{})), errcode.InvalidRecord},
-		"count too low":   {wrap(0, 1, encode(kmsg.Record{}, kmsg.Record{})), errcode.InvalidRecord},
-		"count limit":     {wrap(0, math.MaxInt32, nil), errcode.MessageTooLarge},
-		"size limit":      {wrap(0, 2, encode(half, half)), errcode.MessageTooLarge},
-		"long key":        {one(kmsg.Record{Key: make([]byte, batch.MaxKey+1)}), errcode.InvalidRecord},
-		"many headers":    {one(kmsg.Record{Headers: make([]kmsg.Header, batch.MaxHeaders+1)}), errcode.InvalidRecord},
-		"long header":     {one(kmsg.Record{Headers: []kmsg.Header{{Value: make([]byte, batch.MaxHeaderBytes)}}}), errcode.InvalidRecord},
-		"dedup header":    {one(kmsg.Record{Headers: []kmsg.Header{{Key: batch.DedupHeader, Value: []byte("x")}}}), errcode.InvalidRecord},
-		"nanosecond time": {one(kmsg.Record{TimestampDelta64: firstMillis * 1e6}), errcode.InvalidTimestamp},
+		"null":             {nil, errcode.InvalidRecord},
+		"old format":       {changed(posMagic, 1), errcode.UnsupportedForMessageFormat},
+		"checksum":         {changed(posFirstTimestamp, 9), errcode.CorruptMessage},
+		"two batches":      {append(one(kmsg.Record{}), one(kmsg.Record{})...), errcode.InvalidRecord},
+		"transactional":    {wrap(attrTransactional, 1, encode(kmsg.Record{})), errcode.InvalidRecord},
+		"unknown codec":    {wrap(5, 1, encode(kmsg.Record{})), errcode.UnsupportedCompressionType},
+		"no records":       {wrap(0, 0, nil), errcode.InvalidRecord},
+		"count too high":   {wrap(0, 2, encode(kmsg.Record{})), errcode.InvalidRecord},
+		"count too low":    {wrap(0, 1, encode(kmsg.Record{}, kmsg.Record{})), errcode.InvalidRecord},
+		"count limit":      {wrap(0, math.MaxInt32, nil), errcode.MessageTooLarge},
+		"size limit":       {wrap(0, 2, encode(half, half)), errcode.MessageTooLarge},
+		"too many headers": {one(kmsg.Record{Headers: make([]kmsg.Header, math.MaxUint16)}), errcode.InvalidRecord},
+		"null header name": {wrap(0, 1, []byte{16, 0, 0, 0, 1, 1, 2, 1, 0}), errcode.InvalidRecord},
 	} {
 		if _, refusal := transcode(NewTranscoder(batch.Limits{}), c.data); refusal == nil || refusal.Code != c.want {
 			t.Errorf("%s: got %v, want code %d", name, refusal, c.want)
@@ -164,7 +161,7 @@ func TestInvalidBatchesAreRefused(t *testing.T) {
 	}
 }
 
-func TestMissingTimestampBecomesNow(t *testing.T) {
+func TestMissingTimestampIsNowForNativeReaders(t *testing.T) {
 	b, refusal := transcode(NewTranscoder(batch.Limits{}), wrap(0, 1, encode(kmsg.Record{TimestampDelta64: -firstMillis - 1})))
 	if refusal != nil || b.FirstTimestamp() != 7000 {
 		t.Errorf("got %v", refusal)
@@ -213,7 +210,7 @@ func FuzzTranscode(f *testing.F) {
 		if refusal != nil {
 			return
 		}
-		if _, err := batch.CheckProduced(b, batch.Limits{}); err != nil {
+		if _, err := batch.CheckProduced(b, batch.Limits{}.Widened()); err != nil {
 			t.Fatalf("the broker would refuse the batch: %v", err)
 		}
 		out, next, err := Append(nil, b.Records(), 0)
