@@ -147,7 +147,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 	if err := r.cluster.Settle(ctx, logs...); err != nil {
 		return err
 	}
-	t := target{Cluster: r.cluster, run: r, rng: rng, log: pick(rng, logs)}
+	t := target{Cluster: r.cluster, run: r, rng: rng, log: cmp.Or(next.kinds[0].log, pick(rng, logs))}
 	shards, err := r.cluster.Await(ctx, t.log, local.Online)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 
 func TestScheduleCoversEveryFaultAndRepeats(t *testing.T) {
 	draw := func(seed uint64, store string, rounds int) (first []string, all string) {
-		for r := range schedule(&Config{Seed: seed, Faults: Faults(), Store: store, Standby: store == local.Postgres}) {
+		for r := range schedule(&Config{Seed: seed, Faults: Faults(), Store: store, Standby: store == local.Postgres, KafkaDev: true, Workload: Mixed}) {
 			all += fmt.Sprintln(r.kinds[0].name, r.kinds[len(r.kinds)-1].name, r.gap, r.hold, r.seed)
 			if first = append(first, r.kinds[0].name); len(first) == rounds {
 				break
@@ -97,5 +97,20 @@ func TestReportPlotsOperationsAndEscapesText(t *testing.T) {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %s", want)
 		}
+	}
+}
+
+func TestKafkaFaultsNeedKafkaClients(t *testing.T) {
+	for _, cfg := range []Config{{Workload: Mixed}, {KafkaDev: true, Program: []string{"true"}}} {
+		cfg.Binary, cfg.Duration, cfg.Faults = "margay", time.Minute, []string{"kafka-recreate"}
+		if err := cfg.Resolve(); err == nil || !strings.Contains(err.Error(), "kafka-recreate") {
+			t.Errorf("%+v: %v", cfg, err)
+		}
+	}
+	for r := range schedule(&Config{KafkaDev: true, Workload: Mixed, Faults: []string{"kafka-outage"}}) {
+		if len(r.outage) != 1 || !r.mustServe() {
+			t.Errorf("the round has %d outages, and mustServe is %v", len(r.outage), r.mustServe())
+		}
+		break
 	}
 }

@@ -47,6 +47,7 @@ type Config struct {
 	// Standby gives Postgres a synchronous standby, and adds the faults that need one.
 	Standby bool
 	// KafkaDev serves Kafka clients in developer mode. The Program finds them in KAFKA_BROKERS.
+	// If there is a Workload, built-in Kafka clients run too, with the faults that need them.
 	KafkaDev bool
 	// Settings are broker settings in the form KEY=VALUE.
 	Settings []string
@@ -86,6 +87,8 @@ func (c *Config) Resolve() error {
 		return errors.New("the postgres fault needs the postgres store")
 	case !c.Standby && slices.ContainsFunc(standbyKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults postgres-freeze and postgres-failover need a standby")
+	case !c.hasKafkaClients() && slices.ContainsFunc(kafkaKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
 	case len(c.Program) > 0:
 		if _, err := exec.LookPath(c.Program[0]); err != nil {
 			return err

@@ -33,12 +33,17 @@ type kind struct {
 	offline  bool // it can begin and end without the control plane
 	outage   bool // it hits the control plane or its database, and no broker
 	standby  bool // it needs Config.Standby
+	kafka    bool // it needs the Kafka clients
+	// log, if set, is the log whose leader it hits.
+	log string
+	// during, if set, is the outage in which it always occurs.
+	during []kind
 	// await, if set, waits for what must work again while the fault lasts, if it is the only one.
 	await func(target, context.Context) error
 }
 
 func kinds() []kind {
-	return append([]kind{
+	return slices.Concat([]kind{
 		{name: "kill", inject: target.kill, deposes: true, overlaps: true, offline: true},
 		{name: "kill-all", inject: target.killAll, alone: true, offline: true},
 		{name: "stop", inject: target.stop, deposes: true, offline: true},
@@ -59,7 +64,7 @@ func kinds() []kind {
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true},
-	}, standbyKinds()...)
+	}, standbyKinds(), kafkaKinds())
 }
 
 // Faults returns the names of all kinds of fault.

@@ -34,6 +34,7 @@ type load struct {
 	workloads []namedWorkload
 	builtIn   []string // logs
 	program   *program
+	recreated *workload.Kafka // nil without Kafka clients
 }
 
 // start starts the clients. It arranges for stop to be called if the program ends.
@@ -55,6 +56,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 	}
 	if cfg.Workload != "" && (len(cfg.Faults) == 0 || slices.Contains(cfg.Faults, clockJump)) {
 		if err := l.startExpiry(ctx, c, cfg.Seed); err != nil {
+			return err
+		}
+	}
+	if cfg.hasKafkaClients() {
+		if err := l.startKafka(ctx, c, cfg.Seed); err != nil {
 			return err
 		}
 	}

@@ -21,6 +21,9 @@ const controlPlane = "controlplane"
 // drawOutage returns the faults that precede a round and outlast it, if any. One in three rounds
 // that need no control plane loses all its instances, or Postgres, or both, as far as deck has them.
 func drawOutage(rng *rand.Rand, deck []kind, r round) (outage []kind) {
+	if during := r.kinds[0].during; during != nil {
+		return during
+	}
 	if rng.IntN(3) > 0 || slices.ContainsFunc(r.kinds, func(k kind) bool { return !k.offline }) {
 		return nil
 	}

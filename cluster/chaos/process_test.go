@@ -25,16 +25,28 @@ func TestOneBadBrokerDeletesNothing(t *testing.T) {
 	}
 	for _, fault := range []string{"remove", "truncate", "rollback", clockJump, "recreate"} {
 		t.Run(fault, func(t *testing.T) {
-			r, err := Run(t.Context(), Config{
-				Binary: process.Binary(t), Duration: *duration, Seed: *seed, Faults: []string{fault},
-				OnFault: func(f Fault) { t.Log(f) },
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if r.Verdict != Passed {
-				t.Errorf("%s; see %s\n%s", r.Summary(), r.Dir, strings.Join(r.Violations[:min(len(r.Violations), 5)], "\n"))
-			}
+			mustPass(t, Config{Faults: []string{fault}})
 		})
+	}
+}
+
+// With release c1645427 as MARGAY_TEST_BINARY, the consumers of the recreated topic skip records.
+func TestKafkaClientsGetNoWrongResult(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute")
+	}
+	mustPass(t, Config{KafkaDev: true, Workload: "stream", Faults: []string{"kafka-recreate", "kafka-outage", "freeze"}})
+}
+
+func mustPass(t *testing.T, cfg Config) {
+	t.Helper()
+	cfg.Binary, cfg.Duration, cfg.Seed = process.Binary(t), *duration, *seed
+	cfg.OnFault = func(f Fault) { t.Log(f) }
+	r, err := Run(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Verdict != Passed {
+		t.Errorf("%s; see %s\n%s", r.Summary(), r.Dir, strings.Join(r.Violations[:min(len(r.Violations), 5)], "\n"))
 	}
 }

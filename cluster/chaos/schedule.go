@@ -30,7 +30,8 @@ func schedule(cfg *Config) iter.Seq[round] {
 		rng := rand.New(rand.NewPCG(cfg.Seed, 0))
 		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
 			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
-				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby
+				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby ||
+				k.kafka && !cfg.hasKafkaClients()
 		})
 		for {
 			for _, i := range rng.Perm(len(deck)) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package workload runs real clients against a stream, a cache or a queue, records what they
-// observe, and checks it with the history checkers. Process tests and chaos runs share it.
+// Package workload runs real clients against a stream, a cache, a queue or a Kafka topic, records
+// what they observe, and checks it with the history checkers. Process tests and chaos runs share it.
 package workload
 
 import (

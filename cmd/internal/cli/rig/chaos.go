@@ -66,7 +66,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only some of "+strings.Join(chaos.Faults(), ", "))
 	flags.StringVar(&cfg.Store, "store", "", "postgres or embedded (default postgres if it is installed)")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give Postgres a synchronous standby, and also freeze it and fail over")
-	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login; CMD finds the brokers in $KAFKA_BROKERS")
+	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login, and add Kafka clients and faults to the workload; CMD finds the brokers in $KAFKA_BROKERS")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")

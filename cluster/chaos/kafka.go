@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"context"
+	"strings"
+
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+)
+
+// This file holds the Kafka clients of a run, and the faults that need them.
+
+const kafkaRecreatedLog = "chaos-" + workload.RecreatedTopic
+
+// hasKafkaClients reports whether the built-in clients include Kafka's.
+func (c *Config) hasKafkaClients() bool { return c.KafkaDev && c.Workload != "" }
+
+func kafkaKinds() []kind {
+	return []kind{
+		{name: "kafka-recreate", inject: target.recreateTopic, alone: true, kafka: true},
+		{
+			name: "kafka-outage", inject: target.kill, kafka: true, log: "chaos-" + workload.PlainTopic,
+			during: []kind{{name: controlPlane, inject: target.stopAllControlPlanes, outage: true}},
+		},
+	}
+}
+
+func (l *load) startKafka(ctx context.Context, c *local.Cluster, seed uint64) error {
+	for _, topic := range []string{workload.PlainTopic, workload.CompactedTopic, workload.RecreatedTopic} {
+		cfg := workload.Config{Log: "chaos-" + topic, Pause: pause, Seed: seed}
+		w, err := workload.StartKafka(ctx, cfg, topic, c.KafkaBrokers())
+		if err != nil {
+			return err
+		}
+		l.workloads = append(l.workloads, namedWorkload{topic, w})
+		l.builtIn = append(l.builtIn, cfg.Log)
+		if topic == workload.RecreatedTopic {
+			l.recreated = w
+		}
+	}
+	return nil
+}
+
+// recreateTopic deletes a topic and creates it again under its running clients.
+func (t target) recreateTopic(ctx context.Context) (string, error) {
+	w := t.run.load.recreated
+	t.afterwards(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		return w.Verify(ctx)
+	})
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if t.rng.IntN(3) == 0 {
+		return kafkaRecreatedLog, w.Recreate(ctx, false)
+	}
+	return kafkaRecreatedLog + ", refilled while its consumers pause", w.Recreate(ctx, true)
+}
+
+func (t target) stopAllControlPlanes(ctx context.Context) (string, error) {
+	return strings.Join(t.ControlPlanes(), ", ") + " stopped", t.Stop(ctx, t.ControlPlanes()...)
+}
