@@ -26,7 +26,7 @@ import (
 )
 
 func main() {
-	releases := flag.String("release", "e111407,161514a", "the released `commits`, separated by commas")
+	releases := flag.String("release", "e111407,161514a,c1645427", "the released `commits`, separated by commas")
 	apiOnly := flag.Bool("api", false, "compare the API only")
 	fixtures := flag.Bool("fixtures", false, "write the upgrade fixtures with the released binary instead of testing it")
 	flag.Parse()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/operator"
@@ -29,8 +30,22 @@ import (
 
 var writeFixtures = flag.String("fixtures", "", "write the fixtures of this `commit` with the released binary")
 
-// fixtureLogs are the logs that [fill] creates.
-var fixtureLogs = []string{"orders", "versions", "sessions", queueName}
+// logs returns the logs that [fill] and [fillKafka] have created.
+func (h held) logs() []string {
+	logs := []string{"orders", "versions", "sessions", queueName}
+	if h.Kafka != nil {
+		logs = append(logs, eventsLog, tableTopic)
+	}
+	return logs
+}
+
+// kafkaMode returns the listener that a cluster needs to check the fixture.
+func (h held) kafkaMode() string {
+	if h.Kafka == nil {
+		return ""
+	}
+	return local.KafkaDev
+}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -64,7 +79,7 @@ func saveHeld(t *testing.T, fixture string, h held) {
 	must(t, os.WriteFile(filepath.Join(fixture, "held.json"), append(b, '\n'), 0o600))
 }
 
-// fixturesOf returns every release's fixture of one kind: node, cluster or backup.
+// fixturesOf returns every release's fixture of one kind: node, crash, cluster or backup.
 func fixturesOf(t *testing.T, kind string) []string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(fixtures, "*", kind))
@@ -138,9 +153,23 @@ func TestWriteFixtures(t *testing.T) {
 
 	cfg := clusterConfig(t)
 	cfg.Binary = *released
+	if releasedHasKafka(t) {
+		cfg.Kafka = local.KafkaDev
+		p = process.Start(t, process.Config{Binary: *released})
+		h = fillAndCrash(t, p)
+		keep("crash/data", p.Data())
+		save("crash", h)
+	}
 	c := cluster.Start(t, cfg)
 	h = fill(t, c.Context(), c.Connect())
-	for _, log := range fixtureLogs {
+	if cfg.Kafka != "" {
+		h.Kafka = fillKafka(t, c)
+		api, err := admin.FromContext(c.Context())
+		must(t, err)
+		defer api.Close()
+		h.Caches = caches(t, api)
+	}
+	for _, log := range h.logs() {
 		c.Await(log, local.Online)
 	}
 	step{command: "backup " + filepath.Join(root, "backup", "data")}.run(t, *released, c.ContextFile(), "")
@@ -164,6 +193,7 @@ func TestWriteFixtures(t *testing.T) {
 func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Cluster {
 	t.Helper()
 	cfg := clusterConfig(t)
+	cfg.Kafka = want.kafkaMode()
 	must(t, os.WriteFile(filepath.Join(cfg.Dir, "certs", identity.SecretFile), readFile(t, fixture, identity.SecretFile), 0o600))
 	c := cluster.Start(t, cfg)
 	ports := listenPorts(t, c)
@@ -189,7 +219,7 @@ func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Clust
 // clusterHolds checks that three equal copies hold everything that a fixture held.
 func clusterHolds(t *testing.T, c *cluster.Cluster, want held) {
 	t.Helper()
-	for _, log := range fixtureLogs {
+	for _, log := range want.logs() {
 		c.Await(log, local.Online)
 		if out := operator.Run(t, c.Context(), 0, "shard", "verify", log, "--wait=1m"); !strings.Contains(out, "b1,b2,b3") {
 			t.Errorf("%s is not on all brokers:\n%s", log, out)
@@ -198,6 +228,9 @@ func clusterHolds(t *testing.T, c *cluster.Cluster, want held) {
 	conn := c.Connect()
 	holds(t, c.Context(), conn, want)
 	replicatedCursor(t, c, conn, want)
+	if want.Kafka != nil {
+		kafkaHolds(t, c, want.Kafka)
+	}
 	noCopyWasLost(t, c)
 }
 
@@ -225,14 +258,16 @@ func TestReleasedClusterOpens(t *testing.T) {
 func TestReleasedBackupRestores(t *testing.T) {
 	for _, fixture := range fixturesOf(t, "backup") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
-			c := cluster.Start(t, cluster.Config{})
+			want := loadHeld(t, fixture)
+			c := cluster.Start(t, cluster.Config{Kafka: want.kafkaMode()})
 			operator.Restore(t, c, filepath.Join(fixture, "data"), append(c.Brokers(), "cp1"))
 			c.Start("cp1")
 			c.Start(c.Brokers()...)
-			cache, err := c.Control().Logs(control.PresetCache).Get(within(t), control.DefaultTenant, control.DefaultNamespace, "sessions")
-			must(t, err)
-			want := loadHeld(t, fixture)
-			want.Caches[0].Version = cache.Version // a restore raises it
+			for i, old := range want.Caches {
+				cache, err := c.Control().Logs(control.PresetCache).Get(within(t), control.DefaultTenant, control.DefaultNamespace, old.Name)
+				must(t, err)
+				want.Caches[i].Version = cache.Version // a restore raises it
+			}
 			clusterHolds(t, c, want)
 		})
 	}

@@ -47,6 +47,9 @@ func wantRecords(t *testing.T, p *process.Process, want int) {
 
 func TestReleasedBinaryRefusesAJournalUntilItIsReplayed(t *testing.T) {
 	needReleased(t)
+	if releasedHasKafka(t) {
+		t.Skip("the release has a journal itself")
+	}
 	p := process.Start(t, process.Config{})
 	records := crashWithJournal(t, p)
 	old := process.New(t, process.Config{Binary: *released, Data: p.Data()})

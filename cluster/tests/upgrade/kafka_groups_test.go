@@ -48,6 +48,9 @@ func findCoordinator(t *testing.T, address string, group byte) uint16 {
 
 func TestReleasedBinaryToleratesTheCacheOfKafkaGroups(t *testing.T) {
 	needReleasedCluster(t)
+	if releasedHasKafka(t) {
+		t.Skip("the release has Kafka groups itself")
+	}
 	const coordinatorNotAvailable = 15
 	dir := t.TempDir()
 	old, err := filepath.Abs(*released)

@@ -35,6 +35,15 @@ func releasedHasClusters(t *testing.T) bool {
 	return regexp.MustCompile(`(?m)^\s+broker\s`).Match(help)
 }
 
+// releasedHasKafka reports whether the released binary has the Kafka listener. The same release
+// added the journal, elections among replicas and usage reports.
+func releasedHasKafka(t *testing.T) bool {
+	t.Helper()
+	help, err := exec.CommandContext(within(t), *released, "serve", "--help").Output()
+	must(t, err)
+	return strings.Contains(string(help), "--kafka-dev")
+}
+
 func needReleasedCluster(t *testing.T) {
 	t.Helper()
 	if needReleased(t); !releasedHasClusters(t) {

@@ -24,9 +24,11 @@ import (
 
 // Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
 // then leads, so that old and new brokers meet in both roles. A leader is killed after each step.
-// At the end, the replicas must elect leaders without the control plane.
+// At the end, the replicas must elect leaders without the control plane. If the release has the
+// Kafka listener, Kafka clients run too.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	needReleasedCluster(t)
+	hasKafka := releasedHasKafka(t)
 	for name, order := range map[string][]string{
 		"control plane first": {"cp1", "cp2", "b1", "b2", "b3"},
 		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
@@ -40,7 +42,11 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				must(t, os.Symlink(path, binary))
 			}
 			install(*released)
-			c := cluster.Start(t, cluster.Config{Binary: binary, Store: local.Postgres, ControlPlanes: 2})
+			cfg := cluster.Config{Binary: binary, Store: local.Postgres, ControlPlanes: 2}
+			if hasKafka {
+				cfg.Kafka = local.KafkaDev
+			}
+			c := cluster.Start(t, cfg)
 			logs, workloads := startLoad(t, c)
 			progress := func() {
 				for i, w := range workloads {
@@ -56,7 +62,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				c.Start(name)
 				progress()
 				if name == "cp2" {
-					awaitUsage(t, c, slices.Contains(order[:i], "b1"))
+					awaitUsage(t, c, hasKafka || slices.Contains(order[:i], "b1"))
 				}
 				if slices.Contains(c.Brokers(), name) {
 					lead(t, c, name, logs)
@@ -77,9 +83,11 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			c.Start(c.ControlPlanes()...)
 			progress()
 
-			install(*released)
-			if _, err := c.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
-				t.Errorf("a released broker joins the switched cluster: %v", err)
+			if !hasKafka {
+				install(*released)
+				if _, err := c.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
+					t.Errorf("a released broker joins the switched cluster: %v", err)
+				}
 			}
 			for i, w := range workloads {
 				for _, err := range w.Check(within(t)) {
@@ -146,7 +154,8 @@ func lead(t *testing.T, c *cluster.Cluster, broker string, logs []control.LogDoc
 	}
 }
 
-// startLoad starts checked clients on a stream, a cache and a queue with small segments.
+// startLoad starts checked clients on a stream, a cache and a queue with small segments, and on
+// two topics if the cluster has Kafka listeners.
 func startLoad(t *testing.T, c *cluster.Cluster) (logs []control.LogDocument, workloads []workload.Workload) {
 	t.Helper()
 	conn := c.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
@@ -163,5 +172,15 @@ func startLoad(t *testing.T, c *cluster.Cluster) (logs []control.LogDocument, wo
 	add(workload.StartStream(within(t), create(control.PresetStream, 3)))
 	add(workload.StartCache(within(t), create(control.PresetCache, 1), 3))
 	add(workload.StartQueue(within(t), create(control.PresetQueue, 3), workload.QueueFaults{Unannounced: true}))
+	if len(c.KafkaBrokers()) == 0 {
+		return logs, workloads
+	}
+	for _, topic := range [][2]string{{workload.PlainTopic, control.PresetStream}, {workload.CompactedTopic, control.PresetCache}} {
+		name, preset := topic[0], topic[1]
+		add(workload.StartKafka(within(t), workload.Config{Log: name, Pause: 20 * time.Millisecond}, name, c.KafkaBrokers()))
+		log, err := c.Control().Logs(preset).Get(within(t), control.DefaultTenant, control.DefaultNamespace, name)
+		must(t, err)
+		logs = append(logs, log)
+	}
 	return logs, workloads
 }

@@ -36,6 +36,7 @@ type held struct {
 	Queue   *heldQueue          `json:"queue,omitempty"`
 	Keys    []heldKey           `json:"keys,omitempty"`  // of the cache
 	Ports   []int               `json:"ports,omitempty"` // that a cluster's brokers listened on
+	Kafka   *heldKafka          `json:"kafka,omitempty"`
 }
 
 func within(t *testing.T) context.Context {
@@ -65,16 +66,27 @@ func TestReleases(t *testing.T) {
 // startFixture starts a node on a copy of a fixture.
 func startFixture(t *testing.T, fixture string) (*margaytest.Node, held) {
 	t.Helper()
+	return startOn(t, copyFixture(t, fixture)), loadHeld(t, fixture)
+}
+
+// copyFixture returns a copy of a single node's data directory.
+func copyFixture(t *testing.T, fixture string) string {
+	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
 	copyDir(t, dir, filepath.Join(fixture, "data"))
 	dropExpiredCA(t, filepath.Join(dir, "control", "identity"))
-	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir })), loadHeld(t, fixture)
+	return dir
+}
+
+func startOn(t *testing.T, dir string) *margaytest.Node {
+	t.Helper()
+	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir }))
 }
 
 // holds checks that a node or cluster has everything that a fixture held, except its cursor.
 func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	t.Helper()
-	got := read(t, c)
+	got := read(t, c, "orders", "versions")
 	if len(got) != len(want.Records) {
 		t.Errorf("%d shards hold records, want %d", len(got), len(want.Records))
 	}
@@ -108,15 +120,18 @@ func settings(t *testing.T, cc control.Context, want *held) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	streams := 0
+	streams, wantStreams := 0, 2
+	if want.Kafka != nil {
+		wantStreams++
+	}
 	for s, err := range a.Streams(within(t)) {
 		if err != nil || s.Keep != control.KeepAll {
 			t.Errorf("stream %+v: %v", s, err)
 		}
 		streams++
 	}
-	if streams != 2 {
-		t.Errorf("%d streams, want 2", streams)
+	if streams != wantStreams {
+		t.Errorf("%d streams, want %d", streams, wantStreams)
 	}
 	if got := caches(t, a); !slices.Equal(got, want.Caches) {
 		t.Errorf("caches = %+v, want %+v", got, want.Caches)
@@ -135,11 +150,11 @@ func caches(t *testing.T, a *admin.Client) []control.Cache {
 	return all
 }
 
-// read reads every stream whole.
-func read(t *testing.T, c *client.Client) map[string][]string {
+// read reads streams whole.
+func read(t *testing.T, c *client.Client, streams ...string) map[string][]string {
 	t.Helper()
 	out := map[string][]string{}
-	for _, stream := range []string{"orders", "versions"} {
+	for _, stream := range streams {
 		s, err := c.Subscribe(within(t), stream, client.FromEarliest(), client.UntilMark())
 		if err != nil {
 			t.Fatal(err)
@@ -172,7 +187,7 @@ func makeFixture(t *testing.T, fixture string) {
 	if err := os.MkdirAll(data, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = data }))
+	n := startOn(t, data)
 	h := fill(t, n.Context(), n.Connect())
 	h.Commit = strings.TrimSpace(string(commit))
 	n.Stop()
@@ -233,6 +248,6 @@ func fill(t *testing.T, cc control.Context, c *client.Client) held {
 	}
 	s.Close()
 	h.Queue = makeQueue(ctx, t, api, c)
-	h.Records, h.Caches, h.Keys = read(t, c), caches(t, api), makeKeys(t, c)
+	h.Records, h.Caches, h.Keys = read(t, c, "orders", "versions"), caches(t, api), makeKeys(t, c)
 	return h
 }

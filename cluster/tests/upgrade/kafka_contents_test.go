@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/await"
+)
+
+const (
+	eventsTopic = "Shop.Events"
+	eventsLog   = "shop.events-698d094dceffed1d" // the native name of eventsTopic
+	tableTopic  = "table"
+	// staticGroup still has its member in the fixture. The other groups are empty.
+	staticGroup = "static"
+)
+
+// heldKafka is what Kafka clients wrote to a fixture.
+type heldKafka struct {
+	// Records holds each topic's acknowledged records, including those that compaction has removed.
+	Records map[string][]heldRecord `json:"records"`
+	// Commits holds each group's offsets in the partitions of eventsTopic.
+	Commits map[string]map[int32]int64 `json:"commits"`
+}
+
+type heldRecord struct {
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Time      int64  `json:"time"`    // in Unix milliseconds
+	Content   string `json:"content"` // key, value and headers
+}
+
+func (r heldRecord) key() string {
+	key, _, _ := strings.Cut(r.Content, " ")
+	return key
+}
+
+func holdRecords(records []*kgo.Record) (all []heldRecord) {
+	for _, r := range records {
+		content := fmt.Sprintf("%s %s", r.Key, r.Value)
+		if r.Value == nil {
+			content += "(null)"
+		}
+		for _, h := range r.Headers {
+			content += fmt.Sprintf(" %s=%s", h.Key, h.Value)
+		}
+		all = append(all, heldRecord{r.Partition, r.Offset, r.Timestamp.UnixMilli(), content})
+	}
+	slices.SortStableFunc(all, func(a, b heldRecord) int { return cmp.Compare(a.Partition, b.Partition) })
+	return all
+}
+
+func kafkaClient(t *testing.T, c *cluster.Cluster, opts ...kgo.Opt) *kgo.Client {
+	t.Helper()
+	k, err := kgo.NewClient(append(opts,
+		kgo.SeedBrokers(c.KafkaBrokers()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0),
+		kgo.RetryTimeout(await.Patience), kgo.RequestRetries(10_000), kgo.UnknownTopicRetries(-1),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
+	must(t, err)
+	t.Cleanup(k.Close)
+	return k
+}
+
+func groupMember(t *testing.T, c *cluster.Cluster, group string) *kgo.Client {
+	t.Helper()
+	opts := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(eventsTopic), kgo.DisableAutoCommit()}
+	if group == staticGroup {
+		opts = append(opts, kgo.InstanceID("only"), kgo.SessionTimeout(30*time.Minute))
+	}
+	return kafkaClient(t, c, opts...)
+}
+
+// pollTo reads until it has the last of the wanted records in each partition, and closes k.
+func pollTo(t *testing.T, k *kgo.Client, want []heldRecord) []heldRecord {
+	t.Helper()
+	defer k.Close()
+	last := map[int32]int64{}
+	for _, r := range want {
+		last[r.Partition] = r.Offset
+	}
+	var records []*kgo.Record
+	for ctx := within(t); len(last) > 0; {
+		fetches := k.PollFetches(ctx)
+		must(t, fetches.Err())
+		for r := range fetches.RecordsAll() {
+			records = append(records, r)
+			if r.Offset >= last[r.Partition] {
+				delete(last, r.Partition)
+			}
+		}
+	}
+	return holdRecords(records)
+}
+
+func createTopic(t *testing.T, k *kgo.Client, name string, partitions int32, configs map[string]string) {
+	t.Helper()
+	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 3}
+	for name, value := range configs {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = append(request.Topics, topic)
+	response, err := request.RequestWith(within(t), k)
+	must(t, err)
+	must(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
+}
+
+// fillKafka writes a topic, a compacted topic and three groups.
+func fillKafka(t *testing.T, c *cluster.Cluster) *heldKafka {
+	t.Helper()
+	k := kafkaClient(t, c, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	createTopic(t, k, eventsTopic, 2, nil)
+	var events []*kgo.Record
+	for i := range 30 {
+		r := kgo.KeyStringRecord(fmt.Sprint("key-", i%7), fmt.Sprint("event-", i))
+		r.Topic, r.Timestamp = eventsTopic, time.Date(2020, time.January, 1+i, 0, 0, 0, 0, time.UTC)
+		r.Headers = []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, i)}}
+		events = append(events, r)
+	}
+	for batch := range slices.Chunk(events, 5) {
+		must(t, k.ProduceSync(within(t), batch...).FirstErr())
+	}
+	h := &heldKafka{
+		Records: map[string][]heldRecord{eventsTopic: holdRecords(events), tableTopic: fillTable(t, c, k)},
+		Commits: map[string]map[int32]int64{},
+	}
+	for group, records := range map[string]int{"one-partition": 1, "both-partitions": 12, staticGroup: 20} {
+		member := groupMember(t, c, group)
+		must(t, member.PollFetches(within(t)).Err()) // it has joined
+		must(t, member.CommitRecords(within(t), events[:records]...))
+		member.Close()
+		h.Commits[group] = map[int32]int64{}
+		for _, r := range events[:records] {
+			h.Commits[group][r.Partition] = r.Offset + 1
+		}
+	}
+	return h
+}
+
+// fillTable leaves a compacted topic whose cold keys and one tombstone have been relocated.
+func fillTable(t *testing.T, c *cluster.Cluster, k *kgo.Client) (all []heldRecord) {
+	t.Helper()
+	createTopic(t, k, tableTopic, 1, map[string]string{
+		"cleanup.policy": "compact", "segment.bytes": "4096", "delete.retention.ms": fmt.Sprint(century.Milliseconds()),
+	})
+	put := func(key string, value []byte) {
+		r := &kgo.Record{Topic: tableTopic, Key: []byte(key), Value: value}
+		must(t, k.ProduceSync(within(t), r).FirstErr())
+		all = append(all, holdRecords([]*kgo.Record{r})...)
+	}
+	for i := range 5 {
+		put("hot", fmt.Append(nil, i))
+		put(fmt.Sprint("cold-", i), fmt.Append(nil, i))
+	}
+	put("cold-2", nil)
+	cold := len(all)
+	await.True(t, "compaction to pass the cold keys", func() bool {
+		for range 10 {
+			put("hot", []byte(strings.Repeat("x", 500)))
+		}
+		return !slices.Contains(pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(tableTopic)), all), all[cold])
+	})
+	return all
+}
+
+// kafkaHolds checks every record and offset, and that groups and producers continue from there.
+func kafkaHolds(t *testing.T, c *cluster.Cluster, want *heldKafka) {
+	t.Helper()
+	events := want.Records[eventsTopic]
+	if got := pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
+		t.Errorf("%s holds %v, want %v", eventsTopic, got, events)
+	}
+	tableHolds(t, c, want.Records[tableTopic])
+
+	k := kafkaClient(t, c)
+	for group, commits := range want.Commits {
+		if got := committedOffsets(t, k, group); !maps.Equal(got, commits) {
+			t.Errorf("group %s has committed %v, want %v", group, got, commits)
+		}
+		left := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Offset < commits[r.Partition] })
+		if got := pollTo(t, groupMember(t, c, group), left); !slices.Equal(got, left) {
+			t.Errorf("group %s resumed with %v, want %v", group, got, left)
+		}
+	}
+	for topic, records := range want.Records {
+		last := records[len(records)-1]
+		r, err := k.ProduceSync(within(t), &kgo.Record{Topic: topic, Key: []byte(last.key()), Value: []byte("new")}).First()
+		if err != nil || r.Partition != last.Partition || r.Offset != last.Offset+1 {
+			t.Errorf("%s: the record after %+v is at %d/%d: %v", topic, last, r.Partition, r.Offset, err)
+		}
+	}
+}
+
+// tableHolds allows any older value of a key to be missing, because compaction continues.
+func tableHolds(t *testing.T, c *cluster.Cluster, written []heldRecord) {
+	t.Helper()
+	got := pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(tableTopic)), written)
+	newest := map[string]heldRecord{}
+	for _, r := range written {
+		newest[r.key()] = r
+	}
+	want := slices.DeleteFunc(slices.Clone(written), func(r heldRecord) bool {
+		return r != newest[r.key()] && !slices.Contains(got, r)
+	})
+	if !slices.Equal(got, want) || len(got) == len(written) {
+		t.Errorf("%s holds %.40v, want %.40v of its %d records", tableTopic, got, want, len(written))
+	}
+}
+
+func committedOffsets(t *testing.T, k *kgo.Client, group string) map[int32]int64 {
+	t.Helper()
+	var response *kmsg.OffsetFetchResponse
+	await.True(t, "the offsets of group "+group, func() bool {
+		var err error // franz-go does not retry while the coordinator is elected
+		response, err = (&kmsg.OffsetFetchRequest{Group: group}).RequestWith(t.Context(), k)
+		return err == nil && response.ErrorCode == 0
+	})
+	offsets := map[int32]int64{}
+	for _, topic := range response.Topics {
+		for _, p := range topic.Partitions {
+			if topic.Topic != eventsTopic || p.ErrorCode != 0 {
+				t.Errorf("group %s has %+v in topic %s", group, p, topic.Topic)
+			}
+			offsets[p.Partition] = p.Offset
+		}
+	}
+	return offsets
+}
