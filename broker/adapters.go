@@ -6,7 +6,9 @@ import (
 	"context"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/shard"
 	"margay.dev/router"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -24,4 +26,18 @@ func (b *Broker) ShardBytes(ctx context.Context, ref control.ShardRef) (int64, e
 		return 0, code.New(code.NotLeader, "measure shard %d: this broker does not lead it", ref.Shard)
 	}
 	return s.LiveBytes(ctx)
+}
+
+// Generations returns where the generations of a shard began, oldest first and ending with the current
+// one. It fails unless the broker leads the shard and holds its lease.
+func (b *Broker) Generations(ctx context.Context, ref control.ShardRef) ([]batch.GenerationStart, error) {
+	s, ok := b.table.Load().Resolve(router.LogID(ref.Log), ref.Shard).Shard.(*host.Shard)
+	if !ok {
+		return nil, code.New(code.NotLeader, "list the generations of shard %d: this broker does not lead it", ref.Shard)
+	}
+	var table []batch.GenerationStart
+	if err := s.Ask(ctx, func(c *shard.Core) { table = c.Generations() }); err != nil {
+		return nil, err
+	}
+	return table, nil
 }

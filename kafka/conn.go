@@ -50,8 +50,9 @@ type conn struct {
 	producer producer
 
 	// Owned by the responder.
-	fetcher fetcher
-	current *charge // of the request that is being served
+	fetcher   fetcher
+	positions positions
+	current   *charge // of the request that is being served
 	// skipped is set once a request has been left without its response, which only happens while the
 	// connection closes. Clients would fail on a later response, whose correlation id is out of order.
 	skipped bool
@@ -107,6 +108,7 @@ func (c *conn) serve(server context.Context) {
 	stop(c.readAll(ctx))
 	close(c.queue)
 	<-responded
+	c.abandonLosses()
 	if c.native != nil {
 		c.closeProducers(context.WithoutCancel(ctx))
 		c.native.close()

@@ -12,16 +12,22 @@ import (
 	"margay.dev/wire/token"
 )
 
+// deleteRecords trims partitions. If the connection's last offsets of a topic came from a log that has
+// been replaced, the request's offsets may be from there too. They are refused once.
 func (c *conn) deleteRecords(ctx context.Context, r *kmsg.DeleteRecordsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, timeoutOf(r.TimeoutMillis))
 	defer cancel()
 	out := kmsg.NewPtrDeleteRecordsResponse()
 	for _, asked := range r.Topics {
 		t, lookup := c.topic(asked.Topic, token.Manage)
+		replaced := lookup == nil && c.positions.learn(t.name, t.ID)
 		results := kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic}
 		for _, part := range asked.Partitions {
 			result := kmsg.DeleteRecordsResponseTopicPartition{Partition: part.Partition, LowWatermark: -1}
 			refusal := c.checkLeader(t, lookup, part.Partition)
+			if refusal == nil && replaced && part.Offset > 0 {
+				refusal = errcode.New(errcode.OffsetOutOfRange, "the topic has been created again")
+			}
 			if refusal == nil {
 				result.LowWatermark, refusal = c.trim(ctx, t, uint32(part.Partition), part.Offset)
 			}

@@ -3,14 +3,18 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/epoch"
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/kafka/internal/records"
+	"margay.dev/router"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -38,6 +42,7 @@ const (
 type fetcher struct {
 	wake    chan struct{}
 	readers map[control.ShardRef]*partitionReader
+	notices map[loss]int16 // the last error code sent for each loss that is not passed yet
 	fetches uint64
 	last    *fetching // from when its response is complete until the next one is prepared
 }
@@ -98,6 +103,7 @@ type fetching struct {
 	size, limit  int
 	requested    int32 // the client's limit
 	readAhead    int
+	byID         bool // the request gives topic ids instead of names
 	backlog      bool // a partition has records at or after the requested offset
 	full, failed bool
 }
@@ -105,8 +111,11 @@ type fetching struct {
 // fetchPart is one partition of a fetch.
 type fetchPart struct {
 	topic    topic
+	name     partitionName
+	asked    *kmsg.FetchRequestTopicPartition
 	ref      control.ShardRef
 	offset   uint64
+	next     uint64 // the consumer's position after this response
 	limit    int
 	out      *kmsg.FetchResponseTopicPartition
 	reader   *partitionReader // nil once the partition has nothing more to add
@@ -131,13 +140,17 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	if f.backlog {
 		wait = max(wait, backlogWait)
 	}
+	enough := int(r.MinBytes)
+	if f.backlog { // Kafka would have those records at once
+		enough = max(enough, 1)
+	}
 	deadline := time.NewTimer(wait)
 	defer deadline.Stop()
 	for waiting := true; waiting; {
 		for i := range f.parts { // each partition gets its turn to be first
 			f.collect(ctx, f.parts[(uint64(i)+c.fetcher.fetches)%uint64(len(f.parts))])
 		}
-		if f.full || f.failed || f.size >= max(int(r.MinBytes), 1) {
+		if f.full || f.failed || f.size >= enough {
 			break
 		}
 		select {
@@ -155,6 +168,9 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 		if p.reader != nil {
 			p.reader.used = time.Now()
 		}
+		if p.out.ErrorCode == errcode.None && p.next > p.offset {
+			c.positions.served(p.name, span{p.topic.ID, p.offset, p.next})
+		}
 	}
 	c.fetcher.last = f
 	return out
@@ -162,7 +178,7 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 
 // startFetch lays out the response and finds a reader for each partition.
 func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) *fetching {
-	f := &fetching{conn: c, requested: r.MaxBytes, limit: min(int(r.MaxBytes), maxFetchBytes)}
+	f := &fetching{conn: c, byID: r.Version >= 13, requested: r.MaxBytes, limit: min(int(r.MaxBytes), maxFetchBytes)}
 	if c.srv.fetchBytes.exhausted() {
 		f.limit = min(f.limit, scarceFetchBytes)
 	}
@@ -175,16 +191,21 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 	}
 	f.readAhead = min(maxFetchBytes/count, maxReadAhead)
 	for _, asked := range r.Topics {
-		t, lookup := c.fetchedTopic(r.Version, &asked)
+		t, lookup := f.findTopic(&asked)
+		name := cmp.Or(t.name, asked.Topic)
 		results := make([]kmsg.FetchResponseTopicPartition, len(asked.Partitions))
 		out.Topics = append(out.Topics, kmsg.FetchResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: results})
-		for i, part := range asked.Partitions {
-			p := &fetchPart{topic: t, offset: uint64(part.FetchOffset), limit: int(part.PartitionMaxBytes), out: &results[i]}
+		for i := range asked.Partitions {
+			part := &asked.Partitions[i]
+			p := &fetchPart{
+				topic: t, name: partitionName{name, part.Partition}, asked: part,
+				offset: uint64(part.FetchOffset), limit: int(part.PartitionMaxBytes), out: &results[i],
+			}
 			p.out.Default()
 			p.out.Partition, p.out.HighWatermark = part.Partition, -1
 			p.out.RecordBatches = []byte{} // some clients fail on null
-			if refusal := c.checkLeader(t, lookup, part.Partition); refusal != nil {
-				f.fail(p, refusal.Code)
+			if refusal := f.check(p, lookup); refusal != errcode.None {
+				f.fail(p, refusal)
 				continue
 			}
 			p.ref = control.ShardRef{Log: t.ID, Shard: uint32(part.Partition)}
@@ -195,16 +216,77 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 	return f
 }
 
-// fetchedTopic finds a topic of a fetch. From version 13 on, requests give its id instead of its name.
-func (c *conn) fetchedTopic(version int16, asked *kmsg.FetchRequestTopic) (topic, *errcode.Error) {
-	if version >= 13 {
-		return c.topicByID(asked.TopicID, token.Subscribe)
+func (f *fetching) findTopic(asked *kmsg.FetchRequestTopic) (topic, *errcode.Error) {
+	if f.byID {
+		return f.topicByID(asked.TopicID, token.Subscribe)
 	}
-	return c.topic(asked.Topic, token.Subscribe)
+	return f.topic(asked.Topic, token.Subscribe)
 }
 
-func (f *fetching) fail(p *fetchPart, code int16) {
-	p.reader, p.out.ErrorCode, f.failed = nil, code, true
+// check returns the error code for a partition that this broker must not read.
+//
+// A position in a deleted log is refused first, even if the topic is missing or led elsewhere. Any
+// other code would send the consumer to the next leader, which cannot know where the position is from.
+func (f *fetching) check(p *fetchPart, lookup *errcode.Error) int16 {
+	var current batch.LogID
+	if lookup == nil {
+		current = p.topic.ID
+	}
+	certain := lookup == nil || lookup.Code == errcode.UnknownTopicOrPartition
+	if certain && f.positions.dropStale(p.name, current, p.offset) {
+		return errcode.OffsetOutOfRange
+	}
+	if refusal := f.checkLeader(p.topic, lookup, p.name.partition); refusal != nil {
+		return refusal.Code
+	}
+	return compareEpochs(p.asked.CurrentLeaderEpoch, f.srv.leaderEpoch(p.topic, p.name.partition))
+}
+
+func (f *fetching) fail(p *fetchPart, refusal int16) {
+	p.reader, p.out.ErrorCode, f.failed = nil, refusal, true
+}
+
+// failWith reports a failure of the broker. The cause may be that the log was deleted during the fetch.
+func (f *fetching) failWith(p *fetchPart, err error) {
+	_, listed := f.srv.cfg.Broker.Routes().Load().ByID(router.LogID(p.ref.Log))
+	switch {
+	case listed && !errors.Is(err, code.Deleted):
+		f.fail(p, partitionError(err).Code)
+	case f.byID:
+		f.fail(p, errcode.UnknownTopicID)
+	case f.positions.dropStale(p.name, batch.LogID{}, p.offset):
+		f.fail(p, errcode.OffsetOutOfRange)
+	default:
+		f.fail(p, errcode.UnknownTopicOrPartition)
+	}
+}
+
+// diverges reports whether the consumer's last record is not in this log, and if so responds with the
+// point from which they differ.
+func (f *fetching) diverges(ctx context.Context, p *fetchPart) bool {
+	last := p.asked.LastFetchedEpoch
+	current := f.srv.leaderEpoch(p.topic, p.name.partition)
+	if last <= 0 || current == epoch.None {
+		return false
+	}
+	if r := f.fetcher.readers[p.ref]; r != nil && p.offset <= r.next && r.epochs.At(p.offset-1) == last {
+		return false // the usual case needs no request to the shard
+	}
+	end := f.epochEnd(ctx, p.topic, nil, kmsg.OffsetForLeaderEpochRequestTopicPartition{
+		Partition: p.name.partition, CurrentLeaderEpoch: p.asked.CurrentLeaderEpoch, LeaderEpoch: last,
+	})
+	switch {
+	case end.ErrorCode != errcode.None:
+		f.fail(p, end.ErrorCode)
+	case end.EndOffset < 0:
+		f.fail(p, errcode.OffsetOutOfRange)
+	case end.LeaderEpoch < last || end.EndOffset < int64(p.offset):
+		p.out.DivergingEpoch.Epoch, p.out.DivergingEpoch.EndOffset = end.LeaderEpoch, end.EndOffset
+		f.fail(p, errcode.None)
+	default:
+		return false
+	}
+	return true
 }
 
 // attach gives p the partition's reader, or a new one if the consumer has moved.
@@ -214,36 +296,41 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		f.fail(p, errcode.InvalidRequest) // the partition is listed twice
 		return
 	}
+	if f.diverges(ctx, p) {
+		return
+	}
 	limit := min(p.limit, int(f.requested))
 	if r == nil || !r.continues(p.offset, limit) {
 		f.fetcher.close(p.ref)
 		var err error
 		if r, err = f.openReader(ctx, p.topic, p.ref.Shard, p.offset); err != nil {
-			f.fail(p, fetchError(err))
+			f.failWith(p, err)
 			return
 		}
 		f.fetcher.readers[p.ref] = r
+		// The shard may have begun another generation since the fetch read the routes.
+		if refusal := compareEpochs(p.asked.CurrentLeaderEpoch, r.epochs.Current()); refusal != errcode.None {
+			f.fetcher.close(p.ref)
+			f.fail(p, refusal)
+			return
+		}
+		f.positions.served(p.name, span{p.topic.ID, p.offset, p.offset})
 	} else if time.Since(r.checked) >= recheckEvery {
 		bounds, err := f.offsets(ctx, p.topic, p.ref.Shard)
 		if err != nil {
-			f.fail(p, fetchError(err))
+			f.failWith(p, err)
 			return
 		}
 		r.earliest, r.checked = bounds.Earliest, time.Now()
+		r.epochs.Scale = f.srv.scale(p.topic) // the last broker may have been upgraded
 	}
 	p.reader, r.fetch, r.used, r.limit = r, f.fetcher.fetches, time.Now(), limit
 	f.backlog = f.backlog || r.mark > p.offset
 	r.sub.setLimit(f.readAhead)
 }
 
-// fetchError avoids the codes that consumers do not expect in a fetch and would treat as fatal.
-func fetchError(err error) int16 {
-	code := partitionError(err).Code
-	if code == errcode.RequestTimedOut || code == errcode.PolicyViolation {
-		return errcode.NotLeaderOrFollower
-	}
-	return code
-}
+// fetchError returns the code for a failed read, which restrictCodes fits to the response.
+func fetchError(err error) int16 { return partitionError(err).Code }
 
 // collect adds the records that have arrived for one partition.
 func (f *fetching) collect(ctx context.Context, p *fetchPart) {
@@ -258,17 +345,21 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 		return others+own == 0 || others+own+size <= f.limit && (own == 0 || own+size <= p.limit)
 	})
 	if p.size() == 0 && r.next > p.offset {
-		buf := p.records.grow(0)
-		*buf = records.AppendHole(*buf, r.next)
+		r.appendHole(&p.records)
 	}
+	p.next = r.next
 	f.size, f.full = others+p.size(), f.full || full
 	mark := int64(max(r.mark, r.next))
 	p.out.HighWatermark, p.out.LastStableOffset, p.out.LogStartOffset = mark, mark, int64(r.earliest)
 	if err == nil {
+		if r.atLoss() {
+			f.meetLoss(p)
+		}
 		return
 	}
 	f.fetcher.close(p.ref)
-	switch p.reader = nil; {
+	p.reader = nil
+	switch {
 	case p.size() > 0: // the next fetch meets the error again
 		f.full = true
 	case !errors.Is(err, errReopen):
@@ -280,4 +371,24 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 		p.reopened = true
 		f.attach(ctx, p)
 	}
+}
+
+// meetLoss fails or passes a partition whose next offsets are lost; see lossNotice.
+func (f *fetching) meetLoss(p *fetchPart) {
+	r := p.reader
+	if p.size() > 0 { // a response has either records or an error
+		f.full = true
+		return
+	}
+	notice := f.lossNotice(loss{p.ref, r.lostUntil})
+	if notice == errcode.None {
+		r.passLoss()
+		signal(f.fetcher.wake) // the records after it may have arrived already
+		return
+	}
+	if notice == errcode.CorruptMessage { // the response has no field for the range
+		f.srv.report("a Kafka consumer reached lost records; it gets an error, and continues after them if it retries",
+			"log", p.topic.FullName(), "shard", p.ref.Shard, "from", r.next, "next", r.lostUntil)
+	}
+	f.fail(p, notice)
 }

@@ -110,6 +110,7 @@ type Server struct {
 	groups     *groupShards
 	transcoder *records.Transcoder
 	metrics    *metrics
+	abandoned  abandonedLosses
 
 	requestBytes, transcodeBytes *semaphore.Weighted
 	fetchBytes                   *fetchMemory

@@ -138,6 +138,7 @@ func (v *topicView) describe(t topic) kmsg.MetadataResponseTopic {
 func (v *topicView) describePartition(t topic, partition int32) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition, p.Leader, p.ErrorCode = partition, -1, errcode.LeaderNotAvailable
+	p.LeaderEpoch = v.conn.srv.leaderEpoch(t, partition)
 	leader := t.routes[partition].Leader
 	if b, ok := v.catalog.broker(leader); ok {
 		p.Leader, p.ErrorCode = b.id, errcode.None

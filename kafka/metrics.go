@@ -26,7 +26,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "margay_kafka_connections_refused_total", Help: "Kafka connections closed because of a limit, a failed login or a bad request.",
 		}, []string{"reason"}),
 		skipped: f.NewCounter(prometheus.CounterOpts{
-			Name: "margay_kafka_skipped_offsets_total", Help: "Lost or unreadable offsets that Kafka consumers passed without notice.",
+			Name: "margay_kafka_skipped_offsets_total", Help: "Lost or unreadable offsets that Kafka consumers passed.",
 		}),
 	}
 }

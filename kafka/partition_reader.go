@@ -10,9 +10,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/kafka/internal/epoch"
 	"margay.dev/kafka/internal/records"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -24,6 +26,7 @@ var errReopen = errors.New("the subscription has ended")
 type partitionReader struct {
 	sub     *subscription
 	skipped prometheus.Counter
+	epochs  epoch.History
 	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
 	keepsAll bool
 	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
@@ -35,6 +38,9 @@ type partitionReader struct {
 	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
 	sent, next     uint64
 	earliest, mark uint64
+	// lostUntil is the end of the lost offsets that follow the converted records, or zero. The reader
+	// stops before them until passLoss.
+	lostUntil uint64
 
 	limit    int       // of the partition's bytes in the last fetch
 	prepared *prepared // nil if nothing is converted in advance
@@ -58,13 +64,21 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 	if err != nil {
 		return nil, err
 	}
+	epochs, err := c.srv.history(ctx, t, shard)
+	if err != nil {
+		return nil, err
+	}
 	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
 	sub, err := c.native.subscribe(ctx, request, c.srv.fetchBytes, c.fetcher.wake)
 	if err != nil {
 		return nil, err
 	}
+	if !epochs.EndsWith(sub.started.Generation) {
+		sub.close()
+		return nil, code.New(code.NotLeader, "the shard began another generation")
+	}
 	return &partitionReader{
-		sub: sub, skipped: c.srv.metrics.skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.compacted(),
+		sub: sub, epochs: epochs, skipped: c.srv.metrics.skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.compacted(),
 		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.started.Latest,
 	}, nil
 }
@@ -114,15 +128,18 @@ func (r *partitionReader) read(out *pooledBytes, fits func(size int) bool) (full
 		}
 		r.sub.memory.add(-p.records.size())
 		out.take(&p.records)
-		if r.sent, r.next, r.prepared = p.sent, p.next, nil; p.err != nil {
+		r.sent, r.next, r.prepared = p.sent, p.next, nil
+		if p.err != nil {
 			return false, p.err
 		}
 	}
-	for {
-		for len(r.rest) > 0 {
-			if fit, err := r.readBatch(out, fits); err != nil || !fit {
+	for r.lostUntil == 0 {
+		if len(r.rest) > 0 {
+			fit, err := r.readBatch(out, fits)
+			if err != nil || !fit {
 				return !fit, err
 			}
+			continue
 		}
 		r.batches.Reset(nil)
 		r.slices.Reset(nil)
@@ -138,6 +155,7 @@ func (r *partitionReader) read(out *pooledBytes, fits func(size int) bool) (full
 			return false, err
 		}
 	}
+	return false, nil
 }
 
 // begin applies the current frame, and leaves its records in rest.
@@ -158,25 +176,52 @@ func (r *partitionReader) begin() (err error) {
 		r.next, r.mark = max(r.next, f.Next), max(r.mark, f.Mark)
 	case wire.TypeGap:
 		var f wire.Gap
-		if err = wire.ParseFrame(h, &f, body); f.Reason == wire.GapRetention && r.keepsAll {
-			return errReopen // which reports that the offset is out of range
+		if err = wire.ParseFrame(h, &f, body); err == nil {
+			err = r.meetGap(&f)
 		}
-		if f.Reason == wire.GapRetention && r.compacted {
-			r.next = max(r.next, f.To)
-		}
-		r.skip(f.From, f.To)
 	default:
 		err = fmt.Errorf("read subscription: unexpected frame %s", h.Type)
 	}
 	return err
 }
 
-// skip passes offsets that are lost. Kafka's protocol cannot report them.
-func (r *partitionReader) skip(from, to uint64) {
-	if from = max(from, r.next); to > from {
-		r.skipped.Add(float64(to - from))
-		r.next = to
+func (r *partitionReader) meetGap(gap *wire.Gap) error {
+	switch {
+	case gap.To <= r.next:
+	case gap.Reason == wire.GapDropped: // the log still has them
+		return errReopen
+	case gap.Reason != wire.GapRetention:
+		r.lostUntil = gap.To
+	case r.keepsAll:
+		return errReopen // which reports that the offset is out of range
+	case r.compacted:
+		r.next = gap.To
+	default: // a queue has deleted messages, as compaction would
+		r.pass(gap.To)
 	}
+	return nil
+}
+
+// atLoss reports whether the consumer has every record before the lost offsets.
+func (r *partitionReader) atLoss() bool { return r.lostUntil != 0 && r.prepared == nil }
+
+// passLoss continues after the lost offsets.
+func (r *partitionReader) passLoss() {
+	r.pass(r.lostUntil)
+	r.lostUntil = 0
+}
+
+func (r *partitionReader) pass(until uint64) {
+	r.skipped.Add(float64(until - r.next))
+	r.next = until
+}
+
+// appendHole appends a batch without records that moves the consumer to the reader's position.
+func (r *partitionReader) appendHole(out *pooledBytes) {
+	start := out.size()
+	buf := out.grow(0)
+	*buf = records.AppendHole(*buf, r.next)
+	records.SetLeaderEpoch((*buf)[start:], r.epochs.At(r.next-1))
 }
 
 // readBatch appends the first batch or slice of rest, if it fits.
@@ -184,14 +229,15 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 	const perRecord = 16 // more than Kafka's encoding adds to a record without headers
 	var source records.Source
 	var stored, size int
-	var base, end uint64
+	var generation, end uint64
 	if r.current.header.Type == wire.TypeDeliver {
 		b, err := batch.CheckStored(r.rest)
 		if err != nil {
 			return true, err
 		}
 		r.batches.Reset(b)
-		source, stored, size, base, end = &r.batches, len(b), len(b)+perRecord*b.Count(), b.BaseOffset(), b.NextOffset()
+		source, stored, size = &r.batches, len(b), len(b)+perRecord*b.Count()
+		generation, end = b.Generation(), b.NextOffset()
 		if b.Compressed() {
 			size += b.PlainSize()
 		}
@@ -201,18 +247,25 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 			return true, err
 		}
 		r.slices.Reset(s)
-		source, stored, size, base, end = &r.slices, len(s), len(s)+perRecord*s.Count(), s.BaseOffset(), s.NextOffset()
+		source, stored, size = &r.slices, len(s), len(s)+perRecord*s.Count()
+		generation, end = s.Generation(), s.NextOffset()
 	}
 	if !fits(size) {
 		return false, nil
 	}
+	r.rest = r.rest[stored:]
+	start := out.size()
 	buf := out.grow(size)
 	var sent uint64
-	if *buf, sent, err = records.Append(*buf, source, r.next); err != nil {
-		r.skip(base, end) // a native producer compressed it wrongly, so no retry can read it
-	} else if sent > r.next {
+	*buf, sent, err = records.Append(*buf, source, r.next)
+	if err != nil { // a native producer compressed it wrongly, so no retry can read it
+		return true, r.meetGap(&wire.Gap{To: end, Reason: wire.GapUnreadable})
+	}
+	// A relocated record keeps its generation, so epochs rise with the offsets.
+	records.SetLeaderEpoch((*buf)[start:], r.epochs.Of(generation))
+	if sent > r.next {
 		r.sent = sent
 	}
-	r.rest, r.next = r.rest[stored:], max(r.next, end)
+	r.next = max(r.next, end)
 	return true, nil
 }

@@ -173,6 +173,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 		}
 		response := handle(c, ctx, decoded)
 		response.SetVersion(decoded.GetVersion())
+		restrictCodes(response)
 		return response
 	})
 	return nil

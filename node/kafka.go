@@ -15,6 +15,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/kafka"
 	"margay.dev/router"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
@@ -41,7 +42,8 @@ type kafkaListener struct {
 	server  *kafka.Server
 }
 
-// kafkaBroker implements [kafka.Broker]. The node creates its broker after the listeners.
+// kafkaBroker implements [kafka.Broker] and [kafka.Historian]. The node creates its broker after the
+// listeners.
 type kafkaBroker struct {
 	*session.MemoryListener
 	node *node
@@ -57,6 +59,15 @@ func (b kafkaBroker) Verify(text string) (*token.Claims, error) {
 
 func (b kafkaBroker) ShardBytes(ctx context.Context, shard control.ShardRef) (int64, error) {
 	return b.node.broker.ShardBytes(ctx, shard)
+}
+
+func (b kafkaBroker) Generations(ctx context.Context, shard control.ShardRef) ([]batch.GenerationStart, error) {
+	return b.node.broker.Generations(ctx, shard)
+}
+
+func (b kafkaBroker) Standalone() bool {
+	_, single := b.node.role.(*standalone)
+	return single
 }
 
 // kafkaGroups implements [kafka.Groups].

@@ -18,6 +18,7 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/controlplane/identity"
+	"margay.dev/kafka"
 	"margay.dev/node/faults"
 	"margay.dev/node/internal/agent"
 	"margay.dev/storage"
@@ -134,7 +135,7 @@ func (m *member) wildcardHost() string {
 
 func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) (err error) {
 	n := m.node
-	incarnation, err := host.NewIncarnation(n.dir, randomHex(8))
+	incarnation, err := host.NewIncarnation(n.dir, kafka.EpochsPrefix+randomHex(8))
 	if err != nil {
 		return err
 	}

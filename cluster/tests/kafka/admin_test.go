@@ -76,6 +76,7 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	expectCode(t, "fetch", c.fetch("t", 0, patience).ErrorCode, nil)
 	byID := &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: created.TopicID}}}
 	expectCode(t, "delete", c.call(6, byID).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode, nil)
+	expectCode(t, "fetch at a position in the deleted log", c.fetch("t", 1, patience).ErrorCode, kerr.OffsetOutOfRange)
 	expectCode(t, "fetch after deleting", c.fetch("t", 1, patience).ErrorCode, kerr.UnknownTopicOrPartition)
 	expectCode(t, "create again", create(r).ErrorCode, nil)
 	expectCode(t, "delete the old id", c.call(6, byID).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode, kerr.UnknownTopicID)
