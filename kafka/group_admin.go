@@ -58,9 +58,9 @@ func forEachGroup[G, R any](groups []G, serve func(G) R) []R {
 // groupOperations returns the ACL operations that the user has on every group, as a bit set. The user
 // must be allowed to describe groups.
 func (u *user) groupOperations() int32 {
-	operations := int32(1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDelete)
+	operations := operationBits(kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
 	if u.mayUseGroups(token.Subscribe) {
-		operations |= 1 << kmsg.ACLOperationRead
+		operations |= operationBits(kmsg.ACLOperationRead)
 	}
 	return operations
 }

@@ -69,7 +69,7 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 			default:
 				o := groupstore.Offset{
 					Topic: t.name, Offset: p.Offset, Metadata: strings.ToValidUTF8(metadata, "?"), Time: now, Catalog: t.Version,
-					Retention: offsetRetention(r.RetentionTimeMillis),
+					Generation: t.routes[p.Partition].Generation, Retention: offsetRetention(r.RetentionTimeMillis),
 				}
 				if p.LeaderEpoch >= 0 {
 					o.LeaderEpoch = new(p.LeaderEpoch)
@@ -140,6 +140,9 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 	shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
 	if code == errcode.None {
 		offsets, code = shard.Offsets(ctx, name)
+	}
+	if code == errcode.None && !all { // only tools ask for all, and they must not depend on the leaders
+		offsets, code = c.rewind(ctx, shard, name, offsets, asked)
 	}
 	routes := c.srv.cfg.Broker.Routes().Load()
 	for p, o := range offsets {

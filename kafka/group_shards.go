@@ -111,7 +111,7 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 		}
 		if next.term != (term{}) {
 			store := groupstore.Store{Log: batch.LogID(next.log), Call: g.call, Limits: g.srv.cfg.Limits}
-			next.Shard = coordinator.Start(ctx, store, uint32(i), g.srv.report)
+			next.Shard = coordinator.Start(ctx, store, uint32(i), g.history, g.srv.report)
 		}
 		g.mu.Lock()
 		close(g.changed)

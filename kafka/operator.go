@@ -273,7 +273,9 @@ func (o *Operator) toReset(ctx context.Context, g *groupstore.Group, r control.K
 		}
 		for shard := range uint32(len(info.Shards)) {
 			if r.Shard == nil || *r.Shard == shard {
-				offsets[groupstore.Partition{Log: info.Log, Shard: shard}] = groupstore.Offset{Topic: topicName, Time: now, Catalog: info.MapVersion}
+				offsets[groupstore.Partition{Log: info.Log, Shard: shard}] = groupstore.Offset{
+					Topic: topicName, Time: now, Catalog: info.MapVersion, Generation: info.Shards[shard].Generation,
+				}
 			}
 		}
 	}

@@ -45,6 +45,8 @@ type groupClient struct {
 	// member and generation are sent with heartbeats and commits.
 	member     string
 	generation int32
+	// assignment is what join assigns to the member.
+	assignment []byte
 }
 
 func (s *server) group(name string, opts ...kgo.Opt) *groupClient {
@@ -93,7 +95,10 @@ func (g *groupClient) join(topics ...string) {
 			r.MemberID = ""
 		}
 		g.member, g.generation = joined.MemberID, joined.Generation
-		return joined.ErrorCode == 0 && ask[*kmsg.SyncGroupResponse](g, &kmsg.SyncGroupRequest{Group: g.name, MemberID: g.member, Generation: g.generation}).ErrorCode == 0
+		sync := &kmsg.SyncGroupRequest{Group: g.name, MemberID: g.member, Generation: g.generation, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+			{MemberID: g.member, MemberAssignment: g.assignment},
+		}}
+		return joined.ErrorCode == 0 && ask[*kmsg.SyncGroupResponse](g, sync).ErrorCode == 0
 	})
 }
 

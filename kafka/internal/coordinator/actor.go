@@ -108,6 +108,9 @@ func (a *actor) load(ctx context.Context) (err error) {
 	var members groupstore.Membership
 	a.offsets = map[groupstore.Partition]groupstore.Offset{}
 	if a.exists = a.stored.Fence != (groupstore.Fence{}); a.exists {
+		if err := a.dropMembersAfterRollback(ctx); err != nil {
+			return err
+		}
 		if err := a.write(ctx, groupstore.Change{Summary: a.stored.Summary}); err != nil {
 			return err
 		}
@@ -122,6 +125,25 @@ func (a *actor) load(ctx context.Context) (err error) {
 	return nil
 }
 
+// dropMembersAfterRollback empties a group whose shard was rolled back since its last write. It must be
+// the first write, because any write hides the rollback from the next coordinator.
+func (a *actor) dropMembersAfterRollback(ctx context.Context) error {
+	if a.stored.Summary.Members == 0 || !group.RolledBack(group.Era(a.stored.Fence.Generation), group.Era(a.stored.Leader)) {
+		return nil
+	}
+	old, _, err := a.shard.store.Load(ctx, a.name)
+	if err != nil {
+		return err
+	}
+	empty := groupstore.Membership{Generation: old.Generation + 1, ProtocolType: old.ProtocolType}
+	summary := a.stored.Summary
+	summary.State, summary.Members = group.Empty, 0
+	return a.write(ctx, groupstore.Change{Summary: summary, Membership: &empty})
+}
+
+// history implements [group.Histories].
+func (a *actor) history(topic string) (group.History, bool) { return a.shard.history(a.name, topic) }
+
 // step serves the waiting requests and the timeouts. The requests come first, because a heartbeat
 // may have waited for the previous write.
 func (a *actor) step(ctx context.Context) error {
@@ -130,6 +152,8 @@ func (a *actor) step(ctx context.Context) error {
 	a.queue = nil
 	a.shard.mu.Unlock()
 	a.now, a.changed = time.Now(), map[groupstore.Partition]*groupstore.Offset{}
+	// A commit has resolved its topics by now, so the histories are at least as recent as its logs.
+	a.core.Follow(a.now, a.history)
 	for _, request := range requests {
 		request(a)
 	}

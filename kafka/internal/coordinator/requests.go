@@ -44,6 +44,9 @@ func (s *Shard) Sync(ctx context.Context, n groupstore.Name, r group.SyncRequest
 	result, failure := call(ctx, s, n, func(a *actor, respond func(group.SyncResult)) {
 		a.account()
 		a.core.Sync(a.now, r, respond)
+		if len(r.Assignments) > 0 { // the histories are stored before any member has a position
+			a.core.Follow(a.now, a.history)
+		}
 	})
 	result.Code = cmp.Or(failure, result.Code)
 	return result
@@ -68,6 +71,9 @@ func (s *Shard) Leave(ctx context.Context, n groupstore.Name, members []group.Id
 // Commit stores offsets. It creates the group if necessary.
 func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identity, offsets Offsets) int16 {
 	return callForCode(ctx, s, n, func(a *actor) int16 {
+		for _, o := range offsets {
+			a.core.FollowRevoked(a.now, who, o.Topic, a.history)
+		}
 		if code := a.core.MayCommit(a.now, who); code != errcode.None || len(offsets) == 0 {
 			return code
 		}
@@ -92,6 +98,31 @@ func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identit
 // Offsets returns all committed offsets of a group.
 func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, int16) {
 	return call(ctx, s, n, func(a *actor, respond func(Offsets)) { respond(maps.Clone(a.offsets)) })
+}
+
+// Rewind is the result of checking a committed offset against a shard that was rolled back.
+type Rewind struct {
+	From       groupstore.Offset
+	To         int64  // at most From.Offset
+	Generation uint64 // of the shard, for which To is valid
+}
+
+// Rewind replaces offsets unless they have been committed again, and returns all offsets of the group.
+func (s *Shard) Rewind(ctx context.Context, n groupstore.Name, rewinds map[groupstore.Partition]Rewind) (Offsets, int16) {
+	return call(ctx, s, n, func(a *actor, respond func(Offsets)) {
+		for p, r := range rewinds {
+			o, ok := a.offsets[p]
+			if !ok || o.Offset != r.From.Offset || o.Generation != r.From.Generation {
+				continue
+			}
+			if r.To != o.Offset {
+				o.LeaderEpoch = nil // it is that of a lost record
+			}
+			o.Offset, o.Generation = r.To, r.Generation
+			a.setOffset(p, &o)
+		}
+		respond(maps.Clone(a.offsets))
+	})
 }
 
 // Description is a group's state and its current members.

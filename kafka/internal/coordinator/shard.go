@@ -10,6 +10,9 @@
 //  3. Responses wait until the changes that they depend on are committed, including the membership.
 //  4. Before it responds from memory, the coordinator reads the fence key. That checks the leader's
 //     lease, and reveals writes by others, such as an operator who resets offsets.
+//
+// Members outlive a failover, but not a rollback of the group's shard or the end of a topic's
+// [group.History]. Their positions may then be beyond records that they have never seen.
 package coordinator
 
 import (
@@ -20,6 +23,7 @@ import (
 	"time"
 
 	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire/code"
 )
@@ -39,11 +43,16 @@ const (
 	ageStep = time.Hour
 )
 
+// Histories returns the current history of a topic in a group's namespace, or false if the topic is
+// not known to exist. It must not block.
+type Histories func(n groupstore.Name, topic string) (group.History, bool)
+
 // Shard coordinates the groups of one shard during one generation of it. Its methods are safe for
 // concurrent use, and return Kafka's error codes.
 type Shard struct {
 	store   groupstore.Store
 	index   uint32
+	history Histories
 	warn    func(msg string, args ...any)
 	launch  func(*actor) // runs it until the shard stops
 	stopped <-chan struct{}
@@ -58,8 +67,8 @@ type Shard struct {
 
 // Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
 // The caller must call [Shard.Close].
-func Start(ctx context.Context, store groupstore.Store, index uint32, warn func(msg string, args ...any)) *Shard {
-	s := &Shard{store: store, index: index, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+func Start(ctx context.Context, store groupstore.Store, index uint32, history Histories, warn func(msg string, args ...any)) *Shard {
+	s := &Shard{store: store, index: index, history: history, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
 	ctx, s.stop = context.WithCancel(ctx)
 	s.stopped, s.launch = ctx.Done(), func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
 	s.running.Go(func() { s.maintain(ctx) })

@@ -31,19 +31,21 @@ type rig struct {
 	*Shard
 	t     *testing.T
 	cache *cache
+	// topics holds the existing topics. The cache's lock guards it.
+	topics map[string]group.History
 }
 
 func withRig(t *testing.T, f func(*rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, cache: &cache{keys: map[string]wire.Entry{}, generation: 1}}
+		r := &rig{t: t, cache: &cache{keys: map[string]wire.Entry{}, generation: 1}, topics: map[string]group.History{}}
 		r.Shard = r.start()
 		f(r)
 	})
 }
 
 func (r *rig) start() *Shard {
-	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), func(string, ...any) {})
+	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.history, func(string, ...any) {})
 	r.t.Cleanup(s.Close)
 	synctest.Wait()
 	return s

@@ -14,6 +14,7 @@
 package group
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -45,6 +46,7 @@ type Group struct {
 	byID                           map[string]*member
 	offered                        map[string]time.Time // ids that may join, with their expiry
 	bytes                          int                  // see Member.size
+	histories                      map[string]History   // by assigned topic; zero until it is known
 
 	deadline time.Time // of the current step of a rebalance
 	notUntil time.Time // the first rebalance waits until then for more members; otherwise zero
@@ -80,6 +82,7 @@ func Restore(now time.Time, m Membership) *Group {
 		g.state = Stable
 		g.renew(now, g.add(stored))
 	}
+	g.restoreHistories(m)
 	if m.Incomplete && g.state == Stable {
 		g.prepare(now)
 	}
@@ -114,7 +117,10 @@ func (g *Group) Unsaved() *Membership {
 	}
 	g.unsaved = false
 	m := g.saved
-	m.Members = slices.Clone(m.Members)
+	m.Members, m.Histories = slices.Clone(m.Members), nil
+	if len(g.histories) > 0 {
+		m.Histories = maps.Clone(g.histories)
+	}
 	return &m
 }
 

@@ -24,6 +24,8 @@ type Membership struct {
 	Members      []Member `json:"members,omitempty"`
 	// Incomplete is set if a member has left, so that the others must join again.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Histories holds, by topic, what the members' positions refer to. Only [Group.Unsaved] sets it.
+	Histories map[string]History `json:"histories,omitempty"`
 }
 
 // Member is one client in a group. Its slices are never modified in place.

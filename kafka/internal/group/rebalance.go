@@ -208,6 +208,7 @@ func (g *Group) rebalance(now time.Time) {
 	case len(g.members) == 0:
 		g.generation++
 		g.state, g.protocol, g.leader = Empty, "", ""
+		clear(g.histories)
 		g.save()
 		return
 	case first < 0: // only static members remain, until they return or their sessions end
@@ -296,12 +297,14 @@ func (g *Group) assign(now time.Time, leader *member, assignments map[string][]b
 	for _, m := range g.members {
 		growth += base64Size(assignments[m.ID]) - base64Size(m.Assignment)
 	}
-	if growth > 0 && g.bytes+growth > g.Limits.Bytes {
+	// The histories have a limit of their own, which is as large.
+	histories := g.nextHistories(assignments)
+	if growth > 0 && g.bytes+growth > g.Limits.Bytes || historyBytes(histories) > max(g.Limits.Bytes, historyBytes(g.histories)) {
 		leader.refuse(errcode.GroupMaxSizeReached)
 		g.prepare(now)
 		return
 	}
-	g.state, g.bytes = Stable, g.bytes+growth
+	g.state, g.bytes, g.histories = Stable, g.bytes+growth, histories
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(assignments[m.ID])
 		if respond := m.syncing; respond != nil {

@@ -92,6 +92,9 @@ type Offset struct {
 	// Catalog is a version of the catalog that has the log, or zero. A coordinator with an older
 	// catalog cannot tell which log a topic's name means.
 	Catalog uint64 `json:"catalog,omitempty"`
+	// Generation is that of the shard at the commit, or zero. It shows whether the shard has been
+	// rolled back since.
+	Generation uint64 `json:"generation,omitempty"`
 	// LeaderEpoch is the epoch that the client committed with the offset, or nil.
 	LeaderEpoch *int32 `json:"leader_epoch,omitempty"`
 	// Retention is the idle time of the group after which the offset expires; zero for the default.
