@@ -207,7 +207,8 @@ func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch,
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	if !l.memory && l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) {
+	if !l.memory && l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
+		!l.host.mayUseReserve(l.ref, followerFloor) {
 		return storage.ErrFull
 	}
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage

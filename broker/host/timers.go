@@ -102,6 +102,9 @@ func (r *retention) checkSpace() {
 	if s.lead != nil && !s.cfg.Memory && s.lead.followersFull(full && !r.justDropped()) {
 		full = true
 	}
+	if full && s.host.mayUseReserve(s.Ref, leaderFloor) {
+		full = false
+	}
 	if full == r.full {
 		if full {
 			r.spaceAt = s.host.cfg.Clock().Add(spaceInterval)
