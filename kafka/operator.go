@@ -8,10 +8,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
@@ -20,9 +17,6 @@ import (
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
-
-// concurrentGroups is how many groups an operator reads at once from each coordinator.
-const concurrentGroups = 4
 
 // Operator reads and changes consumer groups from outside the brokers, over the native protocol. It
 // serves one request of a user: it remembers routes and offsets, and must be closed.
@@ -51,48 +45,6 @@ func (o *Operator) store(ctx context.Context) (groupstore.Store, error) {
 	return groupstore.Store{Log: info.Log, Call: func(ctx context.Context, shard uint32, request, response wire.Frame) error {
 		return o.call(ctx, control.KafkaGroupsLog, shard, request, response)
 	}}, nil
-}
-
-// Groups returns the groups of the namespaces that match accepts, by tenant, namespace and name. If it
-// also returns an error, some are missing.
-func (o *Operator) Groups(ctx context.Context, match func(tenant, namespace string) bool) (all []control.KafkaGroup, err error) {
-	store, err := o.store(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var mu sync.Mutex
-	var shards errgroup.Group
-	for shard := range uint32(control.KafkaGroupsShards) {
-		shards.Go(func() error {
-			listed, listErr := store.List(ctx, shard, "", "")
-			var reads errgroup.Group
-			reads.SetLimit(concurrentGroups)
-			for _, l := range listed {
-				if !match(l.Name.Tenant, l.Name.Namespace) {
-					continue
-				}
-				reads.Go(func() error {
-					g, err := store.Read(ctx, l.Name)
-					if errors.Is(err, code.NotFound) { // deleted meanwhile
-						return nil
-					} else if err != nil {
-						return err
-					}
-					doc := o.describe(ctx, g)
-					mu.Lock()
-					defer mu.Unlock()
-					all = append(all, doc)
-					return nil
-				})
-			}
-			return cmp.Or(reads.Wait(), listErr)
-		})
-	}
-	err = shards.Wait()
-	slices.SortFunc(all, func(a, b control.KafkaGroup) int {
-		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
-	})
-	return all, err
 }
 
 func (o *Operator) read(ctx context.Context, tenant, namespace, name string) (groupstore.Store, *groupstore.Group, error) {
@@ -162,18 +114,54 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 		}
 	}
 	for p, row := range rows {
-		row.Log, row.Shard = storedName(row.Topic), p.Shard
-		if bounds, err := o.boundsOf(ctx, logOf(g, row.Topic), p); err == nil {
-			if row.Latest = new(int64(bounds.Latest)); row.Offset != nil {
-				row.Lag = new(max(*row.Latest-max(*row.Offset, int64(bounds.Earliest)), 0))
+		doc.Offsets = append(doc.Offsets, o.measure(ctx, g, p, row))
+	}
+	doc.Unassigned = o.unassigned(ctx, g, rows)
+	byShard := func(a, b control.KafkaOffset) int {
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+	}
+	slices.SortFunc(doc.Offsets, byShard)
+	slices.SortFunc(doc.Unassigned, byShard)
+	return doc
+}
+
+// measure completes a row with the bounds of its partition, if the leader responds.
+func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstore.Partition, row control.KafkaOffset) control.KafkaOffset {
+	row.Log, row.Shard = storedName(row.Topic), p.Shard
+	bounds, err := o.boundsOf(ctx, logOf(g, row.Topic), p)
+	if err != nil {
+		return row
+	}
+	earliest, latest := int64(bounds.Earliest), int64(bounds.Latest)
+	row.Latest = &latest
+	if row.Offset == nil {
+		row.Uncommitted = latest - earliest
+	} else {
+		row.Lag = new(max(latest-max(*row.Offset, earliest), 0))
+	}
+	return row
+}
+
+// unassigned returns a row for each other partition of the topics in rows. A consumer that starts again
+// may get them all.
+func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map[groupstore.Partition]control.KafkaOffset) (others []control.KafkaOffset) {
+	topics := map[string]bool{}
+	for _, row := range rows {
+		topics[row.Topic] = true
+	}
+	for topicName := range topics {
+		info, err := o.lookup(ctx, logOf(g, topicName))
+		if err != nil { // the rows of the topic have no bounds either, which shows the failure
+			continue
+		}
+		for shard := range uint32(len(info.Shards)) {
+			p := groupstore.Partition{Log: info.Log, Shard: shard}
+			if _, listed := rows[p]; !listed {
+				others = append(others, o.measure(ctx, g, p, control.KafkaOffset{Topic: topicName}))
 			}
 		}
-		doc.Offsets = append(doc.Offsets, row)
 	}
-	slices.SortFunc(doc.Offsets, func(a, b control.KafkaOffset) int {
-		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
-	})
-	return doc
+	return others
 }
 
 // addAssigned notes a member in the rows of its partitions. Its assignment comes from a client.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -17,15 +16,12 @@ import (
 	"margay.dev/wire/token"
 )
 
-// pageRows ends a page of Kafka groups early, once it has this many members and offsets.
-const pageRows = 5000
-
 // KafkaPlane is a [DataPlane] that also reaches the consumer groups of Kafka clients.
 type KafkaPlane interface {
 	OpenKafkaGroups(b Brokers) KafkaGroups
 }
 
-// KafkaGroups serves one request about Kafka groups. It does not set a group's Lag and Incomplete.
+// KafkaGroups serves one request about Kafka groups. It does not set a group's totals.
 // Reset and Delete call allow with the full name of each affected log, and stop at its error.
 type KafkaGroups interface {
 	// Groups returns the groups in order. If it also returns an error, some are missing.
@@ -47,11 +43,6 @@ type KafkaNamespaceInput struct {
 type KafkaGroupInput struct {
 	KafkaNamespaceInput
 	Group string `path:"group" doc:"The group.id of Kafka clients" example:"billing"`
-}
-
-type kafkaGroupsInput struct {
-	KafkaNamespaceInput
-	PageInput
 }
 
 type kafkaResetInput struct {
@@ -138,14 +129,16 @@ func (k kafkaRoutes) groups(ctx context.Context, match func(tenant, namespace st
 
 // sumOffsets removes the offsets in logs that are not visible, and sums the rest.
 func sumOffsets(g *control.KafkaGroup, visible func(log string) bool) {
-	g.Offsets = slices.DeleteFunc(g.Offsets, func(o control.KafkaOffset) bool {
-		return !visible(control.FullName(g.Tenant, g.Namespace, o.Log))
-	})
-	for _, o := range g.Offsets {
-		if g.Incomplete = g.Incomplete || o.Latest == nil; o.Lag != nil {
+	hidden := func(o control.KafkaOffset) bool { return !visible(control.FullName(g.Tenant, g.Namespace, o.Log)) }
+	g.Offsets, g.Unassigned = slices.DeleteFunc(g.Offsets, hidden), slices.DeleteFunc(g.Unassigned, hidden)
+	for _, o := range slices.Concat(g.Offsets, g.Unassigned) {
+		g.Incomplete = g.Incomplete || o.Latest == nil
+		g.Uncommitted += o.Uncommitted
+		if o.Lag != nil {
 			g.Lag += *o.Lag
 		}
 	}
+	g.LagIsLowerBound = g.Incomplete || g.Uncommitted > 0
 }
 
 func maySeeOffsets(ctx context.Context) func(log string) bool {
@@ -163,24 +156,6 @@ func mayChangeOffsets(ctx context.Context) func(log string) error {
 		}
 		return nil
 	}
-}
-
-func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[control.KafkaGroupPage], error) {
-	all, complete := k.groups(ctx, func(tenant, namespace string) bool { return tenant == in.Tenant && namespace == in.Namespace }, maySeeOffsets(ctx))
-	page, err := pageOf(all, in.PageInput)
-	if err != nil {
-		return nil, k.fail(ctx, err)
-	}
-	rows := 0
-	for i, g := range page.Items {
-		if rows >= pageRows {
-			start, _ := strconv.Atoi(in.Cursor) // pageOf has checked it; empty means 0
-			page.Items, page.Next = page.Items[:i], strconv.Itoa(start+i)
-			break
-		}
-		rows += len(g.Members) + len(g.Offsets)
-	}
-	return respond(control.KafkaGroupPage{Matches: page, Incomplete: !complete}, nil)
 }
 
 // onGroup runs an operation on one group, and returns what the caller may see of its result.

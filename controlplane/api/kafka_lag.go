@@ -20,8 +20,10 @@ const namedSeries = 1000
 
 // lagByLog sums a group's offsets for each log. It does not set Preset and MeasuredAt.
 func lagByLog(g *control.KafkaGroup) (all []control.ConsumerLag) {
-	for i, o := range g.Offsets {
-		if i == 0 || o.Log != g.Offsets[i-1].Log {
+	rows := slices.Concat(g.Offsets, g.Unassigned)
+	slices.SortStableFunc(rows, func(a, b control.KafkaOffset) int { return cmp.Compare(a.Log, b.Log) })
+	for i, o := range rows {
+		if i == 0 || o.Log != rows[i-1].Log {
 			all = append(all, control.ConsumerLag{
 				Log: control.FullName(g.Tenant, g.Namespace, o.Log), Name: g.Name, Kind: control.ConsumerKafka,
 				Measurement: control.Measurement{State: control.UsageCurrent},
@@ -36,6 +38,8 @@ func lagByLog(g *control.KafkaGroup) (all []control.ConsumerLag) {
 		} else if o.Lag != nil {
 			sum.Lag += *o.Lag
 		}
+		sum.Uncommitted += o.Uncommitted
+		sum.LagIsLowerBound = sum.LagIsLowerBound || o.Latest == nil || o.Uncommitted > 0
 	}
 	return all
 }
@@ -88,13 +92,14 @@ type series struct {
 }
 
 func collectKafkaGroups(to chan<- prometheus.Metric, groups []control.KafkaGroup, complete bool) {
-	var members, lags []series
+	var members, lags, uncommitted []series
 	for i := range groups {
 		g := &groups[i]
 		complete = complete && !g.Incomplete
 		members = append(members, series{g.Tenant + "/" + g.Namespace, g.Name, float64(len(g.Members))})
 		for _, row := range lagByLog(g) {
 			lags = append(lags, series{row.Log, g.Name, float64(row.Lag)})
+			uncommitted = append(uncommitted, series{row.Log, g.Name, float64(row.Uncommitted)})
 		}
 	}
 	gauge := func(name, help string, value float64) {
@@ -105,6 +110,9 @@ func collectKafkaGroups(to chan<- prometheus.Metric, groups []control.KafkaGroup
 		map[bool]float64{true: 1}[complete])
 	collectBounded(to, prometheus.NewDesc("margay_kafka_group_members", "Members of a Kafka group.", []string{"namespace", "group"}, nil), members)
 	collectBounded(to, prometheus.NewDesc("margay_kafka_group_lag_records", "Retained offsets after a Kafka group's commits.", []string{"log", "group"}, nil), lags)
+	collectBounded(to, prometheus.NewDesc("margay_kafka_group_uncommitted_records",
+		"Retained offsets in the shards in which a Kafka group has no commit. Unless this is 0, its lag is a lower bound.",
+		[]string{"log", "group"}, nil), uncommitted)
 }
 
 // collectBounded sends the first series by name, and the sum of the rest with empty labels.

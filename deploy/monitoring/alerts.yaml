@@ -89,6 +89,17 @@ groups:
         annotations:
           summary: "Subscription {{ $labels.cursor }} of {{ $labels.log }} is {{ $value | humanize }} records behind"
           runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
+      - alert: MargayKafkaGroupLagging
+        # Records in shards without a commit count too, or a consumer that fails on its first record
+        # would go unnoticed. Each control plane reports every group. vector(0) is explained above.
+        expr: >-
+          max by (job, log, group) (margay_kafka_group_lag_records + margay_kafka_group_uncommitted_records)
+          > 100000 unless on (group) vector(0)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Kafka group {{ $labels.group }} of {{ $labels.log }} is up to {{ $value | humanize }} records behind"
+          runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
       - alert: MargayClockSkew
         expr: min by (job, node) (abs(margay_controlplane_broker_clock_skew_seconds)) > 0.5
         for: 10m

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -28,6 +29,10 @@ type KafkaGroup struct {
 	Incomplete   bool          `json:"incomplete,omitempty" doc:"Whether the lag of some shards is unknown, because they did not respond"`
 	Members      []KafkaMember `json:"members" doc:"As of the last completed rebalance"`
 	Offsets      []KafkaOffset `json:"offsets" doc:"In order of log and shard; only logs on which the token grants subscribe or manage"`
+
+	Unassigned      []KafkaOffset `json:"unassigned,omitempty" doc:"The other shards of the logs in offsets, which have neither a commit nor a member"`
+	Uncommitted     int64         `json:"uncommitted,omitempty" doc:"Retained offsets in the shards without a commit, which lag does not include"`
+	LagIsLowerBound bool          `json:"lag_is_lower_bound,omitempty" doc:"Whether the group may have more than lag to read, because it is incomplete or has uncommitted offsets"`
 }
 
 // KafkaMember is one client in a [KafkaGroup].
@@ -48,6 +53,8 @@ type KafkaOffset struct {
 	Lag     *int64    `json:"lag,omitempty" doc:"Retained offsets from offset to latest; absent if either is"`
 	Member  string    `json:"member,omitempty" doc:"Id of the member that the shard is assigned to"`
 	Updated time.Time `json:"updated,omitzero" doc:"Time of the commit"`
+
+	Uncommitted int64 `json:"uncommitted,omitempty" doc:"Before the first commit, the shard's retained offsets. The client's auto.offset.reset decides whether it reads them"`
 }
 
 // KafkaGroupPage is one page of a namespace's Kafka groups, in order of name.
@@ -71,12 +78,28 @@ func kafkaGroupsPath(tenant, namespace string) string {
 // KafkaGroups returns the Kafka groups of a namespace by name. If incomplete is true, some may be
 // missing.
 func (c *Client) KafkaGroups(ctx context.Context, tenant, namespace string) (all []KafkaGroup, incomplete bool, err error) {
+	return c.KafkaGroupsOf(ctx, tenant, namespace, "")
+}
+
+// KafkaGroupsOf is like [Client.KafkaGroups], for the groups that use one log of the namespace. Their
+// offsets and lag cover only that log, unless the control plane is of an earlier release. If log is
+// empty, it returns all groups.
+func (c *Client) KafkaGroupsOf(ctx context.Context, tenant, namespace, log string) (all []KafkaGroup, incomplete bool, err error) {
+	path := kafkaGroupsPath(tenant, namespace) + "?limit=1000"
+	if log != "" {
+		path += "&log=" + url.QueryEscape(log)
+	}
 	for cursor := ""; ; {
 		var p KafkaGroupPage
-		if err := c.do(ctx, http.MethodGet, kafkaGroupsPath(tenant, namespace)+"?limit=1000&cursor="+url.QueryEscape(cursor), "", nil, &p); err != nil {
+		if err := c.do(ctx, http.MethodGet, path+"&cursor="+url.QueryEscape(cursor), "", nil, &p); err != nil {
 			return nil, false, err
 		}
-		all, incomplete = append(all, p.Items...), incomplete || p.Incomplete
+		for _, g := range p.Items { // an earlier control plane ignores the parameter
+			if log == "" || slices.ContainsFunc(g.Offsets, func(o KafkaOffset) bool { return o.Log == log }) {
+				all = append(all, g)
+			}
+		}
+		incomplete = incomplete || p.Incomplete
 		if cursor = p.Next; cursor == "" {
 			return all, incomplete, nil
 		}

@@ -98,6 +98,9 @@ type ConsumerLag struct {
 	Delayed  int64     `json:"delayed,omitempty"`
 	Dead     int64     `json:"dead,omitempty" doc:"Dead letters"`
 	Paused   bool      `json:"paused,omitempty"`
+
+	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
+	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
 }
 
 // ConsumerPage is a page of consumers.

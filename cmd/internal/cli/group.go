@@ -63,6 +63,9 @@ func (a *app) withGroup(cmd *cobra.Command, args []string, do func(ctx context.C
 			if _, gone := q.c.Info(ctx, q.full); gone != nil {
 				return q.about(gone)
 			}
+			if advice := a.kafkaGroupAdvice(ctx, q, args[1]); advice != "" {
+				return &exit.Error{Err: fmt.Errorf("group %s of %s: %w", args[1], q.name, err), Do: advice}
+			}
 		}
 		return aboutGroup(q, args[1], err)
 	})
@@ -161,7 +164,8 @@ group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 				if err != nil {
 					return q.about(err)
 				}
-				if len(all) == 0 && a.Format() == output.Text {
+				kafka := a.mentionKafkaGroups(ctx, q)
+				if len(all) == 0 && !kafka && a.Format() == output.Text {
 					a.Note("%s has no groups; create one with `margay group create %s GROUP`", q.full, q.name)
 				}
 				return a.listGroups(all)

@@ -5,6 +5,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -63,7 +64,7 @@ func printable(s string) string {
 }
 
 func kafkaLag(g *control.KafkaGroup) string {
-	if g.Incomplete {
+	if g.Incomplete || g.LagIsLowerBound { // an earlier control plane sets only the first
 		return fmt.Sprint(">=", g.Lag)
 	}
 	return fmt.Sprint(g.Lag)
@@ -81,6 +82,9 @@ func (k *kafkaGroups) listCommand() *cobra.Command {
 				all, incomplete, err := c.KafkaGroups(cmd.Context(), tenant, namespace)
 				if err == nil {
 					err = printItems(k.app, all, "GROUP STATE MEMBERS LAG", func(g control.KafkaGroup) []any {
+						if k.Format() == output.Raw { // it stays a number unless a shard did not respond
+							g.LagIsLowerBound = false
+						}
 						return []any{printable(g.Name), g.State, len(g.Members), kafkaLag(&g)}
 					})
 				}
@@ -127,6 +131,9 @@ func (k *kafkaGroups) print(g *control.KafkaGroup) error {
 	}
 	if k.Format() == output.Text {
 		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), g.State, command.Count(len(g.Members), "member"), kafkaLag(g))
+		if err == nil && g.Uncommitted > 0 {
+			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", command.Count(int(g.Uncommitted), "record"))
+		}
 		if err == nil && len(g.Members) > 0 {
 			err = printItems(k.app, g.Members, "MEMBER INSTANCE CLIENT HOST", func(m control.KafkaMember) []any {
 				return []any{printable(m.ID), printable(m.InstanceID), printable(m.ClientID), m.Host}
@@ -142,7 +149,11 @@ func (k *kafkaGroups) print(g *control.KafkaGroup) error {
 		}
 		return *n
 	}
-	return printItems(k.app, g.Offsets, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
+	rows := g.Offsets
+	if k.Format() == output.Text {
+		rows = slices.Concat(rows, g.Unassigned)
+	}
+	return printItems(k.app, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
 		return []any{o.Log, o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
 	})
 }

@@ -124,7 +124,11 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 		} else if x.Active {
 			reader = "active"
 		}
-		return []any{x.Log, x.Name, x.Kind, x.Lag, dead, reader, x.State}
+		lag := strconv.FormatInt(x.Lag, 10)
+		if x.LagIsLowerBound && a.Format() == output.Text { // raw output stays a number
+			lag = ">=" + lag
+		}
+		return []any{x.Log, x.Name, x.Kind, lag, dead, reader, x.State}
 	})
 }
 

@@ -24,6 +24,17 @@ margay_cursor_lag_records{broker="b1",log="t/n/clicks",cursor="at-limit"} 5
 margay_cursor_lag_records{broker="b1",log="",cursor=""} 200000
 `
 
+// kafkaLagSamples holds the series of two control planes, which both report every group.
+const kafkaLagSamples = `margay_kafka_group_lag_records{plane="c1",log="t/n/orders",group="behind"} 3000
+margay_kafka_group_uncommitted_records{plane="c1",log="t/n/orders",group="behind"} 117000
+margay_kafka_group_lag_records{plane="c1",log="t/n/orders",group="at-limit"} 100000
+margay_kafka_group_uncommitted_records{plane="c1",log="t/n/orders",group="at-limit"} 0
+margay_kafka_group_lag_records{plane="c2",log="t/n/orders",group="at-limit"} 100000
+margay_kafka_group_uncommitted_records{plane="c2",log="t/n/orders",group="at-limit"} 0
+margay_kafka_group_lag_records{plane="c1",log="",group=""} 200000
+margay_kafka_group_uncommitted_records{plane="c1",log="",group=""} 0
+`
+
 const lagConfig = `global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [alerts.yaml]
 scrape_configs: [{job_name: margay, static_configs: [{targets: [%[1]q]}]}]
@@ -33,16 +44,28 @@ alerting: {alertmanagers: [{static_configs: [{targets: [%[1]q]}]}]}
 func TestLagAlertFiresOnlyForALaggingSubscription(t *testing.T) {
 	binary(t)
 	t.Parallel()
+	expectOneAlert(t, lagSamples, "MargaySubscriptionLagging", "Subscription behind of t/n/orders is 120k records behind")
+}
+
+func TestKafkaLagAlertCountsShardsWithoutACommit(t *testing.T) {
+	binary(t)
+	t.Parallel()
+	expectOneAlert(t, kafkaLagSamples, "MargayKafkaGroupLagging", "Kafka group behind of t/n/orders is up to 120k records behind")
+}
+
+// expectOneAlert runs Prometheus on the samples until the named alert fires, with only this summary.
+func expectOneAlert(t *testing.T, samples, name, summary string) {
+	t.Helper()
 	firing := make(chan []string, 1)
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, lagSamples) })
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, samples) })
 	// This stands in for Alertmanager. The alerts of one evaluation arrive in one request.
 	mux.HandleFunc("POST /api/v2/alerts", func(_ http.ResponseWriter, r *http.Request) {
 		var alerts []struct{ Labels, Annotations map[string]string }
 		_ = json.NewDecoder(r.Body).Decode(&alerts) // an interrupted request has none
 		var summaries []string
 		for _, a := range alerts {
-			if a.Labels["alertname"] == "MargaySubscriptionLagging" {
+			if a.Labels["alertname"] == name {
 				summaries = append(summaries, a.Annotations["summary"])
 			}
 		}
@@ -70,7 +93,7 @@ func TestLagAlertFiresOnlyForALaggingSubscription(t *testing.T) {
 	}()
 	select {
 	case got := <-firing:
-		if want := []string{"Subscription behind of t/n/orders is 120k records behind"}; !slices.Equal(got, want) {
+		if want := []string{summary}; !slices.Equal(got, want) {
 			t.Errorf("the alerts are %q, want %q", got, want)
 		}
 		stop()

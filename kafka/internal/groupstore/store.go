@@ -70,15 +70,23 @@ func (s Store) Load(ctx context.Context, n Name) (m Membership, offsets map[Part
 	offsets = map[Partition]Offset{}
 	prefix := offsetPrefix + n.path() + "/"
 	err = s.scan(ctx, n.Shard(), prefix, func(e *wire.Entry) error {
-		var o Offset
-		p, err := parsePartition(strings.TrimPrefix(string(e.Key), prefix))
-		if err == nil {
-			err = decode(e, &o)
-		}
-		offsets[p] = o
-		return err
+		return decodeOffset(e, strings.TrimPrefix(string(e.Key), prefix), offsets)
 	})
 	return m, offsets, err
+}
+
+// decodeOffset adds an entry to offsets. partition is the end of its key.
+func decodeOffset(e *wire.Entry, partition string, offsets map[Partition]Offset) error {
+	p, err := parsePartition(partition)
+	if err != nil {
+		return err
+	}
+	var o Offset
+	if err := decode(e, &o); err != nil {
+		return err
+	}
+	offsets[p] = o
+	return nil
 }
 
 func (s Store) scan(ctx context.Context, shard uint32, prefix string, visit func(*wire.Entry) error) error {

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
+)
+
+func TestLagOfAPartlyCommittedGroupIsALowerBound(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", partitions)
+	s.createTopic("other", 1)
+	s.fill("t", 0, 30)
+	member := s.group("billing")
+	expectCode(t, "commit", member.commit("t", 0, 4), nil)
+	expectCode(t, "commit", s.group("elsewhere").commit("other", 0, 0), nil)
+	if g := awaitLags(t, s.control, "billing", "t/0:4+6"); g.Lag != 6 || g.Uncommitted != 20 || !g.LagIsLowerBound || len(g.Unassigned) != 2 {
+		t.Errorf("got %+v", g)
+	}
+	s.awaitMetrics(`margay_kafka_group_uncommitted_records{group="billing",log="default/default/t"} 20`)
+	for _, c := range []struct {
+		args, want string
+		code       int
+	}{
+		{"kafka-group list", ">=6", 0},
+		{"kafka-group info billing", "20 records more", 0},
+		{"lag t", ">=6", 0},
+		{"group list t", "Kafka groups consume default/default/t: billing (lag >=6); see", 0},
+		{"group info t billing", "margay kafka-group info billing", 5},
+	} {
+		eventually(t, c.args+" prints "+c.want, func() bool {
+			return strings.Contains(operator.Run(t, s.context, c.code, append(strings.Fields(c.args), "--output=text")...), c.want)
+		})
+	}
+
+	expectCode(t, "commit", member.commit("t", 1, 10), nil)
+	expectCode(t, "commit", member.commit("t", 2, 9), nil)
+	if g := awaitLags(t, s.control, "billing", "t/0:4+6 t/1:10+0 t/2:9+1"); g.LagIsLowerBound {
+		t.Errorf("with a commit in every shard: %+v", g)
+	}
+}
+
+func TestListingOfGroupsSpansPages(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 12) // so that pages end at their limit of rows
+	names := make([]string, 1100)
+	for i := range names {
+		names[i] = fmt.Sprintf("a/%04d", i)
+	}
+	s.dialCoordinator()
+	s.commitForAll(names, "t")
+	for _, log := range []string{"", "t"} {
+		var all []control.KafkaGroup
+		eventually(t, "the listing is complete", func() bool {
+			got, incomplete, err := s.control.KafkaGroupsOf(within(t), "default", "default", log)
+			all = got
+			return err == nil && !incomplete
+		})
+		if !slices.EqualFunc(all, names, func(g control.KafkaGroup, name string) bool { return g.Name == name && len(g.Offsets) == 1 }) {
+			t.Errorf("log %q: %d groups are listed, want each of %d once, with its offset", log, len(all), len(names))
+		}
+	}
+}

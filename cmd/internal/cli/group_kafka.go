@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// kafkaLookup limits the search for a log's Kafka groups. Native groups need no control plane, so
+// their commands must not wait long for it.
+const kafkaLookup = 2 * time.Second
+
+// kafkaGroupsOf returns the Kafka groups that use a log, for a hint. It returns none if they cannot be read.
+func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.KafkaGroup) {
+	ctx, cancel := context.WithTimeout(ctx, kafkaLookup)
+	defer cancel()
+	_ = a.withREST(func(c *control.Client) error {
+		tenant, namespace, name, err := control.SplitName(q.full, "", "")
+		if err == nil {
+			all, _, err = c.KafkaGroupsOf(ctx, tenant, namespace, name)
+		}
+		return err
+	})
+	return all
+}
+
+// kafkaGroupCommandFor returns the command that shows a Kafka group.
+func kafkaGroupCommandFor(g *control.KafkaGroup, name string) string {
+	return fmt.Sprintf("`margay kafka-group info %s --namespace %s/%s`", name, g.Tenant, g.Namespace)
+}
+
+// mentionKafkaGroups names a log's Kafka groups on standard error, because scripts read the output of
+// `group list` as native groups. It reports whether there are any.
+func (a *app) mentionKafkaGroups(ctx context.Context, q *queued) bool {
+	all := a.kafkaGroupsOf(ctx, q)
+	if len(all) == 0 {
+		return false
+	}
+	var names []string
+	for i := range all {
+		names = append(names, fmt.Sprintf("%s (lag %s)", printable(all[i].Name), kafkaLag(&all[i])))
+	}
+	a.Warn("Kafka groups consume %s: %s; see %s", q.full, firstFew(names), kafkaGroupCommandFor(&all[0], "GROUP"))
+	return true
+}
+
+// kafkaGroupAdvice returns what to do instead if group is a Kafka group of the log, or else "".
+func (a *app) kafkaGroupAdvice(ctx context.Context, q *queued, group string) string {
+	for _, g := range a.kafkaGroupsOf(ctx, q) {
+		if g.Name == group {
+			return fmt.Sprintf("it is a Kafka group, with a lag of %s: see %s", kafkaLag(&g), kafkaGroupCommandFor(&g, printable(group)))
+		}
+	}
+	return ""
+}
