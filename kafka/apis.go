@@ -5,7 +5,6 @@ package kafka
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -87,17 +86,6 @@ func (s *Server) apiVersions(version int16) kmsg.Response {
 // errTransactions has a code that clients treat as fatal. They would retry most others forever.
 func errTransactions() *errcode.Error {
 	return errcode.New(errcode.TransactionalIDAuthorizationFailed, "Margay does not support transactions: remove transactional.id")
-}
-
-// initProducerID starts an idempotent producer. Shards learn of it with its first batch.
-func (*conn) initProducerID(_ context.Context, r *kmsg.InitProducerIDRequest) kmsg.Response {
-	out := kmsg.NewPtrInitProducerIDResponse()
-	if r.TransactionalID != nil {
-		out.ErrorCode, out.ProducerEpoch = errTransactions().Code, -1
-		return out
-	}
-	out.ProducerID = rand.Int64()
-	return out
 }
 
 // consumerGroupHeartbeat refuses the newer group protocol. If the request were not advertised,

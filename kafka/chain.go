@@ -44,7 +44,11 @@ type chain struct {
 	generation uint64
 	last       uint64 // the latest known sequence
 
-	// Owned by the responder: the first retriable failure that no other result has followed.
+	// Owned by the responder.
+	finished     bool // a batch has had its result
+	latest       link // the batch that had the latest result
+	latestStored bool
+	// The oldest batch that has failed retriably since the last other result.
 	failure    *errcode.Error
 	failedBase int32
 	failedAt   time.Time
@@ -55,6 +59,24 @@ type link struct {
 	base               int32 // Kafka's base sequence
 	previous, sequence uint64
 	resends            uint64 // of the chain, before the batch was last sent
+	// soleRoute is set if the chain has seen every batch that the producer may still retry.
+	soleRoute bool
+	// begins is set if the batch is sent as the first of its producer, whatever its sequence.
+	begins bool
+}
+
+// follows returns the sequence that the shard must have stored last.
+func (l *link) follows() uint64 {
+	if l.begins {
+		return 0
+	}
+	return l.previous
+}
+
+// precedes compares two of Kafka's sequence numbers, which may have wrapped.
+func precedes(a, b int32) bool {
+	distance := uint32(b-a) % sequenceSpace
+	return distance > 0 && distance < sequenceSpace/2
 }
 
 // producerOf includes the epoch, because clients raise it themselves and then start at sequence 0.
@@ -88,25 +110,54 @@ func (c *chain) judge(l *link, err *code.Error, now time.Time) *errcode.Error {
 	stored, _ := err.Details.Get(code.DetailLastSequence)
 	switch resends := c.resends.Load(); {
 	case !unlinked:
-	case !c.idempotent && l.previous != stored && l.sequence > stored:
-		l.previous = stored
+	case !c.idempotent:
+		if l.previous != stored && l.sequence > stored {
+			l.previous = stored
+			return nil
+		}
+	case l.begins: // the shard has learned of the producer meanwhile
+		l.begins = false
 		return nil
-	case c.idempotent && c.failure != nil && c.failedBase != l.base && now.Sub(c.failedAt) < failureMemory:
-		return c.failure
-	case c.idempotent && l.resends != resends:
+	case l.resends != resends:
 		l.resends = resends
 		return nil
+	case err.Code == code.ProducerUnknown && c.isOldest(l):
+		l.begins = true
+		return nil
+	case c.hasFailure(now) && precedes(c.failedBase, l.base):
+		return c.failure
+	case err.Code == code.ProducerUnknown:
+		// Clients retry in order, so the batch that they send next is their oldest.
+		return errcode.New(errcode.NotLeaderOrFollower, "the partition has none of the producer's earlier batches: retry from the oldest that is not acknowledged")
 	}
 	return partitionError(err)
 }
 
+// isOldest reports whether the producer certainly will not retry a batch that precedes l. Only then may
+// l be the first that a shard stores, as in a topic that was created again. Otherwise it would overtake
+// its predecessor, which the shard would then refuse permanently.
+func (c *chain) isOldest(l *link) bool {
+	switch {
+	case !c.finished: // in a cluster, a predecessor may be in flight to another broker
+		return l.soleRoute
+	case !precedes(c.latest.base, l.base): // the client has gone back to retry
+		return true
+	}
+	return c.latestStored && c.latest.sequence%sequenceSpace == uint64(l.base)
+}
+
+func (c *chain) hasFailure(now time.Time) bool {
+	return c.failure != nil && now.Sub(c.failedAt) < failureMemory
+}
+
 // finish records the result that the client gets for a batch.
 func (c *chain) finish(l link, result *errcode.Error, now time.Time) {
+	c.finished, c.latest, c.latestStored = true, l, result == nil
 	switch {
 	case result == nil || !result.Retriable():
 		c.failure = nil
 	case result == c.failure: // inherited
-	case c.failure == nil:
+	case !c.hasFailure(now) || precedes(l.base, c.failedBase):
 		c.failure, c.failedBase, c.failedAt = result, l.base, now
 	default:
 		c.failedAt = now

@@ -49,11 +49,51 @@ func TestSuccessorInheritsRetriableFailure(t *testing.T) {
 	}
 	expect(first, code.New(code.Opening, "opening"), now, errcode.NotLeaderOrFollower)
 	expect(second, outOfOrder(10), now, errcode.NotLeaderOrFollower)
-	expect(second, code.New(code.ProducerUnknown, "unknown"), now, errcode.NotLeaderOrFollower)
+	expect(link{base: 30}, code.New(code.ProducerUnknown, "unknown"), now, errcode.NotLeaderOrFollower)
 	expect(first, outOfOrder(5), now, errcode.OutOfOrderSequenceNumber) // its own fault
 
 	expect(first, code.New(code.Timeout, "late"), now, errcode.RequestTimedOut)
 	expect(second, outOfOrder(10), now.Add(2*failureMemory), errcode.OutOfOrderSequenceNumber)
+}
+
+func TestUnknownProducerBeginsOnlyWithItsOldestBatch(t *testing.T) {
+	var ch *chain
+	// begins reports whether a batch of ten records is sent as its producer's first. It then fails with
+	// result, or is stored.
+	begins := func(base int32, soleRoute bool, result *errcode.Error) bool {
+		t.Helper()
+		l := link{base: base, previous: uint64(base), sequence: uint64(base) + 10, soleRoute: soleRoute}
+		if refusal := ch.judge(&l, code.New(code.ProducerUnknown, "unknown"), time.Now()); refusal != nil {
+			if !refusal.Retriable() {
+				t.Fatalf("batch %d: %v", base, refusal)
+			}
+			result = refusal
+		}
+		ch.finish(l, result, time.Now())
+		return l.follows() == 0
+	}
+	for _, failure := range []int16{errcode.KafkaStorageError, errcode.MessageTooLarge} { // Java splits and retries the second
+		ch = &chain{idempotent: true}
+		if !begins(10, true, errcode.New(failure, "failed")) {
+			t.Error("the first batch to the only broker does not begin")
+		}
+		if begins(20, true, nil) || begins(30, true, nil) {
+			t.Errorf("a batch overtakes one that failed with code %d", failure)
+		}
+		if !begins(10, true, nil) || !begins(20, true, nil) {
+			t.Error("a retry, or the successor of a stored batch, does not begin")
+		}
+		if begins(40, true, nil) {
+			t.Error("a batch begins after a gap")
+		}
+	}
+	ch = &chain{idempotent: true}
+	if begins(20, false, nil) {
+		t.Error("a batch overtakes one that may be in flight to another broker")
+	}
+	if !begins(10, false, nil) {
+		t.Error("the retry of its predecessor does not begin")
+	}
 }
 
 func TestSuccessorOfResentBatchIsResentOnce(t *testing.T) {

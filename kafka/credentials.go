@@ -109,7 +109,7 @@ type credential struct {
 	turn  chan struct{} // held during an exchange; guards the fields below
 
 	latest   issuedToken // from the control plane
-	failure  error // of the last exchange
+	failure  error       // of the last exchange
 	failedAt time.Time
 }
 

@@ -35,11 +35,15 @@ func (s *Server) dial(ctx context.Context, remote net.Addr, client string) (*nat
 }
 
 // greet starts the protocol on a connection. If it fails, it closes the connection.
-func greet(ctx context.Context, conn session.Conn, client string) (n *native, err error) {
+func greet(ctx context.Context, conn session.Conn, client string) (*native, error) {
+	return greetWith(ctx, conn, client, features)
+}
+
+func greetWith(ctx context.Context, conn session.Conn, client string, offered wire.Features) (n *native, err error) {
 	conn.SetMaxFrame(wire.MaxFrame)
 	n = &native{conn: conn}
 	if n.control, err = n.openCaller(ctx); err == nil {
-		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: client}
+		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: client}
 		err = n.control.call(ctx, hello, &wire.HelloOk{})
 	}
 	if err != nil {
@@ -179,8 +183,6 @@ func partitionError(err error) *errcode.Error {
 		out.Code = errcode.RequestTimedOut
 	case is == code.OutOfOrder:
 		out.Code = errcode.OutOfOrderSequenceNumber
-	case is == code.ProducerUnknown:
-		out.Code = errcode.UnknownProducerID
 	case is == code.TakenOver:
 		out.Code = errcode.InvalidProducerEpoch
 	case is == code.StorageFull, is == code.Quarantined:

@@ -26,6 +26,8 @@ const (
 	maxChains         = 16_384 // per connection
 	// lookupTimeout limits a question to a shard while the connection's later requests wait.
 	lookupTimeout = 5 * time.Second
+	// maxInvalidRecords bounds the records that one response names as invalid.
+	maxInvalidRecords = 1000
 )
 
 // producer is the produce state of a connection.
@@ -33,9 +35,12 @@ type producer struct {
 	// Owned by the reader.
 	lane   *caller
 	chains map[chainKey]*chain
+	// incomplete is set once a batch is missing from the chains, although its producer may retry it.
+	incomplete bool
 	// stalled is set when a batch fails. The reader then lets the pipeline empty, because batches that
 	// follow a missing one would all be refused and resent.
 	stalled atomic.Bool
+	relay   relay
 }
 
 // publish is one partition's batch on its way to the shard.
@@ -45,8 +50,14 @@ type publish struct {
 	records records.Produced // kept for a resend, because its transcoding can be much larger
 	chain   *chain           // nil if the batch is unreadable or unauthorized
 	link    link
-	call    call
-	refusal *errcode.Error // set if the batch is not in flight
+	lane    *caller
+	call    call           // the latest attempt, until its response has been received
+	stored  wire.Published // the response to the latest attempt, unless it failed
+	failure *code.Error    // why the latest attempt failed
+	// uncertain is set if the batch may be stored, and a retry by its producer would store it again.
+	uncertain bool
+	refusal   *errcode.Error // set if the batch has failed and is not sent again
+	invalid   []kmsg.ProduceResponseTopicPartitionErrorRecord
 }
 
 // produce submits a request's batches, and leaves it to the responder to await them.
@@ -59,6 +70,7 @@ func (c *conn) produce(ctx context.Context, raw *request) error {
 	err := c.budget.reserve(ctx, &raw.charge, entries*entryBytes)
 	if err == nil && c.producer.lane == nil {
 		c.producer.chains = map[chainKey]*chain{}
+		c.producer.relay.turn = make(chan struct{}, 1)
 		c.producer.lane, err = c.native.openCaller(ctx)
 	}
 	if err != nil {
@@ -72,13 +84,18 @@ func (c *conn) produce(ctx context.Context, raw *request) error {
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeoutOf(r.TimeoutMillis))
-	publishes := make([]publish, 0, entries)
+	publishes, invalid := make([]publish, 0, entries), 0
 	for _, asked := range r.Topics {
 		t, lookup := c.topic(asked.Topic, token.Publish, token.Write)
 		for _, part := range asked.Partitions {
-			p := publish{topic: t, shard: uint32(part.Partition), refusal: checkProduce(r)}
+			p := publish{topic: t, shard: uint32(part.Partition), lane: c.producer.lane, refusal: checkProduce(r)}
 			if p.refusal == nil {
 				p.refusal = c.submit(ctx, &p, asked.Topic, lookup, part.Records)
+			}
+			c.producer.incomplete = c.producer.incomplete || p.chain == nil
+			invalid += len(p.invalid)
+			if invalid > maxInvalidRecords {
+				p.invalid = nil
 			}
 			publishes = append(publishes, p)
 		}
@@ -121,7 +138,7 @@ func decodeProduce(r *kmsg.ProduceRequest, body []byte) (entries int, ok bool) {
 func checkProduce(r *kmsg.ProduceRequest) *errcode.Error {
 	switch {
 	case r.Version < 3:
-		return errcode.New(errcode.UnsupportedVersion, "message formats 0 and 1 are not supported")
+		return errcode.New(errcode.UnsupportedVersion, "message formats 0 and 1 are not supported: upgrade the client, or raise its protocol version")
 	case r.TransactionID != nil:
 		return errTransactions()
 	case r.Acks < -1 || r.Acks > 1:
@@ -140,6 +157,7 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 	}
 	ch := c.producer.chainOf(name, p.shard, p.records)
 	p.chain, p.link = ch, link{base: p.records.BaseSequence(), resends: ch.resends.Load()}
+	p.link.soleRoute = !c.producer.incomplete && c.srv.catalog.brokerCount() <= 1
 	if refusal := c.checkLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
 	}
@@ -170,6 +188,7 @@ func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain
 	if ch == nil {
 		if len(s.chains) >= maxChains {
 			clear(s.chains) // the shards have all that correctness needs
+			s.incomplete = true
 		}
 		if ch = (&chain{producer: key.producer, idempotent: key.producer != 0}); !ch.idempotent {
 			ch.producer = max(rand.Uint64(), 1)
@@ -187,7 +206,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	}
 	buf := getBuffer(len(p.records))
 	defer putBuffer(buf)
-	to := records.Target{Producer: p.chain.producer, Sequence: p.link.sequence, Now: time.Now().UnixMicro()}
+	to := records.Target{Producer: p.chain.producer, Sequence: p.link.sequence, Now: time.Now().UnixMilli() * 1000, Invalid: p.blame}
 	if p.topic.compacted() {
 		to.CheckKey = p.checkKey
 	}
@@ -201,15 +220,20 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	*buf = b
 	deadline, _ := ctx.Deadline()
 	request := &wire.Publish{
-		Log: p.topic.ID, Shard: p.shard, Previous: p.link.previous, Batch: b,
+		Log: p.topic.ID, Shard: p.shard, Previous: p.link.follows(), Batch: b,
 		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)),
 	}
 	if p.chain.idempotent {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
 		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
 	}
-	p.call = c.producer.lane.start(request)
+	p.call = p.lane.start(request)
 	return nil
+}
+
+// blame names a record in the response. The Java client then tells it from the rest of its batch.
+func (p *publish) blame(index int32, why *errcode.Error) {
+	p.invalid = append(p.invalid, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: index, ErrorMessage: &why.Message})
 }
 
 // checkKey keeps a cache readable by key. Only a cache with Kafka's partitioner accepts a key in any
@@ -227,67 +251,10 @@ func (p *publish) checkKey(key []byte) *errcode.Error {
 	return nil
 }
 
-// produced awaits the batches of a request in order. With acks=0 there is no response, and closing
-// the connection is the only way to report a failure.
-func (c *conn) produced(ctx context.Context, r *kmsg.ProduceRequest, publishes []publish) kmsg.Response {
-	out := kmsg.NewPtrProduceResponse()
-	out.Version = r.Version
-	for _, asked := range r.Topics {
-		t := kmsg.ProduceResponseTopic{Topic: asked.Topic}
-		for _, part := range asked.Partitions {
-			p := &publishes[0]
-			publishes = publishes[1:]
-			result := kmsg.NewProduceResponseTopicPartition()
-			offset, refusal := c.await(ctx, p)
-			if p.chain != nil {
-				p.chain.finish(p.link, refusal, time.Now())
-			}
-			result.Partition, result.BaseOffset = part.Partition, offset
-			if result.ErrorCode, result.ErrorMessage = refusal.Fields(); result.ErrorCode == errcode.UnknownProducerID {
-				result.LogStartOffset = 0 // with -1, the Java client resends the batch unchanged
-			}
-			if refusal != nil && r.Acks == 0 {
-				c.stop(refuse("produce to %.249q with acks=0: %v", asked.Topic, refusal))
-			}
-			t.Partitions = append(t.Partitions, result)
-		}
-		out.Topics = append(out.Topics, t)
-	}
-	if r.Acks == 0 {
-		return nil
-	}
-	return out
-}
-
-// await returns the offset of a batch. It resends a batch that certainly was not stored if the cause
-// is one that Kafka clients never see: a quota, or the listener's own numbering.
-func (c *conn) await(ctx context.Context, p *publish) (int64, *errcode.Error) {
-	for resent := false; p.refusal == nil; resent = true {
-		var ok wire.Published
-		err := p.call.wait(ctx, &ok)
-		if err == nil && ok.Count != uint32(p.records.Count()) {
-			return -1, errcode.New(errcode.OutOfOrderSequenceNumber, "another batch was stored with these sequence numbers")
-		}
-		if err == nil {
-			if resent {
-				p.chain.resends.Add(1)
-			}
-			return int64(ok.BaseOffset), nil
-		}
-		c.producer.stalled.Store(true)
-		if err.Code == code.Overloaded && err.Class == code.ClassRefused {
-			pause(ctx, min(max(err.RetryAfter, 10*time.Millisecond), time.Second))
-		} else if refusal := p.chain.judge(&p.link, err, time.Now()); refusal != nil {
-			return -1, refusal
-		}
-		p.refusal = c.sendBatch(ctx, p)
-	}
-	return -1, p.refusal
-}
-
 // closeProducers lets the shards forget the producers that the connection made up. Idempotent
 // producers stay, because they retry on other connections.
 func (c *conn) closeProducers(ctx context.Context) {
+	c.producer.relay.close()
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	for key, ch := range c.producer.chains {

@@ -24,6 +24,51 @@ func kafkaRules() []mutation {
 			caught: by("kafka", "TestSuccessorInheritsRetriableFailure"),
 		},
 		{
+			name: "kafka-leave-an-unknown-outcome-to-a-plain-producer",
+			why:  "Its retry would get a new sequence, and be stored twice.",
+			file: "kafka/produce_results.go",
+			old:  "	case p.uncertain && mayPass(err) &&",
+			new:  "	case false && mayPass(err) &&",
+
+			caught: by("cluster/tests/kafka", "TestPlainProducerLearnsTheOutcomeOfAStall"),
+		},
+		{
+			name: "kafka-begin-a-producer-with-any-batch",
+			why:  "The batch would overtake a predecessor, whose retry would then be refused.",
+			file: "kafka/chain.go",
+			old:  "code.ProducerUnknown && c.isOldest(l):",
+			new:  "code.ProducerUnknown:",
+
+			caught: by("kafka", "TestUnknownProducerBeginsOnlyWithItsOldestBatch"),
+		},
+		{
+			name: "kafka-accept-a-replaced-epoch",
+			why:  "A straggler would repeat records that its producer has sent again in a newer epoch.",
+			file: "broker/shard/epochs.go",
+			old:  "	case p.Epoch.Number < newest.epoch.Number:",
+			new:  "	case false:",
+
+			caught: by("broker/shard", "TestOlderEpochIsFenced"),
+		},
+		{
+			name: "kafka-let-pending-batches-fill-the-window",
+			why:  "After a rollback, the retry of a committed batch would be stored twice.",
+			file: "broker/shard/producers.go",
+			old:  "p.window[kafkaWindow-1].base < ceiling",
+			new:  "p.window[0].base < ceiling",
+
+			caught: by("broker/shard", "TestRollbackRestoresEpochAndWindow"),
+		},
+		{
+			name: "kafka-count-producers-as-native-after-a-checkpoint",
+			why:  "Short-lived Kafka producers would lock native ones out after a restart.",
+			file: "broker/shard/producers.go",
+			old:  "			out = append(out, announcement{id, epoch}.entry())\n",
+			new:  "			_ = epoch\n",
+
+			caught: by("broker/shard", "TestKafkaProducersHaveTheirOwnLimit"),
+		},
+		{
 			name: "kafka-take-restarted-sequences-for-retries",
 			why:  "A new batch would be acknowledged, but not stored.",
 			file: "broker/ingress/publish.go",

@@ -36,10 +36,6 @@ func TestRetriesGetTheirOriginalOffset(t *testing.T) {
 	s.createTopic("t", 1)
 	c := s.dial()
 	at := func(sequence int32) producerAt { return producerAt{id: 42, sequence: sequence} }
-	unknown := c.produce("t", batchOf(at(3), "x"))
-	if expectCode(t, "unknown producer", unknown.ErrorCode, kerr.UnknownProducerID); unknown.LogStartOffset != 0 {
-		t.Errorf("log start offset %d", unknown.LogStartOffset)
-	}
 	expectOffset(t, "first", c.produce("t", batchOf(at(0), "a", "b")), 0)
 	expectOffset(t, "second", c.produce("t", batchOf(at(2), "c")), 2)
 	s.node.Restart()
@@ -49,6 +45,13 @@ func TestRetriesGetTheirOriginalOffset(t *testing.T) {
 	expectCode(t, "skipped sequence", c.produce("t", batchOf(at(4), "e")).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	expectOffset(t, "third", c.produce("t", batchOf(at(3), "d")), 3)
 	expectOffset(t, "new epoch", c.produce("t", batchOf(producerAt{id: 42, epoch: 1}, "e")), 4)
+	s.node.Restart()
+	c = s.dial()
+	expectCode(t, "old epoch", c.produce("t", batchOf(at(4), "e")).ErrorCode, kerr.InvalidProducerEpoch)
+	expectCode(t, "new epoch after 0", c.produce("t", batchOf(producerAt{id: 42, epoch: 2, sequence: 1}, "f")).ErrorCode, kerr.OutOfOrderSequenceNumber)
+	for range 2 {
+		expectOffset(t, "unknown producer after 0", c.produce("t", batchOf(producerAt{id: 43, sequence: 3}, "f")), 5)
+	}
 }
 
 // seedProducer stores one batch natively, as if a Kafka producer had reached a sequence.

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire/code"
+)
+
+// This file sees submitted batches through to their results. It runs on the responder.
+
+const (
+	// The pause before a batch of unknown outcome is sent again doubles between these bounds.
+	minResendPause = 10 * time.Millisecond
+	maxResendPause = 320 * time.Millisecond
+	// maxRecovering bounds the partitions of one request that resend their batches at the same time.
+	maxRecovering = 256
+)
+
+// produced awaits the batches of a request. With acks=0 there is no response, and closing the
+// connection is the only way to report a failure.
+func (c *conn) produced(ctx context.Context, r *kmsg.ProduceRequest, publishes []publish) kmsg.Response {
+	c.awaitAll(ctx, publishes)
+	out := kmsg.NewPtrProduceResponse()
+	out.Version = r.Version
+	for _, asked := range r.Topics {
+		t := kmsg.ProduceResponseTopic{Topic: asked.Topic}
+		for range asked.Partitions {
+			p := &publishes[0]
+			publishes = publishes[1:]
+			t.Partitions = append(t.Partitions, p.result())
+			if p.refusal != nil && r.Acks == 0 {
+				c.stop(refuse("produce to %.249q with acks=0: %v", asked.Topic, p.refusal))
+			} else if p.refusal != nil {
+				c.reportRefusal(asked.Topic, p)
+			}
+		}
+		out.Topics = append(out.Topics, t)
+	}
+	if r.Acks == 0 {
+		return nil
+	}
+	return out
+}
+
+// result returns the response for a batch that has been awaited.
+func (p *publish) result() kmsg.ProduceResponseTopicPartition {
+	result := kmsg.NewProduceResponseTopicPartition()
+	result.Partition = int32(p.shard)
+	if p.refusal != nil {
+		result.ErrorCode, result.ErrorMessage = p.refusal.Fields()
+		result.BaseOffset, result.ErrorRecords = -1, p.invalid
+		return result
+	}
+	result.BaseOffset = int64(p.stored.BaseOffset)
+	return result
+}
+
+// reportRefusal logs why a batch has failed, because many clients show only the error code. It
+// leaves out what a client corrects by refreshing its metadata.
+func (c *conn) reportRefusal(topicName string, p *publish) {
+	atLimit := p.failure != nil && (p.failure.Code == code.ProducersFull || p.failure.Code == code.TooMany)
+	switch p.refusal.Code {
+	case errcode.NotLeaderOrFollower, errcode.LeaderNotAvailable, errcode.UnknownTopicOrPartition:
+		if !atLimit {
+			return
+		}
+	}
+	args := []any{
+		"remote", c.socket.RemoteAddr().String(), "client", c.user.clientID,
+		"topic", fmt.Sprintf("%.249s", topicName), "partition", int32(p.shard), "cause", p.refusal,
+	}
+	if atLimit || p.failure != nil && p.failure.Code == code.StorageFull {
+		args = append(args, "remedy", p.failure.Code.Remedy()) // the listener's own messages include theirs
+	}
+	c.srv.report("a Kafka producer's batch has failed", args...)
+}
+
+// awaitAll sets the result of each batch. If one has to be resent, the rest are awaited concurrently
+// by chain, so that a partition without a majority does not use up the time of the others.
+func (c *conn) awaitAll(ctx context.Context, publishes []publish) {
+	for len(publishes) > 0 && publishes[0].receive(ctx) == nil {
+		c.await(ctx, &publishes[0])
+		publishes = publishes[1:]
+	}
+	if len(publishes) == 0 {
+		return
+	}
+	byChain := map[*chain][]*publish{} // a request may list a partition twice
+	for i := range publishes {
+		p := &publishes[i]
+		byChain[p.chain] = append(byChain[p.chain], p)
+	}
+	var recovering errgroup.Group
+	recovering.SetLimit(maxRecovering)
+	for _, ordered := range byChain {
+		recovering.Go(func() error {
+			for _, p := range ordered {
+				c.await(ctx, p)
+			}
+			return nil
+		})
+	}
+	_ = recovering.Wait() // the results are in the publishes
+}
+
+// receive waits for the response to the latest attempt, unless that has been received, and returns
+// its error. It returns nil if the batch was never sent.
+func (p *publish) receive(ctx context.Context) *code.Error {
+	if p.call.caller != nil {
+		p.failure = p.call.wait(ctx, &p.stored)
+		p.call = call{}
+	}
+	return p.failure
+}
+
+// await waits until a batch is stored, or else sets p.refusal. It resends the batch as
+// [conn.prepareResend] decides.
+func (c *conn) await(ctx context.Context, p *publish) {
+	resent := false
+	for backoff := minResendPause; p.refusal == nil && p.receive(ctx) != nil; backoff = min(2*backoff, maxResendPause) {
+		c.producer.stalled.Store(true)
+		p.refusal = c.prepareResend(ctx, p, backoff)
+		if p.refusal == nil {
+			resent = true
+			p.refusal = c.sendBatch(ctx, p)
+		}
+	}
+	switch {
+	case p.refusal != nil && p.uncertain:
+		// Any other code would tell the client that an earlier attempt has stored nothing.
+		p.refusal = errcode.New(errcode.RequestTimedOut, "the batch may be stored, and a retry may repeat it unless enable.idempotence is set: %s", p.failure.Message)
+	case p.refusal != nil:
+	case p.stored.Count != uint32(p.records.Count()):
+		p.refusal = errcode.New(errcode.OutOfOrderSequenceNumber, "another batch was stored with these sequence numbers: raise the epoch before reusing them")
+	case resent:
+		p.chain.resends.Add(1)
+	}
+	if p.chain != nil {
+		p.chain.finish(p.link, p.refusal, time.Now())
+	}
+}
+
+// prepareResend returns the client's error for a failed attempt, or nil once the batch may be sent
+// again. The listener resends a batch in three cases:
+//
+//   - A quota has refused it, which Kafka clients never see.
+//   - Its outcome is unknown, and its producer is not idempotent. The shard recognizes the listener's
+//     sequence, whereas the client's own retry would get a new one.
+//   - It was refused only because of the listener's numbering.
+func (c *conn) prepareResend(ctx context.Context, p *publish, backoff time.Duration) *errcode.Error {
+	err := p.failure
+	p.uncertain = p.uncertain || err.Class == code.ClassUnknown && !p.chain.idempotent
+	switch {
+	case err.Code == code.Overloaded && err.Class == code.ClassRefused:
+		pause(ctx, min(max(err.RetryAfter, 10*time.Millisecond), time.Second))
+	case p.uncertain && mayPass(err) && c.native.conn.Err() == nil:
+		pause(ctx, backoff)
+		if err.Code == code.NotLeader || p.lane != c.producer.lane {
+			p.lane = c.relayLane(ctx)
+		}
+	default:
+		return p.chain.judge(&p.link, err, time.Now())
+	}
+	return nil
+}
+
+// mayPass reports whether a later attempt can succeed after err, without a change to the batch.
+func mayPass(err *code.Error) bool {
+	relayEnded := err.Code == code.Closed || err.Code == code.Unauthenticated
+	return relayEnded || err.Class != code.ClassFatal && err.Code != code.OutOfOrder
+}
