@@ -52,12 +52,8 @@ func newAPIs() map[int16]api {
 	registerGroups(m)
 	register(m, 1, 1, smallRequest, (*conn).consumerGroupHeartbeat)
 
-	register(m, 0, 7, mediumRequest, (*conn).createTopics)
-	register(m, 0, 6, mediumRequest, (*conn).deleteTopics)
+	registerAdmin(m)
 	register(m, 0, 2, mediumRequest, (*conn).deleteRecords)
-	register(m, 1, 4, mediumRequest, (*conn).describeConfigs)
-	register(m, 0, 1, mediumRequest, (*conn).alterConfigs)
-	register(m, 0, 4, mediumRequest, (*conn).describeLogDirs)
 	return m
 }
 

@@ -69,6 +69,8 @@ type Config struct {
 	// DevToken is required with DevKey. It returns a token for the local broker that grants everything in
 	// the default namespace and never expires, so that connections need no control plane.
 	DevToken func() string
+	// Topics selects whether topics are created on use, and the defaults of new topics.
+	Topics Topics
 	// Limits are the broker's limits on batches.
 	Limits batch.Limits
 	// MaxConnections limits the open sockets. The default is 10,000.
@@ -80,6 +82,18 @@ type Config struct {
 	LoginTimeout time.Duration
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
+}
+
+// Topics holds a broker's settings for new topics. Give all brokers of a cluster the same.
+type Topics struct {
+	// CreateOnUse makes a Metadata request create the missing topics that its API key may manage, if
+	// the client allows it. Developer mode implies it.
+	CreateOnUse bool
+	// Partitions is the number of partitions unless the request gives one. The default is 1.
+	Partitions int
+	// Retention is the value of retention.ms unless the request gives one. The default is no limit.
+	// Changing it does not change existing topics.
+	Retention time.Duration
 }
 
 // Validate reports every fault of the configuration.
@@ -97,6 +111,13 @@ func (c *Config) Validate() error {
 	if c.DevKey != "" && c.DevToken == nil {
 		errs = append(errs, errors.New("configure Kafka listener: DevKey requires DevToken"))
 	}
+	if n := c.Topics.Partitions; n < 0 || n > control.MaxShards {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: %d default partitions are not between 1 and %d", n, control.MaxShards))
+	}
+	if d := c.Topics.Retention; d != 0 && (d < control.MinMaxAge || d > control.MaxTTL) {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: a default retention of %v is not between %v and %v; 0s means no limit",
+			control.Duration(d), control.Duration(control.MinMaxAge), control.Duration(control.MaxTTL)))
+	}
 	return errors.Join(errs...)
 }
 
@@ -111,6 +132,7 @@ type Server struct {
 	transcoder *records.Transcoder
 	metrics    *metrics
 	abandoned  abandonedLosses
+	admin      *topicAdmin
 
 	requestBytes, transcodeBytes *semaphore.Weighted
 	fetchBytes                   *fetchMemory
@@ -132,12 +154,14 @@ func New(cfg Config) (*Server, error) {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 10_000)
 	cfg.RequestBytes = max(cmp.Or(cfg.RequestBytes, 256<<20), 64<<20)
 	cfg.LoginTimeout = cmp.Or(cfg.LoginTimeout, 10*time.Second)
+	cfg.Topics.Partitions = cmp.Or(cfg.Topics.Partitions, 1)
+	cfg.Topics.Retention = cfg.Topics.Retention.Truncate(time.Millisecond)
 	s := &Server{
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
 		catalog: newCatalog(&cfg), logins: newLogins(cfg.ControlPlane, keysOf(cfg.Broker)), transcoder: records.NewTranscoder(cfg.Limits),
 		requestBytes: semaphore.NewWeighted(cfg.RequestBytes), transcodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
 		fetchBytes: &fetchMemory{limit: cfg.RequestBytes},
-		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{},
+		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{}, admin: newTopicAdmin(&cfg),
 	}
 	s.groups = newGroupShards(s)
 	return s, nil
@@ -157,6 +181,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer cancel()
 	running.Go(func() {
 		<-ctx.Done()
+		s.admin.stop()
 		_ = l.Close() // its owner may have closed it
 	})
 	if s.dev() && !isLoopback(l.Addr()) {

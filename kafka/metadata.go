@@ -20,7 +20,7 @@ func (c *conn) metadata(ctx context.Context, r *kmsg.MetadataRequest) kmsg.Respo
 		out.AuthorizedOperations = c.user.clusterOperations()
 	}
 	byName, byID := askedTopics(r)
-	if c.srv.dev() && (r.AllowAutoTopicCreation || r.Version < 4) { // older versions cannot ask
+	if c.srv.createsOnUse() && (r.AllowAutoTopicCreation || r.Version < 4) { // older versions cannot ask
 		c.createMissing(ctx, byName)
 	}
 	view := c.newTopicView()

@@ -41,7 +41,7 @@ func TestBadRequestsCloseOnlyTheirConnection(t *testing.T) {
 		"false topic count":   rawRequest(kmsg.Metadata, 1, huge),
 		"false produce count": rawRequest(kmsg.Produce, 3, append([]byte{0xff, 0xff, 0, 1, 0, 0, 0, 0}, huge...)),
 		"false tag count":     rawRequest(kmsg.Metadata, 9, []byte{0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f}),
-		"unknown request":     rawRequest(kmsg.CreateACLs, 1, nil),
+		"unknown request":     rawRequest(kmsg.CreateDelegationToken, 1, nil),
 		"unknown version":     rawRequest(kmsg.Fetch, 13, nil),
 	} {
 		c := s.dial()

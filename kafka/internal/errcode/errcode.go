@@ -47,6 +47,7 @@ const (
 	DuplicateSequenceNumber            int16 = 46
 	InvalidProducerEpoch               int16 = 47
 	TransactionalIDAuthorizationFailed int16 = 53
+	SecurityDisabled                   int16 = 54
 	KafkaStorageError                  int16 = 56
 	SaslAuthenticationFailed           int16 = 58
 	UnknownProducerID                  int16 = 59

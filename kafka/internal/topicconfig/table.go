@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package topicconfig translates between Kafka's topic configs and the settings of a log.
+//
+// A [Table] lists every topic config of Kafka 2.8 to 4.0. Each one sets a field of the log, is
+// enforced by the listener ([ProduceRules]), or changes nothing that a client can rely on. A value
+// whose promise Margay cannot keep is refused, as is an unknown name.
+//
+// A topic's [Overrides] are the configs that it does not leave at their defaults. The log's own
+// fields are the authority, because operators change them without Kafka. Log.KafkaConfigs holds
+// only the overrides that those fields do not reproduce.
+package topicconfig
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/wire/control"
+)
+
+// The configs that code outside the table refers to.
+const (
+	cleanupPolicy       = "cleanup.policy"
+	retentionMillis     = "retention.ms"
+	retentionBytes      = "retention.bytes"
+	segmentBytes        = "segment.bytes"
+	segmentMillis       = "segment.ms"
+	tombstoneMillis     = "delete.retention.ms"
+	minCompactionLag    = "min.compaction.lag.ms"
+	maxCompactionLag    = "max.compaction.lag.ms"
+	maxMessageBytes     = "max.message.bytes"
+	minInSync           = "min.insync.replicas"
+	timestampType       = "message.timestamp.type"
+	timestampDifference = "message.timestamp.difference.max.ms"
+	timestampBefore     = "message.timestamp.before.max.ms"
+	timestampAfter      = "message.timestamp.after.max.ms"
+)
+
+// maxLong is how Kafka spells "no limit" for most times.
+const maxLong = "9223372036854775807"
+
+// Broker holds the broker's settings that topic configs depend on.
+type Broker struct {
+	// MaxBatch is the size of the largest batch in bytes.
+	MaxBatch int
+	// Retention is the default of retention.ms. Zero means no limit.
+	Retention time.Duration
+	// Dev is set in developer mode, where a topic gets fewer replicas than it asks for if brokers
+	// are lacking.
+	Dev bool
+}
+
+// Table holds the definitions of all topic configs for one broker. It is safe for concurrent use.
+type Table struct {
+	broker Broker
+	rows   []row // in order of name
+}
+
+// row defines one config.
+type row struct {
+	name    string
+	synonym string // the broker config that supplies the default in Kafka; empty if there is none
+	kind    kind
+	doc     string
+	// fallback is the default. If fallbackOf is set, it returns the default of a given log instead.
+	fallback   string
+	fallbackOf func(*control.Log) string
+	// refuse, if set, returns why the log cannot honor a well-formed value, or "" if it can.
+	refuse func(value string, l *control.Log, p Policy) string
+}
+
+// NewTable returns the table for a broker.
+func NewTable(b Broker) *Table {
+	t := &Table{broker: b}
+	t.rows = slices.Concat(t.retentionRows(), compactionRows(), t.produceRows(), t.durabilityRows(), fileRows(), remoteRows())
+	slices.SortFunc(t.rows, func(a, b row) int { return compareName(a, b.name) })
+	return t
+}
+
+func (t *Table) retentionRows() []row {
+	return []row{{
+		name: cleanupPolicy, synonym: "log.cleanup.policy", kind: listOf("compact", "delete"), fallback: "delete",
+		doc: "compact keeps the newest record of each key, and delete applies the retention. A compacted topic stays compacted.",
+	}, {
+		name: retentionMillis, synonym: "log.retention.ms", kind: long(-1), fallback: formatLimit(t.broker.Retention.Milliseconds()),
+		doc: "How long after its append a record is kept if the policy has delete; -1 for no limit.",
+	}, {
+		name: retentionBytes, synonym: "log.retention.bytes", kind: long(math.MinInt64), fallback: "-1",
+		doc:    "The size at which a partition deletes its oldest segment if the policy is delete; -1 for no limit.",
+		refuse: refuseCompactedSize,
+	}, {
+		// A log's segments may be larger than Kafka's, and a copy of its configs must be accepted.
+		name: segmentBytes, synonym: "log.segment.bytes", kind: number(kmsg.ConfigTypeInt, 14, control.MaxSegmentBytes),
+		fallbackOf: defaultSegmentBytes,
+		doc:        "The size at which a segment is closed.",
+	}, {
+		name: segmentMillis, synonym: "log.roll.ms", kind: long(1), fallbackOf: defaultSegmentMillis,
+		doc: "The age at which a segment is closed at the latest.",
+	}}
+}
+
+func compactionRows() []row {
+	return []row{{
+		name: tombstoneMillis, synonym: "log.cleaner.delete.retention.ms", kind: long(0), fallback: format(defaultTombstones.Milliseconds()),
+		doc: "The least time for which compaction keeps a tombstone.",
+	}, {
+		name: minCompactionLag, synonym: "log.cleaner.min.compaction.lag.ms", kind: long(0), fallback: "0",
+		doc: "The least time for which compaction keeps a replaced record.",
+	}, {
+		name: maxCompactionLag, synonym: "log.cleaner.max.compaction.lag.ms", kind: long(1), fallback: maxLong,
+		doc: "The time after which compaction removes a replaced record even if that frees little space.",
+	}, {
+		name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", kind: ratio(), fallback: "0.5",
+		doc: "No effect: Margay compacts when about half of a partition is replaced records.",
+	}}
+}
+
+func (t *Table) produceRows() []row {
+	const compression = "No effect: compressed batches are stored as zstd, and consumers get the same records."
+	return []row{{
+		name: maxMessageBytes, synonym: "message.max.bytes", kind: integer(0), fallback: strconv.Itoa(t.broker.MaxBatch),
+		doc:    "The size of the largest batch that a Kafka producer may send, after its compression.",
+		refuse: t.refuseBatchSize,
+	}, {
+		name: timestampType, synonym: "log.message.timestamp.type", kind: oneOf(createTime, logAppendTime), fallback: createTime,
+		doc: "With LogAppendTime, the broker's time replaces the timestamps of Kafka producers.",
+	}, {
+		name: timestampBefore, synonym: "log." + timestampBefore, kind: long(0), fallback: maxLong,
+		doc: "How far a Kafka producer's timestamp may be before the broker's time.",
+	}, {
+		name: timestampAfter, synonym: "log." + timestampAfter, kind: long(0), fallback: maxLong,
+		doc: "How far a Kafka producer's timestamp may be after the broker's time.",
+	}, {
+		name: timestampDifference, synonym: "log." + timestampDifference, kind: long(0), fallback: maxLong,
+		doc: "The limit in each direction that has none of its own.",
+	}, {
+		name: "compression.type", synonym: "compression.type", fallback: "producer", doc: compression,
+		kind: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+	}, {
+		name: "compression.gzip.level", synonym: "compression.gzip.level", kind: gzipLevel(), fallback: "-1", doc: compression,
+	}, {
+		name: "compression.lz4.level", synonym: "compression.lz4.level", kind: number(kmsg.ConfigTypeInt, 1, 17), fallback: "9", doc: compression,
+	}, {
+		name: "compression.zstd.level", synonym: "compression.zstd.level", kind: number(kmsg.ConfigTypeInt, -131072, 22), fallback: "3", doc: compression,
+	}, {
+		name: "message.format.version", synonym: "log.message.format.version", kind: release(), fallback: "3.0-IV1",
+		doc: "No effect, as in Kafka since 3.0: batches have message format 2.",
+	}, {
+		name: "message.downconversion.enable", synonym: "log.message.downconversion.enable", kind: boolean(), fallback: "true",
+		doc: "No effect: clients that need message format 0 or 1 are refused.",
+	}}
+}
+
+func (t *Table) durabilityRows() []row {
+	const throttle = "No effect, as in Kafka if brokers have no throttled rate."
+	return []row{{
+		name: minInSync, synonym: minInSync, kind: integer(1), fallbackOf: func(l *control.Log) string { return strconv.Itoa(ackedCopies(l)) },
+		doc:    "The least number of replicas that hold an acknowledged record. Margay waits for a majority, so a higher value is refused.",
+		refuse: t.refuseInSync,
+	}, {
+		name: "unclean.leader.election.enable", synonym: "unclean.leader.election.enable", kind: boolean(), fallback: "false",
+		doc:    "Must be false.",
+		refuse: refuseTrue("only an operator can elect a replica that lacks acknowledged records, with `margay shard promote --force`"),
+	}, {
+		name: "flush.messages", synonym: "log.flush.interval.messages", kind: long(1), fallbackOf: defaultFlushMessages,
+		doc:    "The most records between two flushes. By default Margay flushes before every acknowledgement.",
+		refuse: refuseFlush(defaultFlushMessages),
+	}, {
+		name: "flush.ms", synonym: "log.flush.interval.ms", kind: long(0), fallbackOf: defaultFlushMillis,
+		doc:    "The longest time until a record is flushed. By default Margay flushes before every acknowledgement.",
+		refuse: refuseFlush(defaultFlushMillis),
+	}, {
+		name: "leader.replication.throttled.replicas", kind: replicaList(), doc: throttle,
+	}, {
+		name: "follower.replication.throttled.replicas", kind: replicaList(), doc: throttle,
+	}}
+}
+
+func fileRows() []row {
+	const doc = "No effect: it tunes Kafka's files."
+	return []row{
+		{name: "file.delete.delay.ms", synonym: "log.segment.delete.delay.ms", kind: long(0), fallback: "60000", doc: doc},
+		{name: "index.interval.bytes", synonym: "log.index.interval.bytes", kind: integer(0), fallback: "4096", doc: doc},
+		{name: "preallocate", synonym: "log.preallocate", kind: boolean(), fallback: "false", doc: doc},
+		{name: "segment.index.bytes", synonym: "log.index.size.max.bytes", kind: integer(4), fallback: "10485760", doc: doc},
+		{name: "segment.jitter.ms", synonym: "log.roll.jitter.ms", kind: long(0), fallback: "0", doc: doc},
+	}
+}
+
+func remoteRows() []row {
+	const doc = "No effect, as in Kafka without remote storage."
+	return []row{
+		{name: "remote.storage.enable", kind: boolean(), fallback: "false", doc: "Must be false.", refuse: refuseTrue("Margay has no tiered storage")},
+		{name: "remote.log.copy.disable", kind: boolean(), fallback: "false", doc: doc},
+		{name: "remote.log.delete.on.disable", kind: boolean(), fallback: "false", doc: doc},
+		{name: "local.retention.bytes", synonym: "log.local.retention.bytes", kind: long(-2), fallback: "-2", doc: doc},
+		{name: "local.retention.ms", synonym: "log.local.retention.ms", kind: long(-2), fallback: "-2", doc: doc},
+	}
+}

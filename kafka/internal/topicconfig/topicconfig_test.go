@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package topicconfig
+
+import (
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire/control"
+)
+
+func newLog(tb testing.TB, preset string, spec control.LogSpec) control.Log {
+	tb.Helper()
+	spec.Name = "t"
+	l, problems := spec.LogFor(preset, "a", "b", 3)
+	if len(problems) > 0 {
+		tb.Fatal(problems)
+	}
+	return l
+}
+
+func set(t *Table, l control.Log, name, value string) (control.Log, *errcode.Error) {
+	w, refusal := t.Edit(t.Overrides(&l), []Edit{{Name: name, Value: value}})
+	if refusal != nil {
+		return l, refusal
+	}
+	return t.Apply(l, w)
+}
+
+// Tools send back what they were told, defaults included.
+func TestEveryDescribedValueIsAccepted(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20, Retention: time.Hour})
+	for _, preset := range []string{control.PresetStream, control.PresetCache, control.PresetQueue} {
+		l := newLog(t, preset, control.LogSpec{})
+		for _, c := range table.Describe(&l) {
+			next, refusal := set(table, l, c.Name, *c.Value)
+			if got, ok := table.Overrides(&next)[c.Name]; refusal != nil || !ok || got != *c.Value {
+				t.Errorf("%s: %s=%s reads back as %q: %v", preset, c.Name, *c.Value, got, refusal)
+			}
+		}
+	}
+}
+
+func TestAcceptedEditsReadBackAndSurviveThePatch(t *testing.T) {
+	numbers := []string{"-1", "0", "1", "14", "999", "1000", "5000", "3600000", "86400000", "2000000000", "999999999999", maxLong}
+	values := map[string][]string{
+		cleanupPolicy: {"delete", "delete", "", "compact", "compact,delete", "delete,compact"}, timestampType: {createTime, logAppendTime},
+		retentionMillis: numbers, retentionBytes: numbers, segmentBytes: numbers, segmentMillis: numbers,
+		tombstoneMillis: numbers, minCompactionLag: numbers, maxCompactionLag: numbers,
+	}
+	names := slices.Sorted(maps.Keys(values))
+	for seed := range uint64(300) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		table := NewTable(Broker{MaxBatch: 1 << 20, Retention: time.Duration(seed%2) * time.Hour})
+		l := newLog(t, control.PresetStream, control.LogSpec{})
+		want := table.Overrides(&l)
+		for range 20 {
+			e := Edit{Name: names[random.IntN(len(names))]}
+			e.Value = values[e.Name][random.IntN(len(values[e.Name]))]
+			if random.IntN(4) == 0 {
+				e.Op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			w, refusal := table.Edit(want, []Edit{e})
+			if refusal != nil {
+				continue
+			}
+			next, refusal := table.Apply(l, w)
+			if refusal != nil {
+				continue
+			}
+			patch := Patch(&l, &next)
+			if problems := patch.ApplyFor(&l, 3); len(problems) > 0 || l != next {
+				t.Fatalf("seed %d: %+v: the control plane stores %+v, want %+v: %v", seed, e, l, next, problems)
+			}
+			want = w.overrides
+			if got := table.Overrides(&l); !maps.Equal(got, want) {
+				t.Fatalf("seed %d: after %+v the overrides are %v, want %v", seed, e, got, want)
+			}
+			if !w.Policy().Delete && (l.TTL != 0 || l.MaxAge != 0 || l.MaxBytes != 0) {
+				t.Fatalf("seed %d: %v deletes records: %+v", seed, want, l)
+			}
+		}
+	}
+}
+
+func TestUnrelatedEditLeavesANativeLogAlone(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20, Retention: time.Minute})
+	span := func(d time.Duration) *control.Duration { return new(control.Duration(d)) }
+	for _, l := range []control.Log{
+		newLog(t, control.PresetStream, control.LogSpec{}),
+		newLog(t, control.PresetStream, control.LogSpec{MaxAge: span(2 * control.MaxTTL), SegmentAge: span(time.Hour)}),
+		newLog(t, control.PresetQueue, control.LogSpec{MaxAge: span(time.Hour), SegmentAge: span(time.Hour)}),
+		newLog(t, control.PresetCache, control.LogSpec{TTL: span(1500 * time.Microsecond)}),
+	} {
+		next, refusal := set(table, l, "preallocate", "true")
+		if refusal != nil {
+			t.Fatal(refusal)
+		}
+		// A stored policy would make the broker expire the records that have no TTL.
+		_, stored := storedPolicy(&next)
+		next.KafkaConfigs = ""
+		if stored || next != l {
+			t.Errorf("%+v became %+v; policy stored: %t", l, next, stored)
+		}
+	}
+}
+
+func TestPromisesDependOnTheLog(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20})
+	for _, tc := range []struct {
+		spec        control.LogSpec
+		name, value string
+		accepted    bool
+	}{
+		{control.LogSpec{}, minInSync, "2", true},
+		{control.LogSpec{}, minInSync, "3", false},
+		{control.LogSpec{Replicas: new(1)}, minInSync, "2", false},
+		{control.LogSpec{Ack: new(control.AckLeader)}, minInSync, "2", false},
+		{control.LogSpec{}, "flush.messages", "1", true},
+		{control.LogSpec{Fsync: new(control.FsyncNever)}, "flush.messages", "1", false},
+		{control.LogSpec{Fsync: new(control.FsyncInterval)}, "flush.ms", "100", true},
+		{control.LogSpec{Fsync: new(control.FsyncInterval)}, "flush.ms", "99", false},
+		{control.LogSpec{Keep: new(control.KeepUnsettled)}, cleanupPolicy, "compact", false},
+		{control.LogSpec{}, "leader.replication.throttled.replicas", "0:1, 1:2", true},
+		{control.LogSpec{}, "leader.replication.throttled.replicas", "0:1;a=b", false},
+	} {
+		if _, refusal := set(table, newLog(t, control.PresetStream, tc.spec), tc.name, tc.value); (refusal == nil) != tc.accepted {
+			t.Errorf("%s=%s with %+v: %v", tc.name, tc.value, tc.spec, refusal)
+		}
+	}
+}
+
+func TestReplyWithoutASettingIsNoticed(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20})
+	for name, value := range map[string]string{minCompactionLag: "1000", timestampType: logAppendTime, maxMessageBytes: "100"} {
+		l, refusal := set(table, newLog(t, control.PresetCache, control.LogSpec{}), name, value)
+		reply := control.NewLogDocument(&l)
+		if refusal != nil || !Stored(&l, &reply) {
+			t.Errorf("%s: a complete reply is rejected: %v", name, refusal)
+		}
+		reply.CompactionLag, reply.AppendTimestamps, reply.KafkaConfigs = 0, false, ""
+		if Stored(&l, &reply) {
+			t.Errorf("%s: a reply without it is accepted", name)
+		}
+	}
+}
+
+func TestProduceRulesFallBackOnTheTimestampDifference(t *testing.T) {
+	l := control.Log{KafkaConfigs: control.FormatKafkaConfigs(Overrides{timestampDifference: "5", timestampAfter: "7", cleanupPolicy: "delete"})}
+	var rules ProduceRules
+	allocations := testing.AllocsPerRun(10, func() { rules = ProduceRulesOf(&l) })
+	if want := (ProduceRules{MaxBytes: math.MaxInt64, MaxBefore: 5, MaxAfter: 7}); rules != want || allocations > 0 {
+		t.Errorf("got %+v with %v allocations, want %+v", rules, allocations, want)
+	}
+}
