@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/kafka"
@@ -32,6 +33,12 @@ type Kafka struct {
 	// then be a loopback address. A cluster's broker needs the control plane's secret in
 	// [Cluster.Certs], because it acts with the administrator's key.
 	Dev bool
+	// CreateTopics creates a missing topic on its first use by an API key that may manage it.
+	CreateTopics bool
+	// DefaultPartitions and DefaultRetention apply to a new topic unless its request sets them. Their
+	// defaults are one partition and no limit.
+	DefaultPartitions int
+	DefaultRetention  time.Duration
 }
 
 // kafkaListener is a node's Kafka listener. Its zero value is off.
@@ -130,6 +137,9 @@ func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err err
 		Limits: limits.Records, RequestBytes: 2 * limits.InFlight, LoginTimeout: limits.AuthTimeout,
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer,
+		Topics: kafka.Topics{
+			CreateOnUse: n.cfg.Kafka.CreateTopics, Partitions: n.cfg.Kafka.DefaultPartitions, Retention: n.cfg.Kafka.DefaultRetention,
+		},
 	}
 	if cfg.ControlPlane, cfg.DevKey, err = n.kafkaAccess(); err != nil {
 		return nil, err

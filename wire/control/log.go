@@ -103,9 +103,9 @@ type Log struct {
 	Partitioner string `json:",omitempty"` // empty for PartitionerXXH64
 	KafkaName   string `json:",omitempty"` // the topic's name, if that is not a valid Name
 	// KafkaConfigs holds the topic configs of Kafka that no other field expresses, in the format of
-	// [FormatKafkaConfigs]. Only the Kafka listener reads it.
+	// [FormatKafkaConfigs].
 	KafkaConfigs string `json:",omitempty"`
-	// AppendTimestamps makes Kafka clients see the time of a record's append as its timestamp.
+	// AppendTimestamps makes the Kafka listener replace its producers' timestamps with its own time.
 	AppendTimestamps bool `json:",omitempty"`
 
 	Ack    string // the level at which records commit, and the default for publishes

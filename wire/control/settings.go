@@ -32,7 +32,7 @@ type LogSpec struct {
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 0s" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
-	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether Kafka clients see the time of a record's append instead of its producer's timestamp. Default false"`
+	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 }
 
@@ -105,7 +105,7 @@ type LogPatch struct {
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed tombstones" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
-	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether Kafka clients see the time of a record's append instead of its producer's timestamp"`
+	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 }
 
@@ -214,7 +214,7 @@ type LogDocument struct {
 
 	TombstoneRetention Duration `json:"tombstone_retention,omitempty" doc:"The least time for which compaction keeps a tombstone; absent if 0s"`
 	CompactionLag      Duration `json:"compaction_lag,omitempty" doc:"The least time for which compaction keeps a replaced record; absent if 0s"`
-	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"Kafka clients see the time of a record's append; absent if false"`
+	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
 }
 

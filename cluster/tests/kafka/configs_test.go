@@ -267,7 +267,7 @@ func TestDescribeConfigsFillsEveryField(t *testing.T) {
 
 func (c *socket) brokerConfigs() map[string]string {
 	c.tb.Helper()
-	id := c.call(9, &kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).Brokers[0].NodeID
+	id := c.call(9, &kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).ControllerID // each broker names itself
 	all := map[string]string{}
 	for _, config := range c.describeResource(4, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))).Configs {
 		all[config.Name] = *config.Value

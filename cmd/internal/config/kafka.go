@@ -4,8 +4,10 @@ package config
 
 import (
 	"net"
+	"time"
 
 	"margay.dev/node"
+	"margay.dev/wire/control"
 )
 
 // Kafka holds the settings of the listener for Kafka clients.
@@ -13,12 +15,19 @@ type Kafka struct {
 	Listen    Address  `yaml:"listen" unset:"off; 127.0.0.1:9092 with kafka.dev" doc:"TCP address for Kafka clients, which need TLS and an API key"`
 	Advertise Endpoint `yaml:"advertise" unset:"host of advertise" doc:"HOST or HOST:PORT that Kafka clients dial; the certificate must cover the host"`
 	Dev       bool     `yaml:"dev" flag:"kafka-dev" default:"false" doc:"Serve Kafka clients on a loopback address without TLS or login, with full access to default/default, and create topics on use"`
+
+	CreateTopics      bool     `yaml:"create_topics" default:"false" doc:"Create a missing topic on its first use by an API key that may manage it, if the client allows that; kafka.dev implies it"`
+	DefaultPartitions int      `yaml:"default_partitions" default:"1" min:"1" max:"1024" doc:"Partitions of a topic that is created on use, or by a request that gives no number"`
+	DefaultRetention  Duration `yaml:"default_retention" default:"0s" min:"0s" max:"3650d" doc:"retention.ms of a new topic that does not set it: at least 1s, or 0s for no limit. Existing topics keep theirs"`
 }
 
 func (k *Kafka) check(fault func(format string, args []any, paths ...string)) {
 	host, _, err := net.SplitHostPort(string(k.Listen))
 	if k.Dev && err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
 		fault("kafka.dev needs a loopback address in kafka.listen, because it admits every client", nil, "kafka.listen", "kafka.dev")
+	}
+	if k.DefaultRetention > 0 && time.Duration(k.DefaultRetention) < control.MinMaxAge {
+		fault("kafka.default_retention must be at least 1s, or 0s for no limit", nil, "kafka.default_retention")
 	}
 	if k.Advertise != "" && k.Listen == "" && !k.Dev {
 		fault("kafka.advertise needs kafka.listen", nil, "kafka.advertise")
@@ -30,5 +39,8 @@ func (k *Kafka) node() *node.Kafka {
 	if k.Listen == "" && !k.Dev {
 		return nil
 	}
-	return &node.Kafka{Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev}
+	return &node.Kafka{
+		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev,
+		CreateTopics: k.CreateTopics, DefaultPartitions: k.DefaultPartitions, DefaultRetention: time.Duration(k.DefaultRetention),
+	}
 }

@@ -41,6 +41,7 @@ controlplane:
 
 kafka:
   enabled: false # serves Kafka clients on port 9092 of each broker; see docs/guide/kafka.md
+  # Set create_topics, default_partitions and default_retention under broker.config.kafka.
 
 gateway:
   replicas: 1 # 0 for none
