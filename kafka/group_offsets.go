@@ -170,7 +170,7 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 				if o, found = offsets[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}]; found {
 					p.Offset, p.Metadata = o.Offset, &o.Metadata
 					if o.LeaderEpoch != nil {
-						p.LeaderEpoch = *o.LeaderEpoch
+						p.LeaderEpoch = c.srv.committedEpoch(t, partition, *o.LeaderEpoch)
 					}
 				}
 			}

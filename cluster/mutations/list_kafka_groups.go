@@ -79,5 +79,23 @@ func kafkaGroupRules() []mutation {
 
 			caught: by(tests, "TestOnlyTimeThatCoordinatorsObserveExpiresOffsets"),
 		},
+		{
+			name: "kafka-group-keep-members-when-a-topic-is-replaced",
+			why:  "A member would commit its old position, and skip the new topic's first records.",
+			file: actor,
+			old:  "	a.core.Follow(a.now, a.history)\n",
+			new:  "",
+
+			caught: by(tests, "TestMembersEndWithTheHistoryOfTheirTopic"),
+		},
+		{
+			name: "kafka-group-keep-members-after-a-rollback",
+			why:  "A member would continue beyond the restored commit, and skip new records.",
+			file: actor,
+			old:  "if a.stored.Summary.Members == 0 || ",
+			new:  "if a.stored.Summary.Members >= 0 || ",
+
+			caught: by(tests, "TestMembersEndWithARollbackOfTheGroupsShard"),
+		},
 	}
 }

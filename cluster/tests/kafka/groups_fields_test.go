@@ -80,20 +80,30 @@ func TestCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
 		r.RequireStable = true
 		return c.call(version, r).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0]
 	}
+	metadata := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}
+	var epoch int32
+	eventually(t, "the partition has an epoch", func() bool {
+		epoch = c.call(9, metadata).(*kmsg.MetadataResponse).Topics[0].Partitions[0].LeaderEpoch
+		return epoch > 0
+	})
 	commit := func(version int16) int16 {
 		r := g.commitRequest("t", 0, int64(version))
-		r.Topics[0].Partitions[0].LeaderEpoch = 1
+		r.Topics[0].Partitions[0].LeaderEpoch = epoch
 		return c.call(version, r).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	}
 	for version := int16(1); version <= 8; version++ {
 		expectCode(t, "commit", commit(version), nil)
 		want := int32(-1)
 		if version >= 6 {
-			want = 1
+			want = epoch
 		}
 		if p := fetch(7); p.Offset != int64(version) || p.LeaderEpoch != want {
 			t.Errorf("after a commit of version %d: %+v", version, p)
 		}
+	}
+	epoch += 1000 // a client that believed it would ignore the real leader
+	if expectCode(t, "commit", commit(8), nil); fetch(7).LeaderEpoch != -1 {
+		t.Errorf("after a commit with a future epoch: %+v", fetch(7))
 	}
 	expectCode(t, "commit to ZooKeeper", commit(0), kerr.UnsupportedVersion)
 	expectCode(t, "fetch from ZooKeeper", fetch(0).ErrorCode, kerr.UnsupportedVersion)

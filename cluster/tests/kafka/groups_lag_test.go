@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +26,14 @@ func TestLagOfAPartlyCommittedGroupIsALowerBound(t *testing.T) {
 	if g := awaitLags(t, s.control, "billing", "t/0:4+6"); g.Lag != 6 || g.Uncommitted != 20 || !g.LagIsLowerBound || len(g.Unassigned) != 2 {
 		t.Errorf("got %+v", g)
 	}
-	s.awaitMetrics(`margay_kafka_group_uncommitted_records{group="billing",log="default/default/t"} 20`)
+	rules, err := os.ReadFile("../../../deploy/monitoring/alerts.yaml")
+	must(t, err)
+	for metric, value := range map[string]string{"margay_kafka_group_lag_records": "6", "margay_kafka_group_uncommitted_records": "20"} {
+		s.awaitMetrics(metric + `{group="billing",log="default/default/t"} ` + value)
+		if !strings.Contains(string(rules), metric) {
+			t.Errorf("no alert uses %s", metric)
+		}
+	}
 	for _, c := range []struct {
 		args, want string
 		code       int

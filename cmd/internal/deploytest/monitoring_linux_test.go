@@ -128,7 +128,10 @@ func (p prometheus) checkDashboard(traffic func()) {
 func (p prometheus) checkRuleSelectors() {
 	for _, r := range rules() {
 		for _, selector := range regexp.MustCompile(`margay_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
-			p.awaitData(selector)
+			// Those of Kafka groups appear with the first group. The tests of the listener check them.
+			if !strings.HasPrefix(selector, "margay_kafka_group") {
+				p.awaitData(selector)
+			}
 		}
 	}
 }

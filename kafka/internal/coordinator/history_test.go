@@ -135,3 +135,24 @@ func TestRewindSparesAnOffsetThatWasCommittedMeanwhile(t *testing.T) {
 		r.expectOffset(140)
 	})
 }
+
+func TestGroupOfAnEarlierReleaseAdoptsTheCurrentHistory(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.setTopic(1, 1)
+		who := r.consume("", "t")
+		r.Close()
+		stored, err := r.store.Read(r.t.Context(), readers)
+		head, headErr := r.store.Head(r.t.Context(), readers)
+		if err != nil || headErr != nil || len(stored.Membership.Histories) != 1 {
+			r.t.Fatalf("stored %+v: %v, %v", stored, err, headErr)
+		}
+		stored.Membership.Histories = nil // an earlier coordinator drops the field
+		if _, err := r.store.Write(r.t.Context(), readers, head.Fence, groupstore.Change{Summary: head.Summary, Membership: &stored.Membership}); err != nil {
+			r.t.Fatal(err)
+		}
+		r.failOver()
+		r.code("heartbeat after the upgrade", r.heartbeat(who), errcode.None)
+		r.setTopic(2, 1)
+		r.code("heartbeat", r.heartbeat(who), errcode.UnknownMemberID)
+	})
+}
