@@ -19,6 +19,7 @@ func TestCacheCommands(t *testing.T) {
 	tests := []struct{ args, sent, out string }{
 		{"create sessions --shards 4 --ttl 30m", "POST " + path + ` {"name":"sessions","shards":4,"ttl":"30m"}`, there},
 		{"add sessions --max-keys 10000 --fsync never -o raw", "POST " + path + ` {"fsync":"never","max_keys":10000,"name":"sessions"}`, "sessions\n"},
+		{"create sessions --compaction-lag 1h -o raw", "POST " + path + ` {"compaction_lag":"1h","name":"sessions"}`, "sessions\n"},
 		{"create sessions --keep all -o raw", "POST " + path + ` {"keep":"all","name":"sessions"}`, "sessions\n"},
 		{"create sessions --max-age 1d -o raw", "POST " + path + ` {"max_age":"1d","name":"sessions"}`, "sessions\n"}, // the server must refuse it
 		{"list -o raw", "GET " + path + " ", "sessions\n"},

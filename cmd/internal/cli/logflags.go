@@ -22,6 +22,7 @@ type logFlags struct {
 	maxKeys                           int64
 	fsyncInterval, maxAge, segmentAge command.Duration
 	ttl, dedupWindow, tombstones      command.Duration
+	compactionLag                     command.Duration
 	maxBytes, segmentBytes            command.ByteSize
 }
 
@@ -56,6 +57,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.Int64Var(&f.maxKeys, "max-keys", keys, "with --keep newest: refuse new keys beyond this many in a shard")
 	flags.Var(&f.ttl, "ttl", "with --keep newest: default time to live of a record, such as 30m; 0s means no expiry")
 	flags.Var(&f.tombstones, "tombstone-retention", "with --keep newest: keep the tombstones of deleted keys at least this long for slow subscribers, such as 1d")
+	flags.Var(&f.compactionLag, "compaction-lag", "with --keep newest: keep replaced records at least this long after their append, such as 1h")
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
@@ -72,7 +74,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
-	"tombstone-retention",
+	"tombstone-retention", "compaction-lag",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -91,6 +93,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		MaxAge:      given(flags, "max-age", control.Duration(f.maxAge)), MaxBytes: given(flags, "max-bytes", int64(f.maxBytes)),
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
+		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 	}
 }
 
@@ -104,6 +107,7 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		MaxAge: given(flags, "max-age", control.Duration(f.maxAge)), MaxBytes: given(flags, "max-bytes", int64(f.maxBytes)),
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
+		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 	}
 }
 

@@ -146,6 +146,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 		if d.TombstoneRetention > 0 {
 			rows = append(rows, []string{"tombstones", "kept for " + d.TombstoneRetention.String()})
 		}
+		if d.CompactionLag > 0 {
+			rows = append(rows, []string{"compaction lag", d.CompactionLag.String()})
+		}
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
