@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/wire"
 	"margay.dev/wire/token"
 )
@@ -45,7 +46,11 @@ func (c *conn) trim(ctx context.Context, t topic, shard uint32, offset int64) (i
 	switch {
 	case err != nil:
 		return -1, partitionError(err)
+	case !topicconfig.PolicyOf(t.Log).Delete:
+		return -1, errcode.New(errcode.PolicyViolation, "the topic's cleanup.policy lacks delete")
 	case t.compacted():
+		// Kafka allows this, and the response has no place for the reason.
+		c.srv.report("DeleteRecords refused: a compacted topic cannot be trimmed; delete keys, or lower retention.ms", "topic", t.name)
 		return -1, errcode.New(errcode.PolicyViolation, "the topic is compacted")
 	case offset == offsetLatest:
 		offset = int64(bounds.Latest)

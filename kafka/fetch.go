@@ -326,6 +326,7 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 	}
 	p.reader, r.fetch, r.used, r.limit = r, f.fetcher.fetches, time.Now(), limit
 	f.backlog = f.backlog || r.mark > p.offset
+	r.appendTimestamps = p.topic.AppendTimestamps
 	r.sub.setLimit(f.readAhead)
 }
 

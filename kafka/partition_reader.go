@@ -31,9 +31,11 @@ type partitionReader struct {
 	keepsAll bool
 	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
 	compacted bool
-	used      time.Time
-	checked   time.Time // when the broker last confirmed its lease
-	fetch     uint64    // the number of the last fetch that used it
+	// appendTimestamps is the topic's setting as of the last fetch.
+	appendTimestamps bool
+	used             time.Time
+	checked          time.Time // when the broker last confirmed its lease
+	fetch            uint64    // the number of the last fetch that used it
 
 	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
 	sent, next     uint64
@@ -230,6 +232,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 	var source records.Source
 	var stored, size int
 	var generation, end uint64
+	var appended int64
 	if r.current.header.Type == wire.TypeDeliver {
 		b, err := batch.CheckStored(r.rest)
 		if err != nil {
@@ -237,7 +240,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 		}
 		r.batches.Reset(b)
 		source, stored, size = &r.batches, len(b), len(b)+perRecord*b.Count()
-		generation, end = b.Generation(), b.NextOffset()
+		generation, end, appended = b.Generation(), b.NextOffset(), b.AppendTime()
 		if b.Compressed() {
 			size += b.PlainSize()
 		}
@@ -248,7 +251,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 		}
 		r.slices.Reset(s)
 		source, stored, size = &r.slices, len(s), len(s)+perRecord*s.Count()
-		generation, end = s.Generation(), s.NextOffset()
+		generation, end, appended = s.Generation(), s.NextOffset(), s.AppendTime()
 	}
 	if !fits(size) {
 		return false, nil
@@ -263,6 +266,9 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 	}
 	// A relocated record keeps its generation, so epochs rise with the offsets.
 	records.SetLeaderEpoch((*buf)[start:], r.epochs.Of(generation))
+	if r.appendTimestamps {
+		markAppendTime((*buf)[start:], appended)
+	}
 	if sent > r.next {
 		r.sent = sent
 	}

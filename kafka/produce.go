@@ -50,6 +50,7 @@ type publish struct {
 	records records.Produced // kept for a resend, because its transcoding can be much larger
 	chain   *chain           // nil if the batch is unreadable or unauthorized
 	link    link
+	stamp   int64 // the broker's time at the first attempt, in Unix milliseconds
 	lane    *caller
 	call    call           // the latest attempt, until its response has been received
 	stored  wire.Published // the response to the latest attempt, unless it failed
@@ -161,6 +162,9 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 	if refusal := c.checkLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
 	}
+	if refusal := p.checkSize(); refusal != nil {
+		return refusal
+	}
 	generation := p.topic.routes[p.shard].Generation
 	if ch.idempotent && (ch.log != p.topic.ID || ch.generation != generation) {
 		timed, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -210,6 +214,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	if p.topic.compacted() {
 		to.CheckKey = p.checkKey
 	}
+	p.applyTimestampRules(&to)
 	b, refusal := c.srv.transcoder.Transcode(*buf, p.records, to)
 	kept := min(int64(len(b)), working) // the write may wait for a quota
 	c.srv.transcodeBytes.Release(working - kept)

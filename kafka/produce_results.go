@@ -59,7 +59,7 @@ func (p *publish) result() kmsg.ProduceResponseTopicPartition {
 		result.BaseOffset, result.ErrorRecords = -1, p.invalid
 		return result
 	}
-	result.BaseOffset = int64(p.stored.BaseOffset)
+	result.BaseOffset, result.LogAppendTime = int64(p.stored.BaseOffset), p.logAppendTime()
 	return result
 }
 

@@ -96,6 +96,8 @@ type Target struct {
 	// Now is the time that native readers see if a timestamp is missing or too large, in Unix
 	// microseconds.
 	Now int64
+	// Timestamps holds the topic's rules, which compare with Now.
+	Timestamps TimestampRules
 	// CheckKey, if set, may refuse the key of any record.
 	CheckKey func(key []byte) *errcode.Error
 	// Invalid, if set, is called for each record that is to blame for the batch's refusal, up to
@@ -213,6 +215,12 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	headers, named := s.readHeaders(&c, int(max(count, 0)))
 	if !named || !c.Done() || count < 0 {
 		return errcode.New(errcode.InvalidRecord, "the record is malformed: report this to the client's authors")
+	}
+	if to.Timestamps != (TimestampRules{}) {
+		var refusal *errcode.Error
+		if millis, refusal = to.Timestamps.apply(millis, to.Now/1000); refusal != nil {
+			return refusal
+		}
 	}
 	if fitsMicros(millis) {
 		r.Timestamp = millis * 1000
