@@ -244,9 +244,9 @@ func logRules() []mutation {
 			name: "refuse-a-duplicate-on-a-full-disk",
 			why:  "R5, S7: a retry of a stored batch needs no space.",
 			file: "broker/shard/publish.go",
-			old:  "	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
+			old:  "	if id := p.Batch.ProducerID(); id != 0 {\n",
 			new: "	if c.log.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +
-				"	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
+				"	if id := p.Batch.ProducerID(); id != 0 {\n",
 
 			caught: by("broker/shard", "TestRetryOnAFullDiskIsAcknowledged"),
 		},

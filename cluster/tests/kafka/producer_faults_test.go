@@ -143,23 +143,29 @@ func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
-	const producers, perRequest = 10_100, 505
-	c := s.dial()
-	for id := int64(0); id < producers; {
+	const connections, each = 50, 202
+	const producers = connections * each
+	expectOffset(t, "the first producer", s.dial().produce("t", batchOf(producerAt{id: producers}, "x")), 0)
+	var sockets []*socket
+	for i := range int64(connections) {
 		r := produceRequest("t", nil)
 		r.Topics[0].Partitions = nil
-		for range perRequest {
+		for id := i * each; id < (i+1)*each; id++ {
 			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Records: batchOf(producerAt{id: id}, "x")})
-			id++
 		}
-		for _, p := range c.call(9, r).(*kmsg.ProduceResponse).Topics[0].Partitions {
+		sockets = append(sockets, s.dial())
+		sockets[i].send(9, r)
+	}
+	for _, c := range sockets {
+		for _, p := range c.receive(produceRequest("", nil)).(*kmsg.ProduceResponse).Topics[0].Partitions {
 			if p.ErrorCode != 0 {
-				t.Fatalf("one of the first %d producers: %s", id, *p.ErrorMessage)
+				t.Fatal(*p.ErrorMessage)
 			}
 		}
+		must(t, c.Close())
 	}
 	for range 2 {
-		expectOffset(t, "retry of the first producer", s.dial().produce("t", batchOf(producerAt{id: 0}, "x")), 0)
+		expectOffset(t, "retry of the first producer", s.dial().produce("t", batchOf(producerAt{id: producers}, "x")), 0)
 		must(t, s.franz(kgo.DefaultProduceTopic("t")).ProduceSync(within(t), kgo.StringRecord("new")).FirstErr())
 		native := s.connect()
 		_, err := native.Publisher("t").Publish(within(t), client.Record{Value: []byte("native")})
@@ -167,7 +173,7 @@ func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
 		native.Close()
 		s.node.Restart()
 	}
-	if n := len(s.stored("t")); n != producers+4 {
+	if n := len(s.stored("t")); n != 1+producers+4 {
 		t.Errorf("%d records are stored", n)
 	}
 }

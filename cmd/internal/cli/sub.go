@@ -300,8 +300,11 @@ type gapView struct {
 func viewRecord(rec *client.Record) recordView {
 	v := recordView{
 		Shard: rec.Shard, Offset: rec.Offset, Generation: rec.Generation,
-		AppendTime: utc(rec.AppendTime), Timestamp: utc(rec.Timestamp),
-		Headers: make([]headerView, 0, len(rec.Headers)), Encoding: output.EncodingText,
+		AppendTime: utc(rec.AppendTime),
+		Headers:    make([]headerView, 0, len(rec.Headers)), Encoding: output.EncodingText,
+	}
+	if t := utc(rec.Timestamp); t.Year() >= 0 && t.Year() <= 9999 { // JSON cannot express a publisher's other years
+		v.Timestamp = t
 	}
 	if rec.Key != nil {
 		key, encoding := output.Encode(rec.Key)
