@@ -75,3 +75,19 @@ func TestBrokerSettingsCreateTopicsOnUseWithDefaults(t *testing.T) {
 		t.Errorf("broker configs %v", own)
 	}
 }
+
+func TestTopicRequestEndsWhileTheControlPlaneHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a timeout of ten seconds")
+	}
+	t.Parallel()
+	s, brokers := startCluster(t, local.KafkaDev)
+	c := s.dial()
+	create, _ := manyTopics(200, 1000) // a timeout for each would outlast the socket's deadline
+	brokers.Freeze(brokers.ControlPlanes()...)
+	for _, result := range c.call(7, create).(*kmsg.CreateTopicsResponse).Topics {
+		expectCode(t, result.Topic, result.ErrorCode, kerr.RequestTimedOut)
+	}
+	brokers.Resume(brokers.ControlPlanes()...)
+	expectCode(t, "afterwards", c.createWith("later", "").ErrorCode, nil)
+}
