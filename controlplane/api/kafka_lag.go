@@ -121,7 +121,7 @@ func collectBounded(to chan<- prometheus.Metric, desc *prometheus.Desc, all []se
 	rest := 0.0
 	for i, s := range all {
 		if i < namedSeries {
-			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, s.value, s.scope, s.group)
+			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, s.value, s.scope, labelOf(s.group))
 		} else {
 			rest += s.value
 		}

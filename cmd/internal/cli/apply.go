@@ -140,7 +140,7 @@ func (a *app) printDiff(diff control.Diff) error {
 	for _, c := range diff.Changes {
 		words := []string{c.Action, c.Kind, c.Name}
 		lines := append([]string{a.Bold(strings.Join(words, " "))}, c.Fields...)
-		if err := a.PrintOutcome(c, strings.Join(words, "\t"), strings.Join(lines, "\n  ")); err != nil {
+		if err := a.PrintOutcome(c, strings.Join(words, "\t"), strings.Join(lines, a.Lines("\n  "))); err != nil {
 			return err
 		}
 	}

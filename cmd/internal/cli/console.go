@@ -70,7 +70,7 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 		return command.Reached(err, base.String())
 	}
 	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", gateway.LinkLife.Minutes(), a.Bold(link))
-	return a.PrintOutcome(map[string]string{"url": link}, link, text)
+	return a.PrintOutcome(map[string]string{"url": link}, link, a.Lines(text))
 }
 
 // findConsole returns the gateway's URL if t is a local cluster, and otherwise t's own HTTP address.

@@ -163,9 +163,6 @@ func interrupted(ctx context.Context, f *topFlags) error {
 
 var topHeading = []string{"NODE", "PUB/S", "REC/S IN", "B/S IN", "ACK", "REC/S OUT", "B/S OUT", "ERR/S", "LOST/S", "CONNS", "SUBS", "IN FLIGHT", "QUEUED", "FREE"}
 
-// clearScreen moves to the top of the screen and empties it.
-const clearScreen = "\x1b[H\x1b[2J"
-
 func (a *app) printTop(v topView) error {
 	switch a.Format() {
 	case output.JSON:
@@ -179,7 +176,7 @@ func (a *app) printTop(v topView) error {
 		if v.Verdict != control.Healthy {
 			verdict = a.Bad(v.Verdict) + ": run `margay status` for the reason"
 		}
-		if err := a.Line("%s%s  %s", clearScreen, v.Time.Local().Format(time.DateTime), verdict); err != nil {
+		if err := a.Line("%s%s  %s", a.ClearScreen(), v.Time.Local().Format(time.DateTime), verdict); err != nil {
 			return err
 		}
 	}

@@ -172,6 +172,6 @@ func (d *demo) printClusterResult(verdict string) error {
 
 %s`,
 		r.Acknowledged, r.BeforeCrash, r.Acknowledged-r.BeforeCrash, r.Tailed, r.Disorder,
-		c.KeysCurrent, c.Keys, c.Consumed, c.Redelivered, &copies,
+		c.KeysCurrent, c.Keys, c.Consumed, c.Redelivered, d.Printer.Lines(copies.String()),
 		r.Missing+r.Different, r.Duplicates+r.Extra+c.Surplus, r.RecoverySeconds, r.Seconds, verdict)
 }

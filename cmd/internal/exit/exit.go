@@ -117,6 +117,8 @@ type Report struct {
 	Do    string `json:"do,omitempty"`
 
 	Details any `json:"details,omitempty"`
+	// Coded is the part of What that is the message of a coded error, as from a server. It may be empty.
+	Coded string `json:"-"`
 }
 
 // Describe makes the report of err for a command with the given effect.
@@ -126,6 +128,9 @@ func Describe(err error, effect Effect) Report {
 	r.Code, r.Class = c.Error(), class.String()
 	if f, ok := errors.AsType[*Error](err); ok {
 		r.Data, r.Do, r.Details = f.Data, f.Do, f.Details
+	}
+	if coded, ok := errors.AsType[*code.Error](err); ok {
+		r.Coded = coded.Message
 	}
 	if r.Exit == Usage {
 		r.Code, r.Class = "usage", code.ClassFatal.String()

@@ -9,22 +9,23 @@ const (
 	dim   = "2"
 )
 
-func paint(on bool, style, s string) string {
+func (p *Printer) paint(on bool, style, s string) string {
 	if !on {
 		return s
 	}
-	return "\x1b[" + style + "m" + s + "\x1b[0m"
+	return p.mark + "\x1b[" + style + "m" + s + p.mark + "\x1b[0m"
 }
 
 func (p *Printer) paintErr(style, s string) string {
-	return paint(p.streams.Color && p.streams.ErrTerminal, style, s)
+	return p.paint(p.streams.Color && p.streams.ErrTerminal, style, s)
 }
 
 func (p *Printer) paintOut(style, s string) string {
-	return paint(p.streams.Color && p.streams.OutTerminal, style, s)
+	return p.paint(p.streams.Color && p.streams.OutTerminal, style, s)
 }
 
-// Bold emphasizes s. Like the other styles, it returns s unchanged unless colors are shown.
+// Bold emphasizes s. Like the other styles, it returns s unchanged unless colors are shown. The
+// result is only for the text methods of this printer.
 func (p *Printer) Bold(s string) string { return p.paintOut(bold, s) }
 
 // Dim styles secondary information.

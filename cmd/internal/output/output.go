@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package output prints command results as text, JSON or raw values. It owns standard output and
-// standard error, and shows colors, headings and progress only on a terminal.
+// standard error, and shows colors, headings and progress only on a terminal. In text, it escapes
+// the unprintable characters of all arguments.
 package output
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"text/tabwriter"
 
@@ -56,6 +59,7 @@ type Printer struct {
 	format  Format
 	streams Streams
 	out     *Buffered
+	mark    string // precedes each control character that is not escaped
 
 	mu   sync.Mutex // guards standard error, which several goroutines write to
 	live bool       // a progress line is on the screen
@@ -63,7 +67,7 @@ type Printer struct {
 
 // NewPrinter takes over the output streams until Close.
 func NewPrinter(format Format, s Streams) *Printer {
-	return &Printer{format: format, streams: s, out: NewBuffered(s.Out)}
+	return &Printer{format: format, streams: s, out: NewBuffered(s.Out), mark: "\x00" + rand.Text()}
 }
 
 // Format returns the format of results.
@@ -97,10 +101,7 @@ func (p *Printer) Raw(value []byte) error {
 
 // Line writes one formatted line.
 func (p *Printer) Line(format string, args ...any) error {
-	return p.out.With(func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, format+"\n", args...)
-		return err
-	})
+	return p.Raw([]byte(p.result(fmt.Sprintf(p.Lines(format), args...))))
 }
 
 // Table writes aligned columns. It writes the heading only to a terminal.
@@ -108,21 +109,21 @@ func (p *Printer) Table(heading []string, rows [][]string) error {
 	return p.out.With(func(w io.Writer) error {
 		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		if p.streams.OutTerminal && heading != nil {
-			writeRow(tw, heading)
+			p.writeRow(tw, heading)
 		}
 		for _, row := range rows {
-			writeRow(tw, row)
+			p.writeRow(tw, row)
 		}
 		return tw.Flush()
 	})
 }
 
-func writeRow(w io.Writer, cells []string) {
+func (p *Printer) writeRow(w io.Writer, cells []string) {
 	for i, cell := range cells {
 		if i > 0 {
 			_, _ = io.WriteString(w, "\t") // a tabwriter fails only in Flush
 		}
-		_, _ = io.WriteString(w, cell)
+		_, _ = io.WriteString(w, p.cell(cell))
 	}
 	_, _ = io.WriteString(w, "\n")
 }
@@ -142,7 +143,7 @@ func (p *Printer) printErr(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.eraseProgress()
-	_, _ = fmt.Fprintf(p.streams.Err, format+"\n", args...) // a failure of standard error cannot be reported
+	_, _ = fmt.Fprintln(p.streams.Err, p.sprintf(format, args...)) // a failure of standard error cannot be reported
 }
 
 // Fail reports an error on standard error, as a JSON object if the format is JSON.
@@ -156,7 +157,9 @@ func (p *Printer) Fail(r exit.Report) {
 		_ = enc.Encode(r) // as in printErr
 		return
 	}
-	p.printErr("%s %s", p.paintErr(red, "error:"), r.What)
+	// The program lists several faults on lines of their own, but a server's message may quote any text.
+	what := strings.ReplaceAll(r.What, r.Coded, p.escape(r.Coded))
+	p.printErr("%s %s", p.paintErr(red, "error:"), p.Lines(what))
 	if r.Data != "" {
 		p.printErr("%s %s", p.paintErr(dim, " data:"), r.Data)
 	}

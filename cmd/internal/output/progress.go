@@ -33,7 +33,7 @@ func (p *Printer) Progress(state func() string) (stop func()) {
 				p.mu.Unlock()
 				return
 			case <-wait.C:
-				line := state()
+				line := p.escape(state())
 				p.mu.Lock()
 				p.eraseProgress()
 				_, _ = fmt.Fprintf(p.streams.Err, "\r%s", line) // as in printErr

@@ -195,7 +195,7 @@ func (a *app) printBench(result any, number string, text func(*strings.Builder) 
 	if err := text(&b); err != nil {
 		return err
 	}
-	return a.Line("%s", strings.TrimSuffix(b.String(), "\n"))
+	return a.Line("%s", a.Lines(strings.TrimSuffix(b.String(), "\n")))
 }
 
 // failedBench returns an error if messages were lost or failed, which invalidates the figures.

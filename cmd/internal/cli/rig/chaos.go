@@ -141,6 +141,6 @@ func (a *app) printChaos(r *chaos.Report, repeat, path string) error {
 		}
 		shown := min(len(r.Violations), 10)
 		lines := append(r.Violations[:shown:shown], paint(r.Summary()), "report: "+path, "repeat: "+repeat)
-		return a.Line("%s", strings.Join(lines, "\n"))
+		return a.Line("%s", a.Lines(strings.Join(lines, "\n")))
 	}
 }

@@ -145,7 +145,7 @@ func (a *app) simFailure(r sim.Result, cluster bool) error {
 		errs = append(errs, a.Line("  %s", line))
 	}
 	for _, v := range r.Violations {
-		errs = append(errs, a.Line("  broken: %s", v))
+		errs = append(errs, a.Line("  broken: %s", a.Lines(fmt.Sprint(v))))
 	}
 	return errors.Join(append(errs, a.Flush())...)
 }

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package output
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Names, ids and error messages come from other users, and must not move the cursor or forge a line.
+// The printer therefore escapes every unprintable character in its arguments, as Go does in a string.
+// Its own control characters pass because they follow a mark, which is random, so no user can send it.
+
+// trust marks each ch in s.
+func (p *Printer) trust(s, ch string) string { return strings.ReplaceAll(s, ch, p.mark+ch) }
+
+// Lines returns s in a form whose line breaks the printer keeps. Use it for an argument that the
+// program itself has laid out. The line breaks of a format string are always kept.
+func (p *Printer) Lines(s string) string { return p.trust(s, "\n") }
+
+// ClearScreen returns the text that clears a terminal.
+func (p *Printer) ClearScreen() string { return p.trust("\x1b[H\x1b[2J", "\x1b") }
+
+// sprintf formats text for a person.
+func (p *Printer) sprintf(format string, args ...any) string {
+	return p.escape(fmt.Sprintf(p.Lines(format), args...))
+}
+
+// escape escapes the unprintable characters that have no mark, except tabs, and removes the marks.
+func (p *Printer) escape(s string) string {
+	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return s
+	}
+	var b strings.Builder
+	for s != "" {
+		if rest, marked := strings.CutPrefix(s, p.mark); marked && rest != "" {
+			b.WriteByte(rest[0])
+			s = rest[1:]
+			continue
+		}
+		r, size := utf8.DecodeRuneInString(s)
+		invalid := r == utf8.RuneError && size == 1
+		if r == '\t' || unicode.IsPrint(r) && !invalid {
+			b.WriteString(s[:size])
+		} else {
+			quoted := strconv.Quote(s[:size])
+			b.WriteString(quoted[1 : len(quoted)-1])
+		}
+		s = s[size:]
+	}
+	return b.String()
+}
+
+// result prepares a line or a cell for standard output. Programs read the other formats, so only text
+// is escaped.
+func (p *Printer) result(s string) string {
+	if p.format == Text {
+		return p.escape(s)
+	}
+	return strings.ReplaceAll(s, p.mark, "")
+}
+
+// cell is like result, but a tab would start a column.
+func (p *Printer) cell(s string) string {
+	if p.format == Text {
+		s = strings.ReplaceAll(s, "\t", `\t`)
+	}
+	return p.result(s)
+}
