@@ -136,7 +136,7 @@ func New(cfg Config) (*Broker, error) {
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 		Steady: cfg.Steady, Boot: bootTime,
 	})
-	b.keys.wall = b.host.Wall
+	b.keys.wall, b.keys.names = b.host.Wall, realNames{table}
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)
 	b.quotas = quota.NewSet(cfg.Registerer)
 	b.stored = storageMeter{shards: b.host.Shards, access: b.Access, table: table}

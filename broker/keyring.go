@@ -19,6 +19,7 @@ import (
 // keyring verifies tokens offline, with the signing keys and revocations of the newest catalog.
 type keyring struct {
 	wall    func() time.Time
+	names   token.Names
 	current atomic.Pointer[trust] // nil before the first catalog
 	local   sync.Map              // the token.Claims of each local token, by the token's SHA-256
 
@@ -89,10 +90,14 @@ func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 	}
 	v := token.Verifier{Issuer: t.issuer, Wall: func() time.Time { return at }, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
 	claims, err := v.Verify(tok)
-	if err == nil && k.Revoked(claims) {
+	if err != nil {
+		return nil, err
+	}
+	if k.Revoked(claims) {
 		return nil, token.ErrRevoked
 	}
-	return claims, err
+	claims.UseNames(k.names)
+	return claims, nil
 }
 
 // Revoked reports whether a token that Verify accepted has been revoked since.

@@ -35,9 +35,10 @@ type Offsets struct {
 	AppendTime time.Time
 }
 
-// fullName places a short name in the client's tenant and namespace.
+// fullName places a short name in the client's tenant and namespace. It resolves the real name of a
+// Kafka topic to that of its log.
 func (c *Client) fullName(name string) (string, *Error) {
-	t, n, base, err := control.SplitName(name, c.cfg.tenant, c.cfg.namespace)
+	t, n, base, err := control.SplitName(control.StoredName(name), c.cfg.tenant, c.cfg.namespace)
 	if err != nil {
 		return "", code.New(code.BadRequest, "%w", err)
 	}

@@ -50,7 +50,7 @@ func (u *user) mayUseGroups(actions ...token.Action) bool {
 
 // mayUseOffsets reports whether the user may read and change a group's offsets in a topic.
 func (u *user) mayUseOffsets(topicName string) bool {
-	name, claims := u.fullName(topicName), u.claims()
+	name, claims := u.fullName(topicName), u.claimsFor(topicName)
 	return claims.AllowsKey(token.Subscribe, name, nil) || claims.Allows(token.Manage, name)
 }
 

@@ -5,8 +5,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"strings"
 
@@ -23,16 +21,13 @@ type topic struct {
 	routes []router.Shard
 }
 
-// storedName returns the name of a topic's log. A topic name that Margay does not allow is
-// simplified and gets a hash as its suffix.
+// storedName returns the name of a topic's log. It is empty if no topic can have the name, so that no
+// grant matches.
 func storedName(topicName string) string {
-	if control.ValidName(topicName) {
-		return topicName
+	if !control.ValidKafkaName(topicName) {
+		return ""
 	}
-	sum := sha256.Sum256([]byte(topicName))
-	suffix := "-" + hex.EncodeToString(sum[:8])
-	stem := cmp.Or(strings.TrimLeft(strings.ToLower(topicName), "._-"), "topic")
-	return stem[:min(len(stem), control.MaxName-len(suffix))] + suffix
+	return control.StoredName(topicName)
 }
 
 // topicOf reports false for a log that Kafka clients cannot see. A log in memory restarts its
@@ -67,6 +62,14 @@ func (u *user) fullName(topicName string) string {
 	return control.FullName(u.tenant, u.namespace, storedName(topicName))
 }
 
+// claimsFor returns the user's claims for a topic, which need not exist.
+func (u *user) claimsFor(topicName string) *token.Claims {
+	if control.ValidName(topicName) {
+		return u.claims()
+	}
+	return u.claims().Naming(u.fullName(topicName), control.FullName(u.tenant, u.namespace, topicName))
+}
+
 func (u *user) allowsAny(fullName string, actions []token.Action) bool {
 	claims := u.claims()
 	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.Allows(a, fullName) })
@@ -80,8 +83,9 @@ func (u *user) authorize(topicName string, actions ...token.Action) *errcode.Err
 	if isInternal(topicName) {
 		return errcode.New(errcode.InvalidTopic, "Margay has no topic %s: read groups with ListGroups and OffsetFetch", topicName)
 	}
-	if name := u.fullName(topicName); !u.allowsAny(name, actions) {
-		return errcode.New(errcode.TopicAuthorizationFailed, "the API key does not grant %s on %s", actions[0], name)
+	name, claims := u.fullName(topicName), u.claimsFor(topicName)
+	if !slices.ContainsFunc(actions, func(a token.Action) bool { return claims.Allows(a, name) }) {
+		return errcode.New(errcode.TopicAuthorizationFailed, "the API key does not grant %s on %s", actions[0], control.RealName(name, topicName))
 	}
 	return nil
 }

@@ -94,9 +94,10 @@ func Named(name string) (*Client, error) {
 // Close drops idle connections.
 func (c *Client) Close() { c.http.Close() }
 
-// place splits a name, which may be short, "namespace/name" or in full.
+// place splits a name, which may be short, "namespace/name" or in full. It resolves the real name of
+// a Kafka topic to that of its log.
 func (c *Client) place(name string) (tenant, namespace, base string, err error) {
-	tenant, namespace, base, err = control.SplitName(name, c.cfg.Tenant, c.cfg.Namespace)
+	tenant, namespace, base, err = control.SplitName(control.StoredName(name), c.cfg.Tenant, c.cfg.Namespace)
 	if err != nil {
 		err = code.New(code.BadRequest, "%w", err)
 	}

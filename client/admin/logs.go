@@ -64,6 +64,9 @@ func (s logs) create(ctx context.Context, spec control.LogSpec) (*control.LogDoc
 	if err != nil {
 		return nil, err
 	}
+	if err := control.CheckNewName(spec.Name, spec.KafkaName); err != nil {
+		return nil, code.New(code.BadRequest, "%w", err)
+	}
 	spec.Name = base
 	return pointer(s.Create(ctx, t, n, spec))
 }

@@ -42,7 +42,7 @@ func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 	claims, err := a.claims(ctx.Context(), ctx.Header("Authorization"))
 	if err == nil {
 		req.identify(claims)
-		err = permitted(ctx, claims)
+		err = permitted(ctx, useStoredName(ctx, claims))
 	}
 	if err != nil {
 		problem := a.failure(ctx.Context(), err).doc
@@ -77,6 +77,9 @@ func (a *API) claims(ctx context.Context, header string) (claims *token.Claims, 
 	case unconfirmed != nil:
 		return nil, unconfirmed
 	case err == nil:
+		if a.cfg.Tenancy != nil {
+			claims.UseNames(a.cfg.Tenancy.Store)
+		}
 		return claims, nil
 	case errors.Is(err, token.ErrExpired):
 		return nil, code.New(code.Unauthenticated, "the token has expired")

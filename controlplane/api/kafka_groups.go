@@ -73,6 +73,7 @@ func (k kafkaRoutes) register() {
 	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"),
 		func(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
 			return k.onGroup(ctx, &in.KafkaGroupInput, func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
+				in.Body.Log = control.StoredName(in.Body.Log)
 				kafkaName, err := k.kafkaName(ctx, catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log})
 				if err != nil {
 					return g, err
@@ -177,7 +178,7 @@ func (k kafkaRoutes) kafkaName(ctx context.Context, name catalog.Name) (string, 
 		return "", nil
 	}
 	if !control.ValidName(name.Name) {
-		return "", code.New(code.BadRequest, "log %.100q is not a valid name: use the log's name from the group's offsets, not the topic's", name.Name)
+		return "", code.New(code.BadRequest, "log %.100q is not a valid name: %s", name.Name, control.KafkaNameRule)
 	}
 	if err := mayChangeOffsets(ctx)(control.FullName(name.Tenant, name.Namespace, name.Name)); err != nil {
 		return "", err

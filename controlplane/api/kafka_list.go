@@ -60,7 +60,7 @@ func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[c
 func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInput) kafkaListing {
 	allowed := maySeeOffsets(ctx)
 	visible := func(log string) bool {
-		return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, in.Log))
+		return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
 	}
 	if pager, ok := groups.(KafkaGroupPager); ok && in.Log == "" {
 		names, err := pager.Names(ctx, in.Tenant, in.Namespace)

@@ -151,11 +151,19 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 
 func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*createOutput[Doc], error) {
 	spec := k.spec(in.Body)
+	claims := claimsOf(ctx)
+	if spec.KafkaName != nil {
+		if spec.Name == *spec.KafkaName {
+			spec.Name = control.StoredName(spec.Name)
+		}
+		log := control.FullName(in.Tenant, in.Namespace, spec.Name)
+		claims = claims.Naming(log, control.RealName(log, *spec.KafkaName))
+	}
 	of(ctx).creates(spec.Name)
 	// An invalid name is reported with the other validation errors, and needs no permission check.
 	if control.ValidName(spec.Name) {
 		manage := permission{actions: []token.Action{token.Manage}}
-		if err := manage.check(claimsOf(ctx), in.Tenant, in.Namespace, spec.Name); err != nil {
+		if err := manage.check(claims, in.Tenant, in.Namespace, spec.Name); err != nil {
 			return nil, k.api.fail(ctx, err)
 		}
 	}

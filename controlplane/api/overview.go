@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"margay.dev/wire/code"
@@ -30,16 +29,17 @@ type SearchInput struct {
 	Log    string `query:"log" maxLength:"400" doc:"The log's exact full name"`
 }
 
-func (in *SearchInput) matches(log string) bool {
-	return (in.Log == "" || in.Log == log) && strings.Contains(strings.ToLower(log), strings.ToLower(in.Search))
+func (a *API) searchMatches(in *SearchInput, log string) bool {
+	return (in.Log == "" || control.StoredName(in.Log) == log) && a.nameContains(log, in.Search)
 }
 
 type findLogsInput struct {
 	SearchInput
 	PrefixInput
-	Preset string `query:"preset" enum:"stream,cache,queue" doc:"Return only logs of this kind"`
-	Usage  bool   `query:"usage" doc:"Have the brokers measure each log's size and traffic"`
-	Sort   string `query:"sort" enum:"name,bytes,records,keys,depth,rate" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
+	Preset  string `query:"preset" enum:"stream,cache,queue" doc:"Return only logs of this kind"`
+	Renamed bool   `query:"renamed" doc:"Return only logs that have a kafka_name"`
+	Usage   bool   `query:"usage" doc:"Have the brokers measure each log's size and traffic"`
+	Sort    string `query:"sort" enum:"name,bytes,records,keys,depth,rate" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
 }
 
 type trafficInput struct {
@@ -60,7 +60,7 @@ func (a *API) registerOverview(o Overview) {
 		id: "find-shards", method: http.MethodGet, path: "/v1/shards", tag: "cluster",
 		summary: "Search the shards of all logs. Those in the worst state come first.",
 	}, func(ctx context.Context, in *SearchInput) (*payload[control.Matches[control.ShardDocument]], error) {
-		found := slices.DeleteFunc(o.AllShards(ctx), func(s control.ShardDocument) bool { return !in.matches(s.Log) })
+		found := slices.DeleteFunc(o.AllShards(ctx), func(s control.ShardDocument) bool { return !a.searchMatches(in, s.Log) })
 		return respond(pageOf(found, in.PageInput))
 	})
 	serve(a, route{
@@ -87,7 +87,10 @@ func describeCaller(ctx context.Context, _ *struct{}) (*payload[control.Caller],
 func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control.Matches[control.LogSummary]], error) {
 	claims := claimsOf(ctx)
 	match := func(name, preset string) bool {
-		return (in.Preset == "" || in.Preset == preset) && strings.HasPrefix(name, in.Prefix) && in.matches(name) && len(actionsOn(claims, name)) > 0
+		if in.Renamed && a.kafkaNameOf(name) == "" || in.Preset != "" && in.Preset != preset {
+			return false
+		}
+		return a.nameStartsWith(name, in.Prefix) && a.searchMatches(&in.SearchInput, name) && len(actionsOn(claims, name)) > 0
 	}
 	var found []control.LogSummary
 	var err error
@@ -99,6 +102,7 @@ func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control
 	page, err := pageOf(found, in.PageInput)
 	for i := range page.Items {
 		l := &page.Items[i]
+		l.KafkaName = a.kafkaNameOf(l.Log)
 		l.Actions = actionsOn(claims, l.Log)
 		l.Patterns, _ = claims.KeyLimits(token.Subscribe, l.Log)
 	}

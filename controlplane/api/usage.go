@@ -110,7 +110,7 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
 	matching := func(kind string) func(log string) bool {
 		return func(log string) bool {
-			return strings.HasPrefix(log, in.Prefix) && (in.Log == "" || in.Log == log) && maySeeConsumers(claims, log, kind)
+			return a.nameStartsWith(log, in.Prefix) && (in.Log == "" || control.StoredName(in.Log) == log) && maySeeConsumers(claims, log, kind)
 		}
 	}
 	var all, kafka []control.ConsumerLag
@@ -127,7 +127,7 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 	slices.Sort(incomplete)
 	incomplete = slices.Compact(incomplete)
 	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool {
-		found := strings.Contains(strings.ToLower(c.Log), search) || strings.Contains(strings.ToLower(c.Name), search)
+		found := a.nameContains(c.Log, search) || strings.Contains(strings.ToLower(c.Name), search)
 		return !found || in.Kind != "" && in.Kind != c.Kind || !maySeeConsumers(claims, c.Log, c.Kind)
 	})
 	slices.SortFunc(all, func(a, b control.ConsumerLag) int {
@@ -137,5 +137,8 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
 	})
 	page, err := pageOf(all, in.PageInput)
+	for i := range page.Items {
+		page.Items[i].KafkaName = a.kafkaNameOf(page.Items[i].Log)
+	}
 	return control.ConsumerPage{Matches: page, Incomplete: append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)}, err
 }

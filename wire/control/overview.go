@@ -27,6 +27,8 @@ type LogSummary struct {
 	Actions  []token.Action `json:"actions" doc:"What the token grants on the log"`
 	Patterns []string       `json:"patterns,omitempty" doc:"Topic patterns that subscribe is limited to"`
 	Usage    *LogUsage      `json:"usage,omitempty" doc:"Present on request, if the token may read or manage the whole log"`
+
+	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
 }
 
 // Matches is a page of search results.

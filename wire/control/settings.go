@@ -28,7 +28,7 @@ type LogSpec struct {
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
 	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default xxh64"`
-	KafkaName     *string   `json:"kafka_name,omitempty" doc:"Set by the Kafka listener for a topic whose name is not a valid name here; cannot change later"`
+	KafkaName     *string   `json:"kafka_name,omitempty" doc:"The name of a Kafka topic that is not a valid name here. If name repeats it, the log gets a simplified name with a hash. Cannot change later"`
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 0s" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`

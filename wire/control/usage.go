@@ -101,6 +101,8 @@ type ConsumerLag struct {
 
 	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
+
+	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
 }
 
 // ConsumerPage is a page of consumers.

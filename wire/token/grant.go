@@ -35,18 +35,20 @@ const AllResources = "*"
 const SystemTenant = "_system"
 
 // Grant allows actions on the resources that match a pattern. The pattern is
-// "tenant/namespace/name", where each level may be "*", or "*" alone for everything. A pattern of
-// any other form matches nothing, so a grant from a later release is never widened by being
-// misread.
+// "tenant/namespace/name", where each level may be "*", or "*" alone for everything. The name may
+// also be a prefix, such as "shop-*"; see [Names]. A pattern of any other form matches nothing, so a
+// grant from a later release is never widened by being misread.
 //
 // If Keys is not empty, the grant covers only records whose key matches one of those topic
 // patterns. Such a grant allows only [Publish] and [Subscribe].
 type Grant struct {
 	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics or *" example:"[\"publish\"]"`
-	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *. A lone * is the whole tenant" example:"prod/orders"`
+	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *, and the name may be a prefix such as shop-*. A lone * is the whole tenant" example:"prod/orders"`
 	Keys     []string `json:"keys,omitempty" doc:"Topic patterns that limit publish and subscribe; {id} is the caller's name"`
 	// Except excludes topic patterns from Keys. It is valid only in a grant of [Publish].
 	Except []string `json:"except,omitempty" doc:"Topic patterns excluded from keys; only for publish"`
+	// KafkaName is only for display. It is the real name of the Kafka topic that Resource names.
+	KafkaName string `json:"kafka_name,omitempty" doc:"Set by the server if the resource was given as a Kafka topic's name that is stored under another"`
 }
 
 // FullGrant returns a grant of every action on every resource. The owner's key that `margay serve`
@@ -87,8 +89,8 @@ func (g *Grant) matchesKey(key []byte) bool {
 	return false
 }
 
-func (g *Grant) allows(a Action, resource string) bool {
-	return g.has(a) && matches(g.Resource, resource)
+func (g *Grant) allows(a Action, resource string, names Names) bool {
+	return g.has(a) && matches(g.Resource, resource, names)
 }
 
 // reaches reports whether the grant allows the action on any name in a namespace. It tests the name
@@ -98,7 +100,7 @@ func (g *Grant) reaches(a Action, tenant, namespace string) bool {
 	if i := strings.LastIndexByte(g.Resource, '/'); i >= 0 {
 		name = g.Resource[i+1:]
 	}
-	return g.has(a) && matches(g.Resource, tenant+"/"+namespace+"/"+name)
+	return g.has(a) && matches(g.Resource, tenant+"/"+namespace+"/"+name, nil)
 }
 
 // Validate returns an error if the grant cannot be put in a token.
@@ -123,7 +125,10 @@ func (g *Grant) Validate() error {
 	if len(levels) != 3 {
 		return fmt.Errorf("grant on %q: the resource must be tenant/namespace/name or *", g.Resource)
 	}
-	for _, l := range levels {
+	for i, l := range levels {
+		if i == 2 && isPrefix(l) && l != "**" {
+			l = l[:len(l)-1]
+		}
 		if l == "" || (l != "*" && strings.ContainsAny(l, "*{}#+")) {
 			return fmt.Errorf("grant on %q: path element %q must be a valid name or *", g.Resource, l)
 		}
@@ -154,18 +159,33 @@ func (g *Grant) checkKeys() error {
 // matches reports whether a resource matches a pattern. It runs for each publish and must not
 // allocate. A resource must have three non-empty levels. Any other matches nothing, so a caller's
 // mistake denies access.
-func matches(pattern, resource string) bool {
+func matches(pattern, resource string, names Names) bool {
 	if pattern == AllResources {
 		pattern = "*/*/*"
 	}
+	rest := resource
+	// The permissions of operators and administrators are resources in namespaces that begin with "_".
+	// A grant on some logs of every namespace, such as "*/*/node" or "*/*/n*", must not include them.
+	reserved := false
 	for level := range 3 {
-		r, restResource, moreResource := strings.Cut(resource, "/")
+		r, restResource, moreResource := strings.Cut(rest, "/")
 		p, restPattern, morePattern := strings.Cut(pattern, "/")
 		last := level == 2
-		if r == "" || moreResource == last || morePattern == last || p != r && (p != "*" || r == SystemTenant) {
+		if r == "" || moreResource == last || morePattern == last {
 			return false
 		}
-		resource, pattern = restResource, restPattern
+		switch {
+		case p == "*":
+			if r == SystemTenant {
+				return false
+			}
+			reserved = level == 1 && r[0] == '_'
+		case last && reserved:
+			return false
+		case p != r:
+			return last && matchesPrefix(p, resource, names)
+		}
+		rest, pattern = restResource, restPattern
 	}
 	return true
 }

@@ -15,6 +15,7 @@ type Rules struct {
 	// Each entry is a kind, a 32-bit length and a pattern. A grant is a ruleResource, followed either
 	// by a ruleAllKeys or by its ruleExcept and then its ruleKey entries.
 	packed string
+	names  Names
 }
 
 const (
@@ -37,7 +38,7 @@ func (c *Claims) Rules(a Action) Rules {
 			g.Resource = "*/*/*"
 		}
 		// Malformed patterns are left out, so a resource that equals a packed pattern matches it.
-		if !g.allows(a, g.Resource) {
+		if !g.allows(a, g.Resource, nil) {
 			continue
 		}
 		add(ruleResource, g.Resource)
@@ -48,7 +49,7 @@ func (c *Claims) Rules(a Action) Rules {
 		add(ruleExcept, g.Except...)
 		add(ruleKey, g.Keys...)
 	}
-	return Rules{string(b)}
+	return Rules{string(b), c.names}
 }
 
 func (r *Rules) next() (kind byte, pattern string) {
@@ -64,7 +65,7 @@ func (r Rules) Allows(resource string) (some, all bool) {
 	for applies := false; r.packed != ""; {
 		switch kind, p := r.next(); {
 		case kind == ruleResource:
-			applies = p == resource || matches(p, resource)
+			applies = p == resource || matches(p, resource, r.names)
 			some = some || applies
 		case kind == ruleAllKeys && applies:
 			return true, true
@@ -78,7 +79,7 @@ func (r Rules) AllowsKey(resource string, key []byte) bool {
 	for applies := false; r.packed != ""; {
 		switch kind, p := r.next(); {
 		case kind == ruleResource:
-			applies = p == resource || matches(p, resource)
+			applies = p == resource || matches(p, resource, r.names)
 		case !applies:
 		case kind == ruleExcept:
 			applies = !topic.Match(p, key)

@@ -47,6 +47,9 @@ func FormatGrant(g Grant) string {
 		actions = append(actions, string(a))
 	}
 	s := strings.Join(actions, ",") + ":" + g.Resource
+	if g.KafkaName != "" {
+		s = strings.TrimSuffix(s, baseName(g.Resource)) + g.KafkaName
+	}
 	if len(g.Keys) == 0 {
 		return s
 	}

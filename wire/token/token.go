@@ -50,6 +50,8 @@ type Claims struct {
 	// of a log before the token was issued. A broker uses them to check that its catalog is recent
 	// enough to resolve names for the holder. Zero accepts any catalog.
 	LogCreated, LogDeleted uint64
+
+	names Names // see [Claims.UseNames]
 }
 
 // No name starts with an underscore, so only wildcards cover these resources.
@@ -76,7 +78,7 @@ func (c *Claims) MayScrape() bool {
 // [Subscribe], the grant may cover only some keys; see [Claims.AllowsKey] and [Claims.KeyLimits].
 func (c *Claims) Allows(a Action, resource string) bool {
 	for i := range c.Grants {
-		if c.Grants[i].allows(a, resource) {
+		if c.Grants[i].allows(a, resource, c.names) {
 			return true
 		}
 	}
@@ -87,7 +89,7 @@ func (c *Claims) Allows(a Action, resource string) bool {
 // means no key, which only grants without key patterns cover. AllowsKey does not allocate.
 func (c *Claims) AllowsKey(a Action, resource string, key []byte) bool {
 	for i := range c.Grants {
-		if g := &c.Grants[i]; g.allows(a, resource) && g.matchesKey(key) {
+		if g := &c.Grants[i]; g.allows(a, resource, c.names) && g.matchesKey(key) {
 			return true
 		}
 	}
@@ -102,7 +104,7 @@ func (c *Claims) KeyLimits(a Action, resource string) (patterns []string, limite
 	for i := range c.Grants {
 		g := &c.Grants[i]
 		switch {
-		case !g.allows(a, resource):
+		case !g.allows(a, resource, c.names):
 		case len(g.Keys) == 0:
 			return nil, false
 		case patterns == nil:

@@ -238,7 +238,7 @@ func TestSignRefusesInvalidClaims(t *testing.T) {
 		"no action":      func(c *Claims) { c.Grants = []Grant{{Resource: "*"}} },
 		"unknown action": func(c *Claims) { c.Grants = []Grant{{Actions: []Action{"own"}, Resource: "*"}} },
 		"two levels":     func(c *Claims) { c.Grants = []Grant{{Actions: []Action{Any}, Resource: "a/b"}} },
-		"partial star":   func(c *Claims) { c.Grants = []Grant{{Actions: []Action{Any}, Resource: "a/b/c*"}} },
+		"partial star":   func(c *Claims) { c.Grants = []Grant{{Actions: []Action{Any}, Resource: "a/b*/c"}} },
 	} {
 		c := f.claims()
 		change(&c)

@@ -27,7 +27,7 @@ type Collector struct {
 	meter                           *Meter
 	table                           *router.Table
 	access                          func() *control.Access
-	quotas                          *prometheus.Desc
+	quotas, names                   *prometheus.Desc
 	bytes, disk, records, keys, lag *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
 
@@ -45,6 +45,7 @@ func NewCollector(m *Meter, table *router.Table, access func() *control.Access) 
 		meter: m, table: table, access: access,
 		quotas: prometheus.NewDesc("margay_quota_used_ratio",
 			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
+		names:   desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
 		bytes:   desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers is one copy of the log."),
 		disk:    desc("margay_log_disk_bytes", "Size of the segments on this broker's disk, as leader or follower."),
 		records: desc("margay_log_records", "Retained records in the shards that this broker leads."),
@@ -61,7 +62,7 @@ func NewCollector(m *Meter, table *router.Table, access func() *control.Access) 
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag, c.quotas}, c.counters[:]...) {
+	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag, c.quotas, c.names}, c.counters[:]...) {
 		to <- d
 	}
 }
@@ -98,6 +99,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, n, s[0])
 		}
 	}
+	c.collectNames(to, table, bytes)
 	for s, n := range lag.largest(namedSeries) {
 		to <- prometheus.MustNewConstMetric(c.lag, prometheus.GaugeValue, n, s[:]...)
 	}
@@ -115,6 +117,20 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	ratios[series{}] = 0 // a sum of different quotas would mean nothing
 	for s, n := range ratios {
 		to <- prometheus.MustNewConstMetric(c.quotas, prometheus.GaugeValue, n, s[:]...)
+	}
+}
+
+// collectNames exports the real names of the logs that have series of their own.
+func (c *Collector) collectNames(to chan<- prometheus.Metric, table *router.Map, bytes gauge) {
+	to <- prometheus.MustNewConstMetric(c.names, prometheus.GaugeValue, 0, "", "")
+	for s := range bytes.largest(namedSeries) {
+		l, found := table.ByName(s[0])
+		if !found {
+			continue
+		}
+		if info, ok := l.Info.(*control.Log); ok && control.RealName(l.Name, info.KafkaName) != l.Name {
+			to <- prometheus.MustNewConstMetric(c.names, prometheus.GaugeValue, 1, l.Name, info.KafkaName)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -46,6 +47,7 @@ func (k collection) examples(lines ...string) string {
 
 func (a *app) logCreateCommand(k collection) *cobra.Command {
 	var set logFlags
+	var topic bool
 	cmd := &cobra.Command{
 		Use:         "create NAME",
 		Aliases:     []string{"add"},
@@ -54,22 +56,31 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			renamed := control.StoredName(args[0]) != args[0]
+			if renamed && !topic {
+				return exit.Misuse("name %.200q: %.100q is not %s; add --kafka-topic if it is a Kafka topic's", args[0], path.Base(args[0]), control.NameRule)
+			}
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				noTenant, noNamespace := missingScope(cmd.Context(), c, tenant, namespace)
-				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, set.spec(cmd.Flags(), name))
+				spec := set.spec(cmd.Flags(), name)
+				if renamed {
+					spec.KafkaName = new(path.Base(args[0]))
+				}
+				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, spec)
 				if err != nil {
 					return err
 				}
 				a.warnOfCreatedScope(tenant, namespace, noTenant, noNamespace)
 				replicas := a.replicaNote(cmd.Context(), c, &s, cmd.Flags().Changed("replicas"))
 				if a.Format() == output.Text {
-					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.FullName(s.Tenant, s.Namespace, s.Name)), summary(&s)+replicas)
+					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.RealName(control.FullName(s.Tenant, s.Namespace, s.Name), s.KafkaName)), summary(&s)+replicas)
 				}
 				return a.printLog(k, &s)
 			})
 		},
 	}
 	set.define(cmd, k, true)
+	cmd.Flags().BoolVar(&topic, "kafka-topic", false, "allow any name that a Kafka topic can have, such as Payments.EU")
 	return cmd
 }
 
@@ -129,7 +140,7 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 				err = a.Raw([]byte(d.Name))
 			case output.Text:
 				size, count := k.contents(u)
-				row := append([]string{d.Name, strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
+				row := append([]string{control.RealName(d.Name, d.KafkaName), strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
 				rows = append(rows, append(row, size, count, d.CreatedAt.Local().Format(time.DateTime)))
 			}
 			if err != nil {
@@ -201,7 +212,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 					return a.Raw([]byte(name))
 				case output.Text: // handled below
 				}
-				return a.Line("%s %s and all of its records were deleted", k.preset, a.Bold(full))
+				return a.Line("%s %s and all of its records were deleted", k.preset, a.Bold(a.Shown(full)))
 			})
 		},
 	}

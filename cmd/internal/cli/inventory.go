@@ -129,9 +129,9 @@ func (a *app) eventCommand() *cobra.Command {
 					return err
 				}
 				return printItems(a, events, "ID TIME KIND SUBJECT MESSAGE", func(e control.Event) []any {
-					subject := cmp.Or(e.Log, e.Node)
+					subject := cmp.Or(a.Shown(e.Log), e.Node)
 					if e.Shard != nil {
-						subject = fmt.Sprintf("%s shard %d generation %d", e.Log, *e.Shard, e.Generation)
+						subject = fmt.Sprintf("%s shard %d generation %d", a.Shown(e.Log), *e.Shard, e.Generation)
 					}
 					return []any{e.ID, e.Time.Format(time.RFC3339), e.Kind, subject, e.Message}
 				})

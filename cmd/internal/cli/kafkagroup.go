@@ -154,7 +154,7 @@ func (k *kafkaGroups) print(g *control.KafkaGroup) error {
 		rows = slices.Concat(rows, g.Unassigned)
 	}
 	return printItems(k.app, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
-		return []any{o.Log, o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
+		return []any{k.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
 	})
 }
 

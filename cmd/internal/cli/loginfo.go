@@ -129,7 +129,7 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 		segment = command.FormatSize(d.SegmentBytes)
 	}
 	rows := [][]string{
-		{k.preset, control.FullName(d.Tenant, d.Namespace, d.Name)},
+		{k.preset, control.RealName(control.FullName(d.Tenant, d.Namespace, d.Name), d.KafkaName)},
 		{"id", d.ID},
 		{"shards", strconv.Itoa(d.Shards)},
 		{"replicas", strconv.Itoa(d.Replicas)},
@@ -137,6 +137,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 		{"fsync", fsync},
 		{"storage", d.Storage},
 		{"keep", d.Keep},
+	}
+	if control.RealName(d.Name, d.KafkaName) != d.Name {
+		rows = append(rows, []string{"stored as", d.Name})
 	}
 	if d.Partitioner != "" {
 		rows = append(rows, []string{"partitioner", d.Partitioner})

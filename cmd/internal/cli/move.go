@@ -41,7 +41,7 @@ func (a *app) awaitMoves(ctx context.Context, poll func() (remaining int, moves 
 		case err != nil || remaining == 0:
 			return err
 		case len(moves) > 0:
-			line += fmt.Sprintf("; %s shard %d: %s", moves[0].Log, moves[0].Shard, moveStatus(moves[0]))
+			line += fmt.Sprintf("; %s shard %d: %s", a.Shown(moves[0].Log), moves[0].Shard, moveStatus(moves[0]))
 		}
 		if err == nil {
 			responded = time.Now()
@@ -95,7 +95,7 @@ func (a *app) moveCommand() *cobra.Command {
 					return err
 				}
 				return printItems(a, moves, "LOG SHARD REASON STATE FROM TO LEADER WAITING", func(m control.MoveDocument) []any {
-					return []any{m.Log, m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
+					return []any{a.Shown(m.Log), m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
 				})
 			})
 		},
@@ -144,7 +144,7 @@ starts no further moves. Healing cannot be cancelled. To stop a drain, use ` + "
 					return err
 				}
 				document := map[string]any{"log": control.FullName(tenant, namespace, name), "shard": shard, "cancelled": true}
-				return a.PrintOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", name, shard))
+				return a.PrintOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", a.Shown(name), shard))
 			})
 		},
 	}
@@ -182,7 +182,7 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 				if m.State == control.MoveDone {
 					verb = "is on"
 				}
-				return a.PrintOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", name, shard, verb, placementText(m.To, m.Leader)))
+				return a.PrintOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", a.Shown(name), shard, verb, placementText(m.To, m.Leader)))
 			})
 		},
 	}

@@ -66,7 +66,7 @@ func (a *app) promote(shards []uint32, force bool, send func(uint32) (control.Pr
 	for i, shard := range shards {
 		p, err := send(shard)
 		if err == nil {
-			err = a.PrintOutcome(p, p.Node, fmt.Sprintf(text, p.Log, shard, p.Node, p.Loses))
+			err = a.PrintOutcome(p, p.Node, fmt.Sprintf(text, a.Shown(p.Log), shard, p.Node, p.Loses))
 		}
 		if err != nil && force && i > 0 {
 			return &exit.Error{Err: err, Data: fmt.Sprintf("shards %v were promoted before this failure", shards[:i])}

@@ -56,6 +56,7 @@ func Main(ctx context.Context, p command.Process) int {
 		effect = exit.Writes
 	}
 	r := exit.Describe(err, effect)
+	r.What, r.Coded, r.Do = a.WithRealNames(r.What), a.WithRealNames(r.Coded), a.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit
 }

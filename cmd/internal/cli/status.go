@@ -143,7 +143,7 @@ func (a *app) printStatus(s control.Status) error {
 	}
 	var unwell [][]string
 	for _, u := range s.Shards.Unwell {
-		unwell = append(unwell, []string{u.State, fmt.Sprintf("%s shard %d", u.Log, u.Shard), u.Reason})
+		unwell = append(unwell, []string{u.State, fmt.Sprintf("%s shard %d", a.Shown(u.Log), u.Shard), u.Reason})
 	}
 	if err := a.Table(nil, unwell); err != nil || s.Shards.More == 0 {
 		return err

@@ -65,7 +65,7 @@ second, averaged over about 10 s.` + aboutFigures,
 
 func (a *app) usageRow(l control.LogSummary) []any {
 	u := l.Usage
-	row := []any{l.Log, l.Preset, a.size(u.Bytes), figure(u.Records), "", "", unknownFigure, unknownFigure, unknownFigure, unknownFigure, u.State}
+	row := []any{a.Shown(l.Log), l.Preset, a.size(u.Bytes), figure(u.Records), "", "", unknownFigure, unknownFigure, unknownFigure, unknownFigure, u.State}
 	switch l.Preset {
 	case control.PresetCache:
 		row[4] = figure(u.Keys)
@@ -102,7 +102,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	if len(incomplete) > 0 {
 		slices.Sort(incomplete)
-		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", firstFew(slices.Compact(incomplete)))
+		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", a.WithRealNames(firstFew(slices.Compact(incomplete))))
 	}
 	if len(all) == 0 {
 		if q.Log != "" { // it may be misspelled
@@ -128,7 +128,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 		if x.LagIsLowerBound && a.Format() == output.Text { // raw output stays a number
 			lag = ">=" + lag
 		}
-		return []any{x.Log, x.Name, x.Kind, lag, dead, reader, x.State}
+		return []any{a.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
 	})
 }
 
@@ -211,7 +211,7 @@ func (a *app) warnUnlessCurrent(logs []control.LogSummary) {
 	var faults []string
 	for _, l := range logs {
 		if l.Usage.State != control.UsageCurrent {
-			faults = append(faults, describeMeasurement(l.Log, l.Usage.Measurement))
+			faults = append(faults, describeMeasurement(a.Shown(l.Log), l.Usage.Measurement))
 		}
 	}
 	if len(faults) > 0 {

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/batch"
@@ -34,6 +35,7 @@ type State struct {
 	ReplicasElect bool
 	tenancy
 
+	realNames   sync.Map // see [Store.RealName]
 	audit       auditLog
 	seal        cipher.AEAD
 	apiKeys     map[string]catalog.APIKey
@@ -224,6 +226,7 @@ func (st *State) putLog(l Log, d *delta) {
 			st.countLog(&l.Log, 1)
 		}
 		st.Names[catalog.NameOf(&l.Log)] = l.ID
+		st.addRealName(&l.Log)
 	}
 	st.Logs[l.ID] = l
 	d.logs = append(d.logs, l.ID)
@@ -233,6 +236,7 @@ func (st *State) removeName(id batch.LogID) {
 	if l, ok := st.Logs[id]; ok && st.Names[catalog.NameOf(&l.Log)] == id {
 		st.countLog(&l.Log, -1)
 		delete(st.Names, catalog.NameOf(&l.Log))
+		st.realNames.Delete(l.FullName())
 	}
 }
 

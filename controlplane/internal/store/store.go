@@ -60,6 +60,8 @@ type Options struct {
 
 // Store is a catalog. It is safe for concurrent use.
 type Store struct {
+	realNames atomic.Pointer[sync.Map] // of state
+
 	backend   Backend
 	options   Options
 	conflicts atomic.Uint64
@@ -278,6 +280,7 @@ func (s *Store) apply(rows []Row, full bool) error {
 	defer s.mu.Unlock()
 	update()
 	s.state = st
+	s.realNames.Store(&st.realNames)
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return nil

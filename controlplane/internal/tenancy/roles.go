@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -98,10 +99,8 @@ func qualify(tenant string, g *token.Grant) error {
 	case slashes == 1:
 		g.Resource = tenant + "/" + g.Resource
 	}
-	for level := range strings.SplitSeq(g.Resource, "/") {
-		if level != "*" && !control.ValidName(level) {
-			return fmt.Errorf("%.100q is neither * nor a name: %s", level, control.NameRule)
-		}
+	if err := qualifyName(g); err != nil {
+		return err
 	}
 	for _, p := range slices.Concat(g.Keys, g.Except) {
 		if strings.ContainsAny(strings.ReplaceAll(p, token.IDPlaceholder, ""), "{}") {
@@ -117,6 +116,27 @@ func qualify(tenant string, g *token.Grant) error {
 		return errors.New("admin applies to a whole tenant: use the resource *")
 	case slices.Contains(g.Actions, token.Metrics) && g.Resource != everything:
 		return errors.New("metrics cover all tenants: use the resource " + everything)
+	}
+	return nil
+}
+
+// qualifyName checks the levels of a resource. It replaces a Kafka topic's real name with that of
+// its log, which brokers of every release can match.
+func qualifyName(g *token.Grant) error {
+	given := control.RealName(g.Resource, g.KafkaName)
+	g.Resource, g.KafkaName = control.StoredName(given), ""
+	if g.Resource != given {
+		g.KafkaName = path.Base(given)
+	}
+	levels := strings.Split(g.Resource, "/")
+	for i, level := range levels {
+		prefix, isPrefix := strings.CutSuffix(level, "*")
+		if i == len(levels)-1 && isPrefix && control.ValidKafkaName(prefix) {
+			continue
+		}
+		if level != "*" && !control.ValidName(level) {
+			return fmt.Errorf("%.100q is neither * nor a name: %s; only a log may be given by a prefix, such as shop-*", level, control.NameRule)
+		}
 	}
 	return nil
 }

@@ -105,6 +105,7 @@ func (c *call) prepare(op *huma.Operation) error {
 		return err
 	}
 	log := control.FullName(c.r.PathValue("tenant"), c.r.PathValue("namespace"), c.r.PathValue("name"))
+	log = control.StoredName(log)
 	if _, _, _, err := control.SplitName(log, "", ""); err != nil {
 		return badRequest("%w", err)
 	}

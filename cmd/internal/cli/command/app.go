@@ -36,6 +36,8 @@ type App struct {
 	*output.Printer
 	Global  Globals
 	Partial *partial // nil unless reads may leave out shards
+
+	names realNames
 }
 
 // Globals are the flags that every command has.

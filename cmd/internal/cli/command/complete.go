@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"margay.dev/wire/control"
 )
 
 // CompleteLogs offers the names in the context's namespace. If the cluster does not respond
@@ -32,7 +34,7 @@ func (a *App) CompleteLogs(preset string) cobra.CompletionFunc {
 		}
 		names := make([]string, len(page.Items))
 		for i := range page.Items {
-			names[i] = page.Items[i].Name
+			names[i] = control.RealName(page.Items[i].Name, page.Items[i].KafkaName)
 		}
 		return names, none
 	}

@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -78,6 +79,10 @@ func (a *App) ConnectTo(ctx context.Context, stream string, options ...client.Op
 	tenant, namespace, name, err := t.FullName(stream)
 	if err != nil {
 		return nil, "", "", err
+	}
+	a.names.add(stream)
+	if a.Format() == output.Text && control.StoredName(stream) != stream {
+		name = a.Shown(name) // the client accepts both
 	}
 	c, err = a.Connect(ctx, t, options...)
 	return c, control.FullName(tenant, namespace, name), name, err

@@ -171,9 +171,10 @@ func BrokerAddress(s string) (string, error) {
 	return withPort, nil
 }
 
-// FullName resolves a stream name as the user typed it.
+// FullName resolves a stream name as the user typed it. The real name of a Kafka topic becomes that of
+// its log.
 func (t *Target) FullName(name string) (tenant, namespace, stream string, err error) {
-	tenant, namespace, stream, err = control.SplitName(name, t.Tenant, t.Namespace)
+	tenant, namespace, stream, err = control.SplitName(control.StoredName(name), t.Tenant, t.Namespace)
 	if err != nil {
 		return "", "", "", exit.Misuse("%w", err)
 	}
@@ -204,6 +205,7 @@ func (a *App) WithLog(name string, do func(c *control.Client, tenant, namespace,
 	if err != nil {
 		return err
 	}
+	a.names.add(name)
 	tenant, namespace, log, err := t.FullName(name)
 	if err != nil {
 		return err

@@ -91,7 +91,7 @@ func TestFullName(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %v", in, got, err, want)
 		}
 	}
-	if _, _, _, err := tgt.FullName("NO"); exit.CodeOf(err, exit.Reads) != exit.Usage {
+	if _, _, _, err := tgt.FullName("N O"); exit.CodeOf(err, exit.Reads) != exit.Usage {
 		t.Errorf("a bad name: %v", err)
 	}
 }
