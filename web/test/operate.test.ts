@@ -3,7 +3,7 @@
 // An operator's work on a cluster, with names and keys that are as long as they get in practice.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
@@ -220,6 +220,38 @@ test("shows a Kafka group's members and lag, and resets its offsets", async (t) 
   await ui.act("Delete group");
   await ui.see(reports);
   await ui.rows("All consumers").filter({ hasText: name }).waitFor({ state: "detached" });
+  ui.expectClean(/status of 404/);
+});
+
+test("shows a topic by its real name, with its Kafka groups and their lowest lag", async () => {
+  const topic = "Payments.EU";
+  const kcat = (input: string, ...args: string[]) =>
+    execFileSync("kcat", ["-b", kafka, ...args], { input, timeout: 90_000 });
+  await margay.run(`stream create ${topic} --kafka-topic --shards 2`);
+  kcat("a\n", "-P", "-t", topic, "-p", "0");
+  kcat("", "-X", "auto.offset.reset=earliest", "-c", "1", "-G", "ledger", topic);
+  kcat("b\nc\n", "-P", "-t", topic, "-p", "1");
+  await ui.go("streams");
+  await ui.page.getByTitle(`default/default/${topic}`).click();
+  await ui.page.getByRole("heading", { name: topic }).waitFor();
+  await ui.follow("Groups");
+  await ui.cell(ui.rows("Kafka groups").filter({ hasText: "ledger" }), "≥ 0");
+  await ui.page.getByText("No consumer groups").waitFor({ state: "detached" });
+  await ui.audit("kafka-groups-of-stream");
+  await ui.follow("ledger");
+  await ui.see("The lag leaves out 2 records");
+  await ui.shoot("kafka-lower-bound");
+  await ui.act("Delete group");
+
+  await ui.go(`streams/default/default/${topic}/settings`);
+  await ui.see(/^payments\.eu-/);
+  await ui.act("Delete stream", { [`Type ${topic} to confirm`]: topic });
+  await ui.button("Create stream").click();
+  await ui.choose("Partitioner", "murmur2");
+  await ui.shoot("create-stream");
+  await ui.submit({ Name: "for-kafka", Shards: "4" });
+  await ui.see("Waiting for records");
+  assert.equal((await read("/streams/for-kafka")).partitioner, "murmur2");
   ui.expectClean(/status of 404/);
 });
 

@@ -30,6 +30,7 @@ export interface Caller {
 
 export interface Log {
   log: string;
+  kafka_name?: string;
   preset: Preset;
   shards: number;
   replicas: number;
@@ -44,6 +45,8 @@ export interface Settings {
   version: number;
   replicas: number;
   name: string;
+  kafka_name?: string;
+  partitioner?: string;
   id: string;
   created_at: string;
   ack: string;
@@ -99,10 +102,26 @@ export interface Consumer extends Measured {
   preset: Preset;
   name: string;
   kind: "group" | "subscription" | "kafka";
+  kafka_name?: string;
   lag?: number;
+  lag_is_lower_bound?: boolean;
+  /** Records in partitions where a Kafka group has not committed. */
+  uncommitted?: number;
   active?: boolean;
   paused?: boolean;
   dead?: number;
+}
+
+export interface KafkaOffset {
+  log: string;
+  topic: string;
+  shard: number;
+  offset?: number;
+  latest?: number;
+  lag?: number;
+  uncommitted?: number;
+  member?: string;
+  updated?: string;
 }
 
 export interface KafkaGroup {
@@ -110,18 +129,13 @@ export interface KafkaGroup {
   state: string;
   generation: number;
   lag: number;
+  lag_is_lower_bound?: boolean;
+  uncommitted?: number;
   incomplete?: boolean;
   members: { id: string; instance_id?: string; client_id: string; host: string }[];
-  offsets: {
-    log: string;
-    topic: string;
-    shard: number;
-    offset?: number;
-    latest?: number;
-    lag?: number;
-    member?: string;
-    updated?: string;
-  }[];
+  offsets: KafkaOffset[];
+  /** Partitions of the group's topics with neither a commit nor a member. */
+  unassigned?: KafkaOffset[];
 }
 
 export interface Connection {
@@ -277,6 +291,7 @@ export interface DeadLetter extends Content {
 export interface Grant {
   actions: string[];
   resource: string;
+  kafka_name?: string;
   keys?: string[];
   except?: string[];
 }

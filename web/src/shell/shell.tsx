@@ -4,6 +4,7 @@ import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hoo
 import { toError } from "../api/http";
 import type { Caller, Status } from "../api/types";
 import { route } from "../hooks/browser";
+import { useRealNames } from "../hooks/names";
 import { useQuery } from "../hooks/query";
 import { useStore } from "../hooks/store";
 import { ClusterPage } from "../pages/cluster/cluster";
@@ -83,6 +84,7 @@ export function Shell({ caller }: { caller: Caller }) {
   const main = useRef<HTMLElement>(null);
   const previous = useRef(page);
   const status = useQuery<Status>(caller.operator ? "/v1/status" : undefined);
+  useRealNames();
   // A single node records its traffic only while it is polled.
   useQuery(caller.operator ? "/v1/nodes" : undefined, 4000);
   useEffect(() => {

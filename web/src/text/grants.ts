@@ -29,7 +29,9 @@ export function parseGrant(text: string): Grant {
   };
 }
 
-export function formatGrant({ actions, resource, keys = [], except = [] }: Grant): string {
+export function formatGrant(grant: Grant): string {
+  const { actions, kafka_name, keys = [], except = [] } = grant;
+  const resource = kafka_name ? grant.resource.replace(/[^/]*$/, kafka_name) : grant.resource;
   const patterns = [...keys, ...except.map((p) => `!${p}`)];
   return [actions.join(","), resource, patterns.join(",")].filter(Boolean).join(":");
 }

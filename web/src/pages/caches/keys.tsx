@@ -3,6 +3,7 @@
 import { logPath, may, withQuery } from "../../api/client";
 import type { Change, Entry, Log } from "../../api/types";
 import { useParams } from "../../hooks/browser";
+import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
 import { timestamp } from "../../text/format";
 import { contentColumns } from "../../ui/content";
@@ -42,7 +43,7 @@ export function Keys({ log }: { log: Log }) {
           filter ? (
             <Empty title="No keys match" />
           ) : (
-            <Empty title="No keys yet" command={`margay put ${log.log} KEY VALUE`} />
+            <Empty title="No keys yet" command={`margay put ${realName(log.log)} KEY VALUE`} />
           )
         }
         columns={[

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClusterEvent, Page } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery, useSlices } from "../../hooks/query";
 import { Ago, Badge, Empty } from "../../ui/feedback";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
 
-const subject = (e: ClusterEvent) => (e.log ? `${e.log} #${e.shard ?? 0}` : e.node);
+const subject = (e: ClusterEvent) => (e.log ? `${realName(e.log)} #${e.shard ?? 0}` : e.node);
 
 /** The cluster's timeline, or only its latest few events. */
 export function Events({ latest }: { latest?: number }) {

@@ -2,6 +2,7 @@
 
 import { logPath, send } from "../../api/client";
 import type { Move, Page } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery, useSlices } from "../../hooks/query";
 import { absent } from "../../text/format";
 import { Action } from "../../ui/dialog";
@@ -17,7 +18,7 @@ function CancelMove({ move }: { move: Move }) {
   return (
     <Action label="Cancel move" run={run}>
       <p>
-        Shard {move.shard} of {move.log} returns to {move.from.join(", ")}.
+        Shard {move.shard} of {realName(move.log)} returns to {move.from.join(", ")}.
       </p>
     </Action>
   );
@@ -36,7 +37,7 @@ export function Moves() {
           </Empty>
         }
         columns={[
-          { title: "Log", cell: (m) => <a href={`#/logs/${m.log}`}>{m.log}</a> },
+          { title: "Log", cell: (m) => <a href={`#/logs/${m.log}`}>{realName(m.log)}</a> },
           { title: "Shard", cell: (m) => m.shard },
           { title: "State", cell: (m) => <Badge state={m.state} /> },
           { title: "Reason", cell: (m) => m.reason },

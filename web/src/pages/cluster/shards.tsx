@@ -3,6 +3,7 @@
 import { logPath, send, withQuery } from "../../api/client";
 import type { Log, Page, Shard } from "../../api/types";
 import { useParams } from "../../hooks/browser";
+import { realName } from "../../hooks/names";
 import { usePages, useQuery, useSlices } from "../../hooks/query";
 import { absent, count } from "../../text/format";
 import { Action } from "../../ui/dialog";
@@ -37,7 +38,7 @@ function ChangeLeader({ shard }: { shard: Shard }) {
   return (
     <Action label="Change leader" run={run}>
       <Field
-        label={`New leader of ${shard.log}, shard ${shard.shard}`}
+        label={`New leader of ${realName(shard.log)}, shard ${shard.shard}`}
         name="leader"
         options={followers}
       />
@@ -84,7 +85,7 @@ export function AllShards() {
           </Empty>
         }
         columns={[
-          { title: "Log", cell: (s) => <a href={`#/logs/${s.log}`}>{s.log}</a> },
+          { title: "Log", cell: (s) => <a href={`#/logs/${s.log}`}>{realName(s.log)}</a> },
           ...columns,
           actions,
         ]}

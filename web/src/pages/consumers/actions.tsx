@@ -2,6 +2,7 @@
 
 import { get, logPath, send } from "../../api/client";
 import type { Group } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { count, plural } from "../../text/format";
 import { splitList } from "../../text/grants";
 import { parseCount } from "../../text/units";
@@ -37,7 +38,8 @@ export function PauseGroup({ log, name, paused }: Target & { paused?: boolean })
   return (
     <Action label={verb} title={`${verb} group ${name}`} run={run}>
       <p>
-        This {paused ? "restarts" : "stops"} deliveries from {log} to the consumers of {name}.
+        This {paused ? "restarts" : "stops"} deliveries from {realName(log)} to the consumers of{" "}
+        {name}.
       </p>
     </Action>
   );
@@ -75,8 +77,8 @@ export function SeekGroup({ log, name }: Target) {
     return {
       summary: (
         <p>
-          This moves {name} to {describePosition(to)} in {log}. Its totals restart, and consumers
-          lose the messages that they hold.
+          This moves {name} to {describePosition(to)} in {realName(log)}. Its totals restart, and
+          consumers lose the messages that they hold.
         </p>
       ),
       warnings: seekWarnings(await get<Group>(path), to),
@@ -150,7 +152,7 @@ export function DeleteGroup({
   return (
     <Action label="Delete" title={`Delete group ${name}`} tone="danger" run={run}>
       <p>
-        This deletes {name} from {log} and ends its consumers.
+        This deletes {name} from {realName(log)} and ends its consumers.
       </p>
       <Warning>
         The group loses its position,{" "}
@@ -170,7 +172,7 @@ export function DeleteSubscription({ log, name, lag }: Target & { lag?: number }
   return (
     <Action label="Delete" title={`Delete subscription ${name}`} tone="danger" run={run}>
       <p>
-        This deletes {name} from {log} and ends its reader. The records stay.
+        This deletes {name} from {realName(log)} and ends its reader. The records stay.
       </p>
       <Warning>
         Its position in every shard is lost{lag ? `, with ${count(lag)} unread` : ""}. This cannot

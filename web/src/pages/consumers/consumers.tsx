@@ -3,16 +3,18 @@
 import { logAddress, withQuery } from "../../api/client";
 import type { Consumer } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
+import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { escapeControls } from "../../text/bytes";
 import { count, listSome } from "../../text/format";
 import { Badge, Empty, Warning } from "../../ui/feedback";
-import { Figure, Trend } from "../../ui/figure";
+import { Trend } from "../../ui/figure";
 import { Search, Select } from "../../ui/form";
 import { Card, PageHeader } from "../../ui/layout";
 import { Table } from "../../ui/table";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
+import { kafkaGroupAddress, Lag } from "./lag";
 
 const kinds: Record<string, string> = {
   "": "All kinds",
@@ -27,23 +29,21 @@ const trendLength = 30;
 const idOf = (c: Consumer) => `${c.kind} ${c.log} ${c.name}`;
 
 function addressOf(c: Consumer) {
-  if (c.kind === "kafka")
-    return withQuery(`#/consumers/kafka/${c.log.slice(0, c.log.lastIndexOf("/"))}`, {
-      group: c.name,
-    });
+  if (c.kind === "kafka") return kafkaGroupAddress(c);
   if (c.kind === "group") return withQuery(`${logAddress(c)}/groups`, { group: c.name });
   return `${logAddress(c)}/activity`;
 }
 
 function Name({ consumer: c }: { consumer: Consumer }) {
   const name = escapeControls(c.name);
+  const log = realName(c.log, c.kafka_name);
   return (
     <>
       <a class="clip" href={addressOf(c)} title={name}>
         {name}
       </a>
-      <small class="clip" title={c.log}>
-        {c.log}
+      <small class="clip" title={log}>
+        {log}
       </small>
     </>
   );
@@ -118,7 +118,8 @@ export function ConsumersPage() {
       <Card title="All consumers" tools={tools}>
         {incomplete.length > 0 && (
           <Warning>
-            Consumers may be missing, because some shards did not report: {listSome(incomplete)}.
+            Consumers may be missing, because some shards did not report:{" "}
+            {listSome(incomplete.map((log) => realName(log)))}.
           </Warning>
         )}
         <Table
@@ -153,7 +154,7 @@ export function ConsumersPage() {
               title: "Lag",
               kind: "number",
               sort: "lag",
-              cell: (c) => <Figure of={c} value={c.lag} format={count} />,
+              cell: (c) => <Lag consumer={c} />,
             },
             { title: "Trend", minor: true, cell: (c) => <Trend values={history(c)} /> },
             { title: "Actions", kind: "actions", cell: (c) => <Actions consumer={c} /> },

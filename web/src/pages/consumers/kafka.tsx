@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { get, namespacePath, send } from "../../api/client";
-import type { KafkaGroup } from "../../api/types";
+import type { KafkaGroup, KafkaOffset } from "../../api/types";
 import { useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
@@ -13,6 +13,7 @@ import { Field, type Fields } from "../../ui/form";
 import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
 import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
 import { Table } from "../../ui/table";
+import { uncommittedNote } from "./lag";
 
 interface Props {
   path: string;
@@ -20,7 +21,10 @@ interface Props {
 }
 
 const allTopics = "All topics";
-const idOf = (o: KafkaGroup["offsets"][number]) => `${o.log}/${o.shard}`;
+const idOf = (o: KafkaOffset) => `${o.log}/${o.shard}`;
+
+const atLeast = (lag: number, lowerBound?: boolean) => `${lowerBound ? "≥ " : ""}${count(lag)}`;
+const lagOf = (g: KafkaGroup) => atLeast(g.lag, g.lag_is_lower_bound || g.incomplete);
 
 const stillRunning = ({ members }: KafkaGroup) =>
   `This fails while the group has ${plural(members.length, "member")}. Stop its consumers first.`;
@@ -31,7 +35,7 @@ function Running({ group }: { group: KafkaGroup }) {
 
 function ResetOffsets({ path, group }: Props) {
   const name = escapeControls(group.name);
-  const logs = [...new Set(group.offsets.map((o) => o.log))];
+  const logs = [...new Set(group.offsets.map((o) => o.topic))];
   const review = async (fields: Fields): Promise<Review> => {
     const to = positionOf(fields);
     const log = fields("log") === allTopics ? undefined : fields("log");
@@ -52,7 +56,7 @@ function ResetOffsets({ path, group }: Props) {
       Group: name,
       Topics: log ?? listSome(logs),
       "Move to": capitalize(describePosition(to)),
-      Lag: `${count(before.lag)} → ${count(after.lag)}`,
+      Lag: `${lagOf(before)} → ${lagOf(after)}`,
     };
     return {
       summary: <Facts facts={facts} />,
@@ -95,7 +99,10 @@ function DeleteKafkaGroup({ path, group }: Props) {
 
 function Details({ group, namespace }: { group: KafkaGroup; namespace: string }) {
   const members = useSlices({ data: { items: group.members } });
-  const offsets = useSlices({ data: { items: group.offsets } });
+  const partitions = [...group.offsets, ...(group.unassigned ?? [])].sort(
+    (a, b) => a.topic.localeCompare(b.topic) || a.shard - b.shard,
+  );
+  const offsets = useSlices({ data: { items: partitions } });
   const assigned = (member: string) => group.offsets.filter((o) => o.member === member);
   const clip = (text?: string) => (
     <div class="clip key">
@@ -105,11 +112,12 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
   return (
     <>
       <div class="stats">
-        <Stat label="Lag" value={`${group.incomplete ? "≥ " : ""}${count(group.lag)}`} />
+        <Stat label="Lag" value={lagOf(group)} />
         <Stat label="Members" value={count(group.members.length)} />
-        <Stat label="Partitions" value={count(group.offsets.length)} />
+        <Stat label="Partitions" value={count(partitions.length)} />
         <Stat label="Generation" value={count(group.generation)} />
       </div>
+      {group.uncommitted ? <Warning>{uncommittedNote(group.uncommitted)}</Warning> : null}
       <Card title="Members">
         <Table
           listing={members}
@@ -135,7 +143,11 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
             {
               title: "Lag",
               kind: "number",
-              cell: (m) => count(sum(assigned(m.id), (o) => o.lag ?? 0)),
+              cell: (m) =>
+                atLeast(
+                  sum(assigned(m.id), (o) => o.lag ?? 0),
+                  assigned(m.id).some((o) => o.uncommitted),
+                ),
             },
           ]}
         />
@@ -159,7 +171,11 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
             { title: "Member", minor: true, cell: (o) => (o.member ? clip(o.member) : absent) },
             { title: "Committed", kind: "number", minor: true, cell: (o) => count(o.offset) },
             { title: "End", kind: "number", minor: true, cell: (o) => count(o.latest) },
-            { title: "Lag", kind: "number", cell: (o) => count(o.lag) },
+            {
+              title: "Lag",
+              kind: "number",
+              cell: (o) => (o.uncommitted ? `≤ ${count(o.uncommitted)}` : count(o.lag)),
+            },
             {
               title: "Updated",
               kind: "number",

@@ -18,6 +18,7 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
       name: fields("name"),
       shards: number("shards"),
       replicas: number("replicas"),
+      partitioner: fields("partitioner"),
       [preset === "cache" ? "ttl" : "max_age"]: fields("age").trim() || undefined,
     });
     location.hash = `#/${preset}s/${["tenant", "namespace", "name"].map(fields).join("/")}`;
@@ -46,6 +47,12 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
         <Field label="Shards" name="shards" placeholder="1" pattern="[0-9]{1,9}" />
         <Field label="Replicas" name="replicas" placeholder="Automatic" pattern="[0-9]{1,9}" />
       </div>
+      <Field
+        label="Partitioner"
+        name="partitioner"
+        options={["xxh64", "murmur2"]}
+        hint="The hash that maps keys to shards. Kafka's Java client and franz-go use murmur2. It cannot change later."
+      />
       <Field
         label={preset === "cache" ? "Time to live" : "Retention"}
         name="age"

@@ -169,7 +169,7 @@ export function EditSettings({
           ? new Error("the settings have changed since you opened this dialog")
           : error;
       });
-      return `Saved the settings of ${current.name}`;
+      return `Saved the settings of ${log.kafka_name ?? current.name}`;
     };
     return {
       summary: (

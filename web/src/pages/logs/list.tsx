@@ -3,6 +3,7 @@
 import { logAddress, withQuery } from "../../api/client";
 import type { Caller, Log, Page, Preset, Usage } from "../../api/types";
 import { useParams } from "../../hooks/browser";
+import { realName } from "../../hooks/names";
 import { usePages, useQuery } from "../../hooks/query";
 import { bytes, capitalize, count, rate } from "../../text/format";
 import { Badge, Empty } from "../../ui/feedback";
@@ -31,11 +32,12 @@ const deadColumn: Column<Log> = {
 };
 
 function LogLink({ log }: { log: Log }) {
-  const split = log.log.lastIndexOf("/") + 1;
+  const name = realName(log.log, log.kafka_name);
+  const split = name.lastIndexOf("/") + 1;
   return (
-    <a class="log-name" href={logAddress(log)} title={log.log}>
-      <span class="muted">{log.log.slice(0, split)}</span>
-      <span>{log.log.slice(split)}</span>
+    <a class="log-name" href={logAddress(log)} title={name}>
+      <span class="muted">{name.slice(0, split)}</span>
+      <span>{name.slice(split)}</span>
     </a>
   );
 }

@@ -3,6 +3,7 @@
 import { useLayoutEffect } from "preact/hooks";
 import { logAddress, may, mayReadAll, withQuery } from "../../api/client";
 import type { Caller, Log, Page } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery } from "../../hooks/query";
 import { plural } from "../../text/format";
 import { Badge, Empty, Progress } from "../../ui/feedback";
@@ -42,13 +43,16 @@ function dataTabs(log: Log): TabSet {
 /** A stream, cache or queue, with the tabs that the caller's grants allow. */
 export function LogPage({ name, tab, caller }: { name: string; tab?: string; caller: Caller }) {
   const found = useQuery<Page<Log>>(withQuery("/v1/logs", { log: name, usage: true }), 3000);
-  const log = found.data?.items?.find((l) => l.log === name);
+  const log = found.data?.items?.find((l) => [l.log, realName(l.log, l.kafka_name)].includes(name));
   const base = log && logAddress(log);
   useLayoutEffect(() => {
     // Links from shards and moves do not know the kind of log.
     if (base && location.hash === `#/logs/${name}`) location.replace(base);
   }, [base, name]);
-  const [tenant, namespace, title = "Unknown log"] = name.split("/");
+  const [tenant, namespace, title = "Unknown log"] = realName(
+    log?.log ?? name,
+    log?.kafka_name,
+  ).split("/");
   if (!log || !base) {
     return (
       <>

@@ -2,6 +2,7 @@
 
 import { logPath, send } from "../../api/client";
 import type { Caller, Log, Settings } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery } from "../../hooks/query";
 import { bytes, plural } from "../../text/format";
 import { Action } from "../../ui/dialog";
@@ -13,6 +14,8 @@ import { EditSettings } from "./edit";
 import { Trim } from "./trim";
 
 const describe = (d: Settings) => ({
+  "Stored as": d.kafka_name && d.name,
+  Partitioner: d.partitioner ?? "xxh64",
   Storage: d.storage,
   Acknowledgement: `${d.ack} (at least ${d.min_ack})`,
   Fsync: d.fsync,
@@ -40,7 +43,7 @@ function DeleteLog({ log, path, name }: { log: Log; path: string; name: string }
   return (
     <Action label={`Delete ${log.preset}`} tone="danger" run={remove}>
       <Warning>
-        This permanently deletes {log.log} with{" "}
+        This permanently deletes {realName(log.log, log.kafka_name)} with{" "}
         {state === "current" ? `its ${contents} (${bytes(size)})` : "all its records"} and the
         positions of its consumers.
       </Warning>
@@ -70,7 +73,7 @@ export function SettingsTab({ log, caller }: { log: Log; caller: Caller }) {
             tools={
               <>
                 {current.keep !== "newest" && <Trim log={log} />}
-                <DeleteLog log={log} path={path} name={current.name} />
+                <DeleteLog log={log} path={path} name={log.kafka_name ?? current.name} />
               </>
             }
           />

@@ -2,6 +2,7 @@
 
 import { logPath, may, send, withQuery } from "../../api/client";
 import type { Log } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { capitalize, plural } from "../../text/format";
 import { Action, type Review } from "../../ui/dialog";
 import type { Fields } from "../../ui/form";
@@ -29,7 +30,7 @@ export function Trim({ log }: { log: Log }) {
       summary: (
         <Facts
           facts={{
-            Log: log.log,
+            Log: realName(log.log, log.kafka_name),
             Before: capitalize(describePosition(point)),
             Remaining:
               plan &&

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Group, Log, Page } from "../../api/types";
+import { withQuery } from "../../api/client";
+import type { Consumer, Group, Log, Page } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
-import { useQuery, useSlices } from "../../hooks/query";
+import { realName } from "../../hooks/names";
+import { type Query, usePages, useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { count, rate } from "../../text/format";
 import { Data } from "../../ui/content";
@@ -20,10 +22,14 @@ import {
   PauseGroup,
   SeekGroup,
 } from "../consumers/actions";
+import { KafkaGroups } from "../consumers/lag";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
-    <Empty title="No consumer groups" command={`margay consume ${log.log} --group workers`}>
+    <Empty
+      title="No consumer groups"
+      command={`margay consume ${realName(log.log)} --group workers`}
+    >
       A group is created when its first consumer connects.
     </Empty>
   );
@@ -71,7 +77,7 @@ function Consumers({ log, name }: { log: Log; name: string }) {
         empty={
           <Empty
             title="No consumer is connected"
-            command={`margay consume ${log.log} --group ${name}`}
+            command={`margay consume ${realName(log.log)} --group ${name}`}
           />
         }
         columns={[
@@ -84,8 +90,25 @@ function Consumers({ log, name }: { log: Log; name: string }) {
   );
 }
 
+/** The groups of native consumers and those of Kafka clients. */
 export function Groups({ log }: { log: Log }) {
-  const query = useQuery<Page<Group>>(groupsPath(log));
+  const native = useQuery<Page<Group>>(groupsPath(log));
+  const kafka = usePages<Consumer>(
+    withQuery("/v1/consumers", { log: log.log, kind: "kafka", sort: "name" }),
+  );
+  const hasKafka = Boolean(kafka.data?.items?.length || kafka.pager?.index);
+  // Until both have responded, "No consumer groups" could be wrong.
+  const undecided = !kafka.data && !kafka.error;
+  const none = native.data && !native.data.items?.length;
+  return (
+    <>
+      {hasKafka && <KafkaGroups listing={kafka} />}
+      {!(none && hasKafka) && <NativeGroups log={log} query={none && undecided ? {} : native} />}
+    </>
+  );
+}
+
+function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
   const listing = useSlices(query);
   const groups = query.data?.items ?? [];
   const chosen = useParams()("group");

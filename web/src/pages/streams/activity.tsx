@@ -2,6 +2,7 @@
 
 import { logPath } from "../../api/client";
 import type { Cursor, Log, Offsets, Page } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { count, rate, sum } from "../../text/format";
@@ -55,7 +56,7 @@ function Subscriptions({ log }: { log: Log }) {
         empty={
           <Empty
             title="No durable subscriptions"
-            command={`margay sub ${log.log} --durable NAME`}
+            command={`margay sub ${realName(log.log)} --durable NAME`}
           />
         }
         columns={[

@@ -4,6 +4,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { logPath, type Params, withQuery } from "../../api/client";
 import type { Log, StoredRecord } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
+import { realName } from "../../hooks/names";
 import { reloadAll } from "../../hooks/query";
 import { useSearch } from "../../hooks/search";
 import { count, listSome, plural, timestamp } from "../../text/format";
@@ -58,7 +59,7 @@ export function LiveTail({ log }: { log: Log }) {
       order={(a, b) => Date.parse(b.append_time) - Date.parse(a.append_time)}
       filter={<Search label="Key prefix or pattern" />}
       empty={
-        <Empty title="Waiting for records" command={`margay pub ${log.log} hello`}>
+        <Empty title="Waiting for records" command={`margay pub ${realName(log.log)} hello`}>
           {filter ? "Matching" : "New"} records appear here as they are published.
         </Empty>
       }
@@ -116,7 +117,7 @@ export function Browse({ log }: { log: Log }) {
   const progress =
     data &&
     `${verb} ${plural(data.searched, "record")}, ${data.left ? count(data.left) : "none"} left`;
-  let empty = <Empty title="No records yet" command={`margay pub ${log.log} hello`} />;
+  let empty = <Empty title="No records yet" command={`margay pub ${realName(log.log)} hello`} />;
   if (Object.values(query).some(Boolean) || log.patterns)
     empty = (
       <Empty title="No records match">Try another start, the other order or a wider filter.</Empty>

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { withQuery } from "../../api/client";
+import type { Consumer } from "../../api/types";
+import type { Listing } from "../../hooks/query";
+import { escapeControls } from "../../text/bytes";
+import { count, plural } from "../../text/format";
+import { Badge } from "../../ui/feedback";
+import { Figure } from "../../ui/figure";
+import { Card } from "../../ui/layout";
+import { Table } from "../../ui/table";
+
+export const kafkaGroupAddress = (c: Consumer) =>
+  withQuery(`#/consumers/kafka/${c.log.slice(0, c.log.lastIndexOf("/"))}`, { group: c.name });
+
+export const uncommittedNote = (records: number) =>
+  `The lag leaves out ${plural(records, "record")} in partitions where the group has not committed.`;
+
+/** A consumer's lag, marked if it is only a lower bound. */
+export function Lag({ consumer: c }: { consumer: Consumer }) {
+  if (c.lag_is_lower_bound && c.state === "current")
+    return <span title={uncommittedNote(c.uncommitted ?? 0)}>≥ {count(c.lag)}</span>;
+  return <Figure of={c} value={c.lag} format={count} />;
+}
+
+/** The Kafka groups that consume one log. */
+export function KafkaGroups({ listing }: { listing: Listing<Consumer> }) {
+  return (
+    <Card title="Kafka groups">
+      <Table
+        listing={listing}
+        id={(c) => c.name}
+        empty={null}
+        columns={[
+          {
+            title: "Name",
+            kind: "fill",
+            cell: (c) => (
+              <a class="clip" href={kafkaGroupAddress(c)} title={escapeControls(c.name)}>
+                {escapeControls(c.name)}
+              </a>
+            ),
+          },
+          { title: "State", cell: (c) => <Badge state={c.active ? "active" : "idle"} /> },
+          { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
+        ]}
+      />
+    </Card>
+  );
+}
