@@ -118,7 +118,8 @@ func (a admin) create(ctx context.Context, r *kmsg.CreateTopicsRequestTopic, val
 	switch _, err := logs.Get(ctx, log.Tenant, log.Namespace, log.Name); {
 	case err == nil:
 		return log, exists
-	case !errors.Is(err, code.NotFound):
+	// A prefix grant covers a stored name only once its log exists, so a denial can mean that it does not.
+	case !errors.Is(err, code.NotFound) && !errors.Is(err, code.PermissionDenied):
 		return log, adminError(err)
 	case validateOnly:
 		return log, nil
