@@ -69,7 +69,7 @@ func TestBodiesAreStrict(t *testing.T) {
 
 func TestCheckKeys(t *testing.T) {
 	for body, ok := range map[string]bool{
-		`{}`: true, `[]`: true, `"A"`: true, `{"a":"A~","b":["A",{"a":1}],"c":{"a":{"a":"B"}},"d":"d"}`: true, `{"a":["A","A"],"b":1}`: true,
+		`{}`: true, `[]`: true, `"A"`: true, `{"a":"A","b":["A",{"a":1}],"c":{"a":{"a":"B"}},"d":"d"}`: true, `{"a":["A","A"],"b":1}`: true,
 		`{"A":1}`: false, `{"a":1,"a":2}`: false, `{"b":{"a":1},"a":2,"b":3}`: false, `[{"x":{"Y":1}}]`: false, `{"a":[1,{"b":1,"b":2}]}`: false,
 		`{"a":{},"a":1}`: false, `{"a":null}`: false, `[null]`: false, `null`: false, `{"a":[],"B":1}`: false, `{"a`: true, `}`: true, `{"a":1]`: true,
 	} {
@@ -80,14 +80,14 @@ func TestCheckKeys(t *testing.T) {
 }
 
 func FuzzCheckKeys(f *testing.F) {
-	f.Add([]byte(`{"a":["A~",{"b":1}]}`))
+	f.Add([]byte(`{"a":["A",{"b":1}]}`))
 	f.Fuzz(func(_ *testing.T, b []byte) { _ = checkKeys(b) })
 }
 
 // All problems are reported together, each with its path and the minimum.
 func TestEveryProblemIsReported(t *testing.T) {
 	l := newLab(t)
-	p := l.do("POST", base, l.owner, `{"name":"A~","shards":0,"replicas":3,"segment_bytes":64,"max_age":"1ms","max_bytes":-1,"ack":"none"}`).
+	p := l.do("POST", base, l.owner, `{"name":"A","shards":0,"replicas":3,"segment_bytes":64,"max_age":"1ms","max_bytes":-1,"ack":"none"}`).
 		problem(http.StatusUnprocessableEntity, "bad_request")
 	var paths []string
 	for _, e := range p.Errors {
@@ -108,7 +108,7 @@ func TestEncodedPaths(t *testing.T) {
 	l.do("POST", base, l.owner, `{"name":"b"}`).decode(http.StatusCreated, nil)
 	_, onlyA := l.login("only-a", token.Grant{Actions: []token.Action{token.Manage}, Resource: "default/default/a"})
 	for _, path := range []string{
-		base + "/a%2Fb", base + "/a%252Fb", base + "/a%5Cb", base + "/%2e%2e", base + "/..%2Fb", base + "/a%00", base + "/a%0Ab", base + "/A",
+		base + "/a%2Fb", base + "/a%252Fb", base + "/a%5Cb", base + "/%2e%2e", base + "/..%2Fb", base + "/a%00", base + "/a%0Ab", base + "/A~",
 		base + "/" + strings.Repeat("x", 65), base + "/CON", base + "/%F0%9F%98%80", base + "/a%20", base + "/*", base + "/%7Bname%7D",
 		"/v1/tenants/..%2Fdefault/namespaces/default/streams/a", "/v1/tenants/*/namespaces/default/streams/a", "/v1/tenants/%2A/namespaces/*/streams",
 	} {
