@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"testing"
+	"time"
+
+	"margay.dev/kafka/internal/epoch"
+	"margay.dev/router"
+	"margay.dev/wire/control"
+)
+
+// memberBroker is a broker of a cluster, as far as the scale of epochs needs one.
+type memberBroker struct {
+	Broker
+	Historian
+}
+
+func (memberBroker) Standalone() bool      { return false }
+func (memberBroker) Unreachable() []string { return nil }
+
+func TestEpochsWaitForEveryListenerOfTheCluster(t *testing.T) {
+	s := &Server{cfg: Config{Node: "b1", Address: "b1:9092", Broker: memberBroker{}}}
+	s.catalog = newCatalog(&s.cfg)
+	orders := topic{Log: &control.Log{CreatedAt: time.Now()}, routes: []router.Shard{{Generation: 3}}}
+	current := s.leaderEpoch(orders, 0)
+	run := func(id string) control.Incarnation { return control.Incarnation{StartID: id} }
+	for name, c := range map[string]struct {
+		other control.Node
+		want  int32
+	}{
+		"released":                 {control.Node{ID: "b2", KafkaAddress: "b2:9092", Incarnation: run("e3a1")}, epoch.None},
+		"upgraded":                 {control.Node{ID: "b2", KafkaAddress: "b2:9092", Incarnation: run(EpochsPrefix + "e3a1")}, current},
+		"without a listener":       {control.Node{ID: "b2", Incarnation: run("e3a1")}, current},
+		"restored, not yet active": {control.Node{ID: "b2", KafkaAddress: "b2:9092"}, current},
+	} {
+		s.Follow(&control.Change{Snapshot: control.Snapshot{Nodes: []control.Node{c.other}}})
+		if got, committed := s.leaderEpoch(orders, 0), s.committedEpoch(orders, 0, current); got != c.want || committed != c.want {
+			t.Errorf("%s: the leader's epoch is %d and a commit's %d, want %d", name, got, committed, c.want)
+		}
+	}
+	s.Follow(&control.Change{})
+	for _, foreign := range []int32{0, 7, current + 1} {
+		if got := s.committedEpoch(orders, 0, foreign); current < epoch.Min || got != epoch.None {
+			t.Errorf("in epoch %d, a commit in %d is reported in %d", current, foreign, got)
+		}
+	}
+}
