@@ -202,7 +202,7 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 				offset: uint64(part.FetchOffset), limit: int(part.PartitionMaxBytes), out: &results[i],
 			}
 			p.out.Default()
-			p.out.Partition, p.out.HighWatermark = part.Partition, -1
+			p.out.Partition = part.Partition
 			p.out.RecordBatches = []byte{} // some clients fail on null
 			if refusal := f.check(p, lookup); refusal != errcode.None {
 				f.fail(p, refusal)
@@ -244,6 +244,8 @@ func (f *fetching) check(p *fetchPart, lookup *errcode.Error) int16 {
 
 func (f *fetching) fail(p *fetchPart, refusal int16) {
 	p.reader, p.out.ErrorCode, f.failed = nil, refusal, true
+	// If the mark equals its position, librdkafka 2.0 reports the end of the partition instead of the error.
+	p.out.HighWatermark, p.out.LastStableOffset, p.out.LogStartOffset = -1, -1, -1
 }
 
 // failWith reports a failure of the broker. The cause may be that the log was deleted during the fetch.

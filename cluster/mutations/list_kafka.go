@@ -78,6 +78,24 @@ func kafkaRules() []mutation {
 			caught: by("cluster/tests/kafka", "TestOnlyTheLastFiveBatchesCanBeRetried"),
 		},
 		{
+			name: "kafka-continue-a-position-in-another-log",
+			why:  "A consumer would skip the first records of a topic that was created again.",
+			file: "kafka/fetch.go",
+			old:  "if certain && f.positions.dropStale(p.name, current, p.offset) {",
+			new:  "if !certain && f.positions.dropStale(p.name, current, p.offset) {",
+
+			caught: by("cluster/tests/kafka", "TestPositionInADeletedLogIsRefusedOnce"),
+		},
+		{
+			name: "kafka-trust-a-forced-leader-beyond-its-epochs",
+			why:  "A consumer would keep a position in records that the forced leader never had.",
+			file: "kafka/internal/epoch/epoch.go",
+			old:  "if found < asked && following.Lossy {",
+			new:  "if found > asked && following.Lossy {",
+
+			caught: by("kafka/internal/epoch", "TestEndIsWhereAClientsViewDiverges"),
+		},
+		{
 			name: "kafka-move-the-position-past-prepared-records",
 			why:  "A consumer would skip the records that were converted for its next fetch.",
 			file: "kafka/partition_reader.go",
