@@ -41,3 +41,13 @@ func (b *Broker) Generations(ctx context.Context, ref control.ShardRef) ([]batch
 	}
 	return table, nil
 }
+
+// CopyBytes returns the size of the segments of each shard that the broker has open, as its leader or
+// as a follower.
+func (b *Broker) CopyBytes() map[control.ShardRef]int64 {
+	sizes := map[control.ShardRef]int64{}
+	for _, c := range b.host.Copies() {
+		sizes[c.Ref] = c.DiskBytes()
+	}
+	return sizes
+}

@@ -49,8 +49,8 @@ type kafkaListener struct {
 	server  *kafka.Server
 }
 
-// kafkaBroker implements [kafka.Broker] and [kafka.Historian]. The node creates its broker after the
-// listeners.
+// kafkaBroker implements [kafka.Broker] and its optional extensions. The node creates its broker after
+// the listeners.
 type kafkaBroker struct {
 	*session.MemoryListener
 	node *node
@@ -71,6 +71,8 @@ func (b kafkaBroker) ShardBytes(ctx context.Context, shard control.ShardRef) (in
 func (b kafkaBroker) Generations(ctx context.Context, shard control.ShardRef) ([]batch.GenerationStart, error) {
 	return b.node.broker.Generations(ctx, shard)
 }
+
+func (b kafkaBroker) CopyBytes() map[control.ShardRef]int64 { return b.node.broker.CopyBytes() }
 
 func (b kafkaBroker) Standalone() bool {
 	_, single := b.node.role.(*standalone)

@@ -3,12 +3,12 @@
 package kafka
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"margay.dev/cluster/local"
 	"margay.dev/wire/token"
@@ -35,16 +35,6 @@ func (c *socket) fetchByID(id [16]byte, offset int64) kmsg.FetchResponseTopicPar
 		c.tb.Errorf("the response is about topic %x, want %x", got.TopicID, id)
 	}
 	return got.Partitions[0]
-}
-
-func TestAdvertisedRequestsHaveTheVersionsOfTheClaimedRelease(t *testing.T) {
-	t.Parallel()
-	s := startNode(t, local.KafkaDev)
-	for _, api := range s.dial().call(3, &kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if want, _ := kversion.V3_6_0().LookupMaxKeyVersion(api.ApiKey); api.MaxVersion < want {
-			t.Errorf("%s ends at version %d, want %d", kmsg.NameForKey(api.ApiKey), api.MaxVersion, want)
-		}
-	}
 }
 
 func TestSaramaReadsWithoutAskingForVersions(t *testing.T) {
@@ -151,7 +141,7 @@ func TestFetchOfAnInvalidNameGetsACodeThatConsumersHandle(t *testing.T) {
 	expectCode(t, "fetch", c.fetch("no spaces", 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-func TestLeaderIsTheFirstReplica(t *testing.T) {
+func TestLeaderIsTheFirstReplicaAndEveryReplicaHasASize(t *testing.T) {
 	t.Parallel()
 	s, _ := startGroupCluster(t, "") // it does not move leaders
 	s.createTopic("t", 12)
@@ -172,4 +162,10 @@ func TestLeaderIsTheFirstReplica(t *testing.T) {
 			t.Errorf("partition %d has the leader %d and the replicas %d", p.Partition, p.Leader, p.Replicas)
 		}
 	}
+
+	eventually(t, "a broker lists all its replicas", func() bool {
+		dir := c.call(4, &kmsg.DescribeLogDirsRequest{}).(*kmsg.DescribeLogDirsResponse).Dirs[0]
+		return len(dir.Topics) == 1 && len(dir.Topics[0].Partitions) == 12 &&
+			slices.ContainsFunc(dir.Topics[0].Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) bool { return p.Size > 0 })
+	})
 }

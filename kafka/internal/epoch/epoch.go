@@ -35,6 +35,8 @@ const (
 	tickMicros   = 500_000
 	// timeFloor separates the generations that are times from those that count.
 	timeFloor = 100_000_000_000_000
+	// leastSkip is the fewest generations that a single node skips.
+	leastSkip = 1000
 	// jumpMargin keeps a generation that is a time above the elections of the preceding second.
 	jumpMargin = 2
 )
@@ -50,7 +52,7 @@ type Scale struct {
 func NewScale(created time.Time, standalone bool) Scale {
 	s := Scale{first: tick(uint64(max(created.UnixMicro(), 0))), perEpoch: 1}
 	if standalone {
-		s.perEpoch = tickMicros / 1000
+		s.perEpoch = leastSkip // so each skip is an epoch, and epochs rise more slowly than ticks
 	}
 	return s
 }
