@@ -47,8 +47,8 @@ const (
 	// FeatureFiveRetries: only a producer's last five batches count as retries, as in Kafka. An
 	// older sequence is out of order.
 	FeatureFiveRetries Features = 1 << 18
-	// FeatureKafkaProducers: FlagEpoch of Publish, and keys and headers that are as large as their
-	// record may be.
+	// FeatureKafkaProducers: FlagEpoch of Publish, FlagEarliest of Published, and keys and headers that
+	// are as large as their record may be.
 	FeatureKafkaProducers Features = 1 << 22
 )
 

@@ -27,6 +27,8 @@ const (
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
 	FlagSums uint8 = 1 << 0
+	// FlagEarliest of Published: the shard's earliest offset ends the body.
+	FlagEarliest uint8 = 1 << 1
 	// FlagKeys of LogInfo: the log's key settings follow the list.
 	FlagKeys uint8 = 1 << 0
 	// FlagPartitioner of LogInfo: the log's partitioner ends the body.
@@ -55,7 +57,7 @@ func (t Type) flags() uint8 {
 	case TypeWatched:
 		return FlagState
 	case TypePublished:
-		return FlagSums
+		return FlagSums | FlagEarliest
 	case TypeLogInfo:
 		return FlagKeys | FlagPartitioner
 	case TypeMessages:

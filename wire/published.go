@@ -35,17 +35,24 @@ type Published struct {
 	Reached  Reached
 	// Sums holds the result of each OpAdd of the publish, in order. Flag FlagSums.
 	Sums []int64
+	// If HasEarliest is set, Earliest is the shard's earliest offset when it took the batch. Flag
+	// FlagEarliest.
+	HasEarliest bool
+	Earliest    uint64
 }
 
 // Type returns TypePublished.
 func (*Published) Type() Type { return TypePublished }
 
-// Flags returns the frame's flags, which mark the presence of sums.
-func (f *Published) Flags() uint8 {
+// Flags returns the frame's flags, which mark the optional parts.
+func (f *Published) Flags() (flags uint8) {
 	if len(f.Sums) > 0 {
-		return FlagSums
+		flags |= FlagSums
 	}
-	return 0
+	if f.HasEarliest {
+		flags |= FlagEarliest
+	}
+	return flags
 }
 
 // Size returns the size of the body.
@@ -53,6 +60,9 @@ func (f *Published) Size() int {
 	n := 3*8 + 4 + 2
 	if len(f.Sums) > 0 {
 		n += 4 + 8*len(f.Sums)
+	}
+	if f.HasEarliest {
+		n += 8
 	}
 	return n
 }
@@ -64,12 +74,14 @@ func (f *Published) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.AppendTime))
 	dst = binary.LittleEndian.AppendUint32(dst, f.Count)
 	dst = append(dst, f.Replicas, byte(f.Reached))
-	if len(f.Sums) == 0 {
-		return dst
+	if len(f.Sums) > 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Sums)))
 	}
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Sums)))
 	for _, sum := range f.Sums {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(sum))
+	}
+	if f.HasEarliest {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Earliest)
 	}
 	return dst
 }
@@ -96,6 +108,10 @@ func (f *Published) ParseFlags(flags uint8, body []byte) error {
 		for ; n > 0 && c.err == nil; n-- {
 			f.Sums = append(f.Sums, int64(c.u64()))
 		}
+	}
+	f.HasEarliest, f.Earliest = flags&FlagEarliest != 0, 0
+	if f.HasEarliest {
+		f.Earliest = c.u64()
 	}
 	return c.done()
 }

@@ -170,6 +170,7 @@ func samples() []sample {
 			BaseOffset: 500, Generation: 7, AppendTime: 1_700_000_000_000_002, Count: 10, Replicas: 3,
 			Reached: ReachedFlushed | ReachedCommitted,
 		}},
+		{"published_earliest", 6, &Published{BaseOffset: 500, Generation: 7, Count: 1, Replicas: 1, HasEarliest: true, Earliest: 40}},
 		{"published_sums", 6, &Published{
 			BaseOffset: 500, Generation: 7, AppendTime: 1_700_000_000_000_002, Count: 4, Replicas: 3, Sums: []int64{42, -1 << 63},
 		}},
@@ -326,13 +327,16 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(body, x.field)
 		}
 	}
-	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard"} { // the flags already give these
+	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard", "has_earliest"} { // the flags already give these
 		delete(body, said)
 	}
 	if conditions, ok := body["conditions"].([]any); ok && flags&FlagGenerations == 0 {
 		for _, x := range conditions {
 			delete(x.(map[string]any), "generation")
 		}
+	}
+	if t == TypePublished && flags&FlagEarliest == 0 {
+		delete(body, "earliest")
 	}
 	if t == TypePublish && flags&FlagEpoch == 0 {
 		delete(body, "family")

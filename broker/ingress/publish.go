@@ -119,6 +119,8 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 		return first
 	}
 	l.ok = Published(ack)
+	l.ok.HasEarliest = wire.Features(l.conn.features.Load()).Has(wire.FeatureKafkaProducers)
+	l.ok.Earliest = r.Publish.Earliest
 	l.out = wire.AppendFrame(l.out, r.Correlation, &l.ok)
 	return first
 }

@@ -9,6 +9,7 @@ import (
 
 // publish decides whether to append a batch: step 1 of the commit path (see [Core]).
 func (c *Core) publish(now int64, p *Publish, eff *Effects) {
+	p.Earliest = c.compactor.earliest()
 	if err := c.admit(p); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return

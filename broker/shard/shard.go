@@ -61,6 +61,8 @@ type Publish struct {
 	RetryWindow int
 	// Epoch is set if the producer is an idempotent Kafka producer.
 	Epoch Epoch
+	// Earliest is set by the core: [View.Earliest] when it took the publish.
+	Earliest uint64
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The

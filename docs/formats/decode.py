@@ -746,7 +746,7 @@ FRAMES = {
     21: (
         "published",
         [("base_offset", "Q"), ("generation", "Q"), ("append_time", "q"), ("count", "I"), ("replicas", "B"), ("reached", 7)]
-        + [("sums", "sums", 1)],
+        + [("sums", "sums", 1), ("earliest", "Q", 2)],
     ),
     30: (
         "subscribe",
@@ -1031,7 +1031,7 @@ def read_body(name, flags, raw):
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1), "value")
     elif name in ("published", "watched"):
-        need(not flags or out.get("sums") or out.get("now"), "value")
+        need(not flags & 1 or out.get("sums") or out.get("now"), "value")
     elif name == "get":
         need(0 < len(out["keys"]) <= 1024, "value")
     elif name == "list":

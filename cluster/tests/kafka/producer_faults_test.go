@@ -177,3 +177,20 @@ func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
 		t.Errorf("%d records are stored", n)
 	}
 }
+
+func TestProduceReportsTheLogStart(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	c := s.dial()
+	if got := c.produce("t", batchOf(noProducer, "a", "b", "c")); got.LogStartOffset != 0 {
+		t.Errorf("a new topic starts at %d", got.LogStartOffset)
+	}
+	r := &kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{
+		{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 2}}},
+	}}
+	expectCode(t, "delete records", c.call(2, r).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].ErrorCode, nil)
+	if got := c.produce("t", batchOf(noProducer, "d")); got.LogStartOffset != 2 {
+		t.Errorf("after a deletion, the topic starts at %d", got.LogStartOffset)
+	}
+}
