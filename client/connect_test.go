@@ -240,7 +240,7 @@ func TestInfoAndOffsets(t *testing.T) {
 	}
 	_, err = c.Info(within(t), "nothing")
 	wantError(t, err, client.ErrNotFound, client.Fatal)
-	for _, name := range []string{"", "../x", "a/b/c/d", "UPPER/x", "a//b", strings.Repeat("x", 65)} {
+	for _, name := range []string{"", "../x", "a/b/c/d", "UPPER/x", "a//b", strings.Repeat("x", 250)} {
 		_, err = c.Info(within(t), name)
 		wantError(t, err, client.ErrBadRequest, client.Fatal)
 	}

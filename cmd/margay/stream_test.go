@@ -261,7 +261,8 @@ func TestFailures(t *testing.T) {
 		{"pub orders x --address margay://127.0.0.77:1", 2},
 		{"stream create elsewhere --address margay://127.0.0.77:1", 2},
 		{"stream list --address http://127.0.0.1:1", 3},
-		{"pub ORDERS x", 2},
+		{"pub orders! x", 2},
+		{"pub ORDERS x", 5}, // a Kafka topic could have this name
 		{"sub orders --from yesterday", 2},
 		{"sub orders --count 0", 2},
 		{"log verify nowhere", 5},

@@ -109,7 +109,7 @@ func TestEncodedPaths(t *testing.T) {
 	_, onlyA := l.login("only-a", token.Grant{Actions: []token.Action{token.Manage}, Resource: "default/default/a"})
 	for _, path := range []string{
 		base + "/a%2Fb", base + "/a%252Fb", base + "/a%5Cb", base + "/%2e%2e", base + "/..%2Fb", base + "/a%00", base + "/a%0Ab", base + "/A~",
-		base + "/" + strings.Repeat("x", 65), base + "/CON", base + "/%F0%9F%98%80", base + "/a%20", base + "/*", base + "/%7Bname%7D",
+		base + "/" + strings.Repeat("x", 250), base + "/CON:", base + "/%F0%9F%98%80", base + "/a%20", base + "/*", base + "/%7Bname%7D",
 		"/v1/tenants/..%2Fdefault/namespaces/default/streams/a", "/v1/tenants/*/namespaces/default/streams/a", "/v1/tenants/%2A/namespaces/*/streams",
 	} {
 		for _, method := range []string{"GET", "DELETE", "PATCH"} {

@@ -102,5 +102,8 @@ func AboutPreset(preset string, err error, name string) *exit.Error {
 
 // CreateFirst returns the advice for a log that does not exist.
 func CreateFirst(preset, name string) string {
+	if control.StoredName(name) != name || control.MayBeStoredName(name) {
+		name += " --kafka-topic"
+	}
 	return "check the name with `margay " + preset + " list`, or create it: `margay " + preset + " create " + name + "`"
 }
