@@ -80,6 +80,40 @@ func expectRewind(t *testing.T, consumer *kgo.Client, offset int64) {
 	}
 }
 
+// restoreNode replaces the node's data with a backup.
+func (s *server) restoreNode(backup string) {
+	s.tb.Helper()
+	s.node.Stop()
+	must(s.tb, os.RemoveAll(s.node.Dir()))
+	operator.Run(s.tb, s.context, 0, "restore", backup, "--data", s.node.Dir())
+	s.node.StartAgain()
+}
+
+func TestRelocatedRecordsKeepTheirEpoch(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
+	producer := s.franz(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	overwrite := func() {
+		must(t, producer.ProduceSync(within(t), kgo.KeyStringRecord("hot", strings.Repeat("x", 4<<10))).FirstErr())
+	}
+	overwrite()
+	must(t, producer.ProduceSync(within(t), kgo.KeyStringRecord("cold", "v")).FirstErr())
+	before, backup := s.dial().leaderEpoch(), filepath.Join(t.TempDir(), "backup")
+	operator.Run(t, s.context, 0, "backup", backup)
+	s.restoreNode(backup)
+	c := s.dial()
+	eventually(t, "compaction has passed the first segment", func() bool {
+		overwrite()
+		return c.listEpoch(-2, -1).Offset > 0
+	})
+	read := s.fetch("t", 2)
+	if string(read[0].Key) != "cold" || read[0].LeaderEpoch != before || read[1].LeaderEpoch <= before {
+		t.Errorf("read %s in epoch %d and %s in %d, want cold in %d and hot in a later one",
+			read[0].Key, read[0].LeaderEpoch, read[1].Key, read[1].LeaderEpoch, before)
+	}
+}
+
 func TestConsumerDetectsARestore(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
@@ -94,10 +128,7 @@ func TestConsumerDetectsARestore(t *testing.T) {
 		t.Errorf("the leader has the epoch %d, and its records %d", got, before)
 	}
 	consumer.PauseFetchTopics("t")
-	s.node.Stop()
-	must(t, os.RemoveAll(s.node.Dir()))
-	operator.Run(t, s.context, 0, "restore", backup, "--data", s.node.Dir())
-	s.node.StartAgain()
+	s.restoreNode(backup)
 	s.produceNumbered("new", 50)
 	expectRewind(t, consumer, 100)
 
