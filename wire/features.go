@@ -50,6 +50,8 @@ const (
 	// FeatureKafkaProducers: FlagEpoch of Publish, FlagEarliest of Published, and keys and headers that
 	// are as large as their record may be.
 	FeatureKafkaProducers Features = 1 << 22
+	// FeatureScattered: Scatter, Survey, GetNewest and ListNewest.
+	FeatureScattered Features = 1 << 23
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -108,6 +108,13 @@ const (
 	TypeConnectionList  Type = 86
 	TypeConnections     Type = 87
 	TypeConnectionClose Type = 88
+
+	TypeScatter    Type = 89
+	TypeSurvey     Type = 90
+	TypePlacement  Type = 91
+	TypeGetNewest  Type = 92
+	TypeListNewest Type = 93
+	TypeNewest     Type = 94
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -133,6 +140,8 @@ var typeNames = [...]string{
 	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed",
 	TypeReadCopy: "read_copy", TypeCopyBounds: "copy_bounds", TypeCopyData: "copy_data",
 	TypeConnectionList: "connection_list", TypeConnections: "connections", TypeConnectionClose: "connection_close",
+	TypeScatter: "scatter", TypeSurvey: "survey", TypePlacement: "placement",
+	TypeGetNewest: "get_newest", TypeListNewest: "list_newest", TypeNewest: "newest",
 }
 
 // Known reports whether this build knows the type.

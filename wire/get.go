@@ -51,8 +51,10 @@ func (f *Get) Append(dst []byte) []byte {
 }
 
 // Parse reads the body.
-func (f *Get) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeGet}
+func (f *Get) Parse(body []byte) error { return f.parse(TypeGet, body) }
+
+func (f *Get) parse(t Type, body []byte) error {
+	c := cursor{body: body, typ: t}
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Stale = c.bool()

@@ -50,8 +50,10 @@ func (f *List) Append(dst []byte) []byte {
 }
 
 // Parse reads the body.
-func (f *List) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeList}
+func (f *List) Parse(body []byte) error { return f.parse(TypeList, body) }
+
+func (f *List) parse(t Type, body []byte) error {
+	c := cursor{body: body, typ: t}
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Stale = c.bool()

@@ -787,6 +787,10 @@ FRAMES = {
         + [("has_after", "bool"), ("after", "text", "has_after"), ("limit", "I")],
     ),
     53: ("listed", SHARD_AS_OF + [("more", "bool"), ("next", "text", "more"), ("entries", "entries")]),
+    89: ("scatter", [("log", "log"), ("shards", "numbers")]),
+    90: ("survey", [("log", "log"), ("shards", "numbers")]),
+    91: ("placement", [("scattered", "bool"), ("missing", "numbers")]),
+    94: ("newest", [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries")]),
     54: ("count", [("log", "log"), ("shard", "I"), ("filter", "keys")]),
     55: ("counted", SHARD_AS_OF + [("count", "Q")]),
     56: (
@@ -846,7 +850,8 @@ FRAMES = {
 # Flags that no field follows from: of messages, that the records are a slice.
 OTHER_FLAGS = {"messages": 1 | 4}
 # Which kinds of entry a frame has, and how many at least.
-ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1)}
+FRAMES |= {92: ("get_newest", FRAMES[50][1]), 93: ("list_newest", FRAMES[52][1])}
+ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1), "newest": ((0, 1, 2, 4), 0)}
 
 
 def read_fields(c, fields, flags=0):
@@ -1032,9 +1037,11 @@ def read_body(name, flags, raw):
         need(out.get("keep", 1) and out.get("partitioner", 1), "value")
     elif name in ("published", "watched"):
         need(not flags & 1 or out.get("sums") or out.get("now"), "value")
-    elif name == "get":
+    elif name in ("scatter", "survey", "placement"):
+        need(len(out.get("shards", out.get("missing"))) <= 1024, "value")
+    elif name in ("get", "get_newest"):
         need(0 < len(out["keys"]) <= 1024, "value")
-    elif name == "list":
+    elif name in ("list", "list_newest"):
         need(0 < out["limit"] <= 10_000, "value")
     elif name == "watch":
         need(out["start"] == 1 or not (out["offset"] or out["generation"]), "value")

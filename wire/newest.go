@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import "encoding/binary"
+
+// GetNewest is a [Get] for a log whose keys are scattered. It asks one shard for its newest record of
+// each key, even if that deletes the key or has expired. The response is [Newest].
+type GetNewest Get
+
+// Type returns TypeGetNewest.
+func (*GetNewest) Type() Type { return TypeGetNewest }
+
+// Size returns the size of the body.
+func (f *GetNewest) Size() int { return (*Get)(f).Size() }
+
+// Append appends the body.
+func (f *GetNewest) Append(dst []byte) []byte { return (*Get)(f).Append(dst) }
+
+// Parse reads the body.
+func (f *GetNewest) Parse(body []byte) error { return (*Get)(f).parse(TypeGetNewest, body) }
+
+// ListNewest is to [List] what [GetNewest] is to [Get]. The response is [Newest].
+type ListNewest List
+
+// Type returns TypeListNewest.
+func (*ListNewest) Type() Type { return TypeListNewest }
+
+// Size returns the size of the body.
+func (f *ListNewest) Size() int { return (*List)(f).Size() }
+
+// Append appends the body.
+func (f *ListNewest) Append(dst []byte) []byte { return (*List)(f).Append(dst) }
+
+// Parse reads the body.
+func (f *ListNewest) Parse(body []byte) error { return (*List)(f).parse(TypeListNewest, body) }
+
+// Newest is the response to [GetNewest] and [ListNewest].
+type Newest struct {
+	// Forgotten is an append time in Unix microseconds, or 0. The shard may have removed the newest
+	// record of a key if it was appended at or before that time.
+	Forgotten int64
+	// More and Next are as in [Listed]. A response to GetNewest does not set them.
+	More bool
+	Next string
+	// Entries are ordered as in [Got] or [Listed], and all but EntryNone have an AppendTime.
+	// EntryDeleted stands for a tombstone or an expired value.
+	Entries []Entry
+}
+
+// Type returns TypeNewest.
+func (*Newest) Type() Type { return TypeNewest }
+
+// Size returns the size of the body.
+func (f *Newest) Size() int {
+	n := 8 + 1 + entriesSize(f.Entries)
+	if f.More {
+		n += stringSize(f.Next)
+	}
+	return n
+}
+
+// Append appends the body.
+func (f *Newest) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Forgotten))
+	dst = appendBool(dst, f.More)
+	if f.More {
+		dst = appendString(dst, f.Next)
+	}
+	return appendEntries(dst, f.Entries)
+}
+
+// Parse reads the body; the entries alias it.
+func (f *Newest) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeNewest}
+	f.Forgotten = int64(c.u64())
+	f.More = c.bool()
+	f.Next = ""
+	if f.More {
+		f.Next = c.string()
+	}
+	f.Entries = c.entries(f.Entries[:0], MaxEntries, kindsOf(EntryNone, EntryValue, EntryDeleted, EntryKey))
+	return c.done()
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"encoding/binary"
+
+	"margay.dev/wire/batch"
+)
+
+// MaxPlacementShards bounds the shards that a [Scatter], [Survey] or [Placement] lists.
+const MaxPlacementShards = 1024
+
+// Scatter declares that a log's keys are scattered: a key may have records outside its home shard,
+// which the log's partitioner selects. A writer must send it before the first such record. Each
+// shard commits the declaration, which is permanent. The response is [Placement].
+type Scatter struct {
+	Log batch.LogID
+	// Shards lists shards that the broker leads. If it is empty, the request covers the whole log,
+	// and the broker relays it to the other leaders.
+	Shards []uint32
+}
+
+// Type returns TypeScatter.
+func (*Scatter) Type() Type { return TypeScatter }
+
+// Size returns the size of the body.
+func (f *Scatter) Size() int { return 16 + 4 + 4*len(f.Shards) }
+
+// Append appends the body.
+func (f *Scatter) Append(dst []byte) []byte {
+	return appendShardNumbers(append(dst, f.Log[:]...), f.Shards)
+}
+
+// Parse reads the body.
+func (f *Scatter) Parse(body []byte) error { return f.parse(TypeScatter, body) }
+
+func (f *Scatter) parse(t Type, body []byte) error {
+	c := cursor{body: body, typ: t}
+	f.Log = c.logID()
+	f.Shards = c.shardNumbers(f.Shards[:0])
+	return c.done()
+}
+
+// Survey asks whether any of the listed shards, which the broker leads, is scattered or holds keys
+// that were misplaced without a [Scatter]. The response is [Placement].
+type Survey Scatter
+
+// Type returns TypeSurvey.
+func (*Survey) Type() Type { return TypeSurvey }
+
+// Size returns the size of the body.
+func (f *Survey) Size() int { return (*Scatter)(f).Size() }
+
+// Append appends the body.
+func (f *Survey) Append(dst []byte) []byte { return (*Scatter)(f).Append(dst) }
+
+// Parse reads the body.
+func (f *Survey) Parse(body []byte) error { return (*Scatter)(f).parse(TypeSurvey, body) }
+
+// Placement is the response to [Scatter] and [Survey].
+type Placement struct {
+	// Scattered reports that at least one of the shards is scattered.
+	Scattered bool
+	// Missing lists the shards for which the request failed.
+	Missing []uint32
+}
+
+// Type returns TypePlacement.
+func (*Placement) Type() Type { return TypePlacement }
+
+// Size returns the size of the body.
+func (f *Placement) Size() int { return 1 + 4 + 4*len(f.Missing) }
+
+// Append appends the body.
+func (f *Placement) Append(dst []byte) []byte {
+	return appendShardNumbers(appendBool(dst, f.Scattered), f.Missing)
+}
+
+// Parse reads the body.
+func (f *Placement) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypePlacement}
+	f.Scattered = c.bool()
+	f.Missing = c.shardNumbers(f.Missing[:0])
+	return c.done()
+}
+
+func appendShardNumbers(dst []byte, shards []uint32) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(shards)))
+	for _, s := range shards {
+		dst = binary.LittleEndian.AppendUint32(dst, s)
+	}
+	return dst
+}
+
+func (c *cursor) shardNumbers(into []uint32) []uint32 {
+	n := c.count(4)
+	if n > MaxPlacementShards {
+		c.fail(ErrValue)
+	}
+	for ; n > 0 && c.err == nil; n-- {
+		into = append(into, c.u32())
+	}
+	return into
+}
