@@ -71,6 +71,8 @@ type Config struct {
 	// OnChange, if set, is called with each change of the catalog, before the routes reflect it. It
 	// must not block or modify the change.
 	OnChange func(*control.Change)
+	// KafkaEnabled is [ingress.Config.KafkaEnabled]. Set it if the node serves Kafka clients.
+	KafkaEnabled bool
 }
 
 // Validate reports every fault of the configuration.
@@ -144,9 +146,11 @@ func New(cfg Config) (*Broker, error) {
 		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
+		KafkaEnabled: cfg.KafkaEnabled,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}
+		in.Peers.RelayToken = b.mesh.RelayToken
 	}
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)

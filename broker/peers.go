@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/internal/peer"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/token"
 )
 
 // PeerALPN is the TLS application protocol of connections between brokers.
@@ -65,7 +66,10 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
 	})
 	b.mesh = &peer.Mesh{
-		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true},
+		Self: peer.Hello{
+			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true,
+			Relay: b.LocalToken("", token.Grant{}),
+		},
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
 		Refused: meter.On(b.cfg.Registerer).Counter("margay_peers_refused_total",
 			"Connections on the peer port that had a valid certificate but came from no registered broker of this cluster."),

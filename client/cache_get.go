@@ -16,6 +16,11 @@ import (
 
 // Get returns the value of a key, or [ErrNotFound]. If the shard is unavailable, Get retries until
 // ctx ends, or for [DefaultRequestTimeout] if ctx has no deadline.
+//
+// If a Kafka producer has placed the log's keys by another hash than the log's, Get, [Cache.GetMany],
+// [Cache.List] and [Cache.Count] need every shard, and the record with the latest append time wins.
+// They fail with [ErrUnsupported] for a value that is older than records which another shard has
+// removed. Conditions, counters, touches and watches of such a log fail with that error too.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {
 	return byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
 }
@@ -68,10 +73,18 @@ func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Err
 	}
 	var e Entry
 	var found bool
-	if o.atLeast > 0 {
+	scattered := r.scattered.Load()
+	switch {
+	case scattered:
+	case o.atLeast > 0:
 		e, found, err = k.getAlone(ctx, r, key, o)
-	} else {
+	default:
 		e, found, err = k.reads.of(k, r).getter(r.shardOf(key), o.stale).get(ctx, key)
+	}
+	if scattered || isScattered(err) {
+		var values map[string]Entry
+		values, err = k.getScattered(ctx, r, []string{key}, o.atLeast)
+		e, found = values[key]
 	}
 	switch {
 	case err != nil:
@@ -125,6 +138,23 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 			return nil, err
 		}
 	}
+	var found map[string]Entry
+	scattered := r.scattered.Load()
+	if !scattered {
+		found, err = k.getAtHome(ctx, r, keys)
+	}
+	if scattered || isScattered(err) {
+		found, err = k.getScattered(ctx, r, keys, 0)
+	}
+	if err != nil {
+		k.gone(r, err)
+		return nil, err
+	}
+	return found, nil
+}
+
+// getAtHome asks each key's own shard for it.
+func (k *Cache) getAtHome(ctx context.Context, r *route, keys []string) (map[string]Entry, *Error) {
 	parts := r.splitKeys(keys)
 	var mu sync.Mutex
 	found := make(map[string]Entry, len(keys))
@@ -138,11 +168,7 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 			return err
 		})
 	})
-	if first != nil {
-		k.gone(r, first)
-		return nil, first
-	}
-	return found, nil
+	return found, first
 }
 
 // shardKeys holds the requested keys of one shard.

@@ -47,22 +47,36 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 			yield(Entry{}, err)
 			return
 		}
-		shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, o.stale))
-		if err != nil {
-			yield(Entry{}, err)
-			return
+		rest := o
+		each := func(e Entry) bool {
+			rest.after, rest.afterKey = true, e.Key
+			return yield(e, nil)
 		}
-		l := newLister(k, r, &o, shards)
-		for {
-			e, ok, err := l.next(ctx)
-			if err != nil {
-				k.gone(r, err)
-				yield(Entry{}, err)
-				return
-			}
-			if !ok || !yield(e, nil) {
-				return
-			}
+		scattered := r.scattered.Load()
+		if !scattered {
+			err = k.listAtHome(ctx, r, &o, each)
+		}
+		if scattered || isScattered(err) { // which can happen between two pages
+			err = k.listScattered(ctx, r, &rest, each)
+		}
+		if err != nil {
+			k.gone(r, err)
+			yield(Entry{}, err)
+		}
+	}
+}
+
+// listAtHome calls yield with the selected keys in order, until it returns false.
+func (k *Cache) listAtHome(ctx context.Context, r *route, o *listOptions, yield func(Entry) bool) *Error {
+	shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, o.stale))
+	if err != nil {
+		return err
+	}
+	l := newLister(k, r, o, shards)
+	for {
+		e, ok, err := l.next(ctx)
+		if err != nil || !ok || !yield(e) {
+			return err
 		}
 	}
 }
@@ -86,6 +100,23 @@ func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
+	var sum uint64
+	scattered := r.scattered.Load()
+	if !scattered {
+		sum, err = k.countAtHome(ctx, r, o)
+	}
+	if scattered || isScattered(err) {
+		sum, err = k.countScattered(ctx, r, o)
+	}
+	if err != nil {
+		k.gone(r, err)
+		return 0, err
+	}
+	return sum, nil
+}
+
+// countAtHome adds up the counts of the shards.
+func (k *Cache) countAtHome(ctx context.Context, r *route, o selection) (uint64, *Error) {
 	shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, false))
 	if err != nil {
 		return 0, err
@@ -95,7 +126,6 @@ func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error)
 		return k.c.caller.call(ctx, &wire.Count{Log: r.info.Log, Shard: shards[i], Filter: o.filter}, &counts[i])
 	})
 	if err != nil {
-		k.gone(r, err)
 		return 0, err
 	}
 	var sum uint64
@@ -141,6 +171,8 @@ type lister struct {
 	limit  uint32
 	begun  bool
 	onPage func(l *lister, slot int, ok *wire.Listed) *Error // may refuse a page
+
+	scattered bool // the pages hold each shard's newest records, including tombstones
 }
 
 // page is a list's position in one shard.
@@ -152,6 +184,8 @@ type page struct {
 	more    bool
 	after   string
 	has     bool // whether after is set
+
+	forgotten int64 // see wire.Newest
 }
 
 func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {
@@ -165,9 +199,20 @@ func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {
 
 // next returns the next entry; ok is false at the end. After an error it may be called again.
 func (l *lister) next(ctx context.Context) (e Entry, ok bool, err *Error) {
+	first, err := l.first(ctx)
+	if first == nil {
+		return e, false, err
+	}
+	w := &first.entries[0]
+	first.entries = first.entries[1:]
+	return e, true, e.fill(string(w.Key), w)
+}
+
+// first returns the page whose next entry has the lowest key, or nil at the end or after an error.
+func (l *lister) first(ctx context.Context) (*page, *Error) {
 	if !l.begun {
 		if err := together(len(l.pages), func(i int) *Error { return l.fetch(ctx, &l.pages[i]) }); err != nil {
-			return e, false, err
+			return nil, err
 		}
 		l.begun = true
 	}
@@ -176,19 +221,14 @@ func (l *lister) next(ctx context.Context) (e Entry, ok bool, err *Error) {
 		p := &l.pages[i]
 		for len(p.entries) == 0 && p.more {
 			if err := l.fetch(ctx, p); err != nil {
-				return e, false, err
+				return nil, err
 			}
 		}
 		if len(p.entries) > 0 && (first == nil || string(p.entries[0].Key) < string(first.entries[0].Key)) {
 			first = p
 		}
 	}
-	if first == nil {
-		return e, false, nil
-	}
-	w := &first.entries[0]
-	first.entries = first.entries[1:]
-	return e, true, e.fill(string(w.Key), w)
+	return first, nil
 }
 
 // fetch reads a shard's next page if the current one is used up.
@@ -203,7 +243,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 		Log: l.r.info.Log, Shard: p.shard, Stale: l.o.stale, KeysOnly: l.o.keysOnly, Filter: l.o.filter,
 		HasAfter: p.has, After: p.after, Limit: l.limit,
 	}
-	if err := l.k.c.caller.call(ctx, ask, &ok); err != nil {
+	if err := l.ask(ctx, p, ask, &ok); err != nil {
 		return err
 	}
 	last, has := []byte(p.after), p.has

@@ -42,6 +42,8 @@ type route struct {
 	builders *builders
 	limits   limits
 	ttl      atomic.Pointer[ttlSetting]
+	// scattered is set once a broker has reported that any shard may hold any key.
+	scattered atomic.Bool
 	// sticky is the shard for records without a key: one batch, then the next shard.
 	sticky  atomic.Uint32
 	keyless atomic.Bool // such a record has been published

@@ -151,6 +151,10 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 		return f.Log, f.Shard, true
 	case *wire.List:
 		return f.Log, f.Shard, true
+	case *wire.GetNewest:
+		return f.Log, f.Shard, true
+	case *wire.ListNewest:
+		return f.Log, f.Shard, true
 	case *wire.Count:
 		return f.Log, f.Shard, true
 	case *wire.GroupCommand:

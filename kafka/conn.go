@@ -47,7 +47,8 @@ type conn struct {
 	user   *user
 	native *native
 
-	producer producer
+	producer  producer
+	scattered scatteredTopics
 
 	// Owned by the responder.
 	fetcher   fetcher

@@ -13,10 +13,8 @@ import (
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/records"
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -212,7 +210,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	defer putBuffer(buf)
 	to := records.Target{Producer: p.chain.producer, Sequence: p.link.sequence, Now: time.Now().UnixMilli() * 1000, Invalid: p.blame}
 	if p.topic.compacted() {
-		to.CheckKey = p.checkKey
+		to.CheckKey = func(key []byte) *errcode.Error { return c.checkKey(p.topic, p.shard, key) }
 	}
 	p.applyTimestampRules(&to)
 	b, refusal := c.srv.transcoder.Transcode(*buf, p.records, to)
@@ -223,6 +221,9 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 		return refusal
 	}
 	*buf = b
+	if refusal := c.placeKeys(ctx, p.topic, p.shard, b); refusal != nil {
+		return refusal
+	}
 	deadline, _ := ctx.Deadline()
 	request := &wire.Publish{
 		Log: p.topic.ID, Shard: p.shard, Previous: p.link.follows(), Batch: b,
@@ -239,21 +240,6 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 // blame names a record in the response. The Java client then tells it from the rest of its batch.
 func (p *publish) blame(index int32, why *errcode.Error) {
 	p.invalid = append(p.invalid, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: index, ErrorMessage: &why.Message})
-}
-
-// checkKey keeps a cache readable by key. Only a cache with Kafka's partitioner accepts a key in any
-// partition, because Kafka's clients do not agree on a hash.
-func (p *publish) checkKey(key []byte) *errcode.Error {
-	if key == nil {
-		return errcode.New(errcode.InvalidRecord, "a record of a compacted topic needs a key")
-	}
-	if p.topic.Partitioner == control.PartitionerMurmur2 {
-		return nil
-	}
-	if want := hash.Shard(key, p.topic.Shards); want != p.shard {
-		return errcode.New(errcode.InvalidRecord, "the key belongs in partition %d: this cache places keys by XXH64", want)
-	}
-	return nil
 }
 
 // closeProducers lets the shards forget the producers that the connection made up. Idempotent

@@ -245,6 +245,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
 		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval, OnChange: n.kafka.follow,
+		KafkaEnabled: n.cfg.Kafka != nil,
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err

@@ -115,7 +115,8 @@ func (s *Shard) stepEvents(now int64, events []posted) {
 func fromClient(e shard.Event) bool {
 	switch e.(type) {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
-		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys:
+		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
+		shard.RaisePlacement:
 		return true
 	}
 	return false

@@ -34,6 +34,10 @@ type keyState struct {
 
 	unsaved int64 // log bytes since the last snapshot
 	saving  atomic.Bool
+
+	// These have their own rules for concurrent use.
+	placement placementState
+	newest    newestRecords
 }
 
 var errClosing = errors.New("the shard is closing")
@@ -131,8 +135,11 @@ func (k *keyState) count(now int64) {
 	}
 }
 
-// release stops counting the index of a shard that has closed.
-func (k *keyState) release() { k.shard.host.keyBytes.Add(-k.bytes) }
+// release stops counting the indexes of a shard that has closed.
+func (k *keyState) release() {
+	k.shard.host.keyBytes.Add(-k.bytes)
+	k.shard.dropNewestRecords()
+}
 
 // touchDue reports whether the core must be told that its on-demand index is still in use.
 func (k *keyState) touchDue(now int64) bool {

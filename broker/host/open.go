@@ -30,6 +30,8 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, lead *leader
 	}
 	s.writer = logWriter{shard: s, schedule: flushSchedule{interval: l.FsyncInterval}}
 	s.retention.shard, s.keys.shard, s.cfg.Read = s, s, s.readRecord
+	s.keys.placement = newPlacementState(l.FullName())
+	s.keys.newest.scan = newLogScan()
 	if lead != nil {
 		s.inbox.wake, s.damage = lead.replica.wake, &lead.replica.log.flaw
 		s.cfg.Replicas, s.cfg.Forced = lead.replicaSet().Members, lead.replicaSet().Forced

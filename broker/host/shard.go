@@ -260,6 +260,7 @@ func (s *Shard) publishView() {
 	v := s.core.View()
 	if was := s.view.Load(); was == nil || *was != v {
 		s.view.Store(&v)
+		s.notePlacement(&v)
 	}
 }
 

@@ -180,6 +180,11 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
+	if f.Filter.Kind == wire.FilterExact { // clients send this to the key's home only
+		if err := l.requireHome(ctx, s, noFinds); err != nil {
+			return l.lane.Send(l.frameError(h.Corr, err))
+		}
+	}
 	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
 		f.Limit = l.pageLimit(s, f.Limit)
 		return framed(metered(l, s, func() (*wire.Browsed, error) { return queue.Browse(ctx, s, f) }))

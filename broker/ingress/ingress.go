@@ -71,6 +71,10 @@ type Config struct {
 	InFlightConnection int64         // bytes of pending publishes per connection; default 64 MiB
 	InFlightBroker     int64         // bytes of pending publishes in total; default 128 MiB
 	MaxSubscriptions   int           // per connection; default 4,096
+
+	// KafkaEnabled makes the first request by key search a log for keys that Kafka producers misplaced
+	// under an earlier release.
+	KafkaEnabled bool
 }
 
 // Server serves listeners.
@@ -88,6 +92,7 @@ type Server struct {
 	draining chan struct{} // closed when the node shuts down
 
 	readAhead cache.Lists
+	surveys   surveys
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 

@@ -89,7 +89,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
-		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose:
+		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
+		wire.TypeScatter, wire.TypeSurvey, wire.TypeGetNewest, wire.TypeListNewest:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -112,6 +113,11 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	if l.forwardProducerRequest(ctx, h, body) {
 		return nil
 	}
+	return l.request(ctx, h, body)
+}
+
+// request serves a frame whose body has been read. An error ends the lane.
+func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 	switch h.Type {
 	case wire.TypeHello:
 		return reply(l, h, body, &wire.Hello{}, l.hello)
@@ -149,6 +155,14 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return l.list(ctx, h, body)
 	case wire.TypeCount:
 		return l.count(ctx, h, body)
+	case wire.TypeScatter:
+		return replyAsync(l, h, body, &wire.Scatter{}, func(f *wire.Scatter) (wire.Frame, error) { return l.scatter(ctx, f) })
+	case wire.TypeSurvey:
+		return replyAsync(l, h, body, &wire.Survey{}, func(f *wire.Survey) (wire.Frame, error) { return l.surveyShards(ctx, f) })
+	case wire.TypeGetNewest:
+		return l.getNewest(ctx, h, body)
+	case wire.TypeListNewest:
+		return l.listNewest(ctx, h, body)
 	case wire.TypeWatch:
 		return l.watchLane(ctx, h, body)
 	case wire.TypeConsume:
@@ -171,9 +185,9 @@ func maxBody(t wire.Type) uint32 {
 		return wire.MaxFilters*(batch.MaxKey+8) + 64<<10
 	case wire.TypeSetLast:
 		return batch.MaxLast + 4<<10
-	case wire.TypeGet:
+	case wire.TypeGet, wire.TypeGetNewest:
 		return wire.MaxGetKeys*(batch.MaxKey+8) + 4<<10
-	case wire.TypeList:
+	case wire.TypeList, wire.TypeListNewest:
 		return batch.MaxRecord + batch.MaxKey + 4<<10 // it continues after a key, which a Kafka client may have written
 	case wire.TypeSettle:
 		return maxSettleFrame
@@ -241,7 +255,7 @@ func badFrame(err error) error {
 
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers
+	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -72,6 +72,12 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.mayPublishBatch(m, &f, b); err != nil {
 		return err
 	}
+	// A shard that knows that it is scattered refuses these itself, after it has recognized retries.
+	if len(f.Conditions)+len(f.Derives) > 0 && s.Placement() == shard.PlacementUnknown {
+		if err := l.requireHome(ctx, s, shard.NoConditions); err != nil {
+			return err
+		}
+	}
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
 	}

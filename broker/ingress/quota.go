@@ -75,6 +75,8 @@ func recordsIn(response wire.Frame) int {
 	switch f := response.(type) {
 	case *wire.Got:
 		return len(f.Entries)
+	case *wire.Newest:
+		return len(f.Entries)
 	case *wire.Listed:
 		return len(f.Entries)
 	case *wire.Browsed:

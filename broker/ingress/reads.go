@@ -68,6 +68,9 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	s, err := l.mayGet(&g.asks)
+	if err == nil {
+		err = l.requireHome(ctx, s, noHomeReads)
+	}
 	if err != nil {
 		g.done()
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -129,6 +132,9 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	s, err := l.mayRead(f.Log, f.Shard, f.Filter)
+	if err == nil {
+		err = l.requireHome(ctx, s, noHomeReads)
+	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
@@ -157,6 +163,9 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	s, err := l.mayRead(f.Log, f.Shard, f.Filter)
+	if err == nil {
+		err = l.requireHome(ctx, s, noHomeReads)
+	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}

@@ -25,6 +25,9 @@ type Peers struct {
 	// Outage returns how long the control plane has been unreachable, or zero. A token that expired
 	// within that time, and within TokenGrace, may open a connection. If it is nil, none may.
 	Outage func() time.Duration
+	// RelayToken returns the token with which another broker accepts Scatter and Survey from this one.
+	// It is empty if that broker runs an earlier release. met is false if that is not known yet.
+	RelayToken func(node string) (token string, met bool)
 }
 
 func (s *Server) catalogCurrent() bool {

@@ -4,10 +4,12 @@ package ingress
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
+	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -21,6 +23,9 @@ type watching struct {
 	*lane
 	log batch.LogID
 	w   atomic.Pointer[cache.Watcher] // nil before the first watch
+
+	mu      sync.Mutex
+	scatter map[uint32]func() bool // by shard: stops waiting for its keys to be scattered
 }
 
 // watchLane dedicates the lane to watches. After a refusal the lane remains usable.
@@ -29,8 +34,8 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	x := &watching{lane: l, log: f.Log}
-	claims, err := x.may(&f)
+	x := &watching{lane: l, log: f.Log, scatter: map[uint32]func() bool{}}
+	claims, err := x.may(ctx, &f)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
@@ -40,6 +45,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	}
 	defer release()
 	defer l.stopReading()
+	defer x.forgetShards()
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{
 		Resolve: x.resolve,
 		Refuse:  func(corr uint64, why error) { l.sendError(corr, code.From(why)) },
@@ -59,7 +65,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	l.conn.lanes.Go(func() {
 		defer l.conn.cancelSubscription(l.lane, nil)
 		if x.add(h.Corr, &f, claims) == nil {
-			x.read()
+			x.read(ctx)
 		}
 	})
 	w.Wait()
@@ -76,15 +82,36 @@ func (x *watching) resolve(n uint32) (*host.Shard, *code.Error) {
 		return nil, refused
 	}
 	x.readFrom(s)
+	x.endIfScattered(s)
 	return s, nil
 }
 
+// endIfScattered ends the lane's watches once the shard's keys are scattered, because they would miss
+// changes in other shards.
+func (x *watching) endIfScattered(s *host.Shard) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if stop := x.scatter[s.Ref.Shard]; stop != nil {
+		stop()
+	}
+	x.scatter[s.Ref.Shard] = s.OnScattered(func() { x.conn.cancelSubscription(x.lane.lane, shard.ErrScattered(noWatches)) })
+}
+
+// forgetShards undoes endIfScattered.
+func (x *watching) forgetShards() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, stop := range x.scatter {
+		stop()
+	}
+}
+
 // read processes Watch and Unwatch frames until the lane ends.
-func (x *watching) read() {
+func (x *watching) read(ctx context.Context) {
 	for {
 		h, err := x.lane.lane.ReadHeader()
 		if err == nil {
-			err = x.frame(h)
+			err = x.frame(ctx, h)
 		}
 		if err != nil {
 			x.broken(err)
@@ -94,7 +121,7 @@ func (x *watching) read() {
 }
 
 // frame handles one frame. An error ends the lane.
-func (x *watching) frame(h wire.Header) error {
+func (x *watching) frame(ctx context.Context, h wire.Header) error {
 	if err := h.Supported(); err != nil {
 		return x.skip(h, err)
 	}
@@ -121,7 +148,7 @@ func (x *watching) frame(h wire.Header) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return x.respondIfFailed(h.Corr, badFrame(err))
 	}
-	claims, err := x.may(&f)
+	claims, err := x.may(ctx, &f)
 	if err != nil {
 		return x.respondIfFailed(h.Corr, err)
 	}
@@ -148,7 +175,7 @@ func (x *watching) add(corr uint64, f *wire.Watch, claims *token.Claims) error {
 }
 
 // may checks a watch's log, grant and shard.
-func (x *watching) may(f *wire.Watch) (*token.Claims, error) {
+func (x *watching) may(ctx context.Context, f *wire.Watch) (*token.Claims, error) {
 	if f.Log != x.log {
 		return nil, code.New(code.BadRequest, "all watches on a lane must be for the same log")
 	}
@@ -162,10 +189,11 @@ func (x *watching) may(f *wire.Watch) (*token.Claims, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, refused := x.led(m, f.Log, f.Shard); refused != nil {
+	s, refused := x.led(m, f.Log, f.Shard)
+	if refused != nil {
 		return nil, refused
 	}
-	return claims, nil
+	return claims, x.requireHome(ctx, s, noWatches)
 }
 
 // regrant ends the watches that a new token does not allow. It returns an error if it allows none.

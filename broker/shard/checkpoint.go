@@ -16,6 +16,7 @@ func (c *Core) snapshot() []batch.Entry {
 		entries = append(entries, p)
 	}
 	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)
+	entries = append(entries, c.placements.entries()...)
 	entries = append(entries, c.dedups.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
 }
@@ -26,6 +27,7 @@ func (c *Core) resetTables() {
 	c.producers, c.cursors, c.dedups = newProducers(e), newCursors(e), newDedups(e)
 	c.lasts = newLasts(e, c)
 	c.log.gens = nil
+	c.placements = placements{}
 	c.queue.groups = c.queue.newGroups()
 }
 
@@ -98,7 +100,11 @@ func (c *Core) replayControl(b batch.Batch) error {
 				c.log.addGeneration(generation{g.Generation, g.Sequence, g.Offset, g.Lossy})
 			}
 		case batch.Producer:
-			c.producers.load(e)
+			if isPlacement(e) {
+				c.placements.replay(b.Sequence(), e)
+			} else {
+				c.producers.load(e)
+			}
 		case batch.Cursor:
 			c.cursors.replay(b.Sequence(), e)
 		case batch.Last:

@@ -51,6 +51,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.lasts.cut(at, c.log.lastAppend+lastRetry.Microseconds())
 	c.dedups.cut(c.log.nextOffset)
 	c.keys.cut(at)
+	c.placements.cut(at)
 	// This step's deliveries may depend on those batches and have not been sent yet.
 	c.queue.groups.Cut(at, eff.Hands)
 	clear(eff.Hands)

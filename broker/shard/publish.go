@@ -37,6 +37,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, "storage is full: free space to resume publishing")})
 		return
 	}
+	if err := c.checkPlacement(p); err != nil {
+		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
+		return
+	}
 	if !c.keys.conditionsHold(now, p, eff) {
 		return
 	}

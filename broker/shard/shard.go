@@ -237,6 +237,8 @@ type Core struct {
 	keys      *keys
 	queue     *groupDriver
 	compactor compactor
+
+	placements placements
 }
 
 // env is what a part of the core needs to append and to respond.
@@ -315,6 +317,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.trim(now, ev, eff)
 	case Reclaim:
 		c.compactor.freeDiskSpace(now, ev, eff)
+	case RaisePlacement:
+		c.raisePlacement(now, ev, eff)
 	case KeysBuilt:
 		c.keys.built(now, ev)
 	case WantKeys:
@@ -391,6 +395,8 @@ type View struct {
 	Groups      int
 	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
 	Keys        *keyindex.Index // nil if no index is ready
+	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
+	Placement   Placement
 }
 
 // View returns the shard's state.
@@ -400,6 +406,7 @@ func (c *Core) View() View {
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
+		Horizon: c.log.horizon.offset, Placement: c.placements.below(c.log.mark),
 	}
 }
 

@@ -132,7 +132,11 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
 	l.canFetch, l.canElect = peer.Fetch, peer.Elections
-	return m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
+	s, err := m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
+	if err == nil {
+		m.relays.Store(peer.Node, peer.Relay)
+	}
+	return s, err
 }
 
 func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {

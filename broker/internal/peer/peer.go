@@ -35,6 +35,9 @@ type Hello struct {
 	Fetch bool `json:"fetch,omitempty"`
 	// Elections announces that the broker accepts the messages by which replicas elect their leader.
 	Elections bool `json:"elections,omitempty"`
+	// Relay is a secret token with which the receiver may send Scatter and Survey to the broker's client
+	// port. It grants nothing else.
+	Relay string `json:"relay,omitempty"`
 }
 
 // Mesh keeps a broker connected to its peers. All exported fields are required.
@@ -48,6 +51,15 @@ type Mesh struct {
 
 	dialing sync.Map // nodes with a connection or an attempt in progress
 	logged  sync.Map // node name, or "" for all refusals, to the time of its last log line
+	relays  sync.Map // node name to the Relay of its latest hello
+}
+
+// RelayToken returns the [Hello.Relay] of a peer, which is empty for an earlier release. met is false
+// until this process has had a session with the peer.
+func (m *Mesh) RelayToken(node string) (token string, met bool) {
+	stored, met := m.relays.Load(node)
+	token, _ = stored.(string)
+	return token, met
 }
 
 // Run dials and accepts connections and ticks the cluster until ctx ends or the listener fails. It

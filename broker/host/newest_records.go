@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/storage/keyindex"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+const (
+	// newestIdle is how long an unused index of newest records is kept.
+	newestIdle = 10 * time.Minute
+	// longAgo is the expiry time (us) of an indexed record that gives its key no value.
+	longAgo = 1
+)
+
+// newestRecords indexes the newest record of each key for reads of a scattered log. Unlike the core's
+// index, it keeps tombstones and expired values, because they override older values in other shards.
+// It is built on first use. The fields belong to the scan's turn.
+type newestRecords struct {
+	scan    logScan
+	index   *keyindex.Index // nil if there is none
+	start   shard.LogStart  // the index holds nothing from before it
+	bytes   int64           // as counted in Host.keyBytes
+	idle    *time.Timer     // drops the index
+	expired atomic.Bool     // the scan has seen the tombstone of an expiry
+}
+
+// NewestRecords returns an index of each key's newest record, which reflects at least the returned
+// view. The entry of a tombstone has expired. While the index is being built, the error is
+// [code.Opening].
+func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View, *code.Error) {
+	n := &s.keys.newest
+	if err := n.scan.acquire(ctx); err != nil {
+		return nil, shard.View{}, err
+	}
+	defer n.scan.release()
+	v := s.View()
+	if s.hub.Err() != nil { // nothing would release the memory
+		return nil, v, errScanning()
+	}
+	if n.index == nil {
+		if s.host.keyBytes.Load() > s.host.cfg.KeyBytes {
+			return nil, v, s.host.tooManyKeys()
+		}
+		n.index, n.scan.next = keyindex.New(), 0
+		n.idle = time.AfterFunc(newestIdle, s.dropNewestRecords)
+	}
+	n.idle.Reset(newestIdle)
+	err := n.scan.advance(s, &v, n.apply)
+	if err == nil { // only now are the records that compaction has relocated known
+		n.removeBelow(v.Start)
+	}
+	grown := n.index.Bytes() - n.bytes
+	n.bytes += grown
+	if total := s.host.addKeyBytes(grown); total > s.host.cfg.KeyBytes && grown > 0 {
+		n.drop(s.host)
+		err = s.host.tooManyKeys()
+	}
+	return n.index, v, err
+}
+
+func (n *newestRecords) apply(b batch.Batch) error {
+	relocated := relocatedExpiries(b)
+	return keyindex.Each(b, func(m *batch.Meta, e keyindex.Entry) {
+		if m.Null {
+			e.Until = longAgo
+		}
+		if !b.IsExpired() && !relocated[e.Offset] {
+			n.index.Set(string(m.Key), e)
+			return
+		}
+		// An expiry is no write. It must not override a value that another shard has received since
+		// the expired one, so that one stays in the index with its own append time.
+		n.expired.Store(true)
+		if was, ok := n.index.Get(m.Key); ok && was.Offset < e.Offset {
+			was.Until = longAgo
+			n.index.Remove(string(m.Key), e.Offset)
+			n.index.Set(string(m.Key), was)
+		}
+	})
+}
+
+// relocatedExpiries returns the offsets of the expiry tombstones that compaction has put into b. They
+// have lost their attribute, but only the shard itself can give a record its append time as timestamp.
+func relocatedExpiries(b batch.Batch) map[uint64]bool {
+	if !b.IsCarried() {
+		return nil
+	}
+	offsets := map[uint64]bool{}
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		if ok, _ := metas.Next(&m); !ok { // the caller's walk reports damage
+			return offsets
+		}
+		if m.Null && m.Timestamp == metas.AppendTime() {
+			offsets[metas.Offset()] = true
+		}
+	}
+}
+
+// removeBelow frees the entries of records that the log has deleted.
+func (n *newestRecords) removeBelow(start shard.LogStart) {
+	if start == n.start {
+		return
+	}
+	n.start = start
+	n.index.DropRelocated(start.Sequence)
+	sweep := n.index.SweepBelow(start.Sequence, start.Offset)
+	for more := true; more; {
+		_, more = sweep.Next(1024)
+	}
+}
+
+func (n *newestRecords) drop(h *Host) {
+	if n.index == nil {
+		return
+	}
+	n.idle.Stop()
+	h.keyBytes.Add(-n.bytes)
+	n.index, n.bytes = nil, 0
+}
+
+// dropNewestRecords frees the index. It waits for at most one slice of a scan.
+func (s *Shard) dropNewestRecords() {
+	n := &s.keys.newest
+	n.scan.turn <- struct{}{}
+	defer n.scan.release()
+	n.drop(s.host)
+}
+
+// Forgotten returns an append time (us) up to which [Shard.NewestRecords] may lack a key's newest
+// record, or 0 if it lacks none. Call it after reading the index, because the time rises.
+func (s *Shard) Forgotten() (int64, *code.Error) {
+	v := s.View()
+	// Compaction keeps each key's newest record, unless that is an old tombstone or has expired.
+	complete := s.cfg.KeepNewest && v.Horizon == 0 && !s.keys.newest.expired.Load()
+	switch {
+	case v.Start.Offset == 0, complete:
+		return 0, nil
+	case v.Start.Sequence >= v.Mark:
+		return v.LastAppend, nil
+	}
+	oldest, err := s.Batch(nil, v.Start.Sequence)
+	if _, repaired := errors.AsType[*storage.GapError](err); repaired {
+		return v.LastAppend, nil
+	}
+	switch {
+	case errors.Is(err, storage.ErrDropped):
+		return 0, errScanning() // the start has moved again
+	case err != nil:
+		return 0, ReadError(err)
+	}
+	return oldest.AppendTime(), nil
+}
