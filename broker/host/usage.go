@@ -16,7 +16,7 @@ import (
 // shard's loop only if the shard is a queue or has consumers. It fails if the lease has lapsed.
 func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	v := s.View()
-	u := brokerapi.ShardUsage{Shard: s.Ref, Earliest: v.Start.Offset, Latest: v.Ceiling}
+	u := brokerapi.ShardUsage{Shard: s.Ref, Earliest: v.Start.Offset, Latest: v.Ceiling, Scattered: v.Placement.Scattered()}
 	if log := s.log.Load(); log != nil {
 		u.Bytes = segmentBytes(log)
 	}

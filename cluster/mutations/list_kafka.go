@@ -113,5 +113,5 @@ func kafkaRules() []mutation {
 
 			caught: by("kafka", "TestSequencesContinueAcrossTheWrap"),
 		},
-	}, kafkaGroupRules()...)
+	}, append(kafkaGroupRules(), placementRules()...)...)
 }

@@ -40,6 +40,8 @@ type LogUsage struct {
 	Depth     *int64    `json:"depth,omitempty" doc:"Messages of a queue that are outstanding in at least one group, without dead letters. Without groups, all messages"`
 	Dead      *int64    `json:"dead,omitempty" doc:"Dead letters of all groups of a queue"`
 	Rates     *LogRates `json:"rates,omitempty" doc:"Summed over the brokers that reported"`
+	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.
+	Scattered bool `json:"scattered,omitempty" doc:"A Kafka producer has placed keys by another hash: reads by key ask every shard, and conditions, counters and watches are refused"`
 }
 
 // Figure returns the value with the name "bytes", "records", "keys", "depth" or "rate" (records in).

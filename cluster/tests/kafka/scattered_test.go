@@ -223,6 +223,12 @@ func TestScatteredLogRefusesWhatNeedsOneShardPerKey(t *testing.T) {
 	if !log.contains("scattered the log's keys") || !log.contains("murmur2_random") {
 		t.Error("the log lacks the state or its remedy")
 	}
+	await.True(t, "the log's usage to show the state", func() bool {
+		for summary, err := range s.control.LogUsage(ctx, control.UsageQuery{Log: "default/default/orders"}) {
+			return err == nil && summary.Usage != nil && summary.Usage.Scattered
+		}
+		return false
+	})
 
 	sub, err := c.Subscribe(ctx, "orders", client.FromEarliest(), client.UntilMark(), client.KeyExact("k"))
 	must(t, err)

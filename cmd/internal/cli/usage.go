@@ -295,5 +295,9 @@ func (k collection) usageRows(u *control.LogUsage) [][]string {
 		r := u.Rates
 		traffic = fmt.Sprintf("%s records/s in (%s/s), %s out (%s/s)", number(r.RecordsIn), about(int64(r.BytesIn)), number(r.RecordsOut), about(int64(r.BytesOut)))
 	}
-	return [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
+	rows := [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
+	if u != nil && u.Scattered {
+		rows = append(rows, []string{"placement", "scattered by a Kafka producer: no conditions, counters or watches; key order only within a shard"})
+	}
+	return rows
 }

@@ -29,6 +29,7 @@ type usageSum struct {
 	shards, measured, current, withKeys          int
 	bytes, liveBytes, records, keys, depth, dead int64
 	rates                                        [4]float64
+	scattered                                    bool
 	oldest                                       time.Time
 	cause                                        string // why the first shard that is not current did not report
 }
@@ -51,6 +52,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		}
 		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
+		t.scattered = t.scattered || u.Scattered
 		if u.Keys != nil {
 			t.keys, t.withKeys = t.keys+*u.Keys, t.withKeys+1
 		}
@@ -103,7 +105,8 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 		return u
 	}
 	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
-	if preset == control.PresetCache && t.withKeys == t.measured {
+	u.Scattered = t.scattered
+	if preset == control.PresetCache && t.withKeys == t.measured && !t.scattered { // or a key counts in several shards
 		u.Keys = new(t.keys)
 	}
 	if preset == control.PresetQueue {

@@ -34,6 +34,7 @@ type ShardUsage struct {
 	Earliest  uint64           `json:"earliest,omitempty"`
 	Latest    uint64           `json:"latest,omitempty"`
 	Keys      *int64           `json:"keys,omitempty"` // nil unless a cache's index is ready
+	Scattered bool             `json:"scattered,omitempty"`
 	Depth     int64            `json:"depth,omitempty"`
 	Dead      int64            `json:"dead,omitempty"`
 	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
