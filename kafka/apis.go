@@ -45,7 +45,7 @@ func newAPIs() map[int16]api {
 	register(m, 0, 12, largeRequest, (*conn).metadata)
 	register(m, 0, 0, smallRequest, (*conn).describeCluster)
 	register(m, 4, 15, largeRequest, (*conn).fetch)
-	register(m, 1, 6, largeRequest, (*conn).listPositions)
+	register(m, 1, 8, largeRequest, (*conn).listPositions)
 	register(m, 0, 4, largeRequest, (*conn).offsetForLeaderEpoch)
 	register(m, 0, 4, smallRequest, (*conn).initProducerID)
 

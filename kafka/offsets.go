@@ -4,30 +4,30 @@ package kafka
 
 import (
 	"context"
-	"errors"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
 // Special timestamps of ListOffsets.
 const (
-	offsetLatest   = -1
-	offsetEarliest = -2
+	offsetLatest        = -1
+	offsetEarliest      = -2
+	offsetLargestTime   = -3 // since version 7
+	offsetEarliestLocal = -4 // since version 8; there is no remote storage, so it is the earliest
 )
 
-// The broker accepts start times only from the year 2000 to a day from now.
-const (
-	earliestMillis = 946_684_800_000
-	latestAhead    = 23 * time.Hour
-)
+// TimestampFinder is implemented by a [Broker] that can search by timestamp. Without it, such searches
+// are refused.
+type TimestampFinder interface {
+	// FindTimestamp returns the committed record that a query selects in a shard that the broker
+	// leads, if there is one.
+	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
+}
 
 // offsets returns the readable range of a shard.
 func (c *conn) offsets(ctx context.Context, t topic, shard uint32) (bounds wire.OffsetsOk, err error) {
@@ -35,9 +35,17 @@ func (c *conn) offsets(ctx context.Context, t topic, shard uint32) (bounds wire.
 	return bounds, err
 }
 
+// listOffsets ignores the isolation level, because there are no transactions, and the replica id,
+// because every caller is a client.
 func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	listed := map[partitionName]int{}
+	for _, asked := range r.Topics {
+		for _, part := range asked.Partitions {
+			listed[partitionName{asked.Topic, part.Partition}]++
+		}
+	}
 	out := kmsg.NewPtrListOffsetsResponse()
 	for _, asked := range r.Topics {
 		t, lookup := c.topic(asked.Topic, token.Subscribe, token.Manage)
@@ -45,10 +53,17 @@ func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg
 		for _, part := range asked.Partitions {
 			result := kmsg.NewListOffsetsResponseTopicPartition()
 			result.Partition = part.Partition
-			if refusal := c.checkLeader(t, lookup, part.Partition); refusal != nil {
+			switch refusal := c.checkLeader(t, lookup, part.Partition); {
+			case refusal != nil:
 				result.ErrorCode = refusal.Code
-			} else if err := c.findOffset(ctx, t, part.Timestamp, &result); err != nil {
-				result.ErrorCode = fetchError(err)
+			case listed[partitionName{asked.Topic, part.Partition}] > 1:
+				result.ErrorCode = errcode.InvalidRequest
+			case part.Timestamp < lowestTimestamp(r.Version):
+				result.ErrorCode = errcode.UnsupportedVersion
+			case part.Timestamp >= 0 || part.Timestamp == offsetLargestTime:
+				result.ErrorCode = c.findTimestamp(ctx, t, part.Timestamp, &result)
+			default:
+				result.ErrorCode = c.findEnd(ctx, t, part.Timestamp, &result)
 			}
 			results.Partitions = append(results.Partitions, result)
 		}
@@ -57,79 +72,50 @@ func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg
 	return out
 }
 
-func (c *conn) findOffset(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+// lowestTimestamp returns the last special timestamp that a version of ListOffsets defines.
+func lowestTimestamp(version int16) int64 {
 	switch {
-	case millis == offsetLatest || millis == offsetEarliest:
-		bounds, err := c.offsets(ctx, t, uint32(out.Partition))
-		if err != nil {
-			return err
-		}
-		if out.Offset = int64(bounds.Latest); millis == offsetEarliest {
-			out.Offset = int64(bounds.Earliest)
-		}
-	case millis < 0:
-		out.ErrorCode = errcode.UnsupportedVersion
+	case version >= 8:
+		return offsetEarliestLocal
+	case version == 7:
+		return offsetLargestTime
+	}
+	return offsetEarliest
+}
+
+// findEnd sets the earliest or the latest offset, which have no timestamp. It returns the error code.
+func (c *conn) findEnd(ctx context.Context, t topic, end int64, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
+	bounds, err := c.offsets(ctx, t, uint32(out.Partition))
+	switch {
+	case err != nil:
+		return fetchError(err)
+	case end == offsetLatest:
+		out.Offset = int64(bounds.Latest)
 	default:
-		var err error
-		out.Offset, out.Timestamp, err = c.native.findTime(ctx, control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)}, millis)
-		return err
+		out.Offset = int64(bounds.Earliest)
 	}
-	return nil
+	return 0
 }
 
-// findTime returns the offset and time of the first batch that was appended at or after a time. If
-// there is none, both are -1. Times are in Unix milliseconds.
-func (n *native) findTime(ctx context.Context, shard control.ShardRef, millis int64) (offset, appended int64, err error) {
-	if millis > time.Now().Add(latestAhead).UnixMilli() {
-		return -1, -1, nil
+// findTimestamp sets the offset and timestamp of the first record at or after a time, or of the first
+// with the largest timestamp. If there is none, both stay -1. It returns the error code.
+func (c *conn) findTimestamp(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
+	finder, ok := c.srv.cfg.Broker.(TimestampFinder)
+	if !ok {
+		return errcode.UnsupportedForMessageFormat
 	}
-	wake := make(chan struct{}, 1)
-	start := wire.Start{Shard: shard.Shard, Kind: wire.StartTime, At: uint64(max(millis, earliestMillis)) * 1000}
-	sub, err := n.subscribe(ctx, &wire.Subscribe{Log: shard.Log, Shards: []wire.Start{start}, UntilMark: true}, new(fetchMemory), wake)
+	shard := control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)}
+	query := control.TimeQuery{Millis: max(millis, 0), Largest: millis == offsetLargestTime}
+	match, found, err := finder.FindTimestamp(ctx, shard, query)
+	if err == nil {
+		// The search bypasses ingress. This checks the token, and that no newer leader has more records.
+		_, err = c.offsets(ctx, t, shard.Shard)
+	}
 	if err != nil {
-		return -1, -1, err
+		return fetchError(err)
 	}
-	defer sub.close()
-	for sub.started.Offset < sub.started.Latest {
-		f, ok, ended := sub.take()
-		switch {
-		case ended && sub.finished:
-			return -1, -1, nil
-		case ended:
-			return -1, -1, code.New(code.Unavailable, "the search was interrupted")
-		case !ok:
-			select {
-			case <-wake:
-			case <-ctx.Done():
-				return -1, -1, ctx.Err()
-			}
-		case f.header.Type == wire.TypeDeliver || f.header.Type == wire.TypeDeliverSlice:
-			defer f.release()
-			base, micros, err := firstBatch(f)
-			if err != nil {
-				return -1, -1, err
-			}
-			return int64(max(base, sub.started.Offset)), micros / 1000, nil
-		}
+	if found {
+		out.Offset, out.Timestamp = int64(match.Offset), match.Millis
 	}
-	return -1, -1, nil
-}
-
-// firstBatch returns the base offset and append time of the first batch or slice of a delivery.
-func firstBatch(f frame) (offset uint64, appended int64, err error) {
-	if len(f.body) < wire.DeliverHead {
-		return 0, 0, errors.New("read subscription: the delivery is truncated")
-	}
-	if f.header.Type == wire.TypeDeliverSlice {
-		s, err := batch.CheckSlice(f.body[wire.DeliverHead:])
-		if err != nil {
-			return 0, 0, err
-		}
-		return s.BaseOffset(), s.AppendTime(), nil
-	}
-	b, err := batch.CheckStored(f.body[wire.DeliverHead:])
-	if err != nil {
-		return 0, 0, err
-	}
-	return b.BaseOffset(), b.AppendTime(), nil
+	return 0
 }

@@ -193,6 +193,7 @@ func (l *Disk) removeSegment(base uint64) error {
 	// Evict before and after: a reader with an older view can reopen the file until it is removed.
 	l.o.Files.forget(fileKey{l, base})
 	defer l.o.Files.forget(fileKey{l, base})
+	_ = l.o.FS.Remove(l.path(segment.TimeIndexName(base))) // few segments have one, and a stray one is harmless
 	return removeSegment(l.o.FS, l.path(segment.Name(base)), l.path(segment.IndexName(base)), l.o.Dir)
 }
 

@@ -72,23 +72,31 @@ func (c *compaction) next() {
 	share := c.share(ev)
 	to := Func(func(a shard.Answer) {
 		if a.Err != nil {
-			c.later(func() { c.end(a.Err) })
+			c.s.later(func() { c.end(a.Err) })
 			return
 		}
 		c.relocated += share
 		c.s.host.metrics.relocated.Add(float64(a.Ack.Count))
-		c.later(c.next)
+		c.s.later(c.next)
 	})
 	ev.To = to
 	c.s.postResult(ev, to)
 }
 
 // later continues in the background unless the shard has closed. It runs on the shard's goroutine.
-func (c *compaction) later(f func()) {
+func (s *Shard) later(f func()) {
+	if !s.closing() {
+		s.host.background(&s.tasks, f)
+	}
+}
+
+// closing reports whether background work must stop.
+func (s *Shard) closing() bool {
 	select {
-	case <-c.s.quit:
+	case <-s.quit:
+		return true
 	default:
-		c.s.host.background(&c.s.tasks, f)
+		return false
 	}
 }
 
@@ -190,7 +198,7 @@ func (c *compaction) expired() (worth bool, err error) {
 func (c *compaction) share(ev *shard.Carry) (n int64) {
 	if c.needed != nil {
 		for i := range ev.Records {
-			n += int64(len(ev.Records[i].Key) + len(ev.Records[i].Value) + 64)
+			n += int64(ev.Records[i].PayloadSize() + 64)
 		}
 		return n
 	}
@@ -207,10 +215,8 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 }
 
 func (c *compaction) read() error {
-	select {
-	case <-c.s.quit:
+	if c.s.closing() {
 		return errClosing
-	default:
 	}
 	if c.readBuf == nil && !c.s.cfg.Memory {
 		c.readBuf = make([]byte, min(compactRead, c.oldest.Bytes))
@@ -236,17 +242,17 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	if keys == nil && c.needed == nil {
 		return false, errClosing
 	}
-	live := func(key []byte, null bool, offset uint64, appended int64) bool {
+	live := func(m *batch.Meta, offset uint64, appended int64) bool {
 		if c.needed != nil {
 			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
 		}
-		if key != nil && null && shard.Deletes(keys, key, offset, b.Sequence()) {
-			if c.oldest.KeepsTombstone(appended) {
+		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
+			if c.oldest.RetainsTombstone(m, offset, appended) {
 				return true
 			}
 			c.removed = max(c.removed, offset+1)
 		}
-		return key != nil && !null && shard.Live(keys, key, offset, b.Sequence())
+		return m.Key != nil && !m.Null && shard.Live(keys, m.Key, offset, b.Sequence())
 	}
 	var m batch.Meta
 	found := false
@@ -258,7 +264,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if !ok {
 			return true, nil
 		}
-		found = live(m.Key, m.Null, metas.Offset(), metas.AppendTime())
+		found = live(&m, metas.Offset(), metas.AppendTime())
 	}
 	records := b.Records()
 	for i := 0; ; i++ {
@@ -267,10 +273,14 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if err != nil || !ok {
 			return err == nil, err
 		}
-		if i < c.skip || !live(r.Key, r.Value == nil, records.Offset(), records.AppendTime()) {
+		m = r.Meta()
+		if i < c.skip || !live(&m, records.Offset(), records.AppendTime()) {
 			continue
 		}
-		n := int64(len(r.Key) + len(r.Value) + 64)
+		if b.IsExpired() {
+			r.Delay = batch.DelayExpired // Kafka consumers must not get it as a deletion
+		}
+		n := int64(r.PayloadSize() + 64)
 		if *size > 0 && *size+n > relocateBytes {
 			c.skip = i
 			return false, nil

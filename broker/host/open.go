@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -37,6 +38,7 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, lead *leader
 		s.cfg.Replicas, s.cfg.Forced = lead.replicaSet().Members, lead.replicaSet().Forced
 	}
 	s.core = shard.New(s.cfg)
+	s.times = timeindex.New(indexedLog{s}, s.opts)
 	return s
 }
 
@@ -170,7 +172,7 @@ func (h *Host) shardConfig(l *control.Log, generation uint64) shard.Config {
 		MaxAge: l.MaxAge, MaxBytes: l.MaxBytes, SegmentBytes: l.SegmentSize(), SegmentAge: l.SegmentAge,
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow,
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
-		TombstoneRetention: l.TombstoneRetention,
+		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
 	}
 	c.GroupMemory = h.groupMemory
 	h.cfg.ShardLimits.Apply(&c)

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"margay.dev/broker/shard"
 	"margay.dev/wire/control"
 )
 
@@ -17,6 +18,17 @@ func (s *Shard) update(old, l *control.Log) bool {
 		s.inbox.kick()
 	}
 	return true
+}
+
+// cleanupOf returns the time limits of a cache. Kafka clients cannot see one in memory.
+func cleanupOf(l *control.Log) shard.Cleanup {
+	if l.Keep != control.KeepNewest || l.Storage == control.StorageMemory {
+		return shard.Cleanup{}
+	}
+	return shard.Cleanup{
+		MinLag: l.CompactionLag, MaxLag: l.MaxCompactionLag(), Retention: l.TTL,
+		DeletePolicy: l.HasDeletePolicy(), KafkaTopic: l.IsKafkaTopic(),
+	}
 }
 
 // applySettings applies the latest update, if any. An open log keeps its preallocation hints.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -69,6 +70,7 @@ type Shard struct {
 	inbox    inbox
 	log      atomic.Pointer[logBox] // nil until the first append of a new shard
 	hub      *fanout.Hub
+	times    *timeindex.Index
 	view     atomic.Pointer[shard.View]
 	clock    shardClock
 	settings atomic.Pointer[control.Log]           // changed and not yet applied
@@ -224,6 +226,9 @@ func (s *Shard) deliver() {
 	if s.eff.Reclaim != nil {
 		startCompaction(s, *s.eff.Reclaim)
 	}
+	if s.eff.Expiry != nil {
+		startExpiryScan(s, s.eff.Expiry)
+	}
 	groupFeed{s}.deliver()
 	s.keys.saveIfDue()
 	s.retention.moved()
@@ -293,6 +298,7 @@ func (s *Shard) release(why *code.Error) {
 	s.publishView()
 	s.hub.Close(why)
 	s.tasks.Wait()
+	s.times.Close()
 	s.keys.release()
 	s.core.Close()
 }

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -24,15 +25,16 @@ type retention struct {
 	dropped    time.Time // when a deletion for a full disk last committed
 	full       bool      // the core refuses records
 	spaceAt    time.Time // when to check again whether it must
+	doubted    bool      // the operator was told of records whose retention is in doubt
 }
 
-// tickEvery returns the interval of retention checks: a tenth of the maximum age, within bounds.
+// tickEvery returns the interval of retention checks: a tenth of the time limit, within bounds.
 func (r *retention) tickEvery() time.Duration {
 	s := r.shard
 	if s.cfg.MaxAge > 0 {
 		return min(max(s.cfg.MaxAge/10, minTick), maxTick)
 	}
-	return maxTick
+	return cmp.Or(s.cfg.Cleanup.Interval(), maxTick)
 }
 
 func (r *retention) applies() bool {
@@ -51,7 +53,8 @@ func (r *retention) tickIfDue(now int64) {
 	if s.log.Load() == nil {
 		return
 	}
-	stale := (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0) && !s.cfg.Memory && s.host.limitsSuspended()
+	limited := s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0 || s.cfg.TombstoneRetention > 0 || s.cfg.Cleanup.Retention > 0 || s.cfg.Cleanup.MinLag > 0
+	stale := limited && !s.cfg.Memory && s.host.limitsSuspended()
 	s.core.Step(now, shard.Tick{Segments: s.log.Load().forCore(), StaleLimits: stale}, &s.eff)
 }
 
@@ -128,7 +131,9 @@ func (l *logBox) forCore() []shard.Segment {
 	infos := l.Segments()
 	segs := make([]shard.Segment, 0, len(infos))
 	for _, i := range infos {
-		segs = append(segs, shard.Segment{BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes})
+		segs = append(segs, shard.Segment{
+			BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, FirstAppendTime: i.FirstAppendTime, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes,
+		})
 	}
 	return segs
 }

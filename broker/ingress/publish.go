@@ -89,6 +89,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To = r
+	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers)
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {
 		r.Publish.RetryWindow = 5

@@ -15,7 +15,7 @@ const (
 	// compactionRatio is the ratio of log size to live bytes at which compaction starts. With the
 	// relocated copies, the log stays below three times its live bytes.
 	compactionRatio     = 2
-	relocatedBatchBytes = 16 << 10         // key and value bytes per relocated batch; one record may exceed it
+	relocatedBatchBytes = 16 << 10         // payload bytes per relocated batch; one record may exceed it
 	compactionPause     = 10 * time.Second // pause after compaction has freed almost nothing
 )
 
@@ -29,11 +29,26 @@ type ReclaimHead struct {
 	Expired bool
 	AsOf    int64
 	// A cache relocates the tombstones appended after this time (us), or none if it is 0.
+	// [ReclaimHead.RetainsTombstone] has the whole rule.
 	TombstonesAfter int64
+
+	tombstonesFrom uint64 // tombstones from this offset on are relocated too
+	expiredUntil   int64  // Kafka's tombstones that were appended by then (us) are not
+	settings       compactionSettings
 }
 
-// KeepsTombstone reports whether a deleted key's tombstone, appended at the given time (us), must be
-// relocated.
+// compactionSettings are the settings that decide what a cache's compaction removes.
+type compactionSettings struct {
+	cleanup    Cleanup
+	tombstones time.Duration
+}
+
+func (cfg *Config) compactionSettings() compactionSettings {
+	return compactionSettings{cfg.Cleanup, cfg.TombstoneRetention}
+}
+
+// KeepsTombstone reports whether a deleted key's tombstone, appended at the given time (us), is
+// younger than its retention.
 func (h *ReclaimHead) KeepsTombstone(appended int64) bool {
 	return h.TombstonesAfter != 0 && appended > h.TombstonesAfter
 }
@@ -64,24 +79,19 @@ type compactor struct {
 	keys  *keys
 	queue *groupDriver
 
-	compacting  bool  // a compaction is running
+	compacting  bool  // a compaction or an expiry scan is running
 	compactAt   int64 // earliest start of the next compaction (us)
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
+
+	expiry      expiry
+	expireAt    int64 // earliest start of the next expiry scan (us)
+	staleLimits bool  // Tick.StaleLimits of the last tick
 }
 
-// compactOldest starts compacting a cache's oldest segment if the log is too large for its live
-// records. It never compacts the newest segment.
+// compactOldest starts compacting a cache's oldest segment if that is due. It never compacts the
+// newest segment.
 func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
-	if !c.cfg.KeepNewest || !c.keys.ready() || c.compacting || c.log.lost != nil || len(segments) < 2 || now < c.compactAt || len(c.log.moves) > 0 {
-		return
-	}
-	var total int64
-	for _, s := range segments {
-		total += s.Bytes
-	}
-	live := c.liveBytes()
-	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
-	if total <= compactionRatio*live+c.cfg.SegmentBytes && !crowded {
+	if len(segments) < 2 || now < c.compactAt || !c.compactionDue(now, segments) {
 		return
 	}
 	head, next := segments[0], segments[1]
@@ -89,10 +99,10 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 		return
 	}
 	c.compacting = true
-	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
-	if kept := c.cfg.TombstoneRetention; kept > 0 {
-		eff.Reclaim.TombstonesAfter = max(c.log.at(now)-kept.Microseconds(), 1)
+	eff.Reclaim = &ReclaimHead{
+		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes, settings: c.cfg.compactionSettings(),
 	}
+	c.planTombstones(c.log.at(now), eff.Reclaim)
 }
 
 // relocate appends the records that are still live. It checks liveness in append order, because a
@@ -148,11 +158,7 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 // relocatedBatches packs records into small batches, because a key lookup reads a whole batch.
 func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	for len(records) > 0 {
-		n, size := 0, 0
-		for n < len(records) && (n == 0 || size+relocatedSize(&records[n]) <= relocatedBatchBytes) {
-			size += relocatedSize(&records[n])
-			n++
-		}
+		n := countWithin(records, relocatedBatchBytes, relocatedSize)
 		b, err := batch.BuildCarried(records[:n], batch.None)
 		if err != nil {
 			return nil, err
@@ -162,7 +168,18 @@ func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	return out, nil
 }
 
-func relocatedSize(r *batch.Carried) int { return len(r.Key) + len(r.Value) }
+func relocatedSize(r *batch.Carried) int { return r.PayloadSize() }
+
+// countWithin returns how many leading items fit in limit bytes, and at least one.
+func countWithin[T any](items []T, limit int, size func(*T) int) int {
+	for i := range items {
+		limit -= size(&items[i])
+		if limit < 0 {
+			return max(i, 1)
+		}
+	}
+	return len(items)
+}
 
 // finishCompaction moves the log's start past a compacted segment.
 func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
@@ -172,6 +189,8 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 		c.compactAt = now + max(ev.Again, time.Second).Microseconds()
 		return
 	case c.log.lost != nil || ev.Head.From != c.log.pendingStart(): // the start moved meanwhile
+		return
+	case ev.Head.settings != c.cfg.compactionSettings(): // they may now keep more
 		return
 	}
 	// A fully live segment may precede garbage, so continue, but pause after two futile passes.

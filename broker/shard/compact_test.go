@@ -34,9 +34,10 @@ func (l *log) look() {
 			segs = append(segs, shard.Segment{BaseSequence: b.Sequence(), BaseOffset: b.BaseOffset()})
 		}
 		segs[len(segs)-1].Bytes += int64(b.Size())
+		segs[len(segs)-1].LastAppendTime = b.AppendTime()
 	}
-	l.step(shard.Tick{Segments: segs})
-	l.collect()
+	l.step(shard.Tick{Segments: segs, StaleLimits: l.stale})
+	l.write()
 }
 
 // liveOf returns the records of the oldest segment that are live according to the committed index.

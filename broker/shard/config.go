@@ -42,8 +42,10 @@ type Config struct {
 	// record of each key.
 	KeepNewest bool
 	MaxKeys    int // beyond it a cache refuses new keys, and other logs drop their index
-	// TombstoneRetention is how long a cache's compaction keeps the tombstone of a deleted key.
+	// TombstoneRetention is how long a cache's compaction keeps the tombstone of a deleted key,
+	// from the first compaction that passes it.
 	TombstoneRetention time.Duration
+	Cleanup            Cleanup // with KeepNewest
 	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
 	KeepUnsettled bool
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
@@ -93,13 +95,16 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxAge, cfg.MaxBytes, cfg.DropOldest = next.MaxAge, next.MaxBytes, next.DropOldest
 	cfg.SegmentBytes, cfg.SegmentAge = next.SegmentBytes, next.SegmentAge
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
-	cfg.TombstoneRetention = next.TombstoneRetention
+	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 
 // Update changes the settings that [Config.Update] copies. Claims and pending batches are unaffected.
 func (c *Core) Update(next Config) {
 	if c.cfg.Rule == AckQuorum {
 		c.log.durable.strict = c.log.length
+	}
+	if next.Cleanup != c.cfg.Cleanup {
+		c.compactor.expiry = expiry{} // other records may be too old now
 	}
 	c.cfg.Update(next)
 	c.dedups.window = c.cfg.DedupWindow.Microseconds()

@@ -27,6 +27,7 @@ type journal struct {
 
 	start     LogStart
 	horizon   horizon
+	passes    []pass // ascending
 	moves     []move // pending changes of the start, in order
 	segment   segmentStats
 	gens      generations
@@ -157,8 +158,9 @@ func (j *journal) rollFor(now, n int64, eff *Effects) {
 func (j *journal) rollByAge(now int64, eff *Effects) {
 	age := j.cfg.SegmentAge
 	if age <= 0 && j.cfg.MaxAge > 0 {
-		age = j.cfg.MaxAge / 8
+		age = j.cfg.MaxAge / ageSegments
 	}
+	age = shorter(age, j.cfg.Cleanup.segmentAge())
 	// Ignore a segment without records, or an idle log would roll forever.
 	if age <= 0 || !j.segment.records || now-j.segment.first < age.Microseconds() {
 		return

@@ -89,7 +89,14 @@ func newLasts(e env, records appender) lasts {
 }
 
 func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
-	if err := t.admit(ev); err != nil {
+	marked, err := t.cfg.Cleanup.markNative(ev.Batch)
+	if marked != nil {
+		ev.Batch = marked
+	}
+	if err == nil {
+		err = t.admit(ev)
+	}
+	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
 	}

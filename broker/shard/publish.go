@@ -53,6 +53,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if !ok {
 		return
 	}
+	if err := c.cfg.Cleanup.markPublish(p); err != nil {
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+		return
+	}
 	if err := c.keys.admit(p.Batch); err != nil {
 		dependsOn := c.log.ceiling
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {

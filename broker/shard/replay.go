@@ -16,13 +16,14 @@ type horizon struct {
 	at     LogStart // the log's start after the last such deletion, or a later one
 }
 
-// startEntries encodes a start and its horizon. The horizon is a first log start entry, which the
-// second overrides. Earlier releases therefore ignore it, whereas they would refuse a new type.
+// startEntries encodes a start, its horizon and the passes. Those two are log start entries, which the
+// last one overrides. Earlier releases therefore ignore them, whereas they would refuse a new type.
 func (j *journal) startEntries(start LogStart, h horizon) []batch.Entry {
-	if h.offset == j.assumedHorizon(start) {
+	if h.offset == j.assumedHorizon(start) && len(j.passes) == 0 {
 		return []batch.Entry{batch.LogStart(start)}
 	}
-	return []batch.Entry{batch.LogStart{Offset: h.offset}, batch.LogStart(start)}
+	entries := appendPasses([]batch.Entry{batch.LogStart{Offset: h.offset}}, j.passes)
+	return append(entries, batch.LogStart(start))
 }
 
 // assumedHorizon returns the horizon of a start that has none. It errs towards reporting a gap in a
@@ -41,8 +42,10 @@ func (j *journal) replayStart(entries []batch.LogStart) {
 	}
 	j.start = LogStart(entries[len(entries)-1])
 	j.horizon = horizon{j.assumedHorizon(j.start), j.start}
+	j.passes = nil
 	if len(entries) > 1 {
 		j.horizon.offset = entries[0].Offset
+		j.passes = parsePasses(entries[1 : len(entries)-1])
 	}
 }
 

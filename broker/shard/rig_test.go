@@ -26,6 +26,8 @@ type log struct {
 	moves     []shard.Move
 	build     *shard.BuildKeys   // requested and not completed
 	head      *shard.ReclaimHead // requested and not completed
+	scan      *shard.ExpiryScan  // requested and not completed
+	stale     bool               // for Tick.StaleLimits
 }
 
 func newLog(t *testing.T, cfg shard.Config) *log {
@@ -94,6 +96,9 @@ func (l *log) collect() {
 	}
 	if l.eff.Reclaim != nil {
 		l.head = l.eff.Reclaim
+	}
+	if l.eff.Expiry != nil {
+		l.scan = l.eff.Expiry
 	}
 	l.eff.Reset()
 }

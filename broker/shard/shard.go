@@ -63,6 +63,8 @@ type Publish struct {
 	Epoch Epoch
 	// Earliest is set by the core: [View.Earliest] when it took the publish.
 	Earliest uint64
+	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
+	FromKafka bool
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The
@@ -114,6 +116,7 @@ type Effects struct {
 	Keys           *BuildKeys
 	Places         *BuildPlaces
 	Reclaim        *ReclaimHead
+	Expiry         *ExpiryScan
 
 	Hands []group.Hand      // deliveries, to send after the responses
 	Scans []group.Scan      // reads of the log, each completed by GroupsScanned
@@ -161,7 +164,7 @@ type Space struct{ Full bool }
 // Tick runs retention and compaction. Segments lists the log's segments, oldest first.
 type Tick struct {
 	Segments []Segment
-	// StaleLimits suspends the age and size limits, which may have been raised.
+	// StaleLimits suspends the age and size limits and those of [Cleanup], which may have been raised.
 	StaleLimits bool
 }
 
@@ -171,6 +174,8 @@ type Segment struct {
 	BaseOffset     uint64
 	LastAppendTime int64
 	Bytes          int64
+
+	FirstAppendTime int64
 }
 
 func (*Publish) shardEvent()    {}
@@ -329,6 +334,10 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.relocate(now, ev, eff)
 	case Carried:
 		c.compactor.finishCompaction(now, ev, eff)
+	case *Expire:
+		c.compactor.expire(now, ev, eff)
+	case ExpiryScanned:
+		c.compactor.finishExpiry(now, ev, eff)
 	case PlacesBuilt:
 		c.queue.placesBuilt(now, ev)
 	default:

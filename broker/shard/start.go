@@ -192,7 +192,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	switch {
 	case c.cfg.KeepNewest:
 		c.keys.started() // frees more of the stale entries
-		c.compactOldest(now, segments, eff)
+		c.cleanCache(now, tick, eff)
 		return
 	case c.cfg.KeepUnsettled:
 		if !c.queue.places.ready { // the lost messages cannot be determined yet

@@ -10,6 +10,9 @@ import (
 // sweepKeys limits the keys expired in one step, and so the delay that expiry adds to a publish.
 const sweepKeys = 100
 
+// expiredBatchBytes limits the keys in one batch of tombstones. A single key may be as large as a batch.
+const expiredBatchBytes = 512 << 10
+
 // sweep appends tombstones for a cache's expired keys, so that watchers learn of each expiry
 // exactly once, even one that happened while the shard had no leader. Reads treat a key as absent
 // from its deadline regardless.
@@ -33,13 +36,22 @@ func (k *keys) sweep(now int64, eff *Effects) {
 		k.sweepAgain = k.log.length
 		return
 	}
-	b := batch.BuildExpired(gone, at)
-	k.log.rollFor(now, int64(b.Size()), eff)
-	k.log.open(now, eff)
-	k.log.append(now, entry{batch: b}, eff)
-	k.appended(now, b)
+	k.appendExpired(now, gone, at, eff)
 	k.sweepAgain = k.log.length
+}
+
+// appendExpired appends the tombstones of expired keys, with the given timestamp (us).
+func (k *keys) appendExpired(now int64, gone [][]byte, timestamp int64, eff *Effects) {
 	eff.Expired += len(gone)
+	for len(gone) > 0 {
+		n := countWithin(gone, expiredBatchBytes, func(key *[]byte) int { return len(*key) })
+		b := batch.BuildExpired(gone[:n], timestamp)
+		k.log.rollFor(now, int64(b.Size()), eff)
+		k.log.open(now, eff)
+		k.log.append(now, entry{batch: b}, eff)
+		k.appended(now, b)
+		gone = gone[n:]
+	}
 }
 
 // sweepAt returns when the next key expires (us), or 0 if none does or the sweep must wait. It

@@ -24,6 +24,8 @@ import (
 type compactedLog struct {
 	t     *testing.T
 	log   control.Log
+	plane *hosttest.Plane
+	kafka bool // writes come from the Kafka listener
 	start func() *hosttest.Rig
 	rig   *hosttest.Rig
 	shard *host.Shard
@@ -41,6 +43,7 @@ func newCompactedLog(t *testing.T, tombstones time.Duration) *compactedLog {
 		l.Keep, l.MaxKeys, l.SegmentBytes, l.TombstoneRetention = control.KeepNewest, control.DefaultMaxKeys, 16<<10, tombstones
 	})
 	fs, plane := memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(c.log)
+	c.plane = plane
 	c.start = func() *hosttest.Rig { return hosttest.Start(t, fs, plane, func(c *host.Config) { c.SaveKeys = 1 }) }
 	c.restart()
 	return c
@@ -61,12 +64,22 @@ func (c *compactedLog) write(size int, keys ...string) {
 	var records []batch.Record
 	for _, key := range keys {
 		r := batch.Record{Key: []byte(key), Timestamp: 1}
+		if c.kafka {
+			r.Timestamp = 1000
+		}
 		if delete(c.live, key); size > 0 {
 			r.Value, c.live[key] = fmt.Appendf(nil, "%0*d", size, len(c.written)), uint64(len(c.written))
 		}
 		records, c.written = append(records, r), append(c.written, r)
 	}
-	if err := c.shard.Submit(hosttest.RequestOf(c.t, c.acks, c.sent, records...)); err != nil {
+	c.submit(records...)
+}
+
+func (c *compactedLog) submit(records ...batch.Record) {
+	c.t.Helper()
+	r := hosttest.RequestOf(c.t, c.acks, c.sent, records...)
+	r.Publish.FromKafka = c.kafka
+	if err := c.shard.Submit(r); err != nil {
 		c.t.Fatal(err)
 	}
 	c.sent++

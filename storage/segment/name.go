@@ -34,3 +34,19 @@ func ParseName(name string) (base uint64, suffix string, ok bool) {
 	base, err := strconv.ParseUint(name[:digits], 10, 64)
 	return base, suffix, err == nil
 }
+
+// timeIndexSuffix is unknown to [ParseName], so that its callers ignore these files like earlier releases.
+const timeIndexSuffix = ".tix"
+
+// TimeIndexName is the file name of a segment's index of record timestamps.
+func TimeIndexName(base uint64) string { return fmt.Sprintf("%0*d%s", digits, base, timeIndexSuffix) }
+
+// ParseTimeIndexName parses a name produced by [TimeIndexName]. For any other name, ok is false.
+func ParseTimeIndexName(name string) (base uint64, ok bool) {
+	stem, ok := strings.CutSuffix(name, timeIndexSuffix)
+	if !ok {
+		return 0, false
+	}
+	base, _, ok = ParseName(stem + Suffix)
+	return base, ok
+}

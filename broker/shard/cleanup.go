@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import "time"
+
+// Cleanup holds the settings that time a cache's compaction and expiry. A zero duration sets no limit.
+type Cleanup struct {
+	// MinLag is how long after its append compaction leaves a record alone.
+	MinLag time.Duration
+	// MaxLag is how long after its append a record causes a compaction, whatever that frees.
+	MaxLag time.Duration
+	// Retention is how long after their append the records of Kafka clients expire. It overrides
+	// MinLag and the retention of their tombstones, as in Kafka.
+	Retention time.Duration
+	// DeletePolicy applies Retention to every record that is not recognizably native. Without it,
+	// only the records with [batch.DelayKafka] expire.
+	DeletePolicy bool
+	// KafkaTopic makes the leader mark native records, because DeletePolicy is set or may be later.
+	KafkaTopic bool
+}
+
+// ageSegments is how many segments a busy log has within a time limit, because only whole segments
+// are deleted.
+const ageSegments = 8
+
+// Interval returns how often the time limits must be checked, or 0 if there are none.
+func (c Cleanup) Interval() time.Duration {
+	limit := shorter(c.Retention, c.MaxLag)
+	if limit == 0 {
+		return 0
+	}
+	return min(max(limit/10, 250*time.Millisecond), 10*time.Second)
+}
+
+// segmentAge returns the age at which the newest segment must end for the limits to hold, or 0.
+func (c Cleanup) segmentAge() time.Duration {
+	// A segment waits for MinLag after its last record.
+	age := max(c.MaxLag-c.MinLag, c.MaxLag/ageSegments)
+	if c.DeletePolicy {
+		age = shorter(age, c.Retention/ageSegments)
+	}
+	return age
+}
+
+// shorter returns the shorter of two limits, of which zero means none.
+func shorter(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// cleanCache starts the next expiry scan or compaction of a cache. Only one of them runs at a time, so
+// the log's start does not move during a scan.
+func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
+	c.staleLimits = tick.StaleLimits
+	c.log.notePass(now)
+	if !c.keys.ready() || c.compacting || len(c.log.moves) > 0 {
+		return
+	}
+	if c.startExpiry(now, eff) {
+		return
+	}
+	if !c.staleLimits && c.expiry.overdue > tick.Segments[len(tick.Segments)-1].BaseSequence && c.log.segment.bytes > 0 {
+		// The newest segment is never compacted.
+		c.log.open(now, eff)
+		c.log.checkpoint(now, eff)
+	}
+	c.compactOldest(now, tick.Segments, eff)
+}
+
+// compactionDue reports whether the oldest of at least two segments is to be compacted.
+func (c *compactor) compactionDue(now int64, segments []Segment) bool {
+	at, rules := c.log.at(now), c.cfg.Cleanup
+	switch {
+	case c.pastRetention(at, segments[0], segments[1]):
+		return true
+	case rules.MinLag > 0 && c.staleLimits: // the lag may have been raised
+		return false
+	case rules.MinLag > 0 && at-segments[0].LastAppendTime < rules.MinLag.Microseconds():
+		return false
+	}
+	return c.mostlyGarbage(segments) || c.pastMaxLag(at, segments)
+}
+
+// mostlyGarbage reports whether the log is too large for its live records.
+func (c *compactor) mostlyGarbage(segments []Segment) bool {
+	var total int64
+	for _, s := range segments {
+		total += s.Bytes
+	}
+	live := c.liveBytes()
+	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
+	return total > compactionRatio*live+c.cfg.SegmentBytes || crowded
+}
+
+// pastMaxLag reports whether a sealed segment has a record that is older than the maximum lag. The
+// value that it replaced may be in any segment up to it. Relocated records do not count, or an idle
+// log would be compacted forever.
+func (c *compactor) pastMaxLag(at int64, segments []Segment) bool {
+	lag := c.cfg.Cleanup.MaxLag.Microseconds()
+	for i := 0; lag > 0 && i+1 < len(segments); i++ {
+		if segments[i+1].BaseOffset > segments[i].BaseOffset {
+			return at-segments[i].FirstAppendTime >= lag
+		}
+	}
+	return false
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"slices"
+
+	"margay.dev/wire/batch"
+)
+
+const (
+	// passesPerRetention is the resolution of the passes. A tombstone may outlive its retention by
+	// that fraction.
+	passesPerRetention = 8
+	// maxPasses bounds the passes, which a shorter retention may have made more frequent.
+	maxPasses = 32
+)
+
+// pass states that the log's start had passed an offset by some time (us). A tombstone's retention
+// counts from the first pass above it, and not from its append: until compaction reaches it, a replay
+// can still read the value that it deletes.
+//
+// Passes are stored with the start. A leader of an earlier release drops them, and the retention then
+// begins again.
+type pass struct {
+	offset uint64
+	time   int64
+}
+
+// notePass records where the committed start is now. No rollback can make that false.
+func (j *journal) notePass(now int64) {
+	at, kept := j.at(now), j.cfg.TombstoneRetention.Microseconds()
+	n := len(j.passes)
+	if kept == 0 || j.start.Offset == 0 || n > 0 && j.passes[n-1].offset >= j.start.Offset {
+		return
+	}
+	// Forgetting a pass is safe, because a later one covers its offsets.
+	if n >= 2 && at-j.passes[n-2].time < kept/passesPerRetention {
+		j.passes = j.passes[:n-1]
+	}
+	j.passes = append(j.passes, pass{j.start.Offset, at})
+	for len(j.passes) > maxPasses || len(j.passes) > 1 && at-j.passes[1].time >= kept {
+		j.passes = slices.Delete(j.passes, 0, 1)
+	}
+}
+
+// retainedFrom returns the offset from which tombstones are still within their retention.
+func (j *journal) retainedFrom(at int64) uint64 {
+	kept := j.cfg.TombstoneRetention.Microseconds()
+	for _, p := range slices.Backward(j.passes) {
+		if at-p.time >= kept {
+			return p.offset
+		}
+	}
+	return 0
+}
+
+// appendPasses encodes each pass as two log start entries, which a later one must override.
+func appendPasses(entries []batch.Entry, passes []pass) []batch.Entry {
+	for _, p := range passes {
+		entries = append(entries, batch.LogStart{Offset: p.offset}, batch.LogStart{Offset: uint64(p.time)})
+	}
+	return entries
+}
+
+// parsePasses is the inverse of appendPasses.
+func parsePasses(entries []batch.LogStart) (passes []pass) {
+	for ; len(entries) >= 2; entries = entries[2:] {
+		passes = append(passes, pass{entries[0].Offset, int64(entries[1].Offset)})
+	}
+	return passes
+}
+
+// RetainsTombstone reports whether a deleted key's tombstone must be relocated. It has the given
+// offset and append time (us).
+func (h *ReclaimHead) RetainsTombstone(m *batch.Meta, offset uint64, appended int64) bool {
+	if appended <= h.expiredUntil && h.settings.cleanup.covers(m) {
+		return false
+	}
+	return h.KeepsTombstone(appended) || h.TombstonesAfter != 0 && offset >= h.tombstonesFrom
+}
+
+// planTombstones decides which tombstones a compaction keeps.
+func (c *compactor) planTombstones(at int64, head *ReclaimHead) {
+	kept := c.cfg.TombstoneRetention
+	if kept == 0 {
+		return
+	}
+	head.TombstonesAfter = max(at-kept.Microseconds(), 1)
+	if c.staleLimits { // both retentions may have been raised, so all are kept
+		return
+	}
+	head.tombstonesFrom = c.log.retainedFrom(at)
+	if age := c.cfg.Cleanup.Retention; age > 0 {
+		head.expiredUntil = at - age.Microseconds()
+	}
+}

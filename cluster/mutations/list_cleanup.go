@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// cleanupRules are the rules for a cache's retention, its compaction lag and its tombstones.
+func cleanupRules() []mutation {
+	return []mutation{
+		{
+			name: "expire-a-key-that-was-written-again",
+			why:  "An expiry would delete a value that is within the retention.",
+			file: "broker/shard/expiry.go", old: "known && !n.gone && n.Offset == r.Offset", new: "known && !n.gone",
+			caught: by("broker/shard", "TestRetentionIsDecidedInAppendOrder"),
+		},
+		{
+			name: "expire-by-the-old-retention",
+			why:  "A raised retention would still delete by the old value.",
+			file: "broker/shard/expiry.go", old: "ev.rules != c.cfg.Cleanup || c.staleLimits", new: "c.staleLimits",
+			caught: by("broker/shard", "TestRetentionThatIsRaisedDuringAScanExpiresNothing"),
+		},
+		{
+			name: "expire-with-a-stale-catalog",
+			why:  "The retention may have been raised.",
+			file: "broker/shard/cleanup.go", old: "c.staleLimits = tick.StaleLimits", new: "c.staleLimits = false",
+			caught: by("broker/shard", "TestStaleCatalogSuspendsExpiry"),
+		},
+		{
+			name: "expire-young-records",
+			why:  "Records within the retention would be deleted.",
+			file: "broker/shard/expiry.go", old: "if r.AppendTime > s.until {", new: "if false {",
+			caught: by("broker/stream", "TestRetentionAppliesToStoredRecordsAndFreesTheirSpace"),
+		},
+		{
+			name: "expire-unmarked-records-of-a-native-cache",
+			why:  "Native records without a TTL would be deleted.",
+			file: "broker/shard/expiry.go", old: "return m.LikeKafka() && c.DeletePolicy\n", new: "return m.LikeKafka()\n",
+			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyMarkedRecords"),
+		},
+		{
+			name: "expire-native-records-of-a-topic",
+			why:  "A native record without a TTL would be taken for one of Kafka's.",
+			file: "broker/shard/mark_native.go", old: "if p.FromKafka {", new: "if true {",
+			caught: by("broker/stream", "TestRetentionSparesNativeRecords"),
+		},
+		{
+			name: "compact-within-the-lag",
+			why:  "Versions younger than the lag would be lost.",
+			file: "broker/shard/cleanup.go", old: "at-segments[0].LastAppendTime < rules.MinLag.Microseconds()", new: "false",
+			caught: by("broker/stream", "TestCompactionKeepsEveryVersionForItsLag"),
+		},
+		{
+			name: "compact-by-the-old-lag",
+			why:  "A running compaction would ignore a raised lag.",
+			file: "broker/shard/compact.go", old: "ev.Head.settings != c.cfg.compactionSettings()", new: "false",
+			caught: by("broker/shard", "TestCompactionWaitsForALagThatMayHaveChanged"),
+		},
+		{
+			name: "compact-tombstones-by-their-append-time",
+			why:  "A replay would get a value and never its tombstone.",
+			file: "broker/shard/tombstones.go", old: "offset >= h.tombstonesFrom", new: "false",
+			caught: by("broker/stream", "TestTombstoneRetentionCountsFromTheFirstCompaction"),
+		},
+		{
+			name: "compact-without-the-stored-passes",
+			why:  "Restarts would keep tombstones forever.",
+			file: "broker/shard/replay.go", old: "j.passes = parsePasses(entries[1 : len(entries)-1])", new: "j.passes = parsePasses(nil)",
+			caught: by("broker/stream", "TestTombstoneRetentionCountsFromTheFirstCompaction"),
+		},
+	}
+}

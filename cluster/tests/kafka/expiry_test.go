@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/client"
+	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
+)
+
+func awaitExpiry(t *testing.T, cache *client.Cache, key string) {
+	t.Helper()
+	ctx := within(t)
+	await.True(t, "key "+key+" to expire", func() bool {
+		_, err := cache.Get(ctx, key)
+		return errors.Is(err, client.ErrNotFound)
+	})
+}
+
+func TestCompactedTopicWithRetentionExpires(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "cleanup.policy", "compact,delete", "retention.ms", "1000")
+	ctx, cache, c := within(t), s.connect().Cache("t"), s.dial()
+	c.produce("t", keyedBatch("without a timestamp"))
+	must(t, s.franz().ProduceSync(ctx, &kgo.Record{Topic: "t", Key: []byte("window"), Value: []byte("v")}).FirstErr())
+	awaitExpiry(t, cache, "window")
+	_, err := cache.Put(ctx, "forever", []byte("v"), client.NoTTL())
+	must(t, err)
+	must(t, s.franz().ProduceSync(ctx, &kgo.Record{Topic: "t", Key: []byte("later"), Value: []byte("v")}).FirstErr())
+	awaitExpiry(t, cache, "later")
+	await.True(t, "only the native record to be stored", func() bool {
+		stored := s.stored("t")
+		return len(stored) == 1 && string(stored[0].Key) == "forever"
+	})
+}
+
+func keyedBatch(key string) []byte {
+	r := kmsg.Record{Key: []byte(key), Value: []byte("v")}
+	r.Length = int32(len(r.AppendTo(nil)) - 1)
+	return encodeBatch(noProducer, 0, 1, r.AppendTo(nil))
+}
+
+func TestNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	ctx := within(t)
+	_, err := s.control.Logs(control.PresetCache).Create(ctx, control.DefaultTenant, control.DefaultNamespace, control.LogSpec{
+		Name: "t", Shards: new(1), SegmentBytes: new(int64(16 << 10)),
+		TTL: new(control.Duration(time.Second)), TombstoneRetention: new(control.Duration(time.Hour)),
+	})
+	must(t, err)
+	cache := s.connect().Cache("t")
+	put := func(key, value string) int64 {
+		version, err := cache.Put(ctx, key, []byte(value), client.NoTTL())
+		must(t, err)
+		return int64(version)
+	}
+	put("forever", "v")
+	must(t, s.franz().ProduceSync(ctx, &kgo.Record{Topic: "t", Key: []byte("kafka"), Value: []byte("v")}).FirstErr())
+	awaitExpiry(t, cache, "kafka")
+	expectNoTombstone := func(when string) {
+		end := put("last", "v")
+		consumer := s.franz(kgo.ConsumeTopics("t"))
+		defer consumer.Close()
+		for next := int64(0); next < end; {
+			for _, r := range poll(t, consumer, 1) {
+				next = r.Offset + 1
+				if r.Value == nil {
+					t.Fatalf("%s: a consumer got a tombstone for %s", when, r.Key)
+				}
+			}
+		}
+	}
+	expectNoTombstone("at first")
+	replaced := uint64(put("hot", "v") - 1)
+	await.True(t, "compaction to relocate the tombstone", func() bool {
+		put("hot", strings.Repeat("x", 16<<10))
+		return !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Offset == replaced })
+	})
+	expectNoTombstone("after compaction")
+	if !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Value == nil && r.Delay == 0 }) {
+		t.Error("a native replay lacks the tombstone")
+	}
+}
