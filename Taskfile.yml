@@ -104,11 +104,11 @@ tasks:
       - npm test
 
   test-kafka-clients:
-    desc: install and test the Python, JavaScript and Java clients of Kafka, and rsyslog; needs root, micromamba, npm and a JDK
+    desc: install and test the Python, JavaScript and Java clients of Kafka, an older sarama, and rsyslog; needs root, micromamba, npm and a JDK
     env: { MARGAY_TEST_KAFKA_CLIENTS: "{{.ROOT_DIR}}/bin/kafka-clients" }
     cmds:
       - cluster/tests/kafka/install-clients.sh "$MARGAY_TEST_KAFKA_CLIENTS"
-      - "{{.TEST}} -v ./cluster/tests/kafka -run 'Clients|Rsyslog' {{.CLI_ARGS}}"
+      - "{{.TEST}} -v ./cluster/tests/kafka -run 'Clients|Kafkajs|Rsyslog' {{.CLI_ARGS}}"
 
   test-deploy:
     desc: test the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh

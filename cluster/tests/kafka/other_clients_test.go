@@ -42,7 +42,7 @@ func javaClassPath(t *testing.T, dir string) string {
 	return strings.Join(jars, ":")
 }
 
-// TestOtherClients runs an exchange with each client that is not written in Go: once against three
+// TestOtherClients runs an exchange with each client that this module cannot import: once against three
 // brokers over TLS, and once against a node in developer mode.
 //
 // A script finds the server in KAFKA_BROKERS, KAFKA_CA and KAFKA_KEY, and its topic in KAFKA_TOPIC.
@@ -62,26 +62,46 @@ func TestOtherClients(t *testing.T) {
 			"kafka-python":           {conda, script, "kafka-python"},
 			"aiokafka":               {conda, script, "aiokafka"},
 			"kafkajs":                {"node", "testdata/exchange.cjs"},
+			"platformatic":           {filepath.Join(dir, "nodejs/bin/node"), "testdata/platformatic.cjs"},
+			"sarama-1.45":            {filepath.Join(dir, "sarama")},
 			"java":                   {"java", "-XX:TieredStopAtLevel=1", "-cp", javaClassPath(t, dir), "testdata/Exchange.java"},
 		} {
 			t.Run(mode+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				s.checkExchange(t, name, func(t *testing.T, s *server, topic string) (codecs, read []string) {
 					t.Helper()
-					return s.runScript(topic, "NODE_PATH="+filepath.Join(dir, "node/node_modules"), argv)
+					return s.runExchange(s.script(dir, topic, argv...), topic)
 				})
 			})
 		}
 	}
 }
 
-func (s *server) runScript(topic, variable string, argv []string) (codecs, read []string) {
+func TestAdminClientOfKafkajs(t *testing.T) {
+	dir := clientsDir(t)
+	secure, _ := startCluster(t, local.KafkaTLS)
+	for _, s := range []*server{secure, startNode(t, local.KafkaDev)} {
+		steps := output(t, s.script(dir, "admin", "node", "testdata/admin.cjs"))
+		if len(steps) == 0 || steps[len(steps)-1] != "remove" {
+			t.Errorf("the script ended early, after %v", steps)
+		}
+	}
+}
+
+// script returns a command with the environment that TestOtherClients describes.
+func (s *server) script(dir, topic string, argv ...string) *exec.Cmd {
 	s.tb.Helper()
 	cmd := exec.CommandContext(within(s.tb), argv[0], argv[1:]...)
-	cmd.Env = append(os.Environ(), variable, "KAFKA_BROKERS="+strings.Join(s.seeds, ","), "KAFKA_TOPIC="+topic)
+	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node/node_modules"),
+		"KAFKA_BROKERS="+strings.Join(s.seeds, ","), "KAFKA_TOPIC="+topic)
 	if s.secure {
 		cmd.Env = append(cmd.Env, "KAFKA_CA="+s.caFile(), "KAFKA_KEY="+s.context.APIKey)
 	}
+	return cmd
+}
+
+func (s *server) runExchange(cmd *exec.Cmd, topic string) (codecs, read []string) {
+	s.tb.Helper()
 	for _, word := range output(s.tb, cmd) {
 		if codec, ok := strings.CutPrefix(word, "codec:"); ok {
 			codecs = append(codecs, codec)

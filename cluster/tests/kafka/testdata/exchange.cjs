@@ -1,16 +1,8 @@
 // Runs kafkajs for TestOtherClients, which describes the environment and the output.
-const fs = require("node:fs");
-const { Kafka, CompressionTypes, Partitioners, logLevel } = require("kafkajs");
+const { CompressionTypes, Partitioners } = require("kafkajs");
+const kafka = require("./kafkajs.cjs");
 
-const { KAFKA_BROKERS, KAFKA_TOPIC: topic, KAFKA_CA, KAFKA_KEY } = process.env;
-const kafka = new Kafka({
-  brokers: KAFKA_BROKERS.split(","),
-  logLevel: logLevel.NOTHING,
-  ...(KAFKA_KEY && {
-    ssl: { ca: fs.readFileSync(KAFKA_CA) },
-    sasl: { mechanism: "plain", username: "default/default", password: KAFKA_KEY },
-  }),
-});
+const { KAFKA_TOPIC: topic, KAFKA_KEY } = process.env;
 
 async function main() {
   console.log("version:" + require("kafkajs/package.json").version);
