@@ -34,6 +34,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			binary := filepath.Join(t.TempDir(), "margay")
 			install := func(path string) {
 				path, err := filepath.Abs(path)
