@@ -182,6 +182,12 @@ func kafkaHolds(t *testing.T, c *cluster.Cluster, want *heldKafka) {
 	if got := pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
 		t.Errorf("%s holds %v, want %v", eventsTopic, got, events)
 	}
+	since := time.Date(2020, time.January, 15, 0, 0, 0, 0, time.UTC).UnixMilli()
+	later := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Time < since })
+	seeker := kafkaClient(t, c, kgo.ConsumeTopics(eventsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since)))
+	if got := pollTo(t, seeker, later); !slices.Equal(got, later) {
+		t.Errorf("a consumer that seeks to time %d gets %v, want %v", since, got, later)
+	}
 	tableHolds(t, c, want.Records[tableTopic])
 
 	k := kafkaClient(t, c)
