@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 
 	"margay.dev/storage/vfs"
 )
@@ -70,6 +71,13 @@ func WriteGaps(fsys vfs.FS, dir string, gaps []Gap) error {
 		return err
 	}
 	return vfs.WriteFile(fsys, path.Join(dir, GapsName), append(b, '\n'))
+}
+
+// Gaps returns the ranges that repairs have deleted from the log, in order.
+func (l *Disk) Gaps() []Gap {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.gaps)
 }
 
 // gapEndingAt returns the gap in front of the segment with this base.

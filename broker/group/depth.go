@@ -13,7 +13,7 @@ func (s *Groups) Depth() uint64 {
 	var unpassed ranges
 	for _, g := range s.groups.byID {
 		if s.Len() == 1 {
-			return g.unsettled(end)
+			return g.backlogSize()
 		}
 		for gap := range g.passed.gaps(0, end) {
 			unpassed.add(gap.from, gap.to)
@@ -29,6 +29,9 @@ func (s *Groups) Depth() uint64 {
 		}
 	}
 	n := unpassed.total()
+	for x := range s.env.log.deletedSpans() {
+		n -= x.to - x.from - unpassed.missing(x.from, x.to)
+	}
 	for _, word := range parked {
 		n += uint64(bits.OnesCount64(word))
 	}

@@ -14,6 +14,7 @@ type logView struct {
 	start     uint64      // committed start offset
 	gone      uint64      // start offset once pending deletions commit
 	end       uint64      // offset after the last committed record
+	deleted   ranges      // by repairs
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
 }

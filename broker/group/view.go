@@ -81,7 +81,7 @@ func (g *Group) info(consumers bool) Info {
 		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
 	i.Recent = g.recent
-	outstanding := g.unsettled(g.env.log.end)
+	outstanding := g.backlogSize()
 	if w := g.work; w != nil {
 		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded
 		i.Exact = w.loader.scan >= g.env.log.end && w.loader.unloaded == 0

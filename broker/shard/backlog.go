@@ -8,10 +8,14 @@ import "margay.dev/broker/group"
 // letters. If the queue has no group, it counts all messages.
 func (c *Core) Depth() uint64 {
 	if c.queue.groups.Len() == 0 {
-		return c.log.ceiling - c.log.start.Offset + uint64(c.queue.places.rows.Len())
+		return c.log.ceiling - c.log.start.Offset - c.queue.groups.Deleted() + uint64(c.queue.places.rows.Len())
 	}
 	return c.queue.groups.Depth()
 }
+
+// Repaired reports the offsets that repairs have deleted from the log, so that they are not counted as
+// messages.
+func (c *Core) Repaired(deleted []group.Span) { c.queue.groups.Repaired(deleted) }
 
 // GroupInfos describes all groups. Unlike [Inspect], it may show settlements that are not committed.
 func (c *Core) GroupInfos() []group.Info {

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import "iter"
+
+// A repair deletes ranges of offsets. If it cannot tell how many were used, it skips billions. A group
+// settles them as lost once a consumer makes it read that far. Until then, the counts leave them out.
+
+// Repaired reports the offsets that repairs have deleted from the log. The spans may overlap.
+func (s *Groups) Repaired(deleted []Span) {
+	s.env.log.deleted = ranges{}
+	for _, x := range deleted {
+		if x.From < x.To {
+			s.env.log.deleted.add(x.From, x.To)
+		}
+	}
+}
+
+// Deleted counts the offsets between the log's start and end that repairs have deleted.
+func (s *Groups) Deleted() (n uint64) {
+	for x := range s.env.log.deletedSpans() {
+		n += x.to - x.from
+	}
+	return n
+}
+
+// deletedSpans yields the deleted offsets between the log's start and end. An offset below the start
+// is either settled or that of a relocated message, which exists.
+func (l *logView) deletedSpans() iter.Seq[span] {
+	return func(yield func(span) bool) {
+		for x := range l.deleted.all() {
+			x = span{from: max(x.from, l.start), to: min(x.to, l.end)}
+			if x.from < x.to && !yield(x) {
+				return
+			}
+		}
+	}
+}
+
+// backlogSize counts the messages that exist and are outstanding in the group.
+func (g *Group) backlogSize() uint64 {
+	n := g.unsettled(g.env.log.end)
+	for x := range g.env.log.deletedSpans() {
+		n -= g.passed.missing(x.from, x.to)
+	}
+	return n
+}
