@@ -16,9 +16,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -235,7 +232,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	sc.Logger = n.cfg.Logger
 	sc.MaxConns = transportConnections(n.cfg.Limits.Connections)
 	sc.MaxSockets = d.lanes
-	if sc.ResetKey, err = resetKey(n.cfg.Dir, n.role.newResetKey()); err != nil {
+	if sc.ResetKey, err = resetKey(vfs.OS(), n.cfg.Dir, n.role.newResetKey()); err != nil {
 		return err
 	}
 	cfg := broker.Config{
@@ -298,23 +295,6 @@ func randomHex(n int) string {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return hex.EncodeToString(b)
-}
-
-// resetKey returns the secret for QUIC stateless resets. It survives restarts, so clients learn at
-// once that their connections to the previous process are gone. If dir has none, it stores key.
-func resetKey(dir string, key [32]byte) (*[32]byte, error) {
-	name := filepath.Join(dir, "reset.key")
-	b, err := os.ReadFile(name)
-	if err == nil && len(b) == len(key) {
-		return (*[32]byte)(b), nil
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("read reset key: %w", err)
-	}
-	if err := os.WriteFile(name, key[:], 0o600); err != nil && !errors.Is(err, syscall.ENOSPC) {
-		return nil, fmt.Errorf("write reset key: %w", err)
-	}
-	return &key, nil
 }
 
 // plainHTTP says whether HTTP goes without TLS: on a loopback address only.

@@ -105,7 +105,7 @@ func (s Store) Use(name string) error {
 		return fmt.Errorf("use context %s: %w", name, err)
 	}
 	_, err = f.WriteString(name + "\n")
-	err = errors.Join(err, f.Close())
+	err = errors.Join(err, f.Sync(), f.Close()) // flushed, or a power cut could leave the new name empty
 	if err == nil {
 		err = os.Rename(f.Name(), filepath.Join(s.dir, currentFile))
 	}
