@@ -9,27 +9,43 @@ import (
 	"margay.dev/broker/internal/meter"
 )
 
-// journalIdle is how long the journal may go without an entry before it is emptied.
-const journalIdle = time.Second
+const (
+	// journalIdle is how long the journal may go without an entry before it is emptied.
+	journalIdle = time.Second
+	// journalAge is how long an entry waits for a write-back if the journal is neither idle nor half
+	// full. It bounds what damage to the journal can destroy. A write-back flushes the segment of every
+	// shard with entries, so a much shorter time would undo the sharing.
+	journalAge = 30 * time.Second
+)
 
-// writeBackJournal flushes the segments that depend on the journal whenever it is half full or has
-// become idle, until ctx ends.
+// writeBackJournal flushes the segments that depend on the journal whenever it is half full, has
+// become idle or has old entries, until ctx ends.
 func (h *Host) writeBackJournal(ctx context.Context) error {
 	j := h.cfg.Dir.Journal()
 	added := j.Added()
-	var idle <-chan time.Time
+	var idle, old <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-j.Due():
-			j.WriteBack()
 		case <-added:
 			added, idle = nil, time.After(journalIdle)
-		case <-idle:
-			if added = j.Added(); len(added) == 0 {
-				j.WriteBack()
+			if old == nil {
+				old = time.After(journalAge)
 			}
+			continue
+		case <-idle:
+			added = j.Added()
+			if len(added) > 0 {
+				continue
+			}
+		case <-j.Due():
+		case <-old:
+		}
+		j.WriteBack()
+		old = nil
+		if j.Stats().Bytes > 0 { // entries arrived meanwhile, or a flush failed
+			old = time.After(journalAge)
 		}
 	}
 }

@@ -64,3 +64,41 @@ func TestShardsShareFlushesAndSurviveAPowerCut(t *testing.T) {
 		}
 	})
 }
+
+func TestJournalThatIsNeverIdleIsWrittenBack(t *testing.T) {
+	const shards = 12
+	synctest.Test(t, func(t *testing.T) {
+		mem := memfs.New(nil)
+		fs, plane := faultfs.Wrap(mem), hosttest.NewPlane()
+		l := hosttest.Log(func(l *control.Log) { l.Shards = shards })
+		plane.Set(l)
+		r := hosttest.Start(t, fs, plane)
+		defer r.Stop()
+		fs.Add(&faultfs.Rule{
+			Ops: []faultfs.Op{faultfs.Sync}, Hook: func(faultfs.Call) { time.Sleep(2 * time.Millisecond) },
+			Path: func(name string) bool { return strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, "journal") },
+		})
+		answers := make([]*hosttest.Answers, shards)
+		for i := range answers {
+			answers[i] = hosttest.NewAnswers()
+		}
+		var writeBacks int
+		var before uint64
+		for round := range uint64(100) { // 70 s
+			for i, a := range answers {
+				if err := r.Shard(l.ID, uint32(i)).Submit(hosttest.Request(t, a, round+1)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(700 * time.Millisecond)
+			now := r.Dir.Journal().Stats().Bytes
+			if now < before {
+				writeBacks++
+			}
+			before = now
+		}
+		if writeBacks != 2 {
+			t.Errorf("the journal was written back %d times, want once in 30 s", writeBacks)
+		}
+	})
+}
