@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 
+	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 )
@@ -31,12 +32,15 @@ func CheckJournalLost(fsys vfs.FS, dir string) error {
 	}
 }
 
-// abandon gives up a damaged journal. Nothing shows which shards had entries, so it marks them all.
-// The file moves to lost/.
-func (j *Journal) abandon(cause error) error {
+// abandon salvages what it can of a damaged journal, whose bytes are nil if it is missing. Nothing
+// shows which shards had entries in the unreadable part, so it marks all that are not provably
+// whole. Only then does the file move to lost/, so a start that is interrupted repeats the work.
+func (j *Journal) abandon(file []byte, cause error) error {
 	d := j.dir
+	whole := j.salvage(file)
 	refs, err := d.list()
 	if err == nil {
+		refs = slices.DeleteFunc(refs, func(r ShardRef) bool { return whole[journal.Key(r)] })
 		err = d.markJournalLost(refs)
 	}
 	lost := path.Join(d.path, LostName)
@@ -51,8 +55,8 @@ func (j *Journal) abandon(cause error) error {
 	if err != nil {
 		return fmt.Errorf("%w; marking the shards as damaged failed: %w", cause, err)
 	}
-	j.logAtStart(slog.LevelError, "the journal cannot be replayed, so every shard in the directory is marked as damaged; "+
-		"replicas are copied again, and a shard with one copy needs `margay log repair`", "shards", len(refs), "error", cause)
+	j.logAtStart(slog.LevelError, "the journal cannot be replayed in full, so the shards that may have lost records are marked as damaged; "+
+		"replicas are copied again, and a shard with one copy needs `margay log repair`", "shards", len(refs), "whole", len(whole), "error", cause)
 	return j.remove()
 }
 
@@ -64,7 +68,7 @@ func (d *Dir) markJournalLost(refs []ShardRef) error {
 	}
 	for _, ref := range refs {
 		dir := d.ShardDir(ref.Log, ref.Shard)
-		has, err := hasSegments(d.fs, dir)
+		_, has, err := newestSegment(d.fs, dir)
 		if err == nil && has {
 			if err = d.touch(path.Join(dir, JournalLostName)); err == nil {
 				err = d.fs.SyncDir(dir)
@@ -77,15 +81,18 @@ func (d *Dir) markJournalLost(refs []ShardRef) error {
 	return nil
 }
 
-func hasSegments(fsys vfs.FS, dir string) (bool, error) {
+// newestSegment returns the highest base of the segment files in a directory, if it has any.
+func newestSegment(fsys vfs.FS, dir string) (newest uint64, found bool, err error) {
 	names, err := fsys.List(dir)
 	if errors.Is(err, ErrNotExist) {
-		return false, nil
+		return 0, false, nil
 	}
-	return slices.ContainsFunc(names, func(name string) bool {
-		_, suffix, ok := segment.ParseName(name)
-		return ok && suffix == segment.Suffix
-	}), err
+	for _, name := range names {
+		if base, suffix, ok := segment.ParseName(name); ok && suffix == segment.Suffix {
+			newest, found = max(newest, base), true
+		}
+	}
+	return newest, found, err
 }
 
 // forgetJournalLost lets older releases open the directory again once no shard is marked.

@@ -74,7 +74,7 @@ func ReplayedView(fsys vfs.FS, shardDir string) (vfs.FS, error) {
 	if d == nil {
 		return fsys, err
 	}
-	v := &replayedView{FS: fsys, root: root, patches: map[string][]journal.Run{}}
+	v := &replayedView{FS: fsys, root: root, patches: map[string][]journal.Run{}, whole: map[string]bool{}}
 	if err := v.load(d); err != nil {
 		return nil, fmt.Errorf("read the journal of %s: %w", d.path, err)
 	}
@@ -85,7 +85,8 @@ type replayedView struct {
 	vfs.FS
 	root    string
 	patches map[string][]journal.Run // by file
-	lost    bool                     // every shard has [JournalLostName]
+	lost    bool                     // every shard that is not whole has [JournalLostName]
+	whole   map[string]bool          // by shard directory
 }
 
 func (v *replayedView) load(d *Dir) error {
@@ -99,29 +100,55 @@ func (v *replayedView) load(d *Dir) error {
 		again, err := readJournalFile(d.fs, d.path)
 		s, stampErr := loadStamp(d.fs, d.path)
 		v.lost = stampErr == nil && *s == d.stamp && bytes.Equal(file, again)
-		return errors.Join(err, stampErr)
+		if err = errors.Join(err, stampErr); err != nil || !v.lost {
+			return err
+		}
+		return v.salvage(d, file)
 	}
 	if err != nil {
 		return err
 	}
 	for k, t := range c.Tails {
-		fits, err := d.tailFits(k, t)
-		note, raised, noteErr := d.noteAfter(k, t)
-		if err = errors.Join(err, noteErr); err != nil {
+		if err := v.patch(d, k, t); err != nil {
 			return err
-		}
-		if fits {
-			v.patches[d.tailPath(k, t)] = t.Runs
-		}
-		if raised {
-			v.patches[d.Marker(k.Log, k.Shard)] = []journal.Run{{Data: note.encode()}}
 		}
 	}
 	return nil
 }
 
+// salvage shows the effect of [Journal.salvage].
+func (v *replayedView) salvage(d *Dir, file []byte) error {
+	for k, r := range d.journalRemains(file) {
+		s, err := d.planSalvage(k, r)
+		if err == nil && s.Write != nil {
+			err = v.patch(d, k, s.Write)
+		}
+		if err != nil {
+			return err
+		}
+		v.whole[d.ShardDir(k.Log, k.Shard)] = s.Whole
+	}
+	return nil
+}
+
+// patch shows the effect of [Journal.applyTail].
+func (v *replayedView) patch(d *Dir, k journal.Key, t *journal.Tail) error {
+	fits, err := d.tailFits(k, t)
+	note, raised, noteErr := d.noteAfter(k, t)
+	if err = errors.Join(err, noteErr); err != nil {
+		return err
+	}
+	if fits {
+		v.patches[d.tailPath(k, t)] = t.Runs
+	}
+	if raised {
+		v.patches[d.Marker(k.Log, k.Shard)] = []journal.Run{{Data: note.encode()}}
+	}
+	return nil
+}
+
 func (v *replayedView) Stat(name string) (vfs.Info, error) {
-	if v.lost && path.Base(name) == JournalLostName {
+	if v.lost && path.Base(name) == JournalLostName && !v.whole[path.Dir(name)] {
 		return vfs.Info{}, nil
 	}
 	info, err := v.FS.Stat(name)

@@ -52,10 +52,13 @@ func (j *Journal) replay() error {
 	}
 	c, err := d.parseJournal(file, math.MaxUint64)
 	if errors.Is(err, journal.ErrDamaged) {
-		return j.abandon(err)
+		return j.abandon(file, err)
 	}
 	if err != nil {
 		return err
+	}
+	if c.Corrected > 0 {
+		j.logAtStart(slog.LevelWarn, "corrected flipped bits in the journal; no record was lost, but check the disk and the memory", "frames", c.Corrected)
 	}
 	j.ring = journal.Resume(c)
 	for _, k := range c.Keys() {
@@ -205,11 +208,15 @@ func (d *Dir) writeTail(k journal.Key, t *journal.Tail) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// keepJournalTail writes a tail to lost/. It ignores the limit, because the journal's size bounds it.
-func (d *Dir) keepJournalTail(k journal.Key, t *journal.Tail) error {
+func (d *Dir) keptTailPath(k journal.Key, t *journal.Tail) string {
 	length, _ := t.End()
 	first := batch.Batch(t.Runs[0].Data)
-	dir := path.Join(d.path, LostName, fmt.Sprintf("%s-%d-%d-%d-%d-journal%s", k.Log, k.Shard, first.Generation(), first.Sequence(), length, TailSuffix))
+	return path.Join(d.path, LostName, fmt.Sprintf("%s-%d-%d-%d-%d-journal%s", k.Log, k.Shard, first.Generation(), first.Sequence(), length, TailSuffix))
+}
+
+// keepJournalTail writes a tail to lost/. It ignores the limit, because the journal's size bounds it.
+func (d *Dir) keepJournalTail(k journal.Key, t *journal.Tail) error {
+	dir := d.keptTailPath(k, t)
 	err := vfs.MakeDir(d.fs, d.path, dir)
 	for i := 0; err == nil && i < len(t.Runs); i++ {
 		data := t.Runs[i].Data

@@ -223,6 +223,46 @@ func journalRules() []mutation {
 			caught: by(tests, "TestDamagedJournalMarksEveryCopy"),
 		},
 		{
+			name: "journal-corrects-no-bit", why: "S2: one flipped bit in the last frame would pass for a torn tail.",
+			file: "storage/internal/journal/correct.go",
+			old:  "effect == difference {",
+			new:  "effect == difference && false {",
+
+			caught: by(tests, "TestFlippedBitInTheJournalLosesNothing"),
+		},
+		{
+			name: "journal-trusts-a-correction", why: "Wider damage can imitate one flipped bit.",
+			file: "storage/internal/journal/replay.go",
+			old:  "corrected && !batchesIntact(entries)",
+			new:  "false",
+
+			caught: by("storage/internal/journal", "TestDamageThatImitatesOneBitIsNotCorrected"),
+		},
+		{
+			name: "journal-salvage-trusts-an-early-entry", why: "S11: the hole may have held a later entry of the shard.",
+			file: "storage/internal/journal/salvage.go",
+			old:  "r.current && s.Stranded == nil",
+			new:  "s.Stranded == nil",
+
+			caught: by(tests, "TestDestroyedFrameSparesTheOtherShards"),
+		},
+		{
+			name: "journal-salvage-overwrites-newer-batches", why: "S2: the hole may have held a void.",
+			file: "storage/internal/journal/salvage.go",
+			old:  "err != nil || !same {",
+			new:  "err != nil || !same && false {",
+
+			caught: by(tests, "TestSalvageNeverMixesHistories"),
+		},
+		{
+			name: "journal-salvage-joins-generations", why: "New batches would follow truncated ones.",
+			file: "storage/internal/journal/salvage.go",
+			old:  ".Generation() == last.Generation()",
+			new:  ".Generation() >= last.Generation()",
+
+			caught: by(tests, "TestSalvageNeverMixesHistories"),
+		},
+		{
 			name: "journal-may-be-missing", why: "S11: acknowledged records would vanish without a report.",
 			file: "storage/journal_damage.go",
 			old:  "err = d.markJournalLost(refs)",

@@ -26,6 +26,9 @@ type Repaired struct {
 	Aside  string   // directory that holds the originals of all files that were changed
 	Files  []string // that were changed or removed
 	Saved  []string // new segments of intact batches found after damage
+	// Kept are the entries of the data directory's lost/ with the shard's batches from a journal. It is
+	// set only by a [Repair] that deletes something.
+	Kept []string
 }
 
 // Plan reports what [Repair] would delete, without changing anything.
@@ -117,7 +120,9 @@ func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 			return nil, err
 		}
 	}
-	return p.result(path.Join(s.dir, aside)), nil
+	r := p.result(path.Join(s.dir, aside))
+	r.Kept = s.keptFromJournal()
+	return r, nil
 }
 
 // flushCuts flushes any truncation that an interrupted repair left unflushed.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,13 +22,13 @@ import (
 func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 	flip := func(at int) func([]byte) []byte {
 		return func(b []byte) []byte {
-			b[at] ^= 1
+			b[at] ^= 3 // one bit would be corrected
 			return b
 		}
 	}
 	for name, damage := range map[string]func([]byte) []byte{
-		"frame body":   flip(journal.RingOffset + 100),
-		"frame header": flip(journal.RingOffset + 16),
+		"frame body":   flip(frameByte(4) + 100),
+		"frame header": flip(frameByte(4) + 16),
 		"file header":  flip(40),
 		"shortened":    func(b []byte) []byte { return b[:journal.RingOffset+journal.Sector] },
 		"missing":      nil,
@@ -40,7 +41,7 @@ func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newJournalRig(t, 2, 0)
 			r.publish(r.shards[0], 3)
-			r.publish(r.shards[1], 3)
+			r.publish(r.shards[1], 3) // its last frame follows a hole, and so does not continue the log
 			r.cutPower()
 			if damage == nil {
 				r.must(errors.Join(r.mem.Remove(journalPath), r.mem.SyncDir("/data")))
@@ -60,7 +61,9 @@ func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 			r.must(r.dir.Close())
 			r.cutPower()
 			r.wantFormat("2")
-			if lost, _ := r.mem.List("/data/lost"); damage != nil && len(lost) != 1 || !strings.Contains(r.logged.String(), "log repair") {
+			lost, _ := r.mem.List("/data/lost")
+			kept := slices.ContainsFunc(lost, func(name string) bool { return strings.HasPrefix(name, "journal-") })
+			if damage != nil && !kept || !strings.Contains(r.logged.String(), "log repair") {
 				t.Errorf("lost/ has %v, and the log says: %s", lost, &r.logged)
 			}
 			r.openDir()
@@ -102,7 +105,7 @@ func TestDamagedVoidIsNotATornTail(t *testing.T) {
 	r.must(r.truncate(s, 1))
 	r.cutPower()
 	file := r.read(journalPath)
-	file[bytes.LastIndex(file, []byte("MGJF"))+40] ^= 1
+	file[bytes.LastIndex(file, []byte("MGJF"))+40] ^= 3
 	r.must(vfs.WriteFile(r.mem, journalPath, file))
 	r.openDir()
 	r.wantDamage(s, "journal was damaged")

@@ -5,6 +5,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,18 +21,25 @@ import (
 func (a *app) logDumpCommand() *cobra.Command {
 	var withControl bool
 	cmd := &cobra.Command{
-		Use:   "dump DIR",
+		Use:   "dump DIR|JOURNAL",
 		Short: "Print every intact record of each shard, skipping damage",
 		Long: `Print every intact record in file order. A record that compaction relocated is printed with its
 original offset and marked "carried". A record of a key's expiry is marked "expired". --control also
 prints the log's internal batches, such as generation openings and checkpoints.
 
+Given a journal file, such as one in lost/, print the records of its readable frames with their log's
+id. A record is marked "voided" if its segment was flushed later, and may have been truncated since.
+
 If there is damage, the command prints everything readable and then exits with code 4.`,
 		Example: `  margay log dump DATA/shards/ID/0 --output json
   margay log dump DATA/lost
+  margay log dump DATA/lost/journal-ID --output json
   margay log dump DATA/shards/ID/0 --control`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
+			if info, err := os.Stat(args[0]); err == nil && info.Mode().IsRegular() {
+				return a.dumpJournal(args[0], withControl)
+			}
 			sound := true
 			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
 				// The shard's number is in its file headers, so a quick read is enough.
@@ -71,6 +79,8 @@ type dumper struct {
 
 	control bool
 	shard   uint32
+	log     string // id of the log; empty unless the batch is from a journal
+	voided  bool   // see [inspect.JournalBatch]
 }
 
 func (d dumper) visit(file string, pos int64, b batch.Batch) error {
@@ -107,6 +117,9 @@ type storedView struct {
 	Expired bool `json:"expired,omitempty"`
 	// Settlement is the group acknowledgement that the record's batch carries.
 	Settlement *batch.Settlement `json:"settlement,omitempty"`
+	// LogID and Voided are set only for a record from a journal file.
+	LogID  string `json:"log_id,omitempty"`
+	Voided bool   `json:"voided,omitempty"`
 }
 
 func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) error {
@@ -117,7 +130,10 @@ func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) 
 	}
 	switch d.Format() {
 	case output.JSON:
-		out := storedView{recordView: viewRecord(&view), Sequence: b.Sequence(), Carried: b.IsCarried(), Expired: b.IsExpired()}
+		out := storedView{
+			recordView: viewRecord(&view), Sequence: b.Sequence(), Carried: b.IsCarried(), Expired: b.IsExpired(),
+			LogID: d.log, Voided: d.voided,
+		}
 		if s, ok, err := b.Settlement(); err == nil && ok {
 			out.Settlement = &s
 		}
@@ -137,6 +153,9 @@ func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) 
 			mark = "\t" + d.Dim(fmt.Sprintf("(settles %d of group %016x)", len(s.Tokens), s.Group))
 		}
 	}
+	if d.voided {
+		mark += "\t" + d.Dim("(voided)")
+	}
 	return d.Line("%s%s", textRecord(d.app, &view), mark)
 }
 
@@ -150,6 +169,7 @@ type controlView struct {
 	Checkpoint bool        `json:"checkpoint"`
 	File       string      `json:"file"`
 	Position   int64       `json:"position"`
+	LogID      string      `json:"log_id,omitempty"` // set only for a batch from a journal file
 }
 
 type entryView struct {
@@ -171,7 +191,7 @@ func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 	case output.JSON:
 		return d.JSON(controlView{
 			Control: views, Sequence: b.Sequence(), NextOffset: b.BaseOffset(), Generation: b.Generation(),
-			AppendTime: stamp(b.AppendTime()), Checkpoint: b.IsCheckpoint(), File: file, Position: pos,
+			AppendTime: stamp(b.AppendTime()), Checkpoint: b.IsCheckpoint(), File: file, Position: pos, LogID: d.log,
 		})
 	case output.Raw:
 		return nil // a control batch has no value

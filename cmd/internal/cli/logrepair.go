@@ -87,6 +87,7 @@ type repairView struct {
 	Aside  string     `json:"aside,omitempty"`
 	Files  []string   `json:"files"`
 	Saved  []string   `json:"saved"`
+	Kept   []string   `json:"kept,omitempty"`
 }
 
 type lossView struct {
@@ -102,7 +103,7 @@ func (a *app) printRepair(dir string, r *inspect.Repaired, done bool) error {
 	switch a.Format() {
 	case output.JSON:
 		v := repairView{
-			Dir: dir, Done: done, Aside: r.Aside, Losses: []lossView{},
+			Dir: dir, Done: done, Aside: r.Aside, Kept: r.Kept, Losses: []lossView{},
 			Files: append([]string{}, r.Files...), Saved: append([]string{}, r.Saved...),
 		}
 		for _, l := range r.Losses {
@@ -127,6 +128,11 @@ func (a *app) printRepair(dir string, r *inspect.Repaired, done bool) error {
 	}
 	if !done {
 		return nil
+	}
+	for _, kept := range r.Kept {
+		if err := a.Line("%s: intact records from the journal are in %s; `margay log dump` prints them", dir, kept); err != nil {
+			return err
+		}
 	}
 	return a.Line("%s: changed %s; the originals are in %s", dir, strings.Join(r.Files, ", "), r.Aside)
 }

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"iter"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -72,19 +73,27 @@ func (h Header) Encode() []byte {
 	return le.AppendUint32(b, checksum(b))
 }
 
-func parseHeader(b []byte) (Header, error) {
-	if len(b) < RingOffset || string(b[:8]) != fileMagic || le.Uint32(b[headerSize-4:]) != checksum(b[:headerSize-4]) {
-		return Header{}, fmt.Errorf("%w: its header is invalid", ErrDamaged)
+// parseHeader reads a file's header, and reports whether it corrected a flipped bit.
+func parseHeader(file []byte) (h Header, corrected bool, err error) {
+	if len(file) < RingOffset {
+		return Header{}, false, fmt.Errorf("%w: its header is incomplete", ErrDamaged)
+	}
+	b, corrected := correctHeader(file[:headerSize])
+	if string(b[:8]) != fileMagic || le.Uint32(b[headerSize-4:]) != checksum(b[:headerSize-4]) {
+		return Header{}, false, fmt.Errorf("%w: its header is invalid", ErrDamaged)
 	}
 	if le.Uint64(b[8:]) != version {
-		return Header{}, ErrNewer
+		return Header{}, false, ErrNewer
 	}
-	h := Header{le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])}
+	h = Header{le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])}
 	if h.Capacity == 0 || h.Capacity > MaxCapacity || h.Size > h.Capacity || (h.Capacity|h.Size|h.Start)%Sector != 0 {
-		return Header{}, fmt.Errorf("%w: its header has invalid sizes", ErrDamaged)
+		return Header{}, false, fmt.Errorf("%w: its header has invalid sizes", ErrDamaged)
 	}
-	return h, nil
+	return h, corrected, nil
 }
+
+// byteOf returns where a position is in the file.
+func (h Header) byteOf(position uint64) int64 { return int64(RingOffset + position%h.Capacity) }
 
 // Key names a shard.
 type Key struct {
@@ -108,6 +117,19 @@ type Entry struct {
 
 // IsVoid reports whether the entry is a void.
 func (e Entry) IsVoid() bool { return len(e.Data) == 0 }
+
+// Batches yields the entry's batches, each with its position in the segment.
+func (e Entry) Batches() iter.Seq2[int64, batch.Batch] {
+	return func(yield func(int64, batch.Batch) bool) {
+		for at := 0; at < len(e.Data); {
+			n, err := batch.Peek(e.Data[at:])
+			if err != nil || !yield(e.Position+int64(at), e.Data[at:at+n]) {
+				return
+			}
+			at += n
+		}
+	}
+}
 
 // frameSize returns the space that a frame takes in the ring. No entries need no frame.
 func frameSize(entries []Entry) uint64 {

@@ -11,8 +11,9 @@ import (
 // Contents is the result of reading a journal.
 type Contents struct {
 	Header
-	End   uint64 // position after the last intact frame
-	Tails map[Key]*Tail
+	End       uint64 // position after the last intact frame
+	Tails     map[Key]*Tail
+	Corrected int // how many frames, and the header, had a flipped bit
 }
 
 // Tail is what a replay writes into a shard's newest segment.
@@ -32,11 +33,12 @@ func (r Run) end() int64 { return r.Position + int64(len(r.Data)) }
 // Read returns the entries of a journal file that no void has cancelled. It ignores the frames from
 // position limit onwards. The result does not alias file.
 //
-// A frame is written only after the one before it was flushed. So an unreadable frame is a torn
-// tail if it is the last and the header does not prove it, and otherwise [ErrDamaged]. A damaged
-// journal yields no entries, because the unreadable frame may have voided them.
+// A single flipped bit in the header or in a frame is corrected. A frame is written only after the
+// one before it was flushed. So an unreadable frame is a torn tail if it is the last and the header
+// does not prove it, and otherwise [ErrDamaged]. A damaged journal yields no entries here, because
+// the unreadable frame may have voided them; see [Examine].
 func Read(file []byte, id, limit uint64) (*Contents, error) {
-	h, err := parseHeader(file)
+	h, corrected, err := parseHeader(file)
 	if err != nil {
 		return nil, err
 	}
@@ -50,29 +52,39 @@ func Read(file []byte, id, limit uint64) (*Contents, error) {
 	h.Size = min(uint64(len(ring))/Sector*Sector, h.Capacity)
 	ring = ring[:h.Size]
 	c := &Contents{Header: h, End: h.Start, Tails: map[Key]*Tail{}}
+	if corrected {
+		c.Corrected++
+	}
 	for c.End < limit {
-		entries, ok := h.frameAt(ring, c.End)
-		if !ok && (c.End < h.Proven || h.hasFrameAfter(ring, c.End)) {
-			return nil, fmt.Errorf("%w: the frame at byte %d was flushed, but is unreadable",
-				ErrDamaged, RingOffset+c.End%h.Capacity)
+		f := h.frameAt(ring, c.End)
+		if f.IsHole() && (c.End < h.Proven || h.hasFrameAfter(ring, c.End)) {
+			return nil, fmt.Errorf("%w: the frame at byte %d was flushed, but is unreadable", ErrDamaged, f.Byte)
 		}
-		if !ok {
+		if f.IsHole() {
 			break
 		}
-		for _, e := range entries {
+		if f.Corrected {
+			c.Corrected++
+		}
+		for _, e := range f.Entries {
 			c.add(e)
 		}
-		c.End += frameSize(entries)
+		c.End += frameSize(f.Entries)
 	}
 	return c, nil
 }
 
-// frameAt returns the entries of the frame at a position, if that is intact.
-func (h Header) frameAt(ring []byte, position uint64) ([]Entry, bool) {
+// frameAt returns the frame at a position, or a hole if that is unreadable.
+func (h Header) frameAt(ring []byte, position uint64) Frame {
+	hole := Frame{Position: position, Byte: h.byteOf(position)}
 	rest := ring[min(position%h.Capacity, h.Size):]
-	f, ok := h.parseFrameHeader(rest)
+	if len(rest) < frameHeaderSize {
+		return hole
+	}
+	header, corrected := correctHeader(rest[:frameHeaderSize])
+	f, ok := h.parseFrameHeader(header)
 	if !ok || f.position != position { // an earlier lap's frame is stale
-		return nil, false
+		return hole
 	}
 	body := rest[frameHeaderSize:]
 	if have := uint64(len(body)); f.length <= have {
@@ -80,13 +92,17 @@ func (h Header) frameAt(ring []byte, position uint64) ([]Entry, bool) {
 	} else if h.Size == h.Capacity && f.length < h.Size {
 		body = slices.Concat(body, ring[:f.length-have])
 	} else {
-		return nil, false
+		return hole
 	}
 	if checksum(body) != f.sum {
-		return nil, false
+		body, corrected = correctBit(body, f.sum), true
 	}
 	entries, ok := parseEntries(body)
-	return entries, ok && len(entries) > 0
+	// In a long frame, a torn write or wider damage can imitate one flipped bit.
+	if !ok || corrected && !batchesIntact(entries) {
+		return hole
+	}
+	return Frame{Position: position, Byte: hole.Byte, Entries: entries, Corrected: corrected}
 }
 
 func (h Header) hasFrameAfter(ring []byte, position uint64) bool {
@@ -103,16 +119,20 @@ func (c *Contents) add(e Entry) {
 		delete(c.Tails, e.Key)
 		return
 	}
-	t := c.Tails[e.Key]
-	if t == nil || t.Base != e.Base { // a segment is flushed before its successor is created
-		t = &Tail{Base: e.Base}
-		c.Tails[e.Key] = t
+	c.Tails[e.Key] = c.Tails[e.Key].with(e.Base, e.Position, e.Data)
+}
+
+// with returns the tail with a copy of data added. t may be nil.
+func (t *Tail) with(base uint64, position int64, data []byte) *Tail {
+	if t == nil || t.Base != base { // a segment is flushed before its successor is created
+		t = &Tail{Base: base}
 	}
-	if n := len(t.Runs); n > 0 && t.Runs[n-1].end() == e.Position {
-		t.Runs[n-1].Data = append(t.Runs[n-1].Data, e.Data...)
+	if n := len(t.Runs); n > 0 && t.Runs[n-1].end() == position {
+		t.Runs[n-1].Data = append(t.Runs[n-1].Data, data...)
 	} else {
-		t.Runs = append(t.Runs, Run{e.Position, slices.Clone(e.Data)})
+		t.Runs = append(t.Runs, Run{position, slices.Clone(data)})
 	}
+	return t
 }
 
 // Keys returns the shards that have a tail, in order.

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"math"
+	"reflect"
 	"testing"
 
 	"margay.dev/storage/internal/journal"
@@ -38,18 +39,43 @@ func TestStaleFramesAreNotReplayed(t *testing.T) {
 	}
 }
 
-// Each flipped bit is harmless, damage, or a torn last frame. None changes an entry.
-func TestFlippedBits(t *testing.T) {
+func TestEveryFlippedBitIsCorrected(t *testing.T) {
+	// The frames take two sectors each, and the last wraps around the end of the ring.
+	data := storagetest.NewWriter().Record(400)
+	h := journal.Header{ID: 9, Capacity: 5 * journal.Sector, Size: 5 * journal.Sector, Start: 2 * journal.Sector}
+	file := make([]byte, journal.RingOffset+h.Size)
+	copy(file, h.Encode())
+	for _, at := range []uint64{h.Start, h.Start + 2*journal.Sector} {
+		for i, b := range h.EncodeFrame(nil, at, []journal.Entry{{Key: key, Base: 5, Position: int64(at), Data: data}}) {
+			file[journal.RingOffset+(at+uint64(i))%h.Capacity] = b
+		}
+	}
+	want, err := journal.Read(file, 9, math.MaxUint64)
+	if err != nil || want.End != 6*journal.Sector {
+		t.Fatalf("%+v, %v", want, err)
+	}
+	for bit := range len(file) * 8 {
+		file[bit/8] ^= 1 << (bit % 8)
+		got, err := journal.Read(file, 9, math.MaxUint64)
+		file[bit/8] ^= 1 << (bit % 8)
+		if err != nil || got.Header != want.Header || got.End != want.End || !reflect.DeepEqual(got.Tails, want.Tails) {
+			t.Fatalf("bit %d of byte %d: %+v, %v", bit%8, bit/8, got, err)
+		}
+	}
+}
+
+// Two flipped bits are harmless, damage, or a torn last frame. They never change an entry.
+func TestTwoFlippedBits(t *testing.T) {
 	data := storagetest.NewWriter().Record(10)
 	file := fileWith(0, data, 0, 512, 1024)
 	for i := range file {
-		file[i] ^= 4
+		file[i] ^= 5
 		c, err := journal.Read(file, 9, math.MaxUint64)
-		file[i] ^= 4
+		file[i] ^= 5
 		if errors.Is(err, journal.ErrDamaged) {
 			continue
 		}
-		if err != nil || c.End < 1536 && i < journal.RingOffset+1024 {
+		if err != nil || c.Corrected > 0 || c.End < 1536 && i < journal.RingOffset+1024 {
 			t.Fatalf("byte %d: %+v, %v", i, c, err)
 		}
 		for _, r := range c.Tails[key].Runs {
@@ -57,6 +83,17 @@ func TestFlippedBits(t *testing.T) {
 				t.Fatalf("byte %d changed an entry", i)
 			}
 		}
+	}
+}
+
+// Wider damage can match the frame's checksum after one more flip. The batch's own checksum shows that.
+func TestDamageThatImitatesOneBitIsNotCorrected(t *testing.T) {
+	data := storagetest.NewWriter().Record(10)
+	data[len(data)-1] ^= 0xff
+	file := fileWith(0, data, 0, 512)
+	file[journal.RingOffset+32+72] ^= 1
+	if c, err := journal.Read(file, 9, math.MaxUint64); !errors.Is(err, journal.ErrDamaged) {
+		t.Errorf("%+v, %v", c, err)
 	}
 }
 
