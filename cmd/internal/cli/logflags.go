@@ -37,9 +37,11 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	if !create {
 		keep += "; can change only from all"
 	}
+	minAck := "lowest acknowledgement level that a publish may request: none, leader or quorum"
 	if create {
 		word, keys = func(s string) string { return s }, control.DefaultMaxKeys
 		replicas += " (default 3 with three or more brokers, otherwise 1)"
+		minAck += " (default: that of --ack if the log is replicated, otherwise none)"
 		f.fsyncInterval = command.Duration(control.DefaultFsyncInterval)
 		f.dedupWindow = command.Duration(control.DefaultDedupWindow)
 		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; cannot change later")
@@ -50,7 +52,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
 	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "replicas that must store a record before it is committed: leader or quorum")
-	flags.StringVar(&f.minAck, "min-ack", word(control.AckNone), "lowest acknowledgement level that a publish may request: none, leader or quorum")
+	flags.StringVar(&f.minAck, "min-ack", "", minAck)
 	flags.StringVar(&f.fsync, "fsync", word(control.FsyncAlways), "when records are flushed to the disk: always (before the ack), interval or never")
 	flags.Var(&f.fsyncInterval, "fsync-interval", "with --fsync interval: time between flushes")
 	flags.StringVar(&f.keep, "keep", word(defaults.Keep), keep)
