@@ -140,3 +140,9 @@ func (c *Client) AttachOrphan(ctx context.Context, id string, a Attachment) (Log
 func (c *Client) DropOrphan(ctx context.Context, id string) error {
 	return c.do(ctx, http.MethodDelete, "/v1/orphans/"+url.PathEscape(id), "", nil, nil)
 }
+
+// ConfirmCatalog ends the warning that a cluster's status gives after its catalog was lost or rolled
+// back. It does nothing if there is no such warning.
+func (c *Client) ConfirmCatalog(ctx context.Context) error {
+	return c.do(ctx, http.MethodPost, CatalogPath+"/confirm", "", nil, nil)
+}

@@ -108,6 +108,13 @@ func (c *Context) parse(text []byte) error {
 		return errors.New("the file is empty")
 	}
 	root := doc.Content[0]
+	budget := yamltext.Budget{Nodes: maxContextFile, Bytes: 2 * maxContextFile}
+	if err := budget.Spend(root); err != nil {
+		return err
+	}
+	if err := yamltext.CheckKeys(root); err != nil {
+		return err
+	}
 	if root.Kind != yaml.MappingNode {
 		return fmt.Errorf(`line %d: want fields of the form "key: value"`, root.Line)
 	}
