@@ -130,12 +130,10 @@ type issuedToken struct {
 // plane is unreachable, it returns a stand-in token, or else the old token, which the broker accepts
 // until its grace ends.
 func (c *credential) token(ctx context.Context, rejected string) (issuedToken, error) {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return issuedToken{}, ctx.Err()
+	if err := c.lock(ctx); err != nil {
+		return issuedToken{}, err
 	}
+	defer c.unlock()
 	if c.latest.text == rejected {
 		c.latest = issuedToken{}
 	}
@@ -164,6 +162,34 @@ func (c *credential) token(ctx context.Context, rejected string) (issuedToken, e
 	}
 	return issuedToken{}, c.failure
 }
+
+// clusterToken is like [credential.token], but never returns a stand-in token, which no other broker
+// accepts. The old token of the control plane serves instead, until its grace ends.
+func (c *credential) clusterToken(ctx context.Context) (issuedToken, error) {
+	t, err := c.token(ctx, "")
+	if err != nil || t.standInUntil.IsZero() {
+		return t, err
+	}
+	if err := c.lock(ctx); err != nil {
+		return issuedToken{}, err
+	}
+	defer c.unlock()
+	if c.latest.text == "" {
+		return issuedToken{}, errors.New("the control plane is unreachable, and this broker has no earlier token for the API key")
+	}
+	return c.latest, nil
+}
+
+func (c *credential) lock(ctx context.Context) error {
+	select {
+	case c.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (c *credential) unlock() { <-c.turn }
 
 // renew exchanges the key, unless that has just failed, and records the outcome. If there is a token
 // to fall back on, it waits only briefly.

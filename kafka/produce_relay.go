@@ -73,7 +73,7 @@ func (c *conn) openRelay(ctx context.Context, r *relay) error {
 // a one, so that mode exchanges its key, which needs the control plane.
 func (c *conn) clusterToken(ctx context.Context) (issuedToken, error) {
 	if !c.srv.dev() {
-		return c.user.credential.token(ctx, "")
+		return c.user.credential.clusterToken(ctx)
 	}
 	local := c.srv.cfg.DevToken()
 	return localCredential(c.srv.cfg.ControlPlane, c.srv.cfg.DevKey, local).token(ctx, local)

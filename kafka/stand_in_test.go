@@ -63,3 +63,26 @@ func TestFailedLoginsDoNotThrottleVerifiedKeys(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A relay keeps its token. With a stand-in, it would reach no other broker, even after the outage.
+func TestRelayNeverGetsAStandInToken(t *testing.T) {
+	s := newTokenService(t)
+	keys := &oneKey{VerifiedKey{Life: time.Hour, Outage: true}}
+	s.keys = keys
+	key, err := s.credential(t.Context(), "key", "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &conn{srv: &Server{}, user: &user{credential: key}}
+	if got, err := c.clusterToken(t.Context()); err == nil {
+		t.Errorf("a key that was first used in the outage got the token %q", got.text)
+	}
+	keys.Outage = false
+	if got, err := c.clusterToken(t.Context()); got.text != "1" {
+		t.Errorf("after the outage: got %q (%v), want the control plane's token", got.text, err)
+	}
+	keys.Outage, key.latest.renewAt = true, time.Time{}
+	if got, err := c.clusterToken(t.Context()); got.text != "1" {
+		t.Errorf("in the next outage: got %q (%v), want the token that is due for renewal", got.text, err)
+	}
+}
