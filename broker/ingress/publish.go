@@ -61,11 +61,8 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		}
 		return refused
 	}
-	features, limits := wire.Features(l.conn.features.Load()), l.conn.srv.cfg.Batch
-	if features.Has(wire.FeatureKafkaProducers) {
-		limits = limits.Widened()
-	}
-	b, err := batch.CheckProduced(f.Batch, limits)
+	features := wire.Features(l.conn.features.Load())
+	b, err := batch.CheckProduced(f.Batch, l.conn.srv.cfg.batchLimits(features))
 	if err != nil {
 		return batchError(err)
 	}

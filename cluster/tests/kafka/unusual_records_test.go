@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -148,6 +149,28 @@ func TestUnusualRecordsAreDeliveredByAQueue(t *testing.T) {
 		if left--; left == 0 {
 			break
 		}
+	}
+}
+
+func TestConfiguredLimitsOfKeysAndHeadersApplyToKafkaProducers(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev, func(c *node.Config) {
+		c.Limits.Records.Key, c.Limits.Records.Headers, c.Limits.Records.HeaderBytes = 32, 2, 100
+	})
+	s.createTopic("t", 1)
+	producer, header := s.franz(kgo.DefaultProduceTopic("t")), kgo.RecordHeader{Key: "h", Value: []byte("v")}
+	for name, r := range map[string]*kgo.Record{
+		"limits.key":          {Key: make([]byte, 33)},
+		"limits.headers":      {Headers: []kgo.RecordHeader{header, header, header}},
+		"limits.header_bytes": {Headers: []kgo.RecordHeader{{Key: "h", Value: make([]byte, 101)}}},
+	} {
+		if err := producer.ProduceSync(within(t), r).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+			t.Errorf("a record beyond %s: got %v", name, err)
+		}
+	}
+	must(t, producer.ProduceSync(within(t), &kgo.Record{Key: make([]byte, 32), Headers: []kgo.RecordHeader{header, header}}).FirstErr())
+	if n := len(s.stored("t")); n != 1 {
+		t.Errorf("%d records are stored, want only the one within the limits", n)
 	}
 }
 

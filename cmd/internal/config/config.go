@@ -53,9 +53,9 @@ type Limits struct {
 	Frame                 Size     `yaml:"frame" default:"16MiB" min:"64KiB" max:"16MiB" doc:"Maximum size of a frame body from a client; a larger one closes the connection"`
 	Batch                 Size     `yaml:"batch" default:"8MiB" min:"1KiB" max:"8MiB" doc:"Maximum uncompressed size of a published batch"`
 	Record                Size     `yaml:"record" default:"8MiB" min:"1KiB" max:"8MiB" doc:"Maximum size of a record, including its key, headers and value"`
-	Key                   Size     `yaml:"key" default:"4KiB" min:"16" max:"4KiB" doc:"Maximum size of a record's key"`
-	Headers               int      `yaml:"headers" default:"64" min:"1" max:"65535" doc:"Maximum number of headers per record"`
-	HeaderBytes           Size     `yaml:"header_bytes" default:"16KiB" min:"16" max:"8MiB" doc:"Maximum total size of a record's headers"`
+	Key                   Size     `yaml:"key" default:"4KiB" min:"16" max:"4KiB" doc:"Maximum size of a record's key; the default does not limit Kafka clients"`
+	Headers               int      `yaml:"headers" default:"64" min:"1" max:"65535" doc:"Maximum number of headers per record; the default does not limit Kafka clients"`
+	HeaderBytes           Size     `yaml:"header_bytes" default:"16KiB" min:"16" max:"8MiB" doc:"Maximum total size of a record's headers; the default does not limit Kafka clients"`
 }
 
 // Storage configures the disk space, files and memory used for data.
