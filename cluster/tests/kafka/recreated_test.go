@@ -65,6 +65,23 @@ func TestKcatReadsAllOfATopicThatIsCreatedAgain(t *testing.T) {
 	}
 }
 
+// librdkafka ignores a lower number of partitions unless the topic's id has changed.
+func TestTopicThatReturnsWithFewerPartitionsHasANewID(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 4)
+	c := s.dial()
+	old := c.topicMetadata(10, topicNamed("t"))
+	s.removeTopic("t")
+	s.createTopic("t", 2)
+	for version := int16(10); version <= 12; version++ {
+		got := c.topicMetadata(version, topicNamed("t"))
+		if got.TopicID == old.TopicID || got.TopicID == [16]byte{} || len(got.Partitions) != 2 {
+			t.Errorf("version %d: id %x with %d partitions, after %x", version, got.TopicID, len(got.Partitions), old.TopicID)
+		}
+	}
+}
+
 func TestPositionInADeletedLogIsRefusedOnce(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
