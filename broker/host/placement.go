@@ -18,7 +18,7 @@ type placementState struct {
 
 	search logScan
 	// The numbers of misplaced records that search has seen. They belong to its turn.
-	misplaced, wholeMillis int
+	misplaced, likeKafka int
 }
 
 func newPlacementState(name string) placementState {
@@ -86,10 +86,10 @@ func (s *Shard) HoldsKafkaStrays(ctx context.Context, home func(key []byte) uint
 				continue
 			}
 			p.misplaced++
-			if m.Timestamp%1000 == 0 {
-				p.wholeMillis++
+			if m.LikeKafka() && m.Delay == 0 { // an earlier release marked nothing
+				p.likeKafka++
 			}
 		}
 	})
-	return p.misplaced > 0 && 2*p.wholeMillis >= p.misplaced, err
+	return p.misplaced > 0 && 2*p.likeKafka >= p.misplaced, err
 }

@@ -26,6 +26,15 @@ func placementRules() []mutation {
 			caught: by("broker/shard", "TestPlacementCountsOnceCommittedAndSurvivesCheckpoints"),
 		},
 		{
+			name: "placement-take-a-relocated-expiry-for-a-deletion",
+			why:  "The expiry of an old value would hide the newer one in another shard.",
+			file: "broker/host/newest_records.go",
+			old:  "m.IsRelocatedExpiry() || ",
+			new:  "",
+
+			caught: by(tests, "TestExpiryDoesNotDeleteAnotherShardsValue"),
+		},
+		{
 			name: "placement-ignore-removed-records",
 			why:  "Compacting a tombstone in one shard would revive the value in another.",
 			file: "client/cache_scattered.go",

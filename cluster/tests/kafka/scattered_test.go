@@ -275,6 +275,39 @@ func TestCompactedTombstoneDoesNotReviveAnotherShardsValue(t *testing.T) {
 	}
 }
 
+// An expiry is later than the value that another shard has received meanwhile, but it is no deletion.
+func TestExpiryDoesNotDeleteAnotherShardsValue(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	c, ctx, write := s.connect(), within(t), s.writer("t")
+	caches := s.control.Logs(control.PresetCache)
+	_, err := caches.Create(ctx, "default", "default", control.LogSpec{
+		Name: "t", Shards: new(scatteredShards), Partitioner: new(control.PartitionerMurmur2), SegmentBytes: new(int64(16 << 10)),
+		TTL: new(control.Duration(time.Hour)), TombstoneRetention: new(control.Duration(time.Hour)),
+	})
+	must(t, err)
+	away := (int32(hash.Murmur2Shard([]byte("k"), scatteredShards)) + 1) % scatteredShards
+	write(away, "k", "old")
+	_, err = c.Cache("t").Put(ctx, "k", []byte("new"), client.NoTTL())
+	must(t, err)
+	_, err = caches.Update(ctx, "default", "default", "t", 0, control.LogPatch{TTL: new(control.Duration(time.Millisecond))})
+	must(t, err)
+	await.True(t, "the old value to expire", func() bool { return len(s.stored("t")) == 3 })
+	s.expectValues("t", map[string]string{"k": "new"})
+
+	await.True(t, "compaction to relocate the tombstone", func() bool {
+		write(away, "hot", strings.Repeat("x", 16<<10))
+		offsets, err := c.Offsets(ctx, "t")
+		must(t, err)
+		return offsets[away].Earliest > 0
+	})
+	for range 2 { // the shard no longer knows when the old value was written
+		_, err = c.Cache("t").Get(ctx, "k")
+		expectScattered(t, "get", err)
+		s.node.Restart()
+	}
+}
+
 func TestTrimmedValueDoesNotReviveAnotherShardsValue(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createSharded(control.PresetStream, "orders")
@@ -297,13 +330,15 @@ func TestKeysMisplacedByAnEarlierReleaseAreFound(t *testing.T) {
 		elsewhere += "s"
 	}
 	millis := time.Now().Truncate(time.Millisecond)
-	for name, timestamp := range map[string]time.Time{"kafka": millis, "native": millis.Add(time.Microsecond)} {
+	for name, stray := range map[string]client.Record{
+		"kafka":    {Timestamp: millis},
+		"native":   {Timestamp: millis.Add(time.Microsecond)},
+		"expiring": {Timestamp: millis, TTL: time.Hour},
+	} {
 		s.createSharded(control.PresetStream, name)
 		p := c.Publisher(name)
-		for _, r := range []client.Record{
-			{Key: []byte("k"), Value: []byte("old")},
-			{Key: []byte("k"), Value: []byte("new"), ShardKey: []byte(elsewhere), Timestamp: timestamp},
-		} {
+		stray.Key, stray.Value, stray.ShardKey = []byte("k"), []byte("new"), []byte(elsewhere)
+		for _, r := range []client.Record{{Key: []byte("k"), Value: []byte("old")}, stray} {
 			_, err := p.Publish(ctx, r)
 			must(t, err)
 		}
@@ -311,8 +346,10 @@ func TestKeysMisplacedByAnEarlierReleaseAreFound(t *testing.T) {
 	_, err := c.Cache("kafka").Put(ctx, "k", []byte("lost update"), client.IfVersion(1))
 	expectScattered(t, "condition", err)
 	s.expectValues("kafka", map[string]string{"k": "new"})
-	if _, _, err := c.Cache("native").Add(ctx, "counter", 1); err != nil {
-		t.Errorf("a log with shard keys lost its counters: %v", err)
+	for _, name := range []string{"native", "expiring"} {
+		if _, _, err := c.Cache(name).Add(ctx, "counter", 1); err != nil {
+			t.Errorf("the log %s with shard keys lost its counters: %v", name, err)
+		}
 	}
 }
 
