@@ -26,7 +26,7 @@ func cleanupOf(l *control.Log) shard.Cleanup {
 		return shard.Cleanup{}
 	}
 	return shard.Cleanup{
-		MinLag: l.CompactionLag, MaxLag: l.MaxCompactionLag(), Retention: l.TTL,
+		MinLag: l.CompactionLag, MaxLag: l.MaxCompactionLag(), Retention: l.KafkaRetention(),
 		DeletePolicy: l.HasDeletePolicy(), KafkaTopic: l.IsKafkaTopic(),
 	}
 }

@@ -15,7 +15,9 @@ import (
 // agedTopic returns a Kafka topic whose keys "a" and "b" are past its retention of an hour.
 func agedTopic(t *testing.T) *log {
 	t.Helper()
-	l := cache(t, func(c *shard.Config) { c.Cleanup = shard.Cleanup{Retention: time.Hour, KafkaTopic: true, DeletePolicy: true} })
+	l := cache(t, func(c *shard.Config) {
+		c.Cleanup = shard.Cleanup{Retention: time.Hour, KafkaTopic: true, DeletePolicy: true}
+	})
 	l.produce("a", "old")
 	l.produce("b", "old")
 	l.flush()

@@ -148,6 +148,21 @@ func TestTTLOfANativeCacheExpiresOnlyMarkedRecords(t *testing.T) {
 	})
 }
 
+func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTopic(t)
+		c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=compact" })
+		c.write(20, "unmarked")
+		c.submit(batch.Record{Key: []byte("marked"), Value: []byte("v"), Timestamp: 1000, Delay: batch.DelayKafka})
+		c.retain(time.Minute)
+		pass(10 * time.Minute)
+		c.wantKeys("in a topic that only compacts", 2)
+		c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=delete" })
+		pass(10 * time.Minute)
+		c.wantKeys("with the policy of the stream that it was", 1, "unmarked")
+	})
+}
+
 func TestCompactionKeepsEveryVersionForItsLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTopic(t)

@@ -36,6 +36,12 @@ func cleanupRules() []mutation {
 			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyMarkedRecords"),
 		},
 		{
+			name: "expire-records-of-a-topic-that-only-compacts",
+			why:  "A TTL for native records would delete Kafka's.",
+			file: "broker/host/settings.go", old: "Retention: l.KafkaRetention(),", new: "Retention: l.TTL,",
+			caught: by("broker/stream", "TestTTLOfATopicThatOnlyCompactsExpiresNothing"),
+		},
+		{
 			name: "expire-native-records-of-a-topic",
 			why:  "A native record without a TTL would be taken for one of Kafka's.",
 			file: "broker/shard/mark_native.go", old: "if p.FromKafka {", new: "if true {",

@@ -14,10 +14,21 @@ func (l *Log) IsKafkaTopic() bool {
 	return l.KafkaName != "" || l.kafkaConfig("cleanup.policy") != ""
 }
 
-// HasDeletePolicy reports whether a cleanup policy with "delete" was stored through Kafka. Only that
-// decision makes a cache's TTL the retention of records that are not marked as Kafka's.
+// HasDeletePolicy reports whether the cleanup policy "compact,delete" was stored through Kafka. Only
+// that decision makes a cache's TTL the retention of records that are not marked as Kafka's. A policy
+// without "compact" does not count, because it was stored before the log became a cache.
 func (l *Log) HasDeletePolicy() bool {
-	return strings.Contains(l.kafkaConfig("cleanup.policy"), "delete")
+	policy := l.kafkaConfig("cleanup.policy")
+	return strings.Contains(policy, "compact") && strings.Contains(policy, "delete")
+}
+
+// KafkaRetention returns how long a cache keeps the records of Kafka clients, or zero if there is no
+// limit. That is its TTL, unless the cleanup policy "compact" alone was stored through Kafka.
+func (l *Log) KafkaRetention() time.Duration {
+	if l.TTL == 0 || strings.Contains(l.kafkaConfig("cleanup.policy"), "compact") && !l.HasDeletePolicy() {
+		return 0
+	}
+	return l.TTL
 }
 
 // MaxCompactionLag returns the time after which a replaced record is compacted, however little

@@ -95,7 +95,7 @@ type LogPatch struct {
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m" example:"100ms"`
 	Keep          *string   `json:"keep,omitempty" doc:"Can change only from all, and irreversibly. newest requires max_age and max_bytes to be 0, and deletes superseded records. unsettled deletes records that all groups have settled"`
 	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: 1 to 1000000000; lowering it deletes no keys"`
-	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: 1ms to 3650d, 0s: no expiry; applies to records put from now on" example:"30m"`
+	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: 1ms to 3650d, 0s: no expiry; applies to records put from now on. It is also the retention of the records that Kafka clients have stored, unless their topic only compacts" example:"30m"`
 	MaxAge        *Duration `json:"max_age,omitempty" doc:"0s: no limit; not with keep newest" example:"7d"`
 	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"0: no limit; not with keep newest"`
 	OnFull        *string   `json:"on_full,omitempty" doc:"refuse, or drop-oldest, not with keep newest"`

@@ -93,3 +93,39 @@ func TestNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 		t.Error("a native replay lacks the tombstone")
 	}
 }
+
+func TestNativeTTLLeavesKafkasRecordsInACompactedTopic(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "cleanup.policy", "compact")
+	ctx, c := within(t), s.dial()
+	expectOffset(t, "before the TTL", c.produce("t", keyedBatch("before")), 0)
+	patch := control.LogPatch{TTL: new(control.Duration(time.Millisecond))}
+	_, err := s.control.Logs(control.PresetCache).Update(ctx, control.DefaultTenant, control.DefaultNamespace, "t", 0, patch)
+	must(t, err)
+	expectCode(t, "an unrelated change", c.alter("t", "preallocate", "true"), nil) // it waits for the broker's catalog
+	c.expectOverrides("t", "cleanup.policy=compact preallocate=true")
+	expectCode(t, "after the TTL", c.produce("t", keyedBatch("after")).ErrorCode, nil)
+	cache := s.connect().Cache("t")
+	_, err = cache.Put(ctx, "native", []byte("v"))
+	must(t, err)
+	awaitExpiry(t, cache, "native")
+	s.expectValues("t", map[string]string{"before": "v", "after": "v"})
+}
+
+func TestMinimumCompactionLagKeepsEveryVersion(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("lagged", 1, "cleanup.policy", "compact", "segment.bytes", "16384", "min.compaction.lag.ms", "86400000")
+	s.createTopic("plain", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
+	lagged, plain, c, versions := s.writer("lagged"), s.writer("plain"), s.dial(), 0
+	await.True(t, "compaction of the topic without a lag", func() bool {
+		lagged(0, "k", strings.Repeat("x", 4<<10))
+		plain(0, "k", strings.Repeat("x", 4<<10))
+		versions++
+		return c.listOffset("plain", -2) > 20
+	})
+	if n := len(s.stored("lagged")); n != versions {
+		t.Errorf("%d of %d versions remain", n, versions)
+	}
+}

@@ -87,7 +87,9 @@ func (t *Table) update(l *control.Log, next Overrides) {
 	before, after := t.fieldsFor(old), t.fieldsFor(next)
 	edited := func(name string) bool { return old[name] != next[name] || old.policy() != next.policy() }
 	change(&l.MaxAge, edited(retentionMillis), before.maxAge, after.maxAge)
-	change(&l.TTL, edited(retentionMillis), before.ttl, after.ttl)
+	if old.policy().Delete || next.policy().Delete { // otherwise the TTL is only for native records
+		change(&l.TTL, edited(retentionMillis), before.ttl, after.ttl)
+	}
 	change(&l.SegmentAge, edited(segmentMillis), before.segmentAge, after.segmentAge)
 	change(&l.TombstoneRetention, edited(tombstoneMillis), before.tombstones, after.tombstones)
 	change(&l.CompactionLag, edited(minCompactionLag), before.compactionLag, after.compactionLag)
@@ -115,7 +117,7 @@ func (t *Table) reconcile(o Overrides, l *control.Log) {
 		set(cleanupPolicy, text, text == "delete")
 	}
 	f := t.fieldsFor(o)
-	if age := max(l.MaxAge, l.TTL); age != max(f.maxAge, f.ttl) {
+	if age := max(l.MaxAge, l.KafkaRetention()); age != max(f.maxAge, f.ttl) {
 		set(retentionMillis, formatLimit(ceilMillis(age)), age == t.broker.Retention)
 	}
 	if l.SegmentBytes != f.segmentBytes {

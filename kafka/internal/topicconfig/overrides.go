@@ -151,9 +151,10 @@ func (t *Table) Apply(l control.Log, w Wanted) (control.Log, *errcode.Error) {
 		return l, invalid("%s=%s is above %s=%s", minCompactionLag, o[minCompactionLag], maxCompactionLag, most)
 	}
 	// A stored policy makes the broker apply the log's TTL to records that have none. A request must
-	// ask for that: in a native cache, such records are meant to stay.
-	_, stored := storedPolicy(&l)
-	t.store(&l, o, policy.Compact && (stored || w.setsRetention))
+	// ask for that: in a native cache, such records are meant to stay. A policy from before the log was
+	// a cache is no such request.
+	stored, _ := storedPolicy(&l)
+	t.store(&l, o, policy.Compact && (parsePolicy(stored).Compact || w.setsRetention))
 	return l, nil
 }
 

@@ -35,7 +35,7 @@ func storedPolicy(l *control.Log) (text string, stored bool) {
 // policyText returns the stored policy, unless the log's settings contradict it.
 func policyText(l *control.Log) string {
 	compacts := l.Keep == control.KeepNewest
-	deletes := l.TTL > 0 || l.MaxAge > 0 || l.MaxBytes > 0
+	deletes := l.KafkaRetention() > 0 || l.MaxAge > 0 || l.MaxBytes > 0
 	text, stored := storedPolicy(l)
 	switch p := parsePolicy(text); {
 	case stored && p.Compact == compacts && (p.Delete || !deletes):

@@ -160,3 +160,43 @@ func TestProduceRulesFallBackOnTheTimestampDifference(t *testing.T) {
 		t.Errorf("got %+v with %v allocations, want %+v", rules, allocations, want)
 	}
 }
+
+// An operator sets the TTL for native publishers. Neither that nor a later edit may start to delete.
+func TestNativeTTLGivesNoTopicADeletePolicy(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20})
+	for _, tc := range []struct{ stored, policy, retention string }{
+		{"cleanup.policy=compact", "compact", "-1"},
+		{"cleanup.policy=compact;retention.ms=5000", "compact", "5000"},
+		// The log was a stream. It is now like a native cache, whose TTL applies to later records.
+		{"cleanup.policy=delete", "compact,delete", "3600000"},
+	} {
+		l := newLog(t, control.PresetCache, control.LogSpec{TTL: new(control.Duration(time.Hour)), KafkaConfigs: &tc.stored})
+		for range 2 {
+			described := map[string]string{}
+			for _, c := range table.Describe(&l) {
+				described[c.Name] = *c.Value
+			}
+			if l.HasDeletePolicy() || l.TTL != time.Hour || described[cleanupPolicy] != tc.policy || described[retentionMillis] != tc.retention {
+				t.Errorf("%s: stored %q with TTL %v, described as %s with retention %s",
+					tc.stored, l.KafkaConfigs, l.TTL, described[cleanupPolicy], described[retentionMillis])
+			}
+			l, _ = set(table, l, "preallocate", "true")
+		}
+	}
+}
+
+func TestRetentionOfACompactedTopicReplacesANativeTTLOnlyWithADeletePolicy(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20})
+	l := newLog(t, control.PresetCache, control.LogSpec{TTL: new(control.Duration(time.Second)), KafkaConfigs: new("cleanup.policy=compact")})
+	if next, _ := set(table, l, cleanupPolicy, "compact,delete"); next.TTL != 0 || !next.HasDeletePolicy() {
+		t.Errorf("without a retention: stored %q with TTL %v", next.KafkaConfigs, next.TTL)
+	}
+	l, _ = set(table, l, retentionMillis, "60000")
+	if l.TTL != time.Second || l.HasDeletePolicy() {
+		t.Errorf("with a retention: stored %q with TTL %v", l.KafkaConfigs, l.TTL)
+	}
+	l, _ = set(table, l, cleanupPolicy, "compact,delete")
+	if l.TTL != time.Minute || !l.HasDeletePolicy() {
+		t.Errorf("with both: stored %q with TTL %v", l.KafkaConfigs, l.TTL)
+	}
+}
