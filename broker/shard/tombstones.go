@@ -95,3 +95,19 @@ func (c *compactor) planTombstones(at int64, head *ReclaimHead) {
 		head.expiredUntil = at - age.Microseconds()
 	}
 }
+
+// dropReplacedTombstones removes each tombstone whose key has a newer one among the records. The key
+// index cannot tell them apart, because it has no entry for a deleted key.
+func dropReplacedTombstones(records []batch.Carried) []batch.Carried {
+	newest := map[string]uint64{}
+	for i := range records {
+		r := &records[i]
+		// An expiry replaces nothing, because Kafka consumers do not receive it.
+		if r.Value == nil && r.Delay != batch.DelayExpired {
+			newest[string(r.Key)] = max(newest[string(r.Key)], r.Offset)
+		}
+	}
+	return slices.DeleteFunc(records, func(r batch.Carried) bool {
+		return r.Value == nil && r.Offset < newest[string(r.Key)]
+	})
+}
