@@ -43,10 +43,10 @@ func (s *Server) leaderEpoch(t topic, partition int32) int32 {
 	return s.scale(t).Of(t.routes[partition].Generation)
 }
 
-// committedEpoch returns the leader epoch to report with a committed offset. It drops one that cannot
-// be the partition's: clients would ignore every leader below it, or rewind to the start.
+// committedEpoch returns the leader epoch to report with a committed offset. It drops one above the
+// partition's, because clients would ignore every leader below it.
 func (s *Server) committedEpoch(t topic, partition, stored int32) int32 {
-	if partition < 0 || int(partition) >= len(t.routes) || stored < epoch.Min || stored > s.leaderEpoch(t, partition) {
+	if partition < 0 || int(partition) >= len(t.routes) || stored > s.leaderEpoch(t, partition) {
 		return epoch.None
 	}
 	return stored
@@ -75,6 +75,10 @@ func compareEpochs(believed, current int32) int16 {
 	}
 	return errcode.UnknownLeaderEpoch
 }
+
+// isForeign reports whether an epoch is a client's default value or comes from another system, as
+// with offsets that were copied from Kafka.
+func isForeign(e int32) bool { return e >= 0 && e < epoch.Min }
 
 // offsetForLeaderEpoch tells a consumer where the epoch of its position ended. If the position is
 // beyond that, the log has been truncated or replaced.
@@ -113,7 +117,7 @@ func (c *conn) epochEnd(ctx context.Context, t topic, lookup *errcode.Error, par
 		out.ErrorCode = mismatch
 	case !h.EndsWith(bounds.Generation):
 		out.ErrorCode = errcode.NotLeaderOrFollower
-	case h.Current() == epoch.None || part.LeaderEpoch == 0:
+	case h.Current() == epoch.None || isForeign(part.LeaderEpoch):
 		// The position cannot be judged, and -1 would make the client abandon it.
 		out.LeaderEpoch, out.EndOffset = part.LeaderEpoch, int64(bounds.Latest)
 	default:

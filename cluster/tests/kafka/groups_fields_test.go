@@ -73,7 +73,7 @@ func TestRestartedStaticLeaderSkipsTheAssignment(t *testing.T) {
 func TestCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
-	s.createTopic("t", 1)
+	s.createTopic("t", partitions)
 	g, c := s.group("g"), s.dialCoordinator()
 	fetch := func(version int16) kmsg.OffsetFetchResponseTopicPartition {
 		r := g.fetchRequest("t")
@@ -104,6 +104,14 @@ func TestCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
 	epoch += 1000 // a client that believed it would ignore the real leader
 	if expectCode(t, "commit", commit(8), nil); fetch(7).LeaderEpoch != -1 {
 		t.Errorf("after a commit with a future epoch: %+v", fetch(7))
+	}
+	epoch = 2 // as in offsets that were copied from Kafka
+	if expectCode(t, "commit", commit(8), nil); fetch(7).LeaderEpoch != epoch {
+		t.Errorf("after a commit with another system's epoch: %+v", fetch(7))
+	}
+	s.fill("t", 0, 10*partitions)
+	if end := c.epochEnd(epoch, -1); end.LeaderEpoch != epoch || end.EndOffset != 10 {
+		t.Errorf("a consumer that checks that epoch sees a truncation: %+v", end)
 	}
 	expectCode(t, "commit to ZooKeeper", commit(0), kerr.UnsupportedVersion)
 	expectCode(t, "fetch from ZooKeeper", fetch(0).ErrorCode, kerr.UnsupportedVersion)
