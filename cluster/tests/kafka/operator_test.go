@@ -289,6 +289,9 @@ func TestKafkaGroupCommandsWorkWhileABrokerIsDown(t *testing.T) {
 			return strings.HasSuffix(last, want)
 		})
 	}
+	for partition := int32(1); partition < partitions; partition++ { // or the lag is a lower bound
+		expectCode(t, "commit", g.commit("t", partition, 10), nil)
+	}
 	expect("list", "g empty 0 10")
 	c.Kill(c.Leader("single", 0))
 	expect("list", "g empty 0 >=10")
