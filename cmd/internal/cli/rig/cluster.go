@@ -101,14 +101,17 @@ func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run
 
 func (c *localCluster) upCommand() *cobra.Command {
 	var cfg local.Config
-	var kafkaDev bool
+	var kafkaDev, kafkaTLS bool
 	var cmd *cobra.Command
 	cmd = c.command("up", "Start a cluster in the background and wait until it is ready", cobra.NoArgs,
 		func(ctx context.Context, _ string, _ []string) error {
-			if kafkaDev {
+			switch {
+			case kafkaDev:
 				cfg.Kafka = local.KafkaDev
-			} else if cmd.Flag("kafka-port").Changed {
-				c.Warn("--kafka-port has no effect without --kafka-dev")
+			case kafkaTLS:
+				cfg.Kafka = local.KafkaTLS
+			case cmd.Flag("kafka-port").Changed:
+				c.Warn("--kafka-port has no effect without --kafka-dev or --kafka-tls")
 			}
 			return c.up(ctx, cfg)
 		},
@@ -125,7 +128,9 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
 	flags.BoolVar(&kafkaDev, "kafka-dev", false, "serve Kafka clients on loopback without TLS or login, and create topics on use")
-	flags.IntVar(&cfg.KafkaPort, "kafka-port", 9092, "with --kafka-dev, the port of b1; b2 takes the next, and so on. 0 takes free ports")
+	flags.BoolVar(&kafkaTLS, "kafka-tls", false, "serve Kafka clients on loopback with TLS and API keys, as in production")
+	cmd.MarkFlagsMutuallyExclusive("kafka-dev", "kafka-tls")
+	flags.IntVar(&cfg.KafkaPort, "kafka-port", 9092, "with --kafka-dev or --kafka-tls, the port of b1; b2 takes the next, and so on. 0 takes free ports")
 	command.Complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }

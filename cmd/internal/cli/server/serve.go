@@ -207,7 +207,7 @@ func startFailure(err error, data string) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.EADDRINUSE):
-		return refuse("stop the process that uses the port, or choose other ports with --listen and --http")
+		return refuse("stop the process that uses the port, or choose other ports with --listen, --http or kafka.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
 	case errors.Is(err, node.ErrRejected):
