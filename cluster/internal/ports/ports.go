@@ -10,8 +10,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
+	"syscall"
 )
 
 const (
@@ -75,6 +77,12 @@ func (a *allocator) reserve(port int) bool {
 func Address(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 func isFree(port int) bool {
+	// A child that is forked meanwhile would hold the sockets until its exec, and the server could not
+	// bind the port. On other systems, package net takes this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: loopback, Port: port})
 	if err != nil || udp.Close() != nil {
 		return false
