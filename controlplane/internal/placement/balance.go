@@ -11,13 +11,13 @@ import (
 	"margay.dev/wire/control"
 )
 
-// balancer spreads the healthy shards over racks, then evens out copies, then the leaders of each
-// log, and then all leaders.
+// balancer spreads the healthy shards over racks, and then evens out, in this order: the copies of
+// each log, all copies, the leaders of each log, and all leaders.
 //
 // It cannot oscillate. No move makes a shard's racks less even. Within a plan, a broker either gives
-// or takes, and only across a difference of at least two. Every such move therefore lowers the sum of
-// the squared loads, whichever of the other planned moves take place. Evening out all leaders never
-// makes a log's leaders less even.
+// or takes the load that is being evened out, and only across a difference of at least two. Every such
+// move therefore lowers the sum of the squared loads, whichever of the other planned moves take place.
+// Evening out all copies or all leaders never makes those of a log less even.
 type balancer struct {
 	*planner
 	peers    []*peer
@@ -38,6 +38,7 @@ type peer struct {
 	*broker
 	led, followed []*shard // its shards that may move
 	gave, took    bool
+	held          int // copies of the log that is being spread
 }
 
 func (p *planner) rebalance() {
@@ -62,7 +63,9 @@ func (p *planner) rebalance() {
 	repairs := len(p.Pending)
 	movable, changing := b.collect()
 	b.spreadRacks(movable)
-	b.level(func(n *peer) int { return n.copies }, b.shedCopy)
+	if !b.spreadCopies(movable) { // or the totals would count moves that may not take place
+		b.level(allCopies, func(from *peer) *peer { return b.shedCopy(from, allCopies) })
+	}
 	idle := func() bool { return !changing && len(p.Start) == 0 && len(p.Pending) == repairs }
 	if idle() {
 		b.spreadLogs(movable)
@@ -85,16 +88,68 @@ func (b *balancer) collect() (movable []*shard, changing bool) {
 			changing = true
 		case !s.planned && !s.Exempt:
 			movable = append(movable, s)
-			for _, m := range s.target {
-				if n := b.peerOf[m]; n != nil && m == s.leader {
-					n.led = append(n.led, s)
-				} else if n != nil {
-					n.followed = append(n.followed, s)
-				}
-			}
+			b.offer(s)
 		}
 	}
 	return movable, changing
+}
+
+// offer lets the brokers that hold a shard give it up.
+func (b *balancer) offer(s *shard) {
+	for _, m := range s.target {
+		if n := b.peerOf[m]; n != nil && m == s.leader {
+			n.led = append(n.led, s)
+		} else if n != nil {
+			n.followed = append(n.followed, s)
+		}
+	}
+}
+
+// byLog groups shards by their log, in order of first appearance.
+func byLog(shards []*shard) (logs [][]*shard) {
+	index := map[batch.LogID]int{}
+	for _, s := range shards {
+		i, known := index[s.Log]
+		if !known {
+			i, index[s.Log], logs = len(logs), len(logs), append(logs, nil)
+		}
+		logs[i] = append(logs[i], s)
+	}
+	return logs
+}
+
+// spreadCopies evens out the copies of each log by itself, since one log may hold most of the data.
+// It reports whether it has proposed a move.
+func (b *balancer) spreadCopies(movable []*shard) bool {
+	before := len(b.Start) + len(b.Pending)
+	for _, shards := range byLog(movable) {
+		held := b.logCopies(shards[0].Log)
+		crowded := func(s *shard) bool {
+			return slices.ContainsFunc(s.target, func(n *broker) bool { return held[n] > 1 })
+		}
+		if !slices.ContainsFunc(shards, crowded) { // saves a pass over all brokers for each small log
+			continue
+		}
+		part := &balancer{planner: b.planner, peerOf: map[*broker]*peer{}, waiting: b.waiting, maxLeads: b.maxLeads}
+		for _, n := range b.peers {
+			part.peerOf[n.broker] = &peer{broker: n.broker, held: held[n.broker]}
+			part.peers = append(part.peers, part.peerOf[n.broker])
+		}
+		// Among equals, the fullest broker gives first.
+		slices.SortStableFunc(part.peers, func(x, y *peer) int { return y.copies - x.copies })
+		for _, s := range shards {
+			part.offer(s)
+		}
+		load := func(n *peer) int { return n.held }
+		part.level(load, func(from *peer) *peer {
+			to := part.shedCopy(from, load)
+			if to != nil {
+				from.held, to.held = from.held-1, to.held+1
+			}
+			return to
+		})
+	}
+	return len(b.Start)+len(b.Pending) > before
 }
 
 // spreadRacks moves a copy out of a rack that has two more of a shard's copies than another.
@@ -114,16 +169,20 @@ func (b *balancer) spreadRacks(shards []*shard) {
 		if crowd < 2 || !slices.ContainsFunc(racks, better) {
 			continue
 		}
-		if to := b.emptiest(func(n *peer) bool { return better(n.rack) && !slices.Contains(s.target, n.broker) }); to != nil {
+		if to := b.emptiest(allCopies, func(n *peer) bool { return better(n.rack) && !slices.Contains(s.target, n.broker) }); to != nil {
 			b.moveCopy(s, from, to.broker)
 		}
 	}
 }
 
-func (b *balancer) emptiest(allowed func(*peer) bool) (best *peer) {
+// emptiest returns the allowed broker with the lowest load, or nil. Ties go to the one with the fewest
+// copies.
+func (b *balancer) emptiest(load func(*peer) int, allowed func(*peer) bool) (best *peer) {
+	var least int
 	for _, n := range b.peers {
-		if (best == nil || n.copies < best.copies) && allowed(n) {
-			best = n
+		l := load(n)
+		if (best == nil || l < least || l == least && n.copies < best.copies) && allowed(n) {
+			best, least = n, l
 		}
 	}
 	return best
@@ -157,12 +216,15 @@ func skipPlanned(shards []*shard) []*shard {
 	return shards
 }
 
-func (b *balancer) shedCopy(from *peer) *peer {
+func allCopies(n *peer) int { return n.copies }
+
+// shedCopy moves a copy to a broker whose load is lower by two or more, and which holds less of its log.
+func (b *balancer) shedCopy(from *peer, load func(*peer) int) *peer {
 	var tried []*peer
 	closed := make([]bool, b.racks) // racks that none of the shards may enter
 	for len(from.led)+len(from.followed) > 0 {
-		to := b.emptiest(func(n *peer) bool {
-			return n.copies+2 <= from.copies && !n.gave && !closed[n.rack] && !slices.Contains(tried, n)
+		to := b.emptiest(load, func(n *peer) bool {
+			return load(n)+2 <= load(from) && !n.gave && !closed[n.rack] && !slices.Contains(tried, n)
 		})
 		if to == nil {
 			break
@@ -173,7 +235,8 @@ func (b *balancer) shedCopy(from *peer) *peer {
 				return false
 			}
 			closed[to.rack] = false
-			return !slices.Contains(s.target, to.broker)
+			held := b.logCopies(s.Log)
+			return !slices.Contains(s.target, to.broker) && held[to.broker] < held[from.broker]
 		}
 		// A leader's copy takes the leadership along, which can save a second move.
 		lists := [][]*shard{from.followed, from.led}
@@ -206,14 +269,8 @@ func (b *balancer) spreadLogs(movable []*shard) {
 	for _, s := range b.shards {
 		b.logLeads[logLeader{s.Log, cmp.Or(b.nextLeader(s), s.leader)}]++
 	}
-	byLog := map[batch.LogID][]*shard{}
-	for _, s := range movable {
-		byLog[s.Log] = append(byLog[s.Log], s)
-	}
-	for _, first := range movable {
-		if shards := byLog[first.Log]; len(shards) > 0 && shards[0] == first {
-			b.within(shards).levelLeads(func(n *peer) int { return b.logLeads[logLeader{first.Log, n.broker}] })
-		}
+	for _, shards := range byLog(movable) {
+		b.within(shards).levelLeads(func(n *peer) int { return b.logLeads[logLeader{shards[0].Log, n.broker}] })
 	}
 }
 

@@ -23,19 +23,20 @@ type Node struct {
 
 type candidate struct {
 	Node
-	seed     uint64 // hash of the log and the node
-	score    uint64 // rendezvous score for the current shard
-	logLeads int    // shards of this log that the node leads
-	inRack   int    // members of the current shard in the node's rack
-	chosen   bool   // the node is a member of the current shard
+	seed      uint64 // hash of the log and the node
+	score     uint64 // rendezvous score for the current shard
+	logLeads  int    // shards of this log that the node leads
+	logCopies int    // shards of this log that it holds, including all that it leads
+	inRack    int    // members of the current shard in the node's rack
+	chosen    bool   // the node is a member of the current shard
 }
 
 // Place returns the replica set of each shard, with the leader first. There must be at least as
 // many nodes as replicas.
 //
 // Among healthy nodes, the numbers of the log's leaders differ by at most one, and each set spans
-// as many racks as possible. Within those rules, followers avoid nodes that hold a tenth more copies
-// than the average.
+// as many racks as possible. Within those rules, followers go to the nodes with the fewest copies of
+// the log, and then avoid those that hold a tenth more copies than the average.
 func Place(nodes []Node, log batch.LogID, shards, replicas int) [][]string {
 	all := make([]*candidate, len(nodes))
 	copies := 0
@@ -46,23 +47,35 @@ func Place(nodes []Node, log batch.LogID, shards, replicas int) [][]string {
 		copies += n.Copies
 	}
 	sets := make([][]string, shards)
-	for shard := range sets {
-		for _, c := range all {
-			c.score, c.inRack, c.chosen = mix(c.seed+uint64(shard)), 0, false
-		}
-		copies += replicas
-		bound := copies * 11 / (10 * len(all))
+	// All leaders come first, so that the followers can even out the copies around them.
+	leaders := make([]*candidate, shards)
+	for shard := range leaders {
+		startShard(all, shard)
 		leader := slices.MinFunc(all, asLeader)
 		leader.logLeads++
+		leader.logCopies++
 		leader.Leads++
+		leaders[shard] = leader
+	}
+	for shard, leader := range leaders {
+		startShard(all, shard)
+		copies += replicas
+		bound := copies * 11 / (10 * len(all))
 		set := []string{choose(all, leader)}
 		for len(set) < replicas {
 			next := slices.MinFunc(all, func(a, b *candidate) int { return asFollower(a, b, bound) })
+			next.logCopies++
 			set = append(set, choose(all, next))
 		}
 		sets[shard] = set
 	}
 	return sets
+}
+
+func startShard(all []*candidate, shard int) {
+	for _, c := range all {
+		c.score, c.inRack, c.chosen = mix(c.seed+uint64(shard)), 0, false
+	}
 }
 
 func choose(all []*candidate, member *candidate) string {
@@ -82,7 +95,7 @@ func asLeader(a, b *candidate) int {
 
 func asFollower(a, b *candidate, bound int) int {
 	overload := max(a.Copies, bound) - max(b.Copies, bound)
-	return cmp.Or(a.tier()-b.tier(), a.inRack-b.inRack, overload, cmp.Compare(b.score, a.score))
+	return cmp.Or(a.tier()-b.tier(), a.inRack-b.inRack, a.logCopies-b.logCopies, overload, cmp.Compare(b.score, a.score))
 }
 
 func (c *candidate) tier() int {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -103,6 +104,25 @@ type planner struct {
 	racks   int
 	shards  []*shard
 	running int // moves that can make progress
+
+	copiesByLog map[batch.LogID]map[*broker]int // see [planner.logCopies]
+}
+
+// logCopies returns a log's copies on each broker, once all running and planned moves have ended. It
+// counts them on first use, because most plans have nothing to do.
+func (p *planner) logCopies(log batch.LogID) map[*broker]int {
+	if p.copiesByLog == nil {
+		p.copiesByLog = map[batch.LogID]map[*broker]int{}
+		for _, s := range p.shards {
+			if p.copiesByLog[s.Log] == nil {
+				p.copiesByLog[s.Log] = map[*broker]int{}
+			}
+			for _, b := range s.target {
+				p.copiesByLog[s.Log][b]++
+			}
+		}
+	}
+	return p.copiesByLog[log]
 }
 
 type broker struct {
@@ -266,6 +286,13 @@ func (p *planner) occupy(parties []*broker) {
 func (p *planner) propose(s *shard, to []*broker, leader *broker, reason, waiting string) {
 	addCopies(s.target, -1)
 	addCopies(to, 1)
+	held := p.logCopies(s.Log)
+	for _, b := range s.target {
+		held[b]--
+	}
+	for _, b := range to {
+		held[b]++
+	}
 	g := Goal{Shard: s.Assignment, Reason: reason}
 	if leader != nil {
 		cmp.Or(p.nextLeader(s), s.leader).leads--

@@ -100,28 +100,32 @@ func (p *planner) choose(s *shard) (to []*broker) {
 		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && (!b.Unfit || b.WrongClock)
 	})
 	fill(s.intact, mayKeep)
-	to = p.extend(to, s.Replicas, (*broker).usable)
-	to = p.extend(to, s.Replicas, (*broker).canHold)
+	to = p.extend(s, to, (*broker).usable)
+	to = p.extend(s, to, (*broker).canHold)
 	// Without enough good brokers, a copy that should leave is better than none, and so is a copy
 	// on an unfit broker.
 	fill(s.intact, func(b *broker) bool { return slices.Contains(s.target, b) })
 	fill(s.intact, func(*broker) bool { return true })
 	fill(s.target, mayReceive)
-	return p.extend(to, s.Replicas, func(b *broker) bool { return b.Up && !b.Draining })
+	return p.extend(s, to, func(b *broker) bool { return b.Up && !b.Draining })
 }
 
-// extend grows a set towards size, with the emptiest allowed brokers of its least used racks.
-func (p *planner) extend(set []*broker, size int, allowed func(*broker) bool) []*broker {
-	for len(set) < size {
+// extend grows a shard's set with allowed brokers of its least used racks. It prefers those with the
+// fewest copies of the log, and then the emptiest.
+func (p *planner) extend(s *shard, set []*broker, allowed func(*broker) bool) []*broker {
+	held := p.logCopies(s.Log)
+	for len(set) < s.Replicas {
 		used := make([]int, p.racks)
 		for _, b := range set {
 			used[b.rack]++
 		}
 		var best *broker
+		var bestHeld int
 		for _, b := range p.brokers {
-			better := best == nil || used[b.rack] < used[best.rack] || used[b.rack] == used[best.rack] && b.copies < best.copies
+			n := held[b]
+			better := best == nil || cmp.Or(used[b.rack]-used[best.rack], n-bestHeld, b.copies-best.copies) < 0
 			if better && allowed(b) && !slices.Contains(set, b) {
-				best = b
+				best, bestHeld = b, n
 			}
 		}
 		if best == nil {
