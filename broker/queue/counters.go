@@ -14,6 +14,7 @@ import (
 )
 
 // keepCounters is how long a broker exports a group's counters after it last led a shard of the group.
+// They end sooner if it learns that the group was deleted.
 const keepCounters = time.Hour
 
 // groupCounters adds up what happened to each group while this broker led its shards. The counters
@@ -40,17 +41,19 @@ type shardGroup struct {
 type series struct {
 	values []uint64 // by kind
 	ledAt  time.Time
+	log    batch.LogID // tells a log from an earlier one of the same name
 }
 
 // update adds the changes since the last call, and returns all counters.
 func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *router.Map, now time.Time) (all []prometheus.Metric) {
-	c.seriesOf(groupKey{}).ledAt = now // always exported, so that the metric names exist without groups
+	c.dropDeleted(shards, table)
+	c.seriesOf(groupKey{}, batch.LogID{}).ledAt = now // always exported, so that the metric names exist without groups
 	seen := make(map[shardGroup]batch.GroupTotals, len(c.seen))
 	for shard, groups := range shards {
 		l, ok := table.ByID(router.LogID(shard.Ref.Log))
 		for i := 0; ok && i < len(groups); i++ {
 			g := &groups[i]
-			s, before := c.seriesOf(groupKey{l.Name, g.Name}), c.seen[shardGroup{shard, g.ID}]
+			s, before := c.seriesOf(groupKey{l.Name, g.Name}, shard.Ref.Log), c.seen[shardGroup{shard, g.ID}]
 			for j, k := range c.kinds {
 				s.values[j] += k.of(&g.Recent) - min(k.of(&before), k.of(&g.Recent))
 			}
@@ -67,7 +70,26 @@ func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *route
 	return all
 }
 
-func (c *groupCounters) seriesOf(key groupKey) *series {
+// dropDeleted removes the series of deleted logs, and of groups that are in none of their log's
+// shards here. A broker that leads no shard of a log cannot know its groups, and keeps their series.
+func (c *groupCounters) dropDeleted(shards map[*host.Shard][]groupStats, table *router.Map) {
+	led := map[batch.LogID]map[string]bool{}
+	for shard, groups := range shards {
+		if led[shard.Ref.Log] == nil {
+			led[shard.Ref.Log] = map[string]bool{}
+		}
+		for i := range groups {
+			led[shard.Ref.Log][groups[i].Name] = true
+		}
+	}
+	maps.DeleteFunc(c.series, func(key groupKey, s *series) bool {
+		_, exists := table.ByID(router.LogID(s.log))
+		groups, leads := led[s.log]
+		return key != groupKey{} && (!exists || leads && !groups[key.group])
+	})
+}
+
+func (c *groupCounters) seriesOf(key groupKey, log batch.LogID) *series {
 	if c.series == nil {
 		c.series = map[groupKey]*series{}
 	}
@@ -75,7 +97,7 @@ func (c *groupCounters) seriesOf(key groupKey) *series {
 		if len(c.series) > namedGroups {
 			return c.series[groupKey{}]
 		}
-		c.series[key] = &series{values: make([]uint64, len(c.kinds))}
+		c.series[key] = &series{values: make([]uint64, len(c.kinds)), log: log}
 	}
 	return c.series[key]
 }

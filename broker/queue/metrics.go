@@ -138,17 +138,19 @@ func (m *GroupMetrics) each(to chan<- prometheus.Metric, s *groupStats, now int6
 	}
 }
 
-// ask queries all shards that have groups and returns their latest values.
+// ask returns the latest values of the shards, and an empty list for those without groups.
 func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeWithin)
 	defer cancel()
 	var (
 		wg   sync.WaitGroup
 		open = map[*host.Shard]bool{}
+		out  = map[*host.Shard][]groupStats{}
 		slot = make(chan struct{}, scrapeAtOnce)
 	)
 	for _, s := range m.shards() {
 		if s.View().Groups == 0 {
+			out[s] = nil
 			continue
 		}
 		open[s] = true
@@ -165,7 +167,6 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	wg.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	out := map[*host.Shard][]groupStats{}
 	for s, list := range m.latest {
 		if open[s] {
 			out[s] = list

@@ -172,7 +172,7 @@ broker gives up to 1000 logs, groups or cursors their own series. The rest share
 
 | Metrics | Have their own series |
 | --- | --- |
-| Groups | The first, ordered by log and group name |
+| Groups | Gauges: the first, ordered by log and group name. Counters: the first seen, until they are deleted, or for an hour after the broker last led one of their shards |
 | Sizes of logs, and lag of cursors | The largest |
 | Use of quotas | The largest; the rest are omitted |
 | Traffic of logs | The first to have had traffic, until they are deleted |
