@@ -7,13 +7,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
@@ -58,7 +58,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 
 // savedKey returns the key that c names, and whether file holds it.
 func savedKey(ctx context.Context, c tenantCall, file string) (control.APIKey, bool) {
-	text, _ := os.ReadFile(file) // an unreadable file holds no key
+	text, _ := arg.ReadText(file) // an unreadable file holds no key
 	id, ok := identity.KeyID(strings.TrimSpace(string(text)))
 	if !ok {
 		return control.APIKey{}, false

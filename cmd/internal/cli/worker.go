@@ -17,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/work"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -49,7 +50,8 @@ func (w *worker) run(ctx context.Context) error {
 		case <-over:
 		}
 	})
-	err := w.g.Handle(handling, w.f.concurrency, func(ctx context.Context, m *client.Message) error {
+	// Each handler is a goroutine, and with --count the client has not checked their number.
+	err := w.g.Handle(handling, min(w.f.concurrency, wire.MaxInFlight), func(ctx context.Context, m *client.Message) error {
 		return w.one(ctx, m, enough)
 	})
 	ordered := taking.Err() != nil

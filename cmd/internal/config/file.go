@@ -98,6 +98,11 @@ func (l *loader) group(name string, at *yaml.Node, path string, parts []*part) {
 		case p.field == nil:
 			l.group(name, value, here, p.group)
 		case value.Kind == yaml.SequenceNode && p.field.value.Kind() == reflect.Slice:
+			budget := yamltext.Budget{Nodes: maxFile, Bytes: maxFile}
+			if err := budget.Spend(value); err != nil {
+				fail(value, here, err.Error())
+				continue
+			}
 			var items []string
 			if value.Decode(&items) != nil {
 				fail(value, here, "want a list of single values")

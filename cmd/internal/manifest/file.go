@@ -97,9 +97,10 @@ func (f File) Logs() iter.Seq[PlacedLog] {
 // checkGroups validates the groups, so that an invalid file changes nothing.
 func (f File) checkGroups() error {
 	for l := range f.Logs() {
-		for i, g := range l.Groups {
+		seen := map[string]bool{}
+		for _, g := range l.Groups {
 			err := g.check()
-			if slices.ContainsFunc(l.Groups[:i], func(other Group) bool { return other.Name == g.Name }) {
+			if seen[g.Name] {
 				err = errors.New("it appears twice")
 			} else if l.Storage != nil && *l.Storage == control.StorageMemory {
 				err = errors.New("a log in memory cannot have groups")
@@ -107,6 +108,7 @@ func (f File) checkGroups() error {
 			if err != nil {
 				return fmt.Errorf("group %.100q of %.200s: %w", g.Name, l.FullName(), err)
 			}
+			seen[g.Name] = true
 		}
 	}
 	return nil

@@ -24,9 +24,6 @@ import (
 	"margay.dev/wire/yamltext"
 )
 
-// maxFile bounds a manifest, in bytes.
-const maxFile = 16 << 20
-
 // Format returns m as YAML.
 func Format(m File) ([]byte, error) {
 	b, err := json.Marshal(m)
@@ -61,7 +58,11 @@ func Read(r io.Reader) (m File, err error) {
 	if len(b) > maxFile {
 		return m, fmt.Errorf("the file is larger than %s", control.FormatBytes(maxFile))
 	}
+	if countValues(b) > maxValues {
+		return m, fmt.Errorf("the file has more than %d fields and list items: split it", maxValues)
+	}
 	b = yamltext.Normalize(b)
+	budget := yamltext.Budget{Nodes: 3 * maxValues, Bytes: maxFile}
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	for {
 		var doc yaml.Node
@@ -69,11 +70,14 @@ func Read(r io.Reader) (m File, err error) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err == nil {
-			err = doc.Decode(new(any)) // rejects repeated keys and excessive aliasing
-		}
 		if err != nil {
 			return m, yamltext.Explain(b, err)
+		}
+		if err := budget.Spend(&doc); err != nil {
+			return m, err
+		}
+		if err := yamltext.CheckKeys(&doc); err != nil {
+			return m, err
 		}
 		if err := decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
 			return m, err
@@ -119,6 +123,9 @@ func decodeList(n *yaml.Node, v reflect.Value, key string) error {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
+	}
+	if v.Len()+len(items) > maxList {
+		return fmt.Errorf("line %d: %s: the list has more than %d items: split it", n.Line, key, maxList)
 	}
 	for _, item := range items {
 		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))

@@ -47,8 +47,8 @@ replay it and exits with code 1.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.campaign.For = time.Duration(f.minutes * float64(time.Minute))
 			switch {
-			case f.campaign.Workers < 1:
-				return exit.Misuse("--workers %d: must be above zero", f.campaign.Workers)
+			case f.campaign.Workers < 1 || f.campaign.Workers > 4096:
+				return exit.Misuse("--workers %d: want 1 to 4096", f.campaign.Workers)
 			case f.minutes < 0:
 				return exit.Misuse("--minutes %v: must not be below zero", f.minutes)
 			case cmd.Flags().Changed("seed"):
