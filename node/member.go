@@ -184,7 +184,11 @@ func (m *member) api() http.Handler {
 // checks only advise: a broker keeps serving without the control plane, so it must stay ready.
 func (m *member) checks() []control.StatusCheck {
 	contact := control.StatusCheck{Name: "control_plane", OK: m.agent.InContact(), Advisory: true}
-	if !contact.OK {
+	switch {
+	case contact.OK:
+	case m.agent.Rejected():
+		contact.Reason = "the control plane rejects this broker; the broker's log gives the reason"
+	default:
 		contact.Reason = "the control plane is unreachable: shards keep serving and failing over, but lost copies are not rebuilt"
 	}
 	stale := m.stale.observe(contact.OK && !m.agent.CatalogCurrent(), time.Now()) > maxCatalogLag

@@ -160,7 +160,16 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 		memory.Reason = "the node is close to its memory limit and refuses publishes"
 	}
 	own := []control.StatusCheck{open, disk, damage, writable, clock, memory, n.certificateCheck(), n.connectionsCheck()}
-	return slices.Concat(own, n.lostCheck(), n.role.checks())
+	return slices.Concat(own, n.lostCheck(), orphanCheck(r), n.role.checks())
+}
+
+// orphanCheck warns of records that are on disk but not served. It returns no check if there are none.
+func orphanCheck(r host.Report) []control.StatusCheck {
+	if r.Unknown == 0 {
+		return nil
+	}
+	reason := fmt.Sprintf("%d shards on disk are not in the catalog and are not served; see `margay shard orphans`", r.Unknown)
+	return []control.StatusCheck{{Name: "orphans", Advisory: true, Reason: reason}}
 }
 
 // lostCheck warns before lost/ reaches its limit. It returns no check while lost/ is empty.

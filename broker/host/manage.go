@@ -129,6 +129,7 @@ func (h *Host) apply(ctx context.Context) {
 		removed []batch.LogID
 		routed  []*router.Log
 		gone    []router.LogID
+		dropped bool // a log has left the catalog without being deleted, so its files are orphans
 	)
 	for _, id := range ids {
 		l := h.catalog.logs[id]
@@ -157,7 +158,11 @@ func (h *Host) apply(ctx context.Context) {
 		}
 		if !inUse && l.absent {
 			delete(h.catalog.logs, id)
+			dropped = dropped || !l.removed
 		}
+	}
+	if dropped {
+		h.countUnknown()
 	}
 	h.open(ctx, toOpen)
 	h.forget(ctx, removed)

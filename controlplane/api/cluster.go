@@ -29,6 +29,11 @@ type Cluster interface {
 	Drop(ctx context.Context, id batch.LogID) error
 }
 
+// catalogConfirmer is a [Cluster] whose status warns after the catalog was lost or rolled back.
+type catalogConfirmer interface {
+	ConfirmCatalog(ctx context.Context) error
+}
+
 type itemsOutput[T any] struct{ Body control.Items[T] }
 
 func items[T any](all []T) *itemsOutput[T] {
@@ -72,6 +77,10 @@ func (a *API) registerCluster() {
 		})
 	huma.Register(a.huma, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
 	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
+	if confirmer, ok := c.(catalogConfirmer); ok {
+		confirm := op("confirm-catalog", http.MethodPost, control.CatalogPath+"/confirm", "End the warning that the catalog was lost or rolled back")
+		registerAction(a, confirm, func(ctx context.Context, _ *struct{}) error { return confirmer.ConfirmCatalog(ctx) })
+	}
 	a.registerMoves(c, op)
 	a.registerOverview(c)
 

@@ -244,6 +244,7 @@ func (d *driver) driveCluster() {
 		200 find-consumers
 		200 find-shards
 		200 export-catalog
+		204 confirm-catalog
 		200 set-log-level {"level":"warn"}
 		200 get-log-level
 		200 list-orphans

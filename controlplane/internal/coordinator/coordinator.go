@@ -46,7 +46,8 @@ type Coordinator struct {
 
 	mu      sync.Mutex
 	reports map[string]report
-	heard   chan struct{} // closed and replaced on every heartbeat
+	denials map[string]string // why each broker was last denied, if none of its heartbeats has followed
+	heard   chan struct{}     // closed and replaced on every heartbeat
 }
 
 // report is a broker's latest heartbeat.
@@ -64,7 +65,7 @@ func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coordinator {
 	return &Coordinator{
 		store: s, log: log, local: local, started: time.Now(), reports: map[string]report{}, heard: make(chan struct{}),
-		measurements: newMeasurements(),
+		measurements: newMeasurements(), denials: map[string]string{},
 	}
 }
 
@@ -80,6 +81,7 @@ func (c *Coordinator) receive(r report) {
 		r.since = old.since
 	}
 	c.reports[r.Node] = r
+	delete(c.denials, r.Node)
 	c.traffic.Add(r.Node, r.Status, r.received)
 	close(c.heard)
 	c.heard = make(chan struct{})

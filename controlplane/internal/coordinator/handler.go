@@ -125,6 +125,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 		c.receive(report{Report: r, head: from.head, received: out.Time})
 		out.Version, out.Usage = st.Head.Version, c.usageElsewhere(from.node)
 	})
+	c.noteDenial(from.node, err)
 	return out, err
 }
 

@@ -77,7 +77,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 	// An older snapshot than one merged before would bring deleted logs back.
 	newest := from.head.Version > tx.Meta.RecoveredVersion
 	if meta := tx.Meta; newest {
-		meta.RecoveredVersion = from.head.Version
+		meta.RecoveredVersion, meta.Unconfirmed = from.head.Version, tx.Now()
 		tx.PutMeta(meta)
 		m.logs(snap)
 	}

@@ -62,6 +62,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		out.StartID = from.incarnation.StartID
 		return nil
 	})
+	c.noteDenial(from.node, err)
 	if err == nil && lost > 0 {
 		c.log.Error("broker has a new or restored data directory; its copies no longer count", "node", from.node, "shards", lost)
 	}

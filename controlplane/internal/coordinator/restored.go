@@ -14,8 +14,9 @@ import (
 // that the operator forgot to restore would mark its copies as lost.
 func (from caller) checkRestored(st *store.State) error {
 	if from.head.Version != 0 && from.head.Version < st.Meta.RestoredVersion {
-		return code.New(code.PermissionDenied,
-			"the data directory of %s is from before the cluster was restored: move it away", from.node)
+		return code.New(code.PermissionDenied, "the data directory of %s is from before the cluster was restored: "+
+			"stop the broker, move the directory away and run `margay restore --name %[1]s`; "+
+			"to keep the brokers' data instead, start the control plane on its earlier catalog or an empty one", from.node)
 	}
 	n, listed := st.Nodes[from.node]
 	first := listed && n.Incarnation.StartID == ""

@@ -27,6 +27,7 @@ func ShardStates() []string {
 func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck) control.Status {
 	out := control.Status{StartedAt: c.started.UTC(), Time: time.Now().UTC(), Verdict: control.Healthy}
 	c.survey(ctx, func(s *survey) {
+		checks = slices.Concat(checks, s.confirmationCheck())
 		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
 		for _, r := range s.live {
 			if r.Status != nil {

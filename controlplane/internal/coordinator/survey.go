@@ -26,6 +26,7 @@ type survey struct {
 	view      *election.View
 	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
 	closed    map[replica]control.StatusShard
+	denials   map[string]string
 	blocked   bool // elections cannot be stored
 }
 
@@ -49,7 +50,7 @@ func (c *Coordinator) survey(ctx context.Context, f func(*survey)) {
 
 func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
 	s := &survey{
-		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(),
+		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(), denials: c.latestDenials(),
 		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
 	s.view, s.brokers = s.live.view(st), c.presence(st, all, s.live)
@@ -108,6 +109,8 @@ func (s *survey) nodes() (nodes []control.NodeDocument) {
 			if r.Status != nil {
 				d.Version = r.Status.Version
 			}
+		} else if denial := s.denials[n.ID]; denial != "" {
+			d.Reason = "refused: " + denial
 		}
 		nodes = append(nodes, d)
 	}

@@ -38,6 +38,8 @@ type Meta struct {
 	Cluster string `json:"cluster"`
 	// RecoveredVersion is the version of the latest broker snapshot that was merged after a restore.
 	RecoveredVersion uint64 `json:"recovered_version,omitempty"`
+	// Unconfirmed is the time of that merge, until an operator confirms the catalog.
+	Unconfirmed time.Time `json:"unconfirmed,omitzero"`
 	// RestoredVersion is above the version of every catalog before the latest `margay restore`.
 	RestoredVersion uint64 `json:"restored_version,omitempty"`
 	// RestoredDisks is the prefix of the ids of the data directories that the same restore wrote.

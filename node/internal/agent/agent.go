@@ -195,8 +195,11 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 // retry repeats step, with backoff after failures, until final accepts its result or ctx ends.
 func (a *Agent) retry(ctx context.Context, in *instance, step func() error, final func(error) bool) error {
 	var backoff time.Duration
+	var rejected bool
 	for {
 		err := step()
+		wasRejected := rejected
+		rejected = errors.Is(err, ErrRejected)
 		switch {
 		case final(err):
 			return err
@@ -208,6 +211,8 @@ func (a *Agent) retry(ctx context.Context, in *instance, step func() error, fina
 			}
 			backoff = 0
 			continue
+		case rejected && !wasRejected: // usually after an outage, so the backoff has begun
+			a.log.Error("control-plane instance rejects this broker; retrying", "url", in.url, "error", err)
 		case backoff == 0:
 			a.log.Warn("control-plane instance is unavailable; retrying", "url", in.url, "error", err)
 		}

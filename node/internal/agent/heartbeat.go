@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -61,6 +62,11 @@ func (a *Agent) InContact() bool {
 	return slices.ContainsFunc(a.instances, func(in *instance) bool { return time.Since(in.contact.Load().sent) < contactLife })
 }
 
+// Rejected reports whether an instance responds, but does not accept this broker.
+func (a *Agent) Rejected() bool {
+	return slices.ContainsFunc(a.instances, func(in *instance) bool { return in.rejects.Load() })
+}
+
 func (a *Agent) wakeHeartbeats() {
 	for _, in := range a.instances {
 		signal(in.wake)
@@ -96,6 +102,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		var receipt brokerapi.Receipt
 		sent, wall := time.Now(), a.cfg.Wall()
 		err := a.call(ctx, in, brokerapi.HeartbeatPath, head, r, &receipt)
+		in.rejects.Store(errors.Is(err, ErrRejected))
 		if err == nil {
 			// The instance read its clock during the request, so only the excess is certainly skew.
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
@@ -137,7 +144,7 @@ func (a *Agent) sampleStatus(ctx context.Context) error {
 		switch {
 		case a.cfg.Stored == nil || s.status != nil && s.status.Shards.Unknown == 0:
 			s.orphans = nil
-		case time.Since(listed) > orphanInterval:
+		case time.Since(listed) > orphanInterval || before != nil && before.Shards.Unknown != s.status.Shards.Unknown:
 			stored, err := a.cfg.Stored()
 			if err != nil {
 				a.log.Warn("cannot list the shards on disk", "error", err)

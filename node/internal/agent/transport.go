@@ -41,6 +41,7 @@ type instance struct {
 	wake    chan struct{}           // triggers a heartbeat
 	contact atomic.Pointer[contact] // never nil
 	stale   atomic.Bool             // its latest response had control.StaleHeader
+	rejects atomic.Bool             // its latest heartbeat failed with [ErrRejected]
 }
 
 // contact is the result of the latest heartbeat that an instance accepted.

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+)
+
+func (a *app) catalogCommand() *cobra.Command {
+	confirm := &cobra.Command{
+		Use:   "confirm",
+		Short: "End the warning that the catalog was lost or rolled back",
+		Long: `If a cluster's catalog is lost or rolled back, the brokers restore its logs, but not its API keys,
+roles, providers or quotas. The status is then degraded. Restore what is missing, for example with
+'margay apply' and 'margay key create', and then run this command.`,
+		Example:     exampleLines("catalog confirm", "", "--output json"),
+		Args:        cobra.NoArgs,
+		Annotations: command.Writes(),
+	}
+	return parentCommand("catalog", "Confirm a catalog that the brokers have restored",
+		a.onCluster(confirm, func(ctx context.Context, c tenantCall) error {
+			if err := c.client.ConfirmCatalog(ctx); err != nil {
+				return err
+			}
+			return a.PrintOutcome(map[string]bool{"confirmed": true}, "confirmed", "the catalog is confirmed")
+		}))
+}
