@@ -66,8 +66,11 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{Err: err, Do: "run `margay gateway`, and give its URL with --gateway"}
 	}
+	if errors.Is(err, code.Unavailable) {
+		return exit.NoAnswerWithAdvice(err, base.String(), "check that the node or `margay gateway` is running there, or give another URL with --gateway")
+	}
 	if err != nil {
-		return command.Reached(err, base.String())
+		return err
 	}
 	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", gateway.LinkLife.Minutes(), a.Bold(link))
 	return a.PrintOutcome(map[string]string{"url": link}, link, a.Lines(text))

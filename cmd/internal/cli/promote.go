@@ -4,6 +4,8 @@ package cli
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +25,8 @@ this copy lacks are lost, and subscribers that had read them get a gap. Without 
 covers every unavailable shard of the log.
 
 Without --force, it only states what would be lost, and exits with code 4. It is refused while a
-majority of the replicas is up. Make sure that the other brokers are stopped, not just cut off.`,
+majority of the replicas is up. Stop the other brokers first: if they are only cut off, they keep
+acknowledging writes, which later move to lost/. A warning names them.`,
 		Example:     "  margay shard promote orders\n  margay shard promote orders 0 --node b1 --force",
 		Args:        cobra.MinimumNArgs(1),
 		Annotations: command.Writes(),
@@ -47,6 +50,14 @@ majority of the replicas is up. Make sure that the other brokers are stopped, no
 				if len(shards) == 0 {
 					return code.New(code.Conflict, "no shard of %s is unavailable", name)
 				}
+				nodes, err := c.Nodes(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if silent := silentHolders(all, shards, nodes); len(silent) > 0 {
+					a.Warn("warning: stop %s first, unless that is done. Brokers that are only cut off "+
+						"keep acknowledging writes, which later move to lost/ and are never served.", strings.Join(silent, ", "))
+				}
 				return a.promote(shards, r.Force, func(shard uint32) (control.Promotion, error) {
 					return c.PromoteShard(cmd.Context(), tenant, namespace, name, shard, r)
 				})
@@ -56,6 +67,20 @@ majority of the replicas is up. Make sure that the other brokers are stopped, no
 	cmd.Flags().StringVar(&r.Node, "node", "", "broker to promote (default: the live replica with the most recent log)")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "accept the loss")
 	return cmd
+}
+
+// silentHolders returns the brokers that hold one of the chosen shards and send no heartbeats. The
+// control plane cannot tell whether they are stopped or cut off.
+func silentHolders(all []control.ShardDocument, chosen []uint32, nodes []control.NodeDocument) (names []string) {
+	for _, n := range nodes {
+		holds := func(s control.ShardDocument) bool {
+			return s.State == control.ShardUnavailable && slices.Contains(chosen, s.Shard) && slices.Contains(s.Replicas, n.Name)
+		}
+		if n.State == control.NodeDown && slices.ContainsFunc(all, holds) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 func (a *app) promote(shards []uint32, force bool, send func(uint32) (control.Promotion, error)) error {
@@ -75,7 +100,10 @@ func (a *app) promote(shards []uint32, force bool, send func(uint32) (control.Pr
 		}
 	}
 	if !force {
-		return &exit.Error{Err: code.New(code.Conflict, "nothing was promoted"), Do: "repeat the command with --force to accept the loss"}
+		return &exit.Error{
+			Err: code.New(code.Conflict, "nothing was promoted"),
+			Do:  "make sure that the brokers that are down are stopped, then repeat the command with --force to accept the loss",
+		}
 	}
 	return nil
 }

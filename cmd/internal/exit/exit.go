@@ -6,6 +6,7 @@ package exit
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -57,6 +58,11 @@ func Misuse(format string, args ...any) error {
 // NoAnswer marks an error as a failure to reach a server. An error that the server returned, such
 // as a refused token, keeps its own meaning.
 func NoAnswer(err error, where string) error {
+	return NoAnswerWithAdvice(err, where, "check that the server is running and can be reached from here")
+}
+
+// NoAnswerWithAdvice is like [NoAnswer] for a caller that knows which kind of server is missing.
+func NoAnswerWithAdvice(err error, where, do string) error {
 	if err == nil {
 		return nil
 	}
@@ -67,7 +73,7 @@ func NoAnswer(err error, where string) error {
 		Err:  &unreachable{where, err},
 		Code: Unreachable,
 		Data: "nothing was sent",
-		Do:   "check that a node is running there (start one with `margay serve`), or choose another with --context or --address",
+		Do:   do,
 	}
 }
 
@@ -139,9 +145,26 @@ func Describe(err error, effect Effect) Report {
 		r.Data = meaning(r.Exit, class, effect)
 	}
 	if r.Do == "" && r.Exit != Usage {
-		r.Do = c.Remedy()
+		r.Do = remedy(err, c)
 	}
 	return r
+}
+
+// remedy returns the code's remedy, unless that suits only programs or another cause.
+func remedy(err error, c code.Code) string {
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return "check the address, and that the context or --ca has this server's CA; renew its certificate if that has expired"
+	}
+	switch c {
+	case code.Timeout:
+		return "allow more time with --timeout; if that does not help, see `margay status` and the servers' logs"
+	case code.OutcomeUnknown:
+		return "check whether it was applied, and repeat it if not"
+	case code.Unauthenticated:
+		return "use a valid API key in the context, or a fresh --token; an operator creates a key with `margay key create`"
+	default:
+		return c.Remedy()
+	}
 }
 
 // what returns the error's text without the remedies of coded errors. A report has a field for that.

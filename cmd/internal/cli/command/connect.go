@@ -43,13 +43,10 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 	defer cancel()
 	c, err := client.Connect(ctx, address, options...)
 	if plane, ok := errors.AsType[controlPlaneError](err); ok {
-		err = exit.NoAnswer(err, "the control plane at "+plane.ControlPlane())
-		if f, ok := errors.AsType[*exit.Error](err); ok {
-			f.Do = "start it (`margay serve` runs one), or choose another with --context or --address; a new client needs it for a token"
-		}
-		return nil, err
+		do := controlPlaneAdvice(plane.ControlPlane()) + "; a new client needs it for a token"
+		return nil, exit.NoAnswerWithAdvice(err, "the control plane at "+plane.ControlPlane(), do)
 	}
-	return c, exit.NoAnswer(err, address)
+	return c, exit.NoAnswerWithAdvice(err, address, "check that a broker is running there (see `margay status`) and can be reached from here"+orAnother)
 }
 
 // controlPlaneError is in the chain of a client's error if it got no token and so dialed no broker.

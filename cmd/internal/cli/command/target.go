@@ -218,14 +218,6 @@ func (a *App) WithLog(name string, do func(c *control.Client, tenant, namespace,
 	return Reached(do(c, tenant, namespace, log), t.HTTP)
 }
 
-// Reached adds a remedy to a connection failure.
-func Reached(err error, where string) error {
-	if errors.Is(err, code.Unavailable) {
-		return exit.NoAnswer(err, where)
-	}
-	return err
-}
-
 // Message returns an error's text without the code and remedy, which reports show separately.
 func Message(err error) string {
 	if e, ok := errors.AsType[*code.Error](err); ok && e.Message != "" {

@@ -3,7 +3,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -19,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
@@ -145,11 +145,11 @@ func (f *controlPlaneFlags) dataPlane() (*dataplane.Dialer, error) {
 	if f.brokerCA == "" {
 		return d, nil
 	}
-	pem, err := os.ReadFile(f.brokerCA)
+	pem, err := identity.ReadPEM(f.brokerCA)
 	if err != nil {
 		return nil, fmt.Errorf("--broker-ca: %w", err)
 	}
-	if pem = bytes.TrimPrefix(pem, []byte("\ufeff")); !x509.NewCertPool().AppendCertsFromPEM(pem) {
+	if !x509.NewCertPool().AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("--broker-ca: %s contains no PEM certificate", f.brokerCA)
 	}
 	d.CA = append(append(d.CA, '\n'), pem...)
@@ -202,10 +202,25 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	if err = errors.Join(err, failure); err != nil && !ready {
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the control plane did not start",
-			Do: "check the store and the files in --certs; `margay cert " + cfg.Name + "` creates them",
+			Do: controlPlaneRemedy(err, cfg.Name),
 		}
 	}
 	return err
+}
+
+// controlPlaneRemedy returns the advice for an instance that did not start.
+func controlPlaneRemedy(err error, name string) string {
+	switch {
+	case errors.Is(err, catalog.ErrLocked):
+		return "stop the process that has the catalog open, or choose another directory with --data"
+	case errors.Is(err, catalog.ErrNewer):
+		return "run the release that wrote the catalog, or a newer one"
+	case errors.Is(err, catalog.ErrDamaged):
+		return "restore a copy of the catalog, or start on an empty one, to which the brokers restore the logs"
+	case errors.Is(err, catalog.ErrForeign):
+		return "start it with the certificates and controlplane.secret that the catalog belongs to"
+	}
+	return "check the store and the files in --certs; `margay cert " + name + "` creates them"
 }
 
 func (a *app) printControlPlane(name, cluster, urls string) error {

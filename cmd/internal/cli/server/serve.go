@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker/host"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
@@ -27,6 +28,7 @@ import (
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -198,14 +200,27 @@ func stopped(ended <-chan error, within time.Duration) error {
 	}
 }
 
+const writesAreKept = "acknowledged writes are on disk; the next start recovers them"
+
 // startFailure names the ordinary reasons for which a node does not start, each with its remedy.
 func startFailure(err error, data string) error {
 	refuse := func(do string) error {
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node did not start; its data was not changed", Do: do}
 	}
+	// These may also end a running node. Its exit code asks a supervisor to start it again.
+	ended := func(c code.Code, data, do string) error {
+		return &exit.Error{Err: code.New(c, "%w", err), Code: exit.Unknown, Data: data, Do: do}
+	}
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, host.ErrRolledBack):
+		return ended(code.Conflict, "this broker's copies no longer count; the other replicas are unaffected",
+			"start the broker again: it moves its copies to lost/ and rebuilds them from the other replicas")
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return ended(code.StorageFull, writesAreKept, "free or add space, and start it again")
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return ended(code.TooMany, writesAreKept, "raise the limit of open files (`ulimit -n`), and start it again")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return refuse("stop the process that uses the port, or choose other ports with --listen, --http or kafka.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
@@ -213,7 +228,8 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the broker is not running; its records are unchanged",
-			Do: "check that --certs and --controlplane belong to the same cluster, and that no other broker has this --name",
+			Do: "follow the error's advice; if it has none, check that --certs and --controlplane belong to the same cluster, " +
+				"and that no other broker has this --name",
 		}
 	case errors.Is(err, node.ErrCertificate):
 		return refuse("check --advertise and the tls settings; `margay cert --host HOST NAME` issues a broker's certificate")
@@ -234,7 +250,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, syscall.ENOTDIR):
 		return refuse("choose a directory with --data")
 	}
-	return &exit.Error{Err: err, Data: "acknowledged writes are on disk; the next start recovers them"}
+	return &exit.Error{Err: err, Data: writesAreKept}
 }
 
 // served is what `serve --output json` prints once it is ready.
