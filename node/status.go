@@ -146,6 +146,9 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	if !writable.OK {
 		writable.Reason = fmt.Sprintf("writes fail or hang on %d shards; check the disk and the node's log", len(r.Unwritable))
 	}
+	if writable.OK && r.DiskSlow {
+		writable.OK, writable.Reason = false, "writes have recently waited for seconds; check the disk"
+	}
 	clock := control.StatusCheck{Name: "clock", OK: r.ClockSkew < maxClockSkew, Advisory: true}
 	if !clock.OK {
 		clock.Reason = fmt.Sprintf("a shard's time is %v ahead of this node's clock, which was set back or is behind an earlier leader's",

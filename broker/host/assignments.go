@@ -132,13 +132,10 @@ func (s *PeerSession) receiveAssignment(m *replica.Message) {
 // storeRecords durably applies edit to the records of some shards, and publishes their assignments.
 func (h *Host) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
 	c := h.cfg.Cluster
-	err := h.watchDisk(refs[0], opStore, func() error {
-		if err := h.cfg.Dir.RequireElections(); err != nil {
-			return err
-		}
-		return c.promises.Update(edit, refs...)
-	})
-	if err != nil {
+	if err := h.cfg.Dir.RequireElections(); err != nil {
+		return err
+	}
+	if err := h.disk.countWrite(c.promises.Update(edit, refs...)); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -74,6 +74,7 @@ type Cluster struct {
 	needsTime  bool         // a replica waits for the broker's first time
 	abandoned  map[Ref]bool // from resignAbandoned
 	witness    witness
+	pace       diskPace
 	assignments
 }
 
@@ -88,6 +89,7 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
 		remnants: map[Ref]control.Remnant{},
 	}
+	c.pace.testDue = make(chan struct{}, 1)
 	c.loadAssignments()
 	counts, ok := readCounts(cfg.Dir)
 	c.witness = witness{counts: counts, unknown: !ok}
@@ -142,7 +144,7 @@ func (c *Cluster) sortedPeers() []*peer {
 	return peers
 }
 
-// Tick pings the peers, detects silent ones, and compares their clocks with this broker's.
+// Tick pings the peers, detects silent ones, and compares their clocks and disks with this broker's.
 func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,6 +153,8 @@ func (c *Cluster) Tick() {
 		c.resignAbandoned()
 	}
 	c.reviewTime()
+	c.reviewDisk()
+	c.host.roles.writeIfDue(c.host.log, c.ticks)
 	c.reviewFitness()
 	for _, p := range c.sortedPeers() {
 		p.sincePing++

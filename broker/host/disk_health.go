@@ -7,65 +7,52 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/storage"
 )
 
 const (
-	// hungAfter is how long a write or flush may take before it is reported as hung.
+	// hungAfter is how long a shard may wait for the disk before it is reported as hung.
 	hungAfter = 5 * time.Second
-	// opStore names a write of the promise file.
-	opStore = "write of the election state"
 	// recoveryLogEvery is the interval between progress lines while many logs are recovered.
 	recoveryLogEvery = 3 * time.Second
 )
 
-// diskCall identifies a write or flush in progress. A shard has at most one of each.
-type diskCall struct {
-	ref Ref
-	op  string
-}
-
-// diskHealth tracks the shards that stay open although their writes fail or hang.
+// diskHealth tracks the shards that stay open although their file operations fail or hang.
 type diskHealth struct {
-	mu      sync.Mutex
-	running map[diskCall]time.Time
-	writes  uint64        // counts the calls that changed a log or a record
-	failed  map[Ref]error // until a write succeeds or the shard is removed
+	started   time.Time     // see [Host.uptime]
+	writes    atomic.Uint64 // counts the calls that changed a log or a record
+	recovered atomic.Int64  // the uptime at which a recovery last made progress
+	slow      atomic.Bool   // see [Cluster.reviewDisk]
+
+	watchMu sync.Mutex // separate, so that a search of all watches delays no write
+	watches map[*diskWatch]struct{}
+
+	mu     sync.Mutex
+	failed map[Ref]error // until a write succeeds or the shard is removed
 }
 
-// watchDisk times a disk call, so that Report can see it hang.
-func (h *Host) watchDisk(ref Ref, op string, call func() error) error {
-	d, key, now := &h.disk, diskCall{ref, op}, h.cfg.Clock()
-	d.mu.Lock()
-	if d.running == nil {
-		d.running = map[diskCall]time.Time{}
+// countWrite counts a call that changed a log or a record, unless it failed. It returns err.
+func (d *diskHealth) countWrite(err error) error {
+	if err == nil {
+		d.writes.Add(1)
 	}
-	d.running[key] = now
-	d.mu.Unlock()
-	err := call()
-	d.mu.Lock()
-	if delete(d.running, key); err == nil {
-		d.writes++
-	}
-	d.mu.Unlock()
 	return err
 }
 
-func (d *diskHealth) writeCount() uint64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.writes
+// flushLog flushes a shard's log through the committer.
+func (h *Host) flushLog(l storage.Log) (length uint64, err error) {
+	length, err = h.committer.Flush(l)
+	return length, h.disk.countWrite(err)
 }
 
-// flushLog flushes a shard's log through the committer.
-func (h *Host) flushLog(ref Ref, l storage.Log) (length uint64, err error) {
-	err = h.watchDisk(ref, "flush", func() error {
-		length, err = h.committer.Flush(l)
-		return err
-	})
-	return length, err
+// failing reports whether the latest write of any shard has failed.
+func (d *diskHealth) failing() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.failed) > 0
 }
 
 // noteWrite records the result of a shard's latest write. A poisoned log and a full disk are
@@ -101,14 +88,13 @@ func (h *Host) unwritable() map[Ref]string {
 	return reasons
 }
 
-// hungShards returns the reason for each shard with a write or flush that does not return.
+// hungShards returns the reason for each shard with a file operation that does not return. A recovery
+// may be long without being hung, and is reported as an opening.
 func (h *Host) hungShards() map[Ref]string {
-	d, now, reasons := &h.disk, h.cfg.Clock(), map[Ref]string{}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for call, began := range d.running {
-		if took := now.Sub(began); took >= hungAfter {
-			reasons[call.ref] = fmt.Sprintf("a %s has been waiting for the disk for %v", call.op, took.Round(time.Second))
+	reasons := map[Ref]string{}
+	for _, w := range h.diskWaits() {
+		if w.took >= hungAfter && !w.recovering {
+			reasons[w.ref] = fmt.Sprintf("a file operation has been waiting for the disk for %v", w.took.Round(time.Second))
 		}
 	}
 	return reasons
@@ -124,6 +110,9 @@ type recoveries struct {
 // noteRecoveries adjusts the count and logs it periodically. Storage logs the progress of a single
 // slow recovery; this covers a long series of quick ones.
 func (h *Host) noteRecoveries(delta int) {
+	if delta < 0 {
+		h.noteRecoveryProgress()
+	}
 	r, now := &h.recoveries, h.cfg.Clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -24,20 +24,28 @@ const (
 // The kernel takes about a millisecond per megabyte to release a file's blocks and cached pages. It
 // does so when the last reference goes, so large segments are held open across their deletion and
 // closed in the background. The names are still removed in order, and durably, before it returns.
-func (h *Host) dropSegments(l storage.Log, dir string, below uint64) (freed int64, err error) {
+func (h *Host) dropSegments(watch *diskWatch, l storage.Log, dir string, below uint64) (freed int64, err error) {
 	if _, onDisk := l.(*storage.Disk); !onDisk || below <= l.State().StartSequence {
 		return l.DropBefore(below)
 	}
 	segments := l.Segments()
 	for i := 1; i < len(segments) && segments[i].BaseSequence <= below; i++ {
 		s := segments[i-1]
+		if i > 1 { // delete the previous one by itself, so that a large trim is not taken for a stall
+			n, err := l.DropBefore(s.BaseSequence)
+			if freed += n; err != nil {
+				return freed, err
+			}
+			watch.progress()
+		}
 		if s.Bytes >= largeSegment && h.space.missing(int64(h.space.reserve)+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
 			if release := h.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
 				defer h.background(&h.workers, release)
 			}
 		}
 	}
-	return l.DropBefore(below)
+	n, err := l.DropBefore(below)
+	return freed + n, err
 }
 
 // holdOpen opens a file and returns the function that closes it, or nil if it cannot be held.

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/internal/timekeeper"
 	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
 )
 
 // This file implements [replica.Elector], and tells replicas which leaders are alive. Liveness is
@@ -48,7 +49,7 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 	if p == nil {
 		return replica.Broker{}
 	}
-	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit}
+	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit, Hung: p.hangs()}
 	if p.inbound != nil {
 		b.Inbound = p.inbound.id
 	}
@@ -82,7 +83,7 @@ func (c *Cluster) reviewFitness() {
 		leaving: c.stopping || h.time.wrong.Load(),
 		hasTime: timekeeper.State(h.time.state.Load()) != timekeeper.Unknown || c.needsTime && h.hasTime(),
 	}
-	next.unfit = next.leaving || h.space.isFull.Load() || c.ticks < c.unfitUntil || len(h.unwritable()) > 0
+	next.unfit = next.leaving || h.space.isFull.Load() || c.ticks < c.unfitUntil || h.disk.failing() || c.pace.hung || h.disk.slow.Load()
 	if next != c.self {
 		c.self = next
 		c.wakeElectors()
@@ -107,32 +108,32 @@ func (c *Cluster) wakeElectors() {
 }
 
 // resignAbandoned tells the members of a shard that this process is its leader and does not work:
-// the replica is blocked on the disk, or has not led it for two calls in a row. The process still
-// sends pings, so they would otherwise wait forever. The caller holds mu.
+// the replica has stalled, or has not led it for two calls in a row. The process still sends pings, so
+// they would otherwise wait forever. The caller holds mu.
 func (c *Cluster) resignAbandoned() {
-	hung, before := c.host.hungShards(), c.abandoned
+	before := c.abandoned
 	c.abandoned = map[Ref]bool{}
 	for ref, a := range c.known {
-		if a.Replication == nil || a.Leader != c.host.cfg.Node || a.Replication.LeaderStart != c.cfg.Incarnation.StartID {
+		if !c.isLeaderOf(a) {
 			continue
 		}
-		if r := c.replicas[ref]; r == nil || !r.active.Load() || hung[ref] != "" {
+		if r := c.replicas[ref]; r == nil || !r.active.Load() || r.stalledIn.Load() == a.Generation {
 			c.abandoned[ref] = true
 		}
 	}
 	for _, ref := range slices.SortedFunc(maps.Keys(c.abandoned), compareRefs) {
-		if !before[ref] && hung[ref] == "" {
-			continue
+		if before[ref] {
+			c.sendResign(c.known[ref])
 		}
-		a := c.known[ref]
-		if r := c.replicas[ref]; r != nil && hung[ref] != "" {
-			r.hungIn.Store(a.Generation)
-			signal(r.wake)
-		}
-		for _, node := range a.Replication.Members {
-			if p := c.peers[node]; p != nil && p.outbound != nil {
-				p.outbound.link.Send(&replica.Message{Kind: replica.Resign, Shard: ref, Generation: a.Generation}) // repeated by the next call
-			}
+	}
+}
+
+// sendResign reports to the members that the leader of an assignment does not work. If a message is
+// lost, [Cluster.resignAbandoned] repeats it. The caller holds mu.
+func (c *Cluster) sendResign(a control.Assignment) {
+	for _, node := range a.Replication.Members {
+		if p := c.peers[node]; p != nil && p.outbound != nil {
+			p.outbound.link.Send(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})
 		}
 	}
 }

@@ -83,7 +83,7 @@ func (w *logWriter) flush(now int64) {
 		return
 	}
 	began := s.host.cfg.Clock()
-	length, err := s.host.flushLog(s.Ref, l.Log)
+	length, err := s.host.flushLog(l.Log)
 	if err != nil {
 		w.lose(now, err)
 		return

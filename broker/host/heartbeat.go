@@ -18,6 +18,8 @@ func (h *Host) Heartbeat() control.Heartbeat {
 		hb.Unfit = diskFullReason
 	} else if len(h.unwritable()) > 0 {
 		hb.Unfit = "writes to the disk fail or hang"
+	} else if h.disk.slow.Load() {
+		hb.Unfit = slowDiskReason
 	} else if h.cfg.Cluster != nil {
 		hb.Unfit = h.clockFault()
 	}
@@ -70,6 +72,7 @@ func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	of.watch.update(of.assigned, of.core.Following(), of.successor)
+	of.watch.serving = of.leader.served() != nil
 	of.shown = Copy{of.Ref, of.log.disk, of.core.Mark()}
 	c.setReportLocked(of.Ref, r)
 }

@@ -98,6 +98,7 @@ type Host struct {
 	metrics   *metrics
 	committer *commit.Committer
 	disk      diskHealth
+	roles     roleLog
 	files     *storage.Files
 	budget    budget
 	space     *space
@@ -188,6 +189,7 @@ func New(cfg Config) *Host {
 	if cfg.Cluster != nil {
 		cfg.Cluster.host = h
 	}
+	h.disk.started = cfg.Clock()
 	h.woken = make(chan struct{}, 1)
 	h.startTime()
 	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
@@ -204,6 +206,7 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 // Run may also end by itself, with [ErrRolledBack].
 func (h *Host) Run(ctx context.Context) error {
 	h.space.look()
+	defer h.roles.write(h.log) // the last events are those of the stop
 	defer h.workers.Wait()
 	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
@@ -217,9 +220,7 @@ func (h *Host) Run(ctx context.Context) error {
 			return nil
 		})
 		g.Go(func() error {
-			for sleep(gctx, time.Second) {
-				h.saveCounts()
-			}
+			h.keepCounts(gctx)
 			return nil
 		})
 	} else {

@@ -15,6 +15,8 @@ const leaderlessTicks = 10
 
 // leaderWatch is what a follower knows about the leader that the catalog names.
 type leaderWatch struct {
+	name       string // of the log
+	serving    bool   // this replica leads, and its opening has committed
 	leader     string
 	successor  string
 	elects     bool // the replicas elect the leader, and so need no report

@@ -33,7 +33,10 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, lead *leader
 	s.retention.shard, s.keys.shard, s.cfg.Read = s, s, s.readRecord
 	s.keys.placement = newPlacementState(l.FullName())
 	s.keys.newest.scan = newLogScan()
-	if lead != nil {
+	if lead == nil {
+		s.watch = &diskWatch{host: h, ref: ref}
+	} else {
+		s.watch = &lead.replica.log.watch
 		s.inbox.wake, s.damage = lead.replica.wake, &lead.replica.log.flaw
 		s.cfg.Replicas, s.cfg.Forced = lead.replicaSet().Members, lead.replicaSet().Forced
 	}
@@ -112,7 +115,7 @@ func (h *Host) recoverLog(opts storage.Options, replay func(batch.Batch) error) 
 	if err := h.budget.take(); err != nil {
 		return nil, false, err
 	}
-	d, report, err := storage.Open(opts, replay)
+	d, report, err := storage.Open(opts, h.withProgress(replay))
 	switch {
 	case errors.Is(err, storage.ErrNotExist) && made:
 		err = h.cfg.Dir.Missing(opts.ID, opts.Shard)
@@ -145,7 +148,7 @@ func (h *Host) createLog(opts storage.Options) (*storage.Disk, error) {
 
 // recovered replays a log that is already open.
 func (s *Shard) recovered(l storage.Log) error {
-	if err := l.Replay(s.core.Replay); err != nil {
+	if err := l.Replay(s.host.withProgress(s.core.Replay)); err != nil {
 		return err
 	}
 	return s.attach(l)

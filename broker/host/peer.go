@@ -32,6 +32,9 @@ type peer struct {
 	alive                bool   // this incarnation has sent a ping within unreachableTicks
 	unfit                bool   // in its last pong
 	catalogVersion       uint64 // in its last pong; zero from earlier releases
+
+	delay        time.Duration // of its disk, in its last pong
+	reportsDelay bool          // false for earlier releases
 }
 
 // PeerSession is one connection with a peer. On an outbound session this broker sends the requests of
@@ -162,6 +165,9 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 		c.checkReachable(p)
 		c.setAlive(p, true)
 		c.witness.sawPing(p, m.Start)
+		if m.Round == pingTestDisk {
+			c.testDisk(askedTestTicks)
+		}
 		s.respond(c.pong(m))
 	case m.Kind == replica.Probe && c.replicas[m.Shard] == nil:
 		s.respond(m.Refusal(replica.NotMember, 0))
@@ -180,6 +186,7 @@ func (c *Cluster) receivePong(s *PeerSession, m *replica.Message) {
 	s.silent, p.sincePong, p.catalogVersion = 0, 0, m.Written
 	c.checkReachable(p)
 	c.hearClocks(p.node.ID, m)
+	c.hearDelay(p, m)
 	if !c.self.hasTime {
 		c.reviewFitness()
 	}

@@ -26,7 +26,7 @@ type Replica struct {
 	wake       chan struct{}
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
-	hungIn     atomic.Uint64 // a generation in which its disk hung while it led
+	stalledIn  atomic.Uint64 // a generation that it must stop leading; see [Cluster.depose]
 	active     atomic.Bool   // it leads, or is preparing to
 	granted    atomic.Bool   // a congested session may be waiting for it to send
 
@@ -51,6 +51,7 @@ type Replica struct {
 	healing
 	due      time.Duration // when the core must advance; zero if it waits for events
 	reported replicaStatus
+	declined []replica.Event // the last logged for each peer
 }
 
 // assignment is the catalog's view of a replicated shard.
@@ -104,7 +105,8 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 		Unregistered: !h.catalog.current,
 	})
 	r.active.Store(true) // opening the log may take long
-	r.watch.elects = a.Elects()
+	r.watch.elects, r.watch.name = a.Elects(), l.FullName()
+	r.log.watch.host, r.log.watch.ref = h, r.Ref
 	r.generation.Store(max(r.core.Generation(), a.Generation))
 	r.assign(l, a)
 	*s = slot{replica: r}
@@ -167,6 +169,8 @@ func (r *Replica) run() {
 
 // turn runs one iteration of the replica's loop and reports whether it was the last.
 func (r *Replica) turn() (ended bool) {
+	r.log.watch.beginTurn()
+	defer func() { r.log.watch.endTurn(ended) }()
 	select {
 	case <-r.wake:
 	default:
@@ -208,9 +212,9 @@ func (r *Replica) turn() (ended bool) {
 
 // lead runs one turn of the shard that the replica leads.
 func (r *Replica) lead() {
-	if r.hungIn.Load() == r.leader.generation && !r.log.alone {
-		// Only a background flush is blocked. Further probes would keep the followers from electing.
-		r.core.Fail(r.env, "its disk hangs")
+	if r.stalledIn.Load() == r.leader.generation {
+		// Its broker has resigned for it. Further probes would keep the followers from electing.
+		r.core.Fail(r.env, "its disk stalled")
 		signal(r.wake)
 		return
 	}
@@ -275,7 +279,6 @@ func (r *Replica) startLeading(generation uint64) error {
 	}
 	r.leader = l
 	r.host.metrics.promotions.Inc()
-	r.log.opts.Logger.Debug("leading shard", "shard", r.Ref.Shard, "generation", generation)
 	return nil
 }
 

@@ -28,9 +28,10 @@ var errFlushFailed = errors.New("a flush of the log failed")
 // replicaLog is a replica's log, on disk or in memory. It implements [replica.Log] and [replica.Storage], and
 // reopens itself after a failed flush. The replica's goroutine owns it.
 type replicaLog struct {
-	host *Host
-	ref  Ref
-	opts storage.Options
+	host  *Host
+	ref   Ref
+	opts  storage.Options
+	watch diskWatch
 
 	memory bool
 	lazy   bool // the leader does not flush after every write
@@ -55,7 +56,7 @@ func (l *replicaLog) openIfDue() {
 	if l.disk != nil || l.damaged != nil || h.cfg.Clock().Before(l.retry.at) {
 		return
 	}
-	defer h.beginRecovery()()
+	defer l.watch.beginRecovery()()
 	if err := l.check(l.open()); err == nil || l.damaged != nil {
 		l.retry = retryOpen{}
 	} else {
@@ -224,7 +225,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.host.watchDisk(l.ref, "write", func() error { return l.disk.Append(batches...) })
+	err := l.host.disk.countWrite(l.disk.Append(batches...))
 	if l.memory {
 		return err
 	}
@@ -240,7 +241,7 @@ func (l *replicaLog) Flush() error {
 	if l.disk == nil {
 		return cmp.Or(l.damaged, l.retry.err, storage.ErrClosed)
 	}
-	if err := l.host.flushReplica(l.ref, l.disk); err != nil {
+	if err := l.host.flushReplica(l.disk); err != nil {
 		return l.check(err)
 	}
 	// Before the copy counts, record that it exists, so that missing files are not taken for an
@@ -271,19 +272,21 @@ func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64)
 func (l *replicaLog) flushInBackground(tasks *sync.WaitGroup, done chan struct{}) {
 	disk := l.disk
 	l.flushing.Store(true)
+	l.watch.flush.Store(int64(l.host.uptime()))
 	l.host.background(tasks, func() {
-		_ = l.host.flushReplica(l.ref, disk) // a failure poisons the log, which the next turn sees
+		_ = l.host.flushReplica(disk) // a failure poisons the log, which the next turn sees
+		l.watch.flush.Store(0)
 		l.flushing.Store(false)
 		signal(done)
 	})
 }
 
-func (h *Host) flushReplica(ref Ref, disk storage.Log) error {
+func (h *Host) flushReplica(disk storage.Log) error {
 	before, began := disk.State(), h.cfg.Clock()
 	if before.Flushed == before.Length && !before.Poisoned {
 		return nil
 	}
-	_, err := h.flushLog(ref, disk)
+	_, err := h.flushLog(disk)
 	if err == nil {
 		h.metrics.flushed(int64(before.NextOffset-before.FlushedOffset), h.cfg.Clock().Sub(began))
 	}
@@ -320,7 +323,7 @@ func (l *replicaLog) replace(remove func() error) error {
 }
 
 func (l *replicaLog) DropBefore(sequence uint64) {
-	n, err := l.host.dropSegments(l.disk, l.opts.Dir, sequence)
+	n, err := l.host.dropSegments(&l.watch, l.disk, l.opts.Dir, sequence)
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
@@ -332,5 +335,5 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 }
 
 func (l *replicaLog) Promise(generation uint64) error {
-	return l.check(l.host.watchDisk(l.ref, opStore, func() error { return l.host.cfg.Cluster.promises.Raise(l.ref, generation) }))
+	return l.check(l.host.disk.countWrite(l.host.cfg.Cluster.promises.Raise(l.ref, generation)))
 }

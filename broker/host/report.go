@@ -47,6 +47,7 @@ type Report struct {
 	ClockSkew   time.Duration  // the greatest [Shard.Skew]
 	ClockError  time.Duration  // how far the wall clock is ahead of [Host.Time], or zero if they agree
 	DiskFull    bool
+	DiskSlow    bool   // the disk has recently stalled while those of other brokers did not
 	Free        uint64 // bytes of the disk
 	Reserve     uint64 // below which records are refused
 	Unknown     int    // shard directories that the catalog does not know; kept
@@ -72,7 +73,7 @@ func (h *Host) Report() Report {
 	r := Report{
 		Ready: h.health.loaded, Quarantined: map[Ref]string{}, Unknown: h.health.unknown,
 		DiskFull: h.space.isFull.Load(), Free: uint64(max(h.space.free.Load(), 0)), Reserve: h.space.reserve,
-		Unwritable: h.unwritable(), ClockError: clockError,
+		Unwritable: h.unwritable(), DiskSlow: h.disk.slow.Load(), ClockError: clockError,
 	}
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {

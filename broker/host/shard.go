@@ -65,6 +65,7 @@ type Shard struct {
 	retention retention
 	keys      keyState
 	lead      *leadership // nil for a shard with one copy
+	watch     *diskWatch  // of the loop; shared with the replica, if any
 
 	// Safe for concurrent use.
 	inbox    inbox
@@ -134,6 +135,8 @@ func (s *Shard) Pause() time.Duration {
 // turn runs one iteration of the shard's loop and reports whether it was the last. The simulator
 // calls it directly.
 func (s *Shard) turn() (ended bool) {
+	s.watch.beginTurn()
+	defer func() { s.watch.endTurn(ended) }()
 	select {
 	case <-s.inbox.wake:
 	default:

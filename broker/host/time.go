@@ -186,9 +186,13 @@ func (h *Host) ObserveClock(instance string, t time.Time, roundTrip time.Duratio
 
 // ping returns a ping, which also asks for the peer's clocks.
 func (c *Cluster) ping() *replica.Message {
-	return &replica.Message{
+	m := &replica.Message{
 		Kind: replica.Ping, Sent: c.cfg.Boot(), Mark: uint64(c.host.readClocks(c.host.cfg.Clock()).Steady), Start: c.witness.counts.Own,
 	}
+	if c.pace.asking {
+		m.Round = pingTestDisk
+	}
+	return m
 }
 
 // pong returns the response to a ping.
@@ -197,6 +201,7 @@ func (c *Cluster) pong(ping *replica.Message) *replica.Message {
 	agreed := timekeeper.State(h.time.state.Load()) == timekeeper.Agreed
 	now := h.readClocks(h.cfg.Clock())
 	m := &replica.Message{Kind: replica.Pong, Sent: ping.Sent, Mark: ping.Mark, Start: uint64(now.Wall), Written: c.catalogVersion.Load()}
+	m.Position.Length = c.reportedDelay()
 	if c.self.unfit {
 		m.Round = pongUnfit
 	}

@@ -76,7 +76,7 @@ func (r *retention) pause(now time.Time) time.Duration {
 // drop deletes the segments below a sequence.
 func (r *retention) drop(below uint64) {
 	s := r.shard
-	n, err := s.host.dropSegments(s.log.Load().Log, s.opts.Dir, below)
+	n, err := s.host.dropSegments(s.watch, s.log.Load().Log, s.opts.Dir, below)
 	if err != nil {
 		r.dropFailed, r.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
 		s.host.log.Error("drop segments", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)

@@ -35,7 +35,7 @@ func (w *logWriter) write(now int64) bool {
 		}
 		l = created
 	}
-	err := s.host.watchDisk(s.Ref, "write", func() error { return l.Append(s.eff.Append...) })
+	err := s.host.disk.countWrite(l.Append(s.eff.Append...))
 	if !s.cfg.Memory {
 		s.host.noteWrite(s.Ref, err)
 	}

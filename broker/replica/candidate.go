@@ -196,7 +196,8 @@ func (c *Core) poll(now time.Duration, env Env) time.Duration {
 		return c.voteAfter
 	}
 	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
-	if e.voters == nil {
+	if e.voters == nil && len(set.Members) > 1 {
+		observe(env, Event{Kind: LostLeader, Generation: c.assigned.Generation, Peer: c.assigned.Leader, Reason: c.whyLeaderless(env)})
 		for _, node := range set.Members {
 			if node != c.cfg.Node {
 				e.voters = append(e.voters, voter{node: node})
@@ -357,12 +358,14 @@ func (c *Core) beginCampaign(now time.Duration, env Env, position control.Positi
 	e := &c.election
 	c.fence(env, c.nextGeneration(position))
 	e.campaign = campaign{generation: c.generation, position: position, until: now + campaignTimeout}
+	observe(env, Event{Kind: Campaigning, Generation: c.generation})
 	for i := range e.voters {
 		v := &e.voters[i]
 		v.session, v.Granted = env.Outbound(v.node), false
 		v.asked = c.assigned.Replication.Counts(v.node) && c.ask(env, v.session, Message{Kind: Vote, Generation: c.generation, Position: position})
 	}
-	if env.Promise(c.generation) != nil { // concurrently with the voters' promises
+	if err := env.Promise(c.generation); err != nil { // concurrently with the voters' promises
+		observe(env, Event{Kind: LostCampaign, Generation: c.generation, Reason: err.Error()})
 		return c.failToLead(now)
 	}
 	return c.countVotes(now, env)
@@ -394,6 +397,11 @@ func (c *Core) countVotes(now time.Duration, env Env) time.Duration {
 			return c.win(now, env, trusted >= majority && !set.Forced)
 		}
 	} else if votes+outstanding < majority || now >= e.campaign.until {
+		reason := "too many members refused or are unreachable"
+		if votes+outstanding >= majority {
+			reason = "too few members voted in time"
+		}
+		observe(env, Event{Kind: LostCampaign, Generation: e.campaign.generation, Reason: reason})
 		e.restart(false)
 		c.voteAfter = now + minPollPause + time.Duration(c.hash(c.cfg.Node))%minPollPause
 		return c.voteAfter
@@ -411,7 +419,8 @@ func (c *Core) win(now time.Duration, env Env, proven bool) time.Duration {
 	} else if set.CompleteSince == 0 { // nothing is known about earlier elections
 		set.CompleteSince = c.assigned.Generation
 	}
-	if c.write(env, won.generation, set) != nil {
+	if err := c.write(env, won.generation, set); err != nil {
+		observe(env, Event{Kind: LostCampaign, Generation: won.generation, Reason: err.Error()})
 		c.attempted = won.generation
 		return c.failToLead(now)
 	}

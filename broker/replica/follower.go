@@ -49,6 +49,9 @@ func (c *Core) follow(env Env, from Session, m *Message) {
 		env.Send(from, m.Refusal(DiskError, c.generation))
 		return
 	}
+	if m.Generation > max(c.following.generation, c.granted.generation) { // not just another round
+		observe(env, Event{Kind: BecameFollower, Generation: m.Generation, Peer: from.Peer})
+	}
 	c.unfollow(env, Superseded)
 	c.election.resigned, c.election.askAt = 0, 0
 	c.following = following{session: from, generation: m.Generation, round: m.Round}

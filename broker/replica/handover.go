@@ -51,17 +51,26 @@ func (c *Core) release(env Env, f *follower) {
 }
 
 // resignIfCutOff resigns if the leader reaches some members but no majority, because those members
-// decline polls while they hear its pings. A member that refuses to follow is not reached: its copy may
-// be lost without the leader knowing. It returns the time at which it must be called again.
+// decline polls while they hear its pings. It returns the time at which it must be called again.
 func (c *Core) resignIfCutOff(now time.Duration, env Env) time.Duration {
-	set, l, reached := c.assigned.Replication, &c.leader, 1
+	set, l := c.assigned.Replication, &c.leader
+	reached, able := 1, len(set.Members)-len(set.Lost)
+	hung := 0
 	for i := range l.followers {
-		if f := &l.followers[i]; f.session != (Session{}) && !f.refusing && f.node != set.Learner && !slices.Contains(set.Lost, f.node) {
+		switch f := &l.followers[i]; {
+		case f.session == Session{} || f.node == set.Learner || slices.Contains(set.Lost, f.node):
+		case f.refusing: // its copy may be lost without the leader knowing
+		case !f.inSync && env.(Elector).Broker(f.node).Hung: // it renews the lease and confirms nothing
+			hung++
+		default:
 			reached++
 		}
 	}
+	if hung > 0 { // if the disks are the obstacle, only a majority of the other members can do better
+		able -= hung + 1
+	}
 	switch {
-	case reached == 1 || reached >= set.Majority() || len(set.Members)-len(set.Lost) < set.Majority():
+	case reached == 1 || reached >= set.Majority() || able < set.Majority():
 		l.resignAt = 0
 	case l.resignAt == 0:
 		l.resignAt = now + cutOffWait

@@ -96,6 +96,7 @@ func (c *Core) takeLead(now time.Duration, env Env) {
 	c.attempted = a.Generation
 	if a.Replication.LeaderStart != c.cfg.StartID {
 		c.resigned = "the broker restarted after it was elected"
+		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
 		return
 	}
 	position, err := c.stablePosition(env)
@@ -111,11 +112,13 @@ func (c *Core) takeLead(now time.Duration, env Env) {
 	}
 	if err != nil {
 		c.resigned, c.voteAfter = err.Error(), max(c.voteAfter, now+retryDelay)
+		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
 		return
 	}
 	end := env.State().End.Length
 	c.leader = leader{opened: end, adoptAt: end}
 	c.updateFollowers()
+	observe(env, Event{Kind: BecameLeader, Generation: a.Generation})
 }
 
 // stepDown stops serving, then releases the followers from their leases so that they can vote at once.

@@ -24,6 +24,7 @@ type Broker struct {
 	StartID string  // of the process that connected last
 	Alive   bool    // that process has sent a ping within the last second
 	Inbound Session // the open session that it dialed, if any
+	Hung    bool    // one of its shards has been blocked on its disk for seconds
 
 	// Unfit means that the broker should lead only if no other can, for example with a full disk.
 	Unfit bool

@@ -177,9 +177,14 @@ func (c *Core) fence(env Env, generation uint64) {
 	if generation <= c.generation {
 		return
 	}
+	const reason = "a later generation has begun"
+	if c.Leading() {
+		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
+	}
 	c.stepDown(env)
 	c.generation = generation
 	if c.election.campaign.generation != 0 {
+		observe(env, Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
 		c.election.restart(false)
 	}
 	c.unfollow(env, Superseded)
@@ -190,6 +195,7 @@ func (c *Core) fence(env Env, generation uint64) {
 func (c *Core) Fail(env Env, reason string) {
 	if c.Leading() {
 		c.resigned = reason
+		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
 	}
 	c.stepDown(env)
 	c.unfollow(env, DiskError)

@@ -86,51 +86,120 @@ func (c *Core) answerPoll(now time.Duration, env Env, from Session, m *Message) 
 		e.votedFor = "" // its campaign has failed
 	}
 	response := c.ballot(now, env, 0)
-	_, led := c.liveLeader(env)
-	if !led && c.counts() && !c.Leading() && !c.isNamed() && e.campaign.generation == 0 && !c.awaitsCandidate(now, env) && c.save(env) {
+	reason := c.declinePoll(now, env)
+	if reason == "" && !c.save(env) {
+		reason = "it cannot store the assignment"
+	}
+	if reason == "" {
 		c.unfollow(env, Superseded)
-		position, err := c.stablePosition(env)
-		response.Position, response.Election.Granted = position, err == nil
-		if v := e.voter(from.Peer); err == nil && v != nil && !v.Granted && !v.asked {
-			e.pollAt = 0 // this member may complete a majority
+		var err error
+		if response.Position, err = c.stablePosition(env); err != nil {
+			reason = cannotFlush
 		}
 	}
+	if reason != "" {
+		observe(env, Event{Kind: DeclinedPoll, Generation: c.generation, Peer: from.Peer, Reason: reason})
+	} else if v := e.voter(from.Peer); v != nil && !v.Granted && !v.asked {
+		e.pollAt = 0 // this member may complete a majority
+	}
+	response.Election.Granted = reason == ""
 	env.Send(from, response)
+}
+
+// Reasons that apply to both polls and votes.
+const (
+	doesNotCount = "its copy is lost or is not a member"
+	cannotFlush  = "it cannot flush its log"
+)
+
+// declinePoll returns why this replica would not vote now, or "" if it would.
+func (c *Core) declinePoll(now time.Duration, env Env) string {
+	_, led := c.liveLeader(env)
+	switch {
+	case !c.counts(): // it may have forgotten what it confirmed
+		return doesNotCount
+	case c.Leading() || c.isNamed():
+		return "it is the leader"
+	case led: // only the member that polls has lost the leader
+		return "its leader is alive"
+	case c.election.campaign.generation != 0: // a second campaign would end the first
+		return "it is a candidate itself"
+	case c.awaitsCandidate(now, env):
+		return "it has voted for another candidate"
+	}
+	return ""
 }
 
 // considerVote refuses a request for a vote, or keeps it for [Core.grantVote].
 func (c *Core) considerVote(now time.Duration, env Env, from Session, m *Message) {
-	// One candidate at most gets this replica's vote in a generation.
-	if m.Generation <= c.generation || !c.counts() {
-		env.Send(from, c.ballot(now, env, m.Generation))
+	var reason string
+	switch {
+	case !c.counts():
+		reason = doesNotCount
+	case m.Generation <= c.generation: // one candidate at most gets this replica's vote in a generation
+		reason = "it has already seen that generation"
+	default:
+		c.fence(env, m.Generation)
+		c.election.request = voteRequest{from, m.Generation, m.Position, m.Election.Assignment}
 		return
 	}
-	c.fence(env, m.Generation)
-	c.election.request = voteRequest{from, m.Generation, m.Position, m.Election.Assignment}
+	observe(env, Event{Kind: RefusedVote, Generation: m.Generation, Peer: from.Peer, Reason: reason})
+	env.Send(from, c.ballot(now, env, m.Generation))
 }
 
 // grantVote responds to the waiting request. It returns a time if the request must wait until then.
 func (c *Core) grantVote(now time.Duration, env Env) time.Duration {
 	e := &c.election
 	request := e.request
-	// A candidate with an older assignment might count a majority of a set that has been replaced.
-	granted := request.generation == c.generation && request.assignment.Compare(c.assigned) >= 0 && c.counts()
-	if at := c.leasesEnd(); granted && now < at {
+	reason := c.refuseVote(request)
+	if at := c.leasesEnd(); reason == "" && now < at {
 		return at
 	}
 	e.request = voteRequest{}
 	response := c.ballot(now, env, request.generation)
-	if granted {
-		position, err := c.stablePosition(env)
-		granted = err == nil && request.position.Compare(position) >= 0 && request.generation == c.generation
-		response.Position = position
+	if reason == "" {
+		response.Position, reason = c.promiseVote(env, request)
 	}
-	if granted && env.Promise(request.generation) == nil {
-		response.Election.Granted = true
+	event := Event{Kind: RefusedVote, Generation: request.generation, Peer: request.from.Peer, Reason: reason}
+	if reason == "" {
+		response.Election.Granted, event.Kind = true, Voted
 		e.votedFor, e.votedUntil = request.from.Peer, now+campaignTimeout
 	}
+	observe(env, event)
 	env.Send(request.from, response)
 	return 0
+}
+
+// refuseVote returns why a request fails whatever the log holds, or "".
+func (c *Core) refuseVote(request voteRequest) string {
+	switch {
+	case request.generation != c.generation:
+		return "it has seen a later generation"
+	case request.assignment.Compare(c.assigned) < 0: // the candidate might count a majority of a replaced set
+		return "the candidate's assignment is older than its own"
+	case !c.counts():
+		return doesNotCount
+	}
+	return ""
+}
+
+// promiseVote flushes the log and stores the promise, if the candidate's log is at least its own. It
+// returns the log's position, and the reason if the replica must not vote.
+func (c *Core) promiseVote(env Env, request voteRequest) (_ control.Position, reason string) {
+	position, err := c.stablePosition(env)
+	if err != nil {
+		return position, cannotFlush
+	}
+	if request.position.Compare(position) < 0 { // the candidate may lack committed batches
+		return position, "the candidate's log is behind its own"
+	}
+	if request.generation != c.generation { // the log held a batch of a later generation
+		return position, "it has seen a later generation"
+	}
+	if env.Promise(request.generation) != nil {
+		return position, "it cannot store its promise"
+	}
+	return position, ""
 }
 
 // leasesEnd returns the time until which a leader may rely on this replica not to vote.

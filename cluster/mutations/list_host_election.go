@@ -40,8 +40,13 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",
-			file: host + "/cluster.go", old: "\t\tc.resignAbandoned()\n", new: "",
+			file: host + "/stalls.go", old: "\t\t\tc.depose(s)\n", new: "\t\t\t_ = s\n",
 			caught: by(host, "TestLeaderWithAHungDiskIsReplaced"),
+		},
+		{
+			name: "host-tests-no-idle-disk", why: "F14: a freeze of all disks would look like a fault of the leader.",
+			file: host + "/peer.go", old: "m.Round == pingTestDisk", new: "false",
+			caught: by("cluster/bubble", "TestBusyDisksCauseNoElection"),
 		},
 	}
 }
