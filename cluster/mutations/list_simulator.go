@@ -32,6 +32,12 @@ func simulatorRules() []mutation {
 			caught: by(sim, "TestWrongClockExpiresNothing"),
 		},
 		{
+			name: "simulated-deletion-is-not-watched", why: "F14: a leader that hangs while it deletes a segment would never be replaced.",
+			file: "broker/host/drop_segments.go", old: "\tsegments := l.Segments()\n",
+			new:    "\tsegments := l.Segments()\n\twatch.turn.Store(0)\n\tdefer watch.progress()\n",
+			caught: by(sim, "TestShardCommitsWhileADeletionHangs"),
+		},
+		{
 			name: "simulated-stale-name-is-resolved", why: "S2: a deleted log would acknowledge a new client's records.",
 			file: names, old: "return m.Version() >= deleted", new: "return true",
 			caught: by(sim, "TestNewClientsReachTheRecreatedLog"),

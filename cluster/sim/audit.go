@@ -34,15 +34,16 @@ func (w *world) probe() bool {
 
 // newcomer returns a new client of a log and a function that makes it publish once.
 func (w *world) newcomer(l *logPlan) (actor, func()) {
+	w.newcomers++ // the histories tell clients apart by name
 	switch {
 	case l.cachers > 0:
-		c := newCacher(w, l, l.cachers)
+		c := newCacher(w, l, l.cachers+w.newcomers)
 		return c, c.writeOnce
 	case l.pushers > 0:
-		p := newPusher(w, l, l.pushers)
+		p := newPusher(w, l, l.pushers+w.newcomers)
 		return p, p.pushOnce
 	}
-	p := newPublisher(w, l, idempotent, l.publishers)
+	p := newPublisher(w, l, idempotent, l.publishers+w.newcomers)
 	return p, func() {
 		o := p.compose(1, false)
 		o.level = wire.AckDefault // the audit must not begin before the record is visible

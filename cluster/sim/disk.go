@@ -22,6 +22,7 @@ type disk struct {
 	faulty *faultfs.FS
 	slow   time.Duration // flushes are slow until then
 	hung   time.Duration // no flush returns until then
+	stall  *stall        // nil unless some calls stall
 }
 
 func newDisk(w *world) *disk {
@@ -85,6 +86,7 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 	if g.p.dead {
 		return errDead
 	}
+	g.stall(op, name)
 	if !op.Mutates() {
 		return nil
 	}
@@ -255,5 +257,11 @@ func (f *gateFile) Close() error {
 	if f.g.p.dead {
 		return errDead
 	}
+	f.g.stall(faultfs.Close, f.name)
 	return f.File.Close()
+}
+
+func (f *gateFile) Size() (int64, error) {
+	f.g.stall(faultfs.Size, f.name)
+	return f.File.Size()
 }

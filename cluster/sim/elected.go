@@ -173,8 +173,8 @@ func (w *world) cutLastingly(until time.Duration) (cut bool) {
 	return cut
 }
 
-// hasMajority reports whether a majority of the replicas of log i are intact, know that they elect its
-// leader, and can all reach each other.
+// hasMajority reports whether a majority of the replicas of log i are intact, do not stall, know that
+// they elect its leader, and can all reach each other.
 func (w *world) hasMajority(i int) bool {
 	a := w.catalog.newest(i).Expand()
 	if !a.Elects() {
@@ -183,7 +183,7 @@ func (w *world) hasMajority(i int) bool {
 	var able []*node
 	for _, name := range a.Replication.Members {
 		n := w.nodeNamed(name)
-		if a.Replication.Counts(name) && !n.damaged && n.proc.running() && slices.ContainsFunc(n.saved.Assignments, func(x control.Assignment) bool {
+		if a.Replication.Counts(name) && !n.damaged && n.disk.stall == nil && n.proc.running() && slices.ContainsFunc(n.saved.Assignments, func(x control.Assignment) bool {
 			return x.Log == a.Log && x.Elects()
 		}) {
 			able = append(able, n)

@@ -74,6 +74,8 @@ func (w *world) breakCluster(kind string, n *node) {
 		n.lagging = w.faultEnd(3 * time.Second)
 	case hungDisk:
 		n.disk.hung = w.faultEnd(5 * time.Second)
+	case hungCalls, slowCalls:
+		w.stallDisks(n)
 	case wipe, damage, removeSegments, truncateSegment:
 		w.destroy(kind, n)
 	case earlierRun, earlierMoment:

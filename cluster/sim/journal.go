@@ -33,6 +33,7 @@ func (p *process) Yield() {
 		if p.host != nil {
 			p.wakeSubscriptions()
 		}
+		p.gate.stall(faultfs.Sync, journalFile)
 		p.sleep(p.gate.duration(faultfs.Sync), false)
 	}
 }

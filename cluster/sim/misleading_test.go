@@ -15,13 +15,19 @@ var faultSeeds = flag.Int("fault-seeds", 0, "seeds for each test of one fault; 0
 // their replication counts.
 func runSeedsWith(t *testing.T, n int, kinds ...string) map[string]int {
 	t.Helper()
+	return runSeedsWhere(t, n, func(p *plan) bool { return slices.ContainsFunc(kinds, p.has) })
+}
+
+// runSeedsWhere is like runSeedsWith, for the seeds whose plan matches.
+func runSeedsWhere(t *testing.T, n int, matches func(*plan) bool) map[string]int {
+	t.Helper()
 	t.Parallel()
 	if *faultSeeds > 0 {
 		n = *faultSeeds
 	}
 	o, counts := Options{Cluster: true}, map[string]int{}
 	for seed := uint64(0); n > 0; seed++ {
-		if !slices.ContainsFunc(kinds, newWorld(seed, o).plan.has) {
+		if !matches(&newWorld(seed, o).plan) {
 			continue
 		}
 		n--

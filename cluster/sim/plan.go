@@ -37,6 +37,7 @@ type plan struct {
 
 	switchAt   time.Duration // from then on, the replicas elect the leaders
 	outlasting bool          // an outage of the control plane outlasts the other faults
+	stall      stall         // see drawStall
 }
 
 func (p *plan) replicated() bool { return p.nodes > 1 }

@@ -146,7 +146,10 @@ func (p *process) scheduleJobs() {
 		return
 	}
 	jobs := p.host.Jobs()
-	p.when(p.gate.duration(faultfs.Sync), "job", func() bool {
+	p.when(p.gate.duration(faultfs.Sync)+p.node.disk.stall.delay(faultfs.Sync), "job", func() bool {
+		if p.node.disk.stall.hangs(faultfs.Sync) {
+			return false
+		}
 		p.jobDue = true
 		return !slices.ContainsFunc(p.loops, func(l *loop) bool { return l.running })
 	}, func() {

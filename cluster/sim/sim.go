@@ -10,8 +10,9 @@
 // A run has four phases:
 //
 //  1. Clients work while faults are injected.
-//  2. The faults stop. Shards must elect leaders without the control plane, also in a partition. All
-//     requests must then finish, and each log must accept a new publisher.
+//  2. The faults stop. Shards must commit without brokers whose disks still stall, and elect leaders
+//     without the control plane, also in a partition. All requests must then finish, and each log must
+//     accept a new publisher.
 //  3. The logs are audited, every node loses power, and the logs are audited again.
 //  4. The checkers in cluster/history examine what the clients saw.
 package sim
@@ -94,6 +95,7 @@ type world struct {
 	settles   int // settlements acknowledged
 	journaled int // flushes that a journal served
 	uniques   uint64
+	newcomers int
 	calm      bool // no new faults or publishes
 
 	faultsEnd   time.Duration // of the faults that end by themselves
@@ -121,6 +123,7 @@ func newWorld(seed uint64, o Options) *world {
 		replication: map[string]int{},
 	}
 	w.plan = draw(w.rng, o.Cluster)
+	w.plan.drawStall(rand.New(rand.NewPCG(seed, 0x7374616c6c)))
 	for i := range w.plan.nodes {
 		w.nodes = append(w.nodes, newNode(w, i))
 	}
@@ -143,6 +146,7 @@ func (w *world) play() {
 	}
 	w.runUntil(w.plan.length)
 	w.heal()
+	w.checkStalls()
 	w.checkElections()
 	if w.finish() {
 		w.checkHistories(true)

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"slices"
+	"testing"
+
+	"margay.dev/storage/vfs/faultfs"
+)
+
+func TestShardCommitsWithoutStalledBrokers(t *testing.T) {
+	if counts := runSeedsWith(t, 20, hungCalls, slowCalls); counts["recoveries from stalls"] == 0 {
+		t.Error("no seed had a healthy majority")
+	}
+}
+
+func TestShardCommitsWhileADeletionHangs(t *testing.T) {
+	counts := runSeedsWhere(t, 10, func(p *plan) bool {
+		return p.has(hungCalls) && slices.Equal(p.stall.ops, []faultfs.Op{faultfs.Remove}) && p.logs[0].MaxBytes > 0
+	})
+	if counts["stalled calls: remove"] == 0 || counts["recoveries from stalls"] == 0 {
+		t.Error("no deletion hung")
+	}
+}
