@@ -49,9 +49,31 @@ func (l *lane) sealedKeyless() {
 	if !l.r.keyless.Load() {
 		l.r.keyless.Store(true)
 	}
-	if l.health.holdsSticky = true; l.health.proven {
+	l.health.holdsSticky = true
+	if l.health.proven && !l.suspect() {
 		l.releaseSticky()
 	}
+}
+
+// suspect reports whether the lane's broker has left a ping unanswered, and the log has other shards
+// to turn to. The caller holds mu.
+func (l *lane) suspect() bool {
+	s := l.health.stream
+	return s != nil && s.conn.Silence() >= shardPatience && len(l.r.lanes) > 1 && l.p.c.router.Clustered()
+}
+
+// withholds reports whether the next batch must wait until the broker responds to a ping. A killed
+// broker does not close its QUIC connections, and a batch that was written to one may be stored, so it
+// could never move to another shard. The caller holds mu.
+func (l *lane) withholds() bool {
+	if l.line.Outstanding() > 0 || !l.suspect() {
+		return false
+	}
+	next := l.open
+	if items := l.line.Items(); len(items) > 0 {
+		next = items[0].Value
+	}
+	return next != nil && !next.pinned
 }
 
 func (l *lane) releaseSticky() {
@@ -121,6 +143,7 @@ func (l *lane) moveTo(to *lane) {
 	}
 	to.health.lastAdded, to.health.holdsSticky = l.r.batches.Load(), !to.health.proven
 	to.wakeWriter(time.Now())
+	to.armExpiry() // these deadlines may precede the one that the timer is set to
 	to.signal()
 	l.signal()
 }

@@ -15,20 +15,24 @@ func (l *lane) lost(s *publishStream) {
 	s.close()
 	l.trouble = s.classify(s.err).Error()
 	l.mu.Lock()
-	l.line.Lost()
-	l.health.stream, l.health.proven, l.held = nil, false, false
+	l.forgetStream()
+	l.held = false
 	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
 		l.line.RetryBy(time.Now())
 		l.change = leaderChange{}
 	}
 	l.finish(nil)
+	patience := l.p.cfg.deliveryTimeout // for a record that arrives during the pause
+	if at, ok := l.nextDeadline(); ok {
+		patience = time.Until(at)
+	}
 	l.mu.Unlock()
 	if s.useful.Load() || s.target.Moved() {
 		l.backoff.Reset()
 		return
 	}
 	// Back off after a stream that stored nothing.
-	s.target.Pause(l.p.ctx, l.backoff.Next())
+	s.target.Pause(l.p.ctx, min(l.backoff.Next(), patience))
 }
 
 // connect opens a stream to the shard's leader, trying until the oldest batch's deadline.
@@ -41,6 +45,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 		l.mu.Lock()
 		l.line.Up()
 		l.health.stream = s
+		l.armExpiry()
 		l.mu.Unlock()
 		l.trouble = ""
 		return s

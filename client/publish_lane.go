@@ -55,6 +55,7 @@ type lane struct {
 	fullSince time.Time
 	change    leaderChange // since a batch was last stored
 	health    laneHealth
+	expiry    expiry
 
 	// The rest is owned by run.
 	backoff backoff.Backoff
@@ -212,6 +213,9 @@ func (l *lane) wakeWriter(now time.Time) {
 	if !l.health.monitored {
 		l.startMonitor()
 	}
+	if !l.expiry.armed {
+		l.armExpiry()
+	}
 	if !l.started {
 		l.started = true
 		l.r.running.Add(1)
@@ -312,8 +316,7 @@ func (l *lane) run() {
 func (l *lane) exit() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.line.Lost()
-	l.health.stream, l.health.proven = nil, false
+	l.forgetStream()
 	if l.started = l.line.Len() > 0; !l.started {
 		l.stopMonitor()
 	}
@@ -353,11 +356,7 @@ func (l *lane) next(s *publishStream) step {
 		l.seal()
 		l.line.Abort(code.Closed, "the publisher was closed")
 	}
-	if l.open != nil && !now.Before(l.open.deadline) {
-		l.seal()
-	}
-	l.line.Expire(now, l.trouble)
-	l.finish(nil)
+	l.expire(now, l.trouble)
 	idle := l.line.Len() == 0 && l.open == nil
 	switch {
 	case idle && l.ended:
@@ -376,6 +375,10 @@ func (l *lane) next(s *publishStream) step {
 		st.wakeAt = at
 	}
 	if s == nil || s.draining() || l.fatal != nil {
+		return st
+	}
+	if l.withholds() {
+		st.wakeAt = sooner(st.wakeAt, now.Add(withholdPoll))
 		return st
 	}
 	st.items = l.take(s, now)
@@ -404,7 +407,7 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 		if counted {
 			s.share.Sent(it.Ticket)
 		}
-		items = append(items, it)
+		items, s.taken = append(items, it), it.Ticket
 	}
 	return items
 }
@@ -431,7 +434,7 @@ func (p *Publisher) complete(r *route, f *flight) {
 		p.remember(f)
 	}
 	// No other goroutine holds the builder. A batch cannot finish while it is being encoded: it has
-	// no response yet, and only run abandons batches.
+	// no response yet, and [lane.onExpiry] waits for the encoding.
 	if f.builder != nil {
 		r.builders.put(f.builder)
 		f.builder = nil

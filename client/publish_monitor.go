@@ -19,6 +19,8 @@ const (
 	// shardPatience is how long a shard may be unavailable before records without a key avoid it. A
 	// planned change of leader takes less.
 	shardPatience = 500 * time.Millisecond
+	// withholdPoll is how often a lane that withholds a batch checks whether its broker has responded.
+	withholdPoll = 20 * time.Millisecond
 	// After silentShard without a response to a ping, a broker's shards count as unavailable. After
 	// silentPath, the connection is replaced if there is another path to the leader.
 	silentShard = time.Second
@@ -104,6 +106,8 @@ func (m *monitor) check(ctx context.Context) bool {
 		h.proven, h.refused = false, true
 	}
 	s, down, avoided := h.stream, m.down(), h.avoided.Load()
+	// A batch is withheld only from a broker that has been silent for shardPatience already.
+	waited := stalled >= shardPatience || m.withholds()
 	movable := m.open != nil && !m.open.pinned
 	for _, it := range m.line.Items() {
 		movable = movable || !it.Value.pinned
@@ -116,7 +120,7 @@ func (m *monitor) check(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	switch stuck := down && stalled >= shardPatience && len(m.r.lanes) > 1; {
+	switch stuck := down && waited && len(m.r.lanes) > 1; {
 	case stuck && movable:
 		m.evacuate(ctx)
 	case stuck:

@@ -43,6 +43,9 @@ type publishStream struct {
 	// sent is the ticket of the last batch passed to the transport. No later batch can have a
 	// response.
 	sent atomic.Uint64
+	// taken is the ticket of the last batch that run has taken. Those after sent are being encoded.
+	// lane.mu guards it.
+	taken uint64
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
 	// superseded is set once there is a better path to the leader.
@@ -184,6 +187,7 @@ func (s *publishStream) read() {
 		}
 		if err != nil {
 			s.fail(err)
+			s.leaderLane.close() // run may be blocked in a write, and must reconnect
 			return
 		}
 	}

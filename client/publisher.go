@@ -196,6 +196,8 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	}
 	ctx, cancel := joinContexts(ctx, p.ctx)
 	defer cancel()
+	ctx, stop := withDefaultTimeout(ctx, p.cfg.deliveryTimeout) // before the gate, where callers queue
+	defer stop()
 	select {
 	case p.gate <- struct{}{}:
 		defer func() { <-p.gate }()
@@ -210,8 +212,6 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	if r := p.route.Load(); r != nil {
 		return r, nil
 	}
-	ctx, stop := withDefaultTimeout(ctx, p.cfg.deliveryTimeout)
-	defer stop()
 	info, err := p.c.lookup(ctx, p.name)
 	if err != nil {
 		return nil, err
