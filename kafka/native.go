@@ -6,6 +6,8 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire"
@@ -16,6 +18,9 @@ import (
 // features includes routing, without which the broker would forward publishes to other leaders.
 const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
 	wire.FeaturePartitioner | wire.FeatureKafkaProducers
+
+// writeGrace keeps a request that is cancelled or late from ending a lane that the broker is reading.
+const writeGrace = 500 * time.Millisecond
 
 // native is a connection to a broker in Margay's own protocol.
 type native struct {
@@ -120,14 +125,23 @@ func (c *caller) forget(correlation uint64) chan response {
 	return to
 }
 
-// start sends a request. It blocks while the broker does not read the lane, at most for the
-// transport's write timeout. A failure ends the lane, which wait reports.
-func (c *caller) start(request wire.Frame) call {
+// start sends a request. It blocks while the broker does not read the lane, at most until writeGrace
+// after ctx ends. A frame cannot be abandoned halfway, so the lane ends then. wait reports that, like
+// any other failure.
+func (c *caller) start(ctx context.Context, request wire.Frame) call {
 	c.mu.Lock()
 	c.last++
 	k := call{c, c.last, make(chan response, 1)}
 	c.waiting[k.correlation] = k.response
 	c.mu.Unlock()
+	var written atomic.Bool
+	defer written.Store(true)
+	abandon := func() {
+		if !written.Load() {
+			c.lane.Reset(code.Timeout)
+		}
+	}
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(writeGrace, abandon) })()
 	if p, ok := request.(*wire.Publish); ok {
 		_ = c.lane.Write(p.AppendHead(nil, k.correlation), p.Batch)
 	} else {
@@ -163,7 +177,7 @@ func (r response) parse(out wire.Frame) *code.Error {
 
 // call sends a request and waits for its response. The error is a *code.Error.
 func (c *caller) call(ctx context.Context, request, out wire.Frame) error {
-	if err := c.start(request).wait(ctx, out); err != nil {
+	if err := c.start(ctx, request).wait(ctx, out); err != nil {
 		return err
 	}
 	return nil

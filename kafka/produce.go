@@ -234,7 +234,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
 		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
 	}
-	p.call = p.lane.start(request)
+	p.call = p.lane.start(ctx, request)
 	return nil
 }
 
