@@ -103,7 +103,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	ctx, cancel := withDefaultTimeout(ctx, DefaultConnectTimeout)
 	defer cancel()
 	c.router, err = routing.Connect(ctx, link.Config{
-		Addresses: cfg.addresses, Dial: c.dial, Credential: c.cfg.credential,
+		Addresses: cfg.addresses, More: c.moreSeeds, Dial: c.dial, Credential: c.cfg.credential,
 		Client: clientName, Rand: c.rng, Logger: cfg.logger,
 	})
 	if err != nil {

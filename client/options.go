@@ -73,6 +73,8 @@ type config struct {
 	publisher   publisherConfig
 	// subscribeTimeout bounds one attempt to subscribe.
 	subscribeTimeout time.Duration
+	seedSource       SeedSource
+	contextSeeds     bool          // the addresses come from a context
 	partial          *partialReads // nil unless reads may skip shards
 	problems         []error
 }
@@ -177,6 +179,7 @@ func WithNamespace(tenant, namespace string) Option {
 func WithContext(k control.Context) Option {
 	return option(func(c *config) {
 		if len(c.addresses) == 0 {
+			c.contextSeeds = true
 			for _, a := range k.Addresses {
 				parsed, err := parseAddress(a)
 				if err != nil {

@@ -67,6 +67,17 @@ func (a *API) registerCluster() {
 		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
 			return items(c.Nodes(ctx)), nil
 		})
+	seeds := op("list-seeds", http.MethodGet, "/v1/seeds", "List the addresses at which clients connect to a cluster")
+	seeds.Metadata = anyToken() // brokers give the same list to every client
+	huma.Register(a.huma, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
+		var addresses []string
+		for _, n := range c.Nodes(ctx) {
+			if n.PeerAddress != "" { // a single node has no successor to look for
+				addresses = append(addresses, n.Address)
+			}
+		}
+		return items(addresses), nil
+	})
 	huma.Register(a.huma, op("list-events", http.MethodGet, "/v1/events", "List the latest 1,000 events, oldest first"),
 		func(ctx context.Context, in *eventsInput) (*itemsOutput[control.Event], error) {
 			return items(c.Events(ctx, in.After)), nil

@@ -115,6 +115,12 @@ func (c *Client) Nodes(ctx context.Context) ([]NodeDocument, error) {
 	return list[NodeDocument](ctx, c, "/v1/nodes")
 }
 
+// BrokerAddresses returns where clients connect to a cluster's brokers. Any credential may ask. It
+// returns none for a single node.
+func (c *Client) BrokerAddresses(ctx context.Context) ([]string, error) {
+	return list[string](ctx, c, "/v1/seeds")
+}
+
 // Shards returns the shards of a stream, cache or queue.
 func (c *Client) Shards(ctx context.Context, tenant, namespace, name string) ([]ShardDocument, error) {
 	return list[ShardDocument](ctx, c, c.Logs("log").one(tenant, namespace, name)+"/shards")

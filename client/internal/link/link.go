@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,9 @@ const (
 	backoffCap     = time.Second
 	// dialStagger is the longest that a silent address delays the next one.
 	dialStagger = 50 * time.Millisecond
+	// moreEvery is the number of failed rounds between two calls of Config.More. Refused dials fail at
+	// once, and every client of a cluster that is down would ask its control plane each time.
+	moreEvery = 4
 )
 
 // Credential provides tokens. Implementations cache them.
@@ -43,7 +47,9 @@ type Credential interface {
 // Config sets up a Link.
 type Config struct {
 	Addresses []string
-	Dial      func(ctx context.Context, address string) (session.Conn, error)
+	// More, if set, returns further addresses to dial after a round in which none responded.
+	More func(ctx context.Context) []string
+	Dial func(ctx context.Context, address string) (session.Conn, error)
 	// Credential may be nil, in which case an empty token is sent.
 	Credential Credential
 	// Established is set if the client has reached the cluster before. Its settings are then known
@@ -171,9 +177,10 @@ func (l *Link) Close() {
 func (l *Link) search(ctx context.Context, a *attempt) {
 	defer a.cancel()
 	wait := backoff.Backoff{Rand: l.cfg.Rand, Base: backoffBase, Cap: backoffCap}
-	start := l.cfg.Rand.IntN(len(l.cfg.Addresses))
+	addresses := l.cfg.Addresses
+	start := l.cfg.Rand.IntN(len(addresses))
 	for try := 0; ; try++ {
-		conn, err := l.round(ctx, start, try)
+		conn, err := l.round(ctx, addresses, start, try)
 		if err == nil || err.Class == code.ClassFatal || ctx.Err() != nil {
 			if !l.finish(a, conn, err) && conn != nil {
 				_ = conn.Close(code.Cancelled, "the connection is no longer needed")
@@ -188,12 +195,26 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 			l.finish(a, nil, err)
 			return
 		}
+		if l.cfg.More != nil && try%moreEvery == 0 {
+			addresses = union(l.cfg.Addresses, l.cfg.More(ctx))
+		}
 	}
+}
+
+// union returns the addresses of a, followed by those that only b has.
+func union(a, b []string) []string {
+	all := slices.Clone(a)
+	for _, address := range b {
+		if !slices.Contains(all, address) {
+			all = append(all, address)
+		}
+	}
+	return all
 }
 
 // round dials every address once and returns the first connection. Each dial starts when an earlier
 // one fails, or after dialStagger. The error is fatal only if it is fatal for every address.
-func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
+func (l *Link) round(ctx context.Context, addresses []string, start, try int) (*Conn, *code.Error) {
 	timeout := dialTimeout
 	if try%4 == 3 {
 		timeout = patientTimeout
@@ -203,7 +224,7 @@ func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
 		err = l.blameServer(err)
 	}
 	if err != nil {
-		return nil, connectError(l.cfg.Addresses[start], err)
+		return nil, connectError(addresses[start], err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -215,10 +236,10 @@ func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
 	returned := make(chan struct{})
 	defer close(returned)
 	var failure *code.Error
-	for n, started, failed := len(l.cfg.Addresses), 0, 0; failed < n; {
+	for n, started, failed := len(addresses), 0, 0; failed < n; {
 		var next <-chan time.Time
 		if started < n {
-			address := l.cfg.Addresses[(start+started)%n]
+			address := addresses[(start+started)%n]
 			started++
 			next = time.After(dialStagger)
 			l.wg.Go(func() {

@@ -34,16 +34,44 @@ type follower struct {
 // announce sends a request to every followed broker. The first call starts the followers. The
 // caller holds r.mu.
 func (r *Router) announce(request wire.Follow) {
-	for len(r.followers) < maxFollowers && r.ctx.Err() == nil {
-		f := &follower{wake: make(chan struct{}, 1)}
-		r.followers = append(r.followers, f)
-		r.wg.Go(func() { r.runFollower(f) })
-	}
+	r.startFollowers()
 	for _, f := range r.followers {
 		if f.connected {
 			f.send(request)
 		}
 	}
+}
+
+// startFollowers does nothing if they are running. The caller holds r.mu.
+func (r *Router) startFollowers() {
+	if r.unwatch != nil {
+		r.unwatch() // its lane would keep the seed connection from being swept
+	}
+	for len(r.followers) < maxFollowers && r.ctx.Err() == nil {
+		f := &follower{wake: make(chan struct{}, 1)}
+		r.followers = append(r.followers, f)
+		r.wg.Go(func() { r.runFollower(f) })
+	}
+}
+
+// watchSeed keeps the list of brokers current while the client uses no log, so that it outlives its
+// seeds without a further connection. It reads the lane of [Router.discover], and starts the followers
+// when that fails or is nil.
+func (r *Router) watchSeed(lane *session.Lane) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	r.unwatch = cancel
+	r.wg.Go(func() {
+		if lane != nil {
+			defer lane.Reset(code.Cancelled)
+			defer context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })()
+			for err := error(nil); err == nil; {
+				err = r.receive(lane, seeds)
+			}
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.startFollowers()
+	})
 }
 
 func (f *follower) send(request wire.Follow) {
@@ -67,7 +95,9 @@ func (r *Router) runFollower(f *follower) {
 		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
 		r.mu.Unlock()
 		if backoff.Pause(r.ctx, wait.Next()) && isolated {
-			r.discover(r.ctx) // every address may have changed
+			if lane := r.discover(r.ctx); lane != nil { // every address may have changed
+				lane.Reset(code.Cancelled)
+			}
 		}
 	}
 }
@@ -128,8 +158,9 @@ func (r *Router) writeRequests(f *follower, lane *session.Lane) {
 	}
 }
 
-// discover asks a seed for the list of brokers. If that fails, the followers try again later.
-func (r *Router) discover(ctx context.Context) {
+// discover asks a seed for the list of brokers. It returns the lane on which changes follow, which the
+// caller must reset. If it fails, it returns nil, and the followers try again later.
+func (r *Router) discover(ctx context.Context) *session.Lane {
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
 	lane, err := r.openFollowLane(ctx, seeds)
@@ -137,11 +168,13 @@ func (r *Router) discover(ctx context.Context) {
 		stop := context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })
 		err = r.receive(lane, seeds)
 		stop()
+		if err == nil {
+			return lane
+		}
 		lane.Reset(code.Cancelled)
 	}
-	if err != nil {
-		r.cfg.Logger.Debug("broker discovery failed", "error", err)
-	}
+	r.cfg.Logger.Debug("broker discovery failed", "error", err)
+	return nil
 }
 
 func (r *Router) openFollowLane(ctx context.Context, address string) (*session.Lane, error) {

@@ -60,7 +60,8 @@ type Router struct {
 	brokers   []string
 	preferred string // the broker for requests that need no leader
 	followers []*follower
-	sweeps    int // remaining rounds of the search for unused connections
+	unwatch   func() // ends [Router.watchSeed]
+	sweeps    int    // remaining rounds of the search for unused connections
 }
 
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
@@ -78,9 +79,20 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		r.scheme = scheme + "://"
 	}
 	if r.Clustered() {
-		r.discover(ctx)
+		r.watchSeed(r.discover(ctx))
 	}
 	return r, nil
+}
+
+// Brokers returns the addresses of the cluster's brokers, as last reported by one of them.
+func (r *Router) Brokers() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	addresses := make([]string, len(r.brokers))
+	for i, address := range r.brokers {
+		addresses[i] = r.scheme + address
+	}
+	return addresses
 }
 
 // Close closes all connections and waits for the router's goroutines.
@@ -154,7 +166,7 @@ func (r *Router) conn(ctx context.Context, address string, class Class) (*link.C
 		cfg := r.cfg
 		cfg.Established, cfg.Forwarding = true, class == Forwarding
 		if address != seeds {
-			cfg.Addresses = []string{r.scheme + address}
+			cfg.Addresses, cfg.More = []string{r.scheme + address}, nil
 		}
 		l = link.New(cfg)
 		r.links[key] = l

@@ -235,6 +235,7 @@ func (d *driver) driveCluster() {
 	d.run(`
 		200 get-status
 		200 list-nodes
+		200 list-seeds
 		200 list-events
 		200 list-shards default default jobs
 		200 list-moves

@@ -53,6 +53,9 @@ func (s *site) walkRoutes() {
 		for what, bearer := range invalid {
 			s.expectProblem(id+" with "+what, http.StatusUnauthorized, call("present", bearer))
 		}
+		if id == "list-seeds" { // the same for every token
+			continue
+		}
 		if id == "get-caller" || id == "find-logs" || id == "find-consumers" { // open to any token
 			own, other := call("", owner), call("", neighbor)
 			if !strings.Contains(own.body, "present") || other.status != http.StatusOK || strings.Contains(other.body, "present") {

@@ -36,12 +36,11 @@ func (c *call) credential() (string, error) {
 
 // connect returns a client once a broker has accepted the credential. If partial is set, the client's
 // reads leave out unavailable shards.
-func connect(ctx context.Context, cfg Config, trust *tls.Config, credential string, partial bool) (*client.Client, error) {
+func (p *pool) connect(ctx context.Context, credential string, partial bool) (*client.Client, error) {
+	cfg, trust := p.cfg, p.trust
 	auth := client.WithToken(credential)
 	if isAPIKey(credential) {
-		plane, err := control.NewClient(control.ClientConfig{
-			Address: strings.Join(cfg.ControlPlanes, ","), APIKey: credential, TLS: trust, UserAgent: "margay-gateway",
-		})
+		plane, err := controlClient(cfg, trust, credential)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +50,7 @@ func connect(ctx context.Context, cfg Config, trust *tls.Config, credential stri
 	if partial {
 		opts = append(opts, client.WithPartialReads(cfg.shardWait, func(uint32, error) {}))
 	}
-	c, err := client.Connect(ctx, strings.Join(cfg.Brokers, ","), opts...)
+	c, err := p.seeds.dial(ctx, credential, opts)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	// The caller is not authenticated yet, so it does not learn the cluster's addresses.
 	switch {

@@ -37,6 +37,7 @@ const (
 type pool struct {
 	cfg        Config
 	trust      *tls.Config
+	seeds      seeds
 	connecting *semaphore.Weighted
 	flights    singleflight.Group
 	closing    sync.WaitGroup
@@ -63,7 +64,7 @@ type session struct {
 
 func newPool(cfg Config, trust *tls.Config) *pool {
 	return &pool{
-		cfg: cfg, trust: trust, connecting: semaphore.NewWeighted(maxConnecting),
+		cfg: cfg, trust: trust, seeds: seeds{cfg: cfg, trust: trust}, connecting: semaphore.NewWeighted(maxConnecting),
 		current: map[string]*session{}, open: map[*session]struct{}{},
 	}
 }
@@ -113,7 +114,7 @@ func (p *pool) create(ctx context.Context, key, credential string, partial bool)
 		return nil, code.New(code.Overloaded, "too many credentials await verification").Retry(time.Second)
 	}
 	defer p.connecting.Release(1)
-	c, err := connect(ctx, p.cfg, p.trust, credential, partial)
+	c, err := p.connect(ctx, credential, partial)
 	if err != nil {
 		return nil, err
 	}

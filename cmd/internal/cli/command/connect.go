@@ -35,6 +35,9 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 		where.APIKey = "" // with both, the identity would be ambiguous
 		options = append(options, client.WithToken(t.Token))
 	}
+	if a.Global.address == "" { // the brokers may have been replaced since the context was written
+		options = append(options, client.WithSeedSource(a.currentBrokers(t)))
+	}
 	if a.Partial != nil {
 		options = append(options, a.partialReads())
 	}
@@ -47,6 +50,18 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 		return nil, exit.NoAnswerWithAdvice(err, "the control plane at "+plane.ControlPlane(), do)
 	}
 	return c, exit.NoAnswerWithAdvice(err, address, "check that a broker is running there (see `margay status`) and can be reached from here"+orAnother)
+}
+
+// currentBrokers asks the target's control plane for its brokers.
+func (a *App) currentBrokers(t *Target) client.SeedSource {
+	return func(ctx context.Context) ([]string, error) {
+		plane, err := a.REST(t)
+		if err != nil {
+			return nil, err
+		}
+		defer plane.Close()
+		return plane.BrokerAddresses(ctx)
+	}
 }
 
 // controlPlaneError is in the chain of a client's error if it got no token and so dialed no broker.
