@@ -42,6 +42,9 @@ func (b *Broker) Generations(ctx context.Context, ref control.ShardRef) ([]batch
 	return table, nil
 }
 
+// CopyCount returns the number of shards that the broker has open, as their leader or as a follower.
+func (b *Broker) CopyCount() int { return b.host.CopyCount() }
+
 // CopyBytes returns the size of the segments of each shard that the broker has open, as its leader or
 // as a follower.
 func (b *Broker) CopyBytes() map[control.ShardRef]int64 {

@@ -6,7 +6,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -59,6 +58,11 @@ type Config struct {
 	ShardLimits shard.Limits
 	Sealed      int        // descriptors for reading sealed segments; default by the limit of the process
 	Ready       func(Info) // called once, when the node serves
+
+	// StopTimeout, if set, is when the caller will abandon a shutdown. The handover of shards leaves time
+	// for the rest. Stopping, if set, is called when a shutdown begins, with the number of open shards.
+	StopTimeout time.Duration
+	Stopping    func(shards int)
 
 	// ScrubRate and ScrubInterval are as in [broker.Config]. By default there is no scrub.
 	ScrubRate     int64
@@ -314,13 +318,6 @@ func (n *node) url() string {
 	return "https://" + advertised(host, n.tcp.Addr().String(), "")
 }
 
-// handoverTimeout bounds how long a stopping broker keeps serving while others take over its shards.
-// The process must exit within the grace plus 2 s. The last second is kept for notifying subscribers and
-// closing the shards, because a successor that hangs would use up any amount of time.
-func (n *node) handoverTimeout() time.Duration {
-	return min(cmp.Or(n.cfg.Grace, time.Second)+time.Second, 5*time.Second)
-}
-
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
 func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
@@ -339,10 +336,7 @@ func (n *node) serve(ctx context.Context) error {
 	g.Go(func() error {
 		defer handedOver()
 		<-ctx.Done()
-		n.front.Close()
-		wait, cancel := context.WithTimeout(brokerRuns, n.handoverTimeout())
-		defer cancel()
-		n.broker.HandOver(wait)
+		n.beginStop(brokerRuns)
 		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })

@@ -37,7 +37,7 @@ x-controlplane: &controlplane
 x-broker: &broker
   <<: *margay
   restart: unless-stopped
-  stop_grace_period: 30s
+  stop_grace_period: 90s # above the default of shutdown.timeout
   mem_limit: 2g
   environment:
     MARGAY_HTTP: 0.0.0.0:7423

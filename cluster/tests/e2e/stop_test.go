@@ -20,8 +20,8 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// With a hundred subscribers, SIGTERM stops a node gracefully. It exits 0 within its own limit of 3
-// s, and gives each subscriber the reason. Each resumes after its last record when the node returns
+// With a hundred subscribers, SIGTERM stops a node gracefully. It exits 0 within its own limit,
+// and gives each subscriber the reason. Each resumes after its last record when the node returns
 // (R1). The node enforces and reports that limit; the test only waits for the exit.
 func TestGracefulStopWithSubscribers(t *testing.T) {
 	t.Parallel()

@@ -24,7 +24,7 @@ func (c *Config) Apply(n *node.Config) {
 		}
 	}
 	n.NoTCP, n.Kafka = !c.TCP, c.Kafka.node()
-	n.Grace = time.Duration(c.Shutdown.Grace)
+	n.Grace, n.StopTimeout = time.Duration(c.Shutdown.Grace), time.Duration(c.Shutdown.Timeout)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles
 	n.LostLimit = int64(c.Storage.LostLimit)
 	if n.JournalSize = int64(c.Storage.JournalSize); n.JournalSize == 0 {

@@ -37,7 +37,8 @@ type Log struct {
 
 // Shutdown configures how the node stops.
 type Shutdown struct {
-	Grace Duration `yaml:"grace" default:"1s" min:"10ms" max:"10m" doc:"Time allowed at shutdown to tell subscribers where to resume; the process exits at most 2s later"`
+	Grace   Duration `yaml:"grace" default:"1s" min:"10ms" max:"10m" doc:"Time allowed at shutdown to tell subscribers where to resume"`
+	Timeout Duration `yaml:"timeout" default:"0s" min:"0s" max:"1h" doc:"Time after which a stopping process exits with status 1. 0s means grace plus 20s plus 50ms for each open shard, up to grace plus 80s. Give your service manager a longer one"`
 }
 
 // Limits bound the resources that clients can use.
@@ -88,9 +89,26 @@ type Session struct {
 	MaxConnectionWindow Size     `yaml:"max_connection_window" default:"16MiB" min:"64KiB" max:"1GiB" doc:"Maximum QUIC flow-control window of a connection"`
 }
 
-// StopWithin returns the longest time from a stop signal to the process's exit. Service managers
-// kill a process that takes too long.
-func (c *Config) StopWithin() time.Duration { return time.Duration(c.Shutdown.Grace) + 2*time.Second }
+// The default of shutdown.timeout, beyond the grace. The Helm chart, the Compose project and the systemd
+// units allow for maxStopTime.
+const (
+	minStopTime      = 20 * time.Second
+	stopTimePerShard = 50 * time.Millisecond
+	maxStopTime      = 80 * time.Second
+)
+
+// StopWithin returns the longest time from a stop signal to the exit of a process that has the given
+// number of shards open. If that is negative, it is not known.
+func (c *Config) StopWithin(shards int) time.Duration {
+	if c.Shutdown.Timeout > 0 {
+		return time.Duration(c.Shutdown.Timeout)
+	}
+	work := maxStopTime
+	if shards >= 0 {
+		work = min(work, minStopTime+time.Duration(shards)*stopTimePerShard)
+	}
+	return time.Duration(c.Shutdown.Grace) + work
+}
 
 // check validates the constraints between settings.
 func (c *Config) check(fault func(format string, args []any, paths ...string)) {
@@ -104,6 +122,9 @@ func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 	s, l := &c.Session, &c.Limits
 	if s.KeepAlive*2 > s.Idle {
 		fault("session.keepalive must be at most half of session.idle, or one lost packet ends a connection", nil, "session.keepalive", "session.idle")
+	}
+	if stop := &c.Shutdown; stop.Timeout != 0 && stop.Timeout <= stop.Grace {
+		fault("shutdown.timeout must be 0s or above shutdown.grace", nil, "shutdown.timeout", "shutdown.grace")
 	}
 	if l.Memory != 0 && l.Memory < minMemory {
 		fault("limits.memory must be 0 or at least 64MiB", nil, "limits.memory")

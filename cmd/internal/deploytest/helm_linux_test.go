@@ -13,8 +13,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"margay.dev/cmd/internal/config"
 )
 
 const (
@@ -80,6 +83,25 @@ func TestChartLeavesUpdatesToTheScript(t *testing.T) {
 	for _, workload := range []string{brokers, controlPlanes} {
 		if got := objects[workload].Spec.UpdateStrategy.Type; got != "OnDelete" {
 			t.Errorf("%s has the update strategy %q", workload, got)
+		}
+	}
+}
+
+func TestBrokerPodsOutlastTheShutdownLimit(t *testing.T) {
+	binary(t)
+	for setting, shutdown := range map[string]config.Shutdown{
+		"":                       {Grace: config.Duration(time.Second)},
+		"shutdown.grace=2m":      {Grace: config.Duration(2 * time.Minute)},
+		"shutdown.timeout=0s":    {Grace: config.Duration(time.Second)},
+		"shutdown.timeout=5m30s": {Timeout: config.Duration(330 * time.Second)},
+	} {
+		if setting != "" {
+			setting = "--set broker.config." + setting
+		}
+		limit := (&config.Config{Shutdown: shutdown}).StopWithin(1 << 20)
+		period := time.Duration(render(setting)[brokers].Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second
+		if period != limit+10*time.Second {
+			t.Errorf("%q: the grace period is %v, and the broker's limit %v", setting, period, limit)
 		}
 	}
 }

@@ -36,9 +36,10 @@ type object struct {
 }
 
 type podSpec struct {
-	SecurityContext            struct{ RunAsUser, RunAsGroup, FSGroup uint32 }
-	InitContainers, Containers []containerSpec
-	Volumes                    []struct {
+	TerminationGracePeriodSeconds int
+	SecurityContext               struct{ RunAsUser, RunAsGroup, FSGroup uint32 }
+	InitContainers, Containers    []containerSpec
+	Volumes                       []struct {
 		Name      string
 		ConfigMap struct{ Name string }
 		Secret    struct {

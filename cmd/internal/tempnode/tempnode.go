@@ -16,7 +16,7 @@ import (
 
 const (
 	readyWithin = 10 * time.Second
-	stopWithin  = 4 * time.Second // a second more than a node takes at most
+	stopWithin  = 4 * time.Second // its data is thrown away, so a slow node may be killed
 )
 
 // Place is where the node lives: everything of it below one temporary directory.

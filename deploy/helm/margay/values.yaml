@@ -27,6 +27,7 @@ broker:
   onePerNode: true # false only prefers separate nodes
   storage: 20Gi
   storageClass: ""
+  # The pods' grace period follows shutdown.timeout and shutdown.grace, so set those here, not in args.
   config: {} # see docs/guide/configuration.md; the chart sets the addresses and directories
   resources:
     requests: { cpu: 1, memory: 2Gi }

@@ -39,7 +39,7 @@ const localContext = "local"
 const serverHelp = `Settings come from a YAML file (--config or MARGAY_CONFIG), then the environment (MARGAY_LOG_LEVEL for
 log.level), then flags; later sources win. See ` + "`margay config --help`" + `.
 
-SIGTERM or SIGINT shuts the process down within 3 s, unless shutdown.grace is longer. Subscribers
+SIGTERM or SIGINT shuts the process down, within shutdown.timeout. Subscribers
 receive their resume positions. A second signal ends it at once. Acknowledged writes survive in both
 cases. SIGHUP reloads the configuration and certificates.
 
@@ -96,8 +96,10 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	openShards := make(chan int, 1)
 	cfg := node.Config{
 		Logger: s.log, Level: &s.level, Version: a.Build().Version,
+		Stopping: func(shards int) { openShards <- shards },
 		Ready: func(info node.Info) {
 			s.ready.Store(&info)
 			if err := announce(info, r.Config.Data); err != nil {
@@ -121,7 +123,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 			s.reload()
 		case <-ctx.Done():
 			s.log.Info("stopping")
-			err = stopped(ended, r.Config.StopWithin())
+			err = awaitStop(ended, openShards, r.Config.StopWithin)
 			running = false
 		}
 	}
@@ -184,18 +186,23 @@ func (a *app) ballast() []byte {
 	return make([]byte, ballastBytes)
 }
 
-func stopped(ended <-chan error, within time.Duration) error {
-	late := time.NewTimer(within)
-	defer late.Stop()
-	select {
-	case err := <-ended:
-		return err
-	case <-late.C:
-		return &exit.Error{
-			Err:  fmt.Errorf("the node did not stop within %v; exiting now", within),
-			Code: exit.Unknown,
-			Data: "acknowledged writes are on disk; the next start recovers them",
-			Do:   "start it again; if this happens again, report it with the log",
+// awaitStop returns the node's result, or an error once the limit has passed. The limit depends on the
+// number of open shards, which a node that is still starting does not report.
+func awaitStop(ended <-chan error, openShards <-chan int, limit func(shards int) time.Duration) error {
+	began, within := time.Now(), limit(-1)
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case shards := <-openShards:
+			within = limit(shards)
+		case <-time.After(within - time.Since(began)):
+			return &exit.Error{
+				Err:  fmt.Errorf("the node did not stop within %v; exiting now", within),
+				Code: exit.Unknown,
+				Data: "acknowledged writes are on disk; the next start recovers them",
+				Do:   "check the disk and the machine's load; if they are only slow, raise shutdown.timeout",
+			}
 		}
 	}
 }

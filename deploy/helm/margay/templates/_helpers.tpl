@@ -137,3 +137,17 @@ readinessProbe:
   timeoutSeconds: 5
   successThreshold: 2
 {{- end }}
+
+{{/* The seconds in a duration such as 1m30s. Helm parses durations only to add them to a date. */}}
+{{- define "margay.seconds" -}}
+{{- $zero := toDate "2006" "2000" }}
+{{- sub (unixEpoch (mustDateModify (toString .) $zero)) (unixEpoch $zero) }}
+{{- end }}
+
+{{/* How long Kubernetes waits for a broker: 10s more than the broker's own limit can be. */}}
+{{- define "margay.stopSeconds" -}}
+{{- $shutdown := (.Values.broker.config).shutdown | default dict }}
+{{- $timeout := include "margay.seconds" ($shutdown.timeout | default "0s") | int }}
+{{- $automatic := add (include "margay.seconds" ($shutdown.grace | default "1s")) 80 }}
+{{- add ($timeout | default $automatic) 10 }}
+{{- end }}

@@ -16,6 +16,7 @@ spec:
         checksum/config: {{ toYaml .Values.broker.config | sha256sum | quote }}
         {{- with .Values.broker.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
+      terminationGracePeriodSeconds: {{ include "margay.stopSeconds" . }}
       {{- include "margay.pod" $c | nindent 6 }}
         - name: config
           configMap: { name: {{ include "margay.name" $c }} }
