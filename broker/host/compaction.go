@@ -16,6 +16,7 @@ import (
 const (
 	compactRead   = 1 << 20   // size of one read of the oldest segment
 	relocateBytes = 256 << 10 // relocated in one step, which bounds the delay of a publish
+	deletionReads = 4         // reads after the oldest segment that look for newer tombstones
 
 	lookTimeout   = time.Minute      // for the core to list the live messages
 	notWorthAgain = 10 * time.Minute // before a segment with few expired records is checked again
@@ -36,7 +37,8 @@ type compaction struct {
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
-	needed *shard.LiveMessages // for a queue only
+	needed    *shard.LiveMessages // for a queue only
+	deletions *shard.Deletions    // nil until a tombstone is to be relocated
 
 	// These buffers are reused once a part has committed. Garbage would start collections, which
 	// scan the whole key index and delay publishes.
@@ -248,7 +250,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		}
 		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
 			if c.oldest.RetainsTombstone(m, offset, appended) {
-				return true
+				return !c.laterDeletions().Replaced(m.Key, offset)
 			}
 			c.removed = max(c.removed, offset+1)
 		}
@@ -291,6 +293,35 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
 	}
+}
+
+// laterDeletions returns the tombstones from the current batch to shortly after the segment's end. If a
+// read fails, it returns those found so far, which only makes the compaction keep more.
+func (c *compaction) laterDeletions() *shard.Deletions {
+	if c.deletions != nil {
+		return c.deletions
+	}
+	c.deletions = &shard.Deletions{}
+	committed := c.s.View().Mark // a rollback could remove a later tombstone
+	buf := make([]byte, compactRead)
+	for seq, extra := c.seq, 0; seq < committed && extra < deletionReads && !c.s.closing(); {
+		if seq >= c.oldest.To.Sequence {
+			extra++
+		}
+		chunk, err := c.s.log.Load().ReadTo(buf, seq, committed, compactRead)
+		if err != nil || len(chunk) == 0 {
+			break
+		}
+		for len(chunk) > 0 {
+			b := batch.Batch(chunk)
+			b = b[:b.Size()]
+			if c.deletions.Add(b) != nil {
+				return c.deletions
+			}
+			chunk, seq = chunk[len(b):], b.Sequence()+1
+		}
+	}
+	return c.deletions
 }
 
 // keep copies a record out of the read buffer. Nil and empty keys and values stay distinct.

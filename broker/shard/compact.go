@@ -124,9 +124,6 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 			live = append(live, *r)
 		}
 	}
-	if !c.cfg.KeepUnsettled {
-		live = dropReplacedTombstones(live)
-	}
 	batches, err := relocatedBatches(live)
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})

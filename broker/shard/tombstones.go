@@ -96,18 +96,49 @@ func (c *compactor) planTombstones(at int64, head *ReclaimHead) {
 	}
 }
 
-// dropReplacedTombstones removes each tombstone whose key has a newer one among the records. The key
-// index cannot tell them apart, because it has no entry for a deleted key.
-func dropReplacedTombstones(records []batch.Carried) []batch.Carried {
-	newest := map[string]uint64{}
-	for i := range records {
-		r := &records[i]
-		// An expiry replaces nothing, because Kafka consumers do not receive it.
-		if r.Value == nil && r.Delay != batch.DelayExpired {
-			newest[string(r.Key)] = max(newest[string(r.Key)], r.Offset)
+// maxDeletionBytes bounds the memory of [Deletions].
+const maxDeletionBytes = 8 << 20
+
+// Deletions holds the offset of the newest tombstone that was seen for each key, so that compaction
+// can drop the older ones. The key index cannot tell them apart, because it has no entry for a deleted
+// key. If it is full, it ignores further keys, whose tombstones then all stay. The zero value is empty.
+type Deletions struct {
+	newest map[string]uint64
+	bytes  int
+}
+
+// Add notes the tombstones of a committed batch.
+func (d *Deletions) Add(b batch.Batch) error {
+	// An expiry replaces nothing, because Kafka consumers do not receive it.
+	if b.IsExpired() || !b.HasOffsets() && !b.IsCarried() {
+		return nil
+	}
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		ok, err := metas.Next(&m)
+		if err != nil || !ok {
+			return err
+		}
+		if m.Key != nil && m.Null && !m.IsRelocatedExpiry() {
+			d.note(m.Key, metas.Offset())
 		}
 	}
-	return slices.DeleteFunc(records, func(r batch.Carried) bool {
-		return r.Value == nil && r.Offset < newest[string(r.Key)]
-	})
 }
+
+func (d *Deletions) note(key []byte, offset uint64) {
+	const entryBytes = 64
+	was, known := d.newest[string(key)]
+	if !known {
+		if d.bytes >= maxDeletionBytes {
+			return
+		}
+		d.bytes += len(key) + entryBytes
+	}
+	if d.newest == nil {
+		d.newest = map[string]uint64{}
+	}
+	d.newest[string(key)] = max(was, offset)
+}
+
+// Replaced reports whether the key has a tombstone after the given offset.
+func (d *Deletions) Replaced(key []byte, offset uint64) bool { return d.newest[string(key)] > offset }

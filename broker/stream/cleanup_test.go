@@ -228,3 +228,20 @@ func TestTombstoneRetentionCountsFromTheFirstCompaction(t *testing.T) {
 		}
 	})
 }
+
+func TestCompactionKeepsOnlyTheNewestTombstoneOfAKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		relocated := func(deletions int) int64 {
+			c := newCompactedLog(t, time.Hour)
+			for range deletions {
+				c.write(20, "deleted")
+				c.write(0, "deleted")
+			}
+			c.compactAll()
+			return c.shard.View().Keys.TombstoneBytes()
+		}
+		if one, many := relocated(1), relocated(100); one == 0 || many > 2*one {
+			t.Errorf("one deletion leaves %d bytes of tombstones, and a hundred leave %d", one, many)
+		}
+	})
+}
