@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"margay.dev/broker/host"
 	"margay.dev/cmd/internal/exit"
@@ -23,5 +24,12 @@ func TestKnownFailuresOfANodeAreNotReportedAsBugs(t *testing.T) {
 		if r.Exit != exit.Unknown || r.Code == "internal" || !strings.Contains(r.Do, remedy) {
 			t.Errorf("%v: got %+v, want the remedy %q", cause, r, remedy)
 		}
+	}
+}
+
+func TestStopThatTimesOutKeepsItsAdvice(t *testing.T) {
+	err := awaitStop(nil, nil, func(int) time.Duration { return 0 })
+	if r := exit.Describe(startFailure(err, "data"), exit.Writes); !strings.Contains(r.Do, "shutdown.timeout") {
+		t.Errorf("got %+v", r)
 	}
 }

@@ -221,6 +221,8 @@ func startFailure(err error, data string) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.As(err, new(*exit.Error)): // it has its own remedy
+		return err
 	case errors.Is(err, host.ErrRolledBack):
 		return ended(code.Conflict, "this broker's copies no longer count; the other replicas are unaffected",
 			"start the broker again: it moves its copies to lost/ and rebuilds them from the other replicas")
