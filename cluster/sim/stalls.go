@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/control"
 )
@@ -30,13 +32,18 @@ const (
 	steadyPause = 1500 * time.Millisecond
 
 	stallPoll = 250 * time.Millisecond // between a hung call's checks for the end of the fault
-	writePace = 150 * time.Millisecond
+	// The check writes enough to roll and delete segments within steadyTime.
+	writePace     = 300 * time.Millisecond
+	writesPerPace = 8
 )
 
 // stall delays some kinds of calls. Its methods accept nil, which delays none.
 type stall struct {
 	ops  []faultfs.Op
 	each time.Duration // that a call takes; zero if it hangs
+	// suffix selects the files. Without one, a hang of removals would catch the temporary files of a new
+	// segment, and no deletion would be reached.
+	suffix string
 }
 
 func (s *stall) hangs(op faultfs.Op) bool {
@@ -65,6 +72,9 @@ func (p *plan) drawStall(rng *rand.Rand) {
 	frozen := slices.DeleteFunc(slices.Clone(stallOps), func(op faultfs.Op) bool { return !op.Mutates() })
 	one := []faultfs.Op{oneOf(rng, stallOps...)}
 	p.stall.ops = oneOf(rng, one, one, one, one, []faultfs.Op{faultfs.Remove}, []faultfs.Op{faultfs.Sync}, frozen, stallOps)
+	if slices.Equal(p.stall.ops, []faultfs.Op{faultfs.Remove}) && rng.IntN(4) != 0 {
+		p.stall.suffix = segment.Suffix
+	}
 	kind := hungCalls
 	if rng.IntN(3) == 0 {
 		kind, p.stall.each = slowCalls, time.Duration(2000+rng.IntN(2500))*time.Millisecond
@@ -100,7 +110,10 @@ func (w *world) stallDisks(n *node) {
 // stall suspends the current task for as long as the disk's stall delays a call.
 func (g *gate) stall(op faultfs.Op, name string) {
 	p, d := g.p, g.p.node.disk
-	if d.stall == nil || !slices.Contains(d.stall.ops, op) || p.host == nil || p.dead || p.atomic > 0 || g.w.tasks.current == nil {
+	if d.stall == nil || !slices.Contains(d.stall.ops, op) || !strings.HasSuffix(name, d.stall.suffix) {
+		return
+	}
+	if p.host == nil || p.dead || p.atomic > 0 || g.w.tasks.current == nil {
 		return
 	}
 	g.w.replication[fmt.Sprintf("stalled calls: %s", op)]++
@@ -122,6 +135,11 @@ func (w *world) checkStalls() {
 		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.proc.running() && n.saved.Version > 0 && n.disk.stall == nil })
 	}) {
 		return
+	}
+	if w.chance(2) { // the other faults have often replaced the leader that stalled
+		w.endStalls()
+		w.runUntil(w.now + 2*time.Second)
+		w.stallDisks(w.victim())
 	}
 	c, end := w.catalog, w.now+cutNoticed+stallBound+steadyTime+time.Second
 	defer func(downUntil time.Duration) { c.downUntil = downUntil }(c.downUntil)
@@ -147,7 +165,9 @@ func (w *world) awaitCommits(l *ledger, steadily bool) {
 	began, tip := w.now, l.tip
 	steadySince, committed := w.now, w.now
 	for len(w.found) == 0 && w.loss == nil && w.hasMajority(0) {
-		publish()
+		for range writesPerPace {
+			publish()
+		}
 		w.runUntil(w.now + writePace)
 		if w.now-committed >= steadyPause {
 			steadySince = w.now

@@ -3,10 +3,9 @@
 package sim
 
 import (
-	"slices"
 	"testing"
 
-	"margay.dev/storage/vfs/faultfs"
+	"margay.dev/storage/segment"
 )
 
 func TestShardCommitsWithoutStalledBrokers(t *testing.T) {
@@ -16,8 +15,8 @@ func TestShardCommitsWithoutStalledBrokers(t *testing.T) {
 }
 
 func TestShardCommitsWhileADeletionHangs(t *testing.T) {
-	counts := runSeedsWhere(t, 10, func(p *plan) bool {
-		return p.has(hungCalls) && slices.Equal(p.stall.ops, []faultfs.Op{faultfs.Remove}) && p.logs[0].MaxBytes > 0
+	counts := runSeedsWhere(t, 24, func(p *plan) bool {
+		return p.has(hungCalls) && p.stall.suffix == segment.Suffix && p.logs[0].MaxBytes > 0
 	})
 	if counts["stalled calls: remove"] == 0 || counts["recoveries from stalls"] == 0 {
 		t.Error("no deletion hung")
