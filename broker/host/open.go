@@ -165,6 +165,7 @@ func (s *Shard) attach(l storage.Log) error {
 	s.log.Store(&logBox{l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
+	s.core.Repaired(deletedByRepairs(l))
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
 	return nil
 }
