@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/durable"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/postgres"
 	"margay.dev/controlplane/internal/store"
@@ -264,7 +264,7 @@ func (in *instance) open(ctx context.Context) (err error) {
 
 func (in *instance) openStore(ctx context.Context) (_ *store.Store, err error) {
 	if in.cfg.source() == (postgres.Source{}) {
-		if err := os.MkdirAll(in.cfg.Dir, 0o700); err != nil {
+		if err := durable.MakeDir(in.cfg.Dir); err != nil {
 			return nil, err
 		}
 		return boltdb.Open(filepath.Join(in.cfg.Dir, CatalogName), 0, in.options)

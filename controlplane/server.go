@@ -15,7 +15,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/durable"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
@@ -75,7 +75,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+	if err := durable.MakeDir(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open control plane: %w", err)
 	}
 	opened, err := boltdb.Open(filepath.Join(cfg.Dir, CatalogName), 0, store.Options{Wall: cfg.Wall})

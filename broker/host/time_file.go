@@ -54,7 +54,10 @@ func (h *Host) keepTimeFile(ctx context.Context, exists bool) {
 		switch ahead := h.clockError(); {
 		case ahead == 0 && exists:
 			if err = h.cfg.FS.Remove(h.timePath()); err == nil || errors.Is(err, fs.ErrNotExist) {
-				exists, saved, err = false, 0, nil
+				err = h.cfg.FS.SyncDir(h.cfg.Dir.Path()) // or a power cut could bring the difference back
+			}
+			if err == nil {
+				exists, saved = false, 0
 			}
 		case ahead != 0 && (last || (ahead-saved).Abs() > timekeeper.Tolerance*time.Microsecond):
 			if err = h.saveTime(); err == nil {

@@ -22,6 +22,7 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/controlplane/internal/durable"
 	"margay.dev/wire/control"
 )
 
@@ -55,7 +56,7 @@ func CreateCA(dir, cluster string) (created bool, err error) {
 			return false, fmt.Errorf("%s exists without ca.crt: restore ca.crt or use an empty directory", path)
 		}
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MakeDir(dir); err != nil {
 		return false, err
 	}
 	ca, err := newCA(cmp.Or(cluster, "margay-"+randomHex(6)), time.Now())

@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"margay.dev/controlplane/internal/durable"
 )
 
 // The files in the certificates' directory, all readable only by their owner. A certificate and its
@@ -59,7 +61,7 @@ type Certificates struct {
 // server certificate if that is missing, damaged, from another CA, for other hosts, or about to
 // expire. An unreadable or expired CA is never replaced, because every client trusts it.
 func OpenCertificates(o CertificateOptions) (*Certificates, error) {
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := durable.MakeDir(o.Dir); err != nil {
 		return nil, fmt.Errorf("certificates: %w", err)
 	}
 	c := &Certificates{o: o}

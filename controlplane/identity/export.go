@@ -3,8 +3,9 @@
 package identity
 
 import (
-	"os"
 	"path/filepath"
+
+	"margay.dev/controlplane/internal/durable"
 )
 
 // ExportCA returns the CA's certificate and private key in PEM format, for a backup.
@@ -12,7 +13,7 @@ func (c *Certificates) ExportCA() []byte { return c.ca.pem() }
 
 // ImportCA stores the result of [Certificates.ExportCA] in dir, for [OpenCertificates].
 func ImportCA(dir string, pem []byte) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MakeDir(dir); err != nil {
 		return err
 	}
 	return writeFile(filepath.Join(dir, caFile), pem)

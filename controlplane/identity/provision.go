@@ -5,9 +5,10 @@ package identity
 import (
 	"crypto/x509"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+
+	"margay.dev/controlplane/internal/durable"
 )
 
 // Role is the kind of process that a certificate is for.
@@ -59,7 +60,7 @@ func copyFromCA(dir, out string, files []string) error {
 	if _, old, err := readCA(out); err == nil && !old.Equal(ca) {
 		return fmt.Errorf("%s holds the files of another CA", out)
 	}
-	if err := os.MkdirAll(out, 0o700); err != nil {
+	if err := durable.MakeDir(out); err != nil {
 		return err
 	}
 	for _, name := range files {
