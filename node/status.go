@@ -187,6 +187,9 @@ func (n *node) lostCheck() []control.StatusCheck {
 		c.Reason = storage.ErrLostFull.Error() + "; replicas that must discard data wait until then"
 	case max(u.Copies, u.Tails) >= u.Limit/2:
 		c.Reason = "lost/ has used half of storage.lost_limit: inspect its entries with `margay log dump`, then remove them"
+	case u.Pending >= u.Limit/2:
+		c.Reason = "lost/ has large copies that end in .pending: they are deleted as their shards are rebuilt on this broker; " +
+			"inspect what remains with `margay log dump`, then remove it"
 	default:
 		c.OK = true
 	}

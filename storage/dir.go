@@ -65,7 +65,7 @@ func openDir(fsys vfs.FS, dir string, id Identity) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{fs: fsys, path: dir, lock: lock, lost: new(lostDir)}
+	d := &Dir{fs: fsys, path: dir, lock: lock, lost: &lostDir{pendingAdded: make(chan struct{}, 1)}}
 	if err := d.start(id); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -89,6 +89,7 @@ func (d *Dir) start(id Identity) error {
 	}
 	d.stamp, d.saved = *s, &savedStamp{mu: newIOLock(), stamp: *s, random: id.Random}
 	d.journal = newJournal(d)
+	d.journal.lastRun = s.Starts - 1
 	if err := d.flushNames(); err != nil {
 		return err
 	}

@@ -77,8 +77,9 @@ type JournalStats struct {
 //
 // The file is created for the first entry, and [Dir.Close] removes it.
 type Journal struct {
-	dir *Dir
-	o   JournalOptions
+	dir     *Dir
+	o       JournalOptions
+	lastRun uint64 // the start count of the run that last used the directory
 
 	due, added chan struct{}
 	slots      chan struct{} // see maxSegmentFlushes
@@ -124,7 +125,7 @@ type frame struct {
 
 func newJournal(d *Dir) *Journal {
 	j := &Journal{
-		dir: d, io: newIOLock(), slots: make(chan struct{}, maxSegmentFlushes),
+		dir: d, lastRun: d.Starts(), io: newIOLock(), slots: make(chan struct{}, maxSegmentFlushes),
 		due: make(chan struct{}, 1), added: make(chan struct{}, 1), ring: journal.NewRing(journal.Header{}),
 		logs: map[journal.Key]*Disk{}, unsaved: map[journal.Key]*journal.Tail{},
 	}

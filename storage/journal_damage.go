@@ -32,21 +32,29 @@ func CheckJournalLost(fsys vfs.FS, dir string) error {
 	}
 }
 
-// abandon salvages what it can of a damaged journal, whose bytes are nil if it is missing. Nothing
-// shows which shards had entries in the unreadable part, so it marks all that are not provably
-// whole. Only then does the file move to lost/, so a start that is interrupted repeats the work.
+// abandon salvages what it can of a damaged journal, whose bytes are nil if it is missing. It marks
+// all shards that are not provably whole. Only then does the file move to lost/, so a start that is
+// interrupted repeats the work.
 func (j *Journal) abandon(file []byte, cause error) error {
 	d := j.dir
+	lost := path.Join(d.path, LostName)
+	kept := path.Join(lost, fmt.Sprintf("%s-%d", JournalName, d.features().Journal))
+	if _, err := d.fs.Stat(kept); err == nil && file == nil {
+		// An interrupted start has done everything else. Without the file, whole shards would be marked.
+		if err := d.fs.SyncDir(lost); err != nil {
+			return err
+		}
+		return j.remove()
+	}
 	whole := j.salvage(file)
 	refs, err := d.list()
 	if err == nil {
 		refs = slices.DeleteFunc(refs, func(r ShardRef) bool { return whole[journal.Key(r)] })
 		err = d.markJournalLost(refs)
 	}
-	lost := path.Join(d.path, LostName)
 	if _, missing := d.fs.Stat(j.name()); err == nil && !errors.Is(missing, ErrNotExist) {
 		if err = vfs.MakeDir(d.fs, d.path, lost); err == nil {
-			err = d.fs.Rename(j.name(), path.Join(lost, fmt.Sprintf("%s-%d", JournalName, d.features().Journal)))
+			err = d.fs.Rename(j.name(), kept)
 		}
 		if err == nil {
 			err = d.fs.SyncDir(lost)

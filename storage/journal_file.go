@@ -61,6 +61,7 @@ func (j *Journal) commit(f *frame) {
 	})
 	if f.advance {
 		h.Start = j.ring.NextStart()
+		j.ring.NarrowFilter()
 	}
 	j.mu.Unlock()
 	f.err = j.flush(h, entries)
@@ -126,8 +127,8 @@ func (j *Journal) report(err error) {
 // writeFrame writes the header, if it has changed, and a frame at the head, and flushes both. After a
 // failure, the next call writes the same places again, so that its flush covers them.
 func (j *Journal) writeFrame(h journal.Header, entries []journal.Entry) (err error) {
-	if h != j.ring.Header {
-		_, err = writeAt(j.file, h.Encode(), 0)
+	if h != j.ring.Header || j.ring.FilterChanged() {
+		_, err = writeAt(j.file, j.ring.HeaderBlock(h), 0)
 	}
 	b := h.EncodeFrame(j.buf, j.ring.Head, entries)
 	if cap(b) <= joinBytes {
@@ -218,9 +219,8 @@ func (j *Journal) create(reserve uint64) error {
 
 func (j *Journal) createFile(h journal.Header) error {
 	fsys := j.dir.fs
-	first := make([]byte, journal.RingOffset)
-	copy(first, h.Encode())
-	err := vfs.WriteFile(fsys, j.name(), first)
+	ring := journal.NewRing(h)
+	err := vfs.WriteFile(fsys, j.name(), ring.HeaderBlock(h))
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (j *Journal) createFile(h journal.Header) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.file, j.ring = f, journal.NewRing(h)
+	j.file, j.ring = f, ring
 	return nil
 }
 

@@ -53,7 +53,17 @@ func (d *Dir) journalRemains(file []byte) map[journal.Key]*journal.Remains {
 	if err != nil {
 		return nil // nothing is salvaged, so every shard is marked
 	}
-	return survey.Remains()
+	remains, id := survey.Remains(), d.features().Journal
+	if id != journalID(d.Disk(), d.journal.lastRun) { // an earlier release may have continued it
+		return remains
+	}
+	refs, _ := d.list() // a shard that is not listed is not spared
+	for _, ref := range refs {
+		if journal.Spares(file, id, journal.Key(ref)) {
+			remains[journal.Key(ref)] = journal.Spared()
+		}
+	}
+	return remains
 }
 
 // planSalvage compares a shard's remains with its newest segment. It changes nothing.

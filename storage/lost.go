@@ -17,7 +17,7 @@ import (
 
 // LostName is the directory that keeps data which left a log but may have been acknowledged. In a
 // data directory, each entry is a whole copy of a shard or a truncated tail. Only an operator
-// deletes entries.
+// deletes entries, except those with [PendingSuffix].
 const LostName = "lost"
 
 // TailSuffix ends the name of an entry in [LostName] that is a tail. Its first segment file need not
@@ -40,6 +40,8 @@ type LostUsage struct {
 	// Copies and Tails are what the two kinds of entries count towards Limit. They are limited
 	// separately, so that a large copy does not block failovers.
 	Copies, Tails, Limit int64
+	// Pending is the size of the entries with [PendingSuffix], which Limit does not apply to.
+	Pending int64
 }
 
 // lostDir is the state of a data directory's lost/.
@@ -48,7 +50,11 @@ type lostDir struct {
 
 	mu    sync.Mutex
 	limit int64
-	sizes map[string]int64 // by entry; an entry does not change
+	sizes map[string]int64 // by entry; only a pending one changes, and is measured again
+
+	pendingAdded chan struct{}
+	pruning      sync.Mutex
+	pending      map[string]*pendingCopy // by entry; under pruning
 }
 
 // LimitLost sets the size from which no more copies, or no more tails, are added to lost/. The entry
@@ -77,16 +83,19 @@ func (d *Dir) Lost() (LostUsage, error) {
 			continue
 		}
 		size, ok := known[name]
-		if !ok {
+		if !ok || isPending(name) {
 			if size, err = d.treeSize(path.Join(d.path, LostName, name)); err != nil {
 				return u, fmt.Errorf("measure %s: %w", LostName, err)
 			}
 		}
 		sizes[name] = size
 		u.Entries, u.Bytes = u.Entries+1, u.Bytes+size
-		if strings.HasSuffix(name, TailSuffix) {
+		switch {
+		case strings.HasSuffix(name, TailSuffix):
 			u.Tails += max(size, minLostCharge)
-		} else {
+		case isPending(name):
+			u.Pending += size
+		default:
 			u.Copies += max(size, minLostCharge)
 		}
 	}
@@ -123,7 +132,7 @@ func (d *Dir) addLost(name, suffix string, prepare func() (string, error)) (stri
 	if err != nil {
 		return "", err
 	}
-	if suffix == TailSuffix && u.Tails >= u.Limit || suffix != TailSuffix && u.Copies >= u.Limit {
+	if suffix == TailSuffix && u.Tails >= u.Limit || suffix == "" && u.Copies >= u.Limit {
 		return "", ErrLostFull
 	}
 	lost := path.Join(d.path, LostName)
@@ -148,13 +157,17 @@ func (d *Dir) addLost(name, suffix string, prepare func() (string, error)) (stri
 // directory, where it stays until an operator deletes it. Otherwise it acts like [Dir.RemoveShard].
 // At the limit, it returns [ErrLostFull] and changes nothing.
 func (d *Dir) SetAside(id batch.LogID, shard uint32, generation uint64) error {
+	return d.setAside(id, shard, generation, "")
+}
+
+func (d *Dir) setAside(id batch.LogID, shard uint32, generation uint64, suffix string) error {
 	if err := d.journal.release(journal.Key{Log: id, Shard: shard}); err != nil {
 		return fmt.Errorf("set aside shard %d of log %s: %w", shard, id, err)
 	}
 	dir := d.ShardDir(id, shard)
 	_, err := d.fs.Stat(dir)
 	if err == nil {
-		_, err = d.addLost(fmt.Sprintf("%s-%d-%d", id, shard, generation), "", func() (string, error) { return dir, nil })
+		_, err = d.addLost(fmt.Sprintf("%s-%d-%d", id, shard, generation), suffix, func() (string, error) { return dir, nil })
 	} else if errors.Is(err, ErrNotExist) { // an interrupted call may have moved it
 		err = d.fs.SyncDir(path.Join(d.path, LostName))
 	}

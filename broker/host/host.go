@@ -213,6 +213,7 @@ func (h *Host) Run(ctx context.Context) error {
 	g.Go(func() error { return h.follow(gctx, changes) })
 	g.Go(func() error { return h.writeBackJournal(gctx) })
 	if h.cfg.Cluster != nil {
+		g.Go(func() error { return h.prunePendingCopies(gctx) })
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for sleep(gctx, time.Second) {
 				h.space.look()

@@ -54,7 +54,7 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
 	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {
-		return h.cfg.Dir.SetAside(a.Log, a.Shard, a.Generation)
+		return h.cfg.Dir.SetAsideForRebuild(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)
 }

@@ -169,6 +169,90 @@ func TestSalvageFlushesWhatTheSegmentAlreadyHas(t *testing.T) {
 	r.restart()
 }
 
+func TestDestroyedJournalSparesShardsThatDidNotDependOnIt(t *testing.T) {
+	r := newJournalRig(t, 4, 0)
+	busy, writtenBack, resumed := r.shards[0], r.shards[1], r.shards[2] // the fourth stays idle
+	r.publish(writtenBack, 2)
+	r.publish(resumed, 2)
+	r.dir.Journal().WriteBack()
+	r.publish(busy, 1)
+	r.failOn(faultfs.Sync, journalPath, 1) // the failed flush loses the change to the filter
+	r.publish(resumed, 1)
+	for range 40 { // until the journal is used again
+		r.publish(resumed, 1)
+	}
+	r.publish(busy, 1)
+	r.must(r.roll(busy))
+	r.publish(busy, 1)
+	r.cutPower()
+	r.changeJournal(func(file []byte) { clear(file[journal.RingOffset:]) })
+	marked := func(s *rigShard) bool { return s == busy || s == resumed }
+	for _, s := range r.shards {
+		if report, err := inspect.Read(r.mem, r.dir.ShardDir(s.id, 0), inspect.Options{}); err != nil || report.Sound == marked(s) {
+			t.Errorf("verify reports %+v (%v)", report, err)
+		}
+	}
+	r.openDir()
+	for _, s := range r.shards {
+		if marked(s) {
+			r.wantDamage(s, "journal was damaged")
+		} else {
+			r.must(r.open(s, s.options(r.dir)))
+		}
+	}
+}
+
+func TestDestroyedFilterSparesNoShard(t *testing.T) {
+	r := newJournalRig(t, 1, 0)
+	r.publish(r.shards[0], 3)
+	r.cutPower()
+	r.changeJournal(func(file []byte) { clear(file[journal.Sector:frameByte(1)]) })
+	r.openDir()
+	r.wantDamage(r.shards[0], "journal was damaged")
+}
+
+func TestSalvageContinuesThroughAChangeOfLeader(t *testing.T) {
+	r := newJournalRig(t, 2, 0)
+	s := r.shards[1]
+	r.publish(r.shards[0], 1)
+	r.publish(s, 2)
+	s.w.Generation++
+	r.publish(s, 2)
+	r.cutPower()
+	r.destroyFrames(0, 1)
+	r.openDir()
+	r.must(r.open(s, s.options(r.dir)))
+}
+
+func TestInterruptedSalvageMarksNoWholeShard(t *testing.T) {
+	r := newJournalRig(t, 2, 0)
+	s := r.shards[1]
+	r.publish(r.shards[0], 1)
+	r.publish(s, 2)
+	r.cutPower()
+	r.destroyFrames(0, 1)
+	rng := rand.New(rand.NewPCG(1, 2))
+	r.fs.Add(beforeEachChange(func() {
+		d, err := openData(r.mem.Crash(rng))
+		r.must(err)
+		l, _, err := storage.Open(s.options(d), nil)
+		r.must(err)
+		r.must(s.compare(l))
+	}))
+	r.openDir()
+}
+
+func TestFrameWithAFlippedBitProvesTheOneBefore(t *testing.T) {
+	r := newJournalRig(t, 1, 0)
+	s := r.shards[0]
+	r.publish(s, 3)
+	r.cutPower()
+	r.destroyFrames(1, 2)
+	r.changeJournal(func(file []byte) { file[frameByte(2)] ^= 1 })
+	r.openDir()
+	r.wantDamage(s, "journal was damaged")
+}
+
 func TestDestroyedHeaderKeepsTheFrames(t *testing.T) {
 	r := newJournalRig(t, 1, 8<<10)
 	s := r.shards[0]

@@ -58,6 +58,16 @@ func correctHeader(header []byte) (_ []byte, corrected bool) {
 	return le.AppendUint32(fields, checksum(fields)), true
 }
 
+// frameHeaderOf returns the header of the frame that begins in a sector, even with a flipped bit.
+func (h Header) frameHeaderOf(sector []byte) (frameHeader, bool) {
+	// One bit cannot change both, and most sectors begin no frame.
+	if string(sector[:len(frameMagic)]) != frameMagic && le.Uint64(sector[8:]) != h.ID {
+		return frameHeader{}, false
+	}
+	header, _ := correctHeader(sector[:frameHeaderSize])
+	return h.parseFrameHeader(header)
+}
+
 // batchesIntact reports whether the batches of all entries match their own checksums.
 func batchesIntact(entries []Entry) bool {
 	for _, e := range entries {

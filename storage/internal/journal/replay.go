@@ -107,7 +107,7 @@ func (h Header) frameAt(ring []byte, position uint64) Frame {
 
 func (h Header) hasFrameAfter(ring []byte, position uint64) bool {
 	for sector := range slices.Chunk(ring, Sector) {
-		if f, ok := h.parseFrameHeader(sector); ok && f.position > position {
+		if f, ok := h.frameHeaderOf(sector); ok && f.position > position {
 			return true
 		}
 	}

@@ -17,6 +17,9 @@ type Ring struct {
 	Header        // as last flushed
 	Head   uint64 // position of the next frame
 	shards map[Key]*span
+
+	filter        filter
+	filterChanged bool // since the last flush that succeeded
 }
 
 // span locates a shard's entries.
@@ -37,6 +40,7 @@ func Resume(c *Contents) *Ring {
 	for k := range c.Tails {
 		r.shards[k] = &span{last: c.End, depends: true, first: c.Start}
 	}
+	r.NarrowFilter()
 	return r
 }
 
@@ -64,10 +68,13 @@ func (r *Ring) Writing(entries []Entry) {
 			r.shards[e.Key] = &span{}
 		}
 		r.shards[e.Key].last, r.shards[e.Key].voided = r.Head, false
+		if !e.IsVoid() && r.filter.set(e.Key) {
+			r.filterChanged = true
+		}
 	}
 }
 
-// Flushed records that the frame at the head and the header h are durable.
+// Flushed records that the frame at the head, the header h and the filter are durable.
 //
 // A void releases its shard only once the header proves it. If the last frame were damaged, it would
 // otherwise pass for a torn tail, and the entries that it cancels would overwrite newer batches.
@@ -83,6 +90,7 @@ func (r *Ring) Flushed(h Header, entries []Entry) {
 		maps.DeleteFunc(r.shards, func(_ Key, s *span) bool { return s.last < h.Start || s.voided && s.last < h.Proven })
 	}
 	r.Header, r.Head = h, r.Head+frameSize(entries)
+	r.filterChanged = false
 }
 
 // SegmentFlushed records that a shard's segment durably holds the bytes of all its entries.

@@ -17,8 +17,9 @@ import (
 //
 //  1. A shard's entries are kept only as far back as they provably belong to one history.
 //  2. They never replace an intact batch, and never leave a gap in the segment.
-//  3. A shard is whole only if it has an entry or a void after the last hole, and its segment then
-//     reaches the end of its entries. Any other shard may have lost batches, and must be marked.
+//  3. A shard is whole if the filter spares it. Otherwise it needs an entry or a void after the last
+//     hole, and its segment must then reach the end of its entries. Any other shard may have lost
+//     batches, and must be marked.
 //
 // If a hole held the void of a truncation and nothing was flushed afterwards, the truncated batches
 // return. The copy is then as it was before the truncation, and rule 3 marks it.
@@ -29,7 +30,12 @@ type Remains struct {
 
 	current     bool // no hole follows the last entry or void
 	mayBeVoided bool // a hole that may have held a void follows the last entry
+	frame       int  // index of the last entry's frame
 }
+
+// Spared returns the remains of a shard that did not depend on the journal; see [Spares]. Its entries
+// must not be used: its segment has them, or was truncated since.
+func Spared() *Remains { return &Remains{current: true} }
 
 // Remains returns what the readable frames show of each shard that they name.
 func (s *Survey) Remains() map[Key]*Remains {
@@ -43,32 +49,39 @@ func (s *Survey) Remains() map[Key]*Remains {
 		}
 	}
 	shards := map[Key]*Remains{}
+	previousHole := -1
 	for i, f := range s.Frames {
+		if f.IsHole() {
+			previousHole = i
+		}
 		for _, e := range f.Entries {
 			r := shards[e.Key]
-			if r == nil || e.IsVoid() || !r.continuedBy(e) {
+			if r == nil || e.IsVoid() || !r.continuedBy(e, previousHole > r.frame) {
 				r = &Remains{}
 				shards[e.Key] = r
 			}
 			if !e.IsVoid() {
 				r.Entries = append(r.Entries, e)
 			}
-			r.current, r.mayBeVoided = i > lastHole, i < lastVoidHole
+			r.current, r.mayBeVoided, r.frame = i > lastHole, i < lastVoidHole, i
 		}
 	}
 	return shards
 }
 
 // continuedBy reports whether an entry belongs to the same history as the entries before it.
-func (r *Remains) continuedBy(e Entry) bool {
+// afterHole means that a hole lies between them.
+func (r *Remains) continuedBy(e Entry, afterHole bool) bool {
 	if len(r.Entries) == 0 {
 		return true
 	}
 	before := r.Entries[len(r.Entries)-1]
+	if e.Base != before.Base || e.Position < before.Position+int64(len(before.Data)) {
+		return false
+	}
+	// A hole may hide the void of a truncation, after which a new leader's batches would follow.
 	last, _ := lastBatch(before.Data)
-	return e.Base == before.Base &&
-		e.Position >= before.Position+int64(len(before.Data)) &&
-		batch.Batch(e.Data).Generation() == last.Generation()
+	return !afterHole || batch.Batch(e.Data).Generation() == last.Generation()
 }
 
 // Salvage is the decision about one shard's remains.

@@ -82,8 +82,7 @@ func (s *Survey) addHole(h Header, position uint64) {
 func (h Header) positions(ring []byte) []uint64 {
 	var found []uint64
 	for sector := range slices.Chunk(ring, Sector) {
-		header, _ := correctHeader(sector[:frameHeaderSize])
-		if f, ok := h.parseFrameHeader(header); ok {
+		if f, ok := h.frameHeaderOf(sector); ok {
 			found = append(found, f.position)
 		}
 	}
