@@ -31,6 +31,11 @@ func (l *Disk) Append(batches ...batch.Batch) error {
 	if err := l.admit(batches); err != nil {
 		return fmt.Errorf("append to log %s: %w", l.o.Dir, err)
 	}
+	return l.appendAdmitted(batches)
+}
+
+// appendAdmitted writes validated batches. The caller holds the writer lock.
+func (l *Disk) appendAdmitted(batches []batch.Batch) error {
 	for len(batches) > 0 {
 		n, err := l.appendGroup(batches)
 		if err != nil {
@@ -78,6 +83,7 @@ func admit(c segment.Cursor, neverAppended, needsCheckpoint bool, batches []batc
 func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 	l.mu.Lock()
 	c, neverAppended, flushed := l.cursor, l.neverAppended, l.flushed
+	needsSegment := l.needsCheckpoint()
 	l.mu.Unlock()
 	first := batches[0]
 	if neverAppended {
@@ -105,7 +111,7 @@ func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 		n++
 	}
 	var err error
-	if first.IsCheckpointStart() {
+	if first.IsCheckpointStart() || needsSegment {
 		err = l.roll(batches[:n], c, complete)
 	} else {
 		err = l.extend(batches[:n], c, complete)
@@ -222,8 +228,8 @@ func (l *Disk) rollBackWrite(s *seg, cause error) error {
 	return fmt.Errorf("write %s: %w", segment.Name(s.Base), cause)
 }
 
-// roll creates a segment from batches, which start a checkpoint. It flushes the old segment first,
-// so the existence of a segment proves that the previous one has no torn tail.
+// roll creates a segment from batches, which start a checkpoint or follow a gap. It flushes the old
+// segment first, so the existence of a segment proves that the previous one has no torn tail.
 func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) error {
 	base := batches[0].Sequence()
 	old := l.tail()

@@ -27,6 +27,9 @@ type Gap struct {
 	RepairedAt   int64  `json:"repaired_at"`
 	Reason       string `json:"reason"`
 	Lost         string `json:"lost"` // directory that holds the original files
+	// Shared means that the gap is part of the shard's history, so that every copy has it. Any other
+	// gap may hide batches that this copy has confirmed to a leader.
+	Shared bool `json:"shared,omitempty"`
 }
 
 type gapsFile struct {

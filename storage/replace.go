@@ -114,7 +114,7 @@ type Replacement struct {
 	l       *Disk // only for its paths and files
 	file    vfs.File
 	anchor  Piece
-	limit   uint64 // base of the next segment file that exists
+	limit   uint64 // base of the next segment file that exists, or the start of the gap before it
 	ended   bool
 	cursor  segment.Cursor
 	summary segment.Summary
@@ -165,6 +165,10 @@ func (r *Replacement) findAnchor() error {
 	if err != nil {
 		return err
 	}
+	gaps, err := ReadGaps(r.l.o.FS, r.l.o.Dir)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		base, suffix, ok := segment.ParseName(name)
 		if !ok || suffix != segment.Suffix || base <= r.summary.Base {
@@ -172,6 +176,9 @@ func (r *Replacement) findAnchor() error {
 		}
 		if r.limit == 0 {
 			r.limit = base
+			if g, ok := gapEndingAt(gaps, base); ok {
+				r.limit = g.FromSequence
+			}
 		}
 		if generation, ok := r.l.firstGeneration(base); ok {
 			r.anchor = Piece{Anchor: base, Generation: generation}

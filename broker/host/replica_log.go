@@ -73,10 +73,6 @@ func (l *replicaLog) open() error {
 		return nil
 	}
 	opts.CutTo = l.retry.cut
-	gaps, err := storage.ReadGaps(opts.FS, opts.Dir)
-	if err != nil {
-		return err
-	}
 	var found storage.StartFinder
 	disk, made, err := l.host.recoverLog(opts, found.Visit)
 	if err == nil && disk == nil {
@@ -86,10 +82,9 @@ func (l *replicaLog) open() error {
 		return err
 	}
 	l.disk, l.made, l.startsLate = disk, made, disk.CheckStart(found.Start) != nil
-	// A repair removes batches that this copy may have confirmed.
-	if n := len(gaps); n > 0 && !l.alone && gaps[n-1].ToSequence >= disk.State().StartSequence {
+	if err := l.admitGaps(disk); err != nil {
 		l.close()
-		return l.gapError(gaps[n-1].FromSequence)
+		return err
 	}
 	return nil
 }
@@ -107,17 +102,10 @@ func (l *replicaLog) recheckStart() {
 	}
 }
 
-func (l *replicaLog) gapError(sequence uint64) *storage.CorruptError {
-	return &storage.CorruptError{File: l.opts.Dir, Sequence: sequence, Reason: "a repair left a gap in this replica"}
-}
-
 // check notes damage and disk faults, and returns err. A log from a later release is not lost: an
 // upgrade makes it readable again.
 func (l *replicaLog) check(err error) error {
 	corrupt, _ := errors.AsType[*storage.CorruptError](err)
-	if gap, ok := errors.AsType[*storage.GapError](err); ok {
-		corrupt = l.gapError(gap.FromSequence)
-	}
 	switch {
 	case err == nil || errors.Is(err, storage.ErrDropped):
 	case corrupt != nil && l.disk != nil && !isNewer(err):
@@ -171,7 +159,9 @@ func (l *replicaLog) State() replica.LogState {
 }
 
 func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
-	if end := l.State().End; sequence+1 == end.Length {
+	asked := sequence
+	sequence = l.PastGap(sequence)
+	if end := l.State().End; sequence+1 == end.Length || sequence == end.Length && asked < sequence {
 		return end.Generation, nil
 	}
 	batches, err := l.read(sequence, sequence+1, readOne)
@@ -225,7 +215,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.host.disk.countWrite(l.disk.Append(batches...))
+	err := l.host.disk.countWrite(appendCopied(l.disk, state, batches))
 	if l.memory {
 		return err
 	}

@@ -28,6 +28,7 @@ type standby struct {
 func (s *standby) catchUp(l *replicaLog, mark uint64) {
 	h := l.host
 	now, start := h.cfg.Clock(), l.State().Start
+	s.next = l.PastGap(s.next)
 	s.behind = l.disk != nil && l.damaged == nil && max(s.next, start) < mark
 	if !s.behind || now.Before(s.due) {
 		return

@@ -43,7 +43,8 @@ type Log interface {
 
 // Storage changes a replica's durable state.
 type Storage interface {
-	// Append writes batches at the end of the log. An empty log may start at any sequence.
+	// Append writes batches at the end of the log. An empty log may start at any sequence, and
+	// one that implements [Gaps] may skip sequences.
 	Append(batches []batch.Batch) error
 	// Flush makes the log durable, except for an incomplete checkpoint at its end.
 	Flush() error

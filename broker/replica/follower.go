@@ -105,7 +105,7 @@ func (c *Core) receiveRequest(env Env, from Session, m *Message) {
 
 func (c *Core) appendBatches(env Env, m *Message) {
 	f := &c.following
-	if m.Position.Length != f.next {
+	if m.follows() != f.next {
 		c.unfollow(env, Gap)
 		return
 	}
@@ -115,7 +115,7 @@ func (c *Core) appendBatches(env Env, m *Message) {
 			return
 		}
 	}
-	f.next += uint64(len(m.Batches))
+	f.next = m.Position.Length + uint64(len(m.Batches))
 	f.received += uint64(m.Bytes())
 	f.mark, f.start, f.unacked = m.Mark, m.Start, true
 	f.lazy, f.flushTo = m.Lazy, m.FlushTo

@@ -271,7 +271,8 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		}
 		var err error
 		if log.Start <= f.next && f.next < log.End.Length {
-			m.Batches, err = env.Read(f.next)
+			skipGap(env, &m)
+			m.Batches, err = env.Read(m.Position.Length)
 		}
 		if err != nil || f.next < log.Start {
 			f.retry(now)
@@ -280,7 +281,7 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		if !c.request(env, f, &m) {
 			return now + minBackoff
 		}
-		f.next += uint64(len(m.Batches))
+		f.next = m.Position.Length + uint64(len(m.Batches))
 		f.sent += uint64(m.Bytes())
 		f.start, f.flushTo, f.announced = m.Start, flushTo, true
 		if paced {

@@ -108,8 +108,8 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	})
 }
 
-// checkGaps refuses to replicate a shard that still has a gap from a repair. Every broker would
-// report its copy as lost.
+// checkGaps refuses to replicate a shard with a gap from a repair that no other copy has shared yet.
+// Every broker would report its copy as lost.
 func (b *Backup) checkGaps(replicas int) error {
 	for _, l := range b.logs {
 		for i, files := range b.manifest.Logs[l.ID] {
@@ -121,9 +121,9 @@ func (b *Backup) checkGaps(replicas int) error {
 				return err
 			}
 			start, _, _ := segment.ParseName(files[0].Name)
-			if n := len(gaps); n > 0 && gaps[n-1].ToSequence >= start {
-				return fmt.Errorf("shard %d of %s has a gap from a repair and cannot be replicated: restore "+
-					"with --replicas 1, and then raise the replicas of the other logs", i, l.FullName())
+			if _, found := storage.UnsharedGap(gaps, start); found {
+				return fmt.Errorf("shard %d of %s has a gap from a repair and must start with one copy: restore "+
+					"with --replicas 1, and then raise the replicas of each log", i, l.FullName())
 			}
 		}
 	}
