@@ -23,9 +23,18 @@ func (c *shardClock) at(wall int64, mono time.Time) int64 {
 	if !c.ahead && wall >= c.base {
 		return wall
 	}
-	elapsed := mono.Sub(c.baseAt).Microseconds()
-	return max(wall, c.base+elapsed-elapsed/100)
+	return max(wall, c.running(mono))
 }
+
+// running returns the time that has been counted on from the base.
+func (c *shardClock) running(mono time.Time) int64 {
+	elapsed := mono.Sub(c.baseAt).Microseconds()
+	return c.base + elapsed - elapsed/100
+}
+
+// isHeld reports whether the shard's time ignores the broker's. An empty log has no time to count on
+// from, and nothing that could expire. s.clock.mu must be held.
+func (s *Shard) isHeld() bool { return s.clock.base != 0 && s.host.timeUnconfirmed() }
 
 // Now returns the shard's time in Unix microseconds, by which records are stamped and expire. It is
 // never below the last append time, and never decreases while the shard is open.
@@ -34,6 +43,10 @@ func (s *Shard) Now() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	mono := s.host.cfg.Clock()
+	if s.isHeld() {
+		c.ahead = true // it must not go back when the hold ends
+		return c.running(mono)
+	}
 	wall, _ := s.host.timesAt(mono)
 	now := c.at(wall, mono)
 	if c.ahead = now > wall; !c.ahead {
@@ -43,11 +56,16 @@ func (s *Shard) Now() int64 {
 }
 
 // Skew returns how far the shard's time is ahead of [Host.Wall]. It is zero unless that time was set
-// back or is behind an earlier leader's. It is negative if a single node's clock was set forward.
+// back or is behind an earlier leader's. It is negative if a single node's clock was set forward, or
+// while no other clock confirms a broker's.
 func (s *Shard) Skew() time.Duration {
 	s.clock.mu.Lock()
 	defer s.clock.mu.Unlock()
 	mono := s.host.cfg.Clock()
+	held := s.isHeld()
 	now, wall := s.host.timesAt(mono)
+	if held {
+		return time.Duration(s.clock.running(mono)-wall) * time.Microsecond
+	}
 	return time.Duration(s.clock.at(now, mono)-wall) * time.Microsecond
 }

@@ -170,6 +170,7 @@ func (s *Shard) takeRequests() (taken int, closed *code.Error) {
 
 // step passes requests and events to the core and performs the effects.
 func (s *Shard) step(reqs []*Request, events []posted) {
+	held := s.host.timeUnconfirmed() // first, because the hold may end at any moment
 	now := s.Now()
 	s.applySettings()
 	if len(reqs) > 0 {
@@ -178,6 +179,10 @@ func (s *Shard) step(reqs []*Request, events []posted) {
 	s.retention.checkSpace()
 	skew := s.Skew().Microseconds()
 	for _, r := range reqs {
+		if err := s.refuseIfHeld(held, r.Publish.Batch); err != nil {
+			s.eff.Answers = append(s.eff.Answers, shard.Answer{To: r.Publish.To, Err: err})
+			continue
+		}
 		if r.Publish.Deadline != 0 { // it was taken from the wall clock
 			r.Publish.Deadline += skew
 		}

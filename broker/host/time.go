@@ -103,11 +103,13 @@ func (h *Host) keepTime(step func(*timekeeper.Keeper, timekeeper.Now)) {
 	}
 	step(t.keeper, now)
 	t.offset.Store(t.keeper.Offset())
-	t.state.Store(uint32(t.keeper.State()))
+	state := t.keeper.State()
+	was := timekeeper.State(t.state.Swap(uint32(state))) // after the offset, which it vouches for
 	ahead := time.Duration(t.keeper.Error(now)) * time.Microsecond
 	wrong := t.keeper.State() != timekeeper.Unknown && ahead.Abs() > timekeeper.Tolerance*time.Microsecond
 	changed := t.wrong.Swap(wrong) != wrong
 	t.mu.Unlock()
+	h.logConfirmation(was, state)
 	if !changed {
 		return
 	}

@@ -10,6 +10,7 @@
 //     on which most of the clocks that it hears agree, and at least two.
 //  2. If there is no such time after [Patience], it takes the median of those clocks, or the earlier
 //     of two. A time that is too early deletes nothing, and one that is too late cannot be undone.
+//     If it has heard no other clock, its time is [Unconfirmed] until it does.
 //  3. An agreed time changes only if a majority of all clocks agrees on another.
 //  4. A single node starts with its wall clock, and then approaches it by 0.1% of the time that
 //     passes.
@@ -87,8 +88,9 @@ type State uint8
 // The states.
 const (
 	Unknown State = iota // nothing may be stamped or expired yet
-	Assumed              // no other clock has confirmed it
+	Assumed              // a single node's, or one that another clock has at least reached
 	Agreed
+	Unconfirmed // a broker of a cluster has heard no other clock, so nothing may expire by it
 )
 
 // Keeper holds a broker's offset. It is not safe for concurrent use.
@@ -129,9 +131,11 @@ func (k *Keeper) Hear(now Now, source string, r Reading) {
 
 // Need reports whether a shard may use the time. The first refusal starts [Patience].
 func (k *Keeper) Need(now Now) bool {
-	if k.state != Unknown {
-		return true
-	}
+	return k.state != Unknown || k.assume(now)
+}
+
+// assume settles for a time without an agreement once [Patience] has passed since its first call.
+func (k *Keeper) assume(now Now) bool {
 	if !k.waiting {
 		k.waiting, k.waitingAt = true, now.Interval
 	}
@@ -140,7 +144,10 @@ func (k *Keeper) Need(now Now) bool {
 	}
 	clocks := k.clocks(now)
 	slices.SortFunc(clocks, func(a, b span) int { return cmp.Compare(a.min, b.min) })
-	k.offset, k.state = clocks[(len(clocks)-1)/2].min, Assumed
+	k.offset, k.state, k.waiting = clocks[(len(clocks)-1)/2].min, Assumed, false
+	if len(clocks) == 1 {
+		k.state = Unconfirmed
+	}
 	return true
 }
 
@@ -169,6 +176,9 @@ func (k *Keeper) Review(now Now, peers int) {
 	maps.DeleteFunc(k.witnesses, func(_ string, w witness) bool { return now.Interval-w.heard > readingLife })
 	if k.state != Agreed {
 		k.start(now)
+		if k.state == Unconfirmed && len(k.witnesses) > 0 {
+			k.assume(now)
+		}
 		return
 	}
 	clocks, voters := k.clocks(now), 1+peers

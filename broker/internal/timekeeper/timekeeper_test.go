@@ -77,7 +77,7 @@ func TestFirstTime(t *testing.T) {
 		{"ahead of the only other", hour, []int64{0}, 0, Assumed},
 		{"the only other is ahead", 0, []int64{hour}, 0, Assumed},
 		{"all differ", -hour, []int64{hour, 0}, 0, Assumed},
-		{"alone", hour, nil, hour, Assumed},
+		{"alone", hour, nil, hour, Unconfirmed},
 	} {
 		k := New(at(0, tc.own), Unknown)
 		hear(k, at(hour, tc.own), tc.heard...) // patience does not start with the process

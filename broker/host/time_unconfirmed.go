@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"time"
+
+	"margay.dev/broker/internal/timekeeper"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// A broker of a cluster that starts alone has only its own clock, which may be ahead. Its shards then
+// count on from their last append, which is never later than the true time, so nothing expires early.
+// Once another clock is heard, their time jumps forward. A record that was stamped before that would
+// expire early, so records that depend on their append time are refused meanwhile.
+
+// timeUnconfirmed reports whether the broker's time must not be followed.
+func (h *Host) timeUnconfirmed() bool {
+	return timekeeper.State(h.time.state.Load()) == timekeeper.Unconfirmed
+}
+
+func (h *Host) logConfirmation(was, is timekeeper.State) {
+	switch {
+	case was == is:
+	case is == timekeeper.Unconfirmed:
+		h.log.Warn("no other broker or control plane instance confirms this clock; " +
+			"until one does, shards count on from their last append and refuse records that can expire")
+	case was == timekeeper.Unconfirmed:
+		h.log.Info("another clock has been heard; shards follow the broker's time")
+	}
+}
+
+// refuseIfHeld returns an error if the shard's time is held, and the batch depends on its append time.
+func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
+	if !held {
+		return nil
+	}
+	expires := b.Scheduled() || b.DedupID() != nil || s.cfg.MaxAge > 0 || s.cfg.Cleanup.Retention > 0
+	if !expires {
+		return nil
+	}
+	return code.New(code.Unavailable, "shard %d cannot store records that expire or are delayed, because no other clock confirms "+
+		"the broker's: start the control plane or another broker", s.Ref.Shard).Retry(time.Second)
+}
