@@ -172,8 +172,8 @@ func (d *Dir) readPending(entry string, old *Disk) (*pendingCopy, error) {
 	c := &pendingCopy{}
 	for i, base := range bases {
 		s, err := old.describeSegment(base, bases[i+1:])
-		if err != nil {
-			return nil, err
+		if err != nil { // the disk may be failing, which must not keep the other segments
+			s = lostcopy.Segment{Base: base}
 		}
 		c.Add(s)
 	}
