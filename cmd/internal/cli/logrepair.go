@@ -134,5 +134,8 @@ func (a *app) printRepair(dir string, r *inspect.Repaired, done bool) error {
 			return err
 		}
 	}
+	if len(r.Files) == 0 { // as after a lost journal
+		return a.Line("%s: recorded the gap; no segment was changed", dir)
+	}
 	return a.Line("%s: changed %s; the originals are in %s", dir, strings.Join(r.Files, ", "), r.Aside)
 }
