@@ -136,7 +136,9 @@ func (w *world) checkStalls() {
 	}) {
 		return
 	}
-	if w.chance(2) { // the other faults have often replaced the leader that stalled
+	// The other faults have often replaced the leader that stalled, so a hang may move to the current one.
+	// Slowness does not: the first broker stays unfit for up to two minutes, and is no healthy member.
+	if w.plan.stall.each == 0 && w.chance(2) {
 		w.endStalls()
 		w.runUntil(w.now + 2*time.Second)
 		w.stallDisks(w.victim())
