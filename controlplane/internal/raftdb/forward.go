@@ -1,0 +1,252 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package raftdb
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"margay.dev/controlplane/internal/store"
+)
+
+const (
+	// Prefix is the path below which [DB.ServeHTTP] serves.
+	Prefix      = "/internal/catalog/v1/"
+	requestPath = Prefix + "request"
+	streamPath  = Prefix + "raft"
+
+	toHeader  = "Margay-Member" // the id that a stream is meant for
+	eraHeader = "Margay-Era"    // the caller's
+
+	maxBody = 1 << 30
+	// requestTimeout bounds one attempt. It is long, because a response may hold the whole catalog.
+	// A change of leader ends an attempt sooner.
+	requestTimeout = 20 * time.Second
+)
+
+// errNotSent marks an attempt that certainly changed nothing.
+var errNotSent = errors.New("no leader")
+
+// request is a call of the leader. Exactly one field is set.
+type request struct {
+	Load   *store.Head `json:"load,omitempty"`
+	Commit *commit     `json:"commit,omitempty"`
+	Report *report     `json:"report,omitempty"`
+}
+
+type response struct {
+	Rows  []store.Row `json:"rows,omitempty"`
+	Full  bool        `json:"full,omitempty"`
+	Stale bool        `json:"stale,omitempty"`
+}
+
+func newHTTPClient(o Options) *http.Client {
+	return &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, leaderWait)
+			defer cancel()
+			conn, err := o.Dial(ctx, address)
+			if err != nil {
+				return nil, fmt.Errorf("%w: %w", errNotSent, err)
+			}
+			return conn, nil
+		},
+		ResponseHeaderTimeout: leaderWait, IdleConnTimeout: time.Minute,
+	}}
+}
+
+// attempt sends a request to the leader once.
+func (db *DB) attempt(ctx context.Context, req request) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	address, leader := db.raft.LeaderWithID()
+	if leader == "" {
+		return db.search(ctx, req)
+	}
+	watcher.Go(func() { // a frozen leader never responds
+		defer cancel()
+		for now := leader; now == leader && ctx.Err() == nil && db.raft.State() != raft.Shutdown; _, now = db.raft.LeaderWithID() {
+			pause(ctx, 2*retryPause)
+		}
+	})
+	if string(leader) == db.o.Self.ID {
+		return db.lead(ctx, req)
+	}
+	return db.send(ctx, address, req)
+}
+
+// search serves a member that is new, or whose address has changed. No leader can reach it until the
+// catalog has the right address, so it tries every other member.
+func (db *DB) search(ctx context.Context, req request) (res response, err error) {
+	err = errNotSent
+	if own, _ := find(db.servers(), db.o.Self.ID); own.Address == db.o.Self.raftAddress() {
+		return res, err
+	}
+	for _, address := range db.o.Seeds {
+		brief, cancel := context.WithTimeout(ctx, leaderWait)
+		res, failed := db.send(brief, Member{Address: address}.raftAddress(), req)
+		cancel()
+		if failed == nil {
+			return res, nil
+		}
+		if !errors.Is(failed, errNotSent) {
+			err = failed
+		}
+	}
+	return res, err
+}
+
+func (db *DB) send(ctx context.Context, to raft.ServerAddress, req request) (res response, err error) {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return res, err
+	}
+	r, err := newRequest(ctx, to, requestPath, db.machine.currentEra(), bytes.NewReader(body))
+	if err != nil {
+		return res, err
+	}
+	reply, err := db.http.Do(r)
+	if err != nil {
+		return res, err
+	}
+	defer reply.Body.Close()
+	switch reply.StatusCode {
+	case http.StatusOK:
+		err = json.NewDecoder(io.LimitReader(reply.Body, maxBody)).Decode(&res)
+		return res, err
+	case http.StatusMisdirectedRequest:
+		return res, errNotSent
+	}
+	text, _ := io.ReadAll(io.LimitReader(reply.Body, 200)) // only adds detail
+	return res, fmt.Errorf("%s: %s: %q", r.Host, reply.Status, bytes.TrimSpace(text))
+}
+
+// newRequest addresses a member. The scheme is http because [Options.Dial] has added TLS.
+func newRequest(ctx context.Context, to raft.ServerAddress, path string, era uint64, body io.Reader) (*http.Request, error) {
+	m := parseAddress(to)
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+m.Address+path, body)
+	if err == nil {
+		r.Header.Set(toHeader, m.ID)
+		r.Header.Set(eraHeader, strconv.FormatUint(era, 10))
+	}
+	return r, err
+}
+
+// ServeHTTP serves the other members. The caller must have authenticated them.
+func (db *DB) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	era, err := strconv.ParseUint(r.Header.Get(eraHeader), 10, 64)
+	switch {
+	case err != nil || r.Method != http.MethodPost:
+		http.Error(w, "not a request of a member", http.StatusBadRequest)
+	case r.URL.Path == streamPath && r.Header.Get(toHeader) != db.o.Self.ID:
+		// A wiped host has the address of its earlier self, and must not vote or confirm in its name.
+		http.Error(w, "another member has this address now", http.StatusMisdirectedRequest)
+	case r.URL.Path == streamPath:
+		db.streams.accept(w, era)
+	case r.URL.Path != requestPath:
+		http.NotFound(w, r)
+	case era > db.machine.currentEra():
+		http.Error(w, "the catalog was recovered without this member", http.StatusMisdirectedRequest)
+	default:
+		db.serveRequest(w, r)
+	}
+}
+
+func (db *DB) serveRequest(w http.ResponseWriter, r *http.Request) {
+	var req request
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&req); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	switch res, err := db.lead(ctx, req); {
+	case errors.Is(err, errNotSent):
+		http.Error(w, err.Error(), http.StatusMisdirectedRequest)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	default:
+		_ = json.NewEncoder(w).Encode(res) // fails only if the caller has disconnected
+	}
+}
+
+// lead serves a request if this member is the leader.
+func (db *DB) lead(ctx context.Context, req request) (res response, err error) {
+	switch {
+	case db.raft.State() != raft.Leader:
+		err = errNotSent
+	case req.Report != nil:
+		db.roster.note(*req.Report, db.raft.LastIndex(), time.Now())
+	case req.Commit != nil:
+		res.Stale, err = db.propose(ctx, req.Commit)
+	case req.Load != nil:
+		if err = db.confirm(ctx); err == nil {
+			res.Rows, res.Full, err = db.machine.load(*req.Load)
+		}
+	default:
+		err = errors.New("unknown request")
+	}
+	return res, err
+}
+
+func (db *DB) propose(ctx context.Context, c *commit) (stale bool, err error) {
+	if db.machine.overtaken(c) {
+		return true, nil
+	}
+	entry, err := c.encode()
+	if err != nil {
+		return false, err
+	}
+	applied := db.raft.Apply(entry, leaderWait)
+	if err := await(ctx, applied); err != nil {
+		return false, err
+	}
+	err, _ = applied.Response().(error)
+	if errors.Is(err, store.ErrStale) {
+		return true, nil
+	}
+	return false, err
+}
+
+// confirm returns once the machine has every command that was committed before the call. It writes
+// nothing. These are the steps of a read-only query in section 6.4 of the Raft dissertation.
+func (db *DB) confirm(ctx context.Context) error {
+	term := db.raft.CurrentTerm()
+	index := db.raft.CommitIndex()
+	var entry raft.Log
+	// A new leader knows what is committed only after an entry of its own term is.
+	if err := db.files.bolt.GetLog(index, &entry); err != nil || entry.Term != term {
+		return errNotSent
+	}
+	// The machine sees only commands, so find the last of those.
+	applied, _ := db.machine.applied()
+	for entry.Type != raft.LogCommand && entry.Index > applied {
+		previous := entry.Index - 1
+		entry = raft.Log{}
+		if err := db.files.bolt.GetLog(previous, &entry); errors.Is(err, raft.ErrLogNotFound) {
+			break // the rest is in a snapshot, and so is applied
+		} else if err != nil {
+			return err
+		}
+	}
+	if err := await(ctx, db.raft.VerifyLeader()); err != nil {
+		return err
+	}
+	if db.raft.CurrentTerm() != term {
+		return errNotSent
+	}
+	return db.machine.awaitCommand(ctx, entry.Index)
+}

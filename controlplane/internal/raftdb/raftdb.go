@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package raftdb stores the catalog's rows on the members of a cluster, replicated by Raft.
+//
+// The Raft leader plays the part of a database server. Every member sends its loads and commits to
+// the leader, which confirms a load with a majority and appends a commit to the log. The state
+// machine only compares heads and stores rows, so it knows no rule of the catalog.
+//
+// A member's id belongs to one directory. A host that loses its files returns under a new id, and
+// so cannot break a promise that it has forgotten.
+package raftdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
+)
+
+const (
+	// electionTimeout is Raft's timeout for heartbeats, elections and the leader's lease.
+	electionTimeout = 500 * time.Millisecond
+	// leaderWait is how long requests wait for an election. After that they fail at once.
+	leaderWait = 3 * time.Second
+	retryPause = 25 * time.Millisecond
+	// handoverWait bounds the transfer of the leadership in [DB.Close].
+	handoverWait = 300 * time.Millisecond
+	// snapshotEntries is how many entries cause a snapshot, and how many are kept after it.
+	snapshotEntries = 1024
+)
+
+// Member is a process that has a copy of the catalog.
+type Member struct {
+	ID       string // random; it identifies the directory
+	Address  string // host:port at which [DB.ServeHTTP] is served
+	Draining bool   // it is to give up its vote
+	Starting bool   // its first start may still fail, so it gets no vote yet
+}
+
+// Options configure a [DB]. All fields but Seeds are required.
+type Options struct {
+	// Dir was prepared by [Found] or [Create].
+	Dir  string
+	Self Member
+	// Seeds are the addresses of the other members, as last known.
+	Seeds []string
+	// Dial returns an authenticated and encrypted connection to another member.
+	Dial   func(ctx context.Context, address string) (net.Conn, error)
+	Logger *slog.Logger
+}
+
+// DB is one member's part of the replicated catalog. It implements store.Backend.
+type DB struct {
+	o       Options
+	files   *files
+	machine *machine
+	streams *streams
+	raft    *raft.Raft
+	http    *http.Client
+	roster  roster
+
+	failingSince atomic.Pointer[time.Time] // nil if the latest request reached a leader
+	close        func() error
+}
+
+// Open starts the member. It does not wait for a leader.
+func Open(o Options) (*DB, error) {
+	f, err := openFiles(o.Dir, o.Logger)
+	if err != nil {
+		return nil, err
+	}
+	db := &DB{o: o, files: f, machine: newMachine()}
+	db.streams = newStreams(o, db.machine.currentEra)
+	db.machine.eraChanged = db.streams.disconnect
+	db.http = newHTTPClient(o)
+	db.close = sync.OnceValue(db.shutDown)
+
+	cfg := raft.DefaultConfig()
+	cfg.LocalID = raft.ServerID(o.Self.ID)
+	cfg.Logger = newLogger(o.Logger)
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 2*electionTimeout, 2*electionTimeout, electionTimeout
+	cfg.SnapshotThreshold, cfg.TrailingLogs, cfg.SnapshotInterval = snapshotEntries, snapshotEntries, 15*time.Second
+	cfg.ShutdownOnRemove = false
+	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: db.streams, Logger: cfg.Logger, MaxPool: 2, Timeout: leaderWait, MaxRPCsInFlight: 1,
+	})
+	stable := patientStore{StableStore: f.bolt, closed: db.streams.closed, log: o.Logger}
+	if db.raft, err = raft.NewRaft(cfg, db.machine, f.bolt, stable, f.snapshots, transport); err != nil {
+		return nil, errors.Join(damaged(o.Dir, err), transport.Close(), f.bolt.Close())
+	}
+	// Lowering the timeout makes Raft check it at once, so an only voter leads without delay. Others
+	// lose nothing: a pre-vote does not disturb a leader.
+	timeouts := db.raft.ReloadableConfig()
+	timeouts.HeartbeatTimeout, timeouts.ElectionTimeout = electionTimeout, electionTimeout
+	if err := db.raft.ReloadConfig(timeouts); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return db, nil
+}
+
+// Close implements store.Backend. A leader first tries to hand over, which spares the others a timeout.
+func (db *DB) Close() error { return db.close() }
+
+func (db *DB) shutDown() error {
+	if db.raft.State() == raft.Leader && len(db.Voters()) > 1 {
+		ctx, cancel := context.WithTimeout(context.Background(), handoverWait)
+		_ = await(ctx, db.raft.LeadershipTransfer()) // otherwise the others hold an election
+		cancel()
+	}
+	// Raft waits for its requests, so their connections must be closed first.
+	err := db.streams.Close()
+	db.http.CloseIdleConnections()
+	return errors.Join(err, db.raft.Shutdown().Error(), db.files.bolt.Close())
+}
+
+// await waits for a future or the end of ctx. Raft completes the future once it stops leading.
+func await(ctx context.Context, f raft.Future) error {
+	done := make(chan error, 1)
+	go func() { done <- f.Error() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// AwaitCopy waits for a few seconds until a leader has reached this member, now or in an earlier run.
+func (db *DB) AwaitCopy(ctx context.Context) error {
+	for began := time.Now(); db.raft.LastIndex() == 0; pause(ctx, retryPause) {
+		if ctx.Err() != nil || time.Since(began) > leaderWait {
+			return fmt.Errorf("%w: its leader has not reached this node at %s", catalog.ErrUnavailable, db.o.Self.Address)
+		}
+	}
+	return nil
+}
+
+// Voters returns the ids of the members that vote, as far as this member knows.
+func (db *DB) Voters() (ids []string) {
+	for _, s := range db.servers() {
+		if s.Suffrage == raft.Voter {
+			ids = append(ids, string(s.ID))
+		}
+	}
+	return ids
+}
+
+func (db *DB) servers() []raft.Server { return db.raft.GetConfiguration().Configuration().Servers }
+
+// Load implements store.Backend.
+func (db *DB) Load(ctx context.Context, since store.Head) ([]store.Row, bool, error) {
+	res, _, err := db.askLeader(ctx, request{Load: &since})
+	if err != nil {
+		return nil, false, failure(ctx, err)
+	}
+	return res.Rows, res.Full, nil
+}
+
+// Commit implements store.Backend. It repeats a commit whose response was lost, which is safe
+// because the state machine recognizes one that it has applied.
+func (db *DB) Commit(ctx context.Context, base, next store.Head, rows []store.Row) error {
+	res, sent, err := db.askLeader(ctx, request{Commit: &commit{Base: base, Next: next, Rows: rows}})
+	switch {
+	case err != nil && sent:
+		return fmt.Errorf("%w: %w", catalog.ErrUncertain, err)
+	case err != nil:
+		return failure(ctx, err)
+	case res.Stale:
+		return store.ErrStale
+	}
+	return nil
+}
+
+func failure(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("%w: most of the catalog's voters are down or unreachable: %w", catalog.ErrUnavailable, err)
+}
+
+// askLeader repeats a request until a leader serves it. sent reports whether a leader may have
+// received it.
+func (db *DB) askLeader(ctx context.Context, req request) (res response, sent bool, err error) {
+	began := time.Now()
+	if since := db.failingSince.Load(); since != nil && req.Load != nil {
+		began = *since
+	}
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		res, err = db.attempt(ctx, req)
+		if err == nil {
+			db.failingSince.Store(nil)
+			return res, true, nil
+		}
+		sent = sent || !errors.Is(err, errNotSent)
+		if time.Since(began) > leaderWait || db.raft.State() == raft.Shutdown {
+			db.failingSince.Store(&began)
+			return res, sent, err
+		}
+		pause(ctx, retryPause<<min(attempt, 2))
+	}
+	return res, sent, ctx.Err()
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// Follow refreshes s whenever this member has applied a commit that s lacks, until ctx ends.
+func (db *DB) Follow(ctx context.Context, s *store.Store) {
+	for ctx.Err() == nil {
+		head, changed := db.machine.watch()
+		if head.Version > s.Head().Version && s.Refresh(ctx) != nil {
+			pause(ctx, electionTimeout)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+}

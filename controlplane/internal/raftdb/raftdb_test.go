@@ -1,0 +1,328 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package raftdb
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/catalog/catalogtest"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+// host is an address at which members run, one after the other.
+type host struct {
+	self Member
+	dir  string
+	db   atomic.Pointer[DB]
+	stop func()
+}
+
+type lab struct {
+	t       *testing.T
+	hosts   []*host
+	members atomic.Pointer[[]Member]
+	log     lockedBuffer
+}
+
+// lockedBuffer collects the members' logs. Raft may still write after a test has ended.
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.text = append(b.text, p...)
+	return len(p), nil
+}
+
+func newLab(t *testing.T, n int) *lab {
+	l := &lab{t: t}
+	t.Cleanup(func() {
+		l.log.mu.Lock()
+		defer l.log.mu.Unlock()
+		if t.Failed() {
+			t.Logf("%.20000s", l.log.text)
+		}
+	})
+	for range n {
+		h := &host{stop: func() {}}
+		web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if db := h.db.Load(); db != nil {
+				db.ServeHTTP(w, r)
+			} else {
+				w.WriteHeader(http.StatusMisdirectedRequest)
+			}
+		}))
+		t.Cleanup(web.Close)
+		h.self, h.dir = Member{ID: rand.Text(), Address: web.Listener.Addr().String()}, t.TempDir()
+		l.hosts = append(l.hosts, h)
+	}
+	l.publish()
+	l.must(Found(l.hosts[0].dir, l.hosts[0].self, store.Head{}, nil))
+	for i, h := range l.hosts {
+		if i > 0 {
+			l.must(Create(h.dir))
+		}
+		l.start(h)
+	}
+	l.await("every member to be added", func() bool {
+		return !slices.ContainsFunc(l.hosts, func(h *host) bool {
+			db := h.db.Load()
+			return len(db.servers()) < n || len(db.Voters()) < n-(n+1)%2
+		})
+	})
+	return l
+}
+
+func (l *lab) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *lab) publish() {
+	var members []Member
+	for _, h := range l.hosts {
+		members = append(members, h.self)
+	}
+	l.members.Store(&members)
+}
+
+func (h *host) options() Options {
+	return Options{Dir: h.dir, Self: h.self, Logger: slog.New(slog.DiscardHandler), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}}
+}
+
+func (l *lab) start(h *host) {
+	o := h.options()
+	o.Logger = slog.New(slog.NewTextHandler(&l.log, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.self.Address)
+	db, err := Open(o)
+	l.must(err)
+	h.db.Store(db)
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { db.Manage(ctx, func(context.Context) ([]Member, error) { return *l.members.Load(), nil }) })
+	h.stop = func() {
+		cancel()
+		running.Wait()
+		h.db.CompareAndSwap(db, nil)
+		db.Close()
+	}
+	l.t.Cleanup(h.stop)
+}
+
+func (l *lab) await(what string, cond func() bool) {
+	l.t.Helper()
+	for began := time.Now(); !cond(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			l.t.Fatal("timed out waiting for", what)
+		}
+	}
+}
+
+// unowned keeps a store from closing the member.
+type unowned struct{ *DB }
+
+func (unowned) Close() error { return nil }
+
+func (l *lab) store(h *host) (s *store.Store) {
+	l.await("the catalog to open", func() bool {
+		s, _ = store.Open(l.t.Context(), unowned{h.db.Load()}, store.Options{Shared: true})
+		return s != nil
+	})
+	return s
+}
+
+func (l *lab) write(h *host, name string) {
+	s := l.store(h)
+	l.await("a write", func() bool { return s.SetNode(l.t.Context(), control.Node{ID: name}) == nil })
+}
+
+func (l *lab) expect(h *host, want ...string) {
+	l.t.Helper()
+	var got []string
+	l.store(h).Cached(func(st *store.State) {
+		for _, n := range st.NodeList() {
+			got = append(got, n.ID)
+		}
+	})
+	if !slices.Equal(got, want) {
+		l.t.Fatalf("the catalog has %v, want %v", got, want)
+	}
+}
+
+func (l *lab) awaitCopy(h, of *host) {
+	l.await("a copy to catch up", func() bool {
+		have, _ := h.db.Load().machine.watch()
+		return have == l.store(of).Head()
+	})
+}
+
+func TestConformanceThroughAFollower(t *testing.T) {
+	t.Parallel()
+	catalogtest.Run(t, func(t *testing.T) catalogtest.Opened {
+		l := newLab(t, 2)
+		return catalogtest.Opened{Store: l.store(l.hosts[1]), Reopen: func(*testing.T) catalog.Store {
+			for _, h := range l.hosts {
+				h.stop()
+				l.start(h)
+			}
+			return l.store(l.hosts[1])
+		}}
+	})
+}
+
+func TestAnyMemberMayFailAndIdleMembersWriteNothing(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 3)
+	names := []string{"a", "b", "c"}
+	for i, h := range l.hosts {
+		h.stop()
+		l.write(l.hosts[(i+1)%3], names[i])
+		l.start(h)
+		l.expect(h, names[:i+1]...)
+	}
+	db := l.hosts[0].db.Load()
+	l.awaitCopy(l.hosts[0], l.hosts[1])
+	l.await("reads that leave the log as it is", func() bool { // an election adds an entry
+		before := db.raft.LastIndex()
+		for began := time.Now(); time.Since(began) < 3*reportInterval; {
+			l.expect(l.hosts[2], names...)
+			time.Sleep(reportInterval / 4)
+		}
+		return db.raft.LastIndex() == before
+	})
+
+	s := l.store(l.hosts[0])
+	l.hosts[1].stop()
+	l.hosts[2].stop()
+	if err := s.Refresh(t.Context()); !errors.Is(err, catalog.ErrUnavailable) {
+		t.Fatalf("a read without a majority: %v", err)
+	}
+}
+
+func TestRepeatedCommitAppliesOnce(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	db := l.hosts[0].db.Load()
+	l.store(l.hosts[0])
+	commit := func(base, next store.Head, tag string) error {
+		head := `{"version":` + store.NumberKey(next.Version)[19:] + `,"tag":"` + tag + `"}`
+		return db.Commit(t.Context(), base, next, []store.Row{{Kind: store.KindCommit, Key: store.NumberKey(next.Version), Value: []byte(head)}})
+	}
+	first, second := store.Head{Version: 1, Tag: "x"}, store.Head{Version: 2, Tag: "y"}
+	l.must(commit(store.Head{}, first, "x"))
+	l.must(commit(first, second, "y"))
+	l.must(commit(store.Head{}, first, "x"))
+	if err := commit(store.Head{}, store.Head{Version: 1, Tag: "z"}, "z"); !errors.Is(err, store.ErrStale) {
+		t.Fatalf("another commit on the same base: %v", err)
+	}
+	if head, _ := db.machine.watch(); head != second {
+		t.Fatalf("the head is %+v", head)
+	}
+}
+
+func TestWipedHostVotesOnlyAsANewMemberWithTheSnapshot(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 3)
+	a, b, c := l.hosts[0], l.hosts[1], l.hosts[2]
+	l.write(a, "before")
+	c.stop()
+	l.must(os.Remove(filepath.Join(c.dir, logName)))
+	if _, err := Open(c.options()); !errors.Is(err, catalog.ErrDamaged) {
+		t.Fatalf("a member without its log: %v", err)
+	}
+	for _, h := range []*host{a, b} { // so that only a snapshot can fill the new member
+		l.awaitCopy(h, a)
+		r := h.db.Load().raft
+		cfg := r.ReloadableConfig()
+		cfg.TrailingLogs = 1
+		l.must(r.ReloadConfig(cfg))
+		l.must(r.Snapshot().Error())
+	}
+	old := c.self
+	c.self.ID, c.dir = rand.Text(), t.TempDir()
+	l.must(Create(c.dir))
+	l.start(c)
+	if conn, err := a.db.Load().streams.Dial(old.raftAddress(), time.Minute); err == nil {
+		conn.Close()
+		t.Fatal("the new member responds in the name of the old one")
+	}
+	l.publish()
+	l.await("the vote to move", func() bool {
+		voters := c.db.Load().Voters()
+		return len(voters) == 3 && slices.Contains(voters, c.self.ID)
+	})
+	l.awaitCopy(c, a)
+	a.stop()
+	l.write(c, "later")
+	l.expect(b, "before", "later")
+}
+
+func TestRecoveredMemberPrevailsOverTheOldMajority(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 3)
+	a, b, c := l.hosts[0], l.hosts[1], l.hosts[2]
+	l.write(a, "kept")
+	l.awaitCopy(a, a)
+	a.stop()
+	l.write(b, "lost")
+	b.stop()
+	c.stop()
+	_, err := Recover(a.dir, a.self, time.Now())
+	l.must(err)
+	l.start(a)
+	l.write(a, "new")
+	l.start(b)
+	if conn, err := b.db.Load().streams.Dial(a.self.raftAddress(), time.Minute); err == nil && b.db.Load().machine.currentEra() == 0 {
+		conn.Close()
+		t.Fatal("a member of the earlier era reaches the recovered one")
+	}
+	l.start(c)
+	l.await("three voters", func() bool { return len(a.db.Load().Voters()) == 3 })
+	l.awaitCopy(b, a)
+	l.awaitCopy(c, a)
+	a.stop()
+	b.stop()
+	l.start(b)
+	l.expect(b, "kept", "new")
+}
+
+func TestDamagedEntryIsRefused(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h := l.hosts[0]
+	l.write(h, "a")
+	index, _ := h.db.Load().machine.applied()
+	h.stop()
+	f, err := openFiles(h.dir, h.options().Logger)
+	l.must(err)
+	var entry raft.Log
+	l.must(f.bolt.GetLog(index, &entry))
+	entry.Data[len(entry.Data)/2] ^= 1
+	l.must(errors.Join(f.bolt.StoreLog(&entry), f.bolt.Close()))
+	if _, err := Open(h.options()); !errors.Is(err, catalog.ErrDamaged) {
+		t.Fatalf("got %v", err)
+	}
+}

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package raftdb
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	reportInterval = 250 * time.Millisecond
+	// A member is fit for reportLife after it has reported a log within maxLag entries of the leader's.
+	reportLife = 2 * time.Second
+	maxLag     = 32
+	// replaceAfter is how long a voter may be unfit before a fit member takes its vote.
+	replaceAfter = time.Minute
+)
+
+// report tells the leader how far a member has followed it.
+type report struct {
+	ID    string `json:"id"`
+	Index uint64 `json:"index"`
+}
+
+// roster holds the reports that this member has received as the leader.
+type roster struct {
+	mu    sync.Mutex
+	since time.Time            // when it was last seen not to lead
+	fit   map[string]time.Time // when each member last proved to be fit
+}
+
+func (r *roster) note(from report, last uint64, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.fit != nil && from.Index > 0 && from.Index+maxLag >= last {
+		r.fit[from.ID] = now
+	}
+}
+
+func (r *roster) reset(now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.since, r.fit = now, map[string]time.Time{}
+}
+
+// seats joins the catalog's members with Raft's servers.
+func (r *roster) seats(members []Member, servers []raft.Server, leader string, now time.Time) (seats []seat) {
+	for _, m := range members {
+		server, listed := find(servers, m.ID)
+		seats = append(seats, seat{Member: m, wanted: true, added: server.Address == m.raftAddress(), voter: listed && server.Suffrage == raft.Voter})
+	}
+	for _, server := range servers {
+		if !slices.ContainsFunc(members, func(m Member) bool { return m.ID == string(server.ID) }) {
+			seats = append(seats, seat{Member: parseAddress(server.Address), added: true, voter: server.Suffrage == raft.Voter})
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range seats {
+		s := &seats[i]
+		silent := now.Sub(r.fit[s.ID])
+		s.leader = s.ID == leader
+		// A server that is no longer a member is gone or about to be, whatever it last reported.
+		s.fit = s.leader || s.wanted && silent < reportLife
+		s.absent = !s.fit && min(silent, now.Sub(r.since)) > replaceAfter
+	}
+	return seats
+}
+
+// Manage keeps Raft's configuration in line with the catalog's members, until ctx ends. members must
+// return a list that includes every commit made before the call. Every member runs Manage: the leader
+// makes the changes, and the others report to it.
+func (db *DB) Manage(ctx context.Context, members func(context.Context) ([]Member, error)) {
+	db.roster.reset(time.Now())
+	for ; ctx.Err() == nil; pause(ctx, reportInterval) {
+		if db.raft.State() == raft.Leader {
+			db.reconcile(ctx, members)
+			continue
+		}
+		db.roster.reset(time.Now())
+		if address, _ := db.raft.LeaderWithID(); address != "" && time.Since(db.raft.LastContact()) < reportLife {
+			brief, cancel := context.WithTimeout(ctx, reportLife)
+			_, _ = db.send(brief, address, request{Report: &report{db.o.Self.ID, db.raft.LastIndex()}}) // repeated soon
+			cancel()
+		}
+	}
+}
+
+// reconcile takes steps until none is left or one fails.
+func (db *DB) reconcile(ctx context.Context, members func(context.Context) ([]Member, error)) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	for {
+		wanted, err := members(ctx)
+		if err != nil {
+			return // the instance reports that the catalog is unavailable
+		}
+		step, m := nextStep(db.roster.seats(wanted, db.servers(), db.o.Self.ID, time.Now()))
+		if step == none {
+			return
+		}
+		if err := await(ctx, db.take(step, m)); err != nil {
+			db.o.Logger.Warn("cannot change the catalog's voters; retrying", "step", step, "member", m.Address, "error", err)
+			return
+		}
+		db.o.Logger.Info("changed the catalog's members", "step", step, "member", m.Address, "voters", len(db.Voters()))
+		if step == handOver {
+			return
+		}
+	}
+}
+
+func (db *DB) take(step action, m Member) raft.Future {
+	id := raft.ServerID(m.ID)
+	switch step {
+	case add:
+		return db.raft.AddNonvoter(id, m.raftAddress(), 0, leaderWait)
+	case promote:
+		return db.raft.AddVoter(id, m.raftAddress(), 0, leaderWait)
+	case demote:
+		return db.raft.DemoteVoter(id, 0, leaderWait)
+	case remove:
+		return db.raft.RemoveServer(id, 0, leaderWait)
+	default:
+		return db.raft.LeadershipTransferToServer(id, m.raftAddress())
+	}
+}
