@@ -51,12 +51,15 @@ type ClientConfig struct {
 	TLS *tls.Config
 	// Dial replaces the default dialer, for example with a simulated network.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// OnMembers, if set, receives the URLs of the instances and the addresses of the brokers that a
+	// cluster of joined nodes lists with each token. The client itself fails over to those instances.
+	OnMembers func(instances, brokers []string)
 }
 
 // Client calls the control plane's REST API. Every error it returns is a *code.Error. It repeats a
 // change only if the first attempt was certainly not applied. It is safe for concurrent use.
 type Client struct {
-	bases     []*url.URL
+	bases     atomic.Pointer[[]*url.URL]
 	preferred atomic.Int32 // index of the instance that responded last
 	cfg       ClientConfig
 	http      *http.Client
@@ -92,11 +95,13 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = DefaultTimeout
 	}
-	return &Client{bases: bases, cfg: cfg, http: &http.Client{
+	c := &Client{cfg: cfg, http: &http.Client{
 		Transport: transport,
 		// Following a redirect could send the credential to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}, nil
+	}}
+	c.bases.Store(&bases)
+	return c, nil
 }
 
 // Close drops idle connections.
@@ -128,6 +133,7 @@ func (c *Client) Exchange(ctx context.Context) (TokenResponse, error) {
 	if err := c.once(ctx, http.MethodPost, tokenPath, "", "", TokenRequest{APIKey: c.cfg.APIKey}, &t); err != nil {
 		return TokenResponse{}, err
 	}
+	c.learn(t)
 	c.cached.Store(&cachedToken{t, time.Now().Add(lifetime(t))})
 	return t, nil
 }

@@ -22,6 +22,7 @@ type NodeDocument struct {
 	State       string    `json:"state" enum:"up,down"`
 	Reason      string    `json:"reason,omitempty" doc:"What is wrong with the broker, if anything"`
 	Draining    bool      `json:"draining,omitempty" doc:"The broker gives up its copies and receives no new ones"`
+	Voter       bool      `json:"voter,omitempty" doc:"The node has a vote on the replicated catalog"`
 	Address     string    `json:"address" doc:"Where clients connect"`
 	PeerAddress string    `json:"peer_address,omitempty" doc:"Where other brokers connect"`
 	Rack        string    `json:"rack,omitempty"`

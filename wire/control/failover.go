@@ -65,11 +65,11 @@ type response struct {
 
 // route sends a request to an instance that can serve it and returns the response body.
 func (c *Client) route(ctx context.Context, r request) ([]byte, error) {
-	if len(c.bases) == 1 {
-		res := c.send(ctx, c.bases[0], r)
+	if len(c.instances()) == 1 {
+		res := c.send(ctx, c.instances()[0], r)
 		return res.body, res.err
 	}
-	left := make([]int, len(c.bases))
+	left := make([]int, len(c.instances()))
 	for i, first := 0, int(c.preferred.Load()); i < len(left); i++ {
 		left[i] = (first + i) % len(left)
 	}
@@ -83,7 +83,7 @@ func (c *Client) route(ctx context.Context, r request) ([]byte, error) {
 		if err != nil {
 			return nil, likelier(refusal, err)
 		}
-		res := c.send(ctx, c.bases[i], r)
+		res := c.send(ctx, c.instances()[i], r)
 		if !tryAnother(res.err) {
 			return res.body, res.err
 		}
@@ -147,7 +147,7 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 		if started < len(instances) {
 			i := instances[started]
 			started, next = started+1, time.After(hedgeDelay)
-			attempts.Go(func() { results <- result{i, c.send(ctx, c.bases[i], r)} })
+			attempts.Go(func() { results <- result{i, c.send(ctx, c.instances()[i], r)} })
 		}
 		select {
 		case <-next:

@@ -99,6 +99,8 @@ type Log struct {
 
 	Shards   int
 	Replicas int
+	// OneCopy is set if a request asked for one replica. A cluster of joined nodes then adds no more.
+	OneCopy bool `json:",omitempty"`
 
 	Partitioner string `json:",omitempty"` // empty for PartitionerXXH64
 	KafkaName   string `json:",omitempty"` // the topic's name, if that is not a valid Name

@@ -280,6 +280,8 @@ type TokenRequest struct {
 type TokenResponse struct {
 	Token     string    `json:"token"`
 	ExpiresAt time.Time `json:"expires_at"`
+	Instances string    `json:"instances,omitempty" doc:"In a cluster of joined nodes: URLs of the control plane, separated by commas"`
+	Brokers   string    `json:"brokers,omitempty" doc:"In a cluster of joined nodes: addresses of the brokers, separated by commas"`
 }
 
 // ETag returns the HTTP entity tag for a version.
