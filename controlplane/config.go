@@ -51,6 +51,11 @@ type Config struct {
 	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,
 	// the API reports all usage as unknown.
 	Measure func(context.Context) *brokerapi.Measurements
+	// MemberAddress and Invited enable invitations. MemberAddress returns the host:port that the
+	// node's instance will have in a cluster, or why the node cannot become one. Invited is called
+	// after the response to an invitation; the node is then to stop and call [Server.Found].
+	MemberAddress func(context.Context) (string, error)
+	Invited       func()
 }
 
 // Validate reports all that is wrong with the configuration.

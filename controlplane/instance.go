@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"path/filepath"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"margay.dev/controlplane/internal/durable"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/postgres"
+	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/control"
@@ -51,6 +53,8 @@ type InstanceConfig struct {
 	// PostgresFile holds such a connection string. It is read for each new connection, so the password
 	// can change while the instance runs.
 	PostgresFile string
+	// Joined replaces those three on a joined node. Certs then needs no secret, and there is no admin key.
+	Joined *MemberConfig
 	// HealAfter is how long a broker may be down before its copies are rebuilt on others.
 	// RebalanceAfter is how long all brokers must have been up before an automatic rebalance. For
 	// both, zero selects the default and a negative value means never.
@@ -82,14 +86,23 @@ type InstanceInfo struct {
 	APIKey  string // the admin key, a secret
 	// Issue signs a token, for code in the same process.
 	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
+	// API serves the REST API, for another listener in the same process.
+	API http.Handler
+	// EnsureKey returns have if it is a valid API key. Otherwise it creates or replaces the key with a
+	// name, with all permissions.
+	EnsureKey func(ctx context.Context, name, have string) (string, error)
 }
 
 // Validate checks the name, the limits and the choice of store.
 func (c *InstanceConfig) Validate() error {
-	if (c.Dir == "") == (c.Postgres+c.PostgresFile == "") || c.Postgres != "" && c.PostgresFile != "" {
+	switch {
+	case c.Joined != nil:
+		if c.Dir+c.Postgres+c.PostgresFile != "" {
+			return errors.New("a joined node has no other store")
+		}
+	case (c.Dir == "") == (c.Postgres+c.PostgresFile == "") || c.Postgres != "" && c.PostgresFile != "":
 		return errors.New("exactly one of a data directory, a Postgres URL and a file with that URL is required")
-	}
-	if c.Dir == "" {
+	case c.Dir == "":
 		if err := c.source().Check(); err != nil {
 			return err
 		}
@@ -117,6 +130,7 @@ type instance struct {
 	options store.Options
 	front   front
 	outage  outage
+	replica *raftdb.DB // nil unless the node has joined
 
 	// Set by open.
 	db     *postgres.DB // nil with the embedded store
@@ -133,6 +147,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		return errors.New("control plane: a listener is required")
 	}
 	in, err := newInstance(cfg)
+	if err == nil && cfg.Joined != nil {
+		err = in.openReplica()
+	}
 	if err != nil {
 		return errors.Join(err, cfg.Listener.Close())
 	}
@@ -150,6 +167,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		defer cancel()
 		serveErr = in.serve(ctx)
 	})
+	if in.replica != nil {
+		tasks.Go(func() { in.closeReplica(ctx) })
+	}
 	if opened, err := in.awaitCatalog(ctx); !opened {
 		return err
 	}
@@ -158,6 +178,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		HealAfter:      max(cmp.Or(cfg.HealAfter, DefaultHealAfter), 0),
 		RebalanceAfter: max(cmp.Or(cfg.RebalanceAfter, DefaultRebalanceAfter), 0),
 		MaxMoves:       cmp.Or(cfg.MaxMoves, DefaultMaxMoves),
+	}
+	if in.replica != nil {
+		c.Voters = in.replica.Voters
 	}
 	in.tenancy = &tenancy.Service{
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,
@@ -169,6 +192,10 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	if in.db != nil {
 		tasks.Go(func() { in.db.Follow(ctx, in.store) })
+	}
+	if in.replica != nil {
+		tasks.Go(func() { in.replica.Follow(ctx, in.store) })
+		tasks.Go(func() { in.replica.Manage(ctx, in.members) })
 	}
 	tasks.Go(func() { c.Run(ctx) })
 	tasks.Go(func() { c.RunPlanner(ctx) })
@@ -190,7 +217,7 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Dir == "" && cfg.source().Unverified() {
+	if cfg.Dir == "" && cfg.Joined == nil && cfg.source().Unverified() {
 		cfg.Logger.Warn("the identity of the Postgres server is not verified; add sslmode=verify-full to its URL")
 	}
 	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Dir == ""}}
@@ -198,10 +225,13 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 		return nil, err
 	}
 	in.info = InstanceInfo{
-		Cluster: in.cert.Cluster(), CA: in.cert.CA(),
+		Cluster: in.cert.Cluster(), CA: in.cert.CA(), API: &in.front, EnsureKey: in.ensureKey,
 		Issue: func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error) {
 			return in.issuer.Issue(subject, tenant, grants, in.cfg.Wall().Add(life))
 		},
+	}
+	if cfg.Joined != nil {
+		return in, nil
 	}
 	if in.info.APIKey, err = identity.AdminKey(cfg.Certs); err != nil {
 		return nil, err
@@ -249,6 +279,9 @@ func (in *instance) open(ctx context.Context) (err error) {
 	if in.issuer, err = identity.NewIssuer(ctx, in.store, catalog.Issuer(in.info.Cluster), in.cfg.Wall); err != nil {
 		return err
 	}
+	if in.replica != nil {
+		return in.announceAddress(ctx)
+	}
 	admin := identity.StoredAPIKey(in.info.APIKey, store.AdminKeyName, control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
 	err = in.store.Transact(ctx, func(tx *store.Tx) error {
 		if tx.Revoked(admin.Subject()) && !in.cfg.RestoreAdminKey {
@@ -263,6 +296,9 @@ func (in *instance) open(ctx context.Context) (err error) {
 }
 
 func (in *instance) openStore(ctx context.Context) (_ *store.Store, err error) {
+	if in.replica != nil {
+		return store.Open(ctx, sharedReplica{in.replica}, in.options)
+	}
 	if in.cfg.source() == (postgres.Source{}) {
 		if err := durable.MakeDir(in.cfg.Dir); err != nil {
 			return nil, err
@@ -283,15 +319,15 @@ func (in *instance) follow(ctx context.Context) {
 		if err := in.issuer.Reload(ctx); err != nil && ctx.Err() == nil {
 			in.cfg.Logger.Error("cannot reload signing keys", "error", err)
 		}
-		var addresses []string
-		in.store.Cached(func(st *store.State) {
-			for _, n := range st.NodeList() {
-				addresses = append(addresses, n.Address)
-			}
-		})
-		if now := fmt.Sprint(addresses); now != reported && in.cfg.BrokersChanged != nil {
+		instances, brokers := in.addresses()
+		if now := fmt.Sprint(instances, brokers); now != reported {
 			reported = now
-			in.cfg.BrokersChanged(in.info, addresses)
+			if in.cfg.BrokersChanged != nil {
+				in.cfg.BrokersChanged(in.info, brokers)
+			}
+			if in.cfg.Joined != nil {
+				in.cfg.Joined.Changed(instances, brokers)
+			}
 		}
 		if first && in.cfg.Ready != nil {
 			in.cfg.Ready(in.info)

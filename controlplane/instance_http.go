@@ -33,7 +33,8 @@ const (
 type front struct {
 	log    *slog.Logger
 	routes atomic.Pointer[http.ServeMux]
-	fault  atomic.Pointer[error] // why the catalog cannot be written
+	join   atomic.Pointer[http.Handler] // redeems invitations
+	fault  atomic.Pointer[error]        // why the catalog cannot be written
 }
 
 func (f *front) setFault(err error) {
@@ -73,6 +74,10 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		routes.ServeHTTP(w, r)
 		return
 	}
+	f.unavailable(w)
+}
+
+func (*front) unavailable(w http.ResponseWriter) {
 	coordinator.WriteProblem(w, code.New(code.Unavailable, "the control plane is waiting for its database"))
 }
 
@@ -81,6 +86,9 @@ func (in *instance) serve(ctx context.Context) error {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", in.readyz)
 	mux.Handle("/", &in.front)
+	if in.replica != nil {
+		in.serveMembers(mux)
+	}
 	web := &http.Server{
 		Handler: httpserver.ProxiesOf(in.cfg.Listener).Handler(mux), TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
@@ -113,11 +121,14 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		return s
 	}
 	rest, err := api.New(api.Config{
-		Tenancy: in.tenancy, Export: in.store.Export, DataPlane: in.cfg.DataPlane,
+		Tenancy: in.tenancy, Export: in.export, DataPlane: in.cfg.DataPlane, Invitations: in.invitations(c), Members: in.addresses,
 		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if in.replica != nil {
+		in.front.join.Store(new(rest.JoinHandler()))
 	}
 	registry := in.registry(ctx, c, status)
 	registry.MustRegister(rest.KafkaMetrics())

@@ -22,24 +22,35 @@ const maxCatalogLag = 10 * time.Second
 // health is the state that probes need in addition to the broker's.
 type health struct {
 	ready          atomic.Bool
+	announced      chan struct{} // closed once Config.Ready has returned
 	refusedReloads prometheus.Counter
 	tcp            *session.Stats // nil without TLS over TCP
 	maxSockets     int64          // 0 for no limit
 }
 
 func newHealth(r prometheus.Registerer) *health {
-	h := &health{refusedReloads: prometheus.NewCounter(prometheus.CounterOpts{
+	h := &health{announced: make(chan struct{}), refusedReloads: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "margay_certificate_reloads_refused_total", Help: "Reloads that kept the current certificate because the one on disk is unusable.",
 	})}
 	r.MustRegister(h.refusedReloads)
 	return h
 }
 
+func (h *health) wasReady() bool {
+	select {
+	case <-h.announced:
+		return true
+	default:
+		return false
+	}
+}
+
 func (n *node) certificateCheck() control.StatusCheck {
 	end := n.role.certificateExpiry()
+	_, clustered := n.member()
 	// A single node does not use its generated certificate if it has the operator's.
 	if n.own != nil {
-		if own := *n.own.expires.Load(); n.cfg.Cluster == nil || own.Before(end) {
+		if own := *n.own.expires.Load(); !clustered || own.Before(end) {
 			end = own
 		}
 	}

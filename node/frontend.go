@@ -24,7 +24,7 @@ type Backend struct {
 	API          http.Handler // the control plane's routes
 	Broker, HTTP string       // the broker's address and the base URL, as reachable from this process
 	CA           []byte       // PEM; empty if the system's roots apply
-	ServerName   string       // a name in the node's certificate
+	ServerName   string       // a name in the node's certificate; empty if each host that is dialed must match
 	// Sockets is the most HTTP connections that the descriptor limit allows. The frontend may open
 	// half as many sockets of its own.
 	Sockets    int
@@ -32,25 +32,29 @@ type Backend struct {
 }
 
 // localURL returns the base URL of the node's HTTP port, as reachable from this process.
-func (s *standalone) localURL() string {
-	scheme, _, _ := strings.Cut(s.node.url(), "://")
-	return scheme + "://" + advertised("", s.node.tcp.Addr().String(), s.wildcardHost())
+func (n *node) localURL() string {
+	scheme, _, _ := strings.Cut(n.url(), "://")
+	return scheme + "://" + advertised("", n.tcp.Addr().String(), "127.0.0.1")
+}
+
+func (s *standalone) backend() Backend {
+	n := s.node
+	return Backend{
+		CA: []byte(s.context.CA), ServerName: hostOf(n.address),
+		Broker: advertised("", n.clients.address(), s.wildcardHost()), HTTP: n.localURL(),
+	}
 }
 
 // openFrontend sets n.front, and takes the descriptors that it needs from those for logs. Shards
 // that exist already keep theirs.
 func (n *node) openFrontend(d *descriptors) (err error) {
 	n.front = Frontend{Handler: n.role.api(), Close: func() {}}
-	single, ok := n.role.(*standalone)
+	host, ok := n.role.(interface{ backend() Backend })
 	if !ok || n.cfg.Frontend == nil {
 		return nil
 	}
-	b := Backend{
-		API: n.front.Handler, CA: []byte(single.context.CA), ServerName: hostOf(n.address), Registerer: n.registry,
-		Broker:  advertised("", n.clients.address(), single.wildcardHost()),
-		HTTP:    single.localURL(),
-		Sockets: max(d.http, d.limit/8),
-	}
+	b := host.backend()
+	b.API, b.Registerer, b.Sockets = n.front.Handler, n.registry, max(d.http, d.limit/8)
 	if d.limit == 0 {
 		b.Sockets = 1 << 24
 	}

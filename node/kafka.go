@@ -74,10 +74,9 @@ func (b kafkaBroker) Generations(ctx context.Context, shard control.ShardRef) ([
 
 func (b kafkaBroker) CopyBytes() map[control.ShardRef]int64 { return b.node.broker.CopyBytes() }
 
-func (b kafkaBroker) Standalone() bool {
-	_, single := b.node.role.(*standalone)
-	return single
-}
+// Standalone selects the scale of leader epochs. Joined nodes keep that of the single node that they
+// grew from. Under another, the epochs that consumers hold would seem to precede the whole log.
+func (b kafkaBroker) Standalone() bool { return b.node.cfg.Cluster == nil }
 
 // kafkaGroups implements [kafka.Groups].
 type kafkaGroups struct {
@@ -94,7 +93,7 @@ func newKafkaGroups(n *node) kafkaGroups {
 func (g kafkaGroups) Token() string { return g.token() }
 
 func (g kafkaGroups) CreateCache(ctx context.Context) error {
-	if m, ok := g.node.role.(*member); ok {
+	if m, ok := g.node.member(); ok {
 		return m.agent.CreateKafkaGroups(ctx)
 	}
 	return g.node.role.(*standalone).control.CreateKafkaGroups(ctx)
@@ -171,17 +170,19 @@ func (n *node) kafkaAccess() (plane control.ClientConfig, devKey string, err err
 	switch r := n.role.(type) {
 	case *standalone:
 		plane = control.ClientConfig{
-			Address: r.localURL(), CA: []byte(r.context.CA),
+			Address: n.localURL(), CA: []byte(r.context.CA),
 			TLS: &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostOf(n.address)},
 		}
 		if n.cfg.Kafka.Dev {
 			devKey = r.context.APIKey
 		}
-	case *member:
-		plane = control.ClientConfig{Address: strings.Join(r.ControlPlanes, ","), TLS: r.cert.ClientTLS("")}
-		if r.Dialer != nil {
-			plane.Dial = r.Dialer.DialContext
+	case *joined:
+		plane = r.controlPlanes()
+		if n.cfg.Kafka.Dev {
+			devKey = r.clientContext().APIKey
 		}
+	case *member:
+		plane = r.controlPlanes()
 		if n.cfg.Kafka.Dev {
 			if devKey, err = identity.AdminKey(r.Certs); err != nil {
 				err = fmt.Errorf("%w: kafka.dev on a broker works only in a local cluster: %w", ErrCertificate, err)
@@ -189,6 +190,14 @@ func (n *node) kafkaAccess() (plane control.ClientConfig, devKey string, err err
 		}
 	}
 	return plane, devKey, err
+}
+
+func (m *member) controlPlanes() control.ClientConfig {
+	plane := control.ClientConfig{Address: strings.Join(m.ControlPlanes, ","), TLS: m.cert.ClientTLS("")}
+	if m.Dialer != nil {
+		plane.Dial = m.Dialer.DialContext
+	}
+	return plane
 }
 
 // serveKafka serves from when the broker is ready until ctx ends.

@@ -10,7 +10,7 @@ import (
 
 // VerifyKey implements [kafka.KeyVerifier]. A single node has no outages, so it verifies no key.
 func (b kafkaBroker) VerifyKey(apiKey string) (kafka.VerifiedKey, bool) {
-	m, ok := b.node.role.(*member)
+	m, ok := b.node.member()
 	if !ok {
 		return kafka.VerifiedKey{}, false
 	}

@@ -11,7 +11,7 @@ import (
 
 // DialBroker implements kafka.PeerDialer.
 func (g kafkaGroups) DialBroker(ctx context.Context, address string) (session.Conn, error) {
-	m, ok := g.node.role.(*member)
+	m, ok := g.node.member()
 	if !ok {
 		return nil, fmt.Errorf("connect to broker %s: a single node has no peers", address)
 	}

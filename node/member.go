@@ -68,6 +68,17 @@ type member struct {
 	peers peerNetwork
 	agent *agent.Agent
 	stale sustained // the control plane has a later catalog
+
+	hostsInstance bool // see [joined]
+}
+
+// member returns the part of the role that is a cluster's broker. A single node has none.
+func (n *node) member() (*member, bool) {
+	if j, ok := n.role.(*joined); ok {
+		return j.member, true
+	}
+	m, ok := n.role.(*member)
+	return m, ok
 }
 
 func (m *member) identify(storage.Identity) (id storage.Identity, err error) {
@@ -149,7 +160,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
-		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true,
+		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true, HostsInstance: m.hostsInstance,
 		FollowKeys: n.cfg.Kafka != nil && !n.cfg.Kafka.Dev && m.TokenGrace > 0,
 	}
 	if m.Dialer != nil {

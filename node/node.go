@@ -75,6 +75,8 @@ type Config struct {
 	TLS       TLS
 	Cluster   *Cluster // nil for a single node
 	Kafka     *Kafka   // nil to serve no Kafka clients
+	// Membership, if set, lets a node without Cluster invite others and join them.
+	Membership *Membership
 
 	// Frontend, if set, is called once before a single node serves.
 	Frontend func(Backend) (Frontend, error)
@@ -98,6 +100,7 @@ type Info struct {
 	HTTP    string          // base URL of probes, metrics and a single node's control plane
 	Kafka   string          // advertised to Kafka clients; empty without [Config.Kafka]
 	Context control.Context // how to reach it; holds the API key
+	Member  string          // the node's name if it is in a cluster of joined nodes
 	Fresh   bool            // the directory was new
 	// Issue signs a token with the node's key.
 	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
@@ -110,8 +113,18 @@ type Info struct {
 // positions, accepted writes are flushed and acknowledged, and connections close. Run returns after
 // all of its goroutines.
 func Run(ctx context.Context, cfg Config) error {
-	n := &node{cfg: cfg}
-	if err := n.open(ctx); err != nil {
+	if cfg.Membership != nil && cfg.Cluster == nil {
+		return runWithMembership(ctx, cfg)
+	}
+	return (&node{cfg: cfg}).run(ctx)
+}
+
+func (n *node) run(ctx context.Context) error {
+	ctx, n.restart = context.WithCancel(ctx)
+	defer n.restart()
+	if err := n.open(ctx); errors.Is(err, errFounding) {
+		return n.close()
+	} else if err != nil {
 		return errors.Join(err, n.close())
 	}
 	return errors.Join(n.serve(ctx), n.close())
@@ -135,6 +148,9 @@ type node struct {
 	health   *health
 	id       storage.Identity
 	started  time.Time
+
+	restart   context.CancelFunc // ends this run of a node that is to become a cluster
+	postponed bool               // the previous run failed to do so
 }
 
 // role is the part of a node that differs between a single node and a cluster's broker.
@@ -191,6 +207,10 @@ func (n *node) open(ctx context.Context) error {
 	n.role = &standalone{node: n}
 	if n.cfg.Cluster != nil {
 		n.role = &member{node: n, Cluster: *n.cfg.Cluster}
+	} else if n.cfg.Membership != nil {
+		if err := n.chooseRole(ctx); err != nil {
+			return err
+		}
 	}
 	id, err := storage.ReadIdentity(n.cfg.FS, n.cfg.Dir)
 	if n.fresh = errors.Is(err, storage.ErrNotExist); err != nil && !n.fresh {
@@ -345,13 +365,9 @@ func (n *node) serve(ctx context.Context) error {
 		select {
 		case <-n.broker.Ready():
 			if n.cfg.Ready != nil {
-				info := Info{
-					Address: n.address, Listen: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(),
-					Kafka: n.kafka.address, Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
-				}
-				n.role.describe(&info)
-				n.cfg.Ready(info)
+				n.cfg.Ready(n.info())
 			}
+			close(n.health.announced)
 			n.health.ready.Store(true) // after Ready, which writes the context
 			n.cfg.Logger.Info("ready", "version", n.cfg.Version, "node", n.dir.Node(), "start", n.dir.Starts(), "address", n.address, "tcp", n.clients.tcp != nil, "http", n.url())
 		case <-ctx.Done():
@@ -370,6 +386,15 @@ func (n *node) serve(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+func (n *node) info() Info {
+	info := Info{
+		Address: n.address, Listen: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(),
+		Kafka: n.kafka.address, Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
+	}
+	n.role.describe(&info)
+	return info
 }
 
 func (n *node) serveHTTP(web *http.Server) error {

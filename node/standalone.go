@@ -32,7 +32,13 @@ type standalone struct {
 	control *controlplane.Server
 	context control.Context
 	running atomic.Bool // node.broker is set
+
+	invited  atomic.Bool // the node is to become a cluster when it closes
+	foundErr error       // why it did not
 }
+
+// errFounding ends the start of a node that was stopped between its first invitation and becoming a cluster.
+var errFounding = errors.New("the node is becoming a cluster")
 
 func (n *node) controlDir() string { return filepath.Join(n.cfg.Dir, "control") }
 
@@ -45,6 +51,9 @@ func (s *standalone) identify(id storage.Identity) (storage.Identity, error) {
 	n := s.node
 	if n.fresh {
 		id = storage.Identity{Node: "node-" + randomHex(4), Cluster: randomHex(8)}
+		if m := n.cfg.Membership; m != nil && m.Name != "" {
+			id.Node = m.Name
+		}
 	} else if !missing(n.cfg.Dir, agent.FileName) {
 		return id, fmt.Errorf("%s: %w: broker %q of cluster %q uses it; run `margay broker`",
 			n.cfg.Dir, storage.ErrForeign, id.Node, id.Cluster)
@@ -75,20 +84,35 @@ func (n *node) checkCatalog() error {
 func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err error) {
 	n := s.node
 	self := &dataplane.Dialer{Address: advertised("", n.clients.address(), s.wildcardHost()), ServerName: hostOf(n.address)}
-	s.control, err = controlplane.New(ctx, controlplane.Config{
+	plane := controlplane.Config{
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
 		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime, Measure: s.measure,
-	})
-	if err != nil {
+	}
+	if n.cfg.Membership != nil {
+		plane.MemberAddress, plane.Invited = n.memberAddress, s.found
+	}
+	if s.control, err = controlplane.New(ctx, plane); err != nil {
 		return err
+	}
+	if n.cfg.Membership != nil && s.control.Founding() && !n.postponed {
+		s.found()
+		return errFounding
 	}
 	cfg.ControlPlane = s.control
 	n.perLog.MustRegister(s.control.KafkaMetrics())
 	err = s.makeContext(ctx)
 	self.CA = []byte(s.context.CA)
 	return err
+}
+
+// found stops the node, which then starts again as a cluster's first member.
+func (s *standalone) found() {
+	if !s.invited.Swap(true) {
+		s.node.cfg.Logger.Info("restarting as the first member of a cluster")
+		s.node.restart()
+	}
 }
 
 func (s *standalone) run(context.Context) error {
@@ -148,6 +172,10 @@ func (s *standalone) describe(info *Info) { info.Context, info.Issue = s.context
 
 func (s *standalone) close() error {
 	if s.control == nil {
+		return nil
+	}
+	if s.invited.Load() { // the data directory is still locked
+		s.foundErr = s.control.Found(context.Background(), MemberDir(s.node.cfg.Dir))
 		return nil
 	}
 	return s.control.Close()

@@ -115,11 +115,15 @@ func (n *node) guard(required string, allowed func(*token.Claims) bool, next htt
 		}
 		log.Debug("request", "status", http.StatusUnauthorized)
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
-		w.Header().Set("Content-Type", control.ProblemType)
-		w.WriteHeader(http.StatusUnauthorized)
-		why := code.New(code.Unauthenticated, "%s is required", required)
-		_ = json.NewEncoder(w).Encode(control.NewProblem(why, id)) // the caller has gone
+		writeProblem(w, code.New(code.Unauthenticated, "%s is required", required), id)
 	})
+}
+
+func writeProblem(w http.ResponseWriter, why *code.Error, requestID string) {
+	p := control.NewProblem(why, requestID)
+	w.Header().Set("Content-Type", control.ProblemType)
+	w.WriteHeader(p.Status)
+	_ = json.NewEncoder(w).Encode(p) // the caller has gone
 }
 
 func (n *node) readyz(w http.ResponseWriter, _ *http.Request) {

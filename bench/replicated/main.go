@@ -38,7 +38,7 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	fs := flag.NewFlagSet("replicated", flag.ExitOnError)
 	fs.StringVar(&cfg.Binary, "margay", "bin/margay", "the margay binary")
 	fs.StringVar(&cfg.Dir, "dir", "", "a new directory for the cluster")
-	fs.StringVar(&cfg.Store, "store", local.Embedded, "embedded or postgres")
+	fs.StringVar(&cfg.Store, "store", local.Embedded, "embedded, postgres or joined")
 	fs.StringVar(&b.transport, "transport", "quic", "quic or tls, for clients and peers")
 	fs.IntVar(&b.kills, "kills", 20, "failover: leaders to kill")
 	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")

@@ -42,7 +42,7 @@ type Config struct {
 	Program []string
 	// Faults limits the run to some of [Faults]. The default is all.
 	Faults []string
-	// Store is [local.Postgres] or [local.Embedded]. The default is Postgres if it is installed.
+	// Store is [local.Postgres], [local.Embedded] or [local.Joined]. The default is Postgres if it is installed.
 	Store string
 	// Standby gives Postgres a synchronous standby, and adds the faults that need one.
 	Standby bool
@@ -89,6 +89,8 @@ func (c *Config) Resolve() error {
 		return errors.New("the faults postgres-freeze and postgres-failover need a standby")
 	case !c.hasKafkaClients() && slices.ContainsFunc(kafkaKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
+	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults controlplane, recreate and kafka-outage need a separate control plane")
 	case len(c.Program) > 0:
 		if _, err := exec.LookPath(c.Program[0]); err != nil {
 			return err

@@ -34,6 +34,7 @@ type kind struct {
 	outage   bool // it hits the control plane or its database, and no broker
 	standby  bool // it needs Config.Standby
 	kafka    bool // it needs the Kafka clients
+	separate bool // it needs control plane processes
 	// log, if set, is the log whose leader it hits.
 	log string
 	// during, if set, is the outage in which it always occurs.
@@ -57,13 +58,13 @@ func kinds() []kind {
 		{name: "wipe", inject: target.wipe},
 		{name: "clock", inject: target.stepClock, overlaps: true, offline: true},
 		{name: "move", inject: target.move},
-		{name: controlPlane, inject: target.killControlPlane, overlaps: true, outage: true},
+		{name: controlPlane, inject: target.killControlPlane, separate: true, overlaps: true, outage: true},
 		{name: local.Postgres, inject: target.killPostgres, overlaps: true, outage: true},
 		{name: "remove", inject: onFiles(removeSegments), alone: true},
 		{name: "truncate", inject: onFiles(truncateSegment), alone: true},
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
-		{name: "recreate", inject: target.recreate, alone: true},
+		{name: "recreate", inject: target.recreate, alone: true, separate: true},
 	}, standbyKinds(), kafkaKinds())
 }
 

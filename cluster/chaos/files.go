@@ -73,14 +73,15 @@ func (t target) pickSegment(segments []string) (which, segment string) {
 func onFiles(do damage) func(target, context.Context) (string, error) {
 	return func(t target, ctx context.Context) (string, error) {
 		t.broker = pick(t.rng, t.shard.Replicas)
+		logs, err := t.findLogs(ctx)
+		if err != nil {
+			return "", err
+		}
 		lagging, circumstances, err := t.takeDown(ctx)
 		if err != nil {
 			return "", err
 		}
-		copies, err := t.copies(ctx)
-		if err != nil {
-			return "", err
-		}
+		copies := t.copies(logs)
 		counts := map[string]int{}
 		for _, c := range copies {
 			segments, _ := filepath.Glob(filepath.Join(t.ShardDir(t.broker, c.log, c.shard), "*.seg")) // sorted
@@ -121,6 +122,10 @@ func (t target) rollBack(ctx context.Context) (string, error) {
 		return "", err
 	}
 	t.shard = shards[t.shard.Shard]
+	logs, err := t.findLogs(ctx)
+	if err != nil {
+		return "", err
+	}
 	lagging, circumstances, err := t.takeDown(ctx)
 	if err != nil {
 		return "", err
@@ -134,11 +139,11 @@ func (t target) rollBack(ctx context.Context) (string, error) {
 		}
 		circumstances = ", started twice" + circumstances
 	}
-	copies, err := t.copies(ctx)
+	copies := t.copies(logs)
 	t.afterwards(func(ctx context.Context) error { return t.leadAndVerify(ctx, copies) })
 	started := make(chan error)
 	go func() { started <- t.Start(ctx, lagging...) }()
-	return t.broker + circumstances, errors.Join(err, t.supervise(ctx), <-started)
+	return t.broker + circumstances, errors.Join(t.supervise(ctx), <-started)
 }
 
 // startUnseen runs the broker once without any other server noticing, which raises its start count.
@@ -178,20 +183,29 @@ func (t target) takeDown(ctx context.Context) (lagging []string, circumstances s
 		errors.Join(t.Stop(ctx, t.broker), t.Kill(ctx, intact))
 }
 
-// copies returns the shards of the logs in use that have a directory on the broker.
-func (t target) copies(ctx context.Context) (copies []shardCopy, err error) {
+// findLogs returns the logs in use. Call it before [target.takeDown], which leaves joined nodes
+// without a catalog.
+func (t target) findLogs(ctx context.Context) (logs []control.LogDocument, err error) {
 	for _, name := range t.run.load.logs() {
 		log, err := t.run.findLog(ctx, name)
 		if err != nil {
 			return nil, err
 		}
+		logs = append(logs, log)
+	}
+	return logs, nil
+}
+
+// copies returns the shards of the logs that have a directory on the broker.
+func (t target) copies(logs []control.LogDocument) (copies []shardCopy) {
+	for _, log := range logs {
 		for shard := range uint32(log.Shards) {
 			if _, err := os.Stat(t.ShardDir(t.broker, log, shard)); err == nil {
 				copies = append(copies, shardCopy{log, shard})
 			}
 		}
 	}
-	return copies, nil
+	return copies
 }
 
 // leadAndVerify lets the broker lead its shards, so that damage it has not noticed would spread.

@@ -21,7 +21,7 @@ func kafkaKinds() []kind {
 	return []kind{
 		{name: "kafka-recreate", inject: target.recreateTopic, alone: true, kafka: true},
 		{
-			name: "kafka-outage", inject: target.kill, kafka: true, log: "chaos-" + workload.PlainTopic,
+			name: "kafka-outage", inject: target.kill, kafka: true, separate: true, log: "chaos-" + workload.PlainTopic,
 			during: []kind{{name: controlPlane, inject: target.stopAllControlPlanes, outage: true}},
 		},
 	}

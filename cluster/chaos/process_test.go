@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 )
 
@@ -36,6 +37,13 @@ func TestKafkaClientsGetNoWrongResult(t *testing.T) {
 		t.Skip("takes a minute")
 	}
 	mustPass(t, Config{KafkaDev: true, Workload: "stream", Faults: []string{"kafka-recreate", "kafka-outage", "freeze"}})
+}
+
+func TestJoinedNodesSurviveFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute")
+	}
+	mustPass(t, Config{Store: local.Joined, Faults: []string{"kill", "kill-all", "freeze", "partition", "wipe"}})
 }
 
 func mustPass(t *testing.T, cfg Config) {

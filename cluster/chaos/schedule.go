@@ -31,7 +31,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
 			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
 				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby ||
-				k.kafka && !cfg.hasKafkaClients()
+				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined
 		})
 		for {
 			for _, i := range rng.Perm(len(deck)) {

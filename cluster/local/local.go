@@ -36,6 +36,8 @@ import (
 const (
 	Embedded = "embedded"
 	Postgres = "postgres"
+	// Joined has no control plane processes. Each broker is a node that has joined the first one.
+	Joined = "joined"
 )
 
 // Gateway is the name of the gateway's process.
@@ -53,7 +55,7 @@ type Config struct {
 	Brokers int
 	// ControlPlanes is the number of control plane instances. The default is 1. More need Postgres.
 	ControlPlanes int
-	// Store is [Embedded] or [Postgres]. The default is Embedded, unless PostgresURL is set.
+	// Store is [Embedded], [Postgres] or [Joined]. The default is Embedded, unless PostgresURL is set.
 	Store string
 	// PostgresURL names an empty database or schema. Without it, the Postgres store starts a
 	// throwaway server from the installed binaries.
@@ -92,13 +94,13 @@ func (c Config) Validate() error {
 		return errors.New("the path of the margay binary and a directory are required")
 	case min(c.Brokers, c.ControlPlanes) < 1 || max(c.Brokers, c.ControlPlanes) > maxProcesses:
 		return fmt.Errorf("the numbers of brokers and control planes must be from 1 to %d", maxProcesses)
-	case c.Store != Embedded && c.Store != Postgres:
-		return fmt.Errorf("store %q: want embedded or postgres", c.Store)
-	case c.Store == Embedded && c.PostgresURL != "":
+	case c.Store != Embedded && c.Store != Postgres && c.Store != Joined:
+		return fmt.Errorf("store %q: want embedded, postgres or joined", c.Store)
+	case c.Store != Postgres && c.PostgresURL != "":
 		return errors.New("a Postgres URL needs the postgres store")
 	case c.Standby && (c.Store != Postgres || c.PostgresURL != ""):
 		return errors.New("a standby needs the postgres store with a throwaway server")
-	case c.Store == Embedded && c.ControlPlanes > 1:
+	case c.Store != Postgres && c.ControlPlanes > 1:
 		return errors.New("several control planes need the postgres store")
 	}
 	return c.validateKafka()
@@ -114,6 +116,8 @@ type Cluster struct {
 	standby    *standby   // nil without Config.Standby
 	context    control.Context
 	control    *control.Client
+	// firstInvitation is the token that made the first node a cluster, until a node uses it.
+	firstInvitation atomic.Pointer[string]
 
 	mu    sync.Mutex
 	cuts  map[link]bool
@@ -128,6 +132,9 @@ func Up(ctx context.Context, cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{cfg: cfg.withDefaults(), cuts: map[link]bool{}}
 	c.brokerList.Store(new([]*process))
+	if c.cfg.Store == Joined {
+		c.cfg.ControlPlanes = 0
+	}
 	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll, c.startGateway} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, c.Down())
@@ -160,6 +167,19 @@ func (c *Cluster) startDatabase(ctx context.Context) error {
 
 // plan gives each process its certificate, ports and command line.
 func (c *Cluster) plan(context.Context) error {
+	var err error
+	if c.cfg.Store == Joined {
+		err = os.MkdirAll(c.cfg.Dir, 0o700)
+	} else {
+		err = c.planControlPlanes()
+	}
+	for err == nil && len(c.brokers()) < c.cfg.Brokers {
+		_, err = c.planBroker()
+	}
+	return err
+}
+
+func (c *Cluster) planControlPlanes() error {
 	if _, err := identity.CreateCA(c.Certs(), ""); err != nil {
 		return err
 	}
@@ -185,9 +205,6 @@ func (c *Cluster) plan(context.Context) error {
 		err = errors.Join(err, identity.IssueNode(c.Certs(), name))
 	}
 	c.context.HTTP = strings.Join(urls, ",")
-	for err == nil && len(c.brokers()) < c.cfg.Brokers {
-		_, err = c.planBroker()
-	}
 	return err
 }
 
@@ -201,10 +218,20 @@ func (c *Cluster) planBroker() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	p := c.newProcess("broker", "b"+strconv.Itoa(len(brokers)+1), free[0], free[1])
+	name := "b" + strconv.Itoa(len(brokers)+1)
+	var p *process
+	if c.cfg.Store == Joined {
+		p, err = c.planNode(name, free[0], free[1])
+	} else {
+		p = c.newProcess("broker", name, free[0], free[1])
+		p.argv = append(p.argv, "--controlplane", c.context.HTTP, "--peer-listen", ports.Address(free[1]))
+		err = identity.IssueNode(c.Certs(), name)
+	}
+	if err != nil {
+		return "", err
+	}
 	p.faults, p.http = p.data+".faults", "http://"+ports.Address(free[2])
-	p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP,
-		"--peer-listen", ports.Address(free[1]), "--http", ports.Address(free[2]))
+	p.argv = append(p.argv, "--data", p.data, "--http", ports.Address(free[2]))
 	if !c.cfg.ProcessFaultsOnly {
 		p.argv = append(p.argv, "--faults", p.faults)
 	}
@@ -212,7 +239,7 @@ func (c *Cluster) planBroker() (string, error) {
 	for _, setting := range settings {
 		p.argv = append(p.argv, "--set", setting)
 	}
-	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults), identity.IssueNode(c.Certs(), p.name)); err != nil {
+	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults)); err != nil {
 		return "", err
 	}
 	c.brokerList.Store(new(append(slices.Clip(brokers), p)))
@@ -245,20 +272,31 @@ func (c *Cluster) newProcess(command, name string, listen ...int) *process {
 	}
 }
 
-func (c *Cluster) writeContext(context.Context) error {
+func (c *Cluster) writeContext(ctx context.Context) (err error) {
+	c.context.Name, c.context.Tenant, c.context.Namespace = "cluster", control.DefaultTenant, control.DefaultNamespace
+	if c.cfg.Store == Joined {
+		err = c.found(ctx)
+	} else {
+		err = c.readCredentials()
+	}
+	if err != nil {
+		return err
+	}
+	cc := c.Context()
+	if c.control, err = control.NewClient(cc.Client()); err != nil {
+		return err
+	}
+	return control.SaveContext(c.ContextFile(), &cc)
+}
+
+func (c *Cluster) readCredentials() error {
 	ca, err := os.ReadFile(filepath.Join(c.Certs(), "ca.crt"))
 	if err != nil {
 		return err
 	}
-	cc := &c.context
-	cc.Name, cc.CA, cc.Tenant, cc.Namespace = "cluster", string(ca), control.DefaultTenant, control.DefaultNamespace
-	if cc.APIKey, err = identity.AdminKey(c.Certs()); err != nil {
-		return err
-	}
-	if c.control, err = control.NewClient(cc.Client()); err != nil {
-		return err
-	}
-	return control.SaveContext(c.ContextFile(), new(c.Context()))
+	c.context.CA = string(ca)
+	c.context.APIKey, err = identity.AdminKey(c.Certs())
+	return err
 }
 
 func (c *Cluster) startAll(ctx context.Context) error {
@@ -275,6 +313,9 @@ func (c *Cluster) join(ctx context.Context, names ...string) error {
 	}
 	return poll(ctx, "the brokers to register", func() error {
 		nodes, err := c.control.Nodes(ctx)
+		if err == nil {
+			err = c.checkVoters(nodes)
+		}
 		nodes = slices.DeleteFunc(nodes, func(n control.NodeDocument) bool {
 			return n.State != "up" || !slices.Contains(names, n.Name)
 		})
@@ -320,12 +361,15 @@ func (c *Cluster) Brokers() []string { return numbered("b", len(c.brokers())) }
 // ControlPlanes returns the names of the control plane's instances.
 func (c *Cluster) ControlPlanes() []string { return numbered("cp", c.cfg.ControlPlanes) }
 
-// Certs returns the directory with the cluster's CA and certificates.
+// Certs returns the directory with the cluster's CA and certificates. [Joined] has none.
 func (c *Cluster) Certs() string { return filepath.Join(c.cfg.Dir, "certs") }
 
 // Context returns the cluster's addresses, CA and administrator API key.
 func (c *Cluster) Context() control.Context {
 	cc := c.context
+	if c.cfg.Store == Joined {
+		cc.HTTP = c.instanceURLs()
+	}
 	for _, b := range c.brokers() {
 		cc.Addresses = append(cc.Addresses, ports.Address(b.ports[0]))
 	}

@@ -133,6 +133,12 @@ func (c *Cluster) Settle(ctx context.Context, logs ...string) error {
 		}
 	}
 	return poll(ctx, "the moves to end", func() error {
+		if c.cfg.Store == Joined {
+			nodes, err := c.control.Nodes(ctx)
+			if err := errors.Join(err, c.checkVoters(nodes)); err != nil {
+				return err
+			}
+		}
 		moves, err := c.control.Moves(ctx)
 		if len(moves) > 0 && moves[0].State == control.MoveRunning { // pending ones come last
 			return fmt.Errorf("%+v", moves[0])

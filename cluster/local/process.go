@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -22,6 +23,9 @@ type process struct {
 	argv, env        []string
 	ports            []int  // that brokers dial; the first is for clients
 	faults           string // the fault table; empty for a control plane
+
+	// invitation, if set, returns the token that the next run needs, or "".
+	invitation func(context.Context) (string, error)
 
 	mu  sync.Mutex // serializes starting and wiping
 	run atomic.Pointer[run]
@@ -42,11 +46,19 @@ func (p *process) logTail() []byte {
 	return b[max(0, len(b)-1000):]
 }
 
-func (p *process) spawn() (*run, error) {
+func (p *process) spawn(ctx context.Context) (*run, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r := p.run.Load(); r.alive() {
 		return r, nil
+	}
+	env := p.env
+	if p.invitation != nil {
+		token, err := p.invitation(ctx)
+		if err != nil {
+			return nil, err
+		}
+		env = append(slices.Clip(env), "MARGAY_JOIN="+token)
 	}
 	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -54,7 +66,7 @@ func (p *process) spawn() (*run, error) {
 	}
 	defer log.Close()                             //nolint:errcheck // the child has its own descriptor
 	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:noctx // runs until it is signalled
-	cmd.Env, cmd.Stderr = p.env, log
+	cmd.Env, cmd.Stderr = env, log
 	r := &run{}
 	if r.Process, err = child.Start(cmd); err != nil {
 		return nil, err
@@ -64,7 +76,7 @@ func (p *process) spawn() (*run, error) {
 }
 
 func (p *process) start(ctx context.Context) error {
-	r, err := p.spawn()
+	r, err := p.spawn(ctx)
 	if err != nil {
 		return err
 	}

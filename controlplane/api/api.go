@@ -21,6 +21,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
@@ -52,6 +53,10 @@ type Config struct {
 	// DataPlane is optional. Without it, groups, cursors and connections are not served.
 	DataPlane DataPlane
 	Tenancy   *tenancy.Service // if nil, tenants, keys, quotas and the audit log are not served
+
+	Invitations *invite.Service // if nil, invitations are not served
+	// Members returns the host:port of each joined node's instance and of each broker. It may be nil.
+	Members func() (instances, brokers []string)
 }
 
 // API is the HTTP handler.
@@ -82,6 +87,7 @@ func New(cfg Config) (*API, error) {
 	a.registerExport()
 	a.registerStatus()
 	a.registerCluster()
+	a.registerInvitations()
 	a.registerDataPlane()
 	// The library also registers its own error model, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")

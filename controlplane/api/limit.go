@@ -45,6 +45,31 @@ func (f *failures) refill(now time.Time) {
 func (l *limiter) wait(address string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.waitLocked(address, now)
+}
+
+// take counts an attempt as failed, unless the address must wait. It returns that wait, or 0.
+func (l *limiter) take(address string, now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	wait := l.waitLocked(address, now)
+	if wait == 0 {
+		l.failedLocked(address, now)
+	}
+	return wait
+}
+
+// refund undoes [limiter.take] for an attempt that succeeded.
+func (l *limiter) refund(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e, ok := l.known[address]; ok {
+		f := e.Value.(*failures)
+		f.left = min(loginBurst, f.left+1)
+	}
+}
+
+func (l *limiter) waitLocked(address string, now time.Time) time.Duration {
 	e, ok := l.known[address]
 	if !ok {
 		return 0
@@ -60,6 +85,10 @@ func (l *limiter) wait(address string, now time.Time) time.Duration {
 func (l *limiter) failed(address string, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.failedLocked(address, now)
+}
+
+func (l *limiter) failedLocked(address string, now time.Time) {
 	e, ok := l.known[address]
 	if !ok {
 		if l.order.Len() >= loginAddresses {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -75,6 +76,11 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 	}
 	if err != nil {
 		return nil, a.fail(ctx, err)
+	}
+	if a.cfg.Members != nil {
+		if instances, brokers := a.cfg.Members(); len(instances) > 0 {
+			out.Instances, out.Brokers = "https://"+strings.Join(instances, ",https://"), strings.Join(brokers, ",")
+		}
 	}
 	return respond(out, nil)
 }

@@ -68,6 +68,19 @@ func readFiles(path, keyFile string) (pair, error) {
 	if err != nil {
 		return pair{}, err
 	}
+	return pairOf(path, c)
+}
+
+// parsePair reads the result of [pair.pem].
+func parsePair(pem []byte) (pair, error) {
+	c, err := tls.X509KeyPair(pem, pem)
+	if err != nil {
+		return pair{}, err
+	}
+	return pairOf("certificate", c)
+}
+
+func pairOf(path string, c tls.Certificate) (pair, error) {
 	key, ok := c.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
 		return pair{}, fmt.Errorf("%s: the key is not an ECDSA key", path)

@@ -33,12 +33,16 @@ type Service struct {
 // code.AlreadyExists with the differences.
 func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, spec control.LogSpec) (l control.Log, created bool, err error) {
 	brokers := 1
+	oneCopy := spec.Replicas != nil && *spec.Replicas == 1
 	if s.Brokers != nil {
 		if brokers, err = s.Brokers(ctx); err != nil {
 			return control.Log{}, false, Coded(err)
 		}
 		// The default changes as brokers join and leave, and repeating a request must still succeed.
 		if have, err := s.Get(ctx, preset, catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}); err == nil {
+			if spec.Replicas == nil && have.MinAck == control.AckNone { // its default while the log had one copy
+				spec.MinAck = cmp.Or(spec.MinAck, &have.MinAck)
+			}
 			spec.Replicas, brokers = cmp.Or(spec.Replicas, &have.Replicas), max(brokers, have.Replicas)
 		}
 	}
@@ -46,6 +50,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	if len(problems) > 0 {
 		return control.Log{}, false, refuse(code.BadRequest, "invalid "+preset+" settings", problems)
 	}
+	want.OneCopy = oneCopy
 	want.ID, want.CreatedAt = batch.NewLogID(), s.Wall().UTC()
 	have, err := s.Store.Create(ctx, want, s.Leader)
 	switch {
@@ -94,6 +99,9 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 		}
 		if problems := patch.ApplyFor(l, brokers); len(problems) > 0 {
 			return refuse(code.BadRequest, "invalid change", problems)
+		}
+		if patch.Replicas != nil {
+			l.OneCopy = l.Replicas == 1
 		}
 		return nil
 	})

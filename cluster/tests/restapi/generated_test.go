@@ -268,4 +268,10 @@ func (d *driver) driveCluster() {
 		d.cluster.Stop(d.cluster.Add())
 	}
 	d.run("%s", moves)
+	if _, ok := d.operations["create-invitation"]; ok { // a valid one would restart the node
+		d.run(`
+			400 create-invitation {"count":101}
+			200 list-invitations
+			404 revoke-invitation 5f0c1e9a7b3d`)
+	}
 }

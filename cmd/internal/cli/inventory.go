@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/server"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
@@ -89,7 +90,7 @@ func (a *app) shardCommand() *cobra.Command {
 }
 
 func (a *app) nodeCommand() *cobra.Command {
-	return parentCommand("node", "List, drain, remove and rebalance brokers", &cobra.Command{
+	return parentCommand("node", "List, invite, drain, remove and rebalance brokers", &cobra.Command{
 		Use:     "list",
 		Short:   "List the brokers with their state and load",
 		Example: "  margay node list\n  margay node list --output json",
@@ -103,11 +104,14 @@ func (a *app) nodeCommand() *cobra.Command {
 				return a.printBrokers(nodes)
 			})
 		},
-	}, a.drainCommand(), a.nodeRemoveCommand(), a.rebalanceCommand())
+	}, a.inviteCommand(), a.drainCommand(), a.nodeRemoveCommand(), a.rebalanceCommand(), server.RecoverCommand(a.App))
 }
 
 func (a *app) printBrokers(nodes []control.NodeDocument) error {
 	return printItems(a, nodes, "NAME STATE ADDRESS RACK LEADS COPIES REASON", func(n control.NodeDocument) []any {
+		if n.Voter {
+			n.State += ",voter"
+		}
 		if n.Draining {
 			n.State += ",draining"
 		}

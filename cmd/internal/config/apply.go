@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"time"
 
 	"margay.dev/broker"
@@ -16,12 +17,8 @@ func (c *Config) Apply(n *node.Config) {
 	n.Dir, n.Listen, n.HTTP = c.Data, string(c.Listen), string(c.HTTP)
 	n.Advertise = string(c.Advertise)
 	n.TLS = node.TLS{Names: c.TLS.Names, Cert: c.TLS.Cert, Key: c.TLS.Key, CA: c.TLS.CA}
-	if c := c.Cluster; len(c.ControlPlanes) > 0 {
-		n.Cluster = &node.Cluster{
-			Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
-			PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
-			PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
-		}
+	if len(c.Cluster.ControlPlanes) > 0 {
+		n.Cluster = new(c.Cluster.node())
 	}
 	n.NoTCP, n.Kafka = !c.TCP, c.Kafka.node()
 	n.Grace, n.StopTimeout = time.Duration(c.Shutdown.Grace), time.Duration(c.Shutdown.Timeout)
@@ -49,5 +46,23 @@ func (c *Config) Apply(n *node.Config) {
 		OutboundBytes: int(s.Outbound), SocketBuffer: int(s.SocketBuffer),
 		LaneWindow: uint64(s.LaneWindow), MaxLaneWindow: uint64(s.MaxLaneWindow),
 		ConnWindow: uint64(s.ConnectionWindow), MaxConnWindow: uint64(s.MaxConnectionWindow),
+	}
+}
+
+func (c *Cluster) node() node.Cluster {
+	return node.Cluster{
+		Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
+		PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
+		PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
+	}
+}
+
+// Membership returns the settings of a node that invites others or joins them.
+func (c *Config) Membership() *node.Membership {
+	const never = -1
+	k := &c.Cluster
+	return &node.Membership{
+		Cluster: k.node(), ControlListen: string(k.ControlListen), ControlAdvertise: string(k.ControlAdvertise), MaxMoves: k.MaxMoves,
+		HealAfter: cmp.Or(time.Duration(k.HealAfter), never), RebalanceAfter: cmp.Or(time.Duration(k.RebalanceAfter), never),
 	}
 }

@@ -252,7 +252,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
 	c.Cluster.ControlPlanes, c.Cluster.PeerTransport = URLs{"https://cp1"}, "tls"
 	c.Kafka.Listen = ":9092"
-	base := node.Config{}
+	base := node.Config{Membership: c.Membership()}
 	c.Apply(&base)
 	for _, f := range all {
 		was := reflect.New(f.value.Type()).Elem()
@@ -267,7 +267,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 		default:
 			f.value.SetInt(f.value.Int() + 1)
 		}
-		got := node.Config{}
+		got := node.Config{Membership: c.Membership()}
 		c.Apply(&got)
 		if same := reflect.DeepEqual(got, base); same != elsewhere[f.path] {
 			t.Errorf("after changing %s: node configuration unchanged = %v, want the opposite", f.path, same)

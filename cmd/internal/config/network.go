@@ -21,9 +21,9 @@ type TLS struct {
 	CA    string `yaml:"ca" unset:"system roots" doc:"PEM file with the authority that issued tls.cert"`
 }
 
-// Cluster holds the settings that only `margay broker` uses.
+// Cluster holds the settings of a broker, and of a node that has joined others.
 type Cluster struct {
-	Name          string   `yaml:"name" flag:"name" unset:"none" doc:"Name of this broker, as in its certificate"`
+	Name          string   `yaml:"name" flag:"name" unset:"none" doc:"Name of this broker, as in its certificate, or of a new node"`
 	ControlPlanes URLs     `yaml:"controlplanes" flag:"controlplane" unset:"none" doc:"HTTPS URLs of the control plane's instances"`
 	Certs         string   `yaml:"certs" flag:"certs" unset:"none" doc:"Directory with ca.crt, NAME.crt and NAME.key"`
 	Rack          string   `yaml:"rack" flag:"rack" unset:"none" doc:"Failure domain. The replicas of a shard are spread over racks"`
@@ -32,6 +32,12 @@ type Cluster struct {
 	PeerTransport string   `yaml:"peer_transport" default:"quic" one:"quic,tls" doc:"Transport between brokers: QUIC, or TLS over TCP. All brokers must use the same one"`
 	CopyRate      Size     `yaml:"copy_rate" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
 	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long after its expiry a token is still accepted while the control plane is unreachable; 0s disables this"`
+
+	ControlListen    Address  `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
+	ControlAdvertise Endpoint `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
+	HealAfter        Duration `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down before its copies are rebuilt on others; 0s means never. Set it on every node"`
+	RebalanceAfter   Duration `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
+	MaxMoves         int      `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
 }
 
 type (

@@ -34,6 +34,9 @@ type Coordinator struct {
 	Policy placement.Policy
 	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
 	MeasureLocal func(context.Context) *brokerapi.Measurements
+	// Voters returns the ids of the joined nodes that vote on the catalog. It must be set before the
+	// first use, if at all.
+	Voters func() []string
 
 	store   *store.Store
 	log     *slog.Logger

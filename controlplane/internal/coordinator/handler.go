@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
@@ -22,6 +23,7 @@ type caller struct {
 	node        string
 	incarnation control.Incarnation
 	head        store.Head
+	member      string // the id in the certificate of a joined node
 }
 
 // refusalError carries a refusal out of a transaction.
@@ -36,6 +38,8 @@ func (from caller) check(st *store.State) error {
 	}
 	switch n := st.Nodes[from.node]; {
 	case st.Removed[from.node].Removed && st.Removed[from.node].Incarnation.Disk == from.incarnation.Disk:
+		return refusalError(brokerapi.Removed)
+	case st.Member(from.node).ID != from.member: // removed, or replaced after a wipe
 		return refusalError(brokerapi.Removed)
 	case !st.Knows(from.head):
 		return refusalError(brokerapi.Diverged)
@@ -94,7 +98,7 @@ func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Ou
 		case !control.ValidName(node) || req.Incarnation.StartID == "":
 			return out, code.New(code.PermissionDenied, "a valid node name and an incarnation (the id of this broker run) are required")
 		}
-		return f(r.Context(), caller{node, req.Incarnation, req.Head}, req.Body)
+		return f(r.Context(), caller{node, req.Incarnation, req.Head, identity.MemberID(r.TLS.VerifiedChains[0][0])}, req.Body)
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		out, err := serve(w, r)

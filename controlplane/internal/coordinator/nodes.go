@@ -73,6 +73,9 @@ func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
 		if names := s.shardsWhere(blocks); names != "" {
 			return nil, code.New(code.Conflict, "cannot drain %s: too few brokers would remain for %s; add a broker or lower the replicas first", node, names)
 		}
+		if err := s.checkVoteCanMove(node); err != nil {
+			return nil, err
+		}
 		if l, err := s.Named(kafkaGroupsName()); err == nil && others > 0 && l.Replicas > others {
 			setReplicas(tx, l, others)
 		}
@@ -118,8 +121,12 @@ func onlyDrains(r *control.Replication, node string) bool {
 func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.Drain, error) {
 	moves, remaining := c.moves(ctx, func(a store.Shard) bool { return dependsOn(a, node) })
 	var n store.Node
-	if c.store.Cached(func(st *store.State) { n = st.Nodes[node] }); n.ID == "" {
+	var votes bool
+	if c.survey(ctx, func(s *survey) { n, votes = s.Nodes[node], s.votes(node) }); n.ID == "" {
 		return control.Drain{}, unknownNode(node)
+	}
+	if votes { // the drain is not complete until the vote has moved too
+		remaining = max(remaining, 1)
 	}
 	return control.Drain{Node: node, Draining: n.Draining, Remaining: remaining, Moves: moves[:min(len(moves), maxDrainMoves)]}, nil
 }
@@ -128,7 +135,14 @@ func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.D
 // planner replaces them.
 func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
 	return c.operate(ctx, func(tx *store.Tx, s *survey) (losses []election.Decision, _ error) {
+		tx.RemoveMember(node)
+		if _, registered := s.Nodes[node]; !registered && s.Member(node).ID != "" {
+			return nil, nil // it was admitted, but has neither copies nor a vote
+		}
 		if err := s.checkRemoval(node); err != nil {
+			return nil, err
+		}
+		if err := s.checkVoteHasMoved(node); err != nil {
 			return nil, err
 		}
 		for _, shard := range s.Shards {

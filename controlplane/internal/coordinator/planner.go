@@ -4,6 +4,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,7 +91,7 @@ func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 // changed a broker in the meantime, no part is: the limit on moves holds across instances.
 func (c *Coordinator) commit(ctx context.Context, p plan) error {
 	if len(p.changes) == 0 && !p.balanced && !p.returned {
-		return c.replicateKafkaGroups(ctx)
+		return errors.Join(c.replicateKafkaGroups(ctx), c.replicateLogs(ctx))
 	}
 	return c.reassign(ctx, func(tx *store.Tx) (valid []election.Decision, _ error) {
 		if p.returned {

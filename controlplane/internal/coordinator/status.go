@@ -29,6 +29,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 	c.survey(ctx, func(s *survey) {
 		checks = slices.Concat(checks, s.confirmationCheck())
 		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
+		checks = slices.Concat(checks, s.memberChecks())
 		for _, r := range s.live {
 			if r.Status != nil {
 				addStatus(&out, r.Status)

@@ -27,7 +27,8 @@ type survey struct {
 	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
 	closed    map[replica]control.StatusShard
 	denials   map[string]string
-	blocked   bool // elections cannot be stored
+	voters    []string // see [Coordinator.Voters]
+	blocked   bool     // elections cannot be stored
 }
 
 type replica struct {
@@ -52,6 +53,9 @@ func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
 	s := &survey{
 		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(), denials: c.latestDenials(),
 		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
+	}
+	if c.Voters != nil {
+		s.voters = c.Voters()
 	}
 	s.view, s.brokers = s.live.view(st), c.presence(st, all, s.live)
 	for node, r := range s.live {
@@ -101,7 +105,7 @@ func (s *survey) nodes() (nodes []control.NodeDocument) {
 		d := control.NodeDocument{
 			Name: n.ID, State: control.NodeDown, Reason: "no recent heartbeat",
 			Address: n.Address, PeerAddress: n.PeerAddress, Rack: n.Rack, Draining: s.Nodes[n.ID].Draining,
-			Leads: s.Leads[n.ID], Copies: s.Copies[n.ID], LastSeen: s.all[n.ID].received.UTC(),
+			Leads: s.Leads[n.ID], Copies: s.Copies[n.ID], LastSeen: s.all[n.ID].received.UTC(), Voter: s.votes(n.ID),
 		}
 		if r, up := s.live[n.ID]; up {
 			d.State, d.Reason = control.NodeUp, strings.Join(r.faults(), "; ")

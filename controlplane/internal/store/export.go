@@ -16,7 +16,7 @@ import (
 // exported reports whether a backup keeps a kind of row. It keeps every kind that does not describe
 // the current brokers or the catalog's own history, except for the keys that sign tokens.
 func exported(kind string) bool {
-	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindFeature}, kind)
+	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindFeature, kindMember, kindInvitation}, kind)
 }
 
 // Export returns the rows that a backup keeps, from one version of the catalog.

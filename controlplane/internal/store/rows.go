@@ -110,6 +110,7 @@ type logRow struct {
 	CompactionLagUS  int64  `json:"compaction_lag_us,omitempty"`
 	AppendTimestamps bool   `json:"append_timestamps,omitempty"`
 	KafkaConfigs     string `json:"kafka_configs,omitempty"`
+	OneCopy          bool   `json:"one_copy,omitempty"`
 }
 
 func newLogRow(l *Log) logRow {
@@ -123,7 +124,7 @@ func newLogRow(l *Log) logRow {
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
-		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted,
+		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy,
 	}
 }
 
@@ -146,7 +147,7 @@ func (r *logRow) log() Log {
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
 		Partitioner: r.Partitioner, KafkaName: r.KafkaName,
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
-		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted,
+		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy,
 	}}
 }
 

@@ -65,6 +65,7 @@ type Store struct {
 	backend   Backend
 	options   Options
 	conflicts atomic.Uint64
+	frozen    atomic.Bool // see [Store.Freeze]
 	lastWrite atomic.Pointer[error]
 	creations creationQueue
 
@@ -175,6 +176,9 @@ func (s *Store) Transact(ctx context.Context, f func(*Tx) error) error {
 		return err
 	}
 	defer s.release()
+	if s.frozen.Load() {
+		return fmt.Errorf("catalog: %w", catalog.ErrClosed)
+	}
 	for {
 		if err := s.catchUp(ctx, began); err != nil {
 			return err

@@ -41,7 +41,10 @@ type tenancy struct {
 	Providers           *Table[control.ProviderSpec]
 	// Quotas are named "namespace/log". The tenant's own has an empty name.
 	Quotas *Table[control.Quota]
+	// Invitations have no tenant.
+	Invitations *Table[Invitation]
 
+	members     *Table[Member]
 	revocations *Table[revocation]
 	retention   *Table[control.AuditRetention]
 	tables      map[string]anyTable // by kind
@@ -67,6 +70,8 @@ func (st *State) initTenancy() {
 	st.Roles = newTable[control.RoleSpec](st, kindRole)
 	st.Providers = newTable[control.ProviderSpec](st, "provider")
 	st.Quotas = newTable[control.Quota](st, kindQuota)
+	st.Invitations = newTable[Invitation](st, kindInvitation)
+	st.members = newTable[Member](st, kindMember)
 	st.revocations = newTable[revocation](st, kindRevocation)
 	st.retention = newTable[control.AuditRetention](st, "audit_retention")
 

@@ -45,6 +45,9 @@ type Config struct {
 	Elects bool
 	// FollowKeys makes the agent keep a copy of the hashed API keys, for [Agent.KeyClaims].
 	FollowKeys bool
+	// HostsInstance is set if an instance runs in the broker's process. The two are then cut off from the
+	// cluster together, so only an instance that can use the catalog counts as contact.
+	HostsInstance bool
 
 	// The remaining fields are optional. Status and Stored are called only during [Agent.Run].
 	Status func() control.Status
@@ -63,14 +66,16 @@ type Broker interface {
 
 // Agent implements host.ControlPlane, host.ChangeFeed and host.CatalogSaver for one broker.
 type Agent struct {
-	cfg       Config
-	log       *slog.Logger
-	http      *http.Client
-	instances []*instance
-	catalog   *catalog
-	keys      *keyDirectory
-	sample    atomic.Pointer[sample]
-	broker    Broker // nil before Run
+	cfg     Config
+	log     *slog.Logger
+	http    *http.Client
+	catalog *catalog
+	keys    *keyDirectory
+	sample  atomic.Pointer[sample]
+	broker  Broker // nil before Run
+
+	known        atomic.Pointer[[]*instance]
+	knownChanged chan struct{}
 
 	saveAttempted  atomic.Uint64 // see [Agent.SaveAttempted]
 	earlierContact time.Time     // with the control plane, before this process
@@ -96,7 +101,9 @@ func Start(ctx context.Context, cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), instances: instances, catalog: newCatalog(), keys: newKeyDirectory()}
+	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), catalog: newCatalog(), keys: newKeyDirectory()}
+	a.known.Store(&instances)
+	a.knownChanged = make(chan struct{}, 1)
 	a.sample.Store(&sample{})
 	a.loadContact()
 	a.loadKeys()
@@ -129,7 +136,7 @@ func (a *Agent) join(ctx context.Context) error {
 	var mu sync.Mutex
 	rejecting := map[*instance]bool{}
 	results := make(chan error)
-	for _, in := range a.instances {
+	for _, in := range a.instances() {
 		go func() {
 			results <- a.retry(ctx, in, func() error { return a.joinAt(ctx, in) }, func(err error) bool {
 				mu.Lock()
@@ -137,13 +144,13 @@ func (a *Agent) join(ctx context.Context) error {
 				if delete(rejecting, in); errors.Is(err, ErrRejected) {
 					rejecting[in] = true
 				}
-				return err == nil || errors.Is(err, errSuperseded) || errors.Is(err, errRemoved) || len(rejecting) == len(a.instances)
+				return err == nil || errors.Is(err, errSuperseded) || errors.Is(err, errRemoved) || len(rejecting) == len(a.instances())
 			})
 		}()
 	}
 	err := <-results
 	cancel()
-	for range a.instances[1:] {
+	for range a.instances()[1:] {
 		if <-results == nil {
 			err = nil
 		}
@@ -167,20 +174,7 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 	g, running := errgroup.WithContext(ctx)
 	loadedKeys, _ := a.keys.state()
 	g.Go(func() error { return a.keepKeysSaved(running, loadedKeys) })
-	for _, in := range a.instances {
-		if a.cfg.FollowKeys {
-			g.Go(func() error { return a.followKeys(running, in) })
-		}
-		g.Go(func() error { return a.sendHeartbeats(running, in) })
-		if m, ok := b.(measurer); ok {
-			g.Go(func() error { return a.sendMeasurements(running, in, m) })
-		}
-		g.Go(func() error {
-			return a.retry(running, in,
-				func() error { return a.resolve(running, in, a.poll(running, in)) },
-				func(err error) bool { return errors.Is(err, errSuperseded) || errors.Is(err, errRemoved) })
-		})
-	}
+	g.Go(func() error { return a.attendAll(running, g) })
 	g.Go(func() error { return a.relayChanges(running) })
 	g.Go(func() error { return a.sampleStatus(running) })
 	g.Go(func() error { return a.watchPromises(running) })

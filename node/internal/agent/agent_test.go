@@ -106,7 +106,7 @@ func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	second := l.start(first.cfg)
 	// A delayed registration of a process that never got through must not count as a wipe.
 	first.cfg.Node.Incarnation.StartID = "delayed"
-	must(0, first.call(t.Context(), first.instances[0], brokerapi.RegisterPath, brokerapi.Head{}, brokerapi.Registration{Node: first.cfg.Node}, nil))
+	must(0, first.call(t.Context(), first.instances()[0], brokerapi.RegisterPath, brokerapi.Head{}, brokerapi.Registration{Node: first.cfg.Node}, nil))
 	l.awaitShard("replicated", control.ShardOnline, 1)
 
 	second.stop()

@@ -19,7 +19,7 @@ func (a *Agent) Outage() time.Duration {
 		return 0
 	}
 	last := a.earlierContact
-	for _, in := range a.instances {
+	for _, in := range a.instances() {
 		if sent := in.contact.Load().sent; sent.After(last) {
 			last = sent
 		}

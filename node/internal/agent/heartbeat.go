@@ -45,7 +45,7 @@ type clockObserver interface {
 // reported a later catalog than the broker has. It does not block.
 func (a *Agent) CatalogCurrent() bool {
 	version, current := a.catalog.position().Version, false
-	for _, in := range a.instances {
+	for _, in := range a.instances() {
 		if c := in.contact.Load(); time.Since(c.sent) < contactLife {
 			if c.version > version {
 				return false
@@ -59,16 +59,16 @@ func (a *Agent) CatalogCurrent() bool {
 // InContact reports whether an instance has recently accepted a heartbeat. Unlike
 // [Agent.CatalogCurrent], it stays true while a change is in flight, as it often is during moves.
 func (a *Agent) InContact() bool {
-	return slices.ContainsFunc(a.instances, func(in *instance) bool { return time.Since(in.contact.Load().sent) < contactLife })
+	return slices.ContainsFunc(a.instances(), func(in *instance) bool { return time.Since(in.contact.Load().sent) < contactLife })
 }
 
 // Rejected reports whether an instance responds, but does not accept this broker.
 func (a *Agent) Rejected() bool {
-	return slices.ContainsFunc(a.instances, func(in *instance) bool { return in.rejects.Load() })
+	return slices.ContainsFunc(a.instances(), func(in *instance) bool { return in.rejects.Load() })
 }
 
 func (a *Agent) wakeHeartbeats() {
-	for _, in := range a.instances {
+	for _, in := range a.instances() {
 		signal(in.wake)
 	}
 }
@@ -103,7 +103,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		sent, wall := time.Now(), a.cfg.Wall()
 		err := a.call(ctx, in, brokerapi.HeartbeatPath, head, r, &receipt)
 		in.rejects.Store(errors.Is(err, ErrRejected))
-		if err == nil {
+		if err == nil && (!a.cfg.HostsInstance || !in.stale.Load()) {
 			// The instance read its clock during the request, so only the excess is certainly skew.
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			observer, ok := a.broker.(clockObserver)

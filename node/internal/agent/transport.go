@@ -94,7 +94,7 @@ func (in *instance) lastCurrent() time.Time {
 // Those without a database come last.
 func (a *Agent) anyInstance(try func(*instance) error) (err error) {
 	recent := func(x, y *instance) int { return y.lastCurrent().Compare(x.lastCurrent()) }
-	for _, in := range slices.SortedFunc(slices.Values(a.instances), recent) {
+	for _, in := range slices.SortedFunc(slices.Values(a.instances()), recent) {
 		if err = try(in); err == nil {
 			break
 		}

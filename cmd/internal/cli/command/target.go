@@ -192,6 +192,7 @@ func (a *App) REST(t *Target) (*control.Client, error) {
 	}
 	cfg := t.Client()
 	cfg.Token, cfg.Timeout, cfg.UserAgent = t.Token, a.Global.Timeout, "margay/"+a.Build().Version
+	cfg.OnMembers = func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }
 	c, err := control.NewClient(cfg)
 	if err != nil {
 		return nil, exit.Misuse("%s", Message(err))

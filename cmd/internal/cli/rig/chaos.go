@@ -64,7 +64,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 	flags.Float64Var(&minutes, "minutes", 2, "how long to inject faults, up to 120")
 	flags.Uint64Var(&cfg.Seed, "seed", 0, "selects the faults and their order (default random)")
 	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only some of "+strings.Join(chaos.Faults(), ", "))
-	flags.StringVar(&cfg.Store, "store", "", "postgres or embedded (default postgres if it is installed)")
+	flags.StringVar(&cfg.Store, "store", "", "postgres, embedded or joined (default postgres if it is installed)")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give Postgres a synchronous standby, and also freeze it and fail over")
 	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login, and add Kafka clients and faults to the workload; CMD finds the brokers in $KAFKA_BROKERS")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
@@ -72,7 +72,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")
 	command.Complete(cmd, "workload", chaos.Workloads()...)
 	command.Complete(cmd, "faults", chaos.Faults()...)
-	command.Complete(cmd, "store", local.Embedded, local.Postgres)
+	command.Complete(cmd, "store", local.Embedded, local.Postgres, local.Joined)
 	return cmd
 }
 

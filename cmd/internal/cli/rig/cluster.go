@@ -121,7 +121,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.IntVar(&cfg.Brokers, "brokers", 3, "number of brokers")
 	flags.IntVar(&cfg.ControlPlanes, "control-planes", 1, "number of control plane instances; more than one need Postgres")
-	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
+	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), postgres for a throwaway server from the installed binaries, or joined for nodes that replicate the catalog")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give the throwaway Postgres a synchronous standby")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
@@ -131,7 +131,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.BoolVar(&kafkaTLS, "kafka-tls", false, "serve Kafka clients on loopback with TLS and API keys, as in production")
 	cmd.MarkFlagsMutuallyExclusive("kafka-dev", "kafka-tls")
 	flags.IntVar(&cfg.KafkaPort, "kafka-port", 9092, "with --kafka-dev or --kafka-tls, the port of b1; b2 takes the next, and so on. 0 takes free ports")
-	command.Complete(cmd, "store", local.Embedded, local.Postgres)
+	command.Complete(cmd, "store", local.Embedded, local.Postgres, local.Joined)
 	return cmd
 }
 

@@ -58,7 +58,7 @@ saved catalog if the control plane is unreachable. Probes and metrics are at ` +
 			if slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "http" && s.From == config.Default }) {
 				r.Config.HTTP = brokerHTTP
 			}
-			return a.runNode(cmd.Context(), newServing(a, r, load), faults, func(info node.Info, data string) error {
+			return a.runNode(cmd.Context(), newServing(a, r, load), nil, faults, func(info node.Info, data string) error {
 				return errors.Join(a.printBroker(r.Config.Cluster.Name, info, data), a.Flush())
 			})
 		},
@@ -79,7 +79,12 @@ func checkMembership(cfg *config.Config) error {
 		return exit.Misuse("a broker needs --name, --certs and --controlplane, or the same settings under cluster")
 	case len(cfg.TLS.Names) > 0:
 		return exit.Misuse("tls.names applies to serve: add names to a broker's certificate with `margay cert --host`")
-	case c.PeerTransport == "tls" && !cfg.TCP:
+	}
+	return checkPeerTransport(cfg)
+}
+
+func checkPeerTransport(cfg *config.Config) error {
+	if cfg.Cluster.PeerTransport == "tls" && !cfg.TCP {
 		return exit.Misuse("cluster.peer_transport tls needs tcp: true, because publishes are forwarded to the client port")
 	}
 	return nil

@@ -56,7 +56,7 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
 		}
 	}
-	if fl := flags.Lookup("kafka-dev"); fl.Changed {
+	if fl := flags.Lookup("kafka-dev"); fl != nil && fl.Changed {
 		given = append(given, config.Flag{Name: "--kafka-dev", Path: "kafka.dev", Value: fl.Value.String()})
 	}
 	for _, s := range f.set {
@@ -78,9 +78,9 @@ func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config
 		return nil, err
 	}
 	in := config.Input{File: f.file, Environ: a.environ(), Flags: given, Memory: config.CgroupMemory()}
-	cmd.Root().PersistentFlags().VisitAll(func(fl *pflag.Flag) {
-		in.Others = append(in.Others, fl.Annotations[command.EnvAnnotation]...)
-	})
+	known := func(fl *pflag.Flag) { in.Others = append(in.Others, fl.Annotations[command.EnvAnnotation]...) }
+	cmd.Root().PersistentFlags().VisitAll(known)
+	cmd.Flags().VisitAll(known)
 	return func() (*config.Result, error) { return config.Load(in) }, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -52,6 +53,8 @@ Exit codes:
 
 func (a *app) serveCommand() *cobra.Command {
 	var f configFlags
+	var join joinFlags
+	var faults string
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node: a broker and a control plane in one process",
@@ -60,10 +63,15 @@ key. It writes its address and credentials to DATA/context.yaml and to
 $XDG_CONFIG_HOME/margay/contexts/local.yaml, which becomes the current context unless another is.
 Only their owner can read these files.
 
+With --join, a node with an empty data directory joins the cluster of the node that invited it. Unless
+--listen is given, it listens on all interfaces, and advertises the address by which it reached that
+node. The same command restarts it, with or without the token.
+
 ` + serverHelp,
 		Example: `  margay serve
-  margay serve --config margay.yaml --data ./data`,
-		Args:        cobra.NoArgs,
+  margay serve --config margay.yaml --data ./data
+  margay serve --join-file ./token`,
+		Args:        refuseArguments,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load, err := a.configuration(cmd, &f)
@@ -77,15 +85,22 @@ Only their owner can read these files.
 			if len(r.Config.Cluster.ControlPlanes) > 0 {
 				return exit.Misuse("cluster.controlplanes is set, but serve runs a single node: use `margay broker`")
 			}
-			return a.runNode(cmd.Context(), newServing(a, r, load), "", a.announce)
+			m, err := a.membership(r, &join)
+			if err != nil {
+				return err
+			}
+			return a.runNode(cmd.Context(), newServing(a, r, load), m, faults, a.announce)
 		},
 	}
 	f.define(cmd)
+	join.define(cmd)
+	cmd.Flags().StringVar(&faults, "faults", "", "fault table of a local cluster")
+	cmd.Flag("faults").Hidden = true
 	return cmd
 }
 
-// runNode runs a single node or a cluster's broker until ctx ends.
-func (a *app) runNode(ctx context.Context, s *serving, faults string, announce func(info node.Info, data string) error) (err error) {
+// runNode runs a node until ctx ends. m is nil for a cluster's broker.
+func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, faults string, announce func(info node.Info, data string) error) (err error) {
 	r := s.started
 	if len(r.Unknown) > 0 {
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
@@ -113,6 +128,14 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 	ended := make(chan error, 1)
 	if cfg.Cluster != nil {
 		cfg.Cluster.Faults = faults
+	} else {
+		cfg.Membership, m.Faults = m, faults
+		m.Changed = func(info node.Info) {
+			s.ready.Store(&info)
+			if _, _, _, err := a.saveContexts(info, r.Config.Data); err != nil {
+				s.log.Warn("cannot update the context", "error", err)
+			}
+		}
 	}
 	go func() { ended <- node.Run(ctx, cfg) }()
 	for running := true; running; {
@@ -139,19 +162,24 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 // warnOfUnused reports the settings that belong to another kind of process. They are not errors,
 // because several processes may share a file or an environment.
 func warnOfUnused(log *slog.Logger, r *config.Result) {
-	section, message := "cluster.", "ignoring settings that apply only to `margay broker`"
-	if len(r.Config.Cluster.ControlPlanes) > 0 {
-		section, message = "gateway.", "ignoring gateway settings, because a broker has no gateway; use the flags of `margay gateway`"
-	}
-	var keys []string
-	for _, s := range r.Settings {
-		if strings.HasPrefix(s.Path, section) && s.From != config.Default {
-			keys = append(keys, s.Path)
+	warn := func(message string, prefixes ...string) {
+		var keys []string
+		for _, s := range r.Settings {
+			if s.From != config.Default && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(s.Path, p) }) {
+				keys = append(keys, s.Path)
+			}
+		}
+		if len(keys) > 0 {
+			log.Warn(message, "keys", keys)
 		}
 	}
-	if len(keys) > 0 {
-		log.Warn(message, "keys", keys)
+	if len(r.Config.Cluster.ControlPlanes) == 0 {
+		warn("ignoring settings that apply only to `margay broker`", "cluster.certs")
+		return
 	}
+	warn("ignoring gateway settings, because a broker has no gateway; use the flags of `margay gateway`", "gateway.")
+	warn("ignoring settings of joined nodes; use the flags of `margay controlplane`",
+		"cluster.control_", "cluster.heal_after", "cluster.rebalance_after", "cluster.max_moves")
 }
 
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
@@ -234,6 +262,13 @@ func startFailure(err error, data string) error {
 		return refuse("stop the process that uses the port, or choose other ports with --listen, --http or kafka.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
+	case errors.Is(err, node.ErrJoin):
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node did not start", Do: "correct that, and run the command again"}
+	case errors.Is(err, node.ErrRejoin):
+		return &exit.Error{
+			Err: err, Code: exit.Refused, Data: "the node is not running; its records are unchanged",
+			Do: "move " + data + " away, and start the node with a token from `margay node invite`",
+		}
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the broker is not running; its records are unchanged",
@@ -272,26 +307,36 @@ type served struct {
 	Context string `json:"context"` // a file
 	Fresh   bool   `json:"fresh"`
 	PID     int    `json:"pid"`
+	Member  string `json:"member,omitempty"` // the name of a joined node
 }
 
 // announce writes the contexts and prints the node's addresses. Secrets go only into the files.
 func (a *app) announce(info node.Info, data string) error {
+	file, where, use, err := a.saveContexts(info, data)
+	if err != nil {
+		return err
+	}
+	if err := a.printServing(info, data, file, where, use); err != nil {
+		return fmt.Errorf("write standard output: %w", err)
+	}
+	return a.Flush()
+}
+
+// saveContexts returns the context's file in data, and the results of [command.App.SaveLocal].
+func (a *app) saveContexts(info node.Info, data string) (file, where, use string, err error) {
 	c := info.Context
 	c.Name = localContext
-	file := filepath.Join(data, "context.yaml")
+	file = filepath.Join(data, "context.yaml")
 	if old, err := control.LoadContext(file); err != nil || !reflect.DeepEqual(*old, c) {
 		// A node on a full disk must still start: deleting data is how space is freed.
 		if err := control.SaveContext(file, &c); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			a.Warn("the disk is full, so %s is out of date: %v", file, err)
 		} else if err != nil {
-			return err
+			return "", "", "", err
 		}
 	}
-	where, use := a.SaveLocal(&c, file)
-	if err := a.printServing(info, data, file, where, use); err != nil {
-		return fmt.Errorf("write standard output: %w", err)
-	}
-	return a.Flush()
+	where, use = a.SaveLocal(&c, file)
+	return file, where, use, nil
 }
 
 func (a *app) printServing(info node.Info, data, file, where, use string) error {
@@ -302,7 +347,7 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 	}
 	switch a.Format() {
 	case output.JSON:
-		return a.JSON(served{address, tls, info.HTTP, info.Kafka, data, file, info.Fresh, os.Getpid()})
+		return a.JSON(served{address, tls, info.HTTP, info.Kafka, data, file, info.Fresh, os.Getpid(), info.Member})
 	case output.Raw:
 		return a.Raw([]byte(address))
 	case output.Text: // handled below
@@ -311,6 +356,9 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
 	if err == nil && info.Kafka != "" {
 		err = a.Line("Kafka clients connect to %s", a.Bold(info.Kafka))
+	}
+	if err == nil && info.Member != "" {
+		err = a.Line("it is node %s of a cluster; see `%s node list%s`", a.Bold(info.Member), margay, use)
 	}
 	if err != nil || !info.Fresh {
 		return err

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// joinRules are the rules for invitations and for the catalog of joined nodes.
+func joinRules() []mutation {
+	const raftdb, invite = "controlplane/internal/raftdb", "controlplane/internal/invite"
+	return []mutation{
+		{
+			name: "vote-for-a-wiped-member", why: "The earlier member's votes and entries are forgotten.",
+			file: raftdb + "/forward.go", old: "r.Header.Get(toHeader) != db.o.Self.ID:", new: "false:",
+			caught: by(raftdb, "TestWipedHostVotesOnlyAsANewMemberWithTheSnapshot"),
+		},
+		{
+			name: "call-a-repeated-commit-stale", why: "The store would apply the change a second time.",
+			file: raftdb + "/machine.go", old: "case m.has(c.Next):", new: "case false:",
+			caught: by(raftdb, "TestRepeatedCommitAppliesOnce"),
+		},
+		{
+			name: "send-the-secret-to-anyone-with-the-ca-certificate", why: "That certificate is public.",
+			file: invite + "/join.go", old: "VerifyConnection: t.verify}", new: "VerifyConnection: nil}",
+			caught: by(invite, "TestSecretIsSentOnlyToAMemberUnderTheCA"),
+		},
+		{
+			name: "readmit-a-node-that-has-run", why: "It may only have started without its volume.",
+			file: invite + "/redeem.go", old: " && !st.HasRun(a.Name)", new: "",
+			caught: by(invite, "TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation"),
+		},
+	}
+}

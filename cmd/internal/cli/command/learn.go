@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"slices"
+	"strings"
+
+	"margay.dev/cmd/internal/contexts"
+)
+
+// rememberMembers adds the nodes that have joined a cluster to the stored context that t came from,
+// so that later commands work while any one node is down. It leaves a context that is given as a file
+// alone.
+func (a *App) rememberMembers(t *Target, instances, brokers []string) {
+	store, err := contexts.Locate(a.Getenv)
+	if err != nil {
+		return
+	}
+	c, err := store.Load(t.Name)
+	if err != nil || a.Global.Context != "" && a.Global.Context != t.Name || c.HTTP != t.HTTP || c.CA != t.CA {
+		return
+	}
+	urls, known := strings.Split(c.HTTP, ","), len(c.Addresses)
+	for _, url := range instances {
+		if strings.HasPrefix(url, "https://") && !slices.Contains(urls, url) {
+			urls = append(urls, url)
+		}
+	}
+	for _, broker := range brokers {
+		if known > 0 && strings.HasPrefix(c.Addresses[0], SchemeTLS) {
+			broker = SchemeTLS + broker
+		}
+		if !(&Target{Context: *c}).has(broker) {
+			c.Addresses = append(c.Addresses, broker)
+		}
+	}
+	if http := strings.Join(urls, ","); http != c.HTTP || len(c.Addresses) > known {
+		c.HTTP = http
+		_ = store.Save(c) // the command works without it, and the next one tries again
+	}
+}

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package identity
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// memberUnit precedes a member's id in the organizational unit of its certificate.
+const memberUnit = "margay-member:"
+
+// MemberID returns the id of the joined node that a certificate belongs to, or "".
+func MemberID(cert *x509.Certificate) string {
+	for _, unit := range cert.Subject.OrganizationalUnit {
+		if id, ok := strings.CutPrefix(unit, memberUnit); ok {
+			return id
+		}
+	}
+	return ""
+}
+
+// SaveAuthority writes ca.crt and ca.key to dir, from the result of [Certificates.ExportCA].
+func SaveAuthority(dir string, pem []byte) error {
+	ca, err := parsePair(pem)
+	if err != nil {
+		return fmt.Errorf("read CA: %w", err)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return ca.write(dir, caName)
+}
+
+// ReadAuthority returns what [SaveAuthority] was given.
+func ReadAuthority(dir string) ([]byte, error) {
+	ca, err := readFiles(certPath(dir, caName), keyPath(dir, caName))
+	if err != nil {
+		return nil, fmt.Errorf("read CA: %w", err)
+	}
+	return ca.pem(), nil
+}
+
+// RenewMember issues the certificate of a joined node from the CA in dir, and reports whether it
+// did. It keeps a certificate that is for the same hosts and valid for another 30 days. The file ends
+// with the CA's certificate, because a node that joins knows only its fingerprint.
+func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, error) {
+	if err := CheckNode(name, hosts...); err != nil {
+		return false, err
+	}
+	ca, err := readFiles(certPath(dir, caName), keyPath(dir, caName))
+	if err != nil {
+		return false, fmt.Errorf("read CA: %w", err)
+	}
+	names, addresses := subjects(append([]string{name}, hosts...))
+	end := now.Add(min(serverLife, ca.cert.NotAfter.Sub(now)))
+	template := x509.Certificate{
+		Subject:               pkix.Name{CommonName: name, OrganizationalUnit: []string{memberUnit + id}},
+		NotBefore:             now.Add(-clockSlack),
+		NotAfter:              end,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		DNSNames:              names,
+		IPAddresses:           addresses,
+	}
+	own, err := readFiles(certPath(dir, name), keyPath(dir, name))
+	switch {
+	case err != nil: // missing or damaged
+		if own, err = newPair(template, &ca); err == nil {
+			err = writeFile(keyPath(dir, name), own.keyPEM())
+		}
+	case stillServes(own.cert, &template, now):
+		return false, nil
+	default: // the key stays, so that replacing one file renews the pair
+		var raw []byte
+		if raw, err = x509.CreateCertificate(rand.Reader, &template, ca.cert, &own.key.PublicKey, ca.key); err == nil {
+			own.cert, err = x509.ParseCertificate(raw)
+		}
+	}
+	if err == nil {
+		err = writeFile(certPath(dir, name), append(certificatePEM(own.cert), certificatePEM(ca.cert)...))
+	}
+	if err != nil {
+		return false, fmt.Errorf("issue certificate for %s: %w", name, err)
+	}
+	return true, nil
+}
+
+func stillServes(have, want *x509.Certificate, now time.Time) bool {
+	return !now.Before(have.NotBefore) && now.Add(renewAt).Before(have.NotAfter) &&
+		slices.Equal(have.DNSNames, want.DNSNames) && slices.EqualFunc(have.IPAddresses, want.IPAddresses, net.IP.Equal)
+}
+
+// ClusterOfAuthority returns the name of the cluster in the result of [ReadAuthority].
+func ClusterOfAuthority(pem []byte) (string, error) {
+	ca, err := parsePair(pem)
+	if err != nil {
+		return "", fmt.Errorf("read CA: %w", err)
+	}
+	return clusterOf(ca.cert), nil
+}

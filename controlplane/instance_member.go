@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/invite"
+	"margay.dev/controlplane/internal/raftdb"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// MemberConfig makes an instance that of a joined node, which keeps its own copy of the catalog.
+type MemberConfig struct {
+	Member *Member
+	// Address is the host:port at which the others reach [InstanceConfig.Listener].
+	Address string
+	// Dial opens TCP connections to the other members. It is optional.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
+	// receives the host:port of each instance and of each broker.
+	Changed func(instances, brokers []string)
+}
+
+// openReplica starts this node's part of the replicated catalog.
+func (in *instance) openReplica() (err error) {
+	m := in.cfg.Joined
+	in.replica, err = raftdb.Open(raftdb.Options{
+		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
+		Seeds: m.Member.Addresses(), Dial: in.dialMember, Logger: in.cfg.Logger,
+	})
+	return err
+}
+
+// lastCommitWait is how long a stopping instance may take to store its buffered audit entries.
+const lastCommitWait = 200 * time.Millisecond
+
+// closeReplica closes the replica after ctx has ended. That also ends any wait for a majority, which
+// is gone if all nodes are stopping.
+func (in *instance) closeReplica(ctx context.Context) {
+	<-ctx.Done()
+	time.Sleep(lastCommitWait)
+	if err := in.replica.Close(); err != nil {
+		in.cfg.Logger.Error("cannot close the catalog", "error", err)
+	}
+}
+
+func (in *instance) dialMember(ctx context.Context, address string) (net.Conn, error) {
+	dial := in.cfg.Joined.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	raw, err := dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(address) // it was dialed
+	conn := tls.Client(raw, in.cert.ClientTLS(host))
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, raw.Close())
+	}
+	return conn, nil
+}
+
+// sharedReplica keeps a store that fails to open from closing the replica, which must keep voting.
+type sharedReplica struct{ *raftdb.DB }
+
+func (sharedReplica) Close() error { return nil }
+
+// serveMembers adds the routes that only the instance's own listener has.
+func (in *instance) serveMembers(mux *http.ServeMux) {
+	mux.HandleFunc(raftdb.Prefix, func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 || identity.MemberID(r.TLS.VerifiedChains[0][0]) == "" {
+			coordinator.WriteProblem(w, code.New(code.PermissionDenied, "a member's client certificate is required"))
+			return
+		}
+		in.replica.ServeHTTP(w, r)
+	})
+	mux.HandleFunc("POST "+invite.Path, func(w http.ResponseWriter, r *http.Request) {
+		if join := in.front.join.Load(); join != nil {
+			(*join).ServeHTTP(w, r)
+			return
+		}
+		in.front.unavailable(w)
+	})
+}
+
+// ErrNotMember is wrapped by the error of [Run] if the catalog does not list the instance's node.
+var ErrNotMember = errors.New("this node was removed from the cluster, or replaced by another at its address")
+
+// announceAddress stores the member's address if it has changed, and checks that the others reach it.
+func (in *instance) announceAddress(ctx context.Context) error {
+	joined := in.cfg.Joined
+	err := in.store.Transact(ctx, func(tx *store.Tx) error {
+		m := tx.Member(in.cfg.Name)
+		if m.ID != joined.Member.ID() {
+			return ErrNotMember
+		}
+		if m.Address != joined.Address {
+			m.Address = joined.Address
+			tx.PutMember(in.cfg.Name, m)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return in.replica.AwaitCopy(ctx)
+}
+
+// members returns the members as of now, for [raftdb.DB.Manage].
+func (in *instance) members(ctx context.Context) (all []raftdb.Member, err error) {
+	err = in.store.View(ctx, func(st *store.State) error {
+		for _, m := range st.Members() {
+			all = append(all, raftdb.Member{ID: m.ID, Address: m.Address, Draining: st.Nodes[m.Name].Draining, Starting: !st.HasRun(m.Name)})
+		}
+		return nil
+	})
+	return all, err
+}
+
+// addresses returns the host:port of each member's instance and of each broker.
+func (in *instance) addresses() (instances, brokers []string) {
+	in.store.Cached(func(st *store.State) {
+		for _, m := range st.Members() {
+			instances = append(instances, m.Address)
+		}
+		for _, n := range st.NodeList() {
+			brokers = append(brokers, n.Address)
+		}
+	})
+	return instances, brokers
+}
+
+func (in *instance) authority() ([]byte, error) { return identity.ReadAuthority(in.cfg.Certs) }
+
+func (in *instance) invitations(c *coordinator.Coordinator) *invite.Service {
+	if in.replica == nil {
+		return nil
+	}
+	return &invite.Service{Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent}
+}
+
+// export adds the CA of joined nodes, which exists nowhere else.
+func (in *instance) export(ctx context.Context) (control.CatalogExport, error) {
+	e, err := in.store.Export(ctx)
+	if err != nil || in.replica == nil {
+		return e, err
+	}
+	authority, err := in.authority()
+	e.Authority = string(authority)
+	return e, err
+}
+
+// ensureKey implements [InstanceInfo.EnsureKey].
+func (in *instance) ensureKey(ctx context.Context, name, have string) (string, error) {
+	if _, _, err := in.issuer.Exchange(ctx, have); !errors.Is(err, code.Unauthenticated) {
+		return have, err
+	}
+	plain, row := identity.NewAPIKey(name, control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
+	return plain, in.store.AddAPIKey(ctx, row, true)
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// This file holds the rules that apply only to a cluster of joined nodes.
+
+// Silent reports whether this instance should have heard from a broker, but has not.
+func (c *Coordinator) Silent(st *store.State, node string) bool {
+	_, up := c.fleet().live(st)[node]
+	return !up && !c.expected(st.Nodes[node])
+}
+
+// votes reports whether a node is one of the catalog's voters.
+func (s *survey) votes(node string) bool { return slices.Contains(s.voters, s.Member(node).ID) }
+
+// checkVoteCanMove refuses to drain the last member that could vote.
+func (s *survey) checkVoteCanMove(node string) error {
+	stays := func(m store.NamedMember) bool { return m.Name != node && s.HasRun(m.Name) && !s.Nodes[m.Name].Draining }
+	if s.votes(node) && !slices.ContainsFunc(s.Members(), stays) {
+		return code.New(code.Conflict, "cannot drain %s: no other node could take over the catalog; invite one first", node)
+	}
+	return nil
+}
+
+// checkVoteHasMoved refuses to remove a running member that votes, or could be about to. It exits as
+// soon as it is removed, and might take the catalog's majority with it.
+func (s *survey) checkVoteHasMoved(node string) error {
+	if s.Member(node).ID == "" || s.brokers[node].Down || s.Nodes[node].Draining && !s.votes(node) {
+		return nil
+	}
+	return code.New(code.Conflict, "cannot remove %s: it may be running and hold a vote on the catalog; run `margay node drain %[1]s --wait` first", node)
+}
+
+// memberChecks reports members that have not started, and what would not survive the loss of a node.
+func (s *survey) memberChecks() []control.StatusCheck {
+	if !s.Joined() {
+		return nil
+	}
+	var faults []string
+	staying := 0
+	for _, m := range s.Members() {
+		if !s.HasRun(m.Name) {
+			faults = append(faults, m.Name+" was admitted but has not started; the others must be able to reach it at "+m.Address)
+		} else if !s.Nodes[m.Name].Draining {
+			staying++
+		}
+	}
+	if staying >= 3 && len(s.voters) < 3 {
+		faults = append(faults, "the catalog has fewer than three voters, so it may not survive the loss of a node")
+	}
+	if n := len(defaultSingleCopies(s.State)); n > 0 && staying == 2 {
+		faults = append(faults, fmt.Sprintf("logs that have one copy until a third node joins: %d", n))
+	}
+	return []control.StatusCheck{check("members", true, "", faults)}
+}
+
+// underReplicated returns the logs that are due to get more replicas.
+func underReplicated(st *store.State) []control.Log {
+	if !st.Joined() || accepting(st) < control.DefaultReplicas {
+		return nil
+	}
+	return defaultSingleCopies(st)
+}
+
+// defaultSingleCopies returns the logs that have one copy only because the cluster was too small for more.
+func defaultSingleCopies(st *store.State) (logs []control.Log) {
+	for _, id := range st.Names {
+		if l := st.Logs[id]; l.Replicas == 1 && !l.OneCopy && !l.System() {
+			logs = append(logs, l.Log)
+		}
+	}
+	return logs
+}
+
+// replicateLogs gives those logs the default number of replicas. The planner then copies them.
+func (c *Coordinator) replicateLogs(ctx context.Context) error {
+	var due bool
+	if c.store.Cached(func(st *store.State) { due = len(underReplicated(st)) > 0 }); !due {
+		return nil
+	}
+	return c.store.Transact(ctx, func(tx *store.Tx) error {
+		for _, l := range underReplicated(tx.State) {
+			setReplicas(tx, l, control.DefaultReplicas)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package invite
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/boltdb"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+type rig struct {
+	*Service
+	t     *testing.T
+	certs string
+	now   time.Time
+}
+
+func newRig(t *testing.T) *rig {
+	r := &rig{t: t, certs: t.TempDir(), now: time.Now()}
+	_, err := identity.CreateCA(r.certs, "test")
+	must(t, err)
+	s, err := boltdb.Open(filepath.Join(t.TempDir(), "catalog.db"), 0, store.Options{})
+	must(t, err)
+	t.Cleanup(func() { s.Close() })
+	r.Service = &Service{
+		Store: s, Wall: func() time.Time { return r.now }, Silent: func(*store.State, string) bool { return true },
+		Authority: func() ([]byte, error) { return identity.ReadAuthority(r.certs) },
+	}
+	must(t, s.Transact(t.Context(), func(tx *store.Tx) error {
+		tx.PutMember("a", store.Member{ID: "first", Address: "a.example:7423"})
+		return nil
+	}))
+	return r
+}
+
+func (r *rig) invite(count int) Token {
+	i, err := r.Create(r.t.Context(), control.InvitationRequest{Count: count})
+	must(r.t, err)
+	t, err := Parse(i.Token[:30] + "\r\n  " + i.Token[30:])
+	must(r.t, err)
+	return t
+}
+
+func (r *rig) redeem(t Token, id, name, host string) (Welcome, error) {
+	return r.Redeem(r.t.Context(), Request{Secret: t.secret[:], ID: id, Name: name, Address: host + ":7423"})
+}
+
+func (r *rig) refuses(cause string, t Token, id, name, host string) {
+	r.t.Helper()
+	if w, err := r.redeem(t, id, name, host); err == nil || !isRefusal(err) || !strings.Contains(err.Error(), cause) || !reflect.DeepEqual(w, Welcome{}) {
+		r.t.Errorf("want %q, got %v", cause, err)
+	}
+}
+
+func (r *rig) admits(want string, t Token, id, name, host string) {
+	r.t.Helper()
+	if w, err := r.redeem(t, id, name, host); err != nil || w.Name != want {
+		r.t.Fatalf("want %s, got %q: %v", want, w.Name, err)
+	}
+}
+
+// register makes a member's broker run.
+func (r *rig) register(name, start string) {
+	must(r.t, r.Store.SetNode(r.t.Context(), control.Node{ID: name, Incarnation: control.Incarnation{StartID: start}}))
+}
+
+func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {
+	r := newRig(t)
+	once := r.invite(1)
+	r.admits("node-id1", once, "id1", "", "b.example")
+	r.admits("node-id1", once, "id1", "", "b.example")
+	r.admits("node-id1", once, "id2", "", "b.example")
+	r.refuses("used up", once, "id3", "", "c.example")
+	r.register("node-id1", "run1")
+	r.refuses("used up", once, "id3", "", "b.example")
+
+	many := r.invite(5)
+	r.refuses("address of node node-id1", many, "id3", "b", "b.example")
+	r.refuses("another node is named a", many, "id3", "a", "c.example")
+	r.refuses("cannot reach each other", many, "id3", "", "127.0.0.1")
+	r.refuses("not HOST:PORT", many, "id3", "", "b:c")
+	r.admits("node-id1", many, "id3", "", "b.example")
+	r.register("node-id1", "run2")
+	r.refuses("has already admitted", many, "id4", "", "b.example")
+}
+
+func TestRunningMemberIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.register("a", "run1")
+	r.Silent = func(*store.State, string) bool { return false }
+	r.refuses("is running at that address", r.invite(1), "id1", "", "a.example")
+}
+
+func TestEndedInvitationAdmitsNobody(t *testing.T) {
+	r := newRig(t)
+	revoked, expired := r.invite(1), r.invite(1)
+	r.admits("b", revoked, "id1", "b", "b.example")
+	must(t, r.Revoke(t.Context(), idOf(revoked.secret[:])))
+	r.refuses("was revoked", revoked, "id1", "b", "b.example") // not even to repeat its join
+	r.now = r.now.Add(time.Hour)
+	r.refuses("expired", expired, "id2", "c", "c.example")
+	r.refuses("does not know", Token{}, "id2", "a", "c.example")
+	if _, err := r.Redeem(t.Context(), Request{ID: "id2", Address: "c.example:1"}); !isRefusal(err) {
+		t.Errorf("no secret: %v", err)
+	}
+	export, err := r.Store.Export(t.Context())
+	if must(t, err); len(export.Rows) != 1 { // the event
+		t.Errorf("a backup has %v", export.Rows)
+	}
+}
+
+func TestConcurrentJoinsDoNotExceedTheCount(t *testing.T) {
+	r := newRig(t)
+	token := r.invite(2)
+	var admitted atomic.Int32
+	var joining sync.WaitGroup
+	for i := range 8 {
+		joining.Go(func() {
+			if _, err := r.redeem(token, fmt.Sprint("id", i), "", fmt.Sprint("host", i)); err == nil {
+				admitted.Add(1)
+			}
+		})
+	}
+	if joining.Wait(); admitted.Load() != 2 {
+		t.Fatalf("admitted %d", admitted.Load())
+	}
+}
+
+func TestSecretIsSentOnlyToAMemberUnderTheCA(t *testing.T) {
+	ours, theirs := newRig(t), newRig(t)
+	load := func(r *rig, name string, member bool) tls.Certificate {
+		if member {
+			_, err := identity.RenewMember(r.certs, name, "id", nil, time.Now())
+			must(t, err)
+		} else {
+			must(t, identity.IssueNode(r.certs, name))
+		}
+		c, err := tls.LoadX509KeyPair(filepath.Join(r.certs, name+".crt"), filepath.Join(r.certs, name+".key"))
+		must(t, err)
+		return c
+	}
+	genuine := load(ours, "genuine", true)
+	withOurCA := func(c tls.Certificate) tls.Certificate {
+		c.Certificate = [][]byte{c.Certificate[0], genuine.Certificate[1]}
+		return c
+	}
+	for name, cert := range map[string]tls.Certificate{
+		"genuine": genuine, "another cluster": load(theirs, "x", true),
+		"another cluster with our CA appended": withOurCA(load(theirs, "y", true)), "not a member": withOurCA(load(ours, "z", false)),
+	} {
+		var received atomic.Bool
+		web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			received.Store(true)
+			io.WriteString(w, "{}")
+		}))
+		web.TLS, web.Config.ErrorLog = &tls.Config{Certificates: []tls.Certificate{cert}}, log.New(io.Discard, "", 0)
+		web.StartTLS()
+		token := ours.invite(1)
+		token.addresses = []string{web.Listener.Addr().String()}
+		_, err := Join(context.Background(), token, func(string) Request { return Request{} })
+		web.Close()
+		if want := name == "genuine"; received.Load() != want || errors.Is(err, errFingerprint) == want {
+			t.Errorf("%s: received the secret: %v; error: %v", name, received.Load(), err)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	valid := Token{secret: [secretBytes]byte{1}, addresses: []string{"a.example:7423", "[2001:db8::1]:1"}}.text()
+	for _, seed := range []string{valid, valid[:len(valid)-1], "", control.InvitationPrefix, Token{addresses: []string{"\x1b:1"}}.text()} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		token, err := Parse(text)
+		if err != nil {
+			if text == valid {
+				t.Fatal(err)
+			}
+			return
+		}
+		if again, err := Parse(token.text()); err != nil || !reflect.DeepEqual(again, token) {
+			t.Fatalf("the token changes when it is written: %v", err)
+		}
+		if printed := fmt.Sprintf("%v%+v%#v", token, &token, token); printed != strings.Repeat(token.String(), 3) {
+			t.Fatalf("printing shows %s", printed)
+		}
+	})
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package invite
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const (
+	joinWait    = 30 * time.Second // for a member that responds
+	joinRetry   = 250 * time.Millisecond
+	dialTimeout = 3 * time.Second
+	callTimeout = 15 * time.Second
+	maxWelcome  = 1 << 20
+)
+
+var errFingerprint = errors.New("the server's CA does not have the invitation's fingerprint, so the secret was not sent")
+
+// Join redeems a token. describe returns the request, less the secret, given the IP address by which
+// this host reaches the cluster. Join retries for 30 s while no member can decide.
+func Join(ctx context.Context, t Token, describe func(localIP string) Request) (Welcome, error) {
+	for began := time.Now(); ; {
+		var failures []error
+		mayPass := false
+		for _, address := range t.addresses {
+			w, err := t.redeemAt(ctx, address, describe)
+			if err == nil || isRefusal(err) {
+				return w, err
+			}
+			failures = append(failures, fmt.Errorf("%s: %w", address, err))
+			mayPass = mayPass || !errors.Is(err, errFingerprint)
+		}
+		if !mayPass || time.Since(began) > joinWait {
+			return Welcome{}, errors.Join(failures...)
+		}
+		select {
+		case <-ctx.Done():
+			return Welcome{}, ctx.Err()
+		case <-time.After(joinRetry):
+		}
+	}
+}
+
+// isRefusal reports whether every member would give the same response.
+func isRefusal(err error) bool {
+	return slices.ContainsFunc([]code.Code{code.Unauthenticated, code.PermissionDenied, code.AlreadyExists, code.BadRequest},
+		func(c code.Code) bool { return errors.Is(err, c) })
+}
+
+// verify accepts only a member of the cluster that created the token. The name that was dialed does
+// not matter, because any member may redeem the invitation.
+func (t Token) verify(s tls.ConnectionState) error {
+	i := slices.IndexFunc(s.PeerCertificates, func(c *x509.Certificate) bool { return sha256.Sum256(c.Raw) == t.fingerprint })
+	if i < 0 {
+		return errFingerprint
+	}
+	roots := x509.NewCertPool()
+	roots.AddCert(s.PeerCertificates[i])
+	// The CA's certificate is public, so anyone can append it to a chain.
+	leaf := s.PeerCertificates[0]
+	if leaf.CheckSignatureFrom(s.PeerCertificates[i]) != nil || identity.MemberID(leaf) == "" {
+		return errFingerprint
+	}
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots})
+	return err
+}
+
+func (t Token) redeemAt(ctx context.Context, address string, describe func(string) Request) (w Welcome, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	dialer := tls.Dialer{
+		NetDialer: &net.Dialer{Timeout: dialTimeout},
+		// VerifyConnection replaces the default check, and runs before the handshake completes.
+		Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: t.verify},
+	}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return w, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the outcome is known by then
+	local, _, _ := net.SplitHostPort(conn.LocalAddr().String())
+	r := describe(local)
+	r.Secret = t.secret[:]
+	body, err := json.Marshal(r)
+	if err != nil {
+		return w, err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+Path, bytes.NewReader(body))
+	if err != nil {
+		return w, err
+	}
+	if err := req.Write(conn); err != nil {
+		return w, err
+	}
+	res, err := http.ReadResponse(bufio.NewReader(conn), req)
+	if err != nil {
+		return w, err
+	}
+	defer res.Body.Close()
+	reply := json.NewDecoder(io.LimitReader(res.Body, maxWelcome))
+	if res.StatusCode == http.StatusOK {
+		err = reply.Decode(&w)
+		return w, err
+	}
+	var p control.ProblemDocument
+	if reply.Decode(&p) != nil {
+		return w, errors.New(res.Status)
+	}
+	return w, p.Err()
+}

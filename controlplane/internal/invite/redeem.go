@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package invite
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// Path is where a member's instance redeems invitations.
+const Path = "/internal/join/v1"
+
+const (
+	// silenceWait is how long a request waits for the member at its address to fall silent.
+	silenceWait = 2 * brokerapi.HeartbeatLife
+	silencePoll = 200 * time.Millisecond
+)
+
+// Request asks to join a cluster.
+type Request struct {
+	Secret  []byte `json:"secret"`
+	ID      string `json:"id"`             // random, and new with each process
+	Name    string `json:"name,omitempty"` // if empty, the cluster chooses
+	Address string `json:"address"`        // of the new member's instance
+}
+
+// InvitationID returns the public id that belongs to the secret.
+func (r *Request) InvitationID() string { return idOf(r.Secret) }
+
+// Welcome is the response to a node that was admitted.
+type Welcome struct {
+	Name      string   `json:"name"`
+	Authority string   `json:"authority"` // the CA's certificate and private key
+	Members   []string `json:"members"`   // addresses, including the new one
+}
+
+// errRunning marks a refusal that ends if the member at the same address has only just stopped.
+var errRunning = errors.New("is running at that address")
+
+func checkAddress(address string) error {
+	host, port, err := net.SplitHostPort(address)
+	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 {
+		return fmt.Errorf("%.100q is not HOST:PORT", address)
+	}
+	return identity.CheckHost(host)
+}
+
+func (r *Request) validate() error {
+	if !control.ValidName(r.ID) {
+		return errors.New("the member's id is not valid")
+	}
+	if r.Name != "" {
+		if err := identity.CheckNode(r.Name); err != nil {
+			return err
+		}
+	}
+	return checkAddress(r.Address)
+}
+
+// Redeem admits a member. It commits the use of the invitation together with the member.
+func (s *Service) Redeem(ctx context.Context, r Request) (w Welcome, err error) {
+	if err := r.validate(); err != nil {
+		return w, code.New(code.BadRequest, "%w", err)
+	}
+	authority, err := s.Authority()
+	if err != nil {
+		return w, err
+	}
+	for began := time.Now(); ; {
+		err = s.Store.Transact(ctx, func(tx *store.Tx) (err error) {
+			w, err = s.admit(tx, r)
+			return err
+		})
+		if !errors.Is(err, errRunning) || time.Since(began) > silenceWait {
+			break
+		}
+		select {
+		case <-ctx.Done(): // Transact reports it
+		case <-time.After(silencePoll):
+		}
+	}
+	if err != nil {
+		return Welcome{}, err
+	}
+	w.Authority = string(authority)
+	return w, nil
+}
+
+func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
+	id := r.InvitationID()
+	record := tx.Invitations.Of("")[id]
+	// Only the holder of the secret learns anything about the invitation or the cluster.
+	if subtle.ConstantTimeCompare(record.Spec.Hash, hashOf(r.Secret)) != 1 {
+		return w, code.New(code.Unauthenticated, "the cluster does not know this invitation")
+	}
+	i := &record.Spec
+	if i.Admitted, err = otherUses(tx.State, i, r.Address, s.Wall()); err != nil {
+		return w, err
+	}
+	if w.Name, err = s.chooseName(tx.State, r); err != nil {
+		return w, err
+	}
+	for _, m := range tx.Members() {
+		if Loopback(m.Address) != Loopback(r.Address) {
+			return w, code.New(code.BadRequest, "this node advertises %s and the cluster %s, so they cannot reach each other: set --advertise",
+				r.Address, m.Address)
+		}
+		if m.Name != w.Name {
+			w.Members = append(w.Members, m.Address)
+		}
+	}
+	w.Members = append(w.Members, r.Address)
+	i.Admitted = append(i.Admitted, store.Admission{Name: w.Name, ID: r.ID, Address: r.Address})
+	tx.Invitations.Put(tx, "", id, record)
+	tx.PutMember(w.Name, store.Member{ID: r.ID, Address: r.Address, PriorStart: tx.Nodes[w.Name].Incarnation.StartID})
+	tx.Record(control.Event{
+		Kind: control.EventRegistered, Node: w.Name, Message: fmt.Sprintf("invitation %s admitted %s at %s", id, w.Name, r.Address),
+	})
+	return w, nil
+}
+
+// otherUses checks that an invitation admits a node at address. It returns the earlier uses, less an
+// interrupted one from that address.
+func otherUses(st *store.State, i *store.Invitation, address string, now time.Time) ([]store.Admission, error) {
+	refuse := func(why string) ([]store.Admission, error) {
+		return nil, code.New(code.PermissionDenied, "the invitation %s: create another with `margay node invite`", why)
+	}
+	others := slices.DeleteFunc(slices.Clone(i.Admitted), func(a store.Admission) bool {
+		return a.Address == address && st.Member(a.Name).ID == a.ID && !st.HasRun(a.Name)
+	})
+	switch {
+	case i.Revoked:
+		return refuse("was revoked")
+	case !now.Before(i.ExpiresAt):
+		return refuse("expired at " + i.ExpiresAt.Format(time.RFC3339))
+	case len(others) >= i.Count:
+		return refuse("is used up")
+	// The node may have started without its volume. Admitting it would write its copies off.
+	case slices.ContainsFunc(others, func(a store.Admission) bool { return a.Address == address }):
+		return refuse("has already admitted a node at " + address + ", whose data directory is now empty")
+	}
+	return others, nil
+}
+
+// chooseName returns the new member's name. A node at the address of a silent member replaces it.
+func (s *Service) chooseName(st *store.State, r Request) (string, error) {
+	for _, m := range st.Members() {
+		switch {
+		case m.Address != r.Address:
+		case m.ID == r.ID: // its response was lost
+			return m.Name, nil
+		case r.Name != "" && r.Name != m.Name:
+			return "", code.New(code.AlreadyExists, "%s is the address of node %s: join under that name, or run `margay node remove %[2]s`", r.Address, m.Name)
+		case st.HasRun(m.Name) && !s.Silent(st, m.Name):
+			return "", code.New(code.AlreadyExists, "cannot join at %s: node %s %w", r.Address, m.Name, errRunning)
+		default:
+			return m.Name, nil
+		}
+	}
+	name := cmp.Or(r.Name, "node-"+r.ID[:min(len(r.ID), 8)])
+	if _, registered := st.Nodes[name]; registered || st.Member(name).ID != "" {
+		return "", code.New(code.AlreadyExists, "another node is named %s: choose another --name, or run `margay node remove %[1]s` if it is gone", name)
+	}
+	if slices.ContainsFunc(st.Members(), func(m store.NamedMember) bool { return m.ID == r.ID }) {
+		return "", code.New(code.AlreadyExists, "this node has already joined at another address: start it again")
+	}
+	return name, nil
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Only a cluster of joined nodes has these kinds. Earlier releases refuse a catalog with them.
+const (
+	kindMember     = "member"
+	kindInvitation = "invitation"
+)
+
+// Member is a joined node, under its name. It has a copy of the catalog and runs an instance.
+type Member struct {
+	ID      string `json:"id"`      // random; a wiped node returns with another
+	Address string `json:"address"` // host:port of its instance
+	// PriorStart is the start id that was registered under the name when the member was admitted.
+	PriorStart string `json:"prior_start,omitempty"`
+}
+
+// Invitation admits members. It is stored under its id.
+type Invitation struct {
+	Hash      []byte      `json:"hash"` // SHA-256 of the secret
+	Count     int         `json:"count"`
+	ExpiresAt time.Time   `json:"expires_at"`
+	Revoked   bool        `json:"revoked,omitempty"`
+	Admitted  []Admission `json:"admitted,omitempty"`
+}
+
+// Admission is one use of an invitation.
+type Admission struct {
+	Name    string `json:"name"`
+	ID      string `json:"id"`
+	Address string `json:"address"`
+}
+
+// NamedMember is a member with its name.
+type NamedMember struct {
+	Name string
+	Member
+}
+
+// Joined reports whether the catalog is that of a cluster of joined nodes.
+func (st *State) Joined() bool { return len(st.members.Of("")) > 0 }
+
+// Member returns the member with a name, or the zero value.
+func (st *State) Member(name string) Member { return st.members.Of("")[name].Spec }
+
+// Members returns the members in order of name.
+func (st *State) Members() (all []NamedMember) {
+	for _, name := range slices.Sorted(maps.Keys(st.members.Of(""))) {
+		all = append(all, NamedMember{name, st.Member(name)})
+	}
+	return all
+}
+
+// HasRun reports whether a member's broker has registered since the member was admitted.
+func (st *State) HasRun(name string) bool {
+	return st.Nodes[name].Incarnation.StartID != st.Member(name).PriorStart
+}
+
+// PutMember adds or replaces a member.
+func (tx *Tx) PutMember(name string, m Member) { tx.members.Put(tx, "", name, Record[Member]{Spec: m}) }
+
+// RemoveMember removes a member if it exists.
+func (tx *Tx) RemoveMember(name string) { tx.members.Remove(tx, "", name) }
+
+// Freeze returns every row of the catalog and its head, for another backend to take over. Later
+// commits fail with catalog.ErrClosed, so none is acknowledged that the rows lack.
+func (s *Store) Freeze(ctx context.Context) ([]Row, Head, error) {
+	s.frozen.Store(true)
+	rows, err := s.loadAll(ctx) // waits for a commit in progress
+	return rows, s.Head(), err
+}

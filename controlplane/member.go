@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/invite"
+	"margay.dev/controlplane/internal/raftdb"
+)
+
+const (
+	memberFile   = "member.json"
+	memberFormat = 1
+)
+
+// Member is the control plane's directory on a joined node. It holds the cluster's CA, the node's
+// certificate and a copy of the catalog. Its methods must not be called concurrently.
+type Member struct {
+	dir   string
+	state memberState
+}
+
+type memberState struct {
+	Format  int    `json:"format"`
+	Name    string `json:"name"`
+	ID      string `json:"id"`
+	Address string `json:"address"`
+	// Members are the addresses of all instances, as last known.
+	Members []string `json:"members"`
+}
+
+// OpenMember reads a member's directory. It returns nil if dir does not exist.
+func OpenMember(dir string) (*Member, error) {
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	m := &Member{dir: dir}
+	path := filepath.Join(dir, memberFile)
+	b, err := os.ReadFile(path)
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return nil, err
+	case json.Unmarshal(b, &m.state) != nil || m.state.Format == memberFormat && m.state.ID == "":
+		return nil, fmt.Errorf("%s is missing or %w", path, catalog.ErrDamaged)
+	case m.state.Format != memberFormat:
+		return nil, fmt.Errorf("%s: %w", path, catalog.ErrNewer)
+	}
+	return m, nil
+}
+
+// Name returns the node's name.
+func (m *Member) Name() string { return m.state.Name }
+
+// ID returns the random id of this directory's membership.
+func (m *Member) ID() string { return m.state.ID }
+
+// Address returns the host:port at which the others last reached the node's instance.
+func (m *Member) Address() string { return m.state.Address }
+
+// Certs returns the directory with the CA and the node's certificate.
+func (m *Member) Certs() string { return filepath.Join(m.dir, "certs") }
+
+func (m *Member) catalogDir() string { return filepath.Join(m.dir, "catalog") }
+
+// Addresses returns the host:port of each instance, as last saved.
+func (m *Member) Addresses() []string { return slices.Clone(m.state.Members) }
+
+// Update saves the node's own address and those of all instances, if they have changed.
+func (m *Member) Update(own string, all []string) error {
+	if own == m.state.Address && slices.Equal(all, m.state.Members) {
+		return nil
+	}
+	next := Member{m.dir, m.state}
+	next.state.Address, next.state.Members = own, all
+	if err := next.save(); err != nil {
+		return err
+	}
+	m.state.Address, m.state.Members = own, all
+	return nil
+}
+
+// Renew issues the node's certificate if it is missing, near its expiry or for other hosts, and
+// reports whether it did. Unlike the other methods, it may be called at any time.
+func (m *Member) Renew(hosts []string) (bool, error) {
+	return identity.RenewMember(m.Certs(), m.state.Name, m.state.ID, hosts, time.Now())
+}
+
+// Recover makes this member the catalog's only voter, and returns the time of the last change that it
+// has. The node must be stopped. The other members get their votes back as they return.
+func (m *Member) Recover() (time.Time, error) {
+	head, err := raftdb.Recover(m.catalogDir(), raftdb.Member{ID: m.state.ID, Address: m.state.Address}, time.Now())
+	return time.UnixMicro(head.Time), err
+}
+
+func (m *Member) save() error {
+	b, err := json.Marshal(m.state)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(m.dir, memberFile)
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return renameDurably(f.Name(), path)
+}
+
+func renameDurably(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(to))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// installMember creates a member's directory, whole or not at all.
+func installMember(dir, cluster string, state memberState, authority []byte, fill func(catalogDir string) error) error {
+	state.Format = memberFormat
+	m := &Member{dir: dir + ".new", state: state}
+	if err := os.RemoveAll(m.dir); err != nil { // from an interrupted call
+		return err
+	}
+	if err := identity.SaveAuthority(m.Certs(), authority); err != nil {
+		return err
+	}
+	switch name, err := identity.ClusterName(m.Certs()); {
+	case err != nil:
+		return err
+	case name != cluster:
+		return fmt.Errorf("the CA %w cluster: %q, not %q", catalog.ErrForeign, name, cluster)
+	}
+	if err := fill(m.catalogDir()); err != nil {
+		return err
+	}
+	if err := m.save(); err != nil {
+		return err
+	}
+	return renameDurably(m.dir, dir)
+}
+
+func newMemberID() string {
+	b := make([]byte, 16)
+	_, _ = rand.Read(b) // never fails
+	return hex.EncodeToString(b)
+}
+
+// Invitation is the token of `margay node invite`. Printing it does not show its secret.
+type Invitation struct{ token invite.Token }
+
+// ParseInvitation reads a token. Its errors do not quote the text.
+func ParseInvitation(text string) (*Invitation, error) {
+	t, err := invite.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	return &Invitation{t}, nil
+}
+
+// String returns the invitation's public id.
+func (i Invitation) String() string { return i.token.String() }
+
+// GoString hides the secret from the %#v verb.
+func (i Invitation) GoString() string { return i.String() }
+
+// Includes reports whether m already belongs to the invitation's cluster.
+func (i *Invitation) Includes(m *Member) (bool, error) {
+	authority, err := identity.ReadAuthority(m.Certs())
+	return i.token.Trusts(authority), err
+}
+
+// Admission is a cluster's consent to a new member.
+type Admission struct {
+	// Name is the node's name, and Cluster the cluster's.
+	Name, Cluster string
+
+	state     memberState
+	authority func() []byte // a function, so that printing cannot show the key
+}
+
+// Redeem asks the cluster to admit a node. If name is empty, the cluster chooses one. address returns
+// the host:port of the node's instance, given the IP address by which it reaches the cluster.
+func (i *Invitation) Redeem(ctx context.Context, name string, address func(localIP string) string) (*Admission, error) {
+	r := invite.Request{ID: newMemberID(), Name: name}
+	w, err := invite.Join(ctx, i.token, func(localIP string) invite.Request {
+		r.Address = address(localIP)
+		return r
+	})
+	if err != nil {
+		return nil, err
+	}
+	a := &Admission{
+		Name: w.Name, authority: func() []byte { return []byte(w.Authority) },
+		state: memberState{Name: w.Name, ID: r.ID, Address: r.Address, Members: w.Members},
+	}
+	a.Cluster, err = identity.ClusterOfAuthority(a.authority())
+	return a, err
+}
+
+// Install creates the member's directory, for [OpenMember].
+func (a *Admission) Install(dir string) error {
+	return installMember(dir, a.Cluster, a.state, a.authority(), raftdb.Create)
+}

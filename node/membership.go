@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"margay.dev/controlplane"
+	"margay.dev/node/internal/agent"
+	"margay.dev/storage"
+	"margay.dev/wire/code"
+)
+
+// ErrJoin is wrapped by the error of a node that cannot join a cluster with its invitation.
+var ErrJoin = errors.New("cannot join the cluster")
+
+// Membership lets a node invite others, and join them, as `margay serve` does. A single node stays
+// as it is until its first invitation.
+type Membership struct {
+	// Cluster holds the settings of the node's broker once it is in a cluster. Name is optional, and
+	// applies only to a new directory. ControlPlanes and Certs are not used.
+	Cluster
+	// Invitation, if set, makes a node with an empty directory join a cluster. It has no effect on a
+	// member of that cluster, and any other directory is refused.
+	Invitation *controlplane.Invitation
+	// ControlListen is the TCP address of the node's control-plane instance. The default is
+	// [Config.Listen] with the port plus three. If the port is 0, a free one is taken and kept.
+	ControlListen string
+	// ControlAdvertise is the HOST or HOST:PORT at which others reach it. The default is the host
+	// that is advertised to clients.
+	ControlAdvertise string
+	// DefaultListen is set if nobody chose [Config.Listen]. A member that advertises a host other than
+	// loopback then listens on all interfaces.
+	DefaultListen bool
+	// HealAfter, RebalanceAfter and MaxMoves are as in [controlplane.InstanceConfig].
+	HealAfter, RebalanceAfter time.Duration
+	MaxMoves                  int
+	// Changed, if set, is called after [Config.Ready] whenever the node's [Info] has changed.
+	Changed func(Info)
+}
+
+// MemberDir returns the folder of a data directory that exists once the node is in a cluster.
+func MemberDir(dir string) string { return filepath.Join(dir, "member") }
+
+// runWithMembership runs a node that may be, or may become, a member of a cluster.
+func runWithMembership(ctx context.Context, cfg Config) error {
+	cfg.Membership = new(*cfg.Membership)
+	if stopping := cfg.Stopping; stopping != nil {
+		cfg.Stopping = func(shards int) {
+			if ctx.Err() != nil { // becoming a cluster is not a shutdown
+				stopping(shards)
+			}
+		}
+	}
+	for postponed := false; ; {
+		n := &node{cfg: cfg, postponed: postponed}
+		err := n.run(ctx)
+		single, ok := n.role.(*standalone)
+		if err != nil || !ok || !single.invited.Load() || ctx.Err() != nil {
+			return err
+		}
+		if postponed = single.foundErr != nil; postponed {
+			n.cfg.Logger.Error("cannot become a cluster; trying again at the next invitation or start", "error", single.foundErr)
+		}
+		n.pinAddresses(&cfg)
+		if n.health.wasReady() {
+			cfg.Ready = cfg.Membership.Changed
+		}
+	}
+}
+
+// pinAddresses makes the next run in this process listen where clients found this one.
+func (n *node) pinAddresses(cfg *Config) {
+	m := cfg.Membership
+	m.PeerListen = cmp.Or(m.PeerListen, defaultPeerAddress(n.cfg.Listen))
+	m.ControlListen = m.controlListen(n.cfg.Listen, "")
+	cfg.Listen = withPort(n.cfg.Listen, n.clients.address())
+	cfg.HTTP = withPort(n.cfg.HTTP, n.tcp.Addr().String())
+	if cfg.Kafka != nil {
+		cfg.Kafka = new(*cfg.Kafka)
+		cfg.Kafka.Listen = n.kafka.socket.Addr().String()
+	}
+}
+
+// withPort returns the host of one address with the port of another.
+func withPort(address, other string) string {
+	_, port, _ := net.SplitHostPort(other) // both have been bound
+	return net.JoinHostPort(hostOf(address), port)
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// controlListen returns the instance's address. saved, if not empty, supplies a port in place of 0.
+func (m *Membership) controlListen(listen, saved string) string {
+	host, service, _ := net.SplitHostPort(cmp.Or(m.ControlListen, listen)) // listening reports a malformed one
+	port, _ := strconv.Atoi(service)
+	switch {
+	case port == 0 && saved != "":
+		return withPort(net.JoinHostPort(host, "0"), saved)
+	case port != 0 && m.ControlListen == "":
+		port += 3
+	}
+	return net.JoinHostPort(host, strconv.Itoa(port))
+}
+
+// probePorts checks that the ports of a member are free, and returns the instance's address.
+func (n *node) probePorts(ctx context.Context) (string, error) {
+	m := n.cfg.Membership
+	control, err := n.cfg.Sockets.Listen(ctx, "tcp", m.controlListen(n.cfg.Listen, ""))
+	if err != nil {
+		return "", fmt.Errorf("listen for other nodes (cluster.control_listen): %w", err)
+	}
+	defer control.Close() //nolint:errcheck // only a probe
+	var peers interface{ Close() error }
+	if address := cmp.Or(m.PeerListen, defaultPeerAddress(n.cfg.Listen)); m.PeerTLS {
+		peers, err = n.cfg.Sockets.Listen(ctx, "tcp", address)
+	} else {
+		peers, err = n.cfg.Sockets.ListenPacket(ctx, "udp", address)
+	}
+	if err != nil {
+		return "", fmt.Errorf("listen for other brokers (cluster.peer_listen): %w", err)
+	}
+	return control.Addr().String(), peers.Close()
+}
+
+// memberAddress implements [controlplane.Config.MemberAddress].
+func (n *node) memberAddress(ctx context.Context) (string, error) {
+	host := hostOf(n.address)
+	if isLoopback(host) != isLoopback(hostOf(n.cfg.Listen)) {
+		return "", fmt.Errorf("it listens on %s but advertises %s: restart it with --listen 0.0.0.0:PORT and --advertise HOST", n.cfg.Listen, host)
+	}
+	bound, err := n.probePorts(ctx)
+	if err != nil {
+		return "", errors.New(err.Error()) // the cause is for the operator, and must not select the response's code
+	}
+	return advertised(cmp.Or(n.cfg.Membership.ControlAdvertise, host), bound, ""), nil
+}
+
+// chooseRole sets the role of a node with a [Membership]. It first redeems the invitation, if that is due.
+func (n *node) chooseRole(ctx context.Context) error {
+	invitation := n.cfg.Membership.Invitation
+	m, err := controlplane.OpenMember(MemberDir(n.cfg.Dir))
+	switch {
+	case err != nil || m == nil && invitation == nil:
+		return err
+	case m == nil:
+		if m, err = n.join(ctx); err != nil {
+			return err
+		}
+	case invitation != nil:
+		if same, err := invitation.Includes(m); err != nil {
+			return fmt.Errorf("%w: %w", ErrCertificate, err)
+		} else if !same {
+			return fmt.Errorf("%w: %s belongs to another cluster", ErrJoin, n.cfg.Dir)
+		}
+	}
+	if name := n.cfg.Membership.Name; name != "" && name != m.Name() {
+		n.cfg.Logger.Warn("the node keeps its name; --name applies only to a new data directory", "node", m.Name())
+	}
+	n.role = newJoined(n, m)
+	return nil
+}
+
+// chosenHost returns the host that the configuration advertises, or "" if it leaves that open.
+func (c *Config) chosenHost() string {
+	if c.Advertise == "" && !c.Membership.DefaultListen && !isWildcard(c.Listen) {
+		return hostOf(c.Listen)
+	}
+	return hostOf(c.Advertise)
+}
+
+// join redeems the invitation and creates the member's directory. Until then it writes nothing.
+func (n *node) join(ctx context.Context) (*controlplane.Member, error) {
+	cfg := &n.cfg
+	name, err := n.checkEmpty()
+	if err != nil {
+		return nil, err
+	}
+	bound, err := n.probePorts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	admission, err := cfg.Membership.Invitation.Redeem(ctx, name, func(localIP string) string {
+		return advertised(cmp.Or(cfg.Membership.ControlAdvertise, cfg.chosenHost(), localIP), bound, "")
+	})
+	if refusal, ok := errors.AsType[*code.Error](err); ok && refusal.Class == code.ClassFatal {
+		err = errors.New(refusal.Message) // without the advice for clients
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrJoin, err)
+	}
+	dir, err := storage.OpenDir(cfg.FS, cfg.Dir, storage.Identity{Node: admission.Name, Cluster: admission.Cluster})
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(admission.Install(MemberDir(cfg.Dir)), dir.Close()); err != nil {
+		return nil, err
+	}
+	cfg.Logger.Info("admitted to the cluster", "node", admission.Name, "cluster", admission.Cluster)
+	return controlplane.OpenMember(MemberDir(cfg.Dir))
+}
+
+// checkEmpty refuses a directory with data, and returns the name to ask for. An interrupted join
+// leaves at most an identity, whose name then applies.
+func (n *node) checkEmpty() (name string, err error) {
+	dir := n.cfg.Dir
+	id, err := storage.ReadIdentity(n.cfg.FS, dir)
+	switch shards, _ := n.cfg.FS.List(filepath.Join(dir, "shards")); { // there may be no such folder
+	case errors.Is(err, storage.ErrNotExist):
+		return n.cfg.Membership.Name, nil
+	case err != nil:
+		return "", err
+	case len(shards) > 0 || !missing(n.controlDir()) || !missing(dir, agent.FileName):
+		return "", fmt.Errorf("%w: %s holds the data of node %s; join with an empty directory (--data)", ErrJoin, dir, id.Node)
+	}
+	return id.Node, nil
+}
