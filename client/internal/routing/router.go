@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"margay.dev/client/internal/link"
 	"margay.dev/wire"
@@ -49,6 +50,8 @@ type Router struct {
 	seed   *link.Link    // for requests
 	hello  *wire.HelloOk // of the first connection
 	scheme string        // of the first connection; prefixed to the addresses that brokers report
+
+	grown atomic.Bool // see [Router.notice]
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
 	cancel context.CancelFunc
@@ -108,7 +111,18 @@ func (r *Router) Close() {
 }
 
 // Clustered reports whether the client is connected to a cluster rather than a single node.
-func (r *Router) Clustered() bool { return r.hello.Features.Has(wire.FeatureRouting) }
+// It can change from false to true.
+func (r *Router) Clustered() bool { return r.hello.Features.Has(wire.FeatureRouting) || r.grown.Load() }
+
+// notice starts routing if a single node has become a cluster since the client connected. Its leaders
+// will move, and it redirects the client from then on.
+func (r *Router) notice(conn *link.Conn) {
+	if conn.Hello.Features.Has(wire.FeatureRouting) && !r.Clustered() && r.grown.CompareAndSwap(false, true) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.startFollowers()
+	}
+}
 
 // Hello returns the features and limits of the seed broker.
 func (r *Router) Hello() *wire.HelloOk {
@@ -153,6 +167,7 @@ func (r *Router) seedConn(address string) *link.Conn {
 // conn returns the pooled connection to a broker, dialing until ctx ends if there is none.
 func (r *Router) conn(ctx context.Context, address string, class Class) (*link.Conn, error) {
 	if conn := r.seedConn(address); conn != nil && class == Requests {
+		r.notice(conn)
 		return conn, nil
 	}
 	r.mu.Lock()
@@ -172,5 +187,9 @@ func (r *Router) conn(ctx context.Context, address string, class Class) (*link.C
 		r.links[key] = l
 	}
 	r.mu.Unlock()
-	return l.Conn(ctx)
+	conn, err := l.Conn(ctx)
+	if err == nil {
+		r.notice(conn)
+	}
+	return conn, err
 }
