@@ -84,7 +84,7 @@ func (in *instance) serveMembers(mux *http.ServeMux) {
 			coordinator.WriteProblem(w, code.New(code.PermissionDenied, "a member's client certificate is required"))
 			return
 		}
-		in.replica.ServeHTTP(w, r)
+		in.replica.Serve(w, r, identity.MemberID(r.TLS.VerifiedChains[0][0]))
 	})
 	mux.HandleFunc("POST "+invite.Path, func(w http.ResponseWriter, r *http.Request) {
 		if join := in.front.join.Load(); join != nil {

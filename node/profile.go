@@ -5,9 +5,14 @@ package node
 import (
 	"net/http"
 	"net/http/pprof"
+	"os"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"margay.dev/wire/control"
 )
 
 // profileWithin bounds a profile and the writing of its response.
@@ -70,8 +75,21 @@ func (n *node) profiles(mux *http.ServeMux) {
 		}
 		runtime.SetMutexProfileFraction(rate)
 	}))
-	handle("/debug/pprof/cmdline", pprof.Cmdline)
+	handle("/debug/pprof/cmdline", commandLine)
 	handle("/debug/pprof/profile", pprof.Profile)
 	handle("/debug/pprof/symbol", pprof.Symbol)
 	handle("/debug/pprof/trace", pprof.Trace)
+}
+
+// commandLine is [pprof.Cmdline] without an invitation, which grants more than an operator has.
+func commandLine(w http.ResponseWriter, _ *http.Request) {
+	args := slices.Clone(os.Args)
+	for i, arg := range args {
+		if before, _, found := strings.Cut(arg, control.InvitationPrefix); found {
+			args[i] = before + control.InvitationPrefix + "..."
+		}
+	}
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write([]byte(strings.Join(args, "\x00"))) // the caller has gone
 }

@@ -13,7 +13,7 @@ func joinRules() []mutation {
 		},
 		{
 			name: "call-a-repeated-commit-stale", why: "The store would apply the change a second time.",
-			file: raftdb + "/machine.go", old: "case m.has(c.Next):", new: "case false:",
+			file: raftdb + "/forward.go", old: "if err != nil || done {", new: "if err != nil {",
 			caught: by(raftdb, "TestRepeatedCommitAppliesOnce"),
 		},
 		{

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net/http"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
@@ -78,7 +79,7 @@ func (a *API) redeem(w http.ResponseWriter, r *http.Request, attempts *limiter) 
 		Action: "join-node", Resource: control.InvitationsPath + "/" + in.InvitationID(), Result: control.AuditOK, RequestID: req.id,
 	}
 	welcome, err := a.cfg.Invitations.Redeem(store.WithIntent(r.Context(), &req.intent), in)
-	if err == nil {
+	if err == nil || errors.Is(err, catalog.ErrUnavailable) { // an outage judges nothing
 		attempts.refund(req.address)
 	} else if refusal, ok := errors.AsType[*code.Error](err); ok {
 		entry := req.intent.Entry

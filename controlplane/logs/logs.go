@@ -64,6 +64,11 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	if differ := control.SettingsDiffer(&have, &want); len(differ) > 0 {
 		return control.Log{}, false, refuse(code.AlreadyExists, fmt.Sprintf("%s %s exists with other settings", preset, want.FullName()), differ)
 	}
+	if oneCopy && !have.OneCopy { // an earlier release created it, and the caller will ask the same again
+		if pinned, err := s.Update(ctx, preset, catalog.NameOf(&have), have.Version, control.LogPatch{Replicas: new(1)}); err == nil {
+			have = pinned
+		}
+	}
 	return have, false, nil
 }
 

@@ -3,6 +3,8 @@
 package e2e_test
 
 import (
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -88,6 +90,23 @@ func TestJoinIsRefusedWithItsCauseAndTokensStaySecret(t *testing.T) {
 	}
 	b.Stop()
 	b.Start() // with the invitation that is used up
+
+	login, err := b.Control().Token(within(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req, _ := http.NewRequestWithContext(within(t), http.MethodGet, b.HTTP()+"/debug/pprof/cmdline", nil)
+	req.Header.Set("Authorization", "Bearer "+login.Token)
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	arguments, _ := io.ReadAll(res.Body)
+	if output += string(arguments); !strings.Contains(string(arguments), "--join") {
+		t.Errorf("the command line is %q", arguments)
+	}
 
 	shows(t, a, "audit list", func(out string) bool { return strings.Count(out, "join-node") == 5 })
 	output += a.Log() + b.Log() + a.Must(nil, "audit", "list", "-o", "json") + a.Must(nil, "event", "list") + a.Must(nil, "node", "invite", "list", "-o", "json")

@@ -99,6 +99,7 @@ func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {
 	r.refuses("used up", once, "id3", "", "b.example")
 
 	many := r.invite(5)
+	r.refuses("has already run", many, "id2", "", "b.example")
 	r.refuses("address of node node-id1", many, "id3", "b", "b.example")
 	r.refuses("another node is named a", many, "id3", "a", "c.example")
 	r.refuses("cannot reach each other", many, "id3", "", "127.0.0.1")

@@ -132,6 +132,11 @@ func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
 	return w, nil
 }
 
+// isPending reports whether a node was admitted but has not run, and so may repeat its join.
+func isPending(st *store.State, a store.Admission) bool {
+	return st.Member(a.Name).ID == a.ID && !st.HasRun(a.Name)
+}
+
 // otherUses checks that an invitation admits a node at address. It returns the earlier uses, less an
 // interrupted one from that address.
 func otherUses(st *store.State, i *store.Invitation, address string, now time.Time) ([]store.Admission, error) {
@@ -139,7 +144,7 @@ func otherUses(st *store.State, i *store.Invitation, address string, now time.Ti
 		return nil, code.New(code.PermissionDenied, "the invitation %s: create another with `margay node invite`", why)
 	}
 	others := slices.DeleteFunc(slices.Clone(i.Admitted), func(a store.Admission) bool {
-		return a.Address == address && st.Member(a.Name).ID == a.ID && !st.HasRun(a.Name)
+		return a.Address == address && isPending(st, a)
 	})
 	switch {
 	case i.Revoked:
@@ -160,8 +165,8 @@ func (s *Service) chooseName(st *store.State, r Request) (string, error) {
 	for _, m := range st.Members() {
 		switch {
 		case m.Address != r.Address:
-		case m.ID == r.ID: // its response was lost
-			return m.Name, nil
+		case m.ID == r.ID && st.HasRun(m.Name): // ids are public, and it would vote without its log
+			return "", code.New(code.AlreadyExists, "node %s has already run with this id", m.Name)
 		case r.Name != "" && r.Name != m.Name:
 			return "", code.New(code.AlreadyExists, "%s is the address of node %s: join under that name, or run `margay node remove %[2]s`", r.Address, m.Name)
 		case st.HasRun(m.Name) && !s.Silent(st, m.Name):

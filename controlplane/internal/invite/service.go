@@ -78,7 +78,7 @@ func (s *Service) Create(ctx context.Context, r control.InvitationRequest) (out 
 			}
 		}
 		i := store.Invitation{Hash: hashOf(t.secret[:]), Count: count, ExpiresAt: now.Add(ttl).UTC()}
-		out = describe(id, tx.Invitations.Put(tx, "", id, store.Record[store.Invitation]{Spec: i}), now)
+		out = describe(tx.State, id, tx.Invitations.Put(tx, "", id, store.Record[store.Invitation]{Spec: i}), now)
 		return tx.Invitations.Admit("", 1)
 	})
 	if err != nil {
@@ -116,11 +116,12 @@ func checkMemoryLogs(st *store.State, r control.InvitationRequest) error {
 	return nil
 }
 
-func stateOf(i *store.Invitation, now time.Time) string {
+// stateOf calls an invitation open for as long as it can yield the CA's key.
+func stateOf(st *store.State, i *store.Invitation, now time.Time) string {
 	switch {
 	case i.Revoked:
 		return control.InvitationRevoked
-	case len(i.Admitted) >= i.Count:
+	case len(i.Admitted) >= i.Count && !slices.ContainsFunc(i.Admitted, func(a store.Admission) bool { return isPending(st, a) }):
 		return control.InvitationUsed
 	case !now.Before(i.ExpiresAt):
 		return control.InvitationExpired
@@ -128,8 +129,8 @@ func stateOf(i *store.Invitation, now time.Time) string {
 	return control.InvitationOpen
 }
 
-func describe(id string, r store.Record[store.Invitation], now time.Time) control.Invitation {
-	d := control.Invitation{ID: id, State: stateOf(&r.Spec, now), Count: r.Spec.Count, CreatedAt: r.CreatedAt, ExpiresAt: r.Spec.ExpiresAt}
+func describe(st *store.State, id string, r store.Record[store.Invitation], now time.Time) control.Invitation {
+	d := control.Invitation{ID: id, State: stateOf(st, &r.Spec, now), Count: r.Spec.Count, CreatedAt: r.CreatedAt, ExpiresAt: r.Spec.ExpiresAt}
 	for _, a := range r.Spec.Admitted {
 		d.Joined = append(d.Joined, a.Name)
 	}
@@ -141,7 +142,7 @@ func (s *Service) List(ctx context.Context) (all []control.Invitation, err error
 	err = s.Store.View(ctx, func(st *store.State) error {
 		records := st.Invitations.Of("")
 		for _, id := range slices.Sorted(maps.Keys(records)) {
-			all = append(all, describe(id, records[id], s.Wall()))
+			all = append(all, describe(st, id, records[id], s.Wall()))
 		}
 		return nil
 	})

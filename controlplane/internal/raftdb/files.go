@@ -109,8 +109,9 @@ func (f *files) replay() (m *machine, last uint64, err error) {
 			return nil, 0, fmt.Errorf("entry %d: %w", last+1, err)
 		}
 		if entry.Type == raft.LogCommand {
-			m.Apply(&entry)
-			err = m.broken
+			if m.Apply(&entry); !errors.Is(m.broken, errDiverged) { // [DB.repair] handles that
+				err = m.broken
+			}
 		}
 	}
 	return m, last, err

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// Prefix is the path below which [DB.ServeHTTP] serves.
+	// Prefix is the path below which [DB.Serve] serves.
 	Prefix      = "/internal/catalog/v1/"
 	requestPath = Prefix + "request"
 	streamPath  = Prefix + "raft"
@@ -43,12 +43,14 @@ type request struct {
 	Load   *store.Head `json:"load,omitempty"`
 	Commit *commit     `json:"commit,omitempty"`
 	Report *report     `json:"report,omitempty"`
+	State  bool        `json:"state,omitempty"`
 }
 
 type response struct {
 	Rows  []store.Row `json:"rows,omitempty"`
 	Full  bool        `json:"full,omitempty"`
 	Stale bool        `json:"stale,omitempty"`
+	State *snapshot   `json:"state,omitempty"`
 }
 
 func newHTTPClient(o Options) *http.Client {
@@ -145,8 +147,9 @@ func newRequest(ctx context.Context, to raft.ServerAddress, path string, era uin
 	return r, err
 }
 
-// ServeHTTP serves the other members. The caller must have authenticated them.
-func (db *DB) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// Serve serves another member, which the caller has authenticated as having the id from.
+func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from string) {
+	_, listed := find(db.servers(), from)
 	era, err := strconv.ParseUint(r.Header.Get(eraHeader), 10, 64)
 	switch {
 	case err != nil || r.Method != http.MethodPost:
@@ -158,6 +161,8 @@ func (db *DB) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		db.streams.accept(w, era)
 	case r.URL.Path != requestPath:
 		http.NotFound(w, r)
+	case !listed: // unlike a stream, which may come from a leader that this member has yet to learn of
+		http.Error(w, "the caller is not a member", http.StatusMisdirectedRequest)
 	case era > db.machine.currentEra():
 		http.Error(w, "the catalog was recovered without this member", http.StatusMisdirectedRequest)
 	default:
@@ -196,6 +201,10 @@ func (db *DB) lead(ctx context.Context, req request) (res response, err error) {
 		if err = db.confirm(ctx); err == nil {
 			res.Rows, res.Full, err = db.machine.load(*req.Load)
 		}
+	case req.State:
+		if err = db.confirm(ctx); err == nil {
+			res.State, err = db.machine.snapshot()
+		}
 	default:
 		err = errors.New("unknown request")
 	}
@@ -203,7 +212,16 @@ func (db *DB) lead(ctx context.Context, req request) (res response, err error) {
 }
 
 func (db *DB) propose(ctx context.Context, c *commit) (stale bool, err error) {
-	if db.machine.overtaken(c) {
+	next, done, err := db.machine.locate(c)
+	if err == nil && !next && !done { // a new leader may have yet to apply the base
+		if err = db.confirm(ctx); err == nil {
+			next, done, err = db.machine.locate(c)
+		}
+	}
+	if err != nil || done {
+		return false, err
+	}
+	if !next {
 		return true, nil
 	}
 	entry, err := c.encode()

@@ -46,6 +46,10 @@ func decodeCommit(b []byte) (c commit, err error) {
 	return c, err
 }
 
+// errDiverged means that two members have applied different commits. Raft rules that out, unless a
+// voter was restored from a disk snapshot and so helped to elect two leaders in one term.
+var errDiverged = errors.New("this copy of the catalog differs from the leader's")
+
 type rowID struct{ kind, key string }
 
 type storedRow struct {
@@ -76,6 +80,9 @@ func (m *machine) Apply(entry *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.notify()
+	if entry.Index <= m.index { // see [machine.adopt]
+		return errDiverged
+	}
 	m.index = entry.Index
 	if err != nil {
 		m.broken = err
@@ -85,8 +92,11 @@ func (m *machine) Apply(entry *raft.Log) any {
 		return m.broken
 	case m.has(c.Next): // repeated after a lost response
 		return nil
-	case m.head != c.Base:
+	case m.head != c.Base && (c.Base.Version == 0 || m.has(c.Base)):
 		return store.ErrStale
+	case m.head != c.Base: // a leader proposes a commit only on its own head
+		m.broken = errDiverged
+		return m.broken
 	}
 	m.head = c.Next
 	for _, r := range c.Rows {
@@ -111,11 +121,17 @@ func (m *machine) has(h store.Head) bool {
 	return json.Unmarshal(row.value, &stored) == nil && stored == h
 }
 
-// overtaken reports whether another commit has taken the place of c, so that c can never apply.
-func (m *machine) overtaken(c *commit) bool {
+// locate reports whether c can apply next, and whether it has been applied.
+func (m *machine) locate(c *commit) (next, applied bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.head.Version > c.Base.Version && !m.has(c.Next)
+	return m.head == c.Base, m.has(c.Next), m.broken
+}
+
+func (m *machine) fault() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.broken
 }
 
 // load returns what store.Backend.Load does.
@@ -207,6 +223,12 @@ func (m *machine) Restore(from io.ReadCloser) error {
 	if err := json.NewDecoder(from).Decode(&s); err != nil {
 		return err
 	}
+	return m.adopt(&s, 0)
+}
+
+// adopt replaces the state, unless it has already seen a command after notAfter, if that is set. s may
+// be ahead of this member's log, so Apply skips the commands that s includes.
+func (m *machine) adopt(s *snapshot, notAfter uint64) error {
 	if s.Format != format {
 		return fmt.Errorf("%w: the snapshot has format %d", catalog.ErrNewer, s.Format)
 	}
@@ -215,6 +237,10 @@ func (m *machine) Restore(from io.ReadCloser) error {
 		rows[rowID{r.Kind, r.Key}] = storedRow{r.Value, r.Version}
 	}
 	m.mu.Lock()
+	if notAfter > 0 && m.index > notAfter {
+		m.mu.Unlock()
+		return errDiverged
+	}
 	newEra := s.Era != m.era
 	m.era, m.index, m.head, m.rows, m.broken = s.Era, s.Index, s.Head, rows, nil
 	m.notify()

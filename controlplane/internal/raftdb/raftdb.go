@@ -42,7 +42,7 @@ const (
 // Member is a process that has a copy of the catalog.
 type Member struct {
 	ID       string // random; it identifies the directory
-	Address  string // host:port at which [DB.ServeHTTP] is served
+	Address  string // host:port at which [DB.Serve] is served
 	Draining bool   // it is to give up its vote
 	Starting bool   // its first start may still fail, so it gets no vote yet
 }
@@ -71,6 +71,7 @@ type DB struct {
 
 	failingSince atomic.Pointer[time.Time] // nil if the latest request reached a leader
 	close        func() error
+	stopRepairs  func() // waits for them
 }
 
 // Open starts the member. It does not wait for a leader.
@@ -98,6 +99,13 @@ func Open(o Options) (*DB, error) {
 	if db.raft, err = raft.NewRaft(cfg, db.machine, f.bolt, stable, f.snapshots, transport); err != nil {
 		return nil, errors.Join(damaged(o.Dir, err), transport.Close(), f.bolt.Close())
 	}
+	repairing, cancel := context.WithCancel(context.Background())
+	var repairs sync.WaitGroup
+	repairs.Go(func() { db.keepSound(repairing) })
+	db.stopRepairs = func() {
+		cancel()
+		repairs.Wait()
+	}
 	// Lowering the timeout makes Raft check it at once, so an only voter leads without delay. Others
 	// lose nothing: a pre-vote does not disturb a leader.
 	timeouts := db.raft.ReloadableConfig()
@@ -112,6 +120,7 @@ func Open(o Options) (*DB, error) {
 func (db *DB) Close() error { return db.close() }
 
 func (db *DB) shutDown() error {
+	db.stopRepairs()
 	if db.raft.State() == raft.Leader && len(db.Voters()) > 1 {
 		ctx, cancel := context.WithTimeout(context.Background(), handoverWait)
 		_ = await(ctx, db.raft.LeadershipTransfer()) // otherwise the others hold an election

@@ -67,7 +67,7 @@ func newLab(t *testing.T, n int) *lab {
 		h := &host{stop: func() {}}
 		web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if db := h.db.Load(); db != nil {
-				db.ServeHTTP(w, r)
+				db.Serve(w, r, l.hosts[0].self.ID)
 			} else {
 				w.WriteHeader(http.StatusMisdirectedRequest)
 			}
@@ -307,6 +307,25 @@ func TestRecoveredMemberPrevailsOverTheOldMajority(t *testing.T) {
 	b.stop()
 	l.start(b)
 	l.expect(b, "kept", "new")
+}
+
+func TestDivergedCopyIsReplacedWithTheLeaders(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	a, b := l.hosts[0], l.hosts[1]
+	l.write(a, "before")
+	l.awaitCopy(b, a)
+	m := b.db.Load().machine
+	m.mu.Lock()
+	m.head.Tag = "another" // as after an election that a rolled-back voter allowed
+	clear(m.rows)
+	m.mu.Unlock()
+	l.write(a, "later")
+	l.awaitCopy(b, a)
+	want, _, _ := a.db.Load().machine.load(store.Head{})
+	if got, _, err := m.load(store.Head{}); err != nil || len(got) != len(want) {
+		t.Fatalf("the copy has %d rows of %d: %v", len(got), len(want), err)
+	}
 }
 
 func TestDamagedEntryIsRefused(t *testing.T) {

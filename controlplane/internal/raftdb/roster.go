@@ -90,6 +90,29 @@ func (db *DB) Manage(ctx context.Context, members func(context.Context) ([]Membe
 	}
 }
 
+// keepSound repairs the machine whenever it is broken, until ctx ends.
+func (db *DB) keepSound(ctx context.Context) {
+	for ; ctx.Err() == nil; pause(ctx, reportInterval) {
+		if fault := db.machine.fault(); fault != nil && db.repair(ctx) {
+			db.o.Logger.Error("replaced this node's copy of the catalog with the leader's; was a node restored from a snapshot?", "cause", fault)
+		}
+	}
+}
+
+// repair replaces a broken machine with the leader's, and reports whether it did.
+func (db *DB) repair(ctx context.Context) bool {
+	if db.raft.State() == raft.Leader {
+		_ = await(ctx, db.raft.LeadershipTransfer()) // repeated soon
+		return false
+	}
+	res, err := db.attempt(ctx, request{State: true})
+	if err != nil || res.State == nil || db.machine.adopt(res.State, res.State.Index) != nil {
+		return false
+	}
+	_ = await(ctx, db.raft.Snapshot()) // otherwise the next start repairs it again
+	return true
+}
+
 // reconcile takes steps until none is left or one fails.
 func (db *DB) reconcile(ctx context.Context, members func(context.Context) ([]Member, error)) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -11,7 +11,12 @@ import (
 )
 
 // instances returns the control-plane instances. The caller must not modify the result.
-func (a *Agent) instances() []*instance { return *a.known.Load() }
+func (a *Agent) instances() []*instance {
+	if known := a.known.Load(); known != nil {
+		return *known
+	}
+	return nil
+}
 
 // SetInstances replaces [Config.URLs], as nodes join and leave. Calls must not overlap.
 func (a *Agent) SetInstances(urls []string) error {
