@@ -95,7 +95,8 @@ func (m *machine) serve(binary string, args ...string) {
 	defer log.Close()
 	argv := slices.Concat(m.enter, []string{binary, "serve", "-o", "json", "--http", "0.0.0.0:7421", "--set", "kafka.listen=0.0.0.0:9092"}, args)
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Env, cmd.Stderr = child.Environ("XDG_CONFIG_HOME="+filepath.Join(m.dir, "config"), "XDG_DATA_HOME="+filepath.Join(m.dir, "data")), log
+	cmd.Env, cmd.Stderr = child.Environ("XDG_CONFIG_HOME="+filepath.Join(m.dir, "config"), "XDG_DATA_HOME="+filepath.Join(m.dir, "data"),
+		"MARGAY_CLUSTER_REBALANCE_AFTER=1s"), log
 	node, err := child.Start(cmd)
 	must(m.t, err)
 	m.node = node
