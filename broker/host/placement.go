@@ -13,7 +13,7 @@ import (
 // placementState is a shard's part in detecting scattered keys; see [shard.Placement].
 type placementState struct {
 	name      string          // of the log
-	scattered context.Context // ends when the view shows that the keys are scattered
+	scattered context.Context //nolint:containedctx // ends when the view shows that the keys are scattered
 	signal    context.CancelFunc
 
 	search logScan

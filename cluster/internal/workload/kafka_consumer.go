@@ -91,7 +91,7 @@ func (k *Kafka) consume(c *kafkaConsumer) error {
 		}
 		if k.kind == RecreatedTopic {
 			if fetches.Err() != nil {
-				return nil //nolint:nilerr // the successor continues
+				return nil // the successor continues
 			}
 			continue
 		}

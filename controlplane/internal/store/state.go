@@ -35,7 +35,7 @@ type State struct {
 	ReplicasElect bool
 	tenancy
 
-	realNames   sync.Map // see [Store.RealName]
+	realNames   *sync.Map // see [Store.RealName]
 	audit       auditLog
 	seal        cipher.AEAD
 	apiKeys     map[string]catalog.APIKey
@@ -64,7 +64,8 @@ const (
 
 func newState(seal cipher.AEAD) *State {
 	st := &State{
-		Logs: map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
+		realNames: new(sync.Map),
+		Logs:      map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
 		Nodes: map[string]Node{}, Removed: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
 		seal: seal, apiKeys: map[string]catalog.APIKey{}, signingKeys: map[string]signingKey{},
 	}

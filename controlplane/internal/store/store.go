@@ -284,7 +284,7 @@ func (s *Store) apply(rows []Row, full bool) error {
 	defer s.mu.Unlock()
 	update()
 	s.state = st
-	s.realNames.Store(&st.realNames)
+	s.realNames.Store(st.realNames)
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return nil

@@ -55,8 +55,11 @@ func TestEndIsWhereAClientsViewDiverges(t *testing.T) {
 	const earliest, latest = 5, 90
 	s, forced := NewScale(created(), false), after(time.Hour)
 	h := History{s, []batch.GenerationStart{
-		{Generation: 2}, {Generation: 4, Offset: 20}, {Generation: 5, Offset: 20},
-		{Generation: forced, Offset: 60, Lossy: true}, {Generation: forced + 1, Offset: 80},
+		{Generation: 2},
+		{Generation: 4, Offset: 20},
+		{Generation: 5, Offset: 20},
+		{Generation: forced, Offset: 60, Lossy: true},
+		{Generation: forced + 1, Offset: 80},
 	}}
 	for name, c := range map[string]struct {
 		asked, found int32
