@@ -50,6 +50,8 @@ that did not ask for one replica get three copies.`,
 }
 
 func (a *app) invite(ctx context.Context, c *control.Client, r control.InvitationRequest) error {
+	nodes, _ := c.Nodes(ctx) // Invite reports a failure
+	first := !slices.ContainsFunc(nodes, func(n control.NodeDocument) bool { return n.Voter })
 	i, err := c.Invite(ctx, r)
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{
@@ -58,6 +60,10 @@ func (a *app) invite(ctx context.Context, c *control.Client, r control.Invitatio
 		}
 	} else if err != nil {
 		return err
+	}
+	if first {
+		a.Warn("This node is now a cluster. Before other nodes join, restart any program that was built with the Go client " +
+			"of an earlier release, and run `margay stream update LOG --replicas 1` for each log that must keep one copy.")
 	}
 	if !awaitVoter(ctx, c) {
 		a.Warn("warning: the node has not yet returned as a cluster; see its log")
