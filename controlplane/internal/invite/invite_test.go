@@ -135,6 +135,25 @@ func TestEndedInvitationAdmitsNobody(t *testing.T) {
 	}
 }
 
+func TestInvitationEndsWithItsCreatorsKey(t *testing.T) {
+	r := newRig(t)
+	createAs := func(subject string) Token {
+		ctx := store.WithIntent(t.Context(), &store.Intent{Entry: control.AuditEntry{Subject: subject}})
+		i, err := r.Create(ctx, control.InvitationRequest{})
+		must(t, err)
+		token, err := Parse(i.Token)
+		must(t, err)
+		return token
+	}
+	stolen, other := createAs("key/stolen"), createAs("key/other")
+	must(t, r.Store.Transact(t.Context(), func(tx *store.Tx) error {
+		tx.Revoke("key/stolen")
+		return nil
+	}))
+	r.refuses("was revoked", stolen, "id1", "b", "b.example")
+	r.admits("b", other, "id1", "b", "b.example")
+}
+
 func TestConcurrentJoinsDoNotExceedTheCount(t *testing.T) {
 	r := newRig(t)
 	token := r.invite(2)

@@ -61,8 +61,10 @@ func (s *Service) Create(ctx context.Context, r control.InvitationRequest) (out 
 	t := Token{fingerprint: fingerprint(authority)}
 	_, _ = rand.Read(t.secret[:]) // never fails
 	id, now := idOf(t.secret[:]), s.Wall()
+	var creator string
 	if intent := store.IntentOf(ctx); intent != nil {
 		intent.Entry.Resource += "/" + id
+		creator = intent.Entry.Subject
 	}
 	err = s.Store.Transact(ctx, func(tx *store.Tx) error {
 		if t.addresses = s.addresses(tx.State); s.Founder != nil {
@@ -77,7 +79,7 @@ func (s *Service) Create(ctx context.Context, r control.InvitationRequest) (out 
 				tx.Invitations.Remove(tx, "", old)
 			}
 		}
-		i := store.Invitation{Hash: hashOf(t.secret[:]), Count: count, ExpiresAt: now.Add(ttl).UTC()}
+		i := store.Invitation{Hash: hashOf(t.secret[:]), Count: count, ExpiresAt: now.Add(ttl).UTC(), Creator: creator}
 		out = describe(tx.State, id, tx.Invitations.Put(tx, "", id, store.Record[store.Invitation]{Spec: i}), now)
 		return tx.Invitations.Admit("", 1)
 	})

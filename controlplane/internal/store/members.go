@@ -30,6 +30,18 @@ type Invitation struct {
 	ExpiresAt time.Time   `json:"expires_at"`
 	Revoked   bool        `json:"revoked,omitempty"`
 	Admitted  []Admission `json:"admitted,omitempty"`
+	Creator   string      `json:"creator,omitempty"` // the subject of the caller's token
+}
+
+// revokeInvitationsOf ends the invitations of a subject. If its key was stolen, they would let the
+// thief return.
+func (tx *Tx) revokeInvitationsOf(subject string) {
+	for id, r := range tx.Invitations.Of("") {
+		if r.Spec.Creator == subject && !r.Spec.Revoked {
+			r.Spec.Revoked = true
+			tx.Invitations.Put(tx, "", id, r)
+		}
+	}
 }
 
 // Admission is one use of an invitation.

@@ -188,6 +188,7 @@ func (tx *Tx) Revoke(ids ...string) {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
 			tx.removeAPIKey(k.ID)
 		}
+		tx.revokeInvitationsOf(id)
 		if key, ok := strings.CutPrefix(id, signingKeyPrefix); ok {
 			tx.removeRow(KindSigningKey, key)
 		}
