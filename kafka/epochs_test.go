@@ -41,9 +41,9 @@ func TestEpochsWaitForEveryListenerOfTheCluster(t *testing.T) {
 		}
 	}
 	s.Follow(&control.Change{})
-	for _, foreign := range []int32{0, 7, current + 1} {
-		if got := s.committedEpoch(orders, 0, foreign); current < epoch.Min || got != epoch.None {
-			t.Errorf("in epoch %d, a commit in %d is reported in %d", current, foreign, got)
+	for committed, want := range map[int32]int32{0: 0, 7: 7, current + 1: epoch.None} {
+		if got := s.committedEpoch(orders, 0, committed); current < epoch.Min || got != want {
+			t.Errorf("in epoch %d, a commit in %d is reported in %d, want %d", current, committed, got, want)
 		}
 	}
 }
