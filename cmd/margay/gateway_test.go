@@ -72,8 +72,8 @@ func allowsOrigin(t *testing.T, gateway, origin string) bool {
 func TestUnusedSettingsAreReported(t *testing.T) {
 	h := newHome(t)
 	h.env = append(h.env, "MARGAY_GATEWAY_ORIGINS=https://app.example")
-	node := h.start("serve", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--set", "cluster.rack=a")
-	node.await(node.err, "keys=[cluster.rack]")
+	node := h.start("serve", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--set", "cluster.certs=a")
+	node.await(node.err, "keys=[cluster.certs]")
 	node.await(node.out, "margay serves at")
 	gateway := h.start("gateway", "--listen", "127.0.0.1:0")
 	gateway.await(gateway.err, "variable=MARGAY_GATEWAY_ORIGINS")

@@ -86,6 +86,9 @@ var limitsTestedElsewhere = map[string]string{
 	"cluster/tests/queues TestLaneSurvivesFrameLimits":               "maxAsync maxSettleFrame",
 	"cmd/internal/cli TestMisuseOfQueues":                            "maxWorkers",
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":          "maxElements maxMembers",
+
+	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
+	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of pages.
@@ -96,7 +99,7 @@ const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes sea
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
-	StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
+	maxStopTime storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
 	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
