@@ -114,7 +114,9 @@ func (s *server) rateWithoutDecoding(b *testing.B, topic string) float64 {
 	must(b, err)
 	leader, began := c.Broker(int(topics.Topics[0].Partitions[0].Leader)), time.Now()
 	for next := int64(0); next < int64(b.N); {
-		r, err := fetchRequest(topic, next, patience).RequestWith(ctx, leader)
+		request := fetchRequest(topic, next, patience)
+		request.Topics[0].TopicID = topics.Topics[0].TopicID // Fetch 13 and later carry no name
+		r, err := request.RequestWith(ctx, leader)
 		must(b, err)
 		next = lastOffset(b, r.Topics[0].Partitions[0]) + 1
 	}
