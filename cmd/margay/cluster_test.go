@@ -91,3 +91,18 @@ func TestClusterDemo(t *testing.T) {
 	}
 	untouched(t, h)
 }
+
+func TestJoinedClusterLeavesNothingAfterDown(t *testing.T) {
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
+	down := exec.Command(h.command().Path, "cluster", "down") // runs after the test's context ends
+	down.Env = h.env
+	t.Cleanup(func() { down.Run() })
+	up := objects[local.Process](t, h.ok("cluster", "up", "--store", "joined", "-o", "json"))
+	h.ok("stream", "create", "s", "--replicas", "3")
+	h.ok("pub", "s", "record")
+	h.ok("cluster", "down")
+	if left, _ := os.ReadDir(filepath.Dir(up[0].Log)); len(left) > 0 {
+		t.Errorf("%v remain after down, so the next up is refused", left)
+	}
+}

@@ -32,7 +32,7 @@ const (
 )
 
 // ownName matches the files that a cluster creates. No others are ever deleted.
-var ownName = regexp.MustCompile(`^((b|cp)\d+(\.log|\.faults)?|gateway\.log|certs|context\.yaml|supervisor\.json)$`)
+var ownName = regexp.MustCompile(`^((b|cp)\d+(\.log|\.faults|\.config)?|gateway\.log|certs|context\.yaml|supervisor\.json)$`)
 
 type endpoint struct{ URL, Secret string }
 
