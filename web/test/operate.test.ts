@@ -293,7 +293,7 @@ test("sets a quota, and shows the usage beside it", async () => {
 
   await ui.go("tenants/default/quota");
   await ui.button("Edit quota").click();
-  await ui.submit({ Logs: "3" });
+  await ui.submit({ Logs: "4" });
   await ui.confirm("new logs will be refused");
   await ui.cell(ui.rows("Quota").filter({ hasText: "Logs" }), "100%");
   await ui.audit("quota");
