@@ -36,7 +36,7 @@ type Membership struct {
 	// ControlAdvertise is the HOST or HOST:PORT at which others reach it. The default is the host
 	// that is advertised to clients.
 	ControlAdvertise string
-	// DefaultListen is set if nobody chose [Config.Listen]. A member that advertises a host other than
+	// DefaultListen is set if [Config.Listen] is the default. A member that advertises a host other than
 	// loopback then listens on all interfaces.
 	DefaultListen bool
 	// HealAfter, RebalanceAfter and MaxMoves are as in [controlplane.InstanceConfig].

@@ -24,7 +24,7 @@ func (x *trio) assignAlone(generation uint64) {
 }
 
 // restartAloneAndAhead returns a trio in which a has written 100 records, and has then restarted with
-// its clock two minutes ahead and nobody to compare it with.
+// its clock two minutes ahead and no other clock to compare it with.
 func restartAloneAndAhead(t *testing.T, maxAge time.Duration) *trio {
 	t.Helper()
 	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}

@@ -133,7 +133,7 @@ func TestJoinWithAWrongAddressIsRepeatedWithTheRightOne(t *testing.T) {
 	b.Spawn()
 	await.True(t, "the cause", func() bool { return strings.Contains(b.Log(), "has not reached this node") })
 	if nodes := a.Must(nil, "node", "list", "-o", "raw"); strings.Count(nodes, "\n") != 1 {
-		t.Errorf("a node that nobody reaches has registered:\n%s", nodes)
+		t.Errorf("an unreachable node has registered:\n%s", nodes)
 	}
 	b.Kill()
 	corrected := newMember(t, "b", "--data", b.Data(), "--set", listen)

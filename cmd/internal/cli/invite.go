@@ -26,8 +26,8 @@ func (a *app) inviteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "invite",
 		Short: "Print the command with which other hosts join this node",
-		Long: `Create an invitation, and print the command that joins with it. The token is shown only once. Whoever
-uses it becomes a fully trusted member, with access to all records and keys.
+		Long: `Create an invitation, and print the command that joins with it. The token is shown only once. A node
+that uses it becomes a fully trusted member, with access to all records and keys.
 
 The first invitation turns a single node into a cluster, permanently. The node keeps its data and
 clients, restarts its broker, and opens two more ports. With the third node, the catalog and every log
