@@ -162,7 +162,8 @@ func (s *Server) altered(l control.Log, change *alteration) (control.Log, *errco
 	if refusal != nil {
 		return l, refusal
 	}
-	if l, refusal = s.admin.configs.Apply(l, wanted); refusal != nil {
+	l, refusal = s.admin.configs.Apply(l, wanted)
+	if refusal != nil {
 		return l, refusal
 	}
 	if problems := l.ValidateFor(l.Replicas); len(problems) > 0 {

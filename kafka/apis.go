@@ -69,7 +69,8 @@ func register[R kmsg.Request](m map[int16]api, minVersion, maxVersion int16, max
 // error, which every client can read.
 func (s *Server) apiVersions(version int16) kmsg.Response {
 	out := kmsg.NewPtrApiVersionsResponse()
-	if out.Version = version; version > s.apis[out.Key()].maxVersion {
+	out.Version = version
+	if version > s.apis[out.Key()].maxVersion {
 		out.Version, out.ErrorCode = 0, errcode.UnsupportedVersion
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.apis)) {

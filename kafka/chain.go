@@ -95,6 +95,7 @@ func (c *chain) number(base, count int32) (previous, sequence uint64) {
 	}
 	previous = c.last + (uint64(base)-c.last)%sequenceSpace
 	if previous-c.last > sequenceSpace/2 && previous >= sequenceSpace {
+		// The base is just before the latest sequence: a retry, which must get its original's number.
 		previous -= sequenceSpace
 	}
 	return previous, previous + uint64(count)
@@ -109,8 +110,10 @@ func (c *chain) judge(l *link, err *code.Error, now time.Time) *errcode.Error {
 	unlinked := err.Class != code.ClassUnknown && (err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown)
 	stored, _ := err.Details.Get(code.DetailLastSequence)
 	switch resends := c.resends.Load(); {
-	case !unlinked:
+	case !unlinked: // the batch may be stored, or it failed for a reason of its own
 	case !c.idempotent:
+		// The numbers are the listener's, and a predecessor has failed. The client expects no order after
+		// a failure, so the batch follows what the shard has stored, unless that is a later batch.
 		if l.previous != stored && l.sequence > stored {
 			l.previous = stored
 			return nil
@@ -118,7 +121,7 @@ func (c *chain) judge(l *link, err *code.Error, now time.Time) *errcode.Error {
 	case l.begins: // the shard has learned of the producer meanwhile
 		l.begins = false
 		return nil
-	case l.resends != resends:
+	case l.resends != resends: // a predecessor has been stored since this attempt was sent
 		l.resends = resends
 		return nil
 	case err.Code == code.ProducerUnknown && c.isOldest(l):
@@ -143,6 +146,7 @@ func (c *chain) isOldest(l *link) bool {
 	case !precedes(c.latest.base, l.base): // the client has gone back to retry
 		return true
 	}
+	// The direct predecessor is acknowledged, so nothing before l is left to retry.
 	return c.latestStored && c.latest.sequence%sequenceSpace == uint64(l.base)
 }
 
@@ -152,14 +156,18 @@ func (c *chain) hasFailure(now time.Time) bool {
 
 // finish records the result that the client gets for a batch.
 func (c *chain) finish(l link, result *errcode.Error, now time.Time) {
-	c.finished, c.latest, c.latestStored = true, l, result == nil
+	c.finished = true
+	c.latest = l
+	c.latestStored = result == nil
 	switch {
-	case result == nil || !result.Retriable():
+	case result == nil || !result.Retriable(): // no retry will follow, so successors inherit nothing
 		c.failure = nil
 	case result == c.failure: // inherited
 	case !c.hasFailure(now) || precedes(l.base, c.failedBase):
-		c.failure, c.failedBase, c.failedAt = result, l.base, now
-	default:
+		c.failure = result
+		c.failedBase = l.base
+		c.failedAt = now
+	default: // an older batch is still the one that its successors wait for
 		c.failedAt = now
 	}
 }

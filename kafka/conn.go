@@ -109,6 +109,8 @@ func (c *conn) serve(server context.Context) {
 	stop(c.readAll(ctx))
 	close(c.queue)
 	<-responded
+	// The responder has ended, so its state is safe to use. The native connection had to outlive it,
+	// for the batches that were still in flight.
 	c.abandonLosses()
 	if c.native != nil {
 		c.closeProducers(context.WithoutCancel(ctx))
@@ -146,7 +148,8 @@ func (c *conn) respondAll() {
 				return
 			}
 			c.current = &p.charge
-			if response := p.respond(); response != nil && !c.skipped {
+			response := p.respond()
+			if response != nil && !c.skipped {
 				if err := c.send(p.correlation, response); err != nil {
 					c.stop(err)
 				}
@@ -161,13 +164,14 @@ func (c *conn) send(correlation int32, r kmsg.Response) error {
 	buf := getBuffer(c.fetcher.responseSize())
 	defer putBuffer(buf)
 	b := binary.BigEndian.AppendUint32(append(*buf, 0, 0, 0, 0), uint32(correlation))
+	// ApiVersions keeps the old header, because the client does not know the broker's versions yet.
 	if r.IsFlexible() && r.Key() != kmsg.ApiVersions.Int16() {
 		b = append(b, 0) // no tags
 	}
 	*buf = r.AppendTo(b)
 	c.fetcher.recycle()
 	binary.BigEndian.PutUint32(*buf, uint32(len(*buf)-4))
-	c.srv.fetchBytes.add(len(*buf))
+	c.srv.fetchBytes.add(len(*buf)) // a client that does not read keeps the buffer in use
 	defer c.srv.fetchBytes.add(-len(*buf))
 	return c.write(*buf)
 }

@@ -83,8 +83,11 @@ func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorReque
 		keys = []string{r.CoordinatorKey}
 	}
 	var unavailable *errcode.Error
-	if r.CoordinatorType == coordinatorOfGroup && c.user.mayUseGroups(token.Subscribe, token.Manage) && c.srv.groups.create(ctx) != nil {
-		unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release")
+	if r.CoordinatorType == coordinatorOfGroup && c.user.mayUseGroups(token.Subscribe, token.Manage) {
+		// Only a user who may have groups causes their cache to be created.
+		if err := c.srv.groups.create(ctx); err != nil {
+			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release")
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()
@@ -103,7 +106,8 @@ func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorReque
 			broker, refusal = c.srv.locateGroup(ctx, n)
 		}
 		found := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: broker.id, Host: broker.host, Port: broker.port}
-		if found.ErrorCode, found.ErrorMessage = refusal.Fields(); refusal != nil {
+		found.ErrorCode, found.ErrorMessage = refusal.Fields()
+		if refusal != nil {
 			found.NodeID, found.Port = -1, -1
 		}
 		out.Coordinators = append(out.Coordinators, found)

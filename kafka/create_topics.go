@@ -162,7 +162,8 @@ func (a admin) plan(r *kmsg.CreateTopicsRequestTopic) (spec control.LogSpec, log
 	if len(problems) > 0 {
 		return spec, log, settingError(problems[0])
 	}
-	if log, refusal = configs.Apply(log, wanted); refusal != nil {
+	log, refusal = configs.Apply(log, wanted)
+	if refusal != nil {
 		return spec, log, refusal
 	}
 	if problems := log.ValidateFor(brokers); len(problems) > 0 {

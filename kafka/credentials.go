@@ -64,14 +64,19 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 	l.mu.Unlock()
 	var err error
 	_, genuine := l.keys.VerifyKey(key)
-	if !known && !genuine && !pause(ctx, l.throttle(host, time.Now())) {
-		err = errors.New("too many logins from this address have failed")
-	} else if _, err = c.token(ctx, ""); err == nil {
+	if !known && !genuine { // a host's failures must not lock out its clients that have valid keys
+		err = l.awaitThrottle(ctx, host)
+	}
+	if err == nil {
+		_, err = c.token(ctx, "")
+	}
+	if err == nil {
 		return c, nil
 	}
 	_, denied := errors.AsType[deniedError](err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// A key that has never had a token must not stay, or its next login would skip the throttle.
 	if l.cached[id] == c && (denied || !known) {
 		delete(l.cached, id)
 	}
@@ -79,6 +84,14 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 		l.charge(host, time.Now())
 	}
 	return nil, err
+}
+
+// awaitThrottle waits until a host may have another key exchanged.
+func (l *logins) awaitThrottle(ctx context.Context, host string) error {
+	if !pause(ctx, l.throttle(host, time.Now())) {
+		return errors.New("too many logins from this address have failed")
+	}
+	return nil
 }
 
 // throttle returns how long a host's next exchange must wait.
@@ -141,7 +154,7 @@ func (c *credential) token(ctx context.Context, rejected string) (issuedToken, e
 		return c.latest, nil
 	}
 	v, genuine := c.keys.VerifyKey(c.plane.APIKey)
-	if !genuine || !v.Outage {
+	if !genuine || !v.Outage { // during a known outage, a verified key does not wait for an exchange
 		c.renew(ctx, v.Life > 0 || c.latest.text != "")
 		if c.failure == nil {
 			return c.latest, nil
@@ -205,7 +218,7 @@ func (c *credential) renew(ctx context.Context, fallback bool) {
 	}
 	c.failure = c.exchange(timed)
 	if c.failure != nil && ctx.Err() == nil {
-		c.failedAt = time.Now()
+		c.failedAt = time.Now() // a caller's own timeout must not delay other connections
 	}
 }
 
@@ -218,7 +231,7 @@ func (c *credential) exchange(ctx context.Context) error {
 	t, err := client.Exchange(ctx)
 	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
-	case errors.Is(err, code.Unauthenticated) && !badCertificate:
+	case errors.Is(err, code.Unauthenticated) && !badCertificate: // that fault is not the key's
 		c.latest = issuedToken{}
 		return errInvalidKey
 	case err != nil:

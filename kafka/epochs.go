@@ -115,7 +115,7 @@ func (c *conn) epochEnd(ctx context.Context, t topic, lookup *errcode.Error, par
 		out.ErrorCode = partitionError(err).Code
 	case mismatch != errcode.None:
 		out.ErrorCode = mismatch
-	case !h.EndsWith(bounds.Generation):
+	case !h.EndsWith(bounds.Generation): // the lead changed between the two reads, so they do not fit
 		out.ErrorCode = errcode.NotLeaderOrFollower
 	case h.Current() == epoch.None || isForeign(part.LeaderEpoch):
 		// The position cannot be judged, and -1 would make the client abandon it.

@@ -38,13 +38,32 @@ const (
 )
 
 // fetcher is the fetch state of a connection. It keeps a subscription for each partition, so that
-// consecutive fetches continue where the last one ended.
+// consecutive fetches continue where the last one ended. A fetch runs these steps:
+//
+//  1. Check each partition: the grant, the log that the position is from, the leader and its epoch.
+//  2. Attach the partition's [partitionReader]. If there is none at the requested offset, open one,
+//     with a native subscription. A goroutine of that [subscription] queues frames ahead.
+//  3. Collect: convert the queued frames to Kafka batches, up to the limits. Wait for more frames,
+//     and repeat until the response has its minimum size, is full, has an error or is due.
+//  4. Record in [positions] where the consumer may continue. Encode and send the response.
+//  5. Prepare: convert the records of the next fetch, while the client decodes this response.
+//
+// Invariants:
+//
+//   - Only the connection's responder touches the fetcher and its readers. A subscription's
+//     goroutine touches only its own queue, and signals wake.
+//   - The request's offset decides what is sent. A reader is only a cache, and is replaced if the
+//     consumer is elsewhere. Prepared records do not move its position until a fetch takes them.
+//   - Subscriptions deliver only committed records, so no response holds others.
+//   - A partition's response has records or an error, never both. An error that follows records is
+//     left to the next fetch.
+//   - A fetch never waits for memory. If [fetchMemory] is exhausted, responses get smaller.
 type fetcher struct {
-	wake    chan struct{}
+	wake    chan struct{} // signals that a subscription has a new frame, or has ended
 	readers map[control.ShardRef]*partitionReader
 	notices map[loss]int16 // the last error code sent for each loss that is not passed yet
-	fetches uint64
-	last    *fetching // from when its response is complete until the next one is prepared
+	fetches uint64         // number of the latest fetch
+	last    *fetching      // the completed fetch that prepare continues; nil at other times
 }
 
 // closeIdle closes the readers that have not been used for d.
@@ -85,9 +104,10 @@ func (f *fetcher) recycle() {
 // Clients send one fetch at a time, so the two would otherwise alternate.
 func (f *fetcher) prepare() {
 	last := f.last
-	if f.last = nil; last == nil {
+	if last == nil {
 		return
 	}
+	f.last = nil
 	left := last.limit
 	for _, p := range last.parts {
 		if p.reader != nil && !last.srv.fetchBytes.exhausted() {
@@ -99,13 +119,15 @@ func (f *fetcher) prepare() {
 // fetching is a fetch in progress.
 type fetching struct {
 	*conn
-	parts        []*fetchPart
-	size, limit  int
-	requested    int32 // the client's limit
-	readAhead    int
-	byID         bool // the request gives topic ids instead of names
-	backlog      bool // a partition has records at or after the requested offset
-	full, failed bool
+	parts     []*fetchPart
+	size      int   // bytes of records collected
+	limit     int   // maximum of size, apart from a first batch
+	requested int32 // the client's limit
+	readAhead int   // bytes that each partition's subscription may queue
+	byID      bool  // the request gives topic ids instead of names
+	backlog   bool  // a partition has records at or after the requested offset
+	full      bool  // the response can take no more records
+	failed    bool  // a partition has an error or has diverged, which is reported without delay
 }
 
 // fetchPart is one partition of a fetch.
@@ -114,13 +136,13 @@ type fetchPart struct {
 	name     partitionName
 	asked    *kmsg.FetchRequestTopicPartition
 	ref      control.ShardRef
-	offset   uint64
+	offset   uint64 // the requested position
 	next     uint64 // the consumer's position after this response
-	limit    int
+	limit    int    // the client's limit for the partition, in bytes
 	out      *kmsg.FetchResponseTopicPartition
 	reader   *partitionReader // nil once the partition has nothing more to add
 	records  pooledBytes
-	reopened bool
+	reopened bool // this fetch has already replaced a reader that ended
 }
 
 func (p *fetchPart) size() int { return p.records.size() }
@@ -130,6 +152,7 @@ func (p *fetchPart) size() int { return p.records.size() }
 func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	out := kmsg.NewPtrFetchResponse()
 	if r.SessionID != 0 && r.SessionEpoch > 0 {
+		// An incremental fetch omits partitions. This error makes the client list them all.
 		out.ErrorCode = errcode.FetchSessionIDNotFound
 		return out
 	}
@@ -137,17 +160,18 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	defer cancel()
 	f := c.startFetch(ctx, r, out)
 	wait := min(time.Duration(r.MaxWaitMillis)*time.Millisecond, requestTimeout)
-	if f.backlog {
-		wait = max(wait, backlogWait)
-	}
 	enough := int(r.MinBytes)
-	if f.backlog { // Kafka would have those records at once
+	if f.backlog {
+		// Kafka would return stored records even to a fetch that does not wait. Here they may still be
+		// in flight from the subscription.
+		wait = max(wait, backlogWait)
 		enough = max(enough, 1)
 	}
 	deadline := time.NewTimer(wait)
 	defer deadline.Stop()
 	for waiting := true; waiting; {
-		for i := range f.parts { // each partition gets its turn to be first
+		// The first partition rotates, or a busy one could fill every response and starve the rest.
+		for i := range f.parts {
 			f.collect(ctx, f.parts[(uint64(i)+c.fetcher.fetches)%uint64(len(f.parts))])
 		}
 		if f.full || f.failed || f.size >= enough {
@@ -182,10 +206,11 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 	if c.srv.fetchBytes.exhausted() {
 		f.limit = min(f.limit, scarceFetchBytes)
 	}
-	if c.fetcher.fetches++; c.fetcher.readers == nil {
+	c.fetcher.fetches++
+	if c.fetcher.readers == nil {
 		c.fetcher.readers = map[control.ShardRef]*partitionReader{}
 	}
-	count := 1
+	count := 1 // a request may list no partition
 	for _, asked := range r.Topics {
 		count += len(asked.Partitions)
 	}
@@ -232,9 +257,13 @@ func (f *fetching) check(p *fetchPart, lookup *errcode.Error) int16 {
 	if lookup == nil {
 		current = p.topic.ID
 	}
+	// A denied or stale lookup is no evidence that the log is gone.
 	certain := lookup == nil || lookup.Code == errcode.UnknownTopicOrPartition
-	if certain && f.positions.dropStale(p.name, current, p.offset) {
-		return errcode.OffsetOutOfRange
+	if certain {
+		stale := f.positions.dropStale(p.name, current, p.offset)
+		if stale {
+			return errcode.OffsetOutOfRange
+		}
 	}
 	if refusal := f.checkLeader(p.topic, lookup, p.name.partition); refusal != nil {
 		return refusal.Code
@@ -243,7 +272,9 @@ func (f *fetching) check(p *fetchPart, lookup *errcode.Error) int16 {
 }
 
 func (f *fetching) fail(p *fetchPart, refusal int16) {
-	p.reader, p.out.ErrorCode, f.failed = nil, refusal, true
+	p.reader = nil
+	p.out.ErrorCode = refusal
+	f.failed = true
 	// If the mark equals its position, librdkafka 2.0 reports the end of the partition instead of the error.
 	p.out.HighWatermark, p.out.LastStableOffset, p.out.LogStartOffset = -1, -1, -1
 }
@@ -254,13 +285,22 @@ func (f *fetching) failWith(p *fetchPart, err error) {
 	switch {
 	case listed && !errors.Is(err, code.Deleted):
 		f.fail(p, partitionError(err).Code)
-	case f.byID:
+	case f.byID: // ids are never reused, so the client cannot carry its position into another log
 		f.fail(p, errcode.UnknownTopicID)
-	case f.positions.dropStale(p.name, batch.LogID{}, p.offset):
-		f.fail(p, errcode.OffsetOutOfRange)
 	default:
-		f.fail(p, errcode.UnknownTopicOrPartition)
+		f.failDeleted(p)
 	}
+}
+
+// failDeleted fails a partition that was requested by name, and whose log has been deleted.
+func (f *fetching) failDeleted(p *fetchPart) {
+	stale := f.positions.dropStale(p.name, batch.LogID{}, p.offset)
+	if stale {
+		// The consumer must drop its position, or it would skip records of a new topic of that name.
+		f.fail(p, errcode.OffsetOutOfRange)
+		return
+	}
+	f.fail(p, errcode.UnknownTopicOrPartition)
 }
 
 // diverges reports whether the consumer's last record is not in this log, and if so responds with the
@@ -269,7 +309,7 @@ func (f *fetching) diverges(ctx context.Context, p *fetchPart) bool {
 	last := p.asked.LastFetchedEpoch
 	current := f.srv.leaderEpoch(p.topic, p.name.partition)
 	if last <= 0 || current == epoch.None {
-		return false
+		return false // one side has no epochs to compare
 	}
 	if r := f.fetcher.readers[p.ref]; r != nil && p.offset <= r.next && r.epochs.At(p.offset-1) == last {
 		return false // the usual case needs no request to the shard
@@ -280,10 +320,12 @@ func (f *fetching) diverges(ctx context.Context, p *fetchPart) bool {
 	switch {
 	case end.ErrorCode != errcode.None:
 		f.fail(p, end.ErrorCode)
-	case end.EndOffset < 0:
+	case end.EndOffset < 0: // the log cannot tell where the two agree
 		f.fail(p, errcode.OffsetOutOfRange)
 	case end.LeaderEpoch < last || end.EndOffset < int64(p.offset):
-		p.out.DivergingEpoch.Epoch, p.out.DivergingEpoch.EndOffset = end.LeaderEpoch, end.EndOffset
+		// The log never had the consumer's epoch, or it ended before the consumer's position.
+		p.out.DivergingEpoch.Epoch = end.LeaderEpoch
+		p.out.DivergingEpoch.EndOffset = end.EndOffset
 		f.fail(p, errcode.None)
 	default:
 		return false
@@ -305,7 +347,8 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 	if r == nil || !r.continues(p.offset, limit) {
 		f.fetcher.close(p.ref)
 		var err error
-		if r, err = f.openReader(ctx, p.topic, p.ref.Shard, p.offset); err != nil {
+		r, err = f.openReader(ctx, p.topic, p.ref.Shard, p.offset)
+		if err != nil {
 			f.failWith(p, err)
 			return
 		}
@@ -318,15 +361,20 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		}
 		f.positions.served(p.name, span{p.topic.ID, p.offset, p.offset})
 	} else if time.Since(r.checked) >= recheckEvery {
+		// A deposed leader's subscription may just stay silent, but this request checks the lease.
 		bounds, err := f.offsets(ctx, p.topic, p.ref.Shard)
 		if err != nil {
 			f.failWith(p, err)
 			return
 		}
-		r.earliest, r.checked = bounds.Earliest, time.Now()
+		r.earliest = bounds.Earliest
+		r.checked = time.Now()
 		r.epochs.Scale = f.srv.scale(p.topic) // the last broker may have been upgraded
 	}
-	p.reader, r.fetch, r.used, r.limit = r, f.fetcher.fetches, time.Now(), limit
+	p.reader = r
+	r.fetch = f.fetcher.fetches
+	r.used = time.Now()
+	r.limit = limit
 	f.backlog = f.backlog || r.mark > p.offset
 	r.appendTimestamps = p.topic.AppendTimestamps
 	r.sub.setLimit(f.readAhead)
@@ -342,18 +390,18 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 		return
 	}
 	others := f.size - p.size()
-	// A first batch may exceed the limits, or a large one would block its consumer.
-	full, err := r.read(&p.records, func(size int) bool {
-		own := p.size()
-		return others+own == 0 || others+own+size <= f.limit && (own == 0 || own+size <= p.limit)
-	})
+	full, err := r.read(&p.records, func(size int) bool { return f.fits(p, others, size) })
 	if p.size() == 0 && r.next > p.offset {
+		// Only a batch moves a consumer. Without one, it would never reach the end of the partition.
 		r.appendHole(&p.records)
 	}
 	p.next = r.next
-	f.size, f.full = others+p.size(), f.full || full
-	mark := int64(max(r.mark, r.next))
-	p.out.HighWatermark, p.out.LastStableOffset, p.out.LogStartOffset = mark, mark, int64(r.earliest)
+	f.size = others + p.size()
+	f.full = f.full || full
+	mark := int64(max(r.mark, r.next)) // never before the consumer's position, or its lag would be negative
+	p.out.HighWatermark = mark
+	p.out.LastStableOffset = mark
+	p.out.LogStartOffset = int64(r.earliest)
 	if err == nil {
 		if r.atLoss() {
 			f.meetLoss(p)
@@ -368,12 +416,27 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 	case !errors.Is(err, errReopen):
 		f.srv.report("cannot read a batch for a Kafka consumer", "log", p.topic.FullName(), "shard", p.ref.Shard, "error", err)
 		f.fail(p, errcode.KafkaStorageError)
-	case p.reopened:
+	case p.reopened: // reopening again could loop; the client refreshes its metadata instead
 		f.fail(p, errcode.NotLeaderOrFollower)
 	default:
 		p.reopened = true
 		f.attach(ctx, p)
 	}
+}
+
+// fits reports whether a batch of the given size may be added to p. others is the size of the other
+// partitions' records.
+func (f *fetching) fits(p *fetchPart, others, size int) bool {
+	own := p.size()
+	switch {
+	case others+own == 0: // a first batch may exceed the limits, or a large one would block its consumer
+		return true
+	case others+own+size > f.limit:
+		return false
+	case own == 0: // likewise for the partition's own limit
+		return true
+	}
+	return own+size <= p.limit
 }
 
 // meetLoss fails or passes a partition whose next offsets are lost; see lossNotice.

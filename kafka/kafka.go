@@ -184,7 +184,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		s.admin.stop()
 		_ = l.Close() // its owner may have closed it
 	})
-	if s.dev() && !isLoopback(l.Addr()) {
+	if s.dev() && !isLoopback(l.Addr()) { // whoever connects gets every grant
 		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
 	}
 	running.Go(func() { s.groups.run(ctx) })
@@ -231,7 +231,8 @@ func (s *Server) admit(host string) (loggedIn, release func(), ok bool) {
 	loggedIn = sync.OnceFunc(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.anonymous[host]--; s.anonymous[host] == 0 {
+		s.anonymous[host]--
+		if s.anonymous[host] == 0 {
 			delete(s.anonymous, host)
 		}
 	})

@@ -76,9 +76,11 @@ func (c *conn) sasl(ctx context.Context, r *request) error {
 		out.SupportedMechanisms = []string{mechanismPlain}
 		switch mechanism := r.Request.(*kmsg.SASLHandshakeRequest).Mechanism; {
 		case c.srv.dev() || c.login.step != expectHandshake:
-			out.ErrorCode, err = errcode.IllegalSaslState, errors.New("the connection needs no SASL handshake")
+			out.ErrorCode = errcode.IllegalSaslState
+			err = errors.New("the connection needs no SASL handshake")
 		case mechanism != mechanismPlain:
-			out.ErrorCode, err = errcode.UnsupportedSaslMechanism, fmt.Errorf("SASL mechanism %.40q is not supported: use PLAIN", mechanism)
+			out.ErrorCode = errcode.UnsupportedSaslMechanism
+			err = fmt.Errorf("SASL mechanism %.40q is not supported: use PLAIN", mechanism)
 		case out.Version == 0:
 			c.login.step = expectBareToken
 		default:
@@ -87,8 +89,12 @@ func (c *conn) sasl(ctx context.Context, r *request) error {
 		c.login.clientID = string(r.clientID)
 	case *kmsg.SASLAuthenticateResponse:
 		if c.login.step != expectAuthenticate {
-			out.ErrorCode, err = errcode.IllegalSaslState, errors.New("SaslAuthenticate must follow SaslHandshake")
-		} else if err = c.plainLogin(ctx, r.Request.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); err != nil {
+			out.ErrorCode = errcode.IllegalSaslState
+			err = errors.New("SaslAuthenticate must follow SaslHandshake")
+			break
+		}
+		err = c.plainLogin(ctx, r.Request.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+		if err != nil {
 			if _, denied := errors.AsType[deniedError](err); !denied {
 				return fmt.Errorf("%w: %w", errLogin, err) // clients retry a disconnect, but not an error
 			}
@@ -107,7 +113,7 @@ func (c *conn) bareLogin(ctx context.Context, plain []byte) error {
 	if err := c.plainLogin(ctx, plain); err != nil {
 		return fmt.Errorf("%w: %w", errLogin, err)
 	}
-	c.drain()
+	c.drain() // the responder must not be writing to the socket
 	return c.write([]byte{0, 0, 0, 0})
 }
 
@@ -126,7 +132,8 @@ func (c *conn) plainLogin(ctx context.Context, message []byte) error {
 }
 
 func (c *conn) devLogin(ctx context.Context, clientID string) error {
-	c.login.deadline, c.login.clientID = time.Now().Add(c.srv.cfg.LoginTimeout), clientID
+	c.login.deadline = time.Now().Add(c.srv.cfg.LoginTimeout) // the connection may have been idle
+	c.login.clientID = clientID
 	if err := c.logIn(ctx, &user{tenant: control.DefaultTenant, namespace: control.DefaultNamespace}, c.srv.cfg.DevKey); err != nil {
 		return fmt.Errorf("%w: %w", errLogin, err)
 	}
@@ -139,7 +146,10 @@ func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 	defer cancel()
 	if c.srv.dev() {
 		u.credential = localCredential(c.srv.cfg.ControlPlane, key, c.srv.cfg.DevToken())
-	} else if u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr())); err != nil {
+	} else {
+		u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr()))
+	}
+	if err != nil {
 		return err
 	}
 	u.clientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")
@@ -155,7 +165,9 @@ func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 		n.close()
 		return err
 	}
-	c.user, c.native, c.login.step = u, n, loginDone
+	c.user = u
+	c.native = n
+	c.login.step = loginDone
 	c.login.succeeded()
 	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, presented)) })
 	return nil
@@ -179,7 +191,8 @@ func (s *Server) authenticate(ctx context.Context, n *native, u *user) (issuedTo
 			return issuedToken{}, err
 		}
 		var claims *token.Claims
-		if err = n.control.call(ctx, &wire.Auth{Token: t.text}, &wire.AuthOk{}); err == nil {
+		err = n.control.call(ctx, &wire.Auth{Token: t.text}, &wire.AuthOk{})
+		if err == nil {
 			claims, err = s.cfg.Broker.Verify(t.text)
 		}
 		switch {
@@ -188,7 +201,10 @@ func (s *Server) authenticate(ctx context.Context, n *native, u *user) (issuedTo
 			return t, nil
 		case errors.Is(err, code.Unauthenticated) && rejected == "":
 			rejected = t.text // a change of roles revokes tokens, although the key stays valid
-		case errors.Is(err, code.Opening) && pause(ctx, 50*time.Millisecond): // the signing key is new
+		case errors.Is(err, code.Opening): // the signing key is new, and the broker will learn of it
+			if !pause(ctx, 50*time.Millisecond) {
+				return issuedToken{}, err
+			}
 		default:
 			return issuedToken{}, err
 		}

@@ -64,8 +64,13 @@ func (c *conn) lossNotice(l loss) int16 {
 	switch {
 	case last == errcode.CorruptMessage:
 		next = errcode.UnknownServerError
-	case !told && !c.srv.abandoned.take(hostLoss{l, hostOf(c.socket.RemoteAddr())}):
-		next = errcode.CorruptMessage
+	case !told:
+		// If an earlier connection of the host was told, the application may have exited on the error.
+		// Telling it again would make it exit forever.
+		toldBefore := c.srv.abandoned.take(hostLoss{l, hostOf(c.socket.RemoteAddr())})
+		if !toldBefore {
+			next = errcode.CorruptMessage
+		}
 	}
 	if next == errcode.None {
 		delete(c.fetcher.notices, l)

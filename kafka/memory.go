@@ -34,7 +34,7 @@ type charge struct{ own, borrowed int64 }
 // reserve adds size bytes to a charge. Only the connection's reader calls it.
 func (b *budget) reserve(ctx context.Context, to *charge, size int) error {
 	n := int64(size)
-	if b.own.Load()+n <= allowance {
+	if b.own.Load()+n <= allowance { // the responder only lowers own, so the sum stays within it
 		b.own.Add(n)
 		to.own += n
 		return nil
@@ -42,7 +42,7 @@ func (b *budget) reserve(ctx context.Context, to *charge, size int) error {
 	if !b.shared.TryAcquire(n) {
 		wait, cancel := context.WithTimeout(ctx, budgetTimeout)
 		defer cancel()
-		if b.shared.Acquire(wait, n) != nil {
+		if err := b.shared.Acquire(wait, n); err != nil {
 			return refuse("the memory for pending Kafka requests is exhausted")
 		}
 	}

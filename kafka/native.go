@@ -47,7 +47,8 @@ func greet(ctx context.Context, conn session.Conn, client string) (*native, erro
 func greetWith(ctx context.Context, conn session.Conn, client string, offered wire.Features) (n *native, err error) {
 	conn.SetMaxFrame(wire.MaxFrame)
 	n = &native{conn: conn}
-	if n.control, err = n.openCaller(ctx); err == nil {
+	n.control, err = n.openCaller(ctx)
+	if err == nil {
 		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: client}
 		err = n.control.call(ctx, hello, &wire.HelloOk{})
 	}
@@ -158,7 +159,9 @@ func (k call) wait(ctx context.Context, out wire.Frame) *code.Error {
 	case <-ctx.Done():
 	case <-k.caller.ended:
 	}
-	if k.caller.forget(k.correlation) == nil {
+	waiting := k.caller.forget(k.correlation)
+	if waiting == nil {
+		// The receiver has claimed the call, and is about to deliver. A known outcome is better.
 		return (<-k.response).parse(out)
 	}
 	return code.New(code.OutcomeUnknown, "the broker did not respond in time")
@@ -193,7 +196,7 @@ func partitionError(err error) *errcode.Error {
 		// No client retries a batch this old. Its producer has restarted its sequences, and would take
 		// DUPLICATE_SEQUENCE_NUMBER for success.
 		out.Code = errcode.OutOfOrderSequenceNumber
-	case e.Class == code.ClassUnknown:
+	case e.Class == code.ClassUnknown: // before all codes that would report the batch as not stored
 		out.Code = errcode.RequestTimedOut
 	case is == code.OutOfOrder:
 		out.Code = errcode.OutOfOrderSequenceNumber

@@ -218,7 +218,8 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 		return doc, code.New(code.BadRequest, "each of the %d shards has its own offsets: name one log and shard, or give a time", len(offsets))
 	}
 	for p, next := range offsets {
-		if next.Offset, err = o.position(ctx, logOf(g, next.Topic), p, to); err != nil {
+		next.Offset, err = o.position(ctx, logOf(g, next.Topic), p, to)
+		if err != nil {
 			return doc, err
 		}
 		offsets[p] = next

@@ -120,7 +120,8 @@ func (b *brokers) lookup(ctx context.Context, name string) (*wire.LogInfo, error
 			for _, seed := range b.seeds {
 				var n *native
 				var info wire.LogInfo
-				if n, err = b.link(ctx, seed); err == nil {
+				n, err = b.link(ctx, seed)
+				if err == nil {
 					err = ask(ctx, n, &wire.Lookup{Name: name}, &info)
 				}
 				if !refused(err) {
@@ -145,17 +146,25 @@ func (b *brokers) atLeader(ctx context.Context, name string, shard uint32, do fu
 		if err != nil {
 			return err
 		}
-		var n *native
-		if int(shard) >= len(info.Shards) || info.Shards[shard].Address == "" {
-			err = code.New(code.Unavailable, "shard %d of %s has no leader", shard, name)
-		} else if n, err = b.link(ctx, info.Shards[shard].Address); err == nil {
+		n, err := b.linkLeader(ctx, info, name, shard)
+		if err == nil {
 			err = do(n)
 		}
-		if !refused(err) || !b.mayRetry(ctx) {
+		if !refused(err) { // a write of unknown outcome must not be repeated
+			return err
+		}
+		if !b.mayRetry(ctx) {
 			return err
 		}
 		b.logs.forget(name)
 	}
+}
+
+func (b *brokers) linkLeader(ctx context.Context, info *wire.LogInfo, name string, shard uint32) (*native, error) {
+	if int(shard) >= len(info.Shards) || info.Shards[shard].Address == "" {
+		return nil, code.New(code.Unavailable, "shard %d of %s has no leader", shard, name)
+	}
+	return b.link(ctx, info.Shards[shard].Address)
 }
 
 func (b *brokers) call(ctx context.Context, name string, shard uint32, request, response wire.Frame) error {

@@ -33,18 +33,19 @@ type partitionReader struct {
 	compacted bool
 	// appendTimestamps is the topic's setting as of the last fetch.
 	appendTimestamps bool
-	used             time.Time
+	used             time.Time // when a fetch last used it
 	checked          time.Time // when the broker last confirmed its lease
 	fetch            uint64    // the number of the last fetch that used it
 
 	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
-	sent, next     uint64
-	earliest, mark uint64
+	sent, next uint64
+	earliest   uint64 // the log's start, as of checked
+	mark       uint64 // the highest high-water mark that the subscription has reported
 	// lostUntil is the end of the lost offsets that follow the converted records, or zero. The reader
 	// stops before them until passLoss.
 	lostUntil uint64
 
-	limit    int       // of the partition's bytes in the last fetch
+	limit    int       // the last fetch's limit for the partition, in bytes
 	prepared *prepared // nil if nothing is converted in advance
 
 	current frame
@@ -76,6 +77,7 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 		return nil, err
 	}
 	if !epochs.EndsWith(sub.started.Generation) {
+		// The history lacks the subscription's generation, so its batches would get a wrong epoch.
 		sub.close()
 		return nil, code.New(code.NotLeader, "the shard began another generation")
 	}
@@ -97,28 +99,42 @@ func (r *partitionReader) close() {
 
 // continues reports whether the reader can serve a fetch of at most limit bytes at an offset.
 func (r *partitionReader) continues(offset uint64, limit int) bool {
-	return offset >= r.sent && offset <= r.next && (r.prepared == nil || limit >= r.limit)
+	if offset < r.sent || offset > r.next {
+		return false
+	}
+	// Prepared records are sent whole, so they may exceed a limit that has been lowered.
+	return r.prepared == nil || limit >= r.limit
+}
+
+// moveTo sets the reader's position.
+func (r *partitionReader) moveTo(sent, next uint64) {
+	r.sent = sent
+	r.next = next
 }
 
 // prepare converts records for the next fetch: as many as the last fetch allowed, and at most budget
 // bytes. It returns their size.
 func (r *partitionReader) prepare(budget int) int {
-	if r.prepared == nil {
-		var p prepared
-		sent, next := r.sent, r.next
-		_, p.err = r.read(&p.records, func(size int) bool {
-			have := p.records.size()
-			return have+size <= budget && (have == 0 || have+size <= r.limit)
-		})
-		if p.records.size() == 0 && p.err == nil {
-			p.records.release()
-			return 0
-		}
-		p.sent, p.next, r.sent, r.next = r.sent, r.next, sent, next
-		r.prepared = &p
-		r.sub.memory.add(p.records.size())
+	if r.prepared != nil {
+		return r.prepared.records.size()
 	}
-	return r.prepared.records.size()
+	var p prepared
+	sent, next := r.sent, r.next
+	_, p.err = r.read(&p.records, func(size int) bool {
+		have := p.records.size()
+		return have+size <= budget && (have == 0 || have+size <= r.limit)
+	})
+	if p.records.size() == 0 && p.err == nil {
+		p.records.release()
+		return 0
+	}
+	p.sent, p.next = r.sent, r.next
+	// The consumer does not have these records yet. If the position stayed after them, a fetch from
+	// there would be served as if it had.
+	r.moveTo(sent, next)
+	r.prepared = &p
+	r.sub.memory.add(p.records.size())
+	return p.records.size()
 }
 
 // read appends the records that have arrived to out. It asks fits before each batch, with at least
@@ -130,12 +146,13 @@ func (r *partitionReader) read(out *pooledBytes, fits func(size int) bool) (full
 		}
 		r.sub.memory.add(-p.records.size())
 		out.take(&p.records)
-		r.sent, r.next, r.prepared = p.sent, p.next, nil
+		r.moveTo(p.sent, p.next)
+		r.prepared = nil
 		if p.err != nil {
 			return false, p.err
 		}
 	}
-	for r.lostUntil == 0 {
+	for r.lostUntil == 0 { // the consumer must hear of a loss before it gets later records
 		if len(r.rest) > 0 {
 			fit, err := r.readBatch(out, fits)
 			if err != nil || !fit {
@@ -143,16 +160,19 @@ func (r *partitionReader) read(out *pooledBytes, fits func(size int) bool) (full
 			}
 			continue
 		}
+		// Nothing may refer to the frame once its buffer is back in the pool.
 		r.batches.Reset(nil)
 		r.slices.Reset(nil)
 		r.rest = nil
 		r.current.release()
-		var ok, ended bool
-		if r.current, ok, ended = r.sub.take(); ended {
+		next, ok, ended := r.sub.take()
+		if ended {
 			return false, errReopen
-		} else if !ok {
+		}
+		if !ok {
 			return false, nil
 		}
+		r.current = next
 		if err := r.begin(); err != nil {
 			return false, err
 		}
@@ -167,18 +187,22 @@ func (r *partitionReader) begin() (err error) {
 	case wire.TypeDeliver:
 		var f wire.Deliver
 		err = wire.ParseFrame(h, &f, body)
-		r.rest, r.mark = f.Batch, max(r.mark, f.Mark)
+		r.rest = f.Batch
+		r.mark = max(r.mark, f.Mark)
 	case wire.TypeDeliverSlice:
 		var f wire.DeliverSlice
 		err = wire.ParseFrame(h, &f, body)
-		r.rest, r.mark = f.Slices, max(r.mark, f.Mark)
+		r.rest = f.Slices
+		r.mark = max(r.mark, f.Mark)
 	case wire.TypeProgress:
 		var f wire.Progress
 		err = wire.ParseFrame(h, &f, body)
-		r.next, r.mark = max(r.next, f.Next), max(r.mark, f.Mark)
+		r.next = max(r.next, f.Next)
+		r.mark = max(r.mark, f.Mark)
 	case wire.TypeGap:
 		var f wire.Gap
-		if err = wire.ParseFrame(h, &f, body); err == nil {
+		err = wire.ParseFrame(h, &f, body)
+		if err == nil {
 			err = r.meetGap(&f)
 		}
 	default:
@@ -189,14 +213,14 @@ func (r *partitionReader) begin() (err error) {
 
 func (r *partitionReader) meetGap(gap *wire.Gap) error {
 	switch {
-	case gap.To <= r.next:
+	case gap.To <= r.next: // the reader is past it
 	case gap.Reason == wire.GapDropped: // the log still has them
 		return errReopen
-	case gap.Reason != wire.GapRetention:
+	case gap.Reason != wire.GapRetention: // records that should exist are gone; see lossNotice
 		r.lostUntil = gap.To
 	case r.keepsAll:
 		return errReopen // which reports that the offset is out of range
-	case r.compacted:
+	case r.compacted: // nothing that the consumer needs is missing, so it is not counted as skipped
 		r.next = gap.To
 	default: // a queue has deleted messages, as compaction would
 		r.pass(gap.To)
@@ -257,7 +281,8 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 		expiry = s.IsExpired()
 	}
 	if expiry { // Kafka writes no tombstone for an expiry, so its offsets are a hole
-		r.rest, r.next = r.rest[stored:], max(r.next, end)
+		r.rest = r.rest[stored:]
+		r.next = max(r.next, end)
 		return true, nil
 	}
 	if !fits(size) {
@@ -276,7 +301,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 	if r.appendTimestamps {
 		markAppendTime((*buf)[start:], appended)
 	}
-	if sent > r.next {
+	if sent > r.next { // otherwise the batch had no record at or after the position
 		r.sent = sent
 	}
 	r.next = max(r.next, end)

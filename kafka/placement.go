@@ -113,7 +113,8 @@ func (c *conn) placeKeys(ctx context.Context, t topic, shard uint32, b batch.Bat
 		if err := c.native.control.call(ctx, &wire.Scatter{Log: t.ID}, &result); err != nil {
 			return partitionError(err)
 		}
-		missing, sent = result.Missing, true
+		missing = result.Missing
+		sent = true
 		c.scattered.put(t, missing)
 		home, blocked = t.misplaced(b, shard, unaware)
 		if !blocked {

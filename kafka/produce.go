@@ -83,7 +83,8 @@ func (c *conn) produce(ctx context.Context, raw *request) error {
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeoutOf(r.TimeoutMillis))
-	publishes, invalid := make([]publish, 0, entries), 0
+	publishes := make([]publish, 0, entries)
+	invalid := 0
 	for _, asked := range r.Topics {
 		t, lookup := c.topic(asked.Topic, token.Publish, token.Write)
 		for _, part := range asked.Partitions {
@@ -91,7 +92,9 @@ func (c *conn) produce(ctx context.Context, raw *request) error {
 			if p.refusal == nil {
 				p.refusal = c.submit(ctx, &p, asked.Topic, lookup, part.Records)
 			}
-			c.producer.incomplete = c.producer.incomplete || p.chain == nil
+			if p.chain == nil {
+				c.producer.incomplete = true
+			}
 			invalid += len(p.invalid)
 			if invalid > maxInvalidRecords {
 				p.invalid = nil
@@ -148,14 +151,18 @@ func checkProduce(r *kmsg.ProduceRequest) *errcode.Error {
 
 // submit numbers a batch and sends it to its shard. lookup is the error of finding p.topic.
 func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errcode.Error, data []byte) (refusal *errcode.Error) {
+	// A batch that its producer will retry must join its chain even if it is refused below. Its
+	// successors then inherit its error; see [chain.judge].
 	if lookup != nil && !lookup.Retriable() {
 		return lookup
 	}
-	if p.records, refusal = records.Check(data); refusal != nil {
+	p.records, refusal = records.Check(data)
+	if refusal != nil {
 		return refusal
 	}
 	ch := c.producer.chainOf(name, p.shard, p.records)
-	p.chain, p.link = ch, link{base: p.records.BaseSequence(), resends: ch.resends.Load()}
+	p.chain = ch
+	p.link = link{base: p.records.BaseSequence(), resends: ch.resends.Load()}
 	p.link.soleRoute = !c.producer.incomplete && c.srv.catalog.brokerCount() <= 1
 	if refusal := c.checkLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
@@ -165,6 +172,8 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 	}
 	generation := p.topic.routes[p.shard].Generation
 	if ch.idempotent && (ch.log != p.topic.ID || ch.generation != generation) {
+		// Kafka's sequences wrap, and the shard's do not. The producer may have written through another
+		// connection or leader, so only the shard knows how often they have wrapped.
 		timed, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
 		var last wire.ProducerLast
@@ -175,10 +184,11 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 	}
 	ch.log, ch.generation = p.topic.ID, generation
 	p.link.previous, p.link.sequence = ch.number(p.records.BaseSequence(), p.records.Count())
-	if refusal = c.sendBatch(ctx, p); refusal == nil {
-		ch.last = p.link.sequence
+	if refusal := c.sendBatch(ctx, p); refusal != nil {
+		return refusal // the next batch must not name one that was never sent
 	}
-	return refusal
+	ch.last = p.link.sequence
+	return nil
 }
 
 func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain {
@@ -192,8 +202,9 @@ func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain
 			clear(s.chains) // the shards have all that correctness needs
 			s.incomplete = true
 		}
-		if ch = (&chain{producer: key.producer, idempotent: key.producer != 0}); !ch.idempotent {
-			ch.producer = max(rand.Uint64(), 1)
+		ch = &chain{producer: key.producer, idempotent: key.producer != 0}
+		if !ch.idempotent {
+			ch.producer = max(rand.Uint64(), 1) // zero would turn the shard's deduplication off
 		}
 		s.chains[key] = ch
 	}
@@ -203,7 +214,7 @@ func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain
 // sendBatch transcodes a batch and starts p.call.
 func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	working := p.records.WorkingMemory()
-	if ctx.Err() != nil || c.srv.transcodeBytes.Acquire(ctx, working) != nil {
+	if err := c.srv.transcodeBytes.Acquire(ctx, working); err != nil { // also if ctx has ended already
 		return errcode.New(errcode.RequestTimedOut, "the batch could not be submitted in time")
 	}
 	buf := getBuffer(len(p.records))
@@ -228,7 +239,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	deadline, _ := ctx.Deadline()
 	request := &wire.Publish{
 		Log: p.topic.ID, Shard: p.shard, Previous: p.link.follows(), Batch: b,
-		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)),
+		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)), // zero would mean the default
 	}
 	if p.chain.idempotent {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id

@@ -89,7 +89,10 @@ func (c *conn) reportRefusal(topicName string, p *publish) {
 // awaitAll sets the result of each batch. If one has to be resent, the rest are awaited concurrently
 // by chain, so that a partition without a majority does not use up the time of the others.
 func (c *conn) awaitAll(ctx context.Context, publishes []publish) {
-	for len(publishes) > 0 && publishes[0].receive(ctx) == nil {
+	for len(publishes) > 0 {
+		if failure := publishes[0].receive(ctx); failure != nil {
+			break
+		}
 		c.await(ctx, &publishes[0])
 		publishes = publishes[1:]
 	}
@@ -128,7 +131,10 @@ func (p *publish) receive(ctx context.Context) *code.Error {
 // [conn.prepareResend] decides.
 func (c *conn) await(ctx context.Context, p *publish) {
 	resent := false
-	for backoff := minResendPause; p.refusal == nil && p.receive(ctx) != nil; backoff = min(2*backoff, maxResendPause) {
+	for backoff := minResendPause; p.refusal == nil; backoff = min(2*backoff, maxResendPause) {
+		if failure := p.receive(ctx); failure == nil {
+			break
+		}
 		c.producer.stalled.Store(true)
 		p.refusal = c.prepareResend(ctx, p, backoff)
 		if p.refusal == nil {
@@ -142,8 +148,9 @@ func (c *conn) await(ctx context.Context, p *publish) {
 		p.refusal = errcode.New(errcode.RequestTimedOut, "the batch may be stored, and a retry may repeat it unless enable.idempotence is set: %s", p.failure.Message)
 	case p.refusal != nil:
 	case p.stored.Count != uint32(p.records.Count()):
+		// The shard took the batch for a retry of another. Success would acknowledge unstored records.
 		p.refusal = errcode.New(errcode.OutOfOrderSequenceNumber, "another batch was stored with these sequence numbers: raise the epoch before reusing them")
-	case resent:
+	case resent: // successors that were refused meanwhile can now be stored
 		p.chain.resends.Add(1)
 	}
 	if p.chain != nil {
@@ -160,13 +167,16 @@ func (c *conn) await(ctx context.Context, p *publish) {
 //   - It was refused only because of the listener's numbering.
 func (c *conn) prepareResend(ctx context.Context, p *publish, backoff time.Duration) *errcode.Error {
 	err := p.failure
-	p.uncertain = p.uncertain || err.Class == code.ClassUnknown && !p.chain.idempotent
+	if err.Class == code.ClassUnknown && !p.chain.idempotent {
+		p.uncertain = true // a later refusal says nothing of this attempt, so it is never cleared
+	}
 	switch {
 	case err.Code == code.Overloaded && err.Class == code.ClassRefused:
 		pause(ctx, min(max(err.RetryAfter, 10*time.Millisecond), time.Second))
 	case p.uncertain && mayPass(err) && c.native.conn.Err() == nil:
 		pause(ctx, backoff)
 		if err.Code == code.NotLeader || p.lane != c.producer.lane {
+			// Only the new leader knows the outcome. The relay may have ended, so it is looked up again.
 			p.lane = c.relayLane(ctx)
 		}
 	default:

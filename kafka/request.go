@@ -40,7 +40,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		}
 	}
 	for ctx.Err() == nil {
-		if c.budget.borrowed.Load() > maxBorrowed {
+		if c.budget.borrowed.Load() > maxBorrowed { // one connection must not take the shared budget
 			c.drain()
 		}
 		var r request
@@ -67,7 +67,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	limit := int(min(produceRequest, c.srv.cfg.RequestBytes/2))
 	if c.user == nil && !c.srv.dev() {
-		limit = smallRequest
+		limit = smallRequest // a client that has not logged in must not hold much memory
 	}
 	if size < requestHead || size > limit {
 		return refuse("a frame of %d bytes is not between %d and %d; check the client's security protocol", size, requestHead, limit)
@@ -87,6 +87,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	r.correlation = in.Int32()
 	a, known := c.srv.apis[key]
 	switch {
+	// A client may try an ApiVersions that is too new. It gets an error that lists the versions.
 	case !known || version < a.minVersion || version > a.maxVersion && key != kmsg.ApiVersions.Int16():
 		return refuse("%s (key %d) version %d is not supported", kmsg.NameForKey(key), key, version)
 	case size > a.maxSize:
@@ -104,8 +105,10 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	r.Request = kmsg.RequestForKey(key)
 	r.SetVersion(version)
 	in = cursor.Cursor{Rest: rest}
-	r.clientID, in.Flexible = in.Text(), r.IsFlexible()
-	if in.SkipTags(); in.Bad {
+	r.clientID = in.Text() // has the old encoding in flexible versions too
+	in.Flexible = r.IsFlexible()
+	in.SkipTags()
+	if in.Bad {
 		return refuse("the header of %s is malformed", kmsg.NameForKey(key))
 	}
 	r.body = in.Rest
@@ -113,7 +116,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 }
 
 func (c *conn) readWithin(d time.Duration) {
-	deadline := c.login.deadline
+	deadline := c.login.deadline // requests before the login do not extend it
 	if c.user != nil || c.srv.dev() {
 		deadline = time.Now().Add(d)
 	}
@@ -125,7 +128,8 @@ func (c *conn) readWithin(d time.Duration) {
 func (c *conn) readBody(ctx context.Context, size int, to *charge) ([]byte, error) {
 	var body []byte
 	for len(body) < size {
-		have, want := len(body), min(size, max(16*len(body), smallRequest))
+		have := len(body)
+		want := min(size, max(16*have, smallRequest))
 		if err := c.budget.reserve(ctx, to, want-have); err != nil {
 			return nil, err
 		}
@@ -148,7 +152,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 	switch key := kmsg.Key(r.Key()); {
 	case key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
 		return c.sasl(ctx, r)
-	case c.user != nil:
+	case c.user != nil: // logged in
 	case !c.srv.dev():
 		return fmt.Errorf("%w: the client sent %s first; configure SASL/PLAIN", errLogin, key.Name())
 	default:
@@ -157,6 +161,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 		}
 	}
 	if r.Key() == kmsg.Produce.Int16() {
+		// The reader submits batches, so that they do not wait for the responses to earlier requests.
 		return c.produce(ctx, r)
 	}
 	if err := c.budget.reserve(ctx, &r.charge, decodeFactor*len(r.body)); err != nil {

@@ -47,8 +47,8 @@ type subscription struct {
 
 	mu     sync.Mutex
 	queue  []frame
-	queued int  // bytes
-	limit  int  // of queued, unless the frame is wanted
+	queued int  // bytes in queue, with frameOverhead
+	limit  int  // maximum of queued, unless the frame is wanted
 	wanted bool // take has found the queue empty
 	ended  bool
 }
@@ -61,11 +61,14 @@ func (n *native) subscribe(ctx context.Context, request *wire.Subscribe, memory 
 	if err != nil {
 		return nil, err
 	}
-	request.Policy, request.QueueRecords, request.QueueBytes = wire.PolicyCatchUp, queueRecords, queueBytes
+	request.Policy = wire.PolicyCatchUp // a consumer that is slow must lose nothing
+	request.QueueRecords = queueRecords
+	request.QueueBytes = queueBytes
 	var ok wire.Subscribed
 	stop := context.AfterFunc(ctx, func() { lane.Reset(0) })
 	err = lane.Call(request, &ok)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		lane.Reset(0)
 		return nil, err
 	}
@@ -99,6 +102,7 @@ func (s *subscription) receive() bool {
 		s.finished = err == nil && end.Parse(body) == nil && end.Code == 0
 		return false
 	}
+	// The body stays unread meanwhile, so the lane's flow control holds the broker back.
 	for !s.accepts(int(h.Size)) {
 		select {
 		case <-s.space:
@@ -113,13 +117,14 @@ func (s *subscription) receive() bool {
 	} else {
 		f.body = make([]byte, h.Size)
 	}
-	if s.lane.ReadBody(f.body) != nil {
+	if err := s.lane.ReadBody(f.body); err != nil {
 		f.release()
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.queue, s.wanted = append(s.queue, f), false
+	s.queue = append(s.queue, f)
+	s.wanted = false
 	s.count(len(f.body) + frameOverhead)
 	return true
 }
@@ -134,7 +139,10 @@ func (s *subscription) count(bytes int) {
 func (s *subscription) accepts(size int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.wanted || s.queued+size <= s.limit && !s.memory.exhausted()
+	if s.wanted { // a fetch is waiting, and must progress whatever the frame's size
+		return true
+	}
+	return s.queued+size <= s.limit && !s.memory.exhausted()
 }
 
 // setLimit sets how many bytes to read ahead.
@@ -152,10 +160,12 @@ func (s *subscription) take() (f frame, ok, ended bool) {
 	defer s.mu.Unlock()
 	defer signal(s.space)
 	if len(s.queue) == 0 {
-		s.queue, s.wanted = nil, true
+		s.queue = nil
+		s.wanted = true
 		return frame{}, false, s.ended
 	}
-	f, s.queue[0] = s.queue[0], frame{}
+	f = s.queue[0]
+	s.queue[0] = frame{} // the array would keep the body alive
 	s.queue = s.queue[1:]
 	s.count(-len(f.body) - frameOverhead)
 	return f, true, false

@@ -98,6 +98,7 @@ func (c *conn) topic(name string, actions ...token.Action) (topic, *errcode.Erro
 	}
 	m := c.srv.cfg.Broker.Routes().Load()
 	if l, found := m.ByName(c.user.fullName(name)); found {
+		// The token knows of a deletion that this broker has not seen. The name may be another log's now.
 		if !m.Confirms(c.user.claims().LogDeleted) {
 			return topic{}, errcode.New(errcode.LeaderNotAvailable, "the topic may have been replaced: this broker's catalog is out of date")
 		}
@@ -154,7 +155,7 @@ func (c *conn) checkLeader(t topic, lookup *errcode.Error, partition int32) *err
 // awaitRoutes waits until done reports true, or ctx ends. It asks after each change of the routes.
 func (s *Server) awaitRoutes(ctx context.Context, done func() bool) {
 	for {
-		changed := s.cfg.Broker.Routes().Changed()
+		changed := s.cfg.Broker.Routes().Changed() // before done, or a change in between would be missed
 		if done() {
 			return
 		}

@@ -81,8 +81,8 @@ func kafkaRules() []mutation {
 			name: "kafka-continue-a-position-in-another-log",
 			why:  "A consumer would skip the first records of a topic that was created again.",
 			file: "kafka/fetch.go",
-			old:  "if certain && f.positions.dropStale(p.name, current, p.offset) {",
-			new:  "if !certain && f.positions.dropStale(p.name, current, p.offset) {",
+			old:  "	if certain {\n",
+			new:  "	if !certain {\n",
 
 			caught: by("cluster/tests/kafka", "TestPositionInADeletedLogIsRefusedOnce"),
 		},
@@ -99,8 +99,8 @@ func kafkaRules() []mutation {
 			name: "kafka-move-the-position-past-prepared-records",
 			why:  "A consumer would skip the records that were converted for its next fetch.",
 			file: "kafka/partition_reader.go",
-			old:  "		p.sent, p.next, r.sent, r.next = r.sent, r.next, sent, next\n",
-			new:  "		p.sent, p.next, r.sent, _ = r.sent, r.next, sent, next\n",
+			old:  "	r.moveTo(sent, next)\n",
+			new:  "	r.moveTo(sent, max(next, r.next))\n",
 
 			caught: by("cluster/tests/kafka", "TestFetchesAtRandomOffsetsAndLimitsSkipNothing"),
 		},

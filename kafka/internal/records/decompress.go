@@ -58,7 +58,8 @@ func (d *decompressor) decompress(codec uint16, src []byte) ([]byte, *errcode.Er
 	case codecNone:
 		return src, nil
 	case codecGzip:
-		if err = d.gzip.Reset(&d.source); err == nil {
+		err = d.gzip.Reset(&d.source)
+		if err == nil {
 			err = d.readAll(&d.gzip)
 		}
 	case codecSnappy:
@@ -95,7 +96,8 @@ func (d *decompressor) readAll(r io.Reader) error {
 	for {
 		d.grow(1)
 		n, err := r.Read(d.plain[len(d.plain):cap(d.plain)])
-		switch d.plain = d.plain[:len(d.plain)+n]; {
+		d.plain = d.plain[:len(d.plain)+n]
+		switch {
 		case len(d.plain) > maxPlain:
 			return errPlainTooLarge
 		case errors.Is(err, io.EOF):
@@ -152,7 +154,7 @@ func (d *decompressor) snappyBlock(src []byte) error {
 		return err
 	}
 	at := len(d.plain)
-	if n > maxPlain-at {
+	if n > maxPlain-at { // before allocating what the block claims
 		return errPlainTooLarge
 	}
 	d.grow(n)

@@ -163,7 +163,8 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 // continues after an invalid record, so that the producer learns of the others too.
 func (t *Transcoder) addAll(s *scratch, p Produced, plain []byte, to *Target) (first *errcode.Error) {
 	c := cursor.Cursor{Rest: plain}
-	base, invalid := int64(be.Uint64(p[posFirstTimestamp:])), 0
+	base := int64(be.Uint64(p[posFirstTimestamp:]))
+	invalid := 0
 	for i := range p.Count() {
 		refusal := t.add(s, c.Bytes(c.Varint()), base, to)
 		if refusal == nil {
@@ -172,6 +173,7 @@ func (t *Transcoder) addAll(s *scratch, p Produced, plain []byte, to *Target) (f
 		if first == nil {
 			first = errcode.New(refusal.Code, "record %d: %s", i, refusal.Message)
 		}
+		// No single record is to blame for a batch's size, and after a bad length the rest is unreadable.
 		if refusal.Code == errcode.MessageTooLarge || c.Bad || to.Invalid == nil || invalid == maxInvalid {
 			break
 		}
@@ -196,7 +198,7 @@ func (s *scratch) readHeaders(c *cursor.Cursor, count int) (headers []batch.Head
 			s.headers = append(s.headers, batch.Header{})
 		}
 		h := &s.headers[i]
-		if h.Key != string(name) {
+		if h.Key != string(name) { // comparing does not allocate, and names usually repeat
 			h.Key = string(name)
 		}
 		h.Value = c.Bytes(c.Varint())
@@ -221,7 +223,8 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	}
 	if to.Timestamps != (TimestampRules{}) {
 		var refusal *errcode.Error
-		if millis, refusal = to.Timestamps.apply(millis, to.Now/1000); refusal != nil {
+		millis, refusal = to.Timestamps.apply(millis, to.Now/1000)
+		if refusal != nil {
 			return refusal
 		}
 	}
