@@ -81,8 +81,9 @@ type Journal struct {
 	o       JournalOptions
 	lastRun uint64 // the start count of the run that last used the directory
 
-	due, added chan struct{}
-	slots      chan struct{} // see maxSegmentFlushes
+	due   chan struct{} // see [Journal.Due]
+	added chan struct{} // see [Journal.Added]
+	slots chan struct{} // see maxSegmentFlushes
 
 	flushing atomic.Int32 // logs in FlushShared
 	credit   atomic.Int32 // see sharingCredit
@@ -91,15 +92,15 @@ type Journal struct {
 	// io is held while the file is used. It is taken after a log's locks and before mu.
 	io      ioLock
 	file    vfs.File // nil until the first entry
-	buf     []byte
-	failing bool // the last frame failed
+	buf     []byte   // reused to encode frames
+	failing bool     // the last frame failed
 	closed  bool
 
 	mu       sync.Mutex
-	ring     *journal.Ring // its header and head change only under io too
-	next     *frame        // the one that takes new entries, or nil
-	logs     map[journal.Key]*Disk
-	unsaved  map[journal.Key]*journal.Tail // could not be written to their segments
+	ring     *journal.Ring                 // changing its header or head needs io as well
+	next     *frame                        // frame that takes new entries; nil if none is queued
+	logs     map[journal.Key]*Disk         // open logs that depend on the journal
+	unsaved  map[journal.Key]*journal.Tail // entries that have yet to be written to their segments
 	stats    JournalStats
 	startLog []logLine // reports on the replay, until there is a logger
 }
@@ -113,21 +114,45 @@ type logLine struct {
 // frame collects the entries of one flush.
 type frame struct {
 	entries []journal.Entry
-	logs    []*Disk // for each entry; nil for a void
+	logs    []*Disk // the log of each entry; nil for a void
 	reserve uint64  // the largest [Options.DiskReserve] of the logs
 	advance bool    // move the start as far as possible
 
 	done    chan struct{}
-	refused bool  // only the voids were written
-	err     error // nothing is known to be durable
-	voidErr error // the voids do not count
+	refused bool  // the data did not fit, so only the voids were written
+	err     error // if set, no entry is known to be durable
+	voidErr error // if set, the voids are not known to be durable and proven
+}
+
+// add queues an entry of the log l, which is nil for a void.
+func (f *frame) add(l *Disk, e journal.Entry) {
+	f.entries = append(f.entries, e)
+	f.logs = append(f.logs, l)
+}
+
+// count returns the number of entries with data, and the number of voids.
+func (f *frame) count() (data, voids uint64) {
+	for _, e := range f.entries {
+		if e.IsVoid() {
+			voids++
+		} else {
+			data++
+		}
+	}
+	return data, voids
 }
 
 func newJournal(d *Dir) *Journal {
 	j := &Journal{
-		dir: d, lastRun: d.Starts(), io: newIOLock(), slots: make(chan struct{}, maxSegmentFlushes),
-		due: make(chan struct{}, 1), added: make(chan struct{}, 1), ring: journal.NewRing(journal.Header{}),
-		logs: map[journal.Key]*Disk{}, unsaved: map[journal.Key]*journal.Tail{},
+		dir:     d,
+		lastRun: d.Starts(),
+		due:     make(chan struct{}, 1),
+		added:   make(chan struct{}, 1),
+		slots:   make(chan struct{}, maxSegmentFlushes),
+		io:      newIOLock(),
+		ring:    journal.NewRing(journal.Header{}),
+		logs:    map[journal.Key]*Disk{},
+		unsaved: map[journal.Key]*journal.Tail{},
 	}
 	j.Configure(JournalOptions{})
 	return j
@@ -147,7 +172,8 @@ func (j *Journal) Configure(o JournalOptions) {
 	for _, line := range j.startLog {
 		o.Logger.Log(context.Background(), line.level, line.message, line.args...)
 	}
-	j.o, j.startLog = o, nil
+	j.o = o
+	j.startLog = nil
 }
 
 // Stats returns the journal's counters.
@@ -161,16 +187,28 @@ func (j *Journal) Stats() JournalStats {
 
 // enter counts a flush until leave is called, and reports whether it should use the journal.
 func (j *Journal) enter() bool {
-	if int(j.flushing.Add(1)) >= j.o.Sharers {
+	flushing := int(j.flushing.Add(1))
+	if flushing >= j.o.Sharers {
 		j.credit.Store(sharingCredit)
 	}
-	return takeOne(&j.credit) && !takeOne(&j.pause)
+	shared := takeOne(&j.credit)
+	if !shared { // a lone log would write its bytes twice and save no flush
+		return false
+	}
+	paused := takeOne(&j.pause)
+	return !paused
 }
 
 func (j *Journal) leave() { j.flushing.Add(-1) }
 
 // takeOne decrements a positive counter, and reports whether it was positive.
-func takeOne(n *atomic.Int32) bool { return n.Load() > 0 && n.Add(-1) >= 0 }
+func takeOne(n *atomic.Int32) bool {
+	if n.Load() <= 0 {
+		return false
+	}
+	left := n.Add(-1) // negative if another caller took the last one
+	return left >= 0
+}
 
 // submit lets add change the next frame, and returns that frame once it has been flushed or has failed.
 func (j *Journal) submit(add func(*frame)) *frame {
@@ -187,6 +225,8 @@ func (j *Journal) submit(add func(*frame)) *frame {
 		first = j.next == f // whichever resumes first writes the frame
 	}
 	if first {
+		// The frame stays open until the file is free, so it collects the entries that arrive
+		// during the previous frame's flush.
 		j.withFile(func() {
 			runtime.Gosched() // let runnable logs join the frame
 			j.mu.Lock()
@@ -214,7 +254,8 @@ func (j *Journal) withFile(f func()) {
 // add reports whether it made an entry durable. The caller holds the log's flushing lock.
 func (j *Journal) add(l *Disk, e journal.Entry) bool {
 	f := j.submit(func(f *frame) {
-		f.entries, f.logs, f.reserve = append(f.entries, e), append(f.logs, l), max(f.reserve, l.o.DiskReserve)
+		f.add(l, e)
+		f.reserve = max(f.reserve, l.o.DiskReserve)
 	})
 	return f.err == nil && !f.refused
 }
@@ -227,7 +268,7 @@ func (j *Journal) void(keys ...journal.Key) error {
 	}
 	f := j.submit(func(f *frame) {
 		for _, k := range keys {
-			f.entries, f.logs = append(f.entries, journal.Entry{Key: k}), append(f.logs, nil)
+			f.add(nil, journal.Entry{Key: k})
 		}
 	})
 	if f.voidErr != nil {
@@ -281,7 +322,7 @@ func (j *Journal) WriteBack() {
 		j.mu.Lock()
 		l := j.logs[k]
 		j.mu.Unlock()
-		if l != nil {
+		if l != nil { // otherwise it has flushed meanwhile, or it depends on a replay that failed
 			l.writeBack()
 		}
 	}

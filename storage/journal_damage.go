@@ -21,9 +21,11 @@ const JournalLostName = "journal.lost"
 // CheckJournalLost returns a [*CorruptError] if a shard's directory has [JournalLostName].
 func CheckJournalLost(fsys vfs.FS, dir string) error {
 	name := path.Join(dir, JournalLostName)
-	if _, err := fsys.Stat(name); errors.Is(err, ErrNotExist) {
+	_, err := fsys.Stat(name)
+	if errors.Is(err, ErrNotExist) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	return &CorruptError{
@@ -52,13 +54,9 @@ func (j *Journal) abandon(file []byte, cause error) error {
 		refs = slices.DeleteFunc(refs, func(r ShardRef) bool { return whole[journal.Key(r)] })
 		err = d.markJournalLost(refs)
 	}
-	if _, missing := d.fs.Stat(j.name()); err == nil && !errors.Is(missing, ErrNotExist) {
-		if err = vfs.MakeDir(d.fs, d.path, lost); err == nil {
-			err = d.fs.Rename(j.name(), kept)
-		}
-		if err == nil {
-			err = d.fs.SyncDir(lost)
-		}
+	_, statErr := d.fs.Stat(j.name())
+	if err == nil && !errors.Is(statErr, ErrNotExist) {
+		err = j.moveTo(kept)
 	}
 	if err != nil {
 		return fmt.Errorf("%w; marking the shards as damaged failed: %w", cause, err)
@@ -66,6 +64,19 @@ func (j *Journal) abandon(file []byte, cause error) error {
 	j.logAtStart(slog.LevelError, "the journal cannot be replayed in full, so the shards that may have lost records are marked as damaged; "+
 		"replicas are copied again, and a shard with one copy needs `margay log repair`", "shards", len(refs), "whole", len(whole), "error", cause)
 	return j.remove()
+}
+
+// moveTo durably moves the journal's file to a name in lost/.
+func (j *Journal) moveTo(kept string) error {
+	d := j.dir
+	lost := path.Dir(kept)
+	if err := vfs.MakeDir(d.fs, d.path, lost); err != nil {
+		return err
+	}
+	if err := d.fs.Rename(j.name(), kept); err != nil {
+		return err
+	}
+	return d.fs.SyncDir(lost)
 }
 
 // markJournalLost durably marks the shards that have segments. An older release would ignore the
@@ -76,13 +87,17 @@ func (d *Dir) markJournalLost(refs []ShardRef) error {
 	}
 	for _, ref := range refs {
 		dir := d.ShardDir(ref.Log, ref.Shard)
-		_, has, err := newestSegment(d.fs, dir)
-		if err == nil && has {
-			if err = d.touch(path.Join(dir, JournalLostName)); err == nil {
-				err = d.fs.SyncDir(dir)
-			}
-		}
+		_, found, err := newestSegment(d.fs, dir)
 		if err != nil {
+			return err
+		}
+		if !found { // a segment is flushed before it has entries, so this shard had none
+			continue
+		}
+		if err := d.touch(path.Join(dir, JournalLostName)); err != nil {
+			return err
+		}
+		if err := d.fs.SyncDir(dir); err != nil {
 			return err
 		}
 	}
@@ -109,8 +124,12 @@ func (d *Dir) forgetJournalLost() error {
 		return nil
 	}
 	refs, err := d.list()
-	if err != nil || slices.ContainsFunc(refs, func(r ShardRef) bool { return CheckJournalLost(d.fs, d.ShardDir(r.Log, r.Shard)) != nil }) {
+	if err != nil {
 		return err
+	}
+	marked := func(r ShardRef) bool { return CheckJournalLost(d.fs, d.ShardDir(r.Log, r.Shard)) != nil }
+	if slices.ContainsFunc(refs, marked) { // an older release would serve that shard as if it were whole
+		return nil
 	}
 	return d.changeStamp(func(s *stamp) { s.JournalLost = false })
 }

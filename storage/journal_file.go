@@ -44,21 +44,15 @@ func (j *Journal) commit(f *frame) {
 		f.voidErr = f.err
 		return
 	}
-	var data uint64
-	for _, e := range f.entries {
-		if !e.IsVoid() {
-			data++
-		}
-	}
-	h, refusal := j.ring.Header, error(nil)
-	if data > 0 {
+	data, voids := f.count()
+	h := j.ring.Header
+	var refusal error
+	if data > 0 { // voids always fit, because the ring reserves space for them
 		h, refusal = j.makeSpace(f)
 		f.refused = refusal != nil
 	}
 	j.mu.Lock()
-	entries := slices.DeleteFunc(slices.Clone(f.entries), func(e journal.Entry) bool {
-		return e.IsVoid() && !j.ring.NeedsVoid(e.Key) || !e.IsVoid() && f.refused
-	})
+	entries := j.entriesToWrite(f)
 	if f.advance {
 		h.Start = j.ring.NextStart()
 		j.ring.NarrowFilter()
@@ -66,14 +60,33 @@ func (j *Journal) commit(f *frame) {
 	j.mu.Unlock()
 	f.err = j.flush(h, entries)
 	f.voidErr = f.err
-	if f.err == nil && data < uint64(len(f.entries)) {
+	if f.err == nil && voids > 0 {
+		// Without the proof, damage to this frame would pass for a torn tail, and a replay would
+		// apply the entries that the voids cancel.
 		f.voidErr = j.prove()
 	}
 	j.report(errors.Join(f.voidErr, refusal))
+	j.recordOutcome(f, data)
+}
 
+// entriesToWrite returns a frame's entries without refused data and needless voids. The caller
+// holds mu.
+func (j *Journal) entriesToWrite(f *frame) []journal.Entry {
+	return slices.DeleteFunc(slices.Clone(f.entries), func(e journal.Entry) bool {
+		if e.IsVoid() {
+			return !j.ring.NeedsVoid(e.Key) // the ring reserves space for only one void per shard
+		}
+		return f.refused
+	})
+}
+
+// recordOutcome counts a committed frame's data entries, and notes which logs now depend on the
+// journal.
+func (j *Journal) recordOutcome(f *frame, data uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if f.err != nil || f.refused {
+		// The next frames would probably fail too, and delay each log's own flush.
 		j.stats.Refused += data
 		j.pause.Store(int32(refusalPause * (j.o.Sharers - 1)))
 	} else {
@@ -95,6 +108,7 @@ func (j *Journal) flush(h journal.Header, entries []journal.Entry) error {
 	if len(entries) == 0 && h == j.ring.Header {
 		return nil
 	}
+	// A frame whose flush fails may still be replayed, so its shards need voids from now on.
 	j.mu.Lock()
 	j.ring.Writing(entries)
 	j.mu.Unlock()
@@ -131,9 +145,10 @@ func (j *Journal) writeFrame(h journal.Header, entries []journal.Entry) (err err
 		_, err = writeAt(j.file, j.ring.HeaderBlock(h), 0)
 	}
 	b := h.EncodeFrame(j.buf, j.ring.Head, entries)
-	if cap(b) <= joinBytes {
+	if cap(b) <= joinBytes { // one large frame must not pin its memory
 		j.buf = b
 	}
+	// A frame that reaches the end of the ring continues at its beginning.
 	for at := j.ring.Head % h.Capacity; len(b) > 0 && err == nil; at = 0 {
 		n := min(uint64(len(b)), h.Capacity-at)
 		_, err = writeAt(j.file, b[:n], int64(journal.RingOffset+at))
@@ -163,7 +178,8 @@ func (j *Journal) makeSpace(f *frame) (journal.Header, error) {
 	if need <= h.Size {
 		return h, nil
 	}
-	size := min(max(need, h.Size+min(max(h.Size, minJournalGrowth), maxJournalGrowth)), h.Capacity)
+	step := min(max(h.Size, minJournalGrowth), maxJournalGrowth)
+	size := min(max(need, h.Size+step), h.Capacity)
 	// If the frame after the last growth failed, the header lacks that growth, and voids may be in it.
 	used := min(max(h.Size, j.ring.Head), size)
 	if err := j.grow(used, size, f.reserve); err != nil {

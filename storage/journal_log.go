@@ -34,7 +34,10 @@ func (u *unflushed) upTo(end int64) []byte {
 
 // add copies batches that were written at pos, unless that would leave a gap or exceed the limit.
 func (u *unflushed) add(pos, end int64, batches []batch.Batch) {
-	if end-u.from > maxEntryBytes || pos != u.from && u.upTo(pos) == nil {
+	if end-u.from > maxEntryBytes {
+		return
+	}
+	if pos != u.from && u.upTo(pos) == nil { // an entry must cover all bytes since the last flush
 		return
 	}
 	if u.data == nil {
@@ -49,7 +52,9 @@ func (u *unflushed) add(pos, end int64, batches []batch.Batch) {
 func (u *unflushed) durable(pos int64) {
 	if u.data != nil {
 		b := *u.data
-		*u.data = b[:copy(b, b[min(pos-u.from, int64(len(b))):])]
+		dropped := min(pos-u.from, int64(len(b)))
+		kept := copy(b, b[dropped:])
+		*u.data = b[:kept]
 		if len(*u.data) == 0 {
 			entryBuffers.Put(u.data)
 			u.data = nil
@@ -74,7 +79,8 @@ func (l *Disk) FlushShared(alone func() (uint64, error)) (uint64, error) {
 	}
 	share := l.o.Journal.enter()
 	defer l.o.Journal.leave()
-	if length, ok := l.flushToJournal(share); ok {
+	length, durable := l.flushToJournal(share)
+	if durable {
 		return length, nil
 	}
 	return alone()
@@ -88,21 +94,29 @@ func (l *Disk) flushToJournal(share bool) (uint64, bool) {
 	l.mu.Lock()
 	s, c := l.newest(), l.cursor
 	usable := s != nil && l.usable() == nil
-	if !usable || l.flushed >= c.Sequence || !share || c.InCheckpoint() {
+	done := l.flushed >= c.Sequence
+	// The flushed length never lies inside a checkpoint, so an entry must not end there.
+	if !usable || done || !share || c.InCheckpoint() {
 		defer l.mu.Unlock()
-		return l.flushed, usable && l.flushed >= c.Sequence
+		return l.flushed, usable && done
 	}
 	end := s.Size
 	e := journal.Entry{Key: l.key(), Base: s.Base, Position: s.unflushed.from, Data: s.unflushed.upTo(end)}
 	l.mu.Unlock()
-	if e.IsVoid() || !l.o.Journal.add(l, e) {
+	if e.IsVoid() { // the copy is incomplete, and an entry without data would cancel the others
+		return 0, false
+	}
+	added := l.o.Journal.add(l, e)
+	if !added {
 		return 0, false
 	}
 	// The flush note can wait for the segment's own flush: a replay raises it.
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.unflushed.durable(end)
-	l.flushed, l.flushedOffset, l.journaled = c.Sequence, c.Offset, true
+	s.unflushed.durable(end) // not the current size: the entry lacks what was appended meanwhile
+	l.flushed = c.Sequence
+	l.flushedOffset = c.Offset
+	l.journaled = true
 	return c.Sequence, true
 }
 
@@ -112,6 +126,7 @@ func (l *Disk) voidEntries() error {
 	if !l.o.Journal.holds(l.key()) {
 		return nil
 	}
+	// Until this flush, the entries may be the only durable copy of acknowledged batches.
 	if _, err := l.flush(); err != nil {
 		return err
 	}
@@ -125,12 +140,20 @@ func (l *Disk) leaveSegment() error {
 	return l.voidEntries()
 }
 
+// lockForWriteBack takes the flushing lock, and reports whether it did.
+func (l *Disk) lockForWriteBack() bool {
+	if l.o.Journal.o.Scheduler != nil { // a coroutine must not block; the next write-back retries
+		return l.flushing.TryLock()
+	}
+	l.flushing.Lock()
+	return true
+}
+
 // writeBack flushes the segment if it depends on the journal.
 func (l *Disk) writeBack() {
 	j := l.o.Journal
-	if j.o.Scheduler == nil {
-		l.flushing.Lock()
-	} else if !l.flushing.TryLock() {
+	locked := l.lockForWriteBack()
+	if !locked {
 		return
 	}
 	defer l.flushing.Unlock()

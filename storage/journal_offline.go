@@ -26,7 +26,9 @@ func dirAbove(fsys vfs.FS, shardDir string) (*Dir, error) {
 	root := path.Dir(shards)
 	s, err := loadStamp(fsys, root)
 	if err != nil {
-		if _, missing := fsys.Stat(path.Join(root, JournalName)); errors.Is(missing, ErrNotExist) {
+		// Without a journal, a tool can work on the shard even if the identity file is unreadable.
+		_, statErr := fsys.Stat(path.Join(root, JournalName))
+		if errors.Is(statErr, ErrNotExist) {
 			return nil, nil
 		}
 		return nil, fmt.Errorf("read the journal of %s: %w", root, err)
@@ -49,6 +51,7 @@ func ReplayJournal(fsys vfs.FS, shardDir string) error {
 	}
 	err = d.journal.replay()
 	defer d.journal.closeFile()
+	// The ring still holds shards if any replay failed. Their entries must not outlive a repair.
 	for _, k := range d.journal.ring.Held() {
 		if err == nil && d.ShardDir(k.Log, k.Shard) == path.Clean(shardDir) {
 			err = d.journal.release(k)
@@ -65,9 +68,10 @@ func ReplayJournal(fsys vfs.FS, shardDir string) error {
 // with one read of the journal, pass the result as fsys again.
 func ReplayedView(fsys vfs.FS, shardDir string) (vfs.FS, error) {
 	root := path.Join(shardDir, "../../..")
-	if v, ok := fsys.(*replayedView); ok && v.root == root {
-		return v, nil
-	} else if ok {
+	if v, ok := fsys.(*replayedView); ok {
+		if v.root == root {
+			return v, nil
+		}
 		fsys = v.FS
 	}
 	d, err := dirAbove(fsys, shardDir)
@@ -99,10 +103,13 @@ func (v *replayedView) load(d *Dir) error {
 		// A running node may have changed the file during the read. Its segments need no replay.
 		again, err := readJournalFile(d.fs, d.path)
 		s, stampErr := loadStamp(d.fs, d.path)
-		v.lost = stampErr == nil && *s == d.stamp && bytes.Equal(file, again)
-		if err = errors.Join(err, stampErr); err != nil || !v.lost {
+		if err := errors.Join(err, stampErr); err != nil {
 			return err
 		}
+		if *s != d.stamp || !bytes.Equal(file, again) {
+			return nil
+		}
+		v.lost = true
 		return v.salvage(d, file)
 	}
 	if err != nil {
@@ -135,7 +142,7 @@ func (v *replayedView) salvage(d *Dir, file []byte) error {
 func (v *replayedView) patch(d *Dir, k journal.Key, t *journal.Tail) error {
 	fits, err := d.tailFits(k, t)
 	note, raised, noteErr := d.noteAfter(k, t)
-	if err = errors.Join(err, noteErr); err != nil {
+	if err := errors.Join(err, noteErr); err != nil {
 		return err
 	}
 	if fits {

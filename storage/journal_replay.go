@@ -43,7 +43,7 @@ func (d *Dir) parseJournal(file []byte, limit uint64) (*journal.Contents, error)
 // be written, the journal stays in use, and [Open] retries for that shard.
 func (j *Journal) replay() error {
 	d := j.dir
-	if d.features().Journal == 0 {
+	if d.features().Journal == 0 { // a file that the identity file does not record has no needed entry
 		return j.remove()
 	}
 	file, err := readJournalFile(d.fs, d.path)
@@ -68,7 +68,7 @@ func (j *Journal) replay() error {
 		}
 	}
 	j.logAtStart(slog.LevelInfo, "replayed the journal after an unclean stop", "shards", len(c.Tails), "bytes", j.ring.Used())
-	if len(j.unsaved) == 0 {
+	if len(j.unsaved) == 0 { // otherwise the journal has the only copy of some batches
 		return j.remove()
 	}
 	return j.resume(file)
@@ -80,15 +80,18 @@ func (j *Journal) logAtStart(level slog.Level, message string, args ...any) {
 
 // resume makes the file on disk equal to what was read, which may have come from the page cache. It
 // also erases the start of a torn frame.
-func (j *Journal) resume(file []byte) (err error) {
+func (j *Journal) resume(file []byte) error {
 	r := j.ring
 	if at := r.Head % r.Capacity; at < r.Size {
 		clear(file[journal.RingOffset+at:][:journal.Sector])
 	}
-	if j.file, err = j.dir.fs.OpenFile(j.name()); err != nil {
+	f, err := j.dir.fs.OpenFile(j.name())
+	if err != nil {
 		return err
 	}
-	if _, err = writeAt(j.file, file, 0); err == nil {
+	j.file = f
+	_, err = writeAt(j.file, file, 0)
+	if err == nil {
 		err = j.file.Sync()
 	}
 	if err == nil {
@@ -105,7 +108,8 @@ func (j *Journal) resume(file []byte) (err error) {
 // closed or poisoned.
 func (j *Journal) restore(k journal.Key) (err error) {
 	j.mu.Lock()
-	depends, t := j.ring.Depends(k), j.unsaved[k]
+	depends := j.ring.Depends(k)
+	t := j.unsaved[k]
 	j.mu.Unlock()
 	if !depends {
 		return nil
@@ -114,6 +118,7 @@ func (j *Journal) restore(k journal.Key) (err error) {
 		j.withFile(func() { t, err = j.readTail(k) })
 	}
 	if errors.Is(err, journal.ErrDamaged) {
+		// Neither file is known to hold the acknowledged batches, so the copy must not pass as whole.
 		j.o.Logger.Error("a shard's flush failed, and its journal entries are unreadable", "log", k.Log, "shard", k.Shard, "error", err)
 		j.withFile(func() { err = j.dir.markJournalLost([]ShardRef{ShardRef(k)}) })
 	} else if err == nil {
@@ -136,6 +141,7 @@ func (j *Journal) readTail(k journal.Key) (*journal.Tail, error) {
 	if err != nil {
 		return nil, err
 	}
+	// This process flushed every frame before the head, so an earlier end is not a torn tail.
 	if c.End < j.ring.Head || c.Tails[k] == nil {
 		return nil, fmt.Errorf("%w: its last frames are unreadable", journal.ErrDamaged)
 	}
@@ -151,9 +157,12 @@ func (j *Journal) readTail(k journal.Key) (*journal.Tail, error) {
 func (j *Journal) applyTail(k journal.Key, t *journal.Tail) error {
 	d := j.dir
 	fits, err := d.tailFits(k, t)
-	if err == nil && fits {
+	if err != nil {
+		return err
+	}
+	if fits {
 		err = d.writeTail(k, t)
-	} else if err == nil {
+	} else {
 		err = d.keepJournalTail(k, t)
 	}
 	if err != nil {
@@ -161,9 +170,13 @@ func (j *Journal) applyTail(k journal.Key, t *journal.Tail) error {
 	}
 	note, raised, err := d.noteAfter(k, t)
 	if err == nil && raised {
-		err = note.write(d.fs, d.Marker(k.Log, k.Shard), !fits)
+		durably := !fits // the note is then the only evidence that batches are missing
+		err = note.write(d.fs, d.Marker(k.Log, k.Shard), durably)
 	}
-	if fits || errors.Is(err, ErrNotExist) { // a stale note is safe if the batches are in place
+	if fits { // a stale note is safe if the batches are in place
+		return nil
+	}
+	if errors.Is(err, ErrNotExist) { // the shard has no note to raise
 		return nil
 	}
 	return err
@@ -233,6 +246,7 @@ func (j *Journal) release(k journal.Key) error {
 	if !j.holds(k) {
 		return nil
 	}
+	// After a failed flush, the segment's pages may never reach the disk unless they are rewritten.
 	if err := j.restore(k); err != nil {
 		return err
 	}
@@ -257,7 +271,7 @@ func (j *Journal) close() {
 		err = errors.Join(err, j.restore(k))
 	}
 	j.withFile(func() {
-		if err == nil && j.file != nil {
+		if err == nil && j.file != nil { // only if every segment has its entries
 			err = j.remove()
 		}
 		if err == nil && !j.closed {

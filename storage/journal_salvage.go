@@ -49,12 +49,15 @@ func (j *Journal) salvage(file []byte) (whole map[journal.Key]bool) {
 
 // journalRemains returns what the bytes of a damaged journal show of each shard.
 func (d *Dir) journalRemains(file []byte) map[journal.Key]*journal.Remains {
-	survey, err := journal.Examine(file, d.features().Journal)
+	id := d.features().Journal
+	survey, err := journal.Examine(file, id)
 	if err != nil {
 		return nil // nothing is salvaged, so every shard is marked
 	}
-	remains, id := survey.Remains(), d.features().Journal
-	if id != journalID(d.Disk(), d.journal.lastRun) { // an earlier release may have continued it
+	remains := survey.Remains()
+	// If a later run continued the journal, that may have been an earlier release, which does not
+	// maintain the filter.
+	if id != journalID(d.Disk(), d.journal.lastRun) {
 		return remains
 	}
 	refs, _ := d.list() // a shard that is not listed is not spared
@@ -73,6 +76,7 @@ func (d *Dir) planSalvage(k journal.Key, r *journal.Remains) (journal.Salvage, e
 	if err != nil {
 		return journal.Salvage{}, err
 	}
+	// Entries count only for the newest segment: a void precedes every seal.
 	if !found || len(r.Entries) == 0 || r.Entries[0].Base != base {
 		return r.WithoutSegment(), nil
 	}

@@ -25,8 +25,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-serves-a-lone-log", why: "A lone log would write its bytes twice and save no flush.",
 			file: "storage/journal.go",
-			old:  "int(j.flushing.Add(1)) >= j.o.Sharers",
-			new:  "int(j.flushing.Add(1)) >= 1",
+			old:  "flushing >= j.o.Sharers",
+			new:  "flushing >= 1",
 
 			caught: by(tests, "TestLoneLogsAndLargeWritesSkipTheJournal"),
 		},

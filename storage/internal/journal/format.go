@@ -85,7 +85,13 @@ func parseHeader(file []byte) (h Header, corrected bool, err error) {
 	if le.Uint64(b[8:]) != version {
 		return Header{}, false, ErrNewer
 	}
-	h = Header{le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])}
+	h = Header{
+		ID:       le.Uint64(b[16:]),
+		Capacity: le.Uint64(b[24:]),
+		Size:     le.Uint64(b[32:]),
+		Start:    le.Uint64(b[40:]),
+		Proven:   le.Uint64(b[48:]),
+	}
 	if h.Capacity == 0 || h.Capacity > MaxCapacity || h.Size > h.Capacity || (h.Capacity|h.Size|h.Start)%Sector != 0 {
 		return Header{}, false, fmt.Errorf("%w: its header has invalid sizes", ErrDamaged)
 	}
@@ -123,7 +129,10 @@ func (e Entry) Batches() iter.Seq2[int64, batch.Batch] {
 	return func(yield func(int64, batch.Batch) bool) {
 		for at := 0; at < len(e.Data); {
 			n, err := batch.Peek(e.Data[at:])
-			if err != nil || !yield(e.Position+int64(at), e.Data[at:at+n]) {
+			if err != nil {
+				return
+			}
+			if !yield(e.Position+int64(at), e.Data[at:at+n]) {
 				return
 			}
 			at += n
@@ -153,8 +162,12 @@ func (h Header) EncodeFrame(buf []byte, position uint64, entries []Entry) []byte
 	}
 	b := slices.Grow(buf[:0], size)[:frameHeaderSize]
 	for _, e := range entries {
-		b = le.AppendUint32(le.AppendUint32(append(b, e.Log[:]...), e.Shard), uint32(len(e.Data)))
-		b = append(le.AppendUint64(le.AppendUint64(b, e.Base), uint64(e.Position)), e.Data...)
+		b = append(b, e.Log[:]...)
+		b = le.AppendUint32(b, e.Shard)
+		b = le.AppendUint32(b, uint32(len(e.Data)))
+		b = le.AppendUint64(b, e.Base)
+		b = le.AppendUint64(b, uint64(e.Position))
+		b = append(b, e.Data...)
 	}
 	body := b[frameHeaderSize:]
 	copy(b, frameMagic)
@@ -175,7 +188,13 @@ type frameHeader struct {
 
 // parseFrameHeader reads the header of one of this journal's frames, from any lap of the ring.
 func (h Header) parseFrameHeader(b []byte) (frameHeader, bool) {
-	if len(b) < frameHeaderSize || string(b[:4]) != frameMagic || le.Uint64(b[8:]) != h.ID || le.Uint32(b[28:]) != checksum(b[:28]) {
+	if len(b) < frameHeaderSize || string(b[:4]) != frameMagic {
+		return frameHeader{}, false
+	}
+	if le.Uint64(b[8:]) != h.ID { // another journal's frame, or a record that imitates one
+		return frameHeader{}, false
+	}
+	if le.Uint32(b[28:]) != checksum(b[:28]) {
 		return frameHeader{}, false
 	}
 	return frameHeader{position: le.Uint64(b[16:]), length: uint64(le.Uint32(b[4:])), sum: le.Uint32(b[24:])}, true
@@ -186,7 +205,8 @@ func parseEntries(b []byte) (entries []Entry, ok bool) {
 	for len(b) >= entryHeaderSize {
 		n := uint64(le.Uint32(b[20:]))
 		e := Entry{Key: Key{batch.LogID(b), le.Uint32(b[16:])}, Base: le.Uint64(b[24:]), Position: int64(le.Uint64(b[32:]))}
-		if b = b[entryHeaderSize:]; n > uint64(len(b)) || e.Position < 0 {
+		b = b[entryHeaderSize:]
+		if n > uint64(len(b)) || e.Position < 0 {
 			return nil, false
 		}
 		e.Data, b = b[:n:n], b[n:]

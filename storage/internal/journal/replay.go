@@ -57,11 +57,12 @@ func Read(file []byte, id, limit uint64) (*Contents, error) {
 	}
 	for c.End < limit {
 		f := h.frameAt(ring, c.End)
-		if f.IsHole() && (c.End < h.Proven || h.hasFrameAfter(ring, c.End)) {
-			return nil, fmt.Errorf("%w: the frame at byte %d was flushed, but is unreadable", ErrDamaged, f.Byte)
-		}
 		if f.IsHole() {
-			break
+			wasFlushed := c.End < h.Proven || h.hasFrameAfter(ring, c.End)
+			if wasFlushed {
+				return nil, fmt.Errorf("%w: the frame at byte %d was flushed, but is unreadable", ErrDamaged, f.Byte)
+			}
+			break // the end of the journal, or a torn tail
 		}
 		if f.Corrected {
 			c.Corrected++
@@ -87,15 +88,18 @@ func (h Header) frameAt(ring []byte, position uint64) Frame {
 		return hole
 	}
 	body := rest[frameHeaderSize:]
-	if have := uint64(len(body)); f.length <= have {
+	have := uint64(len(body))
+	switch {
+	case f.length <= have:
 		body = body[:f.length]
-	} else if h.Size == h.Capacity && f.length < h.Size {
+	case h.Size == h.Capacity && f.length < h.Size: // a frame wraps only once the file has its full size
 		body = slices.Concat(body, ring[:f.length-have])
-	} else {
+	default:
 		return hole
 	}
 	if checksum(body) != f.sum {
-		body, corrected = correctBit(body, f.sum), true
+		body = correctBit(body, f.sum) // nil if that fails, which makes the frame a hole
+		corrected = true
 	}
 	entries, ok := parseEntries(body)
 	// In a long frame, a torn write or wider damage can imitate one flipped bit.
@@ -105,6 +109,8 @@ func (h Header) frameAt(ring []byte, position uint64) Frame {
 	return Frame{Position: position, Byte: hole.Byte, Entries: entries, Corrected: corrected}
 }
 
+// hasFrameAfter reports whether a later frame was begun, which proves that the one at position was
+// flushed.
 func (h Header) hasFrameAfter(ring []byte, position uint64) bool {
 	for sector := range slices.Chunk(ring, Sector) {
 		if f, ok := h.frameHeaderOf(sector); ok && f.position > position {

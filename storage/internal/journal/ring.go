@@ -24,10 +24,10 @@ type Ring struct {
 
 // span locates a shard's entries.
 type span struct {
-	last    uint64 // position of the newest, even if its flush failed
-	voided  bool   // the newest is a flushed void, which the header has yet to prove
-	depends bool
-	first   uint64 // position of the oldest that the shard depends on
+	last    uint64 // position of the newest entry, even if its flush failed
+	voided  bool   // the newest entry is a flushed void, which the header has yet to prove
+	depends bool   // see [Ring.Depends]
+	first   uint64 // position of the oldest entry that the shard depends on
 }
 
 // NewRing returns an empty ring.
@@ -67,8 +67,15 @@ func (r *Ring) Writing(entries []Entry) {
 		if !r.Holds(e.Key) {
 			r.shards[e.Key] = &span{}
 		}
-		r.shards[e.Key].last, r.shards[e.Key].voided = r.Head, false
-		if !e.IsVoid() && r.filter.set(e.Key) {
+		s := r.shards[e.Key]
+		s.last = r.Head
+		s.voided = false
+		if e.IsVoid() {
+			continue
+		}
+		// The bit must become durable with the frame, or a salvage would spare the shard.
+		wasClear := r.filter.set(e.Key)
+		if wasClear {
 			r.filterChanged = true
 		}
 	}
@@ -80,16 +87,25 @@ func (r *Ring) Writing(entries []Entry) {
 // otherwise pass for a torn tail, and the entries that it cancels would overwrite newer batches.
 func (r *Ring) Flushed(h Header, entries []Entry) {
 	for _, e := range entries {
-		if s := r.shards[e.Key]; e.IsVoid() {
-			s.voided, s.depends = true, false
-		} else if !s.depends {
-			s.depends, s.first = true, r.Head
+		s := r.shards[e.Key]
+		switch {
+		case e.IsVoid():
+			s.voided = true
+			s.depends = false
+		case !s.depends: // otherwise first stays at the older entry, which the start must not pass
+			s.depends = true
+			s.first = r.Head
 		}
 	}
 	if h != r.Header {
-		maps.DeleteFunc(r.shards, func(_ Key, s *span) bool { return s.last < h.Start || s.voided && s.last < h.Proven })
+		maps.DeleteFunc(r.shards, func(_ Key, s *span) bool {
+			passed := s.last < h.Start // no replay reads its entries
+			cancelled := s.voided && s.last < h.Proven
+			return passed || cancelled
+		})
 	}
-	r.Header, r.Head = h, r.Head+frameSize(entries)
+	r.Header = h
+	r.Head += frameSize(entries)
 	r.filterChanged = false
 }
 

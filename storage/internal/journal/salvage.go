@@ -44,7 +44,7 @@ func (s *Survey) Remains() map[Key]*Remains {
 		if f.IsHole() {
 			lastHole = i
 		}
-		if f.IsHole() && f.Position < s.proven {
+		if f.IsHole() && f.Position < s.proven { // a void takes effect only once the header proves it
 			lastVoidHole = i
 		}
 	}
@@ -56,6 +56,7 @@ func (s *Survey) Remains() map[Key]*Remains {
 		}
 		for _, e := range f.Entries {
 			r := shards[e.Key]
+			// Rule 1: a void or another history discards the shard's earlier entries.
 			if r == nil || e.IsVoid() || !r.continuedBy(e, previousHole > r.frame) {
 				r = &Remains{}
 				shards[e.Key] = r
@@ -63,7 +64,9 @@ func (s *Survey) Remains() map[Key]*Remains {
 			if !e.IsVoid() {
 				r.Entries = append(r.Entries, e)
 			}
-			r.current, r.mayBeVoided, r.frame = i > lastHole, i < lastVoidHole, i
+			r.current = i > lastHole
+			r.mayBeVoided = i < lastVoidHole
+			r.frame = i
 		}
 	}
 	return shards
@@ -76,7 +79,10 @@ func (r *Remains) continuedBy(e Entry, afterHole bool) bool {
 		return true
 	}
 	before := r.Entries[len(r.Entries)-1]
-	if e.Base != before.Base || e.Position < before.Position+int64(len(before.Data)) {
+	if e.Base != before.Base { // the earlier segment was sealed or removed
+		return false
+	}
+	if e.Position < before.Position+int64(len(before.Data)) { // the segment was truncated
 		return false
 	}
 	// A hole may hide the void of a truncation, after which a new leader's batches would follow.
@@ -129,15 +135,17 @@ func (r *Remains) Continue(file io.ReaderAt, scan segment.Scan) (Salvage, error)
 			otherHistory := first && r.mayBeVoided && b.Generation() != cursor.Generation
 			next := cursor
 			err := next.Accept(b)
-			if err != nil || position != end || otherHistory {
+			if err != nil || position != end || otherHistory { // rule 2: it does not continue the segment
 				s.Stranded = s.Stranded.with(e.Base, position, b)
 				continue
 			}
 			s.Write = s.Write.with(e.Base, position, b)
-			cursor, end = next, end+int64(len(b))
+			cursor = next
+			end += int64(len(b))
 		}
 	}
-	s.Whole, s.NextOffset = r.current && s.Stranded == nil, cursor.Offset
+	s.Whole = r.current && s.Stranded == nil // rule 3
+	s.NextOffset = cursor.Offset
 	return s, nil
 }
 

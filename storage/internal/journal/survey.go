@@ -53,7 +53,7 @@ func Examine(file []byte, id uint64) (*Survey, error) {
 	s := &Survey{Recognized: !headerLost || len(positions) > 0, proven: h.Proven}
 	end := h.Start
 	for _, position := range positions {
-		if position < end {
+		if position < end { // an earlier lap's frame
 			continue
 		}
 		f := h.frameAt(ring, position)
@@ -66,7 +66,7 @@ func Examine(file []byte, id uint64) (*Survey, error) {
 			end += frameSize(f.Entries)
 		}
 	}
-	if endUnknown || end < h.Proven {
+	if endUnknown || end < h.Proven { // flushed frames may follow, so no shard's entries are current
 		s.addHole(h, end)
 	}
 	return s, nil
