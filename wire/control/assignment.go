@@ -11,13 +11,16 @@ import (
 //
 // The leader writes such an assignment, and everyone else keeps the newest one. The catalog writes
 // only a shard's first assignment and forced ones. It owns the plan, which consists of the fields
-// Move, Successor, Proposal, Retired and Abandoned of [Replication]. Anyone may add to Lost.
+// Move, Successor, Proposal, Retired and Abandoned of [Replication]. Anyone may add to Lost, and
+// the catalog fills in the disk of a restored [Copy].
 
 // Copy identifies one broker's copy of a shard. A broker that leaves a replica set and joins it again
 // has another Copy. A Copy that is lost therefore stays lost.
 type Copy struct {
 	Node string `json:"node"`
-	Disk string `json:"disk"` // the [Incarnation.Disk] that holds it
+	// Disk is the [Incarnation.Disk] that holds the copy. After `margay restore` it is empty until the
+	// broker first registers.
+	Disk string `json:"disk"`
 	// Generation and Version are those of the assignment that added the copy.
 	Generation uint64 `json:"generation,omitempty"`
 	Version    uint64 `json:"version,omitempty"`
@@ -116,8 +119,8 @@ func (a Assignment) WithoutPlan() Assignment {
 }
 
 // Merge combines a with an assignment seen elsewhere, and reports whether the result differs from a.
-// The result is the newer of the two, with the losses of both and the plan of a. Brokers that the
-// newer one drops become retired. If seen does not elect, Merge returns a.
+// The result is the newer of the two, with the losses and disks of both and the plan of a. Brokers that
+// the newer one drops become retired. If seen does not elect, Merge returns a.
 func (a Assignment) Merge(seen Assignment) (merged Assignment, changed bool) {
 	if !seen.Elects() {
 		return a, false
@@ -129,8 +132,9 @@ func (a Assignment) Merge(seen Assignment) (merged Assignment, changed bool) {
 	}
 	r := *merged.Replication
 	if other.Replication != nil {
+		changed = r.takeDisks(other.Replication)
 		for _, node := range other.Replication.Lost {
-			if r.Counts(node) && r.Copy(node) == other.Replication.Copy(node) {
+			if r.Counts(node) && r.Copy(node).sameAs(other.Replication.Copy(node)) {
 				r.Lost, changed = withNode(r.Lost, node), true
 			}
 		}
@@ -148,6 +152,35 @@ func (a Assignment) Merge(seen Assignment) (merged Assignment, changed bool) {
 	return merged, true
 }
 
+// sameAs reports whether c and o are one copy, whose disk one of them may not name yet.
+func (c Copy) sameAs(o Copy) bool {
+	if c.Disk == "" || o.Disk == "" {
+		c.Disk = o.Disk
+	}
+	return c == o
+}
+
+// takeDisks fills in the disks of restored copies from another set, and reports whether r changed.
+func (r *Replication) takeDisks(other *Replication) (changed bool) {
+	for i, own := range r.Copies {
+		theirs := other.Copy(own.Node)
+		addedTogether := theirs.Generation == own.Generation && theirs.Version == own.Version
+		switch {
+		case !addedTogether || theirs.Disk == "" || theirs.Disk == own.Disk:
+		case own.Disk == "":
+			r.Copies = slices.Clone(r.Copies) // assignments share their slices
+			r.Copies[i].Disk = theirs.Disk
+			changed = true
+		case r.Counts(own.Node):
+			// Two directories have passed for this copy, because the catalog forgot the first. The
+			// second lacks the votes and the batches of the first.
+			r.Lost = withNode(r.Lost, own.Node)
+			changed = true
+		}
+	}
+	return changed
+}
+
 // takePlan replaces the plan with what still applies of an older assignment's.
 func (r *Replication) takePlan(older Assignment, generation uint64) {
 	old := cmp.Or(older.Replication, &Replication{})
@@ -161,7 +194,7 @@ func (r *Replication) takePlan(older Assignment, generation uint64) {
 	}
 	r.Retired = slices.DeleteFunc(slices.Clone(old.Retired), present)
 	r.Abandoned = slices.DeleteFunc(slices.Clone(old.Abandoned), func(node string) bool {
-		return present(node) && r.Copy(node) != old.Copy(node) && older.Elects() // it has been rebuilt
+		return present(node) && !r.Copy(node).sameAs(old.Copy(node)) && older.Elects() // it has been rebuilt
 	})
 	proposed := cmp.Or(old.Proposal, &Proposal{Members: old.Members})
 	for _, node := range slices.Concat(old.Members, []string{old.Learner, proposed.Learner}) {
