@@ -177,6 +177,12 @@ func (t *claimTable) requeue(offset uint64, c claim) {
 		g.work.loader.reloadAt = g.env.asOf
 		return
 	}
+	// After a reload, claims can lie ahead of the scan. It would queue the message a second time,
+	// and two consumers would hold it (S8).
+	if !c.parked && offset >= g.work.loader.scan {
+		g.free(c.key)
+		return
+	}
 	g.work.backlog.putBack(it)
 }
 

@@ -271,3 +271,30 @@ func TestRolledBackAttemptIsNotCounted(t *testing.T) {
 		t.Fatalf("%+v", h)
 	}
 }
+
+// S8: after a rollback the group reads its messages again. One that is released meanwhile is queued once.
+func TestMessageReleasedDuringAReloadHasOneHolder(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		r := newGroupRig(t, Config{})
+		r.create(func(s *batch.GroupSettings) { s.OrderByKey = ordered })
+		r.push(batch.Record{Key: []byte("a")}, batch.Record{Key: []byte("b")}, batch.Record{Key: []byte("b")})
+		first := r.joinFew(2)
+		r.joinFew(0) // keeps the group loaded
+		h := r.wantOffsets(first, 0, 1)
+		r.slow = true
+		r.c.Step(r.now, &Settle{List: []*group.Settlement{{
+			Group: 7, Generation: 1, Tokens: []group.Token{{Op: group.Ack, HandOut: h[0].HandOut}},
+		}}}, &r.eff)
+		r.fail()
+		r.step(&LeaveGroup{Consumer: first, Orderly: true})
+		r.slow = false
+		for _, x := range r.waiting {
+			r.step(&GroupsScanned{group.Scanned{Scan: x, Batches: r.log, Next: 3}})
+		}
+		want := []uint64{0, 1, 2}
+		if ordered {
+			want = want[:2]
+		}
+		r.wantOffsets(r.join(), want...)
+	}
+}

@@ -13,6 +13,15 @@ func groupRules() []mutation {
 	)
 	return []mutation{
 		{
+			name: "queue-a-released-message-ahead-of-the-scan",
+			why:  "S8: the scan would queue it again, and two consumers would hold it.",
+			file: claims,
+			old:  "if !c.parked && offset >= g.work.loader.scan {",
+			new:  "if false {",
+
+			caught: by("broker/shard", "TestMessageReleasedDuringAReloadHasOneHolder"),
+		},
+		{
 			name: "count-an-offer-that-was-not-accepted",
 			why:  "Q2: a poison message would take the suspects that wait for it along to the dead letters.",
 			file: "broker/group/members.go",
