@@ -59,12 +59,15 @@ type election struct {
 	promised   uint64        // the highest promise in any ballot
 	campaign   campaign
 	unfitUntil time.Duration
+	wonFrom    time.Duration // when the campaign that was just won began; zero once it has been timed
+	lateUntil  time.Duration // until then, it lets others go first even if its log is the best
 }
 
 // campaign is a request for votes that has yet to succeed or fail.
 type campaign struct {
 	generation uint64 // zero if there is none
 	position   control.Position
+	began      time.Duration
 	until      time.Duration
 }
 
@@ -86,6 +89,15 @@ func (e *election) restart(newLeader bool) {
 	}
 }
 
+// timeWin notes whether the campaign that was just won took longer than its voters wait. The writes of
+// a campaign block, so their duration shows only in the next call.
+func (e *election) timeWin(now time.Duration) {
+	if e.wonFrom != 0 && now-e.wonFrom >= campaignTimeout {
+		e.lateUntil = now + unfitTime
+	}
+	e.wonFrom = 0
+}
+
 func (e *election) voter(node string) *voter {
 	if i := slices.IndexFunc(e.voters, func(v voter) bool { return v.node == node }); i >= 0 {
 		return &e.voters[i]
@@ -95,6 +107,7 @@ func (e *election) voter(node string) *voter {
 
 // advanceElected is [Core.Advance] for a shard whose replicas elect the leader.
 func (c *Core) advanceElected(now time.Duration, env Env) (wake time.Duration) {
+	c.election.timeWin(now)
 	if c.unsaved && now >= c.saveAt && !c.save(env) {
 		c.saveAt = now + retryDelay
 	}
@@ -275,6 +288,8 @@ func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Durat
 	}
 	best := c.bestCandidate(willing)
 	switch {
+	case now < e.lateUntil: // two members with slow disks would otherwise depose each other forever
+		wait = betterWait + 2*tieWait
 	case best.position != self.position || best.isFit() != self.isFit():
 		wait = betterWait
 	case best.node != self.node || outstanding && e.successor != "" && e.successor != self.node:
@@ -357,7 +372,7 @@ func (c *Core) nextGeneration(position control.Position) uint64 {
 func (c *Core) beginCampaign(now time.Duration, env Env, position control.Position) time.Duration {
 	e := &c.election
 	c.fence(env, c.nextGeneration(position))
-	e.campaign = campaign{generation: c.generation, position: position, until: now + campaignTimeout}
+	e.campaign = campaign{generation: c.generation, position: position, began: now, until: now + campaignTimeout}
 	observe(env, Event{Kind: Campaigning, Generation: c.generation})
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -425,6 +440,7 @@ func (c *Core) win(now time.Duration, env Env, proven bool) time.Duration {
 		return c.failToLead(now)
 	}
 	c.election.restart(true)
+	c.election.wonFrom = won.began
 	c.vote = control.Vote{}
 	for _, node := range set.Members { // before the log is replayed, which may take long
 		if node != c.cfg.Node && set.Counts(node) {

@@ -405,3 +405,24 @@ func TestLeaderResignsIfOnlyAMinorityFollows(t *testing.T) {
 	e.wait(time.Second)
 	e.want(!e.Leading() && e.find("b", replica.Release) != nil, "a release of the follower that would decline polls")
 }
+
+// Two members with slow disks and the best logs could otherwise depose each other forever.
+func TestWinnerThatWasTooSlowLetsAnotherCampaignFirst(t *testing.T) {
+	for took, yields := range map[time.Duration]bool{time.Second: false, 8 * time.Second: true} {
+		e := newElector(t, elected("c", 1, 0, "abc"), 1)
+		e.wait(0)
+		e.support("b", 0, at(0, 0), replica.Election{})
+		e.support("b", e.Generation(), at(0, 0), replica.Election{})
+		e.support("c", e.Generation(), at(0, 0), replica.Election{})
+		e.want(e.Leading(), "a leader")
+		e.now += took // it wrote its assignment meanwhile
+		e.Fail(e, "deposed")
+		e.sent["b"] = nil
+		e.wait(0)
+		e.support("b", 0, at(0, 0), replica.Election{})
+		e.want(e.find("b", replica.Vote) == nil == yields, "a pause after a slow campaign only")
+		e.wait(5 * time.Second)
+		e.support("b", 0, at(0, 0), replica.Election{})
+		e.want(e.find("b", replica.Vote) != nil, "a campaign once the others have had their turn")
+	}
+}
