@@ -35,6 +35,9 @@ func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 	if err := s.lead.admit(); err != nil && fromClient(event) {
 		return err
 	}
+	if err := s.refuseJoinIfHeld(event); err != nil {
+		return err
+	}
 	return s.inbox.addEvent(posted{event, to})
 }
 

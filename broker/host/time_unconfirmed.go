@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/timekeeper"
+	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -13,7 +14,8 @@ import (
 // A broker of a cluster that starts alone has only its own clock, which may be ahead. Its shards then
 // count on from their last append, which is never later than the true time, so nothing expires early.
 // Once another clock is heard, their time jumps forward. A record that was stamped before that would
-// expire early, so records that depend on their append time are refused meanwhile.
+// expire early, and so would a claim or a backoff. Such records, and consumers, are
+// refused meanwhile.
 
 // timeUnconfirmed reports whether the broker's time must not be followed.
 func (h *Host) timeUnconfirmed() bool {
@@ -25,7 +27,7 @@ func (h *Host) logConfirmation(was, is timekeeper.State) {
 	case was == is:
 	case is == timekeeper.Unconfirmed:
 		h.log.Warn("no other broker or control plane instance confirms this clock; " +
-			"until one does, shards count on from their last append and refuse records that can expire")
+			"until one does, shards count on from their last append and refuse consumers and records that can expire")
 	case was == timekeeper.Unconfirmed:
 		h.log.Info("another clock has been heard; shards follow the broker's time")
 	}
@@ -41,5 +43,15 @@ func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
 		return nil
 	}
 	return code.New(code.Unavailable, "shard %d cannot store records that expire or are delayed, because no other clock confirms "+
+		"the broker's: start the control plane or another broker", s.Ref.Shard).Retry(time.Second)
+}
+
+// refuseJoinIfHeld returns an error if the event adds a consumer while the shard's time is held. A hold
+// begins before any shard is led, so no group has a claim during it.
+func (s *Shard) refuseJoinIfHeld(event shard.Event) *code.Error {
+	if _, joins := event.(*shard.JoinGroup); !joins || !s.host.timeUnconfirmed() {
+		return nil
+	}
+	return code.New(code.Unavailable, "shard %d cannot time claims, because no other clock confirms "+
 		"the broker's: start the control plane or another broker", s.Ref.Shard).Retry(time.Second)
 }

@@ -7,7 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/group"
+	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
+	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -63,4 +66,19 @@ func TestBrokerThatStartsAloneStoresRecordsThatCannotExpire(t *testing.T) {
 	x.b.cutOff = false // one clock against one: the earlier counts
 	x.run(5 * time.Second)
 	x.wantTrueTime(x.a)
+}
+
+// A claim or a backoff that began before the time jumps forward would end early.
+func TestBrokerThatStartsAloneAdmitsNoConsumer(t *testing.T) {
+	x := restartAloneAndAhead(t, 0)
+	join := func() *code.Error {
+		to := host.Func(func(shard.Answer) {})
+		return x.shard(x.a).Post(&shard.JoinGroup{Group: "g", Consumer: &group.Consumer{}, To: to}, to)
+	}
+	err := join()
+	x.want(err != nil && err.Code == code.Unavailable && err.RetryAfter > 0, "the join returned %v", err)
+	x.b.cutOff = false
+	x.run(5 * time.Second)
+	err = join()
+	x.want(err == nil, "with a second clock, the join returned %v", err)
 }
