@@ -95,7 +95,12 @@ func (w *world) auditReplicas() bool {
 			}
 			if !w.await(fmt.Sprintf("%s to catch up on %s", n.name, l.ledger.plan.Name), func() bool {
 				log, _ := l.replica.Inspect()
-				return l.ended || !l.running && log != nil && log.State().Length >= mark && log.State().Generation >= l.ledger.gen
+				if l.ended || l.running || log == nil {
+					return l.ended
+				}
+				// A copy that lost its oldest segment is replaced only once the others have caught up.
+				incomplete := n.damaged && w.loss == nil && log.State().StartSequence > l.ledger.decided
+				return log.State().Length >= mark && log.State().Generation >= l.ledger.gen && !incomplete
 			}) {
 				return false
 			}

@@ -145,7 +145,8 @@ func (w *world) checkStalls() {
 	}
 	c, end := w.catalog, w.now+cutNoticed+stallBound+steadyTime+time.Second
 	defer func(downUntil time.Duration) { c.downUntil = downUntil }(c.downUntil)
-	if w.chance(2) {
+	// A leader that has not heard of the switch to elections still depends on the control plane.
+	if w.chance(2) && w.allKnowOfElections() {
 		c.downUntil = max(c.downUntil, end)
 	}
 	cut := w.chance(2) && w.cutLastingly(end)
@@ -158,6 +159,13 @@ func (w *world) checkStalls() {
 	for _, n := range w.nodes {
 		clear(n.cutFrom)
 	}
+}
+
+// allKnowOfElections reports whether every running broker's catalog says that the replicas elect.
+func (w *world) allKnowOfElections() bool {
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return n.proc.running() && !slices.ContainsFunc(n.saved.Assignments, control.Assignment.Elects)
+	})
 }
 
 // awaitCommits writes to a log until it commits: steadily, or else once.
