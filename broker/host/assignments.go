@@ -135,7 +135,7 @@ func (h *Host) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
 	if err := h.cfg.Dir.RequireElections(); err != nil {
 		return err
 	}
-	if err := h.disk.countWrite(c.promises.Update(edit, refs...)); err != nil {
+	if err := h.disk.CountWrite(c.promises.Update(edit, refs...)); err != nil {
 		return err
 	}
 	c.mu.Lock()

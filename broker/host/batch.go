@@ -15,7 +15,7 @@ const readOne = 4 << 10
 // Batch returns the batch at seq, which must be committed. The result may alias buf and must not be
 // modified. If the batch was deleted, the error is [storage.ErrDropped].
 func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
-	if b := s.host.hot.get(s.opening, seq); b != nil {
+	if b := s.host.hot.Get(s.opening, seq); b != nil {
 		return b, nil
 	}
 	l := s.log.Load()
@@ -29,7 +29,7 @@ func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 	if len(b) == 0 {
 		return nil, storage.ErrDropped // a memory log was reopened
 	}
-	s.host.hot.read(s.opening, seq, b)
+	s.host.hot.Offer(s.opening, seq, b)
 	return b, nil
 }
 

@@ -2,8 +2,6 @@
 
 package host
 
-import "math"
-
 // catalogMayBeStale reports whether a log's settings may have changed without this broker's knowledge:
 // a peer has a newer catalog, or neither a peer nor the control plane responds.
 func (h *Host) catalogMayBeStale() bool {
@@ -19,7 +17,8 @@ func (h *Host) catalogMayBeStale() bool {
 		if p.unreachable || p.outbound == nil {
 			continue
 		}
-		if isolated = false; p.catalogVersion > c.catalogVersion.Load() {
+		isolated = false
+		if p.catalogVersion > c.catalogVersion.Load() {
 			return true
 		}
 	}
@@ -37,13 +36,11 @@ func (h *Host) limitsSuspended() bool {
 		return false
 	}
 	if c.cfg.CatalogCurrent == nil || c.cfg.CatalogCurrent() {
-		s.keepAbove.Store(0)
+		s.EndOutage()
 		return h.catalogMayBeStale()
 	}
-	free := s.free.Load() - s.since.Load()
-	s.keepAbove.CompareAndSwap(0, max(free/2, 2*int64(s.reserve), 1))
-	if free <= s.keepAbove.Load() || c.anyPeerFull() {
-		s.keepAbove.Store(math.MaxInt64)
+	if !s.OutageMayKeep() || c.anyPeerFull() {
+		s.StopKeeping()
 		return h.catalogMayBeStale()
 	}
 	return true

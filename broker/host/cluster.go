@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/promise"
 	"margay.dev/broker/replica"
 	"margay.dev/storage"
@@ -74,7 +75,8 @@ type Cluster struct {
 	needsTime  bool         // a replica waits for the broker's first time
 	abandoned  map[Ref]bool // from resignAbandoned
 	witness    witness
-	pace       diskPace
+	pace       *diskhealth.Pace
+	testDue    chan struct{} // a disk test is due
 	assignments
 }
 
@@ -89,7 +91,7 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
 		remnants: map[Ref]control.Remnant{},
 	}
-	c.pace.testDue = make(chan struct{}, 1)
+	c.testDue = make(chan struct{}, 1)
 	c.loadAssignments()
 	counts, ok := readCounts(cfg.Dir)
 	c.witness = witness{counts: counts, unknown: !ok}

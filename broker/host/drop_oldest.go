@@ -23,14 +23,14 @@ func (r *retention) freeSpace(now, n int64) {
 		r.freeOnReplicas(now, n)
 		return
 	}
-	for s.writer.failure == nil && s.host.space.missing(n) > 0 && !s.host.catalogMayBeStale() {
+	for s.writer.failure == nil && s.host.space.Missing(n) > 0 && !s.host.catalogMayBeStale() {
 		before := s.log.Load().State()
-		s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: s.host.space.missing(n) + s.host.space.ahead()}, &s.eff)
+		s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: s.host.space.Missing(n) + s.host.space.Ahead()}, &s.eff)
 		if len(s.eff.Append) == 0 {
 			return // nothing is left to delete, so the records are refused
 		}
 		s.perform(now)
-		s.host.space.look()
+		s.host.space.Measure()
 		if after := s.log.Load().State(); after.Segments == before.Segments && after.Bytes >= before.Bytes {
 			return
 		}
@@ -44,13 +44,13 @@ func (r *retention) freeOnReplicas(now, n int64) {
 	s := r.shard
 	set, space := s.lead.replicaSet(), s.host.space
 	_, full := s.host.cfg.Cluster.followerSpace(set)
-	if space.full() {
+	if space.Full() {
 		full++
 	}
 	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || r.justDropped() || s.host.catalogMayBeStale() {
 		return
 	}
-	s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: max(space.missing(n), 0) + space.ahead()}, &s.eff)
+	s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: max(space.Missing(n), 0) + space.Ahead()}, &s.eff)
 }
 
 // justDropped reports whether the reports of free space may predate the last deletion.

@@ -5,6 +5,7 @@ package host
 import (
 	"path"
 
+	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 )
@@ -24,7 +25,7 @@ const (
 // The kernel takes about a millisecond per megabyte to release a file's blocks and cached pages. It
 // does so when the last reference goes, so large segments are held open across their deletion and
 // closed in the background. The names are still removed in order, and durably, before it returns.
-func (h *Host) dropSegments(watch *diskWatch, l storage.Log, dir string, below uint64) (freed int64, err error) {
+func (h *Host) dropSegments(watch *diskhealth.Watch, l storage.Log, dir string, below uint64) (freed int64, err error) {
 	if _, onDisk := l.(*storage.Disk); !onDisk || below <= l.State().StartSequence {
 		return l.DropBefore(below)
 	}
@@ -36,9 +37,9 @@ func (h *Host) dropSegments(watch *diskWatch, l storage.Log, dir string, below u
 			if freed += n; err != nil {
 				return freed, err
 			}
-			watch.progress()
+			watch.Progress()
 		}
-		if s.Bytes >= largeSegment && h.space.missing(int64(h.space.reserve)+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
+		if s.Bytes >= largeSegment && h.space.Missing(int64(h.space.Reserve())+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
 			if release := h.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
 				defer h.background(&h.workers, release)
 			}

@@ -49,7 +49,7 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 	if p == nil {
 		return replica.Broker{}
 	}
-	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit, Hung: p.hangs()}
+	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit, Hung: p.disk().Hangs()}
 	if p.inbound != nil {
 		b.Inbound = p.inbound.id
 	}
@@ -83,7 +83,7 @@ func (c *Cluster) reviewFitness() {
 		leaving: c.stopping || h.time.wrong.Load(),
 		hasTime: timekeeper.State(h.time.state.Load()) != timekeeper.Unknown || c.needsTime && h.hasTime(),
 	}
-	next.unfit = next.leaving || h.space.isFull.Load() || c.ticks < c.unfitUntil || h.disk.failing() || c.pace.hung || h.disk.slow.Load()
+	next.unfit = next.leaving || h.space.KnownFull() || c.ticks < c.unfitUntil || h.disk.Failing() || c.pace.Hung() || h.disk.Slow()
 	if next != c.self {
 		c.self = next
 		c.wakeElectors()

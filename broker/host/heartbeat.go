@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/wire/control"
 )
 
@@ -14,12 +15,12 @@ func (h *Host) Heartbeat() control.Heartbeat {
 	h.health.mu.Lock()
 	hb := control.Heartbeat{Node: h.cfg.Node, Applied: h.health.applied}
 	h.health.mu.Unlock()
-	if h.space.isFull.Load() {
+	if h.space.KnownFull() {
 		hb.Unfit = diskFullReason
-	} else if len(h.unwritable()) > 0 {
+	} else if len(h.disk.Unwritable()) > 0 {
 		hb.Unfit = "writes to the disk fail or hang"
-	} else if h.disk.slow.Load() {
-		hb.Unfit = slowDiskReason
+	} else if h.disk.Slow() {
+		hb.Unfit = diskhealth.SlowReason
 	} else if h.cfg.Cluster != nil {
 		hb.Unfit = h.clockFault()
 	}
@@ -56,7 +57,7 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 	// A leader that is blocked on its disk cannot resign by itself.
-	hung := c.host.hungShards()
+	hung := c.host.disk.Hung()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
 		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 && !r.watch.elects {
 			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: r.leading.Load(), Reason: hung[ref]})

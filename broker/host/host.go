@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/broker/group"
+	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
@@ -93,27 +95,24 @@ type Config struct {
 
 // Host runs the shards of one broker.
 type Host struct {
-	cfg       Config
-	log       *slog.Logger
-	metrics   *metrics
-	committer *commit.Committer
-	disk      diskHealth
-	roles     roleLog
-	files     *storage.Files
-	budget    budget
-	space     *space
-	sessions  Sessions
-	hot       hotBatches
-	values    hot.Values
-	shared    shared
-	time      brokerTime
-	openings  atomic.Uint64 // counts shard openings in this process
+	cfg         Config
+	log         *slog.Logger
+	metrics     *metrics
+	committer   *commit.Committer
+	disk        *diskhealth.Monitor
+	roles       roleLog
+	files       *storage.Files
+	descriptors *diskspace.Descriptors
+	space       *diskspace.Space
+	sessions    Sessions
+	hot         hot.Batches
+	keyMemory   *hot.KeyMemory
+	shared      shared
+	time        brokerTime
+	openings    atomic.Uint64 // counts shard openings in this process
 
 	building    chan struct{}       // bounds the log reads that build key indexes
-	recovering  chan struct{}       // bounds the logs being replayed
 	freeing     *semaphore.Weighted // bounds the deleted segments that are still open
-	recoveries  recoveries
-	keyBytes    atomic.Int64 // memory used by all key indexes
 	groupMemory *group.Budget
 
 	stepped *Stepped      // set if a simulation drives the host instead of Run
@@ -140,7 +139,6 @@ const (
 	defaultReserve    = 8 << 20
 	defaultGroupBytes = 256 << 20
 	defaultFlushSlots = 16
-	openParallel      = 4
 
 	defaultSealedFiles = 256
 	firstBackoff       = 500 * time.Millisecond
@@ -177,19 +175,20 @@ func New(cfg Config) *Host {
 		cfg.FlushSlots = defaultFlushSlots
 	}
 	h := &Host{
-		cfg: cfg, log: cfg.Logger, committer: commit.New(cfg.FlushSlots), files: storage.NewFiles(cfg.SealedFiles), budget: budget{limit: int64(cfg.OpenLogs)},
-		space:    &space{fs: cfg.FS, dir: cfg.Dir.Path(), reserve: cfg.Reserve, log: cfg.Logger, clock: cfg.Clock},
-		building: make(chan struct{}, keysParallel), recovering: make(chan struct{}, openParallel), results: make(chan func(), 1024),
+		cfg: cfg, log: cfg.Logger, committer: commit.New(cfg.FlushSlots), files: storage.NewFiles(cfg.SealedFiles),
+		keyMemory: hot.NewKeyMemory(cfg.KeyBytes),
+		building:  make(chan struct{}, keysParallel), results: make(chan func(), 1024),
 		health: health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
 		loop: loop{
 			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
 			routes:  router.New(0, cfg.Node, nil), slots: map[Ref]*slot{}, retries: map[batch.LogID]time.Time{},
 		},
 	}
+	h.trackDisk()
 	if cfg.Cluster != nil {
 		cfg.Cluster.host = h
+		cfg.Cluster.pace = h.disk.NewPace()
 	}
-	h.disk.started = cfg.Clock()
 	h.woken = make(chan struct{}, 1)
 	h.startTime()
 	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
@@ -205,7 +204,7 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 // commit the requests that they accepted. Replicated shards report them as of unknown outcome.
 // Run may also end by itself, with [ErrRolledBack].
 func (h *Host) Run(ctx context.Context) error {
-	h.space.look()
+	h.space.Measure()
 	defer h.roles.write(h.log) // the last events are those of the stop
 	defer h.workers.Wait()
 	changes := make(chan *control.Change)
@@ -216,7 +215,7 @@ func (h *Host) Run(ctx context.Context) error {
 		g.Go(func() error { return h.prunePendingCopies(gctx) })
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for sleep(gctx, time.Second) {
-				h.space.look()
+				h.space.Measure()
 			}
 			return nil
 		})

@@ -65,7 +65,7 @@ func (k *keyState) build(b *shard.BuildKeys) {
 		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
 			s.host.log.Info("built the key index", "log", s.Ref.Log, "shard", s.Ref.Shard, "keys", b.Index.Len(), "took", took)
 		}
-		s.host.keyBytes.Add(-taken) // the core's index is counted from here on
+		s.host.keyMemory.Release(taken) // the core's index is counted from here on
 		s.postResult(built, discard{})
 	})
 }
@@ -76,7 +76,7 @@ func (k *keyState) read(b *shard.BuildKeys, taken *int64) *code.Error {
 	s := k.shard
 	l := s.log.Load()
 	for seq := k.load(b); seq < b.Until && !b.Full(); {
-		if all := s.host.keyBytes.Load(); all > s.host.cfg.KeyBytes && !s.cfg.KeepNewest {
+		if all := s.host.keyMemory.Used(); all > s.host.cfg.KeyBytes && !s.cfg.KeepNewest {
 			return s.host.tooManyKeys()
 		}
 		chunk, err := s.readChunk(l, seq, b.Until)
@@ -103,7 +103,7 @@ func (k *keyState) read(b *shard.BuildKeys, taken *int64) *code.Error {
 			}
 			seq = x.Sequence() + 1
 		}
-		s.host.addKeyBytes(b.Index.Bytes() - *taken)
+		s.host.keyMemory.Grow(b.Index.Bytes() - *taken)
 		*taken = b.Index.Bytes()
 	}
 	return nil
@@ -119,7 +119,7 @@ func (k *keyState) count(now int64) {
 		return
 	}
 	k.bytes = n
-	over := s.host.addKeyBytes(grown) > s.host.cfg.KeyBytes
+	over := s.host.keyMemory.Grow(grown) > s.host.cfg.KeyBytes
 	switch {
 	case s.cfg.KeepNewest && over != k.full:
 		k.full = over
@@ -130,14 +130,14 @@ func (k *keyState) count(now int64) {
 		s.core.Step(now, limit, &s.eff)
 	case !s.cfg.KeepNewest && over && grown > 0:
 		s.core.Step(now, shard.KeyRoom{Err: s.host.tooManyKeys()}, &s.eff)
-		s.host.keyBytes.Add(-n)
+		s.host.keyMemory.Release(n)
 		k.bytes = 0
 	}
 }
 
 // release stops counting the indexes of a shard that has closed.
 func (k *keyState) release() {
-	k.shard.host.keyBytes.Add(-k.bytes)
+	k.shard.host.keyMemory.Release(k.bytes)
 	k.shard.dropNewestRecords()
 }
 

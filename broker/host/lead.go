@@ -70,7 +70,7 @@ func newLeadership(r *Replica, generation uint64) (*leadership, error) {
 	l := &leadership{replica: r, generation: generation, since: h.cfg.Clock()}
 	l.setReplicas(r.assigned.Replication)
 	l.shard = h.newShard(r.Ref, r.settings, generation, l)
-	end := r.log.watch.beginRecovery()
+	end := r.log.watch.BeginRecovery()
 	err := l.shard.recovered(r.log.disk)
 	end()
 	if r.log.check(err) != nil {

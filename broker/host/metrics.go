@@ -88,16 +88,16 @@ func (h *Host) diskMetrics(on meter.Set) {
 		}
 		return float64(free)
 	})
-	on.GaugeFunc("margay_disk_reserve_bytes", "Free bytes below which records are refused.", func() float64 { return float64(h.space.reserve) })
+	on.GaugeFunc("margay_disk_reserve_bytes", "Free bytes below which records are refused.", func() float64 { return float64(h.space.Reserve()) })
 	on.GaugeFunc("margay_disk_full", "1 while records are refused because the disk is full.", func() float64 {
-		if h.space.isFull.Load() {
+		if h.space.KnownFull() {
 			return 1
 		}
 		return 0
 	})
-	on.GaugeFunc("margay_open_logs", "Logs on disk that are open; each holds a descriptor.", func() float64 { return float64(h.budget.used.Load()) })
-	on.GaugeFunc("margay_open_logs_limit", "Maximum number of open logs on disk, derived from the file descriptor limit; 0 for no limit.", func() float64 { return float64(h.budget.limit) })
-	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyBytes.Load()) })
+	on.GaugeFunc("margay_open_logs", "Logs on disk that are open; each holds a descriptor.", func() float64 { return float64(h.descriptors.Used()) })
+	on.GaugeFunc("margay_open_logs_limit", "Maximum number of open logs on disk, derived from the file descriptor limit; 0 for no limit.", func() float64 { return float64(h.cfg.OpenLogs) })
+	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyMemory.Used()) })
 	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
 	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.files.Open()) })
 	on.GaugeFunc("margay_sealed_files_limit", "Finished segments that may be kept open for readers.", func() float64 { return float64(h.cfg.SealedFiles) })

@@ -29,7 +29,7 @@ type newestRecords struct {
 	scan    logScan
 	index   *keyindex.Index // nil if there is none
 	start   shard.LogStart  // the index holds nothing from before it
-	bytes   int64           // as counted in Host.keyBytes
+	bytes   int64           // as counted in hot.KeyMemory
 	idle    *time.Timer     // drops the index
 	expired atomic.Bool     // the scan has seen the tombstone of an expiry
 }
@@ -48,7 +48,7 @@ func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View,
 		return nil, v, errScanning()
 	}
 	if n.index == nil {
-		if s.host.keyBytes.Load() > s.host.cfg.KeyBytes {
+		if s.host.keyMemory.Used() > s.host.cfg.KeyBytes {
 			return nil, v, s.host.tooManyKeys()
 		}
 		n.index, n.scan.next = keyindex.New(), 0
@@ -61,7 +61,7 @@ func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View,
 	}
 	grown := n.index.Bytes() - n.bytes
 	n.bytes += grown
-	if total := s.host.addKeyBytes(grown); total > s.host.cfg.KeyBytes && grown > 0 {
+	if total := s.host.keyMemory.Grow(grown); total > s.host.cfg.KeyBytes && grown > 0 {
 		n.drop(s.host)
 		err = s.host.tooManyKeys()
 	}
@@ -126,7 +126,7 @@ func (n *newestRecords) drop(h *Host) {
 		return
 	}
 	n.idle.Stop()
-	h.keyBytes.Add(-n.bytes)
+	h.keyMemory.Release(n.bytes)
 	n.index, n.bytes = nil, 0
 }
 

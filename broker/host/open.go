@@ -34,9 +34,9 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, lead *leader
 	s.keys.placement = newPlacementState(l.FullName())
 	s.keys.newest.scan = newLogScan()
 	if lead == nil {
-		s.watch = &diskWatch{host: h, ref: ref}
+		s.watch = h.disk.NewWatch(ref)
 	} else {
-		s.watch = &lead.replica.log.watch
+		s.watch = lead.replica.log.watch
 		s.inbox.wake, s.damage = lead.replica.wake, &lead.replica.log.flaw
 		s.cfg.Replicas, s.cfg.Forced = lead.replicaSet().Members, lead.replicaSet().Forced
 	}
@@ -52,7 +52,7 @@ func (f clockFunc) Now() time.Time { return f() }
 
 func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
 	return storage.Options{
-		DiskReserve: h.space.reserve,
+		DiskReserve: h.space.Reserve(),
 		FS:          h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
 		ZeroAhead: l.Fsync == control.FsyncAlways, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
 		FlushNote: h.cfg.Dir.Marker(ref.Log, ref.Shard), Clock: clockFunc(h.cfg.Clock),
@@ -86,7 +86,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 		}
 		if d != nil { // otherwise the first append creates it
 			if err := errors.Join(s.attach(d), h.checkUnused(ref, generation, d.State().Generation)); err != nil {
-				h.budget.release()
+				h.descriptors.Release()
 				return nil, errors.Join(err, d.Close())
 			}
 			s.writer.opened(made, d.State().Length)
@@ -112,10 +112,10 @@ func (h *Host) recoverLog(opts storage.Options, replay func(batch.Batch) error) 
 	if made, err = h.cfg.Dir.Made(opts.ID, opts.Shard); err != nil {
 		return nil, false, err
 	}
-	if err := h.budget.take(); err != nil {
+	if err := h.descriptors.Take(); err != nil {
 		return nil, false, err
 	}
-	d, report, err := storage.Open(opts, h.withProgress(replay))
+	d, report, err := storage.Open(opts, h.disk.WithProgress(replay))
 	switch {
 	case errors.Is(err, storage.ErrNotExist) && made:
 		err = h.cfg.Dir.Missing(opts.ID, opts.Shard)
@@ -130,25 +130,25 @@ func (h *Host) recoverLog(opts storage.Options, replay func(batch.Batch) error) 
 		}
 		return d, made, nil
 	}
-	h.budget.release()
+	h.descriptors.Release()
 	return nil, false, err
 }
 
 // createLog returns an empty log on disk.
 func (h *Host) createLog(opts storage.Options) (*storage.Disk, error) {
-	if err := h.budget.take(); err != nil {
+	if err := h.descriptors.Take(); err != nil {
 		return nil, err
 	}
 	d, err := storage.Create(opts)
 	if err != nil {
-		h.budget.release()
+		h.descriptors.Release()
 	}
 	return d, err
 }
 
 // recovered replays a log that is already open.
 func (s *Shard) recovered(l storage.Log) error {
-	if err := l.Replay(s.host.withProgress(s.core.Replay)); err != nil {
+	if err := l.Replay(s.host.disk.WithProgress(s.core.Replay)); err != nil {
 		return err
 	}
 	return s.attach(l)

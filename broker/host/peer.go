@@ -165,8 +165,8 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 		c.checkReachable(p)
 		c.setAlive(p, true)
 		c.witness.sawPing(p, m.Start)
-		if m.Round == pingTestDisk {
-			c.testDisk(askedTestTicks)
+		if m.Round == pingTestDisk && c.pace.BeginAskedTest() {
+			c.startDiskTest()
 		}
 		s.respond(c.pong(m))
 	case m.Kind == replica.Probe && c.replicas[m.Shard] == nil:
@@ -199,7 +199,7 @@ func (c *Cluster) receivePong(s *PeerSession, m *replica.Message) {
 // respond sends on an inbound session. A dropped refusal would let later pongs renew a revoked
 // lease, so the session ends if the response cannot be queued. The caller holds Cluster.mu.
 func (s *PeerSession) respond(m *replica.Message) bool {
-	m.DiskFull = s.cluster.host.space.isFull.Load()
+	m.DiskFull = s.cluster.host.space.KnownFull()
 	if !s.link.Send(m) {
 		s.closeLocked()
 		return false

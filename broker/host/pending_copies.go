@@ -50,7 +50,7 @@ func (h *Host) prunePending(ctx context.Context) (found bool, err error) {
 			rebuilt := storage.Rebuilt{Log: disk, Committed: c.Mark, CompleteSince: h.cfg.Cluster.completeSince(c.Ref)}
 			deleted, failure := h.cfg.Dir.PrunePending(entry, rebuilt)
 			if deleted > 0 {
-				h.space.look()
+				h.space.Measure()
 			}
 			// The new copy may close, or delete its oldest segment, at any time.
 			if !errors.Is(failure, storage.ErrClosed) && !errors.Is(failure, storage.ErrDropped) {

@@ -4,11 +4,10 @@ package host
 
 import (
 	"errors"
-	"path"
 	"syscall"
 
+	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/shard"
-	"margay.dev/storage/segment"
 	"margay.dev/wire/code"
 )
 
@@ -21,9 +20,9 @@ func (w *logWriter) holdForReads() bool {
 	if now.Before(w.probeAt) {
 		return true
 	}
-	err := w.probeWrite()
+	err := diskhealth.ProbeWrite(s.opts.FS, s.opts.Dir, s.log.Load())
 	if !errors.Is(err, syscall.EROFS) {
-		s.host.noteWrite(s.Ref, nil)
+		s.host.disk.NoteWrite(s.Ref, nil)
 		return false
 	}
 	if w.probeAt.IsZero() {
@@ -33,21 +32,7 @@ func (w *logWriter) holdForReads() bool {
 		s.core.Step(s.Now(), shard.Lost{Err: refusal.Retry(spaceInterval)}, &s.eff)
 		s.deliver()
 	}
-	s.host.noteWrite(s.Ref, err)
+	s.host.disk.NoteWrite(s.Ref, err)
 	w.probeAt = now.Add(spaceInterval)
 	return true
-}
-
-// probeWrite opens one of the shard's segments for writing, and changes nothing.
-func (w *logWriter) probeWrite() error {
-	s := w.shard
-	segments := s.log.Load().Segments()
-	if len(segments) == 0 {
-		return nil
-	}
-	f, err := s.opts.FS.OpenFile(path.Join(s.opts.Dir, segment.Name(segments[0].BaseSequence)))
-	if err != nil {
-		return err
-	}
-	return f.Close()
 }

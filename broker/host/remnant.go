@@ -34,7 +34,7 @@ func (h *Host) noteRemnant(ref Ref, l *catalogLog) (unread bool) {
 func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 	s.reading = true
 	h.spawn(func() func() {
-		defer h.beginRecovery()()
+		defer h.disk.BeginRecovery()()
 		end, err := h.storedEnd(ref, l)
 		found := control.Remnant{Shard: ref, Position: end}
 		if err != nil {
@@ -57,7 +57,7 @@ func (h *Host) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
 	if d == nil {
 		return control.Position{}, err
 	}
-	defer h.budget.release()
+	defer h.descriptors.Release()
 	state := d.State()
 	return control.Position{Generation: state.Generation, Length: state.Length}, d.Close()
 }

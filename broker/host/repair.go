@@ -304,14 +304,14 @@ func (r *Replica) supply(to string, fetch *replica.Message) {
 // addPiece writes the wanted batches, and installs the segment once it is complete.
 func (r *Replica) addPiece(now time.Duration, batches []batch.Batch) error {
 	p, l := &r.repair, &r.log
-	if r.host.space.exhausted() {
+	if r.host.space.Exhausted() {
 		return storage.ErrFull
 	}
 	if err := p.job.Add(batches); err != nil {
 		return err
 	}
 	size := (&replica.Message{Batches: batches}).Bytes()
-	r.host.space.wrote(int64(size))
+	r.host.space.Wrote(int64(size))
 	clear(p.refused)
 	p.pending, p.progress, p.due = false, now, r.env.Pace(size)
 	if !p.job.Complete() {

@@ -106,7 +106,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	})
 	r.active.Store(true) // opening the log may take long
 	r.watch.elects, r.watch.name = a.Elects(), l.FullName()
-	r.log.watch.host, r.log.watch.ref = h, r.Ref
+	r.log.watch = h.disk.NewWatch(r.Ref)
 	r.generation.Store(max(r.core.Generation(), a.Generation))
 	r.assign(l, a)
 	*s = slot{replica: r}
@@ -169,8 +169,8 @@ func (r *Replica) run() {
 
 // turn runs one iteration of the replica's loop and reports whether it was the last.
 func (r *Replica) turn() (ended bool) {
-	r.log.watch.beginTurn()
-	defer func() { r.log.watch.endTurn(ended) }()
+	r.log.watch.BeginTurn()
+	defer func() { r.log.watch.EndTurn(ended) }()
 	select {
 	case <-r.wake:
 	default:

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -31,7 +33,7 @@ type replicaLog struct {
 	host  *Host
 	ref   Ref
 	opts  storage.Options
-	watch diskWatch
+	watch *diskhealth.Watch
 
 	memory bool
 	lazy   bool // the leader does not flush after every write
@@ -56,7 +58,7 @@ func (l *replicaLog) openIfDue() {
 	if l.disk != nil || l.damaged != nil || h.cfg.Clock().Before(l.retry.at) {
 		return
 	}
-	defer l.watch.beginRecovery()()
+	defer l.watch.BeginRecovery()()
 	if err := l.check(l.open()); err == nil || l.damaged != nil {
 		l.retry = retryOpen{}
 	} else {
@@ -114,7 +116,7 @@ func (l *replicaLog) check(err error) error {
 		l.damaged = err
 	case errors.Is(err, storage.ErrFull):
 		if !l.memory {
-			l.host.space.fill()
+			l.host.space.MarkFull()
 		}
 	default:
 		l.host.cfg.Cluster.diskFailed(err)
@@ -143,7 +145,7 @@ func (l *replicaLog) close() {
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
 	if l.disk = nil; !l.memory {
-		l.host.budget.release()
+		l.host.descriptors.Release()
 	}
 }
 
@@ -198,8 +200,8 @@ func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch,
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	if !l.memory && l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
-		!l.host.mayUseReserve(l.ref, followerFloor) {
+	if !l.memory && l.host.space.Exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
+		!l.host.space.MayUseReserve(l.ref, diskspace.FollowerFloor) {
 		return storage.ErrFull
 	}
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage
@@ -215,15 +217,15 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.host.disk.countWrite(appendCopied(l.disk, state, batches))
+	err := l.host.disk.CountWrite(appendCopied(l.disk, state, batches))
 	if l.memory {
 		return err
 	}
-	if l.host.noteWrite(l.ref, err); err != nil {
+	if l.host.disk.NoteWrite(l.ref, err); err != nil {
 		return l.check(err)
 	}
 	l.host.metrics.wrote(size, len(batches))
-	l.host.space.wrote(size)
+	l.host.space.Wrote(size)
 	return nil
 }
 
@@ -262,10 +264,10 @@ func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64)
 func (l *replicaLog) flushInBackground(tasks *sync.WaitGroup, done chan struct{}) {
 	disk := l.disk
 	l.flushing.Store(true)
-	l.watch.flush.Store(int64(l.host.uptime()))
+	l.watch.BeginFlush()
 	l.host.background(tasks, func() {
 		_ = l.host.flushReplica(disk) // a failure poisons the log, which the next turn sees
-		l.watch.flush.Store(0)
+		l.watch.EndFlush()
 		l.flushing.Store(false)
 		signal(done)
 	})
@@ -303,7 +305,7 @@ func (l *replicaLog) replace(remove func() error) error {
 	err := remove()
 	if err == nil {
 		l.flaw.Store(nil)
-		l.host.space.look()
+		l.host.space.Measure()
 		err = l.open()
 	}
 	if err != nil {
@@ -313,17 +315,17 @@ func (l *replicaLog) replace(remove func() error) error {
 }
 
 func (l *replicaLog) DropBefore(sequence uint64) {
-	n, err := l.host.dropSegments(&l.watch, l.disk, l.opts.Dir, sequence)
+	n, err := l.host.dropSegments(l.watch, l.disk, l.opts.Dir, sequence)
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
 	l.host.metrics.deletedBytes.Add(float64(n))
 	forgetDeletedDamage(&l.flaw, l.disk)
-	if l.host.space.isFull.Load() { // otherwise the leader may delete more than necessary
-		l.host.space.look()
+	if l.host.space.KnownFull() { // otherwise the leader may delete more than necessary
+		l.host.space.Measure()
 	}
 }
 
 func (l *replicaLog) Promise(generation uint64) error {
-	return l.check(l.host.disk.countWrite(l.host.cfg.Cluster.promises.Raise(l.ref, generation)))
+	return l.check(l.host.disk.CountWrite(l.host.cfg.Cluster.promises.Raise(l.ref, generation)))
 }

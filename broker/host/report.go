@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"margay.dev/broker/internal/diskspace"
 )
 
 // State is the state of a shard on this broker.
@@ -66,14 +68,14 @@ type health struct {
 
 // Report returns the host's health. It checks the disk's free space.
 func (h *Host) Report() Report {
-	h.space.look()
+	h.space.Measure()
 	clockError := h.clockError()
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	r := Report{
 		Ready: h.health.loaded, Quarantined: map[Ref]string{}, Unknown: h.health.unknown,
-		DiskFull: h.space.isFull.Load(), Free: uint64(max(h.space.free.Load(), 0)), Reserve: h.space.reserve,
-		Unwritable: h.unwritable(), DiskSlow: h.disk.slow.Load(), ClockError: clockError,
+		DiskFull: h.space.KnownFull(), Free: h.space.Free(), Reserve: h.space.Reserve(),
+		Unwritable: h.disk.Unwritable(), DiskSlow: h.disk.Slow(), ClockError: clockError,
 	}
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {
@@ -112,7 +114,7 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	delete(h.health.open, ref)
 	s, a := h.slots[ref], l.assignments[ref.Shard]
 	if s == nil || !h.assigned(l, a) {
-		h.noteWrite(ref, nil)
+		h.disk.NoteWrite(ref, nil)
 		return
 	}
 	if s.shard != nil {
@@ -136,7 +138,7 @@ func (h *Host) stateOf(s *slot) (State, string) {
 		return Opening, "waiting for a majority of its replicas"
 	case s.opening || s.retry.err == nil:
 		return Opening, "its log is being read"
-	case errors.Is(s.retry.err, errNoDescriptor):
+	case errors.Is(s.retry.err, diskspace.ErrNoDescriptor):
 		return NoRoom, s.retry.err.Error()
 	}
 	return Waiting, s.retry.err.Error()

@@ -50,7 +50,7 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 }
 
 func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
-	defer h.space.look()
+	defer h.space.Measure()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
 	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {
@@ -65,7 +65,7 @@ func (h *Host) inDoubt(a control.Assignment, l *control.Log) bool {
 	if a.Replication.CompleteSince <= 1 || l.Storage == control.StorageMemory {
 		return false
 	}
-	defer h.beginRecovery()()
+	defer h.disk.BeginRecovery()()
 	end, err := h.storedEnd(a.Ref(), l)
 	return err != nil || end.Length > 0 && end.Generation < a.Replication.CompleteSince
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"margay.dev/broker/replica"
 )
@@ -31,30 +30,6 @@ func TestRoleLogSumsEqualEvents(t *testing.T) {
 		roles.writeIfDue(log, tick)
 		if written := out.Len() > 0; written != (tick > roleLogTicks) {
 			t.Errorf("tick %d: %q", tick, &out)
-		}
-	}
-}
-
-func TestStallsAddUpUnlessTheyAreRare(t *testing.T) {
-	for _, tc := range []struct {
-		stall, every time.Duration
-		slow         bool
-	}{
-		{4 * time.Second, time.Hour, false},
-		{time.Second, 15 * time.Second, false},
-		{4 * time.Second, 30 * time.Second, true},
-		{1200 * time.Millisecond, 1300 * time.Millisecond, true},
-	} {
-		var r stallRecord
-		for now := TickInterval; now < 10*time.Minute; now += TickInterval {
-			took := now % tc.every
-			if took < stallAfter || took > tc.stall {
-				took = 0
-			}
-			r.observe(time.Hour+now, TickInterval, took)
-			if slow := time.Hour+now < r.slowUntil; slow != tc.slow && (slow || now > 2*time.Minute) {
-				t.Fatalf("stalls of %v every %v: slow is %t after %v", tc.stall, tc.every, slow, now)
-			}
 		}
 	}
 }

@@ -152,7 +152,7 @@ func (h *Host) disown() error {
 // saveCounts raises the counter if the broker has written since the last call, and saves the peers'
 // counts. It does nothing until replicas elect their leaders. A failure only delays detection.
 func (h *Host) saveCounts() {
-	c, writes := h.cfg.Cluster, h.disk.writes.Load()
+	c, writes := h.cfg.Cluster, h.disk.Writes()
 	w := &c.witness
 	c.mu.Lock()
 	next := writeCounts{Own: w.counts.Own, Peers: maps.Clone(w.counts.Peers)}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/router"
 )
 
@@ -26,7 +27,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 			route.Handle, route.Generation = s.shard, s.shard.View().Generation
 		case s.damaged != nil:
 			route.Fault = h.faultText(s.damaged)
-		case errors.Is(s.retry.err, errNoDescriptor):
+		case errors.Is(s.retry.err, diskspace.ErrNoDescriptor):
 			route.NoRoom = s.retry.err.Error()
 		}
 		r.Shards[i] = route

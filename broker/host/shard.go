@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
@@ -64,8 +65,8 @@ type Shard struct {
 	writer    logWriter
 	retention retention
 	keys      keyState
-	lead      *leadership // nil for a shard with one copy
-	watch     *diskWatch  // of the loop; shared with the replica, if any
+	lead      *leadership       // nil for a shard with one copy
+	watch     *diskhealth.Watch // of the loop; shared with the replica, if any
 
 	// Safe for concurrent use.
 	inbox    inbox
@@ -135,8 +136,8 @@ func (s *Shard) Pause() time.Duration {
 // turn runs one iteration of the shard's loop and reports whether it was the last. The simulator
 // calls it directly.
 func (s *Shard) turn() (ended bool) {
-	s.watch.beginTurn()
-	defer func() { s.watch.endTurn(ended) }()
+	s.watch.BeginTurn()
+	defer func() { s.watch.EndTurn(ended) }()
 	select {
 	case <-s.inbox.wake:
 	default:
@@ -156,7 +157,7 @@ func (s *Shard) turn() (ended bool) {
 func (s *Shard) takeRequests() (taken int, closed *code.Error) {
 	limit := maxRound
 	if s.lead != nil && !s.cfg.Memory {
-		limit = s.host.space.replicatedRound()
+		limit = s.host.space.ReplicatedRound(maxRound)
 	}
 	r := s.inbox.drain(limit)
 	s.step(r.publishes, r.events)
@@ -295,7 +296,7 @@ func (s *Shard) finish(why *code.Error) {
 		if err := l.Close(); err != nil && s.writer.failure == nil {
 			s.host.log.Error("close log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		}
-		s.host.budget.release()
+		s.host.descriptors.Release()
 	}
 }
 

@@ -4,18 +4,17 @@ package host
 
 import (
 	"bytes"
-	"container/list"
 	"sync"
 
+	"margay.dev/broker/internal/hot"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
 const (
-	sharedBytes = 32 << 20 // cache size across all shards, including slicers
-	readAhead   = 64 << 10 // read size during sequential access
-	placeBytes  = 8        // slicer memory per record
+	readAhead  = 64 << 10 // read size during sequential access
+	placeBytes = 8        // slicer memory per record
 )
 
 // Shared is a committed batch that is read once for all consumers of its records.
@@ -45,58 +44,17 @@ func (x *Shared) holds() int {
 	return n
 }
 
-// shared is an LRU cache of committed batches. Keys include the opening number, so it needs no
-// invalidation.
-type shared struct {
-	mu    sync.Mutex
-	at    map[sharedKey]*list.Element
-	order list.List // of *sharedEntry, the newest first
-	bytes int
-}
+// shared caches the batches that consumer groups are delivering, for all shards.
+type shared struct{ recent hot.Recent[Shared] }
 
 type sharedKey struct{ opening, sequence uint64 }
 
-type sharedEntry struct {
-	key   sharedKey
-	batch *Shared
-	holds int
-}
-
-func (c *shared) get(key sharedKey) *Shared {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	e := c.at[key]
-	if e == nil {
-		return nil
-	}
-	c.order.MoveToFront(e)
-	return e.Value.(*sharedEntry).batch
-}
+func (c *shared) get(key sharedKey) *Shared { return c.recent.Get(key.opening, key.sequence) }
 
 // put caches a batch. If it is cached already, put returns the existing entry.
 func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 	x := &Shared{Batch: b}
-	n := x.holds()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.at[key]; e != nil {
-		return e.Value.(*sharedEntry).batch
-	}
-	if n > sharedBytes/4 {
-		return x // it would evict too many others
-	}
-	if c.at == nil {
-		c.at = map[sharedKey]*list.Element{}
-	}
-	c.at[key] = c.order.PushFront(&sharedEntry{key, x, n})
-	for c.bytes += n; c.bytes > sharedBytes; {
-		e := c.order.Back()
-		c.order.Remove(e)
-		old := e.Value.(*sharedEntry)
-		delete(c.at, old.key)
-		c.bytes -= old.holds
-	}
-	return x
+	return c.recent.Put(key.opening, key.sequence, x, x.holds())
 }
 
 // SharedBatch returns the batch at seq, which must be committed. The batch must not be modified. If

@@ -130,22 +130,10 @@ func (h *Host) openAt(ref Ref, generation uint64) {
 	l, cut, kept := s.config, s.retry.cut, s.kept
 	s.kept = nil
 	h.spawn(func() func() {
-		defer h.beginRecovery()()
+		defer h.disk.BeginRecovery()()
 		opened, err := h.openShard(ref, l, generation, cut, kept)
 		return func() { h.opened(ref, opened, err) }
 	})
-}
-
-// beginRecovery waits until another log may be replayed, and returns the function that ends the replay.
-func (h *Host) beginRecovery() (end func()) {
-	h.noteRecoveries(1)
-	h.recovering <- struct{}{}
-	began := h.cfg.Clock()
-	return func() {
-		h.metrics.openSeconds.Observe(h.cfg.Clock().Sub(began).Seconds())
-		<-h.recovering
-		h.noteRecoveries(-1)
-	}
 }
 
 func (h *Host) endOpening(ref Ref) *slot {

@@ -19,7 +19,7 @@ const (
 type standby struct {
 	index  *keyindex.Index
 	next   uint64 // sequence of the first batch not in index
-	bytes  int64  // counted in Host.keyBytes
+	bytes  int64  // counted in hot.KeyMemory
 	due    time.Time
 	behind bool
 }
@@ -55,12 +55,12 @@ func (s *standby) catchUp(l *replicaLog, mark uint64) {
 func (s *standby) count(h *Host) int64 {
 	grown := s.index.Bytes() - s.bytes
 	s.bytes += grown
-	return h.addKeyBytes(grown)
+	return h.keyMemory.Grow(grown)
 }
 
 // take returns the standby and leaves s empty.
 func (s *standby) take(h *Host) standby {
-	h.keyBytes.Add(-s.bytes)
+	h.keyMemory.Release(s.bytes)
 	taken := standby{index: s.index, next: s.next}
 	*s = standby{}
 	return taken

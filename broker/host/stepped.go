@@ -3,13 +3,12 @@
 package host
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"time"
 
+	"margay.dev/broker/internal/shardref"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -26,7 +25,7 @@ type Stepped struct {
 func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
 	x.h.stepped = x
-	x.h.space.look()
+	x.h.space.Measure()
 	return x
 }
 
@@ -48,7 +47,7 @@ func (x *Stepped) Again(ctx context.Context) error {
 // CheckSpace measures the free disk space and queues a job that saves the write counter, as
 // [Host.Run] does periodically in a cluster.
 func (x *Stepped) CheckSpace() {
-	x.h.space.look()
+	x.h.space.Measure()
 	if c := x.h.cfg.Cluster; c != nil && c.switched.Load() {
 		x.jobs = append(x.jobs, x.h.saveCounts)
 	}
@@ -87,9 +86,7 @@ func (x *Stepped) Shards() []*Shard {
 	return all
 }
 
-func compareRefs(a, b Ref) int {
-	return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
-}
+func compareRefs(a, b Ref) int { return shardref.Compare(a, b) }
 
 // Turn runs one iteration of a shard's loop and reports whether it was the last.
 func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {

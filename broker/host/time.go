@@ -191,7 +191,7 @@ func (c *Cluster) ping() *replica.Message {
 	m := &replica.Message{
 		Kind: replica.Ping, Sent: c.cfg.Boot(), Mark: uint64(c.host.readClocks(c.host.cfg.Clock()).Steady), Start: c.witness.counts.Own,
 	}
-	if c.pace.asking {
+	if c.pace.Asking() {
 		m.Round = pingTestDisk
 	}
 	return m

@@ -6,13 +6,14 @@ import (
 	"cmp"
 	"time"
 
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/shard"
 )
 
 const (
 	maxTick       = 10 * time.Second // between retention checks
 	minTick       = 100 * time.Millisecond
-	spaceInterval = 250 * time.Millisecond
+	spaceInterval = diskspace.Interval
 	dropAgain     = time.Second // between two tries to remove segments
 )
 
@@ -100,12 +101,12 @@ func (r *retention) checkSpace() {
 	s := r.shard
 	full := r.memoryFull()
 	if !s.cfg.Memory {
-		full = s.host.space.full()
+		full = s.host.space.Full()
 	}
 	if s.lead != nil && !s.cfg.Memory && s.lead.followersFull(full && !r.justDropped()) {
 		full = true
 	}
-	if full && s.host.mayUseReserve(s.Ref, leaderFloor) {
+	if full && s.host.space.MayUseReserve(s.Ref, diskspace.LeaderFloor) {
 		full = false
 	}
 	if full == r.full {

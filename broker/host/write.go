@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -29,15 +30,15 @@ func (w *logWriter) write(now int64) bool {
 	if l == nil {
 		created, err := w.create()
 		if err != nil {
-			s.host.noteWrite(s.Ref, err)
+			s.host.disk.NoteWrite(s.Ref, err)
 			w.writeFailed(now, err)
 			return false
 		}
 		l = created
 	}
-	err := s.host.disk.countWrite(l.Append(s.eff.Append...))
+	err := s.host.disk.CountWrite(l.Append(s.eff.Append...))
 	if !s.cfg.Memory {
-		s.host.noteWrite(s.Ref, err)
+		s.host.disk.NoteWrite(s.Ref, err)
 	}
 	st := l.State()
 	s.core.Step(now, shard.Written{Length: st.Length}, &s.eff)
@@ -61,7 +62,7 @@ func (w *logWriter) write(now int64) bool {
 	}
 	s.keys.wrote(n)
 	s.host.metrics.wrote(n, len(s.eff.Append))
-	s.host.space.wrote(n)
+	s.host.space.Wrote(n)
 	return true
 }
 
@@ -89,13 +90,13 @@ func (w *logWriter) writeFailed(now int64, err error) {
 	switch {
 	case errors.Is(err, storage.ErrPoisoned):
 		w.lose(now, err)
-	case errors.Is(err, errNoDescriptor):
+	case errors.Is(err, diskspace.ErrNoDescriptor):
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.TooMany, "%w", err).Retry(time.Second)}, &s.eff)
 	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step
 		s.retention.tickSoon()
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)}, &s.eff)
 	case errors.Is(err, storage.ErrFull):
-		s.host.space.fill()
+		s.host.space.MarkFull()
 		s.retention.setFull(now, true)
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the disk is full: the record was not stored").Retry(time.Second)}, &s.eff)
 	default:

@@ -40,7 +40,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",
-			file: host + "/stalls.go", old: "\t\t\tc.depose(s)\n", new: "\t\t\t_ = s\n",
+			file: host + "/stalls.go", old: "\t\tc.depose(stall)\n", new: "\t\t_ = stall\n",
 			caught: by(host, "TestLeaderWithAHungDiskIsReplaced"),
 		},
 		{

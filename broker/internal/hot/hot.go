@@ -1,9 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hot caches the values of records that are often read by key.
+// Package hot holds the read caches that all shards of a broker share:
 //
-// The cache is addressed by offset, not by key. A reader always finds the offset in the key index
-// first, and a committed record never changes, so writes and expiry need no invalidation.
+//   - [Values] has the values of records that are often read by key. [KeyMemory] lends it the memory
+//     that the key indexes leave.
+//   - [Batches] has the small batches that are often read by key.
+//   - [Recent] has the batches that consumer groups are delivering.
+//
+// The caches are addressed by offset or sequence, not by key. A reader always finds the offset in the
+// key index first, and a committed record never changes, so writes and expiry need no invalidation.
+// Each address includes a number that is unique to one opening of a shard, because another opening
+// may have different records at the same positions. All types are safe for concurrent use.
 package hot
 
 import (
