@@ -65,14 +65,6 @@ func TestStatusReportsWhatALostCatalogCost(t *testing.T) {
 	run("cluster start b1")
 	h.until("node list -o json", `"state":"up"`)
 	orphan := objects[control.Stream](t, run("stream create s --replicas 1 -o json"))[0].ID
-	// A control plane that has just started may place the stream on b2, which is down.
-	for end := time.Now().Add(patience); !strings.Contains(run("shard list s -o json"), `"leader":"b1"`); {
-		if time.Now().After(end) {
-			t.Fatal("no new stream is placed on b1")
-		}
-		run("stream delete s")
-		orphan = objects[control.Stream](t, run("stream create s --replicas 1 -o json"))[0].ID
-	}
 	run("pub s x")
 	run("cluster start b2")
 	if h.until("shard orphans", orphan); t.Failed() {

@@ -15,6 +15,7 @@ import (
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // applyWait bounds the wait for brokers to apply a change. It is above a heartbeat's life, so a
@@ -43,6 +44,7 @@ type clusterLogs struct {
 }
 
 func (s clusterLogs) Create(ctx context.Context, l control.Log, _ string) (control.Log, error) {
+	s.c.awaitExpected(ctx)
 	stored, err := s.c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error { return s.c.place(tx, &l) })
 	if err == nil || errors.Is(err, catalog.ErrExists) {
 		s.c.awaitApplied(ctx, stored.Version)
@@ -102,13 +104,24 @@ func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
 // awaitApplied waits until every live broker has applied version. Running out of time is not an
 // error: the change is stored either way.
 func (c *Coordinator) awaitApplied(ctx context.Context, version uint64) {
-	timeout := time.After(applyWait)
+	c.awaitBrokers(ctx, applyWait, func(r report, up bool) bool { return up && r.Applied >= version })
+}
+
+// awaitExpected waits until each broker has been heard or counts as down. Just after a start, a shard
+// could otherwise be placed on a broker that has long been down.
+func (c *Coordinator) awaitExpected(ctx context.Context) {
+	c.awaitBrokers(ctx, brokerapi.HeartbeatLife, func(_ report, up bool) bool { return up })
+}
+
+// awaitBrokers waits up to limit until done holds for every broker that is live or expected.
+func (c *Coordinator) awaitBrokers(ctx context.Context, limit time.Duration, done func(r report, up bool) bool) {
+	timeout := time.After(limit)
 	for {
 		heard, behind := c.nextHeartbeat(), false
 		c.store.Cached(func(st *store.State) {
 			live := c.fleet().live(st)
 			for id, n := range st.Nodes {
-				if r, up := live[id]; (up || c.expected(n)) && r.Applied < version {
+				if r, up := live[id]; (up || c.expected(n)) && !done(r, up) {
 					behind = true
 				}
 			}

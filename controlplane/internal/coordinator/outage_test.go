@@ -68,3 +68,26 @@ func TestShardIsUnavailableWhileItsElectionCannotBeStored(t *testing.T) {
 		}
 	})
 }
+
+func TestInstanceThatHasJustStartedPlacesNoLogOnADownBroker(t *testing.T) {
+	runRig(t, true, 2, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+		r.use(r.store)
+		created := make(chan error)
+		l := control.Log{ID: batch.LogID{2}, Name: "new", Shards: 4, Replicas: 1}
+		l.SetDefaults()
+		go func() {
+			_, err := clusterLogs{r.store, r.Coordinator}.Create(r.ctx, l, "")
+			created <- err
+		}()
+		for range 6 {
+			r.receive(report{Report: brokerapi.Report{Heartbeat: control.Heartbeat{Node: "b1", Incarnation: r.nodes["b1"].incarnation}}, received: time.Now()})
+			time.Sleep(time.Second)
+		}
+		r.must(<-created)
+		for _, a := range r.snapshot().Assignments {
+			if a.Log == l.ID && a.Leader != "b1" {
+				t.Errorf("shard %d is placed on %s", a.Shard, a.Leader)
+			}
+		}
+	})
+}
