@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -211,10 +212,10 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 		h.drop(f, host.ReadError(err))
 		return 0, true, nil
 	}
-	for len(chunk) > 0 && h.seq < h.until && err == nil {
-		b := batch.Batch(chunk)
-		b = b[:b.Size()]
-		chunk = chunk[len(b):]
+	for b := range logread.Batches(chunk) {
+		if h.seq >= h.until || err != nil {
+			break
+		}
 		h.seq = b.Sequence() + 1
 		if !b.HasOffsets() {
 			continue

@@ -5,9 +5,9 @@ package host
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -29,11 +29,10 @@ var errNotWorth = errors.New("too few records of the oldest segment have expired
 type compaction struct {
 	s         *Shard
 	oldest    shard.ReclaimHead
-	seq       uint64 // the next batch to look at
-	skip      int    // records of that batch already handled
+	batches   *logread.Iterator // over the segment
+	skip      int               // records of the next batch that are already handled
 	relocated int64
 	removed   uint64 // for Carried.Removed
-	file      []byte // unprocessed batches, starting at seq
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
@@ -42,14 +41,14 @@ type compaction struct {
 
 	// These buffers are reused once a part has committed. Garbage would start collections, which
 	// scan the whole key index and delay publishes.
-	readBuf []byte
-	part    shard.Carry
-	arena   []byte // keys and values of part
+	part  shard.Carry
+	arena []byte // keys and values of part
 }
 
 // startCompaction starts compacting the oldest segment.
 func startCompaction(s *Shard, oldest shard.ReclaimHead) {
-	c := &compaction{s: s, oldest: oldest, seq: oldest.From.Sequence}
+	c := &compaction{s: s, oldest: oldest}
+	c.batches = c.segment()
 	s.host.background(&s.tasks, c.next)
 }
 
@@ -64,7 +63,7 @@ func (c *compaction) next() {
 		c.end(err)
 		return
 	case err != nil:
-		c.s.host.log.Error("compacting the oldest segment failed", "log", c.s.Ref.Log, "shard", c.s.Ref.Shard, "sequence", c.seq, "error", err)
+		c.s.host.log.Error("compacting the oldest segment failed", "log", c.s.Ref.Log, "shard", c.s.Ref.Shard, "sequence", c.batches.Sequence(), "error", err)
 		c.end(err)
 		return
 	case len(ev.Records) == 0:
@@ -118,26 +117,19 @@ func (c *compaction) collect() (*shard.Carry, error) {
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
 	var size int64
-	for size < relocateBytes && c.seq < c.oldest.To.Sequence {
-		if len(c.file) == 0 {
-			if err := c.read(); err != nil {
-				return nil, err
+	for size < relocateBytes && c.batches.Fill() {
+		for b := range c.batches.Chunk() {
+			if size >= relocateBytes {
+				break
 			}
-			continue
+			done, err := c.pick(b, ev, &size)
+			if err != nil || !done { // the next call continues with this batch
+				return ev, err
+			}
+			c.skip = 0
 		}
-		b := batch.Batch(c.file)
-		b = b[:b.Size()]
-		done, err := c.pick(b, ev, &size)
-		if err != nil {
-			return nil, err
-		}
-		if !done { // the next call continues with this batch
-			break
-		}
-		c.file = c.file[len(b):]
-		c.seq, c.skip = b.Sequence()+1, 0
 	}
-	return ev, nil
+	return ev, c.batches.Err()
 }
 
 // look asks the core which of a queue's messages are live. The core checks again when it relocates
@@ -159,41 +151,31 @@ func (c *compaction) look() error {
 // expired reports whether at least half of the segment's records have expired.
 func (c *compaction) expired() (worth bool, err error) {
 	gone, all := 0, 0
-	x := compaction{s: c.s, oldest: c.oldest}
-	for seq := c.seq; seq < c.oldest.To.Sequence; {
-		x.seq = seq
-		if err := x.read(); err != nil {
-			return false, err
+	it := c.segment()
+	for b := range it.All() {
+		if b.IsControl() {
+			continue
 		}
-		seq = x.seq
-		for len(x.file) > 0 {
-			b := batch.Batch(x.file)
-			b = b[:b.Size()]
-			x.file, seq = x.file[len(b):], b.Sequence()+1
-			if b.IsControl() {
-				continue
+		all += b.Count()
+		var m batch.Meta
+		for metas := b.Metas(); b.Scheduled(); {
+			ok, err := metas.Next(&m)
+			if err != nil {
+				return false, err
 			}
-			all += b.Count()
-			var m batch.Meta
-			for metas := b.Metas(); b.Scheduled(); {
-				ok, err := metas.Next(&m)
-				if err != nil {
-					return false, err
-				}
-				if !ok {
-					break
-				}
-				switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
-				case m.TTL <= 0:
-				case expires <= c.oldest.AsOf:
-					gone++
-				case c.nextExpiry == 0 || expires < c.nextExpiry:
-					c.nextExpiry = expires
-				}
+			if !ok {
+				break
+			}
+			switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
+			case m.TTL <= 0:
+			case expires <= c.oldest.AsOf:
+				gone++
+			case c.nextExpiry == 0 || expires < c.nextExpiry:
+				c.nextExpiry = expires
 			}
 		}
 	}
-	return all == 0 || 2*gone >= all, nil
+	return all == 0 || 2*gone >= all, it.Err()
 }
 
 // share returns the records' size in the old segment. Small records are larger once relocated.
@@ -216,23 +198,19 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 	return n
 }
 
-func (c *compaction) read() error {
-	if c.s.closing() {
-		return errClosing
+// segment returns an iterator over the oldest segment, with a read buffer of its own.
+func (c *compaction) segment() *logread.Iterator {
+	var buf []byte
+	read := func(seq, until uint64) ([]byte, error) {
+		if c.s.closing() {
+			return nil, errClosing
+		}
+		if buf == nil && !c.s.cfg.Memory { // a memory log returns its own bytes
+			buf = make([]byte, min(compactRead, c.oldest.Bytes))
+		}
+		return c.s.log.Load().ReadTo(buf, seq, until, compactRead)
 	}
-	if c.readBuf == nil && !c.s.cfg.Memory {
-		c.readBuf = make([]byte, min(compactRead, c.oldest.Bytes))
-	}
-	chunk, err := c.s.log.Load().ReadTo(c.readBuf, c.seq, c.oldest.To.Sequence, compactRead)
-	if gap, ok := errors.AsType[*storage.GapError](err); ok {
-		c.seq = gap.ToSequence
-		return nil
-	}
-	if err == nil && len(chunk) == 0 {
-		err = fmt.Errorf("the log has no batch at sequence %d", c.seq)
-	}
-	c.file = chunk
-	return err
+	return logread.New(logread.Source{Read: read}, c.oldest.From.Sequence, c.oldest.To.Sequence)
 }
 
 // pick collects the live records of a batch and reports whether it reached the batch's end.
@@ -304,21 +282,18 @@ func (c *compaction) laterDeletions() *shard.Deletions {
 	c.deletions = &shard.Deletions{}
 	committed := c.s.View().Mark // a rollback could remove a later tombstone
 	buf := make([]byte, compactRead)
-	for seq, extra := c.seq, 0; seq < committed && extra < deletionReads && !c.s.closing(); {
-		if seq >= c.oldest.To.Sequence {
+	it := logread.New(logread.Source{
+		Read:  func(seq, until uint64) ([]byte, error) { return c.s.log.Load().ReadTo(buf, seq, until, compactRead) },
+		OnGap: func(*storage.GapError) bool { return false },
+	}, c.batches.Sequence(), committed)
+	for extra := 0; extra < deletionReads && !c.s.closing() && it.Fill(); {
+		if it.Sequence() >= c.oldest.To.Sequence {
 			extra++
 		}
-		chunk, err := c.s.log.Load().ReadTo(buf, seq, committed, compactRead)
-		if err != nil || len(chunk) == 0 {
-			break
-		}
-		for len(chunk) > 0 {
-			b := batch.Batch(chunk)
-			b = b[:b.Size()]
+		for b := range it.Chunk() {
 			if c.deletions.Add(b) != nil {
 				return c.deletions
 			}
-			chunk, seq = chunk[len(b):], b.Sequence()+1
 		}
 	}
 	return c.deletions

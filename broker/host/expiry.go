@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/keyindex"
@@ -172,10 +173,8 @@ func (e *expiryScan) readLog() error {
 		return e.s.checkRead(err)
 	}
 	e.end = e.view.Ceiling // if a repair has removed the remaining records
-	for len(chunk) > 0 {
-		b := batch.Batch(chunk)
-		b = b[:b.Size()]
-		chunk, e.end = chunk[len(b):], b.NextOffset()
+	for b := range logread.Batches(chunk) {
+		e.end = b.NextOffset()
 		if !b.HasOffsets() {
 			continue
 		}

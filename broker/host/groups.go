@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -90,31 +90,26 @@ func (g groupFeed) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	if l == nil {
 		return storage.ErrDropped
 	}
-	for {
-		chunk, err := l.Read(seq, mark, scanBytes)
-		if gap, ok := errors.AsType[*storage.GapError](err); ok {
+	it := logread.New(logread.Source{
+		Read: func(seq, until uint64) ([]byte, error) { return l.Read(seq, until, scanBytes) },
+		OnGap: func(gap *storage.GapError) bool {
 			if gap.ToOffset > into.Next {
 				into.Lost = append(into.Lost, group.Span{From: max(gap.FromOffset, into.Next), To: gap.ToOffset})
 				into.Next = gap.ToOffset
 			}
-			seq = gap.ToSequence
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		for len(chunk) > 0 {
-			b := batch.Batch(chunk)
-			b = b[:b.Size()]
-			chunk = chunk[len(b):]
-			seq = b.Sequence() + 1
+			return true
+		},
+	}, seq, mark)
+	for it.Fill() {
+		for b := range it.Chunk() {
 			into.Next = max(into.Next, b.NextOffset())
 			into.Batches = append(into.Batches, b)
 		}
-		if into.Next > into.Scan.From || seq >= mark {
-			return nil
+		if into.Next > into.Scan.From { // a chunk of control batches alone would not advance the group
+			break
 		}
 	}
+	return it.Err()
 }
 
 // buildPlaces finds, in the background, the messages that compaction relocated.
@@ -133,33 +128,11 @@ func (g groupFeed) buildPlaces(b *shard.BuildPlaces) {
 }
 
 func (g groupFeed) readPlaces(b *shard.BuildPlaces) *code.Error {
-	s := g.shard
-	l := s.log.Load()
-	for seq := b.From; seq < b.Until; {
-		chunk, err := s.readChunk(l, seq, b.Until)
-		if gap, ok := errors.AsType[*storage.GapError](err); ok {
-			seq = gap.ToSequence
-			continue
-		}
-		if start := l.State().StartSequence; errors.Is(err, storage.ErrDropped) && start > seq {
-			seq = start
-			continue
-		}
-		if errors.Is(err, errClosing) {
-			return code.New(code.Opening, "%w", err)
-		}
-		if err != nil {
-			return ReadError(s.checkRead(err)).WithClass(code.ClassRefused)
-		}
-		for len(chunk) > 0 {
-			x := batch.Batch(chunk)
-			x = x[:x.Size()]
-			chunk = chunk[len(x):]
-			seq = x.Sequence() + 1
-			if err := b.Add(x); err != nil {
-				return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)
-			}
+	it := g.shard.indexBatches(b.From, b.Until)
+	for x := range it.All() {
+		if err := b.Add(x); err != nil {
+			return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)
 		}
 	}
-	return nil
+	return g.shard.indexError(it.Err())
 }

@@ -8,10 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
-	"margay.dev/storage"
 	"margay.dev/storage/keyindex"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -74,34 +73,18 @@ func (k *keyState) build(b *shard.BuildKeys) {
 // retention deletes meanwhile.
 func (k *keyState) read(b *shard.BuildKeys, taken *int64) *code.Error {
 	s := k.shard
-	l := s.log.Load()
-	for seq := k.load(b); seq < b.Until && !b.Full(); {
+	it := s.indexBatches(k.load(b), b.Until)
+	for !it.Done() && !b.Full() {
 		if all := s.host.keyMemory.Used(); all > s.host.cfg.KeyBytes && !s.cfg.KeepNewest {
 			return s.host.tooManyKeys()
 		}
-		chunk, err := s.readChunk(l, seq, b.Until)
-		if gap, ok := errors.AsType[*storage.GapError](err); ok {
-			seq = gap.ToSequence
-			continue
+		if !it.Fill() {
+			return s.indexError(it.Err())
 		}
-		if start := l.State().StartSequence; errors.Is(err, storage.ErrDropped) && start > seq {
-			seq = start
-			continue
-		}
-		if errors.Is(err, errClosing) {
-			return code.New(code.Opening, "%w", err)
-		}
-		if err != nil {
-			return ReadError(s.checkRead(err)).WithClass(code.ClassRefused)
-		}
-		for len(chunk) > 0 {
-			x := batch.Batch(chunk)
-			x = x[:x.Size()]
-			chunk = chunk[len(x):]
+		for x := range it.Chunk() {
 			if err := b.Add(x); err != nil {
 				return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)
 			}
-			seq = x.Sequence() + 1
 		}
 		s.host.keyMemory.Grow(b.Index.Bytes() - *taken)
 		*taken = b.Index.Bytes()
@@ -173,12 +156,30 @@ func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 
 // readChunk reads one chunk under the host's concurrency limit, so that a large log does not
 // starve small ones.
-func (s *Shard) readChunk(l storage.Log, seq, until uint64) ([]byte, error) {
+func (s *Shard) readChunk(seq, until uint64) ([]byte, error) {
 	select {
 	case s.host.building <- struct{}{}:
 	case <-s.quit:
 		return nil, errClosing
 	}
 	defer func() { <-s.host.building }()
-	return l.Read(seq, until, keysChunk)
+	return s.log.Load().Read(seq, until, keysChunk)
+}
+
+// indexBatches iterates over a range to build an index. It skips batches that retention deletes
+// meanwhile.
+func (s *Shard) indexBatches(from, until uint64) *logread.Iterator {
+	start := func() uint64 { return s.log.Load().State().StartSequence }
+	return logread.New(logread.Source{Read: s.readChunk, Start: start}, from, until)
+}
+
+// indexError converts the error of [Shard.indexBatches], which may be nil.
+func (s *Shard) indexError(err error) *code.Error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, errClosing):
+		return code.New(code.Opening, "%w", err)
+	}
+	return ReadError(s.checkRead(err)).WithClass(code.ClassRefused)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -51,31 +52,27 @@ func (c *logScan) release() { <-c.turn }
 // advance visits the batches up to the view's high-water mark, except those that have been deleted.
 // If that takes longer than scanSlice, the error is [code.Opening].
 func (c *logScan) advance(s *Shard, v *shard.View, visit func(batch.Batch) error) *code.Error {
-	l, began := s.log.Load(), s.host.cfg.Clock()
-	c.next = max(c.next, v.Start.Sequence)
-	for c.next < v.Mark {
+	began := s.host.cfg.Clock()
+	it := logread.New(logread.Source{Read: s.readChunk}, max(c.next, v.Start.Sequence), v.Mark)
+	defer func() { c.next = it.Sequence() }()
+	for !it.Done() {
 		if s.host.cfg.Clock().Sub(began) > scanSlice {
 			return errScanning()
 		}
-		chunk, err := s.readChunk(l, c.next, v.Mark)
-		if gap, ok := errors.AsType[*storage.GapError](err); ok {
-			c.next = gap.ToSequence
-			continue
+		if !it.Fill() {
+			break
 		}
-		switch {
-		case errors.Is(err, storage.ErrDropped), errors.Is(err, errClosing):
-			return errScanning() // the next request has a newer view, or another shard
-		case err != nil:
-			return ReadError(s.checkRead(err))
-		}
-		for len(chunk) > 0 {
-			b := batch.Batch(chunk)
-			b = b[:b.Size()]
+		for b := range it.Chunk() {
 			if err := visit(b); err != nil {
 				return code.New(code.Quarantined, "the log is damaged: %w", err)
 			}
-			chunk, c.next = chunk[len(b):], b.Sequence()+1
 		}
+	}
+	switch err := it.Err(); {
+	case errors.Is(err, storage.ErrDropped), errors.Is(err, logread.ErrNoBatch), errors.Is(err, errClosing):
+		return errScanning() // the next request has a newer view, or another shard
+	case err != nil:
+		return ReadError(s.checkRead(err))
 	}
 	return nil
 }

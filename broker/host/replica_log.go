@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -187,16 +188,12 @@ func (l *replicaLog) Read(sequence uint64) ([]batch.Batch, error) {
 	return batches, nil
 }
 
-func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch, err error) {
+func (l *replicaLog) read(from, until uint64, limit int) ([]batch.Batch, error) {
 	data, err := l.disk.Read(from, until, limit)
 	if err == nil && len(data) == 0 {
 		err = fmt.Errorf("read log %s: no batch at sequence %d", l.opts.Dir, from)
 	}
-	for len(data) > 0 {
-		n := batch.Batch(data).Size()
-		batches, data = append(batches, data[:n]), data[n:]
-	}
-	return batches, l.check(err)
+	return slices.Collect(logread.Batches(data)), l.check(err)
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {

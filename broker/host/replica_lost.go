@@ -8,6 +8,7 @@ import (
 	"path"
 	"time"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -72,9 +73,8 @@ func (l *replicaLog) Keep(from uint64) error {
 func firstChange(log storage.Log, from uint64) (offset *uint64, err error) {
 	errFound := errors.New("found")
 	err = storage.Walk(log, from, log.State().Length, func(_ uint64, run []byte) error {
-		for len(run) > 0 {
-			b := batch.Batch(run[:batch.Batch(run).Size()])
-			if run = run[len(b):]; !b.IsCheckpoint() && !isOpening(b) {
+		for b := range logread.Batches(run) {
+			if !b.IsCheckpoint() && !isOpening(b) {
 				offset = new(b.BaseOffset())
 				return errFound
 			}

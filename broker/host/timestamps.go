@@ -66,6 +66,6 @@ func (l indexedLog) Read(seq, until uint64) ([]byte, error) {
 	if l.s.closing() {
 		return nil, errClosing
 	}
-	chunk, err := l.s.readChunk(l.s.log.Load(), seq, until)
+	chunk, err := l.s.readChunk(seq, until)
 	return chunk, l.s.checkRead(err)
 }

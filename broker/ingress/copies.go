@@ -10,10 +10,10 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -112,14 +112,12 @@ func (s *Server) readReplica(f *wire.ReadCopy, send func(wire.Frame) error) erro
 // the checksum over it, because each replica stamps its own.
 func appendDigests(dst, run []byte) []byte {
 	le, hash, scratch := binary.LittleEndian, sha256.New(), make([]byte, 0, sha256.Size)
-	for len(run) > 0 {
-		b := batch.Batch(run)
+	for b := range logread.Batches(run) {
 		assigned := le.AppendUint64(le.AppendUint64(scratch, b.BaseOffset()), b.Generation())
 		hash.Reset()
 		hash.Write(le.AppendUint64(assigned, uint64(b.AppendTime())))
 		hash.Write(b.Produced())
 		dst = append(le.AppendUint64(dst, b.Sequence()), hash.Sum(scratch)[:wire.CopyDigestSize-8]...)
-		run = run[b.Size():]
 	}
 	return dst
 }

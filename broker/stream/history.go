@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -65,9 +66,7 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 func (s *Subscription) deliverStored(p *part, chunk []byte) error {
 	r := run{s: s, p: p, chunk: chunk, mark: p.shard.View().Ceiling}
 	now := p.shard.Now()
-	for r.at < len(chunk) {
-		b := batch.Batch(chunk[r.at:])
-		b = b[:b.Size()]
+	for b := range logread.Batches(chunk) {
 		if !b.HasOffsets() || b.NextOffset() <= p.next || b.AppendTime() < p.after {
 			if err := r.skip(b); err != nil {
 				return err

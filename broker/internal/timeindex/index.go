@@ -14,6 +14,7 @@ import (
 	"errors"
 	"math"
 
+	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -122,28 +123,22 @@ func eachRecord(b batch.Batch, f func(*batch.Metas, *batch.Meta)) error {
 
 // eachBatch calls f for the batches at sequences [from, until).
 func (x *Index) eachBatch(ctx context.Context, from, until uint64, f func(batch.Batch) error) error {
-	for from < until {
+	read := func(seq, until uint64) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return x.log.Read(seq, until)
+	}
+	it := logread.New(logread.Source{Read: read}, from, until)
+	for b := range it.All() {
+		if err := f(b); err != nil {
 			return err
-		}
-		chunk, err := x.log.Read(from, until)
-		if gap, ok := errors.AsType[*storage.GapError](err); ok {
-			from = gap.ToSequence
-			continue
-		}
-		if err != nil || len(chunk) == 0 {
-			return err
-		}
-		for len(chunk) > 0 {
-			b := batch.Batch(chunk)
-			b = b[:b.Size()]
-			if err := f(b); err != nil {
-				return err
-			}
-			chunk, from = chunk[len(b):], b.Sequence()+1
 		}
 	}
-	return nil
+	if errors.Is(it.Err(), logread.ErrNoBatch) { // a search covers what the log has
+		return nil
+	}
+	return it.Err()
 }
 
 // add describes the segment's next batch.
