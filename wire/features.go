@@ -52,6 +52,9 @@ const (
 	FeatureKafkaProducers Features = 1 << 22
 	// FeatureScattered: Scatter, Survey, GetNewest and ListNewest.
 	FeatureScattered Features = 1 << 23
+	// FeatureGrowth: FlagFirstShards of LogInfo, FlagShardCount of Newest, and Follow at a single node.
+	// A client that offers it notices added shards. Any other cannot use a stream that has grown.
+	FeatureGrowth Features = 1 << 24
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

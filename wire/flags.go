@@ -31,8 +31,12 @@ const (
 	FlagEarliest uint8 = 1 << 1
 	// FlagKeys of LogInfo: the log's key settings follow the list.
 	FlagKeys uint8 = 1 << 0
-	// FlagPartitioner of LogInfo: the log's partitioner ends the body.
+	// FlagPartitioner of LogInfo: the log's partitioner follows the key settings.
 	FlagPartitioner uint8 = 1 << 1
+	// FlagFirstShards of LogInfo: the log's original number of shards ends the body.
+	FlagFirstShards uint8 = 1 << 2
+	// FlagShardCount of Newest: the log's number of shards ends the body.
+	FlagShardCount uint8 = 1 << 0
 	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
@@ -59,7 +63,9 @@ func (t Type) flags() uint8 {
 	case TypePublished:
 		return FlagSums | FlagEarliest
 	case TypeLogInfo:
-		return FlagKeys | FlagPartitioner
+		return FlagKeys | FlagPartitioner | FlagFirstShards
+	case TypeNewest:
+		return FlagShardCount
 	case TypeMessages:
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:
@@ -128,4 +134,13 @@ func (c *cursor) optionalShard(flags uint8) (present bool, shard uint32) {
 		return false, 0
 	}
 	return true, c.u32()
+}
+
+// shardCount reads a number of shards, which cannot be zero.
+func (c *cursor) shardCount() uint32 {
+	n := c.u32()
+	if n == 0 {
+		c.fail(ErrValue)
+	}
+	return n
 }

@@ -84,8 +84,11 @@ type LogInfo struct {
 	// FlagKeys: only a client that offered FeatureCaches can read it.
 	Keep       Keep
 	DefaultTTL uint64
-	// Partitioner ends the body unless it is XXH64. Flag FlagPartitioner.
+	// Partitioner follows unless it is XXH64. Flag FlagPartitioner.
 	Partitioner Partitioner
+	// FirstShards is the original number of shards if some were added since, and otherwise 0. It
+	// ends the body. Flag FlagFirstShards.
+	FirstShards uint32
 }
 
 const routeMin = 1 + 8
@@ -101,6 +104,9 @@ func (f *LogInfo) Flags() (flags uint8) {
 	if f.Partitioner != PartitionerXXH64 {
 		flags |= FlagPartitioner
 	}
+	if f.FirstShards != 0 {
+		flags |= FlagFirstShards
+	}
 	return flags
 }
 
@@ -113,7 +119,7 @@ func (f *LogInfo) Size() int {
 	if f.Partitioner != PartitionerXXH64 {
 		n++
 	}
-	return n
+	return n + shardSize(f.FirstShards != 0)
 }
 
 // Append appends the body.
@@ -129,7 +135,7 @@ func (f *LogInfo) Append(dst []byte) []byte {
 	if f.Partitioner != PartitionerXXH64 {
 		dst = append(dst, byte(f.Partitioner))
 	}
-	return dst
+	return appendShard(dst, f.FirstShards != 0, f.FirstShards)
 }
 
 // Parse reads a body without flags.
@@ -159,6 +165,10 @@ func (f *LogInfo) ParseFlags(flags uint8, body []byte) error {
 		if f.Partitioner = Partitioner(c.enum(uint8(PartitionerMurmur2))); f.Partitioner == PartitionerXXH64 {
 			c.fail(ErrValue)
 		}
+	}
+	f.FirstShards = 0
+	if flags&FlagFirstShards != 0 {
+		f.FirstShards = c.shardCount()
 	}
 	return c.done()
 }

@@ -46,14 +46,25 @@ type Newest struct {
 	// Entries are ordered as in [Got] or [Listed], and all but EntryNone have an AppendTime.
 	// EntryDeleted stands for a tombstone or an expired value.
 	Entries []Entry
+	// Shards is the log's number of shards if some were added, and otherwise 0. A reader that asks
+	// fewer could miss a key's newest record. Flag FlagShardCount.
+	Shards uint32
 }
 
 // Type returns TypeNewest.
 func (*Newest) Type() Type { return TypeNewest }
 
+// Flags returns the flags of the optional parts.
+func (f *Newest) Flags() uint8 {
+	if f.Shards != 0 {
+		return FlagShardCount
+	}
+	return 0
+}
+
 // Size returns the size of the body.
 func (f *Newest) Size() int {
-	n := 8 + 1 + entriesSize(f.Entries)
+	n := 8 + 1 + entriesSize(f.Entries) + shardSize(f.Shards != 0)
 	if f.More {
 		n += stringSize(f.Next)
 	}
@@ -67,12 +78,16 @@ func (f *Newest) Append(dst []byte) []byte {
 	if f.More {
 		dst = appendString(dst, f.Next)
 	}
-	return appendEntries(dst, f.Entries)
+	return appendShard(appendEntries(dst, f.Entries), f.Shards != 0, f.Shards)
 }
 
-// Parse reads the body; the entries alias it.
-func (f *Newest) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *Newest) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body; the entries alias it.
+func (f *Newest) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeNewest}
+	c.flags(flags)
 	f.Forgotten = int64(c.u64())
 	f.More = c.bool()
 	f.Next = ""
@@ -80,5 +95,9 @@ func (f *Newest) Parse(body []byte) error {
 		f.Next = c.string()
 	}
 	f.Entries = c.entries(f.Entries[:0], MaxEntries, kindsOf(EntryNone, EntryValue, EntryDeleted, EntryKey))
+	f.Shards = 0
+	if flags&FlagShardCount != 0 {
+		f.Shards = c.shardCount()
+	}
 	return c.done()
 }

@@ -124,6 +124,9 @@ func withDefaults(patch control.LogPatch, l *control.Log, names []string) (contr
 	fields := reflect.VisibleFields(reflect.TypeFor[control.LogPatch]())
 	for _, name := range names {
 		i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Tag.Get("json") == name+",omitempty" })
+		if name == "move_keys" { // a consent rather than a setting, and absent by default
+			continue
+		}
 		if i < 0 {
 			return patch, code.New(code.BadRequest, "%.100q is not a setting that can be changed", name)
 		}

@@ -27,6 +27,9 @@ type Service struct {
 	Wall   func() time.Time
 	// Brokers returns the number of brokers in the cluster. If it is nil, there is one.
 	Brokers func(context.Context) (int, error)
+	// Grow is like [catalog.Logs.Update] for a change that may add shards. If it is nil, such a change
+	// is refused.
+	Grow func(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error)
 }
 
 // Create creates a log or returns an identical one. If the name is taken otherwise, it returns
@@ -98,7 +101,14 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			return control.Log{}, Coded(err)
 		}
 	}
-	l, err := s.Store.Update(ctx, n, version, func(l *control.Log) error {
+	update := s.Store.Update
+	if patch.MoveKeys && patch.Shards != nil {
+		if s.Grow == nil {
+			return control.Log{}, code.New(code.Unsupported, "update %s: this control plane cannot add shards", n)
+		}
+		update = s.Grow
+	}
+	l, err := update(ctx, n, version, func(l *control.Log) error {
 		if err := is(preset)(l); err != nil {
 			return err
 		}

@@ -733,7 +733,8 @@ FRAMES = {
     11: (
         "log_info",
         [("log", "log"), ("name", "text"), ("ack", 3), ("min_ack", 3), ("fsync", 3), ("storage", 2), ("map_version", "Q")]
-        + [("shards", [("address", "text"), ("generation", "Q")]), ("keep", 3, 1), ("default_ttl", "Q", 1), ("partitioner", 1, 2)],
+        + [("shards", [("address", "text"), ("generation", "Q")]), ("keep", 3, 1), ("default_ttl", "Q", 1), ("partitioner", 1, 2)]
+        + [("first_shards", "I", 4)],
     ),
     12: ("offsets", [("log", "log"), ("shard", "I")]),
     13: ("offsets_ok", [("shard", "I"), ("generation", "Q"), ("earliest", "Q"), ("latest", "Q"), ("append_time", "q")]),
@@ -790,7 +791,7 @@ FRAMES = {
     89: ("scatter", [("log", "log"), ("shards", "numbers")]),
     90: ("survey", [("log", "log"), ("shards", "numbers")]),
     91: ("placement", [("scattered", "bool"), ("missing", "numbers")]),
-    94: ("newest", [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries")]),
+    94: ("newest", [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries"), ("shards", "I", 1)]),
     54: ("count", [("log", "log"), ("shard", "I"), ("filter", "keys")]),
     55: ("counted", SHARD_AS_OF + [("count", "Q")]),
     56: (
@@ -1034,7 +1035,9 @@ def read_body(name, flags, raw):
         need(all(x["op"] for x in out.get("derives", [])), "value")
         need(out.get("family", 1), "value")
     elif name == "log_info":
-        need(out.get("keep", 1) and out.get("partitioner", 1), "value")
+        need(out.get("keep", 1) and out.get("partitioner", 1) and out.get("first_shards", 1), "value")
+    elif name == "newest":
+        need(out.get("shards", 1), "value")
     elif name in ("published", "watched"):
         need(not flags & 1 or out.get("sums") or out.get("now"), "value")
     elif name in ("scatter", "survey", "placement"):

@@ -97,7 +97,13 @@ type Log struct {
 	Tenant, Namespace, Name string
 	Preset                  string
 
-	Shards   int
+	Shards int
+	// FirstShards is the original number of shards, from when the first addition is announced. While it
+	// is not 0, a key can have records in several shards.
+	FirstShards int `json:",omitempty"`
+	// NextShards is the number of shards that an unfinished change has announced, or 0.
+	NextShards int `json:",omitempty"`
+
 	Replicas int
 	// OneCopy is set if a request asked for one replica. A cluster of joined nodes then adds no more.
 	OneCopy bool `json:",omitempty"`
@@ -224,6 +230,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	if l.Shards < 1 || l.Shards > MaxShards {
 		ps.add("shards", "%d is not between 1 and %d", l.Shards, MaxShards)
 	}
+	l.validateGrown(&ps)
 	l.validateReplicas(&ps, brokers)
 	if l.Partitioner != "" {
 		ps.oneOf("partitioner", l.Partitioner, PartitionerXXH64, PartitionerMurmur2)

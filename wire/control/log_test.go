@@ -303,8 +303,8 @@ func TestPatchRefusesImmutableSettings(t *testing.T) {
 		patch LogPatch
 		say   string
 	}{
-		{LogPatch{Shards: new(8)}, "keys would move"},
-		{LogPatch{Shards: new(2)}, "keys would move"},
+		{LogPatch{Shards: new(8)}, "without move_keys"},
+		{LogPatch{Shards: new(2), MoveKeys: true}, "shards cannot be removed"},
 		{LogPatch{Storage: new(StorageMemory)}, "create a new stream"},
 		{LogPatch{Replicas: new(2)}, "use replicas 1"},
 		{LogPatch{SegmentBytes: new(int64(1))}, "4096"},

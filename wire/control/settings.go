@@ -11,7 +11,7 @@ import (
 // LogSpec is the request body that creates a log. Omitted fields get the preset's defaults.
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
-	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
+	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; only a stream on disk can get more later. Default 1"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or the ack rule if replicated"`
@@ -83,10 +83,10 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	return l, l.ValidateFor(brokers)
 }
 
-// LogPatch is the request body that changes a log. Omitted settings keep their values. Shards and
-// storage cannot change; they are included so that a different value is refused with the reason.
+// LogPatch is the request body that changes a log. Omitted settings keep their values. Storage
+// cannot change; it is included so that a different value is refused with the reason.
 type LogPatch struct {
-	Shards        *int      `json:"shards,omitempty" doc:"Cannot change"`
+	Shards        *int      `json:"shards,omitempty" doc:"Can only rise, up to 1024, and only for a stream on disk with keep all. Needs move_keys. New shards start empty"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; copies are added or removed in the background"`
 	Storage       *string   `json:"storage,omitempty" doc:"Cannot change"`
 	Ack           *string   `json:"ack,omitempty" doc:"leader or quorum"`
@@ -107,6 +107,9 @@ type LogPatch struct {
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
+
+	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a stream of one shard gets more"`
+	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change; conditions, counters and watches stop working; and clients of earlier releases are refused"`
 }
 
 // Apply changes the log and lists everything that is wrong with the result on a single node.
@@ -117,9 +120,7 @@ func (p *LogPatch) Apply(l *Log) []Problem { return p.ApplyFor(l, 1) }
 func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	brokers = max(brokers, l.Replicas)
 	var fixed problems
-	if p.Shards != nil && *p.Shards != l.Shards {
-		fixed.add("shards", "cannot change from %d to %d: keys would move to other shards and lose their order; create a new %s", l.Shards, *p.Shards, l.Preset)
-	}
+	p.applyShards(l, &fixed)
 	if p.Storage != nil && *p.Storage != l.Storage {
 		fixed.add("storage", "cannot change from %q to %q: create a new %s", l.Storage, *p.Storage, l.Preset)
 	}
@@ -192,6 +193,7 @@ type LogDocument struct {
 	Namespace     string    `json:"namespace"`
 	Name          string    `json:"name"`
 	Shards        int       `json:"shards"`
+	FirstShards   int       `json:"first_shards,omitempty" doc:"The original number of shards; absent unless some were added"`
 	Replicas      int       `json:"replicas"`
 	Ack           string    `json:"ack"`
 	MinAck        string    `json:"min_ack"`
@@ -222,7 +224,7 @@ type LogDocument struct {
 func NewLogDocument(l *Log) LogDocument {
 	s := LogDocument{
 		ID: l.ID.String(), Tenant: l.Tenant, Namespace: l.Namespace, Name: l.Name,
-		Shards: l.Shards, Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
+		Shards: l.Shards, FirstShards: l.FirstShards, Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
 		Fsync: l.Fsync, Storage: l.Storage, Keep: l.Keep, MaxKeys: l.MaxKeys, TTL: Duration(l.TTL),
 		MaxAge: Duration(l.MaxAge), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindow: Duration(l.DedupWindow),
 		SegmentBytes: l.SegmentBytes, SegmentAge: Duration(l.SegmentAge),
@@ -246,7 +248,9 @@ func SettingsDiffer(have, want *Log) []Problem {
 		}
 	}
 	diff("preset", have.Preset, want.Preset)
-	diff("shards", have.Shards, want.Shards)
+	if !have.HadShards(want.Shards) {
+		diff("shards", have.Shards, want.Shards)
+	}
 	diff("replicas", have.Replicas, want.Replicas)
 	diff("ack", have.Ack, want.Ack)
 	diff("min_ack", have.MinAck, want.MinAck)
@@ -263,7 +267,9 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("dedup_window", Duration(have.DedupWindow), Duration(want.DedupWindow))
 	diff("segment_bytes", have.SegmentBytes, want.SegmentBytes)
 	diff("segment_age", Duration(have.SegmentAge), Duration(want.SegmentAge))
-	diff("partitioner", cmp.Or(have.Partitioner, PartitionerXXH64), cmp.Or(want.Partitioner, PartitionerXXH64))
+	if have.FirstShards != 1 || want.Shards != 1 { // otherwise it may have changed with the added shards
+		diff("partitioner", cmp.Or(have.Partitioner, PartitionerXXH64), cmp.Or(want.Partitioner, PartitionerXXH64))
+	}
 	diff("kafka_name", have.KafkaName, want.KafkaName)
 	diff("compaction_lag", Duration(have.CompactionLag), Duration(want.CompactionLag))
 	diff("append_timestamps", have.AppendTimestamps, want.AppendTimestamps)

@@ -218,6 +218,9 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		return []control.Problem{{Path: "name", Message: "it belongs to a " + old.Preset}}
 	}
 	next, patch := old, convert[control.LogPatch](spec)
+	if old.Shards > 1 || patch.Shards == nil || *patch.Shards == 1 {
+		patch.Partitioner = nil // it applies only to a new log, or to one that gets its second shard
+	}
 	problems := patch.ApplyFor(&next, p.brokers)
 	if next != old && len(problems) == 0 {
 		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {

@@ -84,6 +84,8 @@ type Registration struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Elects announces that the broker takes part in elections among replicas.
 	Elects bool `json:"elects,omitempty"`
+	// Grows announces that the broker can serve streams with added shards.
+	Grows bool `json:"grows,omitempty"`
 }
 
 // Registered is the response to a [Registration].
@@ -105,6 +107,10 @@ type Report struct {
 	Elects bool `json:"elects,omitempty"`
 	// Measures announces that the broker sends a [MeasurePoll].
 	Measures bool `json:"measures,omitempty"`
+	// Grows repeats [Registration.Grows].
+	Grows bool `json:"grows,omitempty"`
+	// Saved is the version of the catalog that the broker would start from without a control plane.
+	Saved uint64 `json:"saved,omitempty"`
 }
 
 // Receipt is the response to a [Report].
