@@ -31,6 +31,30 @@ var errLaneEnded = errors.New("publish lane has ended")
 
 // lane carries one publisher's batches to one shard, in order. Callers add records under mu. One
 // goroutine (run) writes them, and one per connection (publishStream.read) reads the responses.
+//
+// A record takes these steps:
+//
+//  1. Accept, on the caller's goroutine: resolve the log to a [route], check the record, charge the
+//     client's buffer and choose the lane. Only the lookup and the buffer can block.
+//  2. Add the record to the lane's open batch, a [flight]. A [Future] is a flight and an index in it.
+//  3. Seal the batch when it is full, or as soon as run may send it. A batch therefore grows only
+//     while laneWindow batches are in flight, the broker's window is full, or the lane is down.
+//  4. Take it from the [order.Line], which gives it a producer id, a sequence and its predecessor's
+//     sequence. run then encodes and writes it without holding mu.
+//  5. Pass the response to the line. It finishes the batch, or rewinds so that run resends it and
+//     its successors. If the connection or the leader is lost, run connects again and resends.
+//  6. Complete the flight: release its share of the buffer and wake its futures.
+//
+// Invariants:
+//
+//   - The line alone numbers batches and decides whether a resend is safe. It does no I/O.
+//   - The shard stores a batch only after the predecessor that it names, and recognizes a resend by
+//     its sequence. Pipelining and retries therefore cause no reordering and no duplicates. Batches
+//     without a producer id are not resent once they may have been stored.
+//   - A batch moves to another shard or log only if it is certainly not stored.
+//   - A batch does not finish while run encodes it; see [publishStream.checkOwed].
+//   - Every flight completes exactly once: with its result, at its deadline, or when the publisher
+//     stops. If it may have been stored, its error has the class [Unknown].
 type lane struct {
 	p             *Publisher
 	r             *route

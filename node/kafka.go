@@ -8,13 +8,14 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"margay.dev/broker"
 	"margay.dev/controlplane/identity"
 	"margay.dev/kafka"
+	"margay.dev/node/internal/agent"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -41,8 +42,11 @@ type Kafka struct {
 	DefaultRetention  time.Duration
 }
 
-// kafkaListener is a node's Kafka listener. Its zero value is off.
+// kafkaListener is the [listener] for Kafka clients. They reach the broker through in-memory
+// connections.
 type kafkaListener struct {
+	node    *node
+	cfg     *Kafka
 	socket  net.Listener
 	address string // advertised
 	sockets int    // descriptors for connections; 0 for no limit
@@ -99,39 +103,44 @@ func (g kafkaGroups) CreateCache(ctx context.Context) error {
 	return g.node.role.(*standalone).control.CreateKafkaGroups(ctx)
 }
 
-// listenForKafka binds the port. The node's address must be known.
-func (n *node) listenForKafka(ctx context.Context) (err error) {
-	cfg, k := n.cfg.Kafka, &n.kafka
-	if cfg == nil {
-		return nil
-	}
-	if k.socket, err = n.cfg.Sockets.Listen(ctx, "tcp", cmp.Or(cfg.Listen, "127.0.0.1:9092")); err != nil {
+func (k *kafkaListener) bind(ctx context.Context) (err error) {
+	n := k.node
+	k.socket, err = n.cfg.Sockets.Listen(ctx, "tcp", cmp.Or(k.cfg.Listen, "127.0.0.1:9092"))
+	if err != nil {
 		return fmt.Errorf("listen for Kafka clients (kafka.listen): %w", err)
 	}
 	bound, host := k.socket.Addr().String(), hostOf(n.address)
-	if cfg.Dev {
-		if host = hostOf(bound); !net.ParseIP(host).IsLoopback() {
+	if k.cfg.Dev {
+		host = hostOf(bound)
+		if !net.ParseIP(host).IsLoopback() {
 			return fmt.Errorf("listen for Kafka clients at %s: developer mode needs a loopback address", bound)
 		}
 	}
-	k.address = advertised(cmp.Or(cfg.Advertise, host), bound, "")
+	k.address = advertised(cmp.Or(k.cfg.Advertise, host), bound, "")
 	n.cfg.Limits.Records.Records = cmp.Or(n.cfg.Limits.Records.Records, kafka.MaxRecords)
-	n.cfg.Listeners = append(slices.Clip(n.cfg.Listeners), n.openKafka)
 	return nil
 }
 
-// reserve takes the descriptors for Kafka connections from those for logs.
-func (k *kafkaListener) reserve(d *descriptors) {
-	if k.socket != nil && d.limit > 0 {
+// configure takes the descriptors for Kafka connections from those for logs.
+func (k *kafkaListener) configure(d *descriptors, cfg *broker.Config) {
+	if d.limit > 0 {
 		k.sockets = max(minLanes, d.limit/8)
 		d.logs = max(8, d.logs-k.sockets)
 	}
+	cfg.KafkaEnabled = true
+	cfg.OnChange = func(change *control.Change) { k.server.Follow(change) } // open sets server first
 }
 
-// openKafka is the listener's entry in [Config.Listeners]. Kafka clients reach the broker through the
-// in-memory listener that it returns.
-func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err error) {
-	k, limits := &n.kafka, n.cfg.Limits.WithDefaults()
+func (k *kafkaListener) register(cfg *agent.Config) {
+	cfg.Node.KafkaAddress = k.address
+	// Logins need the hashed keys only to outlast an outage of the control plane.
+	m, ok := k.node.member()
+	cfg.FollowKeys = ok && !k.cfg.Dev && m.TokenGrace > 0
+}
+
+func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err error) {
+	n := k.node
+	limits := n.cfg.Limits.WithDefaults()
 	memory := session.ListenMemory(n.cfg.Session)
 	cfg := kafka.Config{
 		Node: n.id.Node, Cluster: n.id.Cluster, Address: k.address, Broker: kafkaBroker{memory, n}, Groups: newKafkaGroups(n),
@@ -139,13 +148,13 @@ func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err err
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer,
 		Topics: kafka.Topics{
-			CreateOnUse: n.cfg.Kafka.CreateTopics, Partitions: n.cfg.Kafka.DefaultPartitions, Retention: n.cfg.Kafka.DefaultRetention,
+			CreateOnUse: k.cfg.CreateTopics, Partitions: k.cfg.DefaultPartitions, Retention: k.cfg.DefaultRetention,
 		},
 	}
-	if cfg.ControlPlane, cfg.DevKey, err = n.kafkaAccess(); err != nil {
+	if cfg.ControlPlane, cfg.DevKey, err = k.access(); err != nil {
 		return nil, err
 	}
-	if !n.cfg.Kafka.Dev {
+	if !k.cfg.Dev {
 		cfg.TLS = h.TLS
 	} else {
 		cfg.DevToken = sync.OnceValue(func() string {
@@ -159,31 +168,26 @@ func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err err
 	return memory, err
 }
 
-func (k *kafkaListener) follow(change *control.Change) {
-	if k.server != nil {
-		k.server.Follow(change)
-	}
-}
-
-// kafkaAccess returns how to reach the control plane and, in developer mode, the key to act with.
-func (n *node) kafkaAccess() (plane control.ClientConfig, devKey string, err error) {
+// access returns how to reach the control plane and, in developer mode, the key to act with.
+func (k *kafkaListener) access() (plane control.ClientConfig, devKey string, err error) {
+	n := k.node
 	switch r := n.role.(type) {
 	case *standalone:
 		plane = control.ClientConfig{
 			Address: n.localURL(), CA: []byte(r.context.CA),
 			TLS: &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostOf(n.address)},
 		}
-		if n.cfg.Kafka.Dev {
+		if k.cfg.Dev {
 			devKey = r.context.APIKey
 		}
 	case *joined:
 		plane = r.controlPlanes()
-		if n.cfg.Kafka.Dev {
+		if k.cfg.Dev {
 			devKey = r.clientContext().APIKey
 		}
 	case *member:
 		plane = r.controlPlanes()
-		if n.cfg.Kafka.Dev {
+		if k.cfg.Dev {
 			if devKey, err = identity.AdminKey(r.Certs); err != nil {
 				err = fmt.Errorf("%w: kafka.dev on a broker works only in a local cluster: %w", ErrCertificate, err)
 			}
@@ -200,17 +204,21 @@ func (m *member) controlPlanes() control.ClientConfig {
 	return plane
 }
 
-// serveKafka serves from when the broker is ready until ctx ends.
-func (n *node) serveKafka(ctx context.Context) error {
-	if n.kafka.server == nil {
-		return nil
-	}
+// serve accepts clients only once the broker is ready.
+func (k *kafkaListener) serve(ctx context.Context) error {
 	select {
-	case <-n.broker.Ready():
-		return n.kafka.server.Serve(ctx, n.kafka.socket)
+	case <-k.node.broker.Ready():
+		return k.server.Serve(ctx, k.socket)
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+func (k *kafkaListener) describe(info *Info) { info.Kafka = k.address }
+
+func (k *kafkaListener) pin(next *Config) {
+	next.Kafka = new(*k.cfg) // the original belongs to the caller of Run
+	next.Kafka.Listen = k.socket.Addr().String()
 }
 
 func (k *kafkaListener) close() error {

@@ -4,13 +4,9 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"log/slog"
 	"net"
 	"syscall"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/wire/session"
 )
@@ -74,28 +70,6 @@ func (n *node) listen(cfg session.Config) error {
 		n.serving = append(n.serving, session.ListenTLS(n.clients.tcp, n.serverTLS(), cfg))
 	}
 	registerTransport(n.registry, counted)
-	return nil
-}
-
-// Host describes a node to the functions in [Config.Listeners].
-type Host struct {
-	Address    string // advertised to clients
-	Sockets    Sockets
-	TLS        *tls.Config // presents the certificate that clients see, and follows its reloads
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
-}
-
-func (n *node) openListeners(ctx context.Context) error {
-	for _, open := range n.cfg.Listeners {
-		l, err := open(ctx, Host{
-			Address: n.address, Sockets: n.cfg.Sockets, TLS: n.serverTLS(), Logger: n.cfg.Logger, Registerer: n.registry,
-		})
-		if err != nil {
-			return err
-		}
-		n.serving = append(n.serving, l)
-	}
 	return nil
 }
 

@@ -146,6 +146,7 @@ func (m *member) wildcardHost() string {
 
 func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) (err error) {
 	n := m.node
+	// The prefix describes this release, so it does not depend on which listeners are on.
 	incarnation, err := host.NewIncarnation(n.dir, kafka.EpochsPrefix+randomHex(8))
 	if err != nil {
 		return err
@@ -154,14 +155,16 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 		return fmt.Errorf("listen for other brokers (--peer-listen): %w", err)
 	}
 	self := control.Node{
-		ID: m.Name, Address: n.address, KafkaAddress: n.kafka.address, Rack: m.Rack,
+		ID: m.Name, Address: n.address, Rack: m.Rack,
 		PeerAddress: advertised(m.PeerAdvertise, m.peers.listener.Addr().String(), hostOf(n.address)),
 		Incarnation: incarnation,
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
 		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true, HostsInstance: m.hostsInstance,
-		FollowKeys: n.cfg.Kafka != nil && !n.cfg.Kafka.Dev && m.TokenGrace > 0,
+	}
+	for _, l := range n.listeners {
+		l.register(&registration)
 	}
 	if m.Dialer != nil {
 		registration.Dial = m.Dialer.DialContext

@@ -83,9 +83,8 @@ func (n *node) pinAddresses(cfg *Config) {
 	m.ControlListen = m.controlListen(n.cfg.Listen, "")
 	cfg.Listen = withPort(n.cfg.Listen, n.clients.address())
 	cfg.HTTP = withPort(n.cfg.HTTP, n.tcp.Addr().String())
-	if cfg.Kafka != nil {
-		cfg.Kafka = new(*cfg.Kafka)
-		cfg.Kafka.Listen = n.kafka.socket.Addr().String()
+	for _, l := range n.listeners {
+		l.pin(cfg)
 	}
 }
 

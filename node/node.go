@@ -131,23 +131,23 @@ func (n *node) run(ctx context.Context) error {
 }
 
 type node struct {
-	cfg      Config
-	fresh    bool
-	dir      *storage.Dir
-	clients  clientSockets
-	tcp      net.Listener
-	role     role
-	front    Frontend
-	kafka    kafkaListener
-	address  string   // advertised to clients
-	own      *keyPair // the operator's certificate, or nil
-	serving  []session.Listener
-	broker   *broker.Broker
-	registry *prometheus.Registry
-	perLog   *prometheus.Registry // too costly to gather for each status
-	health   *health
-	id       storage.Identity
-	started  time.Time
+	cfg       Config
+	fresh     bool
+	dir       *storage.Dir
+	clients   clientSockets
+	tcp       net.Listener
+	role      role
+	front     Frontend
+	listeners []listener
+	address   string   // advertised to clients
+	own       *keyPair // the operator's certificate, or nil
+	serving   []session.Listener
+	broker    *broker.Broker
+	registry  *prometheus.Registry
+	perLog    *prometheus.Registry // too costly to gather for each status
+	health    *health
+	id        storage.Identity
+	started   time.Time
 
 	restart   context.CancelFunc // ends this run of a node that is to become a cluster
 	postponed bool               // the previous run failed to do so
@@ -204,6 +204,7 @@ func (n *node) defaults() {
 // open validates before it writes, so a busy port or a foreign catalog leaves the directory unchanged.
 func (n *node) open(ctx context.Context) error {
 	n.defaults()
+	n.listeners = newListeners(n)
 	n.role = &standalone{node: n}
 	if n.cfg.Cluster != nil {
 		n.role = &member{node: n, Cluster: *n.cfg.Cluster}
@@ -226,8 +227,10 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP: %w", err)
 	}
 	n.address = advertised(n.cfg.Advertise, n.clients.address(), n.role.wildcardHost())
-	if err := n.listenForKafka(ctx); err != nil {
-		return err
+	for _, l := range n.listeners {
+		if err := l.bind(ctx); err != nil {
+			return err
+		}
 	}
 	if n.cfg.TLS.Cert != "" {
 		n.own = &keyPair{files: n.cfg.TLS, host: hostOf(n.address), wall: n.cfg.Wall}
@@ -251,7 +254,6 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	if d.limit > 0 && d.limit < 1024 {
 		n.cfg.Logger.Warn("the open file limit is low; shards beyond it will be refused, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
 	}
-	n.kafka.reserve(&d)
 	sc := n.cfg.Session
 	sc.Logger = n.cfg.Logger
 	sc.MaxConns = transportConnections(n.cfg.Limits.Connections)
@@ -265,8 +267,10 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
-		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval, OnChange: n.kafka.follow,
-		KafkaEnabled: n.cfg.Kafka != nil,
+		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval,
+	}
+	for _, l := range n.listeners {
+		l.configure(&d, &cfg)
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
@@ -360,7 +364,9 @@ func (n *node) serve(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
-	g.Go(func() error { return n.serveKafka(brokerRuns) })
+	for _, l := range n.listeners {
+		g.Go(func() error { return l.serve(brokerRuns) })
+	}
 	g.Go(func() error {
 		select {
 		case <-n.broker.Ready():
@@ -391,9 +397,12 @@ func (n *node) serve(ctx context.Context) error {
 func (n *node) info() Info {
 	info := Info{
 		Address: n.address, Listen: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(),
-		Kafka: n.kafka.address, Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
+		Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
 	}
 	n.role.describe(&info)
+	for _, l := range n.listeners {
+		l.describe(&info)
+	}
 	return info
 }
 
@@ -417,7 +426,10 @@ func (n *node) close() error {
 	for _, l := range n.serving {
 		errs = append(errs, closed(l.Close()))
 	}
-	errs = append(errs, n.clients.close(), n.kafka.close())
+	errs = append(errs, n.clients.close())
+	for _, l := range n.listeners {
+		errs = append(errs, l.close())
+	}
 	if n.tcp != nil {
 		errs = append(errs, closed(n.tcp.Close()))
 	}
