@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -223,7 +224,7 @@ func TestCloseReportsKnownOutcomes(t *testing.T) {
 	c := connect(t, b)
 	p := c.Publisher("orders")
 	fs := publishAsync(t, p, 0, 1)
-	eventually(t, "the batch to arrive", func() bool { return len(b.Publishes()) == 1 })
+	await.True(t, "the batch to arrive", func() bool { return len(b.Publishes()) == 1 })
 	c.Close()
 	_, err := fs[0].Wait(within(t))
 	wantError(t, err, client.ErrClosed, client.Unknown)

@@ -16,6 +16,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -221,8 +222,8 @@ func TestCacheGetsShareFrames(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "a get", func() bool { return len(b.Gets()) > 0 })
-	eventually(t, "the other gets", func() bool { return client.QueuedGets(k) >= n-client.GetWindow })
+	await.True(t, "a get", func() bool { return len(b.Gets()) > 0 })
+	await.True(t, "the other gets", func() bool { return client.QueuedGets(k) >= n-client.GetWindow })
 	close(release)
 	wg.Wait()
 	if frames := b.Gets(); len(frames) > 2*n/3 || slices.Max(frames) < n/4 {

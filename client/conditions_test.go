@@ -15,6 +15,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -253,7 +254,7 @@ func TestNamedProducerResumes(t *testing.T) {
 		if wait {
 			return waitAll(t, fs)
 		}
-		eventually(t, "some batches to arrive", func() bool { return len(b.Publishes()) > 20 })
+		await.True(t, "some batches to arrive", func() bool { return len(b.Publishes()) > 20 })
 		return nil
 	}
 	life(1, 100, false)

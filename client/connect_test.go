@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
@@ -126,7 +127,7 @@ func TestTokenIsRenewedInBand(t *testing.T) {
 	if _, err := c.Publisher("orders").Publish(within(t), client.Record{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both connections to send a second token", func() bool { return len(b.Tokens()) >= 4 })
+	await.True(t, "both connections to send a second token", func() bool { return len(b.Tokens()) >= 4 })
 	if got := b.Connections(); got != 2 {
 		t.Errorf("%d connections were made, want 2", got)
 	}
@@ -197,7 +198,7 @@ func TestGoodbye(t *testing.T) {
 	}
 	before := ask()
 	b.Goodbye()
-	eventually(t, "a lookup to go over a new connection", func() bool { return ask() != before })
+	await.True(t, "a lookup to go over a new connection", func() bool { return ask() != before })
 }
 
 func TestGoodbyeToPublishers(t *testing.T) {
@@ -208,13 +209,13 @@ func TestGoodbyeToPublishers(t *testing.T) {
 	release := holdAll(b)
 	defer release()
 	fs := publishAsync(t, p, 0, 1)
-	eventually(t, "a publish to be in flight", func() bool { return len(b.Publishes()) == 1 })
+	await.True(t, "a publish to be in flight", func() bool { return len(b.Publishes()) == 1 })
 	b.Goodbye()
 	b.Script(func(s *fakebroker.Script) { s.Publish = nil })
 	before := b.Publishes()[0].From
 	release()
 	n := 1
-	eventually(t, "a publish to go over a new connection", func() bool {
+	await.True(t, "a publish to go over a new connection", func() bool {
 		fs = append(fs, publishAsync(t, p, n, n+1)...)
 		n++
 		waitAll(t, fs[n-1:])

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -72,12 +73,12 @@ func TestMessageInProgressSurvivesARestart(t *testing.T) {
 			first, second := <-w.begun, <-w.begun
 			fences := []client.Fence{first.Fence(), second.Fence()}
 			end(b)
-			eventually(t, "the new claims to be adopted", func() bool {
+			await.True(t, "the new claims to be adopted", func() bool {
 				return first.Fence() != fences[0] && second.Fence() != fences[1]
 			})
 			close(w.release)
 			gs := b.Group(l, "workers").Shards[0]
-			eventually(t, "all to be settled", func() bool { n, _ := settledIn(b, gs); return n == 3 })
+			await.True(t, "all to be settled", func() bool { n, _ := settledIn(b, gs); return n == 3 })
 			_ = stop()
 			w.once(t, "a", "b", "c")
 		})
@@ -110,15 +111,15 @@ func TestDrainKeepsAdoptedMessages(t *testing.T) {
 	<-w.begun
 	joins := len(b.Consumes())
 	b.EndShard(0, code.Opening)
-	eventually(t, "the shard to be joined again", func() bool { return len(b.Consumes()) > joins })
-	eventually(t, "the redeliveries", func() bool {
+	await.True(t, "the shard to be joined again", func() bool { return len(b.Consumes()) > joins })
+	await.True(t, "the redeliveries", func() bool {
 		info, err := q.Group("workers").Info(within(t))
 		return err == nil && info.InFlight == 3
 	})
 	drained := make(chan error, 1)
 	go func() { drained <- g.Drain(within(t)) }()
 	gs := b.Group(l, "workers").Shards[0]
-	eventually(t, "the waiting messages to be released", func() bool { return len(b.Settles()) > 0 })
+	await.True(t, "the waiting messages to be released", func() bool { return len(b.Settles()) > 0 })
 	close(w.release)
 	if err := <-drained; err != nil {
 		t.Fatal(err)

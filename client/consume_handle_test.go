@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -64,7 +65,7 @@ func TestHandleSettlesByTheHandlersResult(t *testing.T) {
 		return nil
 	})
 	gs := group.Shards[0]
-	eventually(t, "every message to be settled or dead", func() bool {
+	await.True(t, "every message to be settled or dead", func() bool {
 		settled, dead := settledIn(b, gs)
 		return settled == 3 && dead == 3
 	})
@@ -288,7 +289,7 @@ func TestAckAndPublishForADeletedGroup(t *testing.T) {
 		_, err := m.AckAndPublish(within(t), client.Record{Value: []byte("x")})
 		result <- err
 	}()
-	eventually(t, "the batch", func() bool { return len(b.Publishes()) == 1 })
+	await.True(t, "the batch", func() bool { return len(b.Publishes()) == 1 })
 	f := q.PushAsync(within(t), client.Record{Value: []byte("y")})
 	close(hold)
 	wantError(t, <-result, client.ErrNotFound, client.Fatal)

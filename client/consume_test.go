@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -229,7 +230,7 @@ func TestConsumerSurvivesARestart(t *testing.T) {
 	}
 	ack(t, ms...)
 	// The callback runs concurrently with deliveries.
-	eventually(t, "the loss and the reconnection to be reported", func() bool {
+	await.True(t, "the loss and the reconnection to be reported", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return slices.ContainsFunc(states, func(s client.Status) bool { return s.Err != nil }) && states[len(states)-1].Connected
@@ -261,7 +262,7 @@ func TestEndedShardIsRejoined(t *testing.T) {
 	}
 	cs := b.Consumes()
 	last := cs[len(cs)-1]
-	eventually(t, "the lanes to share the limit", func() bool {
+	await.True(t, "the lanes to share the limit", func() bool {
 		return slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 5 })
 	})
 	if len(cs) != 3 || !slices.Equal(last.Shards, []uint32{1}) { // the first found no group
@@ -277,10 +278,10 @@ func TestSplitLanesAreMerged(t *testing.T) {
 	g := consume(t, q, client.MergeAfter(time.Millisecond))
 	m := messages(t, g, 1)[0]
 	b.EndShard(1, code.Opening)
-	eventually(t, "the shard to be joined", func() bool { return len(b.Consumes()) == 2 })
+	await.True(t, "the shard to be joined", func() bool { return len(b.Consumes()) == 2 })
 	b.Feed(l, 1, "b")
 	ack(t, messages(t, g, 1)[0], m)
-	eventually(t, "one lane", func() bool {
+	await.True(t, "one lane", func() bool {
 		cs := b.Consumes()
 		return len(cs) >= 3 && slices.Equal(cs[len(cs)-1].Shards, []uint32{0, 1})
 	})
@@ -342,9 +343,9 @@ func TestSettlementConfirmedAfterItsShardEndedCounts(t *testing.T) {
 	})
 	g := consume(t, q)
 	s := messages(t, g, 1)[0].AckAsync()
-	eventually(t, "the settlement", func() bool { return asked.Load() == 1 })
+	await.True(t, "the settlement", func() bool { return asked.Load() == 1 })
 	b.EndShard(1, code.Opening)
-	eventually(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > 1 })
+	await.True(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > 1 })
 	close(hold)
 	if err := s.Wait(within(t)); err != nil {
 		t.Fatal(err)

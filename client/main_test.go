@@ -39,22 +39,6 @@ func connect(t testing.TB, b *fakebroker.Broker, opts ...client.Option) *client.
 	return c
 }
 
-// eventually waits until ok reports true, or fails the test with the description.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(time.Minute)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("waited a minute for: %s", what)
-		}
-	}
-}
-
 // withGrowingTimeout runs a scenario in which a timeout must expire in one step but not in another.
 // If try returns an error, the machine may have stalled, so it runs again with twice the timeout.
 func withGrowingTimeout(t testing.TB, timeout time.Duration, try func(time.Duration) error) {

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 )
 
 func mirror(t testing.TB, k *client.Cache, opts ...client.WatchOption) *client.Mirror {
@@ -93,7 +94,7 @@ func TestMirrorIsResetAtomically(t *testing.T) {
 	b.Stop() // the changes that the mirror misses are compacted
 	b.Change(func() { l.Shards[0].Cut(5) })
 	b.Start()
-	eventually(t, "the snapshot after the truncation", func() bool {
+	await.True(t, "the snapshot after the truncation", func() bool {
 		n := 0
 		for range m.Range("") {
 			n++

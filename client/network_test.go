@@ -20,6 +20,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -46,7 +47,7 @@ func TestTokenIsRenewedDespiteSlowClock(t *testing.T) {
 		claims := fmt.Appendf(nil, `{"iat":%d,"exp":%d}`, issued, issued+2)
 		return "h." + base64.RawURLEncoding.EncodeToString(claims) + ".s", time.Unix(issued+2, 0), nil
 	}))
-	eventually(t, "a second token", func() bool { return len(slices.Compact(b.Tokens())) > 1 })
+	await.True(t, "a second token", func() bool { return len(slices.Compact(b.Tokens())) > 1 })
 }
 
 func TestConcurrentFirstCallsShareOneLane(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/router/hash"
+	"margay.dev/wire/await"
 )
 
 // sharded is a publisher that has stored one record in each shard, so that its window applies.
@@ -79,7 +80,7 @@ func TestIdlePublisherSendsEachRecordAtOnce(t *testing.T) {
 	})
 	for shard := range 4 {
 		s.send(t, shard, "alone")
-		eventually(t, "a lone record to be sent", func() bool {
+		await.True(t, "a lone record to be sent", func() bool {
 			return len(s.broker.Values(s.log, shard)) == 2
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -70,7 +71,7 @@ func TestBatchesGrowOnlyWhileFourAreInFlight(t *testing.T) {
 	var fs []client.Future
 	for i := range 4 {
 		fs = append(fs, publishAsync(t, p, i, i+1)...)
-		eventually(t, "a single-record batch to arrive", func() bool { return len(b.Publishes()) == i+1 })
+		await.True(t, "a single-record batch to arrive", func() bool { return len(b.Publishes()) == i+1 })
 	}
 	fs = append(fs, publishAsync(t, p, 4, 500)...)
 	if n := len(b.Publishes()); n != 4 {
@@ -104,7 +105,7 @@ func TestBatchEndsAtItsBounds(t *testing.T) {
 	defer release()
 	p := connect(t, b).Publisher("orders")
 	fs := publishAsync(t, p, 0, 1)
-	eventually(t, "the first batch", func() bool { return len(b.Publishes()) == 1 })
+	await.True(t, "the first batch", func() bool { return len(b.Publishes()) == 1 })
 	fs = append(fs, publishAsync(t, p, 0, 25_000)...)
 	big := make([]byte, 300<<10)
 	for range 8 {
@@ -212,11 +213,11 @@ func TestCancelledPublishDoesNotAffectTheNext(t *testing.T) {
 			_, err := p.Publish(ctx, client.Record{Value: []byte(value(2 * round))})
 			done <- err
 		}()
-		eventually(t, "the publish to arrive", func() bool { return len(b.Publishes()) == 2*round+1 })
+		await.True(t, "the publish to arrive", func() bool { return len(b.Publishes()) == 2*round+1 })
 		cancel()
 		wantError(t, <-done, client.ErrCancelled, client.Unknown)
 		f := publishAsync(t, p, 2*round+1, 2*round+2)
-		eventually(t, "the next publish to arrive", func() bool { return len(b.Publishes()) == 2*round+2 })
+		await.True(t, "the next publish to arrive", func() bool { return len(b.Publishes()) == 2*round+2 })
 		release()
 		if ack := waitAll(t, f)[0]; ack.Offset != uint64(2*round+1) {
 			t.Fatalf("round %d: offset %d", round, ack.Offset)
@@ -244,7 +245,7 @@ func TestCancelledWaitsDoNotAffectOtherRecords(t *testing.T) {
 			_, results[i] = p.Publish(ctx, client.Record{Value: fmt.Appendf(nil, "%d", i)})
 		})
 	}
-	eventually(t, "publishes to be in flight", func() bool { return len(b.Publishes()) >= 1 })
+	await.True(t, "publishes to be in flight", func() bool { return len(b.Publishes()) >= 1 })
 	cancel()
 	release()
 	wg.Wait()
@@ -319,7 +320,7 @@ func TestSilentLaneIsReplaced(t *testing.T) {
 		var fs []client.Future
 		for i := range 4 {
 			fs = append(fs, publishAsync(t, p, i, i+1)...)
-			eventually(t, "a batch to arrive", func() bool { return len(b.Publishes()) > i || late() })
+			await.True(t, "a batch to arrive", func() bool { return len(b.Publishes()) > i || late() })
 		}
 		if late() {
 			return errors.New("the batches did not arrive before the first expired")
@@ -329,7 +330,7 @@ func TestSilentLaneIsReplaced(t *testing.T) {
 			_, err := f.Wait(within(t))
 			wantError(t, err, client.ErrTimeout, client.Unknown)
 		}
-		eventually(t, "the publisher to recover", func() bool {
+		await.True(t, "the publisher to recover", func() bool {
 			_, err := p.Publish(within(t), client.Record{Value: []byte("after")})
 			return err == nil
 		})

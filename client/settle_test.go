@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -34,7 +35,7 @@ func TestAcksShareFrames(t *testing.T) {
 	for i, m := range messages(t, g, n) {
 		settled = append(settled, m.AckAsync())
 		if i < 4 {
-			eventually(t, "a separate Settle frame", func() bool { return len(b.Settles()) == i+1 })
+			await.True(t, "a separate Settle frame", func() bool { return len(b.Settles()) == i+1 })
 		}
 	}
 	close(hold)
@@ -126,7 +127,7 @@ func TestConsumeBufferIsBounded(t *testing.T) {
 	// Either the excess was released and redelivered, or the client had stopped asking before it
 	// arrived.
 	gaveBack := func(f wire.Flow) bool { return len(f.Begun) > 0 && f.Begun[0].HandOut > 20 }
-	eventually(t, "a pause or a redelivery to be reported", func() bool {
+	await.True(t, "a pause or a redelivery to be reported", func() bool {
 		return slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 0 || gaveBack(f) })
 	})
 }
@@ -141,7 +142,7 @@ func TestBegunMessagesAreReported(t *testing.T) {
 	b.Feed(l, 0, vals...)
 	g := consume(t, q)
 	messages(t, g, 150)
-	eventually(t, "the begun messages to be reported", func() bool {
+	await.True(t, "the begun messages to be reported", func() bool {
 		f := b.Flows()
 		return len(f) > 0 && len(f[len(f)-1].Begun) == 1 && f[len(f)-1].Begun[0].HandOut == 150
 	})
@@ -238,13 +239,13 @@ func TestCloseWithoutABroker(t *testing.T) {
 		s.Settle = func(*wire.Settle) fakebroker.Verdict { return fakebroker.Verdict{Hold: hold} }
 	})
 	sent := ms[0].AckAsync()
-	eventually(t, "the settlement", func() bool { return len(b.Settles()) == 1 })
+	await.True(t, "the settlement", func() bool { return len(b.Settles()) == 1 })
 	b.Script(func(s *fakebroker.Script) {
 		s.Consume = func(*wire.Consume) error { return code.New(code.Opening, "not now") }
 	})
 	joined := len(b.Consumes())
 	b.KillConnections()
-	eventually(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > joined })
+	await.True(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > joined })
 	kept := ms[1].AckAsync()
 	g.Close()
 	wantError(t, sent.Wait(within(t)), client.ErrClosed, client.Unknown)

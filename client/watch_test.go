@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -288,7 +289,7 @@ func TestRefusedWatch(t *testing.T) {
 	defer cancel()
 	tries := func() { // a retry shows that the previous request got its response
 		n := len(b.Watches()) + 2
-		eventually(t, "the watch to be retried", func() bool { return len(b.Watches()) > n })
+		await.True(t, "the watch to be retried", func() bool { return len(b.Watches()) > n })
 	}
 	var trying sync.WaitGroup
 	trying.Go(func() {
@@ -390,7 +391,7 @@ func TestWatchFoldEqualsTheCache(t *testing.T) {
 			}
 			want[e.Key] = string(e.Value)
 		}
-		eventually(t, fmt.Sprintf("watch %d to match the cache %v", i, want), func() bool {
+		await.True(t, fmt.Sprintf("watch %d to match the cache %v", i, want), func() bool {
 			folds[i].mu.Lock()
 			defer folds[i].mu.Unlock()
 			return maps.Equal(folds[i].state, want)

@@ -25,10 +25,10 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/pgserver"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )

@@ -9,7 +9,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -20,6 +20,7 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -74,11 +75,8 @@ func (p *planes) start(cfg InstanceConfig) plane {
 
 func (p *planes) await(in plane, what string, done func() bool) {
 	p.Helper()
-	for start := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(start) > time.Minute {
-			p.Fatalf("timed out waiting for %s; the log is:\n%s", what, value(os.ReadFile(in.log)))
-		}
-	}
+	log := func() string { return "the log is:\n" + string(value(os.ReadFile(in.log))) }
+	await.Poll{Every: 20 * time.Millisecond, Explain: log}.True(p, what, done)
 }
 
 func (p *planes) awaitReady(in plane, want bool) {

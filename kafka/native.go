@@ -36,26 +36,19 @@ func (s *Server) dial(ctx context.Context, remote net.Addr, client string) (*nat
 	if err != nil {
 		return nil, err
 	}
-	return greet(ctx, conn, client)
+	return greet(ctx, conn, client, features)
 }
 
 // greet starts the protocol on a connection. If it fails, it closes the connection.
-func greet(ctx context.Context, conn session.Conn, client string) (*native, error) {
-	return greetWith(ctx, conn, client, features)
-}
-
-func greetWith(ctx context.Context, conn session.Conn, client string, offered wire.Features) (n *native, err error) {
+func greet(ctx context.Context, conn session.Conn, client string, offered wire.Features) (*native, error) {
 	conn.SetMaxFrame(wire.MaxFrame)
-	n = &native{conn: conn}
-	n.control, err = n.openCaller(ctx)
-	if err == nil {
-		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: client}
-		err = n.control.call(ctx, hello, &wire.HelloOk{})
-	}
+	n := &native{conn: conn}
+	lane, err := session.Greet(ctx, conn, client, offered)
 	if err != nil {
 		n.close()
 		return nil, err
 	}
+	n.control = n.startCaller(lane)
 	return n, nil
 }
 
@@ -64,12 +57,17 @@ func (n *native) close() {
 	n.running.Wait()
 }
 
-// openCaller opens a lane for requests. If the lane fails, the connection closes.
+// openCaller opens a lane for requests.
 func (n *native) openCaller(ctx context.Context) (*caller, error) {
 	lane, err := n.conn.OpenLane(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return n.startCaller(lane), nil
+}
+
+// startCaller begins to read a lane's responses. If the lane fails, the connection closes.
+func (n *native) startCaller(lane *session.Lane) *caller {
 	c := &caller{lane: lane, waiting: map[uint64]chan response{}, ended: make(chan struct{})}
 	n.running.Go(func() {
 		c.receive()
@@ -77,7 +75,7 @@ func (n *native) openCaller(ctx context.Context) (*caller, error) {
 		lane.Reset(0)
 		close(c.ended)
 	})
-	return c, nil
+	return c
 }
 
 // caller matches the responses on one lane to their requests. It is safe for concurrent use.

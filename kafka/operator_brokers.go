@@ -76,7 +76,7 @@ func (b *brokers) link(ctx context.Context, address string) (*native, error) {
 		if err != nil {
 			return nil, err
 		}
-		n, err := greet(ctx, conn, "margay-controlplane")
+		n, err := greet(ctx, conn, "margay-controlplane", features)
 		if err != nil {
 			return nil, err
 		}

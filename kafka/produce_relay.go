@@ -58,7 +58,7 @@ func (c *conn) openRelay(ctx context.Context, r *relay) error {
 	if err != nil {
 		return err
 	}
-	r.native, err = greetWith(ctx, conn, fmt.Sprintf("kafka relay %.64s", c.user.clientID), features&^wire.FeatureRouting)
+	r.native, err = greet(ctx, conn, fmt.Sprintf("kafka relay %.64s", c.user.clientID), features&^wire.FeatureRouting)
 	if err != nil {
 		return err
 	}

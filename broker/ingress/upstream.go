@@ -72,15 +72,9 @@ func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
 	}
 	defer context.AfterFunc(ctx, func() { _ = u.conn.Close(code.Timeout, "authentication timed out") })()
 	if u.control == nil {
-		if u.control, err = u.conn.OpenLane(ctx); err != nil {
-			return err
-		}
 		// FeatureRouting keeps the other broker from forwarding a second time.
-		hello := &wire.Hello{
-			VersionMin: wire.Version, VersionMax: wire.Version, Features: u.features | wire.FeatureRouting,
-			Client: "margay-broker",
-		}
-		if err := u.control.Call(hello, &wire.HelloOk{}); err != nil {
+		u.control, err = session.Greet(ctx, u.conn, "margay-broker", u.features|wire.FeatureRouting)
+		if err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
 	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -56,14 +57,7 @@ func startBrokers(t *testing.T, b *Bubble) *brokers {
 func (n *Node) host() netip.Addr { return netip.MustParseAddrPort(n.cfg.Listen).Addr() }
 
 // waitUntil polls a condition in virtual time.
-func waitUntil(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+var waitUntil = await.Poll{Every: 100 * time.Millisecond, Limit: time.Minute}.True
 
 func (x *brokers) create(preset string, spec control.LogSpec) {
 	spec.Name = "s"

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/history"
+	"margay.dev/wire/await"
 )
 
 // seedCount sets the number of runs of each scenario: go test ./cluster/bubble -run TestCrashes
@@ -254,11 +255,4 @@ func (tr *traffic) judge(c *client.Client) {
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // eventually waits, in virtual time, for a condition.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Minute); !holds(); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited 10 minutes for %s", what)
-		}
-	}
-}
+var eventually = await.Poll{Every: 100 * time.Millisecond, Limit: 10 * time.Minute}.True

@@ -2,7 +2,11 @@
 
 package history
 
-import "fmt"
+import (
+	"fmt"
+
+	"margay.dev/cluster/history/internal/rule"
+)
 
 // Kind identifies the rule that a history violates.
 type Kind uint8
@@ -46,41 +50,31 @@ const (
 	Unusable
 )
 
-// kinds holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
-var kinds = [...]struct{ name, guarantee string }{
-	Lost:            {"lost", "S2"},
-	Altered:         {"altered", "S2"},
-	Stored:          {"stored", "S2"},
-	Twice:           {"twice", "S7"},
-	Clash:           {"clash", "S3"},
-	Phantom:         {"phantom", "S3"},
-	Disagree:        {"disagree", "S3"},
-	Vanished:        {"vanished", "S4"},
-	ProducerOrder:   {"producer order", "S5"},
-	ShardOrder:      {"shard order", "S5"},
-	GenerationOrder: {"generation order", "S1"},
-	Skipped:         {"skipped", "S5"},
-	Repeated:        {"repeated", "S5"},
-	Condition:       {"condition", "R16"},
-	CursorBack:      {"cursor back", "R13"},
-	StartBack:       {"start back", "R19"},
-	Unusable:        {"unusable history", ""},
+// rules holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
+var rules = rule.Table{
+	Lost:            {Name: "lost", Guarantee: "S2"},
+	Altered:         {Name: "altered", Guarantee: "S2"},
+	Stored:          {Name: "stored", Guarantee: "S2"},
+	Twice:           {Name: "twice", Guarantee: "S7"},
+	Clash:           {Name: "clash", Guarantee: "S3"},
+	Phantom:         {Name: "phantom", Guarantee: "S3"},
+	Disagree:        {Name: "disagree", Guarantee: "S3"},
+	Vanished:        {Name: "vanished", Guarantee: "S4"},
+	ProducerOrder:   {Name: "producer order", Guarantee: "S5"},
+	ShardOrder:      {Name: "shard order", Guarantee: "S5"},
+	GenerationOrder: {Name: "generation order", Guarantee: "S1"},
+	Skipped:         {Name: "skipped", Guarantee: "S5"},
+	Repeated:        {Name: "repeated", Guarantee: "S5"},
+	Condition:       {Name: "condition", Guarantee: "R16"},
+	CursorBack:      {Name: "cursor back", Guarantee: "R13"},
+	StartBack:       {Name: "start back", Guarantee: "R19"},
+	Unusable:        {Name: "unusable history"},
 }
 
-func (k Kind) String() string {
-	if k == 0 || int(k) >= len(kinds) {
-		return "invalid"
-	}
-	return kinds[k].name
-}
+func (k Kind) String() string { return rules.Of(uint8(k)).Name }
 
 // Guarantee returns the id of the broken promise, empty for Unusable.
-func (k Kind) Guarantee() string {
-	if int(k) >= len(kinds) {
-		return ""
-	}
-	return kinds[k].guarantee
-}
+func (k Kind) Guarantee() string { return rules.Of(uint8(k)).Guarantee }
 
 // Violation is one broken promise.
 type Violation struct {
@@ -91,9 +85,5 @@ type Violation struct {
 }
 
 func (v Violation) String() string {
-	id := v.Kind.Guarantee()
-	if id == "" {
-		id = "-"
-	}
-	return fmt.Sprintf("%s %s: %s/%d offset %d: %s", id, v.Kind, v.Shard.Log, v.Shard.Number, v.Offset, v.Detail)
+	return rules.Of(uint8(v.Kind)).Describe(fmt.Sprintf("%s/%d offset %d", v.Shard.Log, v.Shard.Number, v.Offset), v.Detail)
 }

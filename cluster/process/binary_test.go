@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 )
 
 // A test process that times out, panics or has no TestMain never reaches the cleanup in Main.

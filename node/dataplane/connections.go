@@ -96,15 +96,11 @@ func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string,
 	defer func() { _ = conn.Close(code.Closed, "") }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close(code.Timeout, "the request timed out") })()
 	conn.SetMaxFrame(wire.MaxFrame)
-	lane, err := conn.OpenLane(ctx)
+	lane, err := session.Greet(ctx, conn, "margay-controlplane", wire.FeatureConnections)
 	if err != nil {
 		return err
 	}
 	defer lane.Reset(code.Closed)
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.FeatureConnections, Client: "margay-controlplane"}
-	if err := lane.Call(hello, &wire.HelloOk{}); err != nil {
-		return err
-	}
 	if err := lane.Call(&wire.Auth{Token: token}, &wire.AuthOk{}); err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ var bans = []ban{
 	},
 	{
 		folders: []string{"wire"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/code"}, // code turns the errors of context and os into ours
+		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/await", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
 	},

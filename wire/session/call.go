@@ -3,9 +3,29 @@
 package session
 
 import (
+	"context"
+
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
+
+// Greet starts the protocol on a new connection, and returns its control lane. client names the
+// caller in the broker's logs. If ctx ends first, Greet closes the connection. The caller must
+// authenticate next, and close the connection after an error.
+func Greet(ctx context.Context, conn Conn, client string, offered wire.Features) (*Lane, error) {
+	// Reads of a lane take no context, so only closing interrupts them.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close(code.Timeout, "the handshake timed out") })
+	defer stop()
+	control, err := conn.OpenLane(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: client}
+	if err := control.Call(hello, &wire.HelloOk{}); err != nil {
+		return nil, err
+	}
+	return control, nil
+}
 
 // Call sends a request and parses the next frame into response. If that frame is an error, Call
 // returns it. Nothing else may use the lane meanwhile. To interrupt Call, close the connection.

@@ -247,22 +247,6 @@ func ask(l *Lane, corr uint64, body []byte) (wire.Header, []byte, error) {
 	return h, response, err
 }
 
-// eventually waits for a condition that no event announces.
-func eventually(tb testing.TB, what string, ok func() bool) {
-	tb.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			tb.Fatalf("timed out after %v waiting for %s", patience, what)
-		}
-	}
-}
-
 func wantCode(tb testing.TB, what string, err error, want code.Code) {
 	tb.Helper()
 	if _, ok := errors.AsType[*code.Error](err); !ok || !errors.Is(err, want) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -63,7 +64,7 @@ func testTenThousandLanes(t *testing.T, tr transport) {
 		}
 		start = time.Now()
 	}
-	eventually(t, "all lanes to close", func() bool { return server.OpenLanes.Load()+client.OpenLanes.Load() == 0 })
+	await.True(t, "all lanes to close", func() bool { return server.OpenLanes.Load()+client.OpenLanes.Load() == 0 })
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	// Use the best of several windows. Machine noise slows some of them, and a leak slows all.
@@ -134,7 +135,7 @@ func testLanesCountUntilOurSideCloses(t *testing.T, tr transport) {
 		}
 		opened <- l
 	}()
-	eventually(t, "four lanes to be served", func() bool { return server.OpenLanes.Load() == 4 })
+	await.True(t, "four lanes to be served", func() bool { return server.OpenLanes.Load() == 4 })
 	select {
 	case <-opened:
 		t.Error("a fifth lane opened while four are being served")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -111,7 +112,7 @@ func TestPathNarrows(t *testing.T) {
 				}
 			}()
 			sender := map[string]*narrow{"server": paths[0], "client": paths[1]}[who]
-			eventually(t, "full packets", func() bool { return sender.largest.Load() > 1400 })
+			await.True(t, "full packets", func() bool { return sender.largest.Load() > 1400 })
 			start := time.Now()
 			for _, p := range paths {
 				p.mtu.Store(1280 - 28)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -136,7 +137,7 @@ func TestCloseWhileConnectionsArrive(t *testing.T) {
 		closing.Wait()
 		_ = far.Close()
 		// crypto/tls closes a cancelled handshake's socket in a goroutine of its own.
-		eventually(t, "the socket to be released", func() bool {
+		await.True(t, "the socket to be released", func() bool {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			return l.sockets == 0

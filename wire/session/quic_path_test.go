@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -22,7 +23,7 @@ func widePath(t *testing.T) (Conn, *narrow) {
 	}
 	t.Cleanup(func() { _ = c.Close(0, "") })
 	l := open(t, c)
-	eventually(t, "full packets", func() bool {
+	await.True(t, "full packets", func() bool {
 		_, _, err := ask(l, 1, make([]byte, 2000))
 		return err == nil && path.largest.Load() > 1430
 	})

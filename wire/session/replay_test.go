@@ -15,6 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 )
 
 // recorder keeps the datagrams that a client sends.
@@ -69,7 +70,7 @@ func TestReplayedFlight(t *testing.T) {
 			t.Fatalf("got %d publishes from %d connections", n, i+1)
 		}
 	}
-	eventually(t, "the connections to close", func() bool { return server.OpenConns.Load() == 0 })
+	await.True(t, "the connections to close", func() bool { return server.OpenConns.Load() == 0 })
 	known := lanes.Load()
 	elsewhere := udp(t)
 	defer func() { _ = elsewhere.Close() }()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -310,7 +311,7 @@ func testStats(t *testing.T, tr transport) {
 		t.Errorf("client counted %d in, %d out", in, out)
 	}
 	_ = c.Close(0, "")
-	eventually(t, "the gauges to reach zero", func() bool {
+	await.True(t, "the gauges to reach zero", func() bool {
 		return server.OpenConns.Load()+server.OpenLanes.Load()+client.OpenConns.Load()+client.OpenLanes.Load() == 0
 	})
 }
@@ -382,7 +383,7 @@ func testConnectionLimits(t *testing.T, tr transport) {
 		t.Error("the refusal is not counted")
 	}
 	_ = first.Close(0, "")
-	eventually(t, "a connection slot to be freed", func() bool {
+	await.True(t, "a connection slot to be freed", func() bool {
 		c, err := b.dial(ctx, Config{})
 		if err == nil {
 			_ = c.Close(0, "")

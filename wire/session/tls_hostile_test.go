@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -195,7 +196,7 @@ func TestJoins(t *testing.T) {
 	}
 	_ = l.Close()
 	_ = c.Close(0, "")
-	eventually(t, "the session to end", func() bool {
+	await.True(t, "the session to end", func() bool {
 		return greet(t, b.bare(t), join).code == code.Unavailable
 	})
 	if _, err := c.OpenLane(t.Context()); !errors.Is(err, code.Closed) {
@@ -330,7 +331,7 @@ func TestSocketsAreBounded(t *testing.T) {
 		}
 		_ = l.Close()
 	}
-	eventually(t, "a socket slot to be freed", func() bool {
+	await.True(t, "a socket slot to be freed", func() bool {
 		l, err := c.OpenLane(t.Context())
 		if err == nil {
 			_ = l.Close()

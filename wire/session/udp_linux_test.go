@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
+
+	"margay.dev/wire/await"
 )
 
 // runSender returns a socket whose writes the kernel splits into packets of size bytes.
@@ -65,7 +67,7 @@ func TestReceiveOffloadKeepsPacketsApart(t *testing.T) {
 	if exchange(100, 100*(busyReads-1)); c.buf != nil {
 		t.Error("small packets allocated the buffer")
 	}
-	eventually(t, "a burst to start the offload", func() bool { return exchange(1200, 20*1200) })
+	await.True(t, "a burst to start the offload", func() bool { return exchange(1200, 20*1200) })
 	for _, run := range [][2]int{{1400, 46 * 1400}, {1300, 9*1300 + 1}, {1200, 0}, {1200, 30}, {3000, 7000}} {
 		exchange(run[0], run[1])
 	}

@@ -18,6 +18,7 @@ import (
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 )
 
@@ -114,16 +115,7 @@ func (l testLog) Write(p []byte) (int, error) {
 // Eventually waits for a condition.
 func Eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	late := time.After(patience)
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("waited %v for: %s", patience, what)
-		}
-	}
+	await.True(t, what, cond)
 }
 
 // Within returns a context with a generous deadline.

@@ -2,7 +2,11 @@
 
 package cache
 
-import "fmt"
+import (
+	"fmt"
+
+	"margay.dev/cluster/history/internal/rule"
+)
 
 // Kind identifies the rule that a history violates.
 type Kind uint8
@@ -44,40 +48,30 @@ const (
 	Unusable
 )
 
-// kinds holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
-var kinds = [...]struct{ name, guarantee string }{
-	Order:       {"order", "C1"},
-	VersionBack: {"version back", "C1"},
-	Clash:       {"clash", "S3"},
-	Stored:      {"stored", "R5"},
-	Phantom:     {"phantom", "S3"},
-	Altered:     {"altered", "S2"},
-	Twice:       {"twice", "S7"},
-	Condition:   {"condition", "R16"},
-	Early:       {"early", "C2"},
-	Missed:      {"missed", "S10"},
-	Repeated:    {"repeated", "S10"},
-	Unmarked:    {"unmarked", "S10"},
-	Snapshot:    {"snapshot", "S10"},
-	Folded:      {"folded", "S10"},
-	Undecided:   {"undecided", ""},
-	Unusable:    {"unusable history", ""},
+// rules holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
+var rules = rule.Table{
+	Order:       {Name: "order", Guarantee: "C1"},
+	VersionBack: {Name: "version back", Guarantee: "C1"},
+	Clash:       {Name: "clash", Guarantee: "S3"},
+	Stored:      {Name: "stored", Guarantee: "R5"},
+	Phantom:     {Name: "phantom", Guarantee: "S3"},
+	Altered:     {Name: "altered", Guarantee: "S2"},
+	Twice:       {Name: "twice", Guarantee: "S7"},
+	Condition:   {Name: "condition", Guarantee: "R16"},
+	Early:       {Name: "early", Guarantee: "C2"},
+	Missed:      {Name: "missed", Guarantee: "S10"},
+	Repeated:    {Name: "repeated", Guarantee: "S10"},
+	Unmarked:    {Name: "unmarked", Guarantee: "S10"},
+	Snapshot:    {Name: "snapshot", Guarantee: "S10"},
+	Folded:      {Name: "folded", Guarantee: "S10"},
+	Undecided:   {Name: "undecided"},
+	Unusable:    {Name: "unusable history"},
 }
 
-func (k Kind) String() string {
-	if k == 0 || int(k) >= len(kinds) {
-		return "invalid"
-	}
-	return kinds[k].name
-}
+func (k Kind) String() string { return rules.Of(uint8(k)).Name }
 
 // Guarantee returns the id of the broken promise, empty where none is.
-func (k Kind) Guarantee() string {
-	if int(k) >= len(kinds) {
-		return ""
-	}
-	return kinds[k].guarantee
-}
+func (k Kind) Guarantee() string { return rules.Of(uint8(k)).Guarantee }
 
 // Violation is one broken promise.
 type Violation struct {
@@ -87,9 +81,5 @@ type Violation struct {
 }
 
 func (v Violation) String() string {
-	id := v.Kind.Guarantee()
-	if id == "" {
-		id = "-"
-	}
-	return fmt.Sprintf("%s %s: key %q: %s", id, v.Kind, v.Key, v.Detail)
+	return rules.Of(uint8(v.Kind)).Describe(fmt.Sprintf("key %q", v.Key), v.Detail)
 }

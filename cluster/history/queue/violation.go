@@ -2,7 +2,11 @@
 
 package queue
 
-import "fmt"
+import (
+	"fmt"
+
+	"margay.dev/cluster/history/internal/rule"
+)
 
 // Kind identifies the rule that a history violates.
 type Kind uint8
@@ -56,46 +60,36 @@ const (
 	Unusable
 )
 
-// kinds holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
-var kinds = [...]struct{ name, guarantee string }{
-	Overlap:    {"overlap", "S8"},
-	Stolen:     {"stolen", "S8"},
-	TwoEnds:    {"two ends", "S8"},
-	Lost:       {"lost", "S8"},
-	Undone:     {"undone", "S9"},
-	Forgotten:  {"forgotten", "Q2"},
-	Miscounted: {"miscounted", "Q2"},
-	Beyond:     {"beyond", "Q2"},
-	Early:      {"early", "Q3"},
-	Late:       {"late", "Q3"},
-	Denied:     {"denied", "Q1"},
-	Paused:     {"paused", "Q6"},
-	Overfull:   {"overfull", "Q5"},
-	KeyOrder:   {"key order", "Q4"},
-	Repeated:   {"repeated", "Q1"},
-	Dead:       {"dead", "Q2"},
-	Stored:     {"stored", "R5"},
-	Phantom:    {"phantom", "S3"},
-	Altered:    {"altered", "S2"},
-	Twice:      {"twice", "S7"},
-	Clash:      {"clash", "S3"},
-	Unusable:   {"unusable history", ""},
+// rules holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
+var rules = rule.Table{
+	Overlap:    {Name: "overlap", Guarantee: "S8"},
+	Stolen:     {Name: "stolen", Guarantee: "S8"},
+	TwoEnds:    {Name: "two ends", Guarantee: "S8"},
+	Lost:       {Name: "lost", Guarantee: "S8"},
+	Undone:     {Name: "undone", Guarantee: "S9"},
+	Forgotten:  {Name: "forgotten", Guarantee: "Q2"},
+	Miscounted: {Name: "miscounted", Guarantee: "Q2"},
+	Beyond:     {Name: "beyond", Guarantee: "Q2"},
+	Early:      {Name: "early", Guarantee: "Q3"},
+	Late:       {Name: "late", Guarantee: "Q3"},
+	Denied:     {Name: "denied", Guarantee: "Q1"},
+	Paused:     {Name: "paused", Guarantee: "Q6"},
+	Overfull:   {Name: "overfull", Guarantee: "Q5"},
+	KeyOrder:   {Name: "key order", Guarantee: "Q4"},
+	Repeated:   {Name: "repeated", Guarantee: "Q1"},
+	Dead:       {Name: "dead", Guarantee: "Q2"},
+	Stored:     {Name: "stored", Guarantee: "R5"},
+	Phantom:    {Name: "phantom", Guarantee: "S3"},
+	Altered:    {Name: "altered", Guarantee: "S2"},
+	Twice:      {Name: "twice", Guarantee: "S7"},
+	Clash:      {Name: "clash", Guarantee: "S3"},
+	Unusable:   {Name: "unusable history"},
 }
 
-func (k Kind) String() string {
-	if k == 0 || int(k) >= len(kinds) {
-		return "invalid"
-	}
-	return kinds[k].name
-}
+func (k Kind) String() string { return rules.Of(uint8(k)).Name }
 
 // Guarantee returns the id of the broken promise, empty for Unusable.
-func (k Kind) Guarantee() string {
-	if int(k) >= len(kinds) {
-		return ""
-	}
-	return kinds[k].guarantee
-}
+func (k Kind) Guarantee() string { return rules.Of(uint8(k)).Guarantee }
 
 // Violation is one broken promise.
 type Violation struct {
@@ -106,11 +100,7 @@ type Violation struct {
 }
 
 func (v Violation) String() string {
-	id := v.Kind.Guarantee()
-	if id == "" {
-		id = "-"
-	}
-	return fmt.Sprintf("%s %s: group %q, message %s: %s", id, v.Kind, v.Group, v.Message, v.Detail)
+	return rules.Of(uint8(v.Kind)).Describe(fmt.Sprintf("group %q, message %s", v.Group, v.Message), v.Detail)
 }
 
 func (p *push) String() string {

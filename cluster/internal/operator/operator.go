@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

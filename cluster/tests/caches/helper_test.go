@@ -18,10 +18,10 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/history"
 	"margay.dev/cluster/history/cache"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/router/hash"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

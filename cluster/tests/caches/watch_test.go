@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 )
 
 // S10: each of 200 watchers, with any selection and start time, converges to the cache. It gets the

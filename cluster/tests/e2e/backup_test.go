@@ -21,6 +21,7 @@ import (
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -83,7 +84,7 @@ func backUpUnderLoad(
 		}
 		return nil
 	})
-	eventually(t, "retention and compaction", func() bool { return acked.Load() > 60 })
+	await.True(t, "retention and compaction", func() bool { return acked.Load() > 60 })
 	meanwhile()
 	dir, last := filepath.Join(t.TempDir(), "my backup"), acked.Load()-1
 	if out := operator.Run(t, cc, 0, "backup", dir); !strings.Contains(out, "default/volatile") {
@@ -159,7 +160,7 @@ func staysConnected(t *testing.T, c *client.Client, live *client.Cache, restores
 		if cut != (round > 0) {
 			t.Errorf("after %d restores, the subscription reported a cut: %v", round, cut)
 		}
-		eventually(t, fmt.Sprint("the mirror to hold only ", want), func() bool {
+		await.True(t, fmt.Sprint("the mirror to hold only ", want), func() bool {
 			var have []string
 			for e := range mirror.Range("") {
 				have = append(have, string(e.Value))

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cluster/load"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -84,7 +85,7 @@ func (b *ownBench) busy(t *testing.T) {
 	if err := b.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "messages to be stored", func() bool {
+	await.True(t, "messages to be stored", func() bool {
 		segments, err := filepath.Glob(filepath.Join(b.dir, "*", "data", "shards", "*", "*", "*.seg"))
 		if err != nil || len(segments) == 0 {
 			return false

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -79,9 +80,9 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 	connections := gauge(t, p, "margay_connections")
 	settled := func(cond func() bool) {
 		t.Helper()
-		eventually(t, "the connections of dead clients to be closed", func() bool { return gauge(t, p, "margay_connections") <= connections })
-		eventually(t, "the subscriptions of dead clients to end", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
-		eventually(t, "the resources of dead clients to be released", cond)
+		await.True(t, "the connections of dead clients to be closed", func() bool { return gauge(t, p, "margay_connections") <= connections })
+		await.True(t, "the subscriptions of dead clients to end", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
+		await.True(t, "the resources of dead clients to be released", cond)
 	}
 	round := func(n int) {
 		t.Helper()

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -56,7 +57,7 @@ func failOverWithoutControlPlane(c *loaded) {
 			c.Start(broker)
 		}
 	})
-	eventually(c.t, "the elections to be recorded", func() bool {
+	await.True(c.t, "the elections to be recorded", func() bool {
 		events, _ := c.Control().Events(c.t.Context(), 0)
 		return slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventElected && e.Generation > 1 })
 	})

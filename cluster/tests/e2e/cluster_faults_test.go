@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -130,7 +131,7 @@ func losePower(c *loaded) {
 	c.SetDisk(local.DiskStalled, brokers...)
 	c.Freeze(brokers...)
 	for _, b := range brokers {
-		eventually(c.t, "a copy of "+b, func() bool { // a system call may still be completing
+		await.True(c.t, "a copy of "+b, func() bool { // a system call may still be completing
 			to := filepath.Join(saved, b)
 			return os.RemoveAll(to) == nil && os.CopyFS(to, os.DirFS(shards(b))) == nil
 		})
@@ -148,7 +149,7 @@ func losePower(c *loaded) {
 
 // healed waits until a broker's loss has been recorded and its copies are rebuilt.
 func healed(c *loaded, broker string) {
-	eventually(c.t, "the loss on "+broker+" to be recorded", func() bool {
+	await.True(c.t, "the loss on "+broker+" to be recorded", func() bool {
 		events, _ := c.Control().Events(c.t.Context(), 0)
 		return slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventLost })
 	})
@@ -210,7 +211,7 @@ func loseMajority(c *loaded) {
 	cache := c.Connect().Cache("k")
 	c.Kill(followers...)
 	c.await(func(s control.ShardDocument) bool { return s.State == control.ShardUnavailable && s.Reason != "" })
-	eventually(c.t, "reads to be refused", func() bool {
+	await.True(c.t, "reads to be refused", func() bool {
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 		defer cancel()
 		_, err := cache.Get(ctx, "never written")

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -40,7 +41,7 @@ func TestClusterDrainsReplicatedShards(t *testing.T) {
 // awaitRepairs waits until only a rebalance is left to do, and every shard has all its replicas.
 func (c *loaded) awaitRepairs() {
 	c.t.Helper()
-	eventually(c.t, "the moves to end", func() bool {
+	await.True(c.t, "the moves to end", func() bool {
 		c.leadersMayEnd()
 		moves, err := c.Control().Moves(c.t.Context())
 		return err == nil && !slices.ContainsFunc(moves, func(m control.MoveDocument) bool { return m.Reason != control.MoveRebalance })
@@ -52,7 +53,7 @@ func setReplicas(n int) func(*loaded) {
 	return func(c *loaded) {
 		for i, preset := range []string{control.PresetStream, control.PresetCache, control.PresetQueue} {
 			l := c.logs[i]
-			eventually(c.t, "the update of "+l.Name, func() bool {
+			await.True(c.t, "the update of "+l.Name, func() bool {
 				_, err := c.Control().Logs(preset).Update(c.t.Context(), l.Tenant, l.Namespace, l.Name, 0, control.LogPatch{Replicas: &n})
 				return err == nil
 			})
@@ -66,7 +67,7 @@ func setReplicas(n int) func(*loaded) {
 func replaceCacheLeader(c *loaded) {
 	old, _ := c.roles()
 	c.Add()
-	eventually(c.t, "the drain to start", func() bool {
+	await.True(c.t, "the drain to start", func() bool {
 		_, err := c.Control().DrainNode(c.t.Context(), old)
 		return err == nil
 	})
@@ -75,14 +76,14 @@ func replaceCacheLeader(c *loaded) {
 	c.awaitRepairs()
 	for _, l := range c.logs {
 		for shard := range uint32(l.Shards) {
-			eventually(c.t, old+" to delete "+l.Name, func() bool {
+			await.True(c.t, old+" to delete "+l.Name, func() bool {
 				_, err := os.Stat(c.ShardDir(old, l, shard))
 				return errors.Is(err, os.ErrNotExist)
 			})
 		}
 	}
 	c.Stop(old)
-	eventually(c.t, "the removal", func() bool { return errors.Is(c.Control().RemoveNode(c.t.Context(), old), code.NotFound) })
+	await.True(c.t, "the removal", func() bool { return errors.Is(c.Control().RemoveNode(c.t.Context(), old), code.NotFound) })
 }
 
 func TestClusterRestartsFromLastCopy(t *testing.T) {
@@ -106,7 +107,7 @@ func TestClusterRestartsFromLastCopy(t *testing.T) {
 		if len(wiped) == 3 {
 			loses, want = "all records", want[1:]
 		}
-		eventually(t, "a promotion that names "+loses, func() bool {
+		await.True(t, "a promotion that names "+loses, func() bool {
 			p, _ := c.Control().PromoteShard(t.Context(), disk.Tenant, disk.Namespace, disk.Name, 0, control.PromoteRequest{Force: true})
 			return strings.Contains(p.Loses, loses)
 		})

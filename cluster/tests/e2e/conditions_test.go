@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -60,12 +61,12 @@ func TestCompareAndSetUnderKills(t *testing.T) {
 	}
 	for range kills {
 		goal := stored.Load() + 20
-		eventually(t, "the counter to advance", func() bool { return stored.Load() >= goal })
+		await.True(t, "the counter to advance", func() bool { return stored.Load() >= goal })
 		p.Kill()
 		p.Start()
 	}
 	goal := stored.Load() + 20
-	eventually(t, "the counter to advance after the last start", func() bool { return stored.Load() >= goal })
+	await.True(t, "the counter to advance after the last start", func() bool { return stored.Load() >= goal })
 	stop.Store(true)
 	wg.Wait()
 	chain := map[string]uint64{}

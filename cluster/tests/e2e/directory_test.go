@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -82,7 +83,7 @@ func TestRaceForADirectoryHasOneWinner(t *testing.T) {
 		a.Spawn()
 		b.Spawn()
 		winner, loser := a, b
-		eventually(t, "one of two nodes to lose the race", func() bool {
+		await.True(t, "one of two nodes to lose the race", func() bool {
 			select {
 			case <-a.Exited():
 				winner, loser = b, a
@@ -97,7 +98,7 @@ func TestRaceForADirectoryHasOneWinner(t *testing.T) {
 		if exit.Code != refused || !strings.Contains(exit.Stderr, data) {
 			t.Errorf("round %d: the loser exited with %v, want a refusal naming the directory:\n%s", round, exit, exit.Stderr)
 		}
-		eventually(t, "the winner of the race to be ready", func() bool {
+		await.True(t, "the winner of the race to be ready", func() bool {
 			select {
 			case <-winner.Ready():
 				return true

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -39,12 +39,6 @@ const patience = await.Patience
 func within(t *testing.T) context.Context {
 	t.Helper()
 	return await.Within(t)
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	await.True(t, what, cond)
 }
 
 // server is a single node or a cluster.

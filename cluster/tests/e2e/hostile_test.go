@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/cluster/process"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -63,7 +64,7 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 			continue
 		}
 		what := fmt.Sprintf("the close of a connection that announced %#x bytes with a limit of %#x", x.size, x.most)
-		eventually(t, what, func() bool { return x.conn.Err() != nil })
+		await.True(t, what, func() bool { return x.conn.Err() != nil })
 		if !errors.Is(x.conn.Err(), code.Protocol) {
 			t.Errorf("%#x bytes: the connection ended with %v", x.size, x.conn.Err())
 		}

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

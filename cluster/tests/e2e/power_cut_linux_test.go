@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -138,7 +139,7 @@ func publishUntilCut(t *testing.T, d *loopDisk, p *process.Process, round, atLea
 			}
 		})
 	}
-	eventually(t, "enough records are acknowledged", func() bool { return len(snapshot()) >= atLeast })
+	await.True(t, "enough records are acknowledged", func() bool { return len(snapshot()) >= atLeast })
 	before := snapshot()
 	d.cut()
 	d.reboot(p)

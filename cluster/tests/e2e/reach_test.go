@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/session/sessiontest"
@@ -86,12 +87,12 @@ func TestServePresentsAndReloadsOwnCertificate(t *testing.T) {
 	}
 	os.Rename(file("next.crt"), file("own.crt"))
 	p.Hangup()
-	eventually(t, "the mismatched key to be reported", func() bool { return strings.Contains(p.Log(), "does not match") })
+	await.True(t, "the mismatched key to be reported", func() bool { return strings.Contains(p.Log(), "does not match") })
 	if subject() != "own" {
 		t.Error("a failed reload replaced the certificate")
 	}
 	os.Rename(file("next.key"), file("own.key"))
 	p.Hangup()
-	eventually(t, "the new certificate", func() bool { return subject() == "next" })
+	await.True(t, "the new certificate", func() bool { return subject() == "next" })
 	wantRefusal(t, process.New(t, process.Config{Data: t.TempDir(), Env: env, Args: []string{"--advertise", "other.test"}}), "other.test")
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -59,9 +60,9 @@ func TestReloadsUnderTraffic(t *testing.T) {
 		acked := tr.Acked()
 		p.Hangup()
 		tr.Allow(50)
-		eventually(t, "the reload to log "+says, func() bool { return said(says) > before })
-		eventually(t, "the certificate to be replaced", func() bool { return said("using the new certificate") > renewed })
-		eventually(t, "publishes to continue", func() bool { return tr.Acked() > acked })
+		await.True(t, "the reload to log "+says, func() bool { return said(says) > before })
+		await.True(t, "the certificate to be replaced", func() bool { return said("using the new certificate") > renewed })
+		await.True(t, "publishes to continue", func() bool { return tr.Acked() > acked })
 		p.Must(nil, "sub", "served", "--end", "--count", "1") // a new connection, with the new certificate
 	}
 	tr.check()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -92,7 +93,7 @@ func TestStopOrKillDuringRecovery(t *testing.T) {
 	rng := rand.New(rand.NewPCG(4, 4))
 	for round := range rounds {
 		p.Spawn()
-		eventually(t, "the node to open its HTTP port", func() bool {
+		await.True(t, "the node to open its HTTP port", func() bool {
 			conn, err := net.Dial("tcp", strings.TrimPrefix(p.HTTP(), "http://"))
 			if err != nil {
 				return false

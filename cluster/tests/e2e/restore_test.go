@@ -14,6 +14,7 @@ import (
 	"margay.dev/client/admin"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 )
 
 // Readers that saw records which a restore has removed must notice, even if new records have taken
@@ -83,7 +84,7 @@ func TestReadersNoticeRestoredDirectory(t *testing.T) {
 			if keys, gap := readUntil("new4"); len(keys) != 5 || gap == nil || gap.Reason != client.GapCut {
 				t.Errorf("the subscription resumed with %v and gap %+v", keys, gap)
 			}
-			eventually(t, "the mirror to catch up", func() bool {
+			await.True(t, "the mirror to catch up", func() bool {
 				_, ok := mirror.Get("new4")
 				return ok
 			})

@@ -13,6 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -52,7 +53,7 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	}
 	announcer := p.Connect().Publisher("quiet")
 	publish(t, announcer, "k", "before")
-	eventually(t, "every subscriber to receive the record published before the restart", func() bool {
+	await.True(t, "every subscriber to receive the record published before the restart", func() bool {
 		for _, r := range listeners {
 			if r.Count() < 1 {
 				return false

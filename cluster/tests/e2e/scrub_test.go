@@ -15,6 +15,7 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/storage/segment"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -45,7 +46,7 @@ func TestScrubRepairsFollowerAndLeader(t *testing.T) {
 		victim := inRole(c, leader)
 		succeeds(t)(nil, flipBit(filepath.Join(c.ShardDir(victim, log, 0), segment.Name(0))))
 		// The files are read directly, because a read through the broker would report the damage too.
-		eventually(t, "the repair of "+victim, func() bool {
+		await.True(t, "the repair of "+victim, func() bool {
 			var end uint64
 			err := c.ReadCopy(victim, log, 0, func(b batch.Batch) error {
 				end = b.NextOffset()
@@ -68,9 +69,9 @@ func TestScrubReportsDamageOnSingleNode(t *testing.T) {
 		m, _ := p.Metrics()
 		return m["margay_scrub_"+name+"_total"] > 0
 	}
-	eventually(t, "a clean pass", func() bool { return counted("bytes") && counted("passes") && !counted("damaged") })
+	await.True(t, "a clean pass", func() bool { return counted("bytes") && counted("passes") && !counted("damaged") })
 	succeeds(t)(nil, flipBit(segments(t, p, stream)["0"][0]))
-	eventually(t, "the damage to be found", func() bool { return counted("damaged") })
+	await.True(t, "the damage to be found", func() bool { return counted("damaged") })
 	if out := p.Command(nil, "status", "--timeout=1m").Stdout; !strings.Contains(out, "damaged") {
 		t.Errorf("the status does not show the damage:\n%s", out)
 	}

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -40,7 +41,7 @@ func TestGracefulStopWithSubscribers(t *testing.T) {
 	}
 	raw := rawSubscriber(t, p, "tail")
 	for _, s := range tails {
-		eventually(t, "every subscriber to have the first record", func() bool { return s.next() == 1 })
+		await.True(t, "every subscriber to have the first record", func() bool { return s.next() == 1 })
 	}
 
 	p.Terminate()
@@ -53,7 +54,7 @@ func TestGracefulStopWithSubscribers(t *testing.T) {
 		t.Errorf("SIGTERM: %v\n%s", exit, exit.Stderr)
 	}
 	for _, s := range tails {
-		eventually(t, "every subscriber to report the lost connection", func() bool { return s.lost() != nil })
+		await.True(t, "every subscriber to report the lost connection", func() bool { return s.lost() != nil })
 		if err := s.lost(); !errors.Is(err, code.ShuttingDown) {
 			t.Errorf("a subscriber got %v, want a shutdown error", err)
 		}
@@ -62,7 +63,7 @@ func TestGracefulStopWithSubscribers(t *testing.T) {
 	p.Start()
 	publish(t, pub, "k", "one")
 	for _, s := range tails {
-		eventually(t, "every subscriber to resume", func() bool { return s.next() == 2 })
+		await.True(t, "every subscriber to resume", func() bool { return s.next() == 2 })
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -43,12 +44,12 @@ func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 	const want = subscriberClients * subscriptionsEach
 	for range rounds {
 		kill := startSubscribers(t, p)
-		eventually(t, "the subscriptions to be counted", func() bool { return gauge(t, p, "margay_subscriptions") == want })
+		await.True(t, "the subscriptions to be counted", func() bool { return gauge(t, p, "margay_subscriptions") == want })
 		kill()
 		publish(t, pub, "k", "while they die") // deliveries to the dead client must not accumulate or block others
-		eventually(t, "the gauge of subscriptions to be 0 again", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
-		eventually(t, "the gauge of connections to return to its earlier value", func() bool { return gauge(t, p, "margay_connections") <= connections })
-		eventually(t, "the node's goroutines to end", func() bool { return gauge(t, p, "go_goroutines") <= goroutines+10 })
+		await.True(t, "the gauge of subscriptions to be 0 again", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
+		await.True(t, "the gauge of connections to return to its earlier value", func() bool { return gauge(t, p, "margay_connections") <= connections })
+		await.True(t, "the node's goroutines to end", func() bool { return gauge(t, p, "go_goroutines") <= goroutines+10 })
 	}
 	publish(t, pub, "k", "v")
 }

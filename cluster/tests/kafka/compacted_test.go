@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 )
 
 // fillCompacted creates a compacted topic whose cold keys and one tombstone have been relocated. It

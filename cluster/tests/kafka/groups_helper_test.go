@@ -11,19 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/wire/await"
 )
 
 // eventually waits until cond holds.
-func eventually(tb testing.TB, what string, cond func() bool) {
-	tb.Helper()
-	for ctx := within(tb); !cond(); {
-		select {
-		case <-ctx.Done():
-			tb.Fatalf("timed out waiting until %s", what)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
+var eventually = await.Poll{Every: 20 * time.Millisecond, Limit: patience}.True
 
 // fill produces the values from to to-1, spread over the topic's partitions.
 func (s *server) fill(topic string, from, to int) {

@@ -19,11 +19,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/node"
 	"margay.dev/router/hash"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 )
 
 // search lists the offsets of partition 0 of topic "t".

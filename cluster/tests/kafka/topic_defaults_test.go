@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )

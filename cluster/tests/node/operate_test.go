@@ -21,9 +21,9 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/session/sessiontest"

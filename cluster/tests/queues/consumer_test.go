@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -15,6 +15,7 @@ import (
 	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )
@@ -231,11 +232,8 @@ func (w *world) are(got []string, want ...string) {
 // eventually waits, in virtual time, for a condition.
 func (w *world) eventually(what string, holds func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(10 * time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("waited 10 minutes for %s: %+v", what, w.info())
-		}
-	}
+	info := func() string { return fmt.Sprintf("%+v", w.info()) }
+	await.Poll{Every: 50 * time.Millisecond, Limit: 10 * time.Minute, Explain: info}.True(w.t, what, holds)
 }
 
 // numbers returns the bodies that pushN gives its messages.

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"

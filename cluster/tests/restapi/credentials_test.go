@@ -9,8 +9,8 @@ import (
 
 	"margay.dev/client/admin"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )

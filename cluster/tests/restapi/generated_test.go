@@ -15,7 +15,7 @@ import (
 	"sync"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
+	"margay.dev/wire/await"
 )
 
 // driver calls operations through a client that oapi-codegen generated from the site's document.

@@ -15,6 +15,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -77,7 +78,7 @@ func TestDurableResumes(t *testing.T) {
 	}
 	wantValues(t, "new, from an offset", take(t, s, 3), run(4, 7))
 	s.Close() // v6 was delivered last and no more was requested, so it counts as unread
-	eventually(t, "the cursor to be free", func() bool { return !cursors(t, c, "orders")[0].Held })
+	await.True(t, "the cursor to be free", func() bool { return !cursors(t, c, "orders")[0].Held })
 	if all := cursors(t, c, "orders"); len(all) != 1 || all[0].Name != "ears" || all[0].Offset != 6 || all[0].Generation == 0 {
 		t.Fatalf("cursors %+v", all)
 	}
@@ -112,7 +113,7 @@ func TestPositionsAreCommittedAutomatically(t *testing.T) {
 	c := n.Connect()
 	s := subscribe(t, c, "orders", client.Durable("ears"), client.FromEarliest())
 	take(t, s, 5)
-	eventually(t, "the position to be stored", func() bool { all := cursors(t, c, "orders"); return len(all) == 1 && all[0].Offset == 4 })
+	await.True(t, "the position to be stored", func() bool { all := cursors(t, c, "orders"); return len(all) == 1 && all[0].Offset == 4 })
 
 	manual := subscribe(t, c, "orders", client.Durable("eyes"), client.FromEarliest(), client.ManualCommit())
 	take(t, manual, 5)
@@ -258,11 +259,11 @@ func TestDurableIsReleased(t *testing.T) {
 		func(*client.Subscription) { c.Close() },
 	} {
 		s := subscribe(t, c, "orders", client.Durable("ears"), client.Shards(0))
-		eventually(t, "the cursor to be held", func() bool { return cursors(t, other, "orders")[0].Held })
+		await.True(t, "the cursor to be held", func() bool { return cursors(t, other, "orders")[0].Held })
 		began := time.Now()
 		end(s)
-		eventually(t, "the cursor to be free", func() bool { return !cursors(t, other, "orders")[0].Held })
-		eventually(t, "the subscription to be gone", func() bool { return metric(t, n, "margay_subscriptions") == "1" })
+		await.True(t, "the cursor to be free", func() bool { return !cursors(t, other, "orders")[0].Held })
+		await.True(t, "the subscription to be gone", func() bool { return metric(t, n, "margay_subscriptions") == "1" })
 		if took := time.Since(began); took > 20*time.Second {
 			t.Errorf("releasing the cursor took %v, want at most 20s", took)
 		}
@@ -284,7 +285,7 @@ func TestCursorsExpire(t *testing.T) {
 	ahead.Store(int64(31 * 24 * time.Hour))
 	later := n.Connect()
 	fill(t, later, "orders", 1, 2)
-	eventually(t, "the cursors to be forgotten", func() bool { return metric(t, n, "margay_cursors_expired_total") == "2" })
+	await.True(t, "the cursors to be forgotten", func() bool { return metric(t, n, "margay_cursors_expired_total") == "2" })
 	took := 0
 	for _, err := range held.Records(within(t)) {
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -119,7 +120,7 @@ func TestFilteredPosition(t *testing.T) {
 		for range live.Records(t.Context()) {
 		}
 	}()
-	eventually(t, "a progress note", func() bool { return live.Position() != start && live.Lag() == 0 })
+	await.True(t, "a progress note", func() bool { return live.Position() != start && live.Lag() == 0 })
 	live.Close()
 	<-done
 }
@@ -178,7 +179,7 @@ func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 		t.Fatal(err)
 	}
 	deadline := acks[0].AppendTime.Add(51 * time.Millisecond)
-	eventually(t, "the record to expire", func() bool { return time.Now().After(deadline) })
+	await.True(t, "the record to expire", func() bool { return time.Now().After(deadline) })
 	for range 2 {
 		got := ""
 		for _, r := range take(t, subscribe(t, c, "s", client.FromEarliest()), 3) {

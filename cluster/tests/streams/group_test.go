@@ -18,6 +18,7 @@ import (
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -82,7 +83,7 @@ func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total in
 		}
 		flushes++
 		var written int
-		eventually(t, "all in-flight records to be appended", func() bool {
+		await.True(t, "all in-flight records to be appended", func() bool {
 			written = number(t, n, appended) - before
 			return written+number(t, n, waiting) >= min(total, flushed+window)
 		})
@@ -199,7 +200,7 @@ func TestHalfOfTheWaitersCancel(t *testing.T) {
 			t.Fatalf("publish after the cancellations: %v", err)
 		}
 	}
-	eventually(t, "goroutines to end", func() bool { return runtime.NumGoroutine() <= baseline+10 })
+	await.True(t, "goroutines to end", func() bool { return runtime.NumGoroutine() <= baseline+10 })
 	stored := map[string]int{}
 	for _, rec := range readToTheEnd(t, n, "s") {
 		stored[string(rec.Value)]++

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -122,10 +122,4 @@ func wantCode(t *testing.T, err error, c code.Code, class code.Class) {
 	if e.Code.Remedy() == "" {
 		t.Fatalf("%v names no remedy", err)
 	}
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	await.True(t, what, cond)
 }

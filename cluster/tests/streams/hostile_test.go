@@ -16,6 +16,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -42,7 +43,7 @@ func (r *raw) headers(n *margaytest.Node, typ wire.Type, size uint32, count int)
 			r.t.Fatal(err)
 		}
 	}
-	eventually(r.t, "the headers to arrive", func() bool { return received(r.t, n) >= before+count*wire.HeaderSize })
+	await.True(r.t, "the headers to arrive", func() bool { return received(r.t, n) >= before+count*wire.HeaderSize })
 }
 
 // For every frame type, memory use follows the bytes received, not the declared size.
@@ -111,11 +112,11 @@ func TestLanesBeforeAuthentication(t *testing.T) {
 		}
 		_ = l.Write([]byte{1}) // it may have been refused already
 	}
-	eventually(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
+	await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
 	if !errors.Is(r.conn.Err(), code.Unauthenticated) {
 		t.Errorf("the connection ended with %v", r.conn.Err())
 	}
-	eventually(t, "the lanes to be released", func() bool {
+	await.True(t, "the lanes to be released", func() bool {
 		open, err := strconv.Atoi(metric(t, n, transport("margay_transport_lanes")))
 		return err == nil && open == 0
 	})

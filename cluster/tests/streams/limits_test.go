@@ -18,6 +18,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -73,7 +74,7 @@ func TestConnectionLimits(t *testing.T) {
 				t.Errorf("refused connections metric = %s, want 1", got)
 			}
 			_ = second.conn.Close(0, "")
-			eventually(t, "the connection count to fall below the limit", func() bool { return metric(t, n, "margay_connections") == "1" })
+			await.True(t, "the connection count to fall below the limit", func() bool { return metric(t, n, "margay_connections") == "1" })
 			third := dial(t, n).authenticate(n)
 			third.alive(third.lane())
 		})
@@ -94,7 +95,7 @@ func TestClientWaitsForCapacity(t *testing.T) {
 		}
 		done <- err
 	}()
-	eventually(t, "the client to be refused", func() bool {
+	await.True(t, "the client to be refused", func() bool {
 		return metric(t, n, `margay_connections_refused_total{limit="total"}`) != "0"
 	})
 	_ = holder.conn.Close(0, "")
@@ -116,7 +117,7 @@ func TestAuthTimeout(t *testing.T) {
 	if err := r.conn.Err(); !errors.Is(err, code.Unauthenticated) {
 		t.Errorf("the connection ended with %v, want Unauthenticated", err)
 	}
-	eventually(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
+	await.True(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
 }
 
 // A subscription over the limit is refused with the limit. Existing ones continue.
@@ -147,7 +148,7 @@ func TestSubscriptionLimit(t *testing.T) {
 	for _, s := range subs {
 		take(t, s, 5)
 	}
-	eventually(t, "the refusal to be counted", func() bool { return metric(t, n, `margay_errors_total{code="too_many"}`) == "1" })
+	await.True(t, "the refusal to be counted", func() bool { return metric(t, n, `margay_errors_total{code="too_many"}`) == "1" })
 }
 
 // A lane over the limit waits for another to end, because the transport admits no more.
@@ -267,7 +268,7 @@ func TestInFlightLimits(t *testing.T) {
 			wantCode(t, err, code.TooLarge, code.ClassFatal)
 			r := dial(t, n).authenticate(n)
 			r.wantError(r.lane(), wire.AppendFrame(nil, 77, &wire.Publish{Batch: make([]byte, 300<<10)}), code.TooLarge)
-			eventually(t, "nothing to be in flight", func() bool { return metric(t, n, "margay_inflight_bytes") == "0" })
+			await.True(t, "nothing to be in flight", func() bool { return metric(t, n, "margay_inflight_bytes") == "0" })
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -70,7 +71,7 @@ func TestConnectionsAreLogged(t *testing.T) {
 	create(t, n, control.StreamSpec{Name: "s"})
 	has := func(what, msg string, fields map[string]any) {
 		t.Helper()
-		eventually(t, what, func() bool {
+		await.True(t, what, func() bool {
 			for _, line := range log.with(t, msg) {
 				ok := true
 				for k, v := range fields {

@@ -11,6 +11,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -20,7 +21,7 @@ import (
 func counted(t *testing.T, n *margaytest.Node, sample string, want float64, exact bool) {
 	t.Helper()
 	var got string
-	eventually(t, sample+" to count", func() bool {
+	await.True(t, sample+" to count", func() bool {
 		got = metric(t, n, sample)
 		v, err := strconv.ParseFloat(got, 64)
 		return err == nil && (v == want || v > want && !exact)
@@ -118,7 +119,7 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 					}
 				}
 			})
-			eventually(t, c.sample+" to count", func() bool { // a loss is reported with the next record
+			await.True(t, c.sample+" to count", func() bool { // a loss is reported with the next record
 				if _, err := p.Publish(within(t), client.Record{}); err != nil {
 					t.Fatal(err)
 				}

@@ -16,6 +16,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -86,7 +87,7 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 		r.want(l, setLast(t, id, uint64(101+i), time.Minute, "replaced"), &wire.Done{})
 		r.want(l, setLast(t, id, uint64(101+i), time.Minute, end.value), &wire.Done{})
 		end.how(r)
-		eventually(t, "the connection to end", func() bool { return metric(t, n, "margay_connections") == connections })
+		await.True(t, "the connection to end", func() bool { return metric(t, n, "margay_connections") == connections })
 		fill(t, c, "presence", i, i+1) // any published will precedes this record
 		if end.published {
 			wantValues(t, end.value, take(t, s, 1), end.value)
@@ -237,7 +238,7 @@ func TestLastWillsAfterAShardReopens(t *testing.T) {
 	if _, err := api.UpdateStream(within(t), cc.Tenant, cc.Namespace, "presence", 0, control.StreamPatch{Keep: new(control.KeepUnsettled)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the shard to be reopened", func() bool { return generation() > was })
+	await.True(t, "the shard to be reopened", func() bool { return generation() > was })
 	s := subscribe(t, c, "presence", client.FromEarliest())
 	for i := range 3 { // the grace period starts and ends, and any will is written before the last record
 		fill(t, c, "presence", i, i+1)

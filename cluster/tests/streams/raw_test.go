@@ -19,6 +19,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -197,7 +198,7 @@ func TestBeforeAuthentication(t *testing.T) {
 	if err := l.Write(wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: wire.MaxFrameBeforeAuth + 1})); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
+	await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
 	if !errors.Is(r.conn.Err(), code.Protocol) {
 		t.Errorf("the connection ended with %v", r.conn.Err())
 	}
@@ -215,7 +216,7 @@ func TestHostileSizes(t *testing.T) {
 		if err := r.lane().Write(h); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
+		await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
 		if !errors.Is(r.conn.Err(), code.Protocol) {
 			t.Errorf("size %#x: the connection ended with %v", size, r.conn.Err())
 		}
@@ -224,7 +225,7 @@ func TestHostileSizes(t *testing.T) {
 	if err := r.lane().Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
+	await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
 	if _, err := bystander.Publisher("s").Publish(within(t), client.Record{Value: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
@@ -419,8 +420,8 @@ func TestManyLanes(t *testing.T) {
 		_ = l.Close()
 	}
 	r.alive(l)
-	eventually(t, "the subscriptions to end", func() bool { return metric(t, n, "margay_subscriptions") == "0" })
-	eventually(t, "the lanes to be as many as before", func() bool { return number(t, n, transport("margay_transport_lanes")) <= before })
+	await.True(t, "the subscriptions to end", func() bool { return metric(t, n, "margay_subscriptions") == "0" })
+	await.True(t, "the lanes to be as many as before", func() bool { return number(t, n, transport("margay_transport_lanes")) <= before })
 }
 
 // transport returns a metric's name with the label of the transport under test.

@@ -17,6 +17,7 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -146,7 +147,7 @@ func TestRetentionDropsADamagedSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	both(c, 30)
-	eventually(t, "retention to pass in both shards", func() bool {
+	await.True(t, "retention to pass in both shards", func() bool {
 		o, err := c.Offsets(within(t), "s")
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -158,7 +159,7 @@ func TestOffsetOutOfRange(t *testing.T) {
 		}
 	}
 	var earliest uint64
-	eventually(t, "retention to remove something", func() bool {
+	await.True(t, "retention to remove something", func() bool {
 		o, err := c.Offsets(within(t), "s")
 		if err != nil {
 			t.Fatal(err)
@@ -216,7 +217,7 @@ func TestStartByTime(t *testing.T) {
 		n.Restart()
 	}
 	s := subscribe(t, c, "s", client.FromTime(time.Now().Add(time.Millisecond)))
-	eventually(t, "the start time to pass", func() bool { return time.Now().After(times[19].Add(20 * time.Millisecond)) })
+	await.True(t, "the start time to pass", func() bool { return time.Now().After(times[19].Add(20 * time.Millisecond)) })
 	if _, err := p.Publish(within(t), client.Record{Value: []byte("late")}); err != nil {
 		t.Fatal(err)
 	}

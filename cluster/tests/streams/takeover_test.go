@@ -14,6 +14,7 @@ import (
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -145,7 +146,7 @@ func TestTakeoversAtTheSameTime(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all but one to be taken over", func() bool { return over.Load() == many-1 })
+	await.True(t, "all but one to be taken over", func() bool { return over.Load() == many-1 })
 	if held := cursors(t, c, "orders"); len(held) != 4 || !held[0].Held || !held[3].Held {
 		t.Errorf("cursors %+v", held)
 	}

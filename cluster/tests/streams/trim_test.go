@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -88,7 +89,7 @@ func TestTrimByTime(t *testing.T) {
 			latest = o.AppendTime
 		}
 	}
-	eventually(t, "the clock to move on", func() bool { return time.Now().After(latest.Add(10 * time.Millisecond)) })
+	await.True(t, "the clock to move on", func() bool { return time.Now().After(latest.Add(10 * time.Millisecond)) })
 	cut := latest.Add(5 * time.Millisecond)
 	fill(t, c, "s", 60, 90)
 	got, err := c.Trim(within(t), "s", client.TrimBeforeTime(cut))

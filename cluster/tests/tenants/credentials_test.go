@@ -17,11 +17,11 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/controlplane/identity"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

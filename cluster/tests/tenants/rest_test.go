@@ -12,7 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
-	"margay.dev/cluster/internal/await"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

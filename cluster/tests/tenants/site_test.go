@@ -5,14 +5,15 @@ package tenants
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
@@ -50,13 +51,12 @@ func (s *site) must(err error) {
 // until calls f until its error is want, which may be nil.
 func (s *site) until(want error, f func() error) {
 	s.t.Helper()
-	for ctx := await.Within(s.t); ; time.Sleep(10 * time.Millisecond) {
-		if err := f(); errors.Is(err, want) {
-			return
-		} else if ctx.Err() != nil {
-			s.t.Fatalf("got %v, want %v", err, want)
-		}
-	}
+	var got error
+	last := func() string { return fmt.Sprint("got ", got) }
+	await.Poll{Every: 10 * time.Millisecond, Explain: last}.True(s.t, fmt.Sprint("the error ", want), func() bool {
+		got = f()
+		return errors.Is(got, want)
+	})
 }
 
 // final repeats a request while it fails transiently, as it may on a slow machine.

@@ -19,12 +19,12 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/identity"
 	"margay.dev/node/faults"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

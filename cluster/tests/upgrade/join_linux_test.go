@@ -25,9 +25,9 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
+	"margay.dev/wire/await"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

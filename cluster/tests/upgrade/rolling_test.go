@@ -14,11 +14,11 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
-	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 

@@ -4,6 +4,7 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -127,12 +128,9 @@ func (s *Stream) start(ctx context.Context, broker string, request wire.Frame) e
 	if err != nil {
 		return err
 	}
-	if s.control, err = s.conn.OpenLane(ctx); err != nil {
-		return err
-	}
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "margay-copies"}
-	if err := s.call(ctx, hello, &wire.HelloOk{}); err != nil {
-		return err
+	s.control, err = session.Greet(ctx, s.conn, "margay-copies", 0)
+	if err != nil {
+		return code.From(cmp.Or(ctx.Err(), err)) // an interrupt is not the broker's failure
 	}
 	if err := s.authenticate(ctx); err != nil {
 		return err

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"margay.dev/wire/await"
 )
 
 const repository = "../../../"
@@ -158,15 +160,7 @@ func (l *lab) resolve(name, address string) {
 // await repeats try until it succeeds.
 func (l *lab) await(what string, try func() error) {
 	l.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			l.Fatalf("waiting for %s: %v", what, err)
-		}
-	}
+	await.Poll{Every: 200 * time.Millisecond}.NoError(l, what, try)
 }
 
 // get returns the body of a response with status 200.

@@ -23,6 +23,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/catalog/catalogtest"
 	"margay.dev/controlplane/internal/store"
+	poll "margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -134,11 +135,7 @@ func (l *lab) start(h *host) {
 
 func (l *lab) await(what string, cond func() bool) {
 	l.t.Helper()
-	for began := time.Now(); !cond(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			l.t.Fatal("timed out waiting for", what)
-		}
-	}
+	poll.Poll{Every: 10 * time.Millisecond}.True(l.t, what, cond)
 }
 
 // unowned keeps a store from closing the member.

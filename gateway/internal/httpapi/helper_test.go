@@ -16,6 +16,7 @@ import (
 	"margay.dev/cluster"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -34,14 +35,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timed out waiting for " + what)
-		}
-	}
-}
+var eventually = await.Poll{Every: 10 * time.Millisecond}.True
 
 // caller sends requests below a base URL with one credential.
 type caller struct {

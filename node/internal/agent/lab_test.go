@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -92,12 +93,11 @@ func (l *lab) startPlane(url string) string {
 
 func (l *lab) await(what string, done func() bool) {
 	l.Helper()
-	for start := time.Now(); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(start) > patience {
-			status, err := l.api.Status(l.Context())
-			l.Fatalf("timed out waiting for %s; %.900s, %v", what, fmt.Sprint(status.Checks, status.Shards), err)
-		}
+	explain := func() string {
+		status, err := l.api.Status(l.Context())
+		return fmt.Sprintf("%.900s, %v", fmt.Sprint(status.Checks, status.Shards), err)
 	}
+	await.Poll{Every: 5 * time.Millisecond, Explain: explain}.True(l, what, done)
 }
 
 // fakeBroker follows the feed and votes in every election at once.
