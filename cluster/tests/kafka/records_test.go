@@ -161,8 +161,8 @@ func TestSeekingAndDeletingRecords(t *testing.T) {
 		c.produce("t", batchOf(noProducer, "a", "b"))
 	}
 	stored := s.stored("t")
-	for _, millis := range []int64{0, stored[6].AppendTime.UnixMilli(), stored[9].AppendTime.UnixMilli() + 1, 1 << 62} {
-		want := slices.IndexFunc(stored, func(r client.Record) bool { return r.AppendTime.UnixMilli() >= millis })
+	for _, millis := range []int64{0, stored[6].Timestamp.UnixMilli(), stored[9].Timestamp.UnixMilli() + 1, 1 << 62} {
+		want := slices.IndexFunc(stored, func(r client.Record) bool { return r.Timestamp.UnixMilli() >= millis })
 		if got := c.listOffset("t", millis); got != int64(want) {
 			t.Errorf("time %d: offset %d, want %d", millis, got, want)
 		}
