@@ -130,8 +130,8 @@ func (s *PeerSession) receiveAssignment(m *replica.Message) {
 }
 
 // storeRecords durably applies edit to the records of some shards, and publishes their assignments.
-func (h *Host) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
-	c := h.cfg.Cluster
+func (c *Cluster) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
+	h := c.host
 	if err := h.cfg.Dir.RequireElections(); err != nil {
 		return err
 	}
@@ -150,8 +150,8 @@ func (h *Host) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
 	return nil
 }
 
-func (h *Host) storeRecord(ref Ref, r replica.Record) error {
-	return h.storeRecords(func(_ Ref, e *promise.Entry) { e.Record = r }, ref)
+func (c *Cluster) storeRecord(ref Ref, r replica.Record) error {
+	return c.storeRecords(func(_ Ref, e *promise.Entry) { e.Record = r }, ref)
 }
 
 // mergeAssignments brings the catalog's entries up to date with the known assignments, for the
@@ -233,5 +233,5 @@ func (h *Host) recordLoss(s *slot, a control.Assignment) {
 	record := replica.Record{
 		Assignment: a.WithoutPlan(), Copy: a.Expand().Replication.Copy(h.cfg.Node), Lost: "the copy was excluded from the replica set",
 	}
-	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.storeRecord(a.Ref(), record) }, slot{})
+	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.cfg.Cluster.storeRecord(a.Ref(), record) }, slot{})
 }

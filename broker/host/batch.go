@@ -14,22 +14,25 @@ const readOne = 4 << 10
 
 // Batch returns the batch at seq, which must be committed. The result may alias buf and must not be
 // modified. If the batch was deleted, the error is [storage.ErrDropped].
-func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
-	if b := s.host.hot.Get(s.opening, seq); b != nil {
+func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) { return s.log.batch(buf, seq) }
+
+// batch implements [Shard.Batch].
+func (l *shardLog) batch(buf []byte, seq uint64) (batch.Batch, error) {
+	if b := l.hot.Get(l.opening, seq); b != nil {
 		return b, nil
 	}
-	l := s.log.Load()
-	if l == nil {
+	log := l.Load()
+	if log == nil {
 		return nil, storage.ErrDropped
 	}
-	b, err := l.ReadTo(buf, seq, seq+1, readOne)
+	b, err := log.ReadTo(buf, seq, seq+1, readOne)
 	if err != nil {
-		return nil, dropped(s.checkRead(err))
+		return nil, dropped(l.check(err))
 	}
 	if len(b) == 0 {
 		return nil, storage.ErrDropped // a memory log was reopened
 	}
-	s.host.hot.Offer(s.opening, seq, b)
+	l.hot.Offer(l.opening, seq, b)
 	return b, nil
 }
 

@@ -2,10 +2,19 @@
 
 package host
 
+import "margay.dev/broker/internal/diskspace"
+
+// limitGuard keeps a shard from deleting records by settings that may be outdated. It is safe for
+// concurrent use.
+type limitGuard struct {
+	cluster *Cluster // nil on a single node, whose catalog is always current
+	space   *diskspace.Space
+}
+
 // catalogMayBeStale reports whether a log's settings may have changed without this broker's knowledge:
 // a peer has a newer catalog, or neither a peer nor the control plane responds.
-func (h *Host) catalogMayBeStale() bool {
-	c := h.cfg.Cluster
+func (g *limitGuard) catalogMayBeStale() bool {
+	c := g.cluster
 	if c == nil {
 		return false
 	}
@@ -30,18 +39,18 @@ func (h *Host) catalogMayBeStale() bool {
 // Brokers that lose the control plane together cannot tell an outage from a partition. They keep the
 // records until this broker has used half of the space that was free then, or a peer's disk is full.
 // From then until contact returns, the last known limits apply, so that an outage stops no writes.
-func (h *Host) limitsSuspended() bool {
-	c, s := h.cfg.Cluster, h.space
+func (g *limitGuard) limitsSuspended() bool {
+	c, s := g.cluster, g.space
 	if c == nil {
 		return false
 	}
 	if c.cfg.CatalogCurrent == nil || c.cfg.CatalogCurrent() {
 		s.EndOutage()
-		return h.catalogMayBeStale()
+		return g.catalogMayBeStale()
 	}
 	if !s.OutageMayKeep() || c.anyPeerFull() {
 		s.StopKeeping()
-		return h.catalogMayBeStale()
+		return g.catalogMayBeStale()
 	}
 	return true
 }

@@ -12,6 +12,7 @@ import (
 // the shard's time keeps running on the monotonic clock, 1% slow, until the broker's catches up.
 // Delays, TTLs and ack waits therefore keep their length after a clock is corrected.
 type shardClock struct {
+	time   timeSource
 	mu     sync.Mutex
 	base   int64     // the last broker time that was followed, at first the last append time (us)
 	baseAt time.Time // when that was, on the monotonic clock
@@ -34,7 +35,7 @@ func (c *shardClock) running(mono time.Time) int64 {
 
 // isHeld reports whether the shard's time ignores the broker's. An empty log has no time to count on
 // from, and nothing that could expire. s.clock.mu must be held.
-func (s *Shard) isHeld() bool { return s.clock.base != 0 && s.host.timeUnconfirmed() }
+func (s *Shard) isHeld() bool { return s.clock.base != 0 && s.clock.time.timeUnconfirmed() }
 
 // Now returns the shard's time in Unix microseconds, by which records are stamped and expire. It is
 // never below the last append time, and never decreases while the shard is open.
@@ -42,12 +43,12 @@ func (s *Shard) Now() int64 {
 	c := &s.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	mono := s.host.cfg.Clock()
+	mono := s.log.clock()
 	if s.isHeld() {
 		c.ahead = true // it must not go back when the hold ends
 		return c.running(mono)
 	}
-	wall, _ := s.host.timesAt(mono)
+	wall, _ := s.clock.time.timesAt(mono)
 	now := c.at(wall, mono)
 	if c.ahead = now > wall; !c.ahead {
 		c.base, c.baseAt = wall, mono
@@ -61,11 +62,17 @@ func (s *Shard) Now() int64 {
 func (s *Shard) Skew() time.Duration {
 	s.clock.mu.Lock()
 	defer s.clock.mu.Unlock()
-	mono := s.host.cfg.Clock()
+	mono := s.log.clock()
 	held := s.isHeld()
-	now, wall := s.host.timesAt(mono)
+	now, wall := s.clock.time.timesAt(mono)
 	if held {
 		return time.Duration(s.clock.running(mono)-wall) * time.Microsecond
 	}
 	return time.Duration(s.clock.at(now, mono)-wall) * time.Microsecond
+}
+
+// timeSource is the broker's time.
+type timeSource interface {
+	timeUnconfirmed() bool
+	timesAt(clock time.Time) (t, wall int64)
 }

@@ -5,6 +5,8 @@ package host
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/internal/logread"
@@ -27,7 +29,14 @@ var errNotWorth = errors.New("too few records of the oldest segment have expired
 // compaction reads the oldest segment in the background and has the core relocate its live records.
 // Each part commits before the next is read, so publishes interleave with it.
 type compaction struct {
-	s         *Shard
+	cfg     *shard.Config
+	log     *shardLog
+	view    *atomic.Pointer[shard.View]
+	inbox   *inbox
+	tasks   *tasks
+	logger  *slog.Logger
+	metrics *metrics
+
 	oldest    shard.ReclaimHead
 	batches   *logread.Iterator // over the segment
 	skip      int               // records of the next batch that are already handled
@@ -45,11 +54,10 @@ type compaction struct {
 	arena []byte // keys and values of part
 }
 
-// startCompaction starts compacting the oldest segment.
-func startCompaction(s *Shard, oldest shard.ReclaimHead) {
-	c := &compaction{s: s, oldest: oldest}
+// start starts compacting the oldest segment.
+func (c *compaction) start() {
 	c.batches = c.segment()
-	s.host.background(&s.tasks, c.next)
+	c.tasks.start(c.next)
 }
 
 // next posts the next live records, or the end of the compaction.
@@ -63,7 +71,7 @@ func (c *compaction) next() {
 		c.end(err)
 		return
 	case err != nil:
-		c.s.host.log.Error("compacting the oldest segment failed", "log", c.s.Ref.Log, "shard", c.s.Ref.Shard, "sequence", c.batches.Sequence(), "error", err)
+		c.logger.Error("compacting the oldest segment failed", "sequence", c.batches.Sequence(), "error", err)
 		c.end(err)
 		return
 	case len(ev.Records) == 0:
@@ -73,32 +81,15 @@ func (c *compaction) next() {
 	share := c.share(ev)
 	to := Func(func(a shard.Answer) {
 		if a.Err != nil {
-			c.s.later(func() { c.end(a.Err) })
+			c.tasks.resume(func() { c.end(a.Err) })
 			return
 		}
 		c.relocated += share
-		c.s.host.metrics.relocated.Add(float64(a.Ack.Count))
-		c.s.later(c.next)
+		c.metrics.relocated.Add(float64(a.Ack.Count))
+		c.tasks.resume(c.next)
 	})
 	ev.To = to
-	c.s.postResult(ev, to)
-}
-
-// later continues in the background unless the shard has closed. It runs on the shard's goroutine.
-func (s *Shard) later(f func()) {
-	if !s.closing() {
-		s.host.background(&s.tasks, f)
-	}
-}
-
-// closing reports whether background work must stop.
-func (s *Shard) closing() bool {
-	select {
-	case <-s.quit:
-		return true
-	default:
-		return false
-	}
+	c.tasks.post(ev, to)
 }
 
 func (c *compaction) end(err error) {
@@ -109,7 +100,7 @@ func (c *compaction) end(err error) {
 			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.oldest.AsOf)*time.Microsecond)
 		}
 	}
-	c.s.postResult(done, discard{})
+	c.tasks.post(done, discard{})
 }
 
 // collect gathers up to relocateBytes of live records. It returns none at the end of the segment.
@@ -135,7 +126,7 @@ func (c *compaction) collect() (*shard.Carry, error) {
 // look asks the core which of a queue's messages are live. The core checks again when it relocates
 // them.
 func (c *compaction) look() error {
-	if !c.s.cfg.KeepUnsettled || c.needed != nil {
+	if !c.cfg.KeepUnsettled || c.needed != nil {
 		return nil
 	}
 	if c.oldest.Expired {
@@ -145,7 +136,7 @@ func (c *compaction) look() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
 	defer cancel()
-	return c.s.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
+	return c.inbox.ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
 }
 
 // expired reports whether at least half of the segment's records have expired.
@@ -186,7 +177,7 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 		}
 		return n
 	}
-	keys := c.s.View().Keys
+	keys := c.view.Load().Keys
 	if keys == nil {
 		return 0
 	}
@@ -202,13 +193,13 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 func (c *compaction) segment() *logread.Iterator {
 	var buf []byte
 	read := func(seq, until uint64) ([]byte, error) {
-		if c.s.closing() {
+		if c.tasks.closing() {
 			return nil, errClosing
 		}
-		if buf == nil && !c.s.cfg.Memory { // a memory log returns its own bytes
+		if buf == nil && !c.cfg.Memory { // a memory log returns its own bytes
 			buf = make([]byte, min(compactRead, c.oldest.Bytes))
 		}
-		return c.s.log.Load().ReadTo(buf, seq, until, compactRead)
+		return c.log.Load().ReadTo(buf, seq, until, compactRead)
 	}
 	return logread.New(logread.Source{Read: read}, c.oldest.From.Sequence, c.oldest.To.Sequence)
 }
@@ -218,8 +209,8 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	if !b.HasOffsets() && !b.IsCarried() {
 		return true, nil
 	}
-	keys := c.s.View().Keys
-	if keys == nil && c.needed == nil {
+	keys := c.view.Load().Keys
+	if keys == nil && c.needed == nil { // without either, every record would look dead
 		return false, errClosing
 	}
 	live := func(m *batch.Meta, offset uint64, appended int64) bool {
@@ -235,7 +226,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		return m.Key != nil && !m.Null && shard.Live(keys, m.Key, offset, b.Sequence())
 	}
 	var m batch.Meta
-	found := false
+	found := false // the metadata comes first, so that a batch without live records is not decompressed
 	for metas := b.Metas(); !found; {
 		ok, err := metas.Next(&m)
 		if err != nil {
@@ -280,13 +271,13 @@ func (c *compaction) laterDeletions() *shard.Deletions {
 		return c.deletions
 	}
 	c.deletions = &shard.Deletions{}
-	committed := c.s.View().Mark // a rollback could remove a later tombstone
+	committed := c.view.Load().Mark // a rollback could remove a later tombstone
 	buf := make([]byte, compactRead)
 	it := logread.New(logread.Source{
-		Read:  func(seq, until uint64) ([]byte, error) { return c.s.log.Load().ReadTo(buf, seq, until, compactRead) },
+		Read:  func(seq, until uint64) ([]byte, error) { return c.log.Load().ReadTo(buf, seq, until, compactRead) },
 		OnGap: func(*storage.GapError) bool { return false },
 	}, c.batches.Sequence(), committed)
-	for extra := 0; extra < deletionReads && !c.s.closing() && it.Fill(); {
+	for extra := 0; extra < deletionReads && !c.tasks.closing() && it.Fill(); {
 		if it.Sequence() >= c.oldest.To.Sequence {
 			extra++
 		}

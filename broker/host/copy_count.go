@@ -6,7 +6,7 @@ package host
 // [Host.Copies] it touches no log, so a hung disk does not block it.
 func (h *Host) CopyCount() (n int) {
 	for _, s := range h.Shards() {
-		if s.lead == nil { // a replicated shard is counted by its replica
+		if s.lease == nil { // a replicated shard is counted by its replica
 			n++
 		}
 	}

@@ -3,48 +3,13 @@
 package host
 
 import (
-	"errors"
-	"fmt"
 	"path"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 )
-
-// takeoverWait is how long readers of a damaged leader are told to retry. If no other replica has
-// taken over by then, the shard serves its intact parts, as a shard with one copy does.
-const takeoverWait = 10 * time.Second
-
-// checkRead records damage that a read found, and returns the error for the reader.
-func (s *Shard) checkRead(err error) error {
-	corrupt, ok := errors.AsType[*storage.CorruptError](err)
-	if !ok {
-		return err
-	}
-	s.damage.CompareAndSwap(nil, corrupt)
-	if s.lead == nil {
-		return err
-	}
-	return s.lead.foundDamage(err)
-}
-
-// foundDamage wakes the replica, and returns the error for the reader that found the damage.
-func (l *leadership) foundDamage(err error) error {
-	s := l.shard
-	s.inbox.kick()
-	now := s.host.cfg.Clock()
-	l.damagedAt.CompareAndSwap(nil, &now)
-	if len(l.set.Load().Members) == 1 || now.Sub(*l.damagedAt.Load()) > takeoverWait {
-		return err
-	}
-	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
-}
-
-// repaired records that the damage is gone.
-func (l *leadership) repaired() { l.damagedAt.Store(nil) }
 
 // forgetDeletedDamage clears recorded damage if its segment has been deleted.
 func forgetDeletedDamage(damage *atomic.Pointer[storage.CorruptError], log storage.Log) {
@@ -67,7 +32,7 @@ type Copy struct {
 // Copies returns the open logs, in order.
 func (h *Host) Copies() (all []Copy) {
 	for _, s := range h.Shards() {
-		if l := s.log.Load(); l != nil && s.lead == nil {
+		if l := s.log.Load(); l != nil && s.lease == nil {
 			all = append(all, Copy{s.Ref, l.Log, min(s.View().Mark, l.State().Flushed)})
 		}
 	}
@@ -89,7 +54,7 @@ func (h *Host) Copies() (all []Copy) {
 func (h *Host) ReportDamage(ref Ref, damage *storage.CorruptError) {
 	h.health.mu.Lock()
 	if s := h.health.open[ref]; s != nil {
-		s.damage.Store(damage)
+		s.log.damage.Store(damage)
 	}
 	h.health.mu.Unlock()
 	if c := h.cfg.Cluster; c != nil {

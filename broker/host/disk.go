@@ -8,7 +8,6 @@ import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/router"
-	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
 
@@ -34,10 +33,4 @@ func isSystemLog(routes *router.Map, ref Ref) bool {
 	}
 	info, _ := l.Info.(*control.Log)
 	return info != nil && info.System()
-}
-
-// flushLog flushes a shard's log through the committer.
-func (h *Host) flushLog(l storage.Log) (length uint64, err error) {
-	length, err = h.committer.Flush(l)
-	return length, h.disk.CountWrite(err)
 }

@@ -11,68 +11,52 @@ import (
 // spaceReportTime is how long followers get to delete segments and report their free space.
 const spaceReportTime = time.Second
 
-// freeSpace deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
-// keeps the reserve free, because moving the log's start is itself a write. It deletes nothing if
-// the policy may have changed.
-func (r *retention) freeSpace(now, n int64) {
-	s := r.shard
-	if !s.cfg.DropOldest || s.cfg.Memory || s.log.Load() == nil {
-		return
-	}
-	if s.lead != nil {
-		r.freeOnReplicas(now, n)
-		return
-	}
-	for s.writer.failure == nil && s.host.space.Missing(n) > 0 && !s.host.catalogMayBeStale() {
-		before := s.log.Load().State()
-		s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: s.host.space.Missing(n) + s.host.space.Ahead()}, &s.eff)
-		if len(s.eff.Append) == 0 {
-			return // nothing is left to delete, so the records are refused
-		}
-		s.perform(now)
-		s.host.space.Measure()
-		if after := s.log.Load().State(); after.Segments == before.Segments && after.Bytes >= before.Bytes {
-			return
-		}
-	}
+// dropsOldest reports whether the log makes space on a full disk by deleting its oldest segments.
+func (r *retention) dropsOldest() bool {
+	return r.cfg.DropOldest && !r.cfg.Memory && r.log.Load() != nil
 }
 
-// freeOnReplicas starts deleting the oldest segments of a replicated log. That affects every
-// copy, so it happens only if the members with free space are no majority. Records are refused until
-// the deletion has committed and freed enough.
-func (r *retention) freeOnReplicas(now, n int64) {
-	s := r.shard
-	set, space := s.lead.replicaSet(), s.host.space
-	_, full := s.host.cfg.Cluster.followerSpace(set)
-	if space.Full() {
-		full++
-	}
-	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || r.justDropped() || s.host.catalogMayBeStale() {
-		return
-	}
-	s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: max(space.Missing(n), 0) + space.Ahead()}, &s.eff)
+// reclaim returns the event that frees the missing bytes, and some more for the next batches.
+func (r *retention) reclaim(missing int64) shard.Reclaim {
+	return shard.Reclaim{Segments: r.log.Load().forCore(), Bytes: missing + r.store.space.Ahead()}
 }
 
 // justDropped reports whether the reports of free space may predate the last deletion.
-func (r *retention) justDropped() bool {
-	return r.shard.host.cfg.Clock().Sub(r.dropped) < spaceReportTime
+func (r *retention) justDropped() bool { return r.store.clock().Sub(r.dropped) < spaceReportTime }
+
+// dropOldest deletes the oldest segments of a shard with one copy until n more bytes fit on the
+// disk. It keeps the reserve free, because moving the log's start is itself a write. It deletes
+// nothing if the policy may have changed.
+func (s *Shard) dropOldest(now, n int64) {
+	space := s.retention.store.space
+	for s.writer.failure == nil && space.Missing(n) > 0 && !s.retention.guard.catalogMayBeStale() {
+		before := s.log.Load().State()
+		s.core.Step(now, s.retention.reclaim(space.Missing(n)), &s.eff)
+		if len(s.eff.Append) == 0 {
+			return // nothing is left to delete, so the records are refused
+		}
+		s.commit(now)
+		s.deliver()
+		space.Measure()
+		if after := s.log.Load().State(); after.Segments == before.Segments && after.Bytes >= before.Bytes {
+			return // nothing was deleted, so the loop would not end
+		}
+	}
 }
 
-// moved counts and logs the committed moves of the log's start.
-func (r *retention) moved() {
-	s := r.shard
-	for _, m := range s.eff.Moves {
-		s.host.metrics.moved(m)
-		args := []any{"log", s.Ref.Log, "shard", s.Ref.Shard, "from", m.From.Offset, "to", m.To.Offset}
-		switch m.Cause {
-		case shard.ByFullDisk:
-			r.dropped = s.host.cfg.Clock()
-			s.host.log.Warn("the disk is full: deleting the oldest records because on_full is drop-oldest", args...)
-		case shard.ByTrim:
-			s.host.log.Info("the log was trimmed", args...)
-		case shard.ByLiveness:
-			r.nextTick = time.Time{} // the next segment may be due for compaction
-		case shard.ByRetention: // too frequent to log
-		}
+// dropOldest starts deleting the oldest segments of a replicated log, so that n more bytes fit.
+// Records are refused until the deletion has committed and freed enough.
+func (r *Replica) dropOldest(s *Shard, now, n int64) {
+	set, space := s.lease.replicas(), r.store.space
+	_, full := r.cluster.followerSpace(set)
+	if space.Full() {
+		full++
+	}
+	switch {
+	case len(set.Members)-full >= set.Majority(): // records can commit, and a deletion affects every copy
+	case s.core.View().Uncommitted > 0, s.retention.justDropped(): // an earlier deletion may be enough
+	case s.retention.guard.catalogMayBeStale(): // on_full may have been changed
+	default:
+		s.core.Step(now, s.retention.reclaim(max(space.Missing(n), 0)), &s.eff)
 	}
 }

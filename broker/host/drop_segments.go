@@ -25,7 +25,7 @@ const (
 // The kernel takes about a millisecond per megabyte to release a file's blocks and cached pages. It
 // does so when the last reference goes, so large segments are held open across their deletion and
 // closed in the background. The names are still removed in order, and durably, before it returns.
-func (h *Host) dropSegments(watch *diskhealth.Watch, l storage.Log, dir string, below uint64) (freed int64, err error) {
+func (st *logStore) dropSegments(watch *diskhealth.Watch, l storage.Log, dir string, below uint64) (freed int64, err error) {
 	if _, onDisk := l.(*storage.Disk); !onDisk || below <= l.State().StartSequence {
 		return l.DropBefore(below)
 	}
@@ -34,14 +34,15 @@ func (h *Host) dropSegments(watch *diskhealth.Watch, l storage.Log, dir string, 
 		s := segments[i-1]
 		if i > 1 { // delete the previous one by itself, so that a large trim is not taken for a stall
 			n, err := l.DropBefore(s.BaseSequence)
-			if freed += n; err != nil {
+			freed += n
+			if err != nil {
 				return freed, err
 			}
 			watch.Progress()
 		}
-		if s.Bytes >= largeSegment && h.space.Missing(int64(h.space.Reserve())+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
-			if release := h.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
-				defer h.background(&h.workers, release)
+		if s.Bytes >= largeSegment && st.space.Missing(int64(st.space.Reserve())+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
+			if release := st.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
+				defer st.runner.start(st.workers, release)
 			}
 		}
 	}
@@ -50,17 +51,17 @@ func (h *Host) dropSegments(watch *diskhealth.Watch, l storage.Log, dir string, 
 }
 
 // holdOpen opens a file and returns the function that closes it, or nil if it cannot be held.
-func (h *Host) holdOpen(name string) (release func()) {
-	if !h.freeing.TryAcquire(1) {
+func (st *logStore) holdOpen(name string) (release func()) {
+	if !st.freeing.TryAcquire(1) {
 		return nil
 	}
-	f, err := h.cfg.FS.OpenRead(name)
+	f, err := st.fs.OpenRead(name)
 	if err != nil {
-		h.freeing.Release(1)
+		st.freeing.Release(1)
 		return nil
 	}
 	return func() {
 		_ = f.Close() // nothing was written
-		h.freeing.Release(1)
+		st.freeing.Release(1)
 	}
 }

@@ -22,14 +22,14 @@ type fitness struct {
 // Store implements [replica.Elector].
 func (e replicaEnv) Store(record replica.Record) error {
 	r, a := e.r, record.Assignment
-	if a.Leader == r.host.cfg.Node {
+	if a.Leader == r.node {
 		r.active.Store(true) // the replay that follows may take long
 	}
-	if err := r.host.storeRecord(r.Ref, record); err != nil {
+	if err := r.cluster.storeRecord(r.Ref, record); err != nil {
 		return r.log.check(err)
 	}
-	if r.leader != nil && r.leader.generation == a.Generation {
-		r.leader.setReplicas(a.Expand().Replication) // the lease of the old set ends at once
+	if r.leader != nil && r.leader.lease.generation == a.Generation {
+		r.leader.lease.setReplicas(a.Expand().Replication) // the lease of the old set ends at once
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 	c, r := e.c, e.r
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if node == r.host.cfg.Node {
+	if node == r.node {
 		return replica.Broker{
 			Unfit: c.self.unfit, Leaving: c.self.leaving, NotReady: !c.mayCampaign(r),
 			Damaged: r.log.damaged != nil || r.log.flaw.Load() != nil,

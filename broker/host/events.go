@@ -4,7 +4,6 @@ package host
 
 import (
 	"context"
-	"time"
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
@@ -32,7 +31,7 @@ func (f Func) Answered(a shard.Answer) { f(a) }
 // needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
 // one write and flush, after the publishes of the same round.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
-	if err := s.lead.admit(); err != nil && fromClient(event) {
+	if err := s.inbox.admit(event); err != nil {
 		return err
 	}
 	if err := s.refuseJoinIfHeld(event); err != nil {
@@ -103,7 +102,7 @@ func (s *Shard) stepEvents(now int64, events []posted) {
 			join()
 			s.core.Step(now, e, &s.eff)
 		default:
-			join()
+			join() // first, because the event may depend on the commits and settlements before it
 			s.core.Step(now, e, &s.eff)
 		}
 	}
@@ -132,27 +131,5 @@ func (s *Shard) refuseQueued(why *code.Error, match func(shard.Event) bool) {
 	s.respond()
 	for _, ask := range asks {
 		ask(s.core)
-	}
-}
-
-// discard is a Waiter that discards the response.
-type discard struct{}
-
-func (discard) Answered(shard.Answer) {}
-
-// postResult posts the result of background work, waiting while the inbox is full.
-func (s *Shard) postResult(e shard.Event, to Waiter) {
-	for {
-		err := s.Post(e, to)
-		if err == nil || err.Code != code.Overloaded {
-			return
-		}
-		t := time.NewTimer(err.RetryAfter)
-		select {
-		case <-t.C:
-		case <-s.quit:
-			t.Stop()
-			return
-		}
 	}
 }

@@ -5,6 +5,7 @@ package host
 import (
 	"bytes"
 	"errors"
+	"log/slog"
 
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
@@ -22,7 +23,11 @@ const (
 // expiryScan performs a [shard.ExpiryScan] in the background. Each page commits before the next is
 // read.
 type expiryScan struct {
-	s    *Shard
+	log       *shardLog
+	tasks     *tasks
+	logger    *slog.Logger
+	retention *retention // only a Waiter may use it, because those run on the loop
+
 	scan *shard.ExpiryScan
 	view shard.View // when the scan began
 
@@ -32,18 +37,13 @@ type expiryScan struct {
 	buf    []byte
 }
 
-func startExpiryScan(s *Shard, scan *shard.ExpiryScan) {
-	e := &expiryScan{s: s, scan: scan, view: s.View()}
-	s.host.background(&s.tasks, e.run)
-}
-
 // run judges pages until one has expired keys, which it submits, or until the scan ends.
 func (e *expiryScan) run() {
 	for more := true; more && e.scan.Next() < e.view.Ceiling; {
 		page, end, err := e.nextPage()
 		if err != nil {
 			if !errors.Is(err, errClosing) {
-				e.s.host.log.Error("looking for expired records failed", "log", e.s.Ref.Log, "shard", e.s.Ref.Shard, "offset", e.scan.Next(), "error", err)
+				e.logger.Error("looking for expired records failed", "offset", e.scan.Next(), "error", err)
 			}
 			e.finish(err)
 			return
@@ -67,33 +67,25 @@ func (e *expiryScan) submit(ev *shard.Expire, more bool) {
 	to := Func(func(a shard.Answer) {
 		switch {
 		case a.Err != nil:
-			e.s.later(func() { e.finish(a.Err) })
+			e.tasks.resume(func() { e.finish(a.Err) })
 		case more:
-			e.s.later(e.run)
+			e.tasks.resume(e.run)
 		default:
-			e.s.later(func() { e.finish(nil) })
+			e.tasks.resume(func() { e.finish(nil) })
 		}
 	})
 	ev.To = to
-	e.s.postResult(ev, to)
+	e.tasks.post(ev, to)
 }
 
 func (e *expiryScan) finish(err error) {
-	to := Func(func(shard.Answer) {
-		r := &e.s.retention
-		r.tickSoon() // compaction has waited for the scan
-		if e.scan.InDoubt() && !r.doubted {
-			r.doubted = true
-			e.s.host.log.Warn("keeping old records that have no TTL; if this is a Kafka topic of an earlier release, "+
-				"set its retention.ms again with a Kafka client to expire them", "log", e.s.Ref.Log, "shard", e.s.Ref.Shard)
-		}
-	})
-	e.s.postResult(shard.ExpiryScanned{Scan: e.scan, Err: err, To: to}, to)
+	to := Func(func(shard.Answer) { e.retention.expiryScanned(e.scan.InDoubt()) })
+	e.tasks.post(shard.ExpiryScanned{Scan: e.scan, Err: err, To: to}, to)
 }
 
 // nextPage returns the next stored records, which are all those up to the offset end.
 func (e *expiryScan) nextPage() (page []shard.StoredRecord, end uint64, err error) {
-	if e.s.closing() || e.view.Keys == nil {
+	if e.tasks.closing() || e.view.Keys == nil {
 		return nil, 0, errClosing
 	}
 	switch {
@@ -145,12 +137,12 @@ func (e *expiryScan) readRelocated() error {
 
 func (e *expiryScan) readCarried(sequence uint64) error {
 	e.moved = map[uint64]shard.StoredRecord{}
-	b, err := e.s.log.Load().Read(sequence, sequence+1, readOne)
+	b, err := e.log.Load().Read(sequence, sequence+1, readOne)
 	if _, repaired := errors.AsType[*storage.GapError](err); repaired {
 		return nil
 	}
 	if err != nil || len(b) == 0 {
-		return e.s.checkRead(err)
+		return e.log.check(err)
 	}
 	return eachStored(b, func(r shard.StoredRecord) {
 		r.Key = bytes.Clone(r.Key) // or the page would hold on to the values too
@@ -161,16 +153,16 @@ func (e *expiryScan) readCarried(sequence uint64) error {
 // readLog reads the next records from the log's start on.
 func (e *expiryScan) readLog() error {
 	next := e.scan.Next()
-	sequence, err := e.s.Find(next)
+	sequence, err := e.log.find(next)
 	if err != nil {
 		return err
 	}
 	if e.buf == nil {
 		e.buf = make([]byte, relocateBytes)
 	}
-	chunk, err := e.s.log.Load().ReadTo(e.buf, sequence, e.view.Mark, len(e.buf))
+	chunk, err := e.log.Load().ReadTo(e.buf, sequence, e.view.Mark, len(e.buf))
 	if err != nil {
-		return e.s.checkRead(err)
+		return e.log.check(err)
 	}
 	e.end = e.view.Ceiling // if a repair has removed the remaining records
 	for b := range logread.Batches(chunk) {

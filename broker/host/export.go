@@ -25,6 +25,6 @@ func (s *Shard) Export(emit func(file string, data []byte) error) error {
 		}
 		return mark, nil
 	}, emit)
-	s.host.metrics.deletedBytes.Add(float64(freed))
-	return s.checkRead(err)
+	s.metrics.deletedBytes.Add(float64(freed))
+	return s.log.check(err)
 }

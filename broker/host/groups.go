@@ -4,6 +4,7 @@ package host
 
 import (
 	"errors"
+	"log/slog"
 	"time"
 
 	"margay.dev/broker/group"
@@ -25,14 +26,10 @@ type Taker interface {
 	Gone(s *Shard, c *group.Consumer)
 }
 
-// groupFeed performs the effects of a shard's consumer groups: deliveries and reads of the log.
-type groupFeed struct{ shard *Shard }
-
-// deliver passes deliveries to consumers and starts the log reads that their groups need.
-func (g groupFeed) deliver() {
-	s := g.shard
+// deliverToGroups passes deliveries to consumers and starts the log reads that their groups need.
+func (s *Shard) deliverToGroups() {
 	if len(s.eff.Hands) > 0 {
-		g.shareCommitted()
+		s.shareCommitted()
 	}
 	for i := range s.eff.Hands {
 		h := &s.eff.Hands[i]
@@ -42,51 +39,52 @@ func (g groupFeed) deliver() {
 		c.Lane.(Taker).Gone(s, c)
 	}
 	for _, x := range s.eff.Scans {
-		g.scan(x)
+		s.groups.scan(x, s.View().Mark)
 	}
 }
 
 // shareCommitted caches the batches just committed, which consumers are probably about to read.
-func (g groupFeed) shareCommitted() {
-	s := g.shard
+func (s *Shard) shareCommitted() {
 	for i := range s.eff.Committed {
 		if b := s.eff.Committed[i].Batch; b.HasOffsets() {
-			s.host.shared.put(sharedKey{s.opening, b.Sequence()}, b)
+			s.shared.put(sharedKey{s.log.opening, b.Sequence()}, b)
 		}
 	}
 }
 
-// scan reads part of the log in the background and posts the result.
-func (g groupFeed) scan(x group.Scan) {
-	s := g.shard
-	mark := s.View().Mark
-	s.host.background(&s.tasks, func() {
-		select {
-		case <-s.quit:
+// groupReader reads the log for a shard's consumer groups, in the background.
+type groupReader struct {
+	log    *shardLog
+	tasks  *tasks
+	logger *slog.Logger
+}
+
+// scan reads part of the log below mark and posts the result.
+func (g *groupReader) scan(x group.Scan, mark uint64) {
+	g.tasks.start(func() {
+		if g.tasks.closing() {
 			return
-		default:
 		}
 		done := &shard.GroupsScanned{}
 		done.Scan = x
 		if err := g.readBatches(done, mark); err != nil {
-			done.Err = ReadError(s.checkRead(err))
+			done.Err = ReadError(g.log.check(err))
 			if !errors.Is(err, storage.ErrDropped) { // the group then continues at the new log start
-				s.host.log.Error("reading the log for a consumer group failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "offset", x.From, "error", err)
+				g.logger.Error("reading the log for a consumer group failed", "offset", x.From, "error", err)
 			}
 		}
-		s.postResult(done, discard{})
+		g.tasks.post(done, discard{})
 	})
 }
 
 // readBatches reads committed batches, starting at the scan's offset.
-func (g groupFeed) readBatches(into *shard.GroupsScanned, mark uint64) error {
-	s := g.shard
+func (g *groupReader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	into.Next = into.Scan.From
-	seq, err := s.Find(into.Scan.From)
+	seq, err := g.log.find(into.Scan.From)
 	if err != nil {
 		return err
 	}
-	l := s.log.Load()
+	l := g.log.Load()
 	if l == nil {
 		return storage.ErrDropped
 	}
@@ -113,26 +111,25 @@ func (g groupFeed) readBatches(into *shard.GroupsScanned, mark uint64) error {
 }
 
 // buildPlaces finds, in the background, the messages that compaction relocated.
-func (g groupFeed) buildPlaces(b *shard.BuildPlaces) {
-	s := g.shard
-	s.host.background(&s.tasks, func() {
-		began := s.host.cfg.Clock()
+func (g *groupReader) buildPlaces(b *shard.BuildPlaces) {
+	g.tasks.start(func() {
+		began := g.log.clock()
 		built := shard.PlacesBuilt{Build: b, Err: g.readPlaces(b)}
 		if built.Err != nil && built.Err.Code != code.Opening {
-			s.host.log.Error("indexing relocated messages failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
-		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
-			s.host.log.Info("indexed relocated messages", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
+			g.logger.Error("indexing relocated messages failed", "error", built.Err)
+		} else if took := g.log.clock().Sub(began); took > time.Second {
+			g.logger.Info("indexed relocated messages", "took", took)
 		}
-		s.postResult(built, discard{})
+		g.tasks.post(built, discard{})
 	})
 }
 
-func (g groupFeed) readPlaces(b *shard.BuildPlaces) *code.Error {
-	it := g.shard.indexBatches(b.From, b.Until)
+func (g *groupReader) readPlaces(b *shard.BuildPlaces) *code.Error {
+	it := g.log.indexBatches(b.From, b.Until)
 	for x := range it.All() {
 		if err := b.Add(x); err != nil {
 			return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)
 		}
 	}
-	return g.shard.indexError(it.Err())
+	return g.log.indexError(it.Err())
 }

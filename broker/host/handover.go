@@ -33,18 +33,19 @@ type handover struct {
 
 // handOver stops taking requests if there is a successor. It is done once that replica and a
 // majority have flushed the whole log.
-func (l *leadership) handOver(now int64, clock time.Time) {
-	s, r := l.shard, l.replica
+func (r *Replica) handOver(s *Shard, now int64, clock time.Time) {
+	l := &r.leadership
 	confirmed, inSync := r.core.Confirmed(l.handover.successor)
 	due := !clock.Before(l.handover.until)
 	switch {
-	case !inSync:
+	case !inSync: // requests must not wait for a successor that is far behind
 		l.handover.holding = false
-	case due && l.canStep():
+	case due && r.canStep():
 		l.handover.holding, l.handover.until = true, clock.Add(maxHold)
 		s.core.Roll(now, maxReplay, &s.eff)
 		s.eff.Flush = true
-		s.perform(now)
+		r.replicate(s, now)
+		r.deliver(s)
 		s.inbox.kick()
 	case !l.handover.holding:
 	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:

@@ -73,7 +73,7 @@ func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	of.watch.update(of.assigned, of.core.Following(), of.successor)
-	of.watch.serving = of.leader.served() != nil
+	of.watch.serving = of.served() != nil
 	of.shown = Copy{of.Ref, of.log.disk, of.core.Mark()}
 	c.setReportLocked(of.Ref, r)
 }
@@ -111,7 +111,7 @@ func (h *Host) HeartbeatChanged() <-chan struct{} {
 func (h *Host) Promises() []control.Promise {
 	var all []control.Promise
 	for _, s := range h.Shards() {
-		if s.lead == nil {
+		if s.lease == nil {
 			all = append(all, control.Promise{Shard: s.Ref, Generation: s.View().Generation})
 		}
 	}

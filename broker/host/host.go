@@ -5,25 +5,20 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
-	"margay.dev/broker/group"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
-	"margay.dev/storage/commit"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -98,22 +93,16 @@ type Host struct {
 	cfg         Config
 	log         *slog.Logger
 	metrics     *metrics
-	committer   *commit.Committer
 	disk        *diskhealth.Monitor
 	roles       roleLog
-	files       *storage.Files
 	descriptors *diskspace.Descriptors
 	space       *diskspace.Space
 	sessions    Sessions
-	hot         hot.Batches
+	store       *logStore
+	shards      *shardFactory
+	runner      runner
 	keyMemory   *hot.KeyMemory
-	shared      shared
 	time        brokerTime
-	openings    atomic.Uint64 // counts shard openings in this process
-
-	building    chan struct{}       // bounds the log reads that build key indexes
-	freeing     *semaphore.Weighted // bounds the deleted segments that are still open
-	groupMemory *group.Budget
 
 	stepped *Stepped      // set if a simulation drives the host instead of Run
 	results chan func()   // of background work, to be run by the loop
@@ -175,10 +164,10 @@ func New(cfg Config) *Host {
 		cfg.FlushSlots = defaultFlushSlots
 	}
 	h := &Host{
-		cfg: cfg, log: cfg.Logger, committer: commit.New(cfg.FlushSlots), files: storage.NewFiles(cfg.SealedFiles),
+		cfg: cfg, log: cfg.Logger,
 		keyMemory: hot.NewKeyMemory(cfg.KeyBytes),
-		building:  make(chan struct{}, keysParallel), results: make(chan func(), 1024),
-		health: health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
+		results:   make(chan func(), 1024),
+		health:    health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
 		loop: loop{
 			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
 			routes:  router.New(0, cfg.Node, nil), slots: map[Ref]*slot{}, retries: map[batch.LogID]time.Time{},
@@ -191,9 +180,10 @@ func New(cfg Config) *Host {
 	}
 	h.woken = make(chan struct{}, 1)
 	h.startTime()
-	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
-	h.freeing = semaphore.NewWeighted(maxFreeing)
+	h.store = h.newLogStore()
+	h.shards = h.newShardFactory()
 	h.metrics = newMetrics(h)
+	h.store.metrics = h.metrics
 	return h
 }
 

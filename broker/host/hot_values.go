@@ -6,12 +6,12 @@ import "margay.dev/broker/internal/hot"
 
 // HotValue returns the cached value of the committed record at offset, or nil.
 func (s *Shard) HotValue(offset uint64) *hot.Value {
-	return s.host.keyMemory.Value(hot.ID{Opening: s.opening, Offset: offset})
+	return s.keys.memory.Value(hot.ID{Opening: s.log.opening, Offset: offset})
 }
 
 // OfferValue reports that a get read the committed record at offset from the log. It does not
 // retain v's slices.
 func (s *Shard) OfferValue(offset uint64, v hot.Value) {
-	v.ID = hot.ID{Opening: s.opening, Offset: offset}
-	s.host.keyMemory.OfferValue(v)
+	v.ID = hot.ID{Opening: s.log.opening, Offset: offset}
+	s.keys.memory.OfferValue(v)
 }

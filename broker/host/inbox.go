@@ -12,11 +12,14 @@ import (
 	"margay.dev/wire/code"
 )
 
-// inbox queues the work for a shard's goroutine. It is safe for concurrent use, but only that
-// goroutine may drain it.
+// inbox queues the work for a shard's loop. It is safe for concurrent use, but only the loop may
+// drain it.
 type inbox struct {
 	shard uint32        // for errors
-	wake  chan struct{} // of the goroutine; a leader shares its replica's
+	wake  chan struct{} // of the loop; a leader shares its replica's
+	lease *lease        // nil for a shard with one copy
+	// simulated is the core in a simulation, where waiting for the loop would block the only goroutine.
+	simulated *shard.Core
 
 	mu        sync.Mutex
 	publishes []*Request
@@ -28,41 +31,36 @@ type inbox struct {
 	last round // its slices are reused
 }
 
-// round is the work of one loop iteration. It is valid until the next drain.
-type round struct {
-	publishes []*Request
-	events    []posted
-	asks      []func(*shard.Core)
-	closed    *code.Error
-}
-
 // Submit queues a publish. It never blocks; it returns an error if the inbox is full.
 func (s *Shard) Submit(r *Request) *code.Error {
-	if err := s.lead.admit(); err != nil {
+	if err := s.lease.admit(); err != nil {
 		return err
 	}
 	return s.inbox.addPublish(r)
 }
 
 // Ask runs f on the shard's goroutine, where the core may be read.
-func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
+func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error { return s.inbox.ask(ctx, f) }
+
+// ask implements [Shard.Ask].
+func (in *inbox) ask(ctx context.Context, f func(*shard.Core)) error {
 	done := make(chan error, 1)
 	ask := func(c *shard.Core) {
-		if err := s.CheckLease(); err != nil {
+		if err := in.lease.check(); err != nil { // on the loop, because the wait for it may be long
 			done <- err
 			return
 		}
 		f(c)
 		done <- nil
 	}
-	if s.host.stepped != nil { // waiting would deadlock the simulation's only goroutine
-		if err := s.inbox.closedBy(); err != nil {
+	if in.simulated != nil {
+		if err := in.closedBy(); err != nil {
 			return err
 		}
-		ask(s.core)
+		ask(in.simulated)
 		return <-done
 	}
-	if err := s.inbox.addAsk(ask); err != nil {
+	if err := in.addAsk(ask); err != nil {
 		return err
 	}
 	select {
@@ -80,12 +78,29 @@ func (in *inbox) addPublish(r *Request) *code.Error {
 	if in.closed != nil {
 		return in.closed
 	}
+	// An empty inbox takes a request of any size, which could otherwise never succeed.
 	if in.bytes > 0 && (in.bytes+n > maxInboxBytes || len(in.publishes) >= maxInbox) {
 		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d bytes are waiting to be written", in.shard, in.bytes).Retry(50 * time.Millisecond)
 	}
 	in.publishes = append(in.publishes, r)
 	in.bytes += n
 	in.kick()
+	return nil
+}
+
+// post queues an event of the broker itself.
+func (in *inbox) post(event shard.Event, to Waiter) *code.Error {
+	if err := in.admit(event); err != nil {
+		return err
+	}
+	return in.addEvent(posted{event, to})
+}
+
+// admit refuses a client's event that a replicated shard cannot commit at present.
+func (in *inbox) admit(event shard.Event) *code.Error {
+	if err := in.lease.admit(); err != nil && fromClient(event) {
+		return err
+	}
 	return nil
 }
 
@@ -164,13 +179,13 @@ func (in *inbox) drain(limit int) round {
 	// Swapping two slices avoids an allocation per round.
 	in.last.publishes, in.publishes = in.publishes, append(in.last.publishes[:0], in.publishes[n:]...)
 	in.last.events, in.events = in.events, in.last.events[:0]
-	r := round{in.last.publishes[:n], in.last.events, in.asks, in.closed}
+	r := round{publishes: in.last.publishes[:n], events: in.last.events, asks: in.asks, closed: in.closed}
 	in.asks = nil
 	return r
 }
 
-// endRound releases the last round, so that an idle shard keeps no request buffers alive.
-func (in *inbox) endRound() {
+// releaseRound releases the last round, so that an idle shard keeps no request buffers alive.
+func (in *inbox) releaseRound() {
 	clear(in.last.publishes)
 	clear(in.last.events)
 }

@@ -25,8 +25,7 @@ const (
 // load starts the index from a follower's index or from a snapshot that matches the log. It
 // returns the first sequence still to be read. An unusable snapshot is ignored.
 func (k *keyState) load(b *shard.BuildKeys) (from uint64) {
-	s := k.shard
-	if s.cfg.Memory || !s.cfg.KeepNewest {
+	if k.cfg.Memory || !k.cfg.KeepNewest {
 		return b.From
 	}
 	if warm := k.warm; warm.index != nil {
@@ -36,14 +35,14 @@ func (k *keyState) load(b *shard.BuildKeys) (from uint64) {
 			return warm.next
 		}
 	}
-	index, meta, err := keyindex.Load(s.opts.FS, s.opts.Dir, s.Ref.Log, s.Ref.Shard)
+	index, meta, err := keyindex.Load(k.opts.FS, k.opts.Dir, k.opts.ID, k.opts.Shard)
 	switch {
 	case errors.Is(err, vfs.ErrNotExist):
 		return b.From
 	case err != nil:
-		s.host.log.Warn("the key index snapshot is unusable; reading the whole log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		k.logger.Warn("the key index snapshot is unusable; reading the whole log", "error", err)
 		return b.From
-	case !b.Agrees(meta.Generation, meta.Sequence):
+	case !b.Agrees(meta.Generation, meta.Sequence): // it may hold batches that were truncated since
 		return b.From
 	}
 	b.Index = index
@@ -54,52 +53,54 @@ func (k *keyState) load(b *shard.BuildKeys) (from uint64) {
 func (k *keyState) wrote(n int64) { k.unsaved += n }
 
 // saveIfDue writes a snapshot in the background if the log has grown enough since the last one.
-func (k *keyState) saveIfDue() {
-	s := k.shard
-	v := s.View()
-	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(s.host.cfg.SaveKeys, 2*savedKey*int64(v.Keys.Len())) {
+func (k *keyState) saveIfDue(v *shard.View, core *shard.Core) {
+	// The threshold grows with the index, so that snapshots write at most half as much as the log.
+	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(k.saveEvery, 2*savedKey*int64(v.Keys.Len())) {
 		return
 	}
-	if k.unsaved = 0; !fitsSnapshot(v.Keys) {
+	k.unsaved = 0
+	if !fitsSnapshot(v.Keys) {
 		return
 	}
 	k.saving.Store(true)
-	shot, meta := v.Keys.Snapshot(), k.meta(v)
-	s.host.background(&s.tasks, func() {
+	shot, meta := v.Keys.Snapshot(), k.meta(v, core)
+	k.tasks.start(func() {
 		defer k.saving.Store(false)
 		k.save(shot, meta)
 	})
 }
 
-func (k *keyState) saves() bool { return k.shard.cfg.KeepNewest && !k.shard.cfg.Memory }
+func (k *keyState) saves() bool { return k.cfg.KeepNewest && !k.cfg.Memory }
 
 // fitsSnapshot reports whether a snapshot would restore all of an index. Relocated tombstones can
 // only be found by reading the log.
 func fitsSnapshot(x *keyindex.Index) bool { return x.TombstoneBytes() == 0 }
 
-func (k *keyState) meta(v shard.View) keyindex.Meta {
-	s := k.shard
-	return keyindex.Meta{Log: s.Ref.Log, Shard: s.Ref.Shard, Generation: s.core.GenerationAt(v.Mark), Sequence: v.Mark, Offset: v.Ceiling}
+func (k *keyState) meta(v *shard.View, core *shard.Core) keyindex.Meta {
+	return keyindex.Meta{Log: k.opts.ID, Shard: k.opts.Shard, Generation: core.GenerationAt(v.Mark), Sequence: v.Mark, Offset: v.Ceiling}
 }
 
 func (k *keyState) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
-	s := k.shard
-	began := s.host.cfg.Clock()
-	if err := keyindex.Save(s.opts.FS, s.opts.Dir, meta, shot); err != nil {
-		s.host.log.Warn("writing the key index snapshot failed; the next opening reads more of the log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
-	} else if took := s.host.cfg.Clock().Sub(began); took > 5*time.Second {
-		s.host.log.Info("wrote a snapshot of the keys", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
+	began := k.log.clock()
+	if err := keyindex.Save(k.opts.FS, k.opts.Dir, meta, shot); err != nil {
+		k.logger.Warn("writing the key index snapshot failed; the next opening reads more of the log", "error", err)
+	} else if took := k.log.clock().Sub(began); took > 5*time.Second {
+		k.logger.Info("wrote a snapshot of the keys", "took", took)
 	}
 }
 
 // saveAtClose writes a snapshot so that the next opening reads less of the log.
-func (k *keyState) saveAtClose() {
-	s := k.shard
-	v := s.View()
-	if v.Keys == nil || !k.saves() || s.writer.failure != nil || k.unsaved < min(saveAtClose, s.host.cfg.SaveKeys) {
+func (k *keyState) saveAtClose(v *shard.View, core *shard.Core) {
+	if v.Keys == nil || !k.saves() || k.unsaved < min(saveAtClose, k.saveEvery) {
 		return
 	}
 	if fitsSnapshot(v.Keys) {
-		k.save(v.Keys.Snapshot(), k.meta(v))
+		k.save(v.Keys.Snapshot(), k.meta(v, core))
+	}
+}
+
+func (s *Shard) saveKeysAtClose() {
+	if s.writer.failure == nil { // otherwise the index may hold batches that the reopened log will not
+		s.keys.saveAtClose(s.view.Load(), s.core)
 	}
 }

@@ -4,14 +4,30 @@ package host
 
 import (
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
+
+// This file runs the [Shard] of a replica that leads. A publish takes two turns, and the functions
+// below are in that order:
+//
+//  1. [Replica.runRound] takes it from the inbox and steps the shard's core.
+//  2. [Replica.replicate] appends the batch, starts the local flush in the background, and ships the
+//     batch. The followers flush concurrently.
+//  3. In a later turn, [Replica.commit] reports to the core how much a majority has flushed.
+//  4. [Replica.deliver] checks the lease, and the shard responds.
+//
+// Invariants:
+//
+//   - A batch is shipped only after the local append has succeeded.
+//   - The shard serves no client until its opening batch has committed.
+//   - Without a lease, no response or record leaves the shard (S6).
+//
+// The functions take the shard as an argument, because the replica's core may end the leadership
+// while it ships. Replica.leader is then nil for the rest of the turn.
 
 const (
 	// maxUncommitted bounds the bytes of one shard that wait for a majority.
@@ -22,31 +38,8 @@ const (
 	stallCheck = 250 * time.Millisecond
 )
 
-// leadership connects a [Shard] to the [Replica] that leads it, for one generation. The two use each
-// other only through it. A write commits in these steps, all on the replica's goroutine:
-//
-//  1. [leadership.turn] takes a round from the inbox, unless a flush is running.
-//  2. [leadership.replicate] appends the round's batches, starts the local flush in the background,
-//     and ships the batches. The followers flush concurrently.
-//  3. A later turn reports to the core how much a majority has flushed. The core commits that.
-//  4. [leadership.mayDeliver] checks the lease, and the shard responds.
-//
-// Invariants:
-//
-//   - A batch is shipped only after the local append has succeeded.
-//   - The shard serves no client until its opening batch has committed.
-//   - Without a lease, no response or record leaves the shard (S6).
+// leadership is a replica's progress as the leader of one generation. The replica's loop owns it.
 type leadership struct {
-	shard      *Shard
-	replica    *Replica
-	generation uint64
-	set        atomic.Pointer[leasedSet]
-	damagedAt  atomic.Pointer[time.Time] // when a reader first met damage
-	deposed    atomic.Bool
-	stalled    atomic.Bool  // nothing has committed for commitTimeout
-	pending    atomic.Int64 // bytes written and not committed
-
-	// Owned by the replica's goroutine.
 	since      time.Time // of the promotion
 	serving    bool      // the opening batch is committed
 	suspended  bool      // the last turn found no lease
@@ -54,272 +47,280 @@ type leadership struct {
 	resign     string    // why another replica should take over
 	replicated uint64    // length on a majority at the last turn
 	flushTo    uint64    // length that must be flushed
+	pending    int64     // bytes written and not committed
 	handover   handover
 }
 
-// leasedSet is a replica set and the lease that it granted. The lease ends with the set: after two
-// changes, an election can do without the members that granted it.
-type leasedSet struct {
-	*control.Replication
-	leaseEnd atomic.Int64 // as last computed, on the lease clock
-}
-
-// newLeadership replays a replica's log into a new shard.
-func newLeadership(r *Replica, generation uint64) (*leadership, error) {
-	h := r.host
-	l := &leadership{replica: r, generation: generation, since: h.cfg.Clock()}
-	l.setReplicas(r.assigned.Replication)
-	l.shard = h.newShard(r.Ref, r.settings, generation, l)
-	end := r.log.watch.BeginRecovery()
-	err := l.shard.recovered(r.log.disk)
-	end()
-	if r.log.check(err) != nil {
-		return nil, fmt.Errorf("replay log: %s", h.faultText(err))
+// turnLeader commits what a majority has confirmed and then takes new requests. It returns a reason
+// if the replica should resign, and the successor if a handover to it is complete.
+func (r *Replica) turnLeader(s *Shard) (resign, handedTo string) {
+	l := &r.leadership
+	l.handover.successor = r.successor
+	if err := r.log.flaw.Load(); err != nil && r.stuck(s) {
+		return r.store.faultText(err), "" // the followers may need the damaged part
 	}
-	l.shard.start()
-	return l, nil
-}
-
-// open writes and flushes the opening batch. If that succeeds, the shard takes the follower's index.
-func (l *leadership) open(index *standby) (err error) {
-	s, r := l.shard, l.replica
-	s.core.Open(s.Now(), &s.eff)
-	if err = r.log.Append(s.eff.Append); err == nil {
-		err = r.log.Flush()
-	}
-	if err != nil {
-		return fmt.Errorf("write the new leader's first batch: %s", s.host.faultText(err))
-	}
-	s.eff.Reset()
-	s.keys.warm = index.take(s.host)
-	return nil
-}
-
-// close sets the error that requests get once the leader has stopped.
-func (l *leadership) close(why *code.Error) { l.shard.inbox.close(why) }
-
-// stop closes the shard and returns its key index. Its pending batches stay in the log, for the next
-// leader to commit or truncate.
-func (l *leadership) stop() standby {
-	s := l.shard
-	l.close(notLeader(s.Ref))
-	l.deposed.Store(true)
-	unknown := code.New(code.OutcomeUnknown, "the leader of shard %d stepped down before the request committed", s.Ref.Shard)
-	s.core.Step(s.Now(), shard.Lost{Err: unknown}, &s.eff)
-	s.respond()
-	why := s.inbox.closedBy()
-	s.release(why)
-	if why.Code == code.ShuttingDown {
-		s.keys.saveAtClose()
-	}
-	return s.keys.toStandby()
-}
-
-func (l *leadership) replicaSet() *control.Replication { return l.set.Load().Replication }
-
-func (l *leadership) setReplicas(set *control.Replication) { l.set.Store(&leasedSet{Replication: set}) }
-
-// served returns the shard once it serves clients, and nil before that or if l is nil.
-func (l *leadership) served() *Shard {
-	if l == nil || !l.serving {
-		return nil
-	}
-	return l.shard
-}
-
-// CheckLease returns a retryable error if another broker may have taken over the shard. Call it
-// after reading the shard's state and before responding. A shard with one copy needs no lease.
-func (s *Shard) CheckLease() *code.Error {
-	if s.lead == nil {
-		return nil
-	}
-	return s.lead.checkLease()
-}
-
-func (l *leadership) checkLease() *code.Error {
-	s := l.shard
-	c, set := s.host.cfg.Cluster, l.set.Load()
-	now, end := c.cfg.Boot(), time.Duration(set.leaseEnd.Load())
-	if now >= end {
-		end = c.leaseEnd(s.Ref, l.generation, set.Replication)
-		set.leaseEnd.Store(int64(end))
-	}
-	switch {
-	case l.deposed.Load():
-		return notLeader(s.Ref)
-	case now >= end:
-		return l.unavailable("the leader of shard %d cannot reach a majority of its replicas")
-	}
-	return nil
-}
-
-func (l *leadership) unavailable(format string) *code.Error {
-	s := l.shard
-	return code.New(code.Unavailable, format, s.Ref.Shard).With(code.DetailShard, uint64(s.Ref.Shard)).Retry(100 * time.Millisecond)
-}
-
-// admit refuses a client's request that a replicated shard cannot commit at present. l may be nil.
-func (l *leadership) admit() *code.Error {
-	switch {
-	case l == nil || l.deposed.Load(): // the caller reports why the shard closed
-		return nil
-	case l.stalled.Load():
-		return l.unavailable("a majority of the replicas of shard %d is not confirming writes")
-	}
-	return l.checkLease()
-}
-
-// turn commits what a majority has confirmed and then takes new requests. It returns a reason if
-// the replica should resign, and the successor if a handover to it is complete.
-func (l *leadership) turn(successor string) (resign, handedTo string) {
-	l.handover.successor = successor
-	s, r := l.shard, l.replica
-	if err := s.damage.Load(); err != nil && (l.stalled.Load() || !l.serving && s.host.cfg.Clock().Sub(l.since) >= commitTimeout) {
-		return s.host.faultText(err), "" // the followers may need the damaged part
-	}
-	if !r.core.Established() {
+	if !r.core.Established() { // until the opening commits, a later leader may replace what it inherited
 		return "", ""
 	}
-	now, clock := s.Now(), s.host.cfg.Clock()
-	err := l.checkLease()
-	if l.suspended = err != nil; l.suspended {
-		l.failRequests(now, err)
+	now, clock := s.Now(), r.store.clock()
+	err := s.lease.check()
+	l.suspended = err != nil
+	if l.suspended {
+		r.failRequests(s, now, err)
 		return "", ""
 	}
-	log, replicated := r.log.State(), r.core.Mark()
-	if log.Lazy {
+	r.commit(s, now, clock)
+	r.handOver(s, now, clock)
+	if r.canStep() {
+		r.runRound(s)
+	}
+	r.startFlush(s) // for the writes that the previous flush did not cover
+	switch {
+	case s.writer.failure != nil:
+		return r.store.faultText(s.writer.failure), ""
+	case l.resign == "" && l.handover.done:
+		return "it transferred leadership to " + r.successor, r.successor
+	}
+	return l.resign, ""
+}
+
+// runRound takes one round from the shard's inbox and replicates it. It ignores a closed inbox,
+// because only the replica ends a leader.
+func (r *Replica) runRound(s *Shard) {
+	limit := maxRound
+	if !s.cfg.Memory {
+		limit = r.store.space.ReplicatedRound(maxRound)
+	}
+	round := s.beginRound(limit)
+	if len(round.publishes) > 0 && s.retention.dropsOldest() {
+		r.dropOldest(s, round.now, sizeOf(round.publishes))
+	}
+	s.reportSpace(r.checkSpace(s))
+	s.step(&round)
+	r.replicate(s, round.now)
+	r.deliver(s) // the responses that wait for no batch, such as refusals
+	if s.writer.flushDue() {
+		s.writer.schedule.reset()
+		r.requestFlush()
+	}
+	s.endRound(&round)
+}
+
+// replicate appends the batches that the shard's core has accepted, starts the leader's flush, and
+// ships them.
+func (r *Replica) replicate(s *Shard, now int64) {
+	if len(s.eff.Append) == 0 && !s.eff.Flush {
+		return
+	}
+	lazy := s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
+	var fresh []batch.Batch
+	if len(s.eff.Append) > 0 {
+		switch err := s.append(now); {
+		case err == nil: // only now, because the sequences of a failed write are used again
+			fresh = s.eff.Append
+		case isDiskFault(err):
+			r.leadership.resign = r.store.faultText(r.log.check(err))
+		}
+	}
+	r.leadership.pending += r.log.leaderWrote(s.eff.Append, lazy)
+	if s.eff.Flush || !lazy {
+		r.requestFlush()
+	} else {
+		s.writer.postponeFlush()
+	}
+	r.startFlush(s)
+	r.ship(fresh)
+	// Without a lease, eff is kept for a later delivery, and the batches must not be written twice.
+	clear(s.eff.Append)
+	s.eff.Append = s.eff.Append[:0]
+}
+
+// requestFlush makes the next flush cover everything written so far.
+func (r *Replica) requestFlush() { r.leadership.flushTo = r.log.State().End.Length }
+
+// startFlush flushes the leader's log in the background if anything waits for that.
+func (r *Replica) startFlush(s *Shard) {
+	if r.log.flushing.Load() || r.log.State().Flushed >= max(r.leadership.flushTo, r.core.MustFlush()) {
+		return
+	}
+	s.writer.schedule.reset()
+	// As a task of the shard, so that the flush has ended before the replica follows another leader.
+	s.tasks.start(r.log.beginFlush(r.wake))
+}
+
+// ship sends the leader's log to the followers. The batches in fresh were just appended, and are
+// not read back.
+func (r *Replica) ship(fresh []batch.Batch) {
+	r.log.recent = fresh
+	r.advance(r.core.Ship)
+	r.log.recent = nil
+	if r.log.alone {
+		signal(r.wake) // no acknowledgement will arrive
+	}
+}
+
+// commit reports to the shard's core how much the leader and a majority hold, and delivers what that
+// commits. If nothing has committed for commitTimeout, it fails the waiting requests.
+func (r *Replica) commit(s *Shard, now int64, clock time.Time) {
+	l, log := &r.leadership, r.log.State()
+	replicated := r.core.Mark()
+	if log.Lazy { // the mark waits for flushes that may be far apart, which is no stall
 		replicated = r.core.Written()
 	}
 	if replicated != l.replicated || replicated == log.End.Length {
 		l.replicated, l.progress = replicated, clock
 	}
 	s.core.Step(now, shard.Flushed{Length: log.Flushed}, &s.eff)
-	s.core.Step(now, shard.Quorum{Length: r.core.Mark(), Written: r.core.Written(), Copies: l.set.Load().Majority()}, &s.eff)
-	s.deliver()
+	s.core.Step(now, shard.Quorum{Length: r.core.Mark(), Written: r.core.Written(), Copies: s.lease.replicas().Majority()}, &s.eff)
+	r.deliver(s)
 	if !l.serving {
 		l.serving = true
-		s.host.sessions.greet(s)
+		r.sessions.greet(s)
 	}
-	l.stalled.Store(clock.Sub(l.progress) >= commitTimeout)
-	if l.stalled.Load() {
-		l.failRequests(now, l.admit())
+	stalled := clock.Sub(l.progress) >= commitTimeout
+	s.lease.stalled.Store(stalled)
+	if stalled {
+		r.failRequests(s, now, s.lease.admit())
 	}
-	l.handOver(now, clock)
-	if l.canStep() {
-		_, _ = s.takeRequests() // only the replica closes a leader
-	}
-	l.startFlush()
-	if s.writer.failure != nil {
-		return s.host.faultText(s.writer.failure), ""
-	}
-	if l.resign == "" && l.handover.done {
-		return "it transferred leadership to " + successor, successor
-	}
-	return l.resign, ""
 }
 
-// canStep reports whether a leader takes requests from its inbox. Requests that arrive during a
-// flush wait for it to end and then share one write: the group commit.
-func (l *leadership) canStep() bool {
-	return l.serving && !l.suspended && !l.handover.holding && !l.replica.log.flushing.Load() && l.pending.Load() < maxUncommitted
-}
-
-// busy reports whether the shard has requests that it can take now.
-func (l *leadership) busy() bool { return l.canStep() && l.shard.inbox.more() }
-
-// pause returns how long the leader may go without a turn if nothing arrives.
-func (l *leadership) pause() time.Duration {
-	d := time.Hour
-	if l.canStep() {
-		d = l.shard.Pause()
-	}
-	if !l.suspended && (l.replicated < l.replica.log.State().End.Length || l.handover.successor != "") {
-		d = min(d, stallCheck)
-	}
-	return d
-}
-
-// replicate writes the step's batches, ships them, and starts the leader's flush. The followers
-// flush concurrently, and a later turn commits.
-func (l *leadership) replicate(now int64) {
-	s, r := l.shard, l.replica
-	if len(s.eff.Append) == 0 && !s.eff.Flush {
-		return
-	}
-	lazy := s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
-	var fresh []batch.Batch
-	if len(s.eff.Append) > 0 && s.writer.write(now) {
-		fresh = s.eff.Append
-	}
-	l.pending.Add(r.log.leaderWrote(s.eff.Append, lazy))
-	if s.eff.Flush || !lazy {
-		l.requestFlush()
-	} else {
-		s.writer.schedule.postpone(s.host.cfg.Clock)
-	}
-	l.startFlush()
-	r.ship(fresh)
-	clear(s.eff.Append)
-	s.eff.Append = s.eff.Append[:0]
-}
-
-// writeFailed makes the leader resign after a disk error.
-func (l *leadership) writeFailed(err error) {
-	l.resign = l.shard.host.faultText(l.replica.log.check(err))
-}
-
-// requestFlush makes the next flush cover everything written so far.
-func (l *leadership) requestFlush() { l.flushTo = l.replica.log.State().End.Length }
-
-// startFlush flushes the leader's log in the background if anything waits for that.
-func (l *leadership) startFlush() {
-	s, r := l.shard, l.replica
-	if r.log.flushing.Load() || r.log.State().Flushed >= max(l.flushTo, r.core.MustFlush()) {
-		return
-	}
-	s.writer.schedule.reset()
-	r.log.flushInBackground(&s.tasks, r.wake)
-}
-
-// mayDeliver checks the lease once more before anything leaves the shard (S6). Without one, responses
-// become unknown outcomes, and the other effects wait until the lease returns.
-func (l *leadership) mayDeliver() bool {
-	s := l.shard
-	if err := l.checkLease(); err != nil {
+// deliver checks the lease once more before anything leaves the shard (S6), because the write may
+// have taken long. Without one, responses become unknown outcomes, and the other effects wait until
+// the lease returns.
+func (r *Replica) deliver(s *Shard) {
+	l := &r.leadership
+	if err := s.lease.check(); err != nil {
 		l.suspended = true
-		l.failRequests(s.Now(), err)
-		return false
+		r.failRequests(s, s.Now(), err)
+		return
 	}
 	for _, c := range s.eff.Committed {
-		l.pending.Add(-int64(len(c.Batch)))
+		l.pending -= int64(len(c.Batch))
 	}
-	l.pending.Store(max(l.pending.Load(), 0)) // the opening batch was not counted
-	return true
+	l.pending = max(l.pending, 0) // the opening batch was not counted
+	s.deliver()
 }
 
 // failRequests ends every client request that waits: with an unknown outcome if the core has seen it,
 // and with why if it is still in the inbox.
-func (l *leadership) failRequests(now int64, why *code.Error) {
-	s := l.shard
-	if !l.serving {
+func (r *Replica) failRequests(s *Shard, now int64, why *code.Error) {
+	if !r.leadership.serving { // no client can reach the shard yet
 		return
 	}
 	unknown := code.New(code.OutcomeUnknown, "%s", why.Message)
 	s.core.Step(now, shard.Stalled{Err: unknown}, &s.eff)
-	for i, a := range s.eff.Answers {
+	for i, a := range s.eff.Answers { // a success or a conflict could be outdated too
 		s.eff.Answers[i] = shard.Answer{To: a.To, Err: unknown}
 	}
 	s.refuseQueued(why, fromClient)
 }
 
-// followersFull reports whether so many followers are out of disk space that a record cannot commit.
-// If only this broker is, it resigns.
-func (l *leadership) followersFull(selfFull bool) bool {
-	s := l.shard
-	set := l.replicaSet()
-	free, full := s.host.cfg.Cluster.followerSpace(set)
-	if selfFull && free >= set.Majority() && s.host.cfg.Clock().Sub(l.since) > time.Second {
+// checkSpace reports whether records must be refused: this broker is out of space, or so many
+// followers are that a record cannot commit. If a majority could do without this broker, it resigns.
+func (r *Replica) checkSpace(s *Shard) (full bool) {
+	full = s.retention.outOfSpace()
+	if s.cfg.Memory {
+		return full
+	}
+	l, set := &r.leadership, s.lease.replicas()
+	freeFollowers, fullFollowers := r.cluster.followerSpace(set)
+	// After a deletion or an election, the reports of free space may be outdated.
+	settled := full && !s.retention.justDropped() && r.store.clock().Sub(l.since) > time.Second
+	if settled && freeFollowers >= set.Majority() {
 		l.resign = diskFullReason
 	}
-	return full > 0 && free+1 < set.Majority()
+	return full || fullFollowers > 0 && freeFollowers+1 < set.Majority()
+}
+
+// stuck reports whether the leader has committed nothing for commitTimeout.
+func (r *Replica) stuck(s *Shard) bool {
+	l := &r.leadership
+	return s.lease.stalled.Load() || !l.serving && r.store.clock().Sub(l.since) >= commitTimeout
+}
+
+// canStep reports whether a leader takes requests from its inbox. Requests that arrive during a
+// flush wait for it to end and then share one write: the group commit.
+func (r *Replica) canStep() bool {
+	l := &r.leadership
+	return l.serving && !l.suspended && !l.handover.holding && !r.log.flushing.Load() && l.pending < maxUncommitted
+}
+
+// leaderPause returns how long the leader may go without a turn if nothing arrives.
+func (r *Replica) leaderPause(s *Shard) time.Duration {
+	l, d := &r.leadership, time.Hour
+	if r.canStep() { // otherwise a timer that is due would make the loop spin
+		d = s.Pause()
+	}
+	waiting := l.replicated < r.log.State().End.Length || l.handover.successor != ""
+	if waiting && !l.suspended { // the cluster wakes a leader whose lease may have returned
+		d = min(d, stallCheck)
+	}
+	return d
+}
+
+// served returns the shard once it serves clients, and otherwise nil.
+func (r *Replica) served() *Shard {
+	if !r.leadership.serving {
+		return nil
+	}
+	return r.leader
+}
+
+// startLeading replays the log into a new shard, and writes and flushes the opening batch.
+func (r *Replica) startLeading(generation uint64) error {
+	r.followCore()
+	r.leadership = leadership{since: r.store.clock()}
+	l := &lease{ref: r.Ref, generation: generation, cluster: r.cluster}
+	l.setReplicas(r.assigned.Replication)
+	s := r.shards.newShard(r.Ref, r.settings, generation, loopLinks{wake: r.wake, watch: r.log.watch, damage: &r.log.flaw, lease: l})
+	end := r.log.watch.BeginRecovery()
+	err := s.recovered(r.log.disk)
+	end()
+	if err = r.log.check(err); err != nil {
+		return fmt.Errorf("replay log: %s", r.store.faultText(err))
+	}
+	s.start()
+	r.leading.Store(generation)
+	if err := r.writeOpening(s); err != nil {
+		r.leading.Store(0)
+		return fmt.Errorf("write the new leader's first batch: %s", r.store.faultText(err))
+	}
+	s.keys.warm = r.standby.take(r.keyMemory) // last, so that a failure leaves the follower its index
+	r.leader = s
+	r.store.metrics.promotions.Inc()
+	return nil
+}
+
+func (r *Replica) writeOpening(s *Shard) error {
+	s.core.Open(s.Now(), &s.eff)
+	defer s.eff.Reset()
+	if err := r.log.Append(s.eff.Append); err != nil {
+		return err
+	}
+	return r.log.Flush()
+}
+
+// stopLeading closes the shard and keeps its key index. Its pending batches stay in the log, for the
+// next leader to commit or truncate.
+func (r *Replica) stopLeading() {
+	s := r.leader
+	r.leader = nil
+	r.leading.Store(0)
+	s.inbox.close(notLeader(s.Ref)) // first, because a deposed lease leaves the refusal to the inbox
+	s.lease.deposed.Store(true)
+	unknown := code.New(code.OutcomeUnknown, "the leader of shard %d stepped down before the request committed", s.Ref.Shard)
+	s.core.Step(s.Now(), shard.Lost{Err: unknown}, &s.eff)
+	s.respond()
+	why := s.inbox.closedBy()
+	s.release(why)
+	if why.Code == code.ShuttingDown { // otherwise the index stays in memory, and the election must not wait
+		s.saveKeysAtClose()
+	}
+	r.standby = s.keys.toStandby(s.view.Load())
+	if r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
+		r.standby = standby{}
+	}
+	if r.standby.index != nil {
+		r.standby.count(r.keyMemory)
+	}
 }

@@ -50,7 +50,7 @@ func (r *Replica) advanceCheck() {
 	if !c.ready(l) {
 		return
 	}
-	now := r.host.cfg.Cluster.cfg.Boot()
+	now := r.cluster.cfg.Boot()
 	if now < c.due {
 		return
 	}
@@ -75,10 +75,10 @@ func (r *Replica) advanceCheck() {
 func (r *Replica) repairPause() time.Duration {
 	d := time.Hour
 	if r.repair.file != "" {
-		d = r.repair.due - r.host.cfg.Cluster.cfg.Boot()
+		d = r.repair.due - r.cluster.cfg.Boot()
 	}
 	if r.check.ready(&r.log) {
-		d = min(d, r.check.due-r.host.cfg.Cluster.cfg.Boot())
+		d = min(d, r.check.due-r.cluster.cfg.Boot())
 	}
 	return d
 }

@@ -51,12 +51,12 @@ func (c *logScan) release() { <-c.turn }
 
 // advance visits the batches up to the view's high-water mark, except those that have been deleted.
 // If that takes longer than scanSlice, the error is [code.Opening].
-func (c *logScan) advance(s *Shard, v *shard.View, visit func(batch.Batch) error) *code.Error {
-	began := s.host.cfg.Clock()
-	it := logread.New(logread.Source{Read: s.readChunk}, max(c.next, v.Start.Sequence), v.Mark)
+func (c *logScan) advance(log *shardLog, v *shard.View, visit func(batch.Batch) error) *code.Error {
+	began := log.clock()
+	it := logread.New(logread.Source{Read: log.readChunk}, max(c.next, v.Start.Sequence), v.Mark)
 	defer func() { c.next = it.Sequence() }()
 	for !it.Done() {
-		if s.host.cfg.Clock().Sub(began) > scanSlice {
+		if log.clock().Sub(began) > scanSlice {
 			return errScanning()
 		}
 		if !it.Fill() {
@@ -72,7 +72,7 @@ func (c *logScan) advance(s *Shard, v *shard.View, visit func(batch.Batch) error
 	case errors.Is(err, storage.ErrDropped), errors.Is(err, logread.ErrNoBatch), errors.Is(err, errClosing):
 		return errScanning() // the next request has a newer view, or another shard
 	case err != nil:
-		return ReadError(s.checkRead(err))
+		return ReadError(log.check(err))
 	}
 	return nil
 }

@@ -99,7 +99,7 @@ func (h *Host) diskMetrics(on meter.Set) {
 	on.GaugeFunc("margay_open_logs_limit", "Maximum number of open logs on disk, derived from the file descriptor limit; 0 for no limit.", func() float64 { return float64(h.cfg.OpenLogs) })
 	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyMemory.Used()) })
 	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
-	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.files.Open()) })
+	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.store.files.Open()) })
 	on.GaugeFunc("margay_sealed_files_limit", "Finished segments that may be kept open for readers.", func() float64 { return float64(h.cfg.SealedFiles) })
 }
 

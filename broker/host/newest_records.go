@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/keyindex"
@@ -27,6 +28,7 @@ const (
 // It is built on first use. The fields belong to the scan's turn.
 type newestRecords struct {
 	scan    logScan
+	memory  *hot.KeyMemory
 	index   *keyindex.Index // nil if there is none
 	start   shard.LogStart  // the index holds nothing from before it
 	bytes   int64           // as counted in hot.KeyMemory
@@ -38,7 +40,7 @@ type newestRecords struct {
 // view. The entry of a tombstone has expired. While the index is being built, the error is
 // [code.Opening].
 func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View, *code.Error) {
-	n := &s.keys.newest
+	n := &s.newest
 	if err := n.scan.acquire(ctx); err != nil {
 		return nil, shard.View{}, err
 	}
@@ -48,22 +50,22 @@ func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View,
 		return nil, v, errScanning()
 	}
 	if n.index == nil {
-		if s.host.keyMemory.Used() > s.host.cfg.KeyBytes {
-			return nil, v, s.host.tooManyKeys()
+		if n.memory.Used() > n.memory.Limit() {
+			return nil, v, tooManyKeys(n.memory)
 		}
 		n.index, n.scan.next = keyindex.New(), 0
-		n.idle = time.AfterFunc(newestIdle, s.dropNewestRecords)
+		n.idle = time.AfterFunc(newestIdle, n.release)
 	}
 	n.idle.Reset(newestIdle)
-	err := n.scan.advance(s, &v, n.apply)
+	err := n.scan.advance(&s.log, &v, n.apply)
 	if err == nil { // only now are the records that compaction has relocated known
 		n.removeBelow(v.Start)
 	}
 	grown := n.index.Bytes() - n.bytes
 	n.bytes += grown
-	if total := s.host.keyMemory.Grow(grown); total > s.host.cfg.KeyBytes && grown > 0 {
-		n.drop(s.host)
-		err = s.host.tooManyKeys()
+	if total := n.memory.Grow(grown); total > n.memory.Limit() && grown > 0 {
+		n.drop()
+		err = tooManyKeys(n.memory)
 	}
 	return n.index, v, err
 }
@@ -121,21 +123,20 @@ func (n *newestRecords) removeBelow(start shard.LogStart) {
 	}
 }
 
-func (n *newestRecords) drop(h *Host) {
+func (n *newestRecords) drop() {
 	if n.index == nil {
 		return
 	}
 	n.idle.Stop()
-	h.keyMemory.Release(n.bytes)
+	n.memory.Release(n.bytes)
 	n.index, n.bytes = nil, 0
 }
 
-// dropNewestRecords frees the index. It waits for at most one slice of a scan.
-func (s *Shard) dropNewestRecords() {
-	n := &s.keys.newest
+// release frees the index. It waits for at most one slice of a scan.
+func (n *newestRecords) release() {
 	n.scan.turn <- struct{}{}
 	defer n.scan.release()
-	n.drop(s.host)
+	n.drop()
 }
 
 // Forgotten returns an append time (us) up to which [Shard.NewestRecords] may lack a key's newest
@@ -143,7 +144,7 @@ func (s *Shard) dropNewestRecords() {
 func (s *Shard) Forgotten() (int64, *code.Error) {
 	v := s.View()
 	// Compaction keeps each key's newest record, unless that is an old tombstone or has expired.
-	complete := s.cfg.KeepNewest && v.Horizon == 0 && !s.keys.newest.expired.Load()
+	complete := s.cfg.KeepNewest && v.Horizon == 0 && !s.newest.expired.Load()
 	switch {
 	case v.Start.Offset == 0, complete:
 		return 0, nil

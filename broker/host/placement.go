@@ -4,6 +4,7 @@ package host
 
 import (
 	"context"
+	"log/slog"
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
@@ -12,7 +13,9 @@ import (
 
 // placementState is a shard's part in detecting scattered keys; see [shard.Placement].
 type placementState struct {
-	name      string          // of the log
+	shard     uint32
+	name      string // of the log
+	logger    *slog.Logger
 	scattered context.Context //nolint:containedctx // ends when the view shows that the keys are scattered
 	signal    context.CancelFunc
 
@@ -21,20 +24,19 @@ type placementState struct {
 	misplaced, likeKafka int
 }
 
-func newPlacementState(name string) placementState {
+func newPlacementState(shardID uint32, name string, logger *slog.Logger) placementState {
 	scattered, signal := context.WithCancel(context.Background())
-	return placementState{name: name, scattered: scattered, signal: signal, search: newLogScan()}
+	return placementState{shard: shardID, name: name, logger: logger, scattered: scattered, signal: signal, search: newLogScan()}
 }
 
-// notePlacement reports a shard that has become scattered, or has opened in that state.
-func (s *Shard) notePlacement(v *shard.View) {
-	p := &s.keys.placement
-	if !v.Placement.Scattered() || p.scattered.Err() != nil {
+// observe reports a shard that has become scattered, or has opened in that state.
+func (p *placementState) observe(committed shard.Placement) {
+	if !committed.Scattered() || p.scattered.Err() != nil {
 		return
 	}
 	p.signal()
-	if s.Ref.Shard == 0 { // one line for the log is enough
-		s.host.log.Warn("a Kafka producer has scattered the log's keys over its shards: reads by key ask every shard; "+
+	if p.shard == 0 { // one line for the log is enough
+		p.logger.Warn("a Kafka producer has scattered the log's keys over its shards: reads by key ask every shard; "+
 			"conditions, counters, touches and watches are refused; key order holds only within a shard",
 			"log", p.name, "remedy", shard.ScatterRemedy)
 	}
@@ -45,7 +47,7 @@ func (s *Shard) Placement() shard.Placement { return s.view.Load().Placement }
 
 // OnScattered calls f on another goroutine once the shard is scattered, unless stop is called first.
 func (s *Shard) OnScattered(f func()) (stop func() bool) {
-	return context.AfterFunc(s.keys.placement.scattered, f)
+	return context.AfterFunc(s.placement.scattered, f)
 }
 
 // RaisePlacement returns once the shard has committed at least the given placement.
@@ -69,13 +71,13 @@ func (s *Shard) RaisePlacementLater(level shard.Placement) {
 // does not name its protocol, but Kafka's timestamps are whole milliseconds, whereas only one in a
 // thousand of a native publisher's are. The majority of the misplaced records therefore decides.
 func (s *Shard) HoldsKafkaStrays(ctx context.Context, home func(key []byte) uint32) (bool, *code.Error) {
-	p := &s.keys.placement
+	p := &s.placement
 	if err := p.search.acquire(ctx); err != nil {
 		return false, err
 	}
 	defer p.search.release()
 	v := s.View()
-	err := p.search.advance(s, &v, func(b batch.Batch) error {
+	err := p.search.advance(&s.log, &v, func(b batch.Batch) error {
 		var m batch.Meta
 		for metas := b.Metas(); ; {
 			ok, err := metas.Next(&m)

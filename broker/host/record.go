@@ -14,8 +14,8 @@ import (
 var errNoRecord = errors.New("record not found")
 
 // readRecord implements [shard.Config.Read].
-func (s *Shard) readRecord(sequence, offset uint64) (batch.Record, error) {
-	b, err := s.Batch(nil, sequence)
+func (l *shardLog) readRecord(sequence, offset uint64) (batch.Record, error) {
+	b, err := l.batch(nil, sequence)
 	if err != nil {
 		return batch.Record{}, err
 	}

@@ -53,7 +53,7 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 
 // storedEnd opens a closed copy and returns its end, which is zero if there is none.
 func (h *Host) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
-	d, _, err := h.recoverLog(h.logOptions(ref, l), nil)
+	d, _, err := h.store.open(h.store.options(ref, l), nil)
 	if d == nil {
 		return control.Position{}, err
 	}

@@ -99,10 +99,10 @@ func (r *Replica) reportDamage(hb *control.Heartbeat) {
 	if damage != nil {
 		// A reader may have found the damage after this turn's last look at the repair.
 		repairing := r.log.damagedSegment() != "" && !r.repair.stalled
-		node := r.host.cfg.Node
+		node := r.node
 		hb.Damaged = []control.Loss{{
 			Shard: r.Ref, Node: node, Copy: r.core.Assignment().Replication.Copy(node),
-			Reason: r.host.faultText(damage), Repairing: repairing,
+			Reason: r.store.faultText(damage), Repairing: repairing,
 		}}
 	}
 	for i := range hb.Progress {
@@ -127,7 +127,7 @@ func (r *Replica) advanceRepair() {
 	if file == "" && p.file == "" {
 		return
 	}
-	now := r.host.cfg.Cluster.cfg.Boot()
+	now := r.cluster.cfg.Boot()
 	// Readers may report several segments in turn, so a repair in progress is finished first.
 	if file == "" || file != p.file && (p.job == nil || p.stalled) {
 		p.closeJob()
@@ -191,7 +191,7 @@ func (r *Replica) stallRepair(why error) {
 
 // fetch asks a peer for the next piece.
 func (r *Replica) fetch(now time.Duration) error {
-	p, c := &r.repair, r.host.cfg.Cluster
+	p, c := &r.repair, r.cluster
 	sources, connected, absent := r.repairSources()
 	if connected == 0 && absent > 0 {
 		p.progress = now // the copy could not be rebuilt either
@@ -232,10 +232,10 @@ func (r *Replica) fetch(now time.Duration) error {
 func (r *Replica) repairSources() (sources []string, connected, absent int) {
 	set := r.assigned.Replication
 	for _, node := range append(slices.Clone(set.Members), set.Learner) {
-		if node == "" || node == r.host.cfg.Node || !set.Holds(node) {
+		if node == "" || node == r.node || !set.Holds(node) {
 			continue
 		}
-		up, can := r.host.cfg.Cluster.canFetch(node)
+		up, can := r.cluster.canFetch(node)
 		if !up {
 			absent++
 			continue
@@ -283,7 +283,7 @@ func (r *Replica) receiveRepair(now time.Duration, from string, m *replica.Messa
 // supply replies to a fetch. It does so on this broker's own session, whose data lane does not delay
 // leases. A damaged copy supplies its intact parts, even if its log cannot be opened.
 func (r *Replica) supply(to string, fetch *replica.Message) {
-	c, l := r.host.cfg.Cluster, &r.log
+	c, l := r.cluster, &r.log
 	if _, can := c.canFetch(to); !can {
 		return
 	}
@@ -304,14 +304,14 @@ func (r *Replica) supply(to string, fetch *replica.Message) {
 // addPiece writes the wanted batches, and installs the segment once it is complete.
 func (r *Replica) addPiece(now time.Duration, batches []batch.Batch) error {
 	p, l := &r.repair, &r.log
-	if r.host.space.Exhausted() {
+	if r.store.space.Exhausted() {
 		return storage.ErrFull
 	}
 	if err := p.job.Add(batches); err != nil {
 		return err
 	}
 	size := (&replica.Message{Batches: batches}).Bytes()
-	r.host.space.Wrote(int64(size))
+	r.store.space.Wrote(int64(size))
 	clear(p.refused)
 	p.pending, p.progress, p.due = false, now, r.env.Pace(size)
 	if !p.job.Complete() {
@@ -321,7 +321,7 @@ func (r *Replica) addPiece(now time.Duration, batches []batch.Batch) error {
 	if err := p.job.Install(disk); err != nil {
 		return err
 	}
-	r.host.metrics.repairedSegments.Inc()
+	r.store.metrics.repairedSegments.Inc()
 	l.opts.Logger.Warn("replaced a damaged segment with the batches of other replicas", "shard", r.Ref.Shard, "file", segment.Name(p.job.Wanted().Base))
 	next, missing := p.job.Missing()
 	if p.closeJob(); missing {
@@ -342,7 +342,7 @@ func (r *Replica) finishRepair(now time.Duration) {
 	p.last, p.lastAt, p.repeats, p.file, p.stalled = p.file, now, p.repeats+1, "", false
 	l.damaged, r.standby.due = nil, time.Time{}
 	if r.leader != nil {
-		r.leader.repaired()
+		r.leader.log.repaired()
 	}
 	l.openIfDue()
 	r.check.start(l) // a disk that damaged one segment may have damaged more

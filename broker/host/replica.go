@@ -5,14 +5,13 @@ package host
 import (
 	"cmp"
 	"errors"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -21,8 +20,8 @@ import (
 // the learner, and owns the log. While it leads, it also runs a [Shard] on its goroutine; that
 // Shard is discarded when the generation ends.
 type Replica struct {
-	Ref        Ref
-	host       *Host
+	Ref Ref
+	replicaResources
 	wake       chan struct{}
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
@@ -46,12 +45,24 @@ type Replica struct {
 	core       *replica.Core
 	env        replica.Env
 	log        replicaLog
-	leader     *leadership
+	leader     *Shard     // nil unless the replica leads
+	leadership leadership // valid while it does
 	standby    standby
 	healing
 	due      time.Duration // when the core must advance; zero if it waits for events
 	reported replicaStatus
 	declined []replica.Event // the last logged for each peer
+}
+
+// replicaResources is what a replica uses of its broker.
+type replicaResources struct {
+	node      string
+	cluster   *Cluster
+	store     *logStore
+	shards    *shardFactory
+	keyMemory *hot.KeyMemory // counts the standby
+	sessions  *Sessions
+	roles     *roleLog
 }
 
 // assignment is the catalog's view of a replicated shard.
@@ -91,8 +102,11 @@ func (e replicaEnv) StopLeading()                         { e.r.stopLeading() }
 
 func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	c := h.cfg.Cluster
-	r := &Replica{Ref: a.Ref(), host: h, wake: make(chan struct{}, 1)}
-	r.log.host, r.log.ref, r.log.opts = h, r.Ref, h.logOptions(r.Ref, l)
+	r := &Replica{Ref: a.Ref(), wake: make(chan struct{}, 1), replicaResources: replicaResources{
+		node: h.cfg.Node, cluster: c, store: h.store, shards: h.shards, keyMemory: h.keyMemory, sessions: &h.sessions, roles: &h.roles,
+	}}
+	r.log.store, r.log.cluster, r.log.node = h.store, c, h.cfg.Node
+	r.log.ref, r.log.opts = r.Ref, h.store.options(r.Ref, l)
 	r.log.memory, r.log.disk, r.log.retry.cut = l.Storage == control.StorageMemory, s.kept, s.retry.cut
 	r.env = replicaEnv{&r.log, network{c}, r}
 	stored, started := c.promises.Get(r.Ref), c.started
@@ -115,10 +129,30 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	c.mu.Unlock()
 	if h.stepped == nil {
 		h.spawn(func() func() {
-			r.run()
+			runTurns(r, r.wake, func() bool { return h.turnReplica(r) })
 			return func() { h.reapReplica(r) }
 		})
 	}
+}
+
+// turnReplica runs one turn of a replica, and passes a change of its status to the host's loop.
+func (h *Host) turnReplica(r *Replica) (ended bool) {
+	before := r.reported
+	ended = r.turn()
+	if status := r.reported; status != before {
+		h.noteStatus(r.Ref, status)
+	}
+	return ended
+}
+
+func (h *Host) noteStatus(ref Ref, status replicaStatus) {
+	h.inLoop(func() {
+		s := h.slots[ref]
+		s.shard, s.waiting, h.catalog.dirty[ref.Log] = status.serving, status.waiting, true
+		if status.lost != "" {
+			s.damaged = errors.New(status.lost)
+		}
+	})
 }
 
 // reapReplica removes a replica whose goroutine has returned. The shard may reopen with one copy.
@@ -152,29 +186,11 @@ func (r *Replica) close(why *code.Error) {
 	signal(r.wake)
 }
 
-func (r *Replica) run() {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for !r.turn() {
-		if !r.Busy() {
-			timer.Reset(r.Pause())
-			select {
-			case <-r.wake:
-			case <-timer.C:
-			}
-		}
-		runtime.Gosched() // let runnable senders join this round's write and flush
-	}
-}
-
 // turn runs one iteration of the replica's loop and reports whether it was the last.
 func (r *Replica) turn() (ended bool) {
 	r.log.watch.BeginTurn()
 	defer func() { r.log.watch.EndTurn(ended) }()
-	select {
-	case <-r.wake:
-	default:
-	}
+	clearSignal(r.wake)
 	r.mu.Lock()
 	next, inbox, closed := *r.next, r.inbox, r.closed
 	r.inbox = nil
@@ -187,10 +203,10 @@ func (r *Replica) turn() (ended bool) {
 		r.reassign(next)
 	}
 	r.log.openIfDue()
-	r.checkLog()
-	now := r.host.cfg.Cluster.cfg.Boot()
+	r.checkLog() // before any message, so that a log in doubt confirms nothing and casts no vote
+	now := r.cluster.cfg.Boot()
 	for _, in := range inbox {
-		if !r.receiveRepair(now, in.from.Peer, in.message) {
+		if handled := r.receiveRepair(now, in.from.Peer, in.message); !handled {
 			r.core.Receive(now, r.env, in.from, in.message)
 		}
 		in.release()
@@ -202,24 +218,24 @@ func (r *Replica) turn() (ended bool) {
 	if r.leader != nil {
 		r.lead()
 	} else if r.settings.Keep == control.KeepNewest {
-		r.standby.catchUp(&r.log, r.core.Mark())
+		r.standby.catchUp(&r.log, r.keyMemory, r.core.Mark())
 	}
 	r.advanceCheck()
-	r.checkLog()
+	r.checkLog() // again, because nothing else would wake the replica for a fault of this turn
 	r.report()
 	return false
 }
 
 // lead runs one turn of the shard that the replica leads.
 func (r *Replica) lead() {
-	if r.stalledIn.Load() == r.leader.generation {
+	if r.stalledIn.Load() == r.leader.lease.generation {
 		// Its broker has resigned for it. Further probes would keep the followers from electing.
 		r.core.Fail(r.env, "its disk stalled")
 		signal(r.wake)
 		return
 	}
 	r.successor = r.core.Successor(r.env)
-	switch reason, successor := r.leader.turn(r.successor); {
+	switch reason, successor := r.turnLeader(r.leader); {
 	case successor != "":
 		r.core.HandOver(r.env, successor, reason)
 	case reason != "":
@@ -237,7 +253,10 @@ func (r *Replica) reassign(next assignment) {
 	r.given, r.settings = next, next.settings
 	r.core.Assign(r.env, next.assigned)
 	r.followCore()
-	if r.leader != nil && !r.leader.shard.update(old, next.settings) {
+	if r.leader == nil {
+		return
+	}
+	if applied := r.shards.update(r.leader, old, next.settings); !applied { // the next leader opens with them
 		r.core.Fail(r.env, "the log's settings changed")
 	}
 }
@@ -249,15 +268,15 @@ func (r *Replica) followCore() {
 		return
 	}
 	r.assigned = a
-	r.log.alone = slices.Equal(a.Replication.Members, []string{r.host.cfg.Node})
+	r.log.alone = slices.Equal(a.Replication.Members, []string{r.node})
 	if r.leader != nil {
-		r.leader.setReplicas(a.Replication)
+		r.leader.lease.setReplicas(a.Replication)
 	}
 }
 
 // advance runs [replica.Core.Advance] or [replica.Core.Ship].
 func (r *Replica) advance(step func(time.Duration, replica.Env) time.Duration) {
-	c := r.host.cfg.Cluster
+	c := r.cluster
 	if r.granted.Load() {
 		defer c.returnGrants(r)
 	}
@@ -265,97 +284,46 @@ func (r *Replica) advance(step func(time.Duration, replica.Env) time.Duration) {
 	r.followCore()
 }
 
-// startLeading replays the log into a new shard and writes the opening batch.
-func (r *Replica) startLeading(generation uint64) error {
-	r.followCore()
-	l, err := newLeadership(r, generation)
-	if err != nil {
-		return err
-	}
-	r.leading.Store(generation)
-	if err := l.open(&r.standby); err != nil {
-		r.leading.Store(0)
-		return err
-	}
-	r.leader = l
-	r.host.metrics.promotions.Inc()
-	return nil
-}
-
-func (r *Replica) stopLeading() {
-	l := r.leader
-	r.leader = nil
-	r.leading.Store(0)
-	if r.standby = l.stop(); r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
-		r.standby = standby{}
-	}
-	if r.standby.index != nil {
-		r.standby.count(r.host)
-	}
-}
-
-// ship sends the leader's log to the followers. The batches in fresh were just appended, and are
-// not read back.
-func (r *Replica) ship(fresh []batch.Batch) {
-	r.log.recent = fresh
-	r.advance(r.core.Ship)
-	r.log.recent = nil
-	if r.log.alone {
-		signal(r.wake) // no acknowledgement will arrive
-	}
-}
-
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (r *Replica) checkLog() {
 	r.advanceRepair()
 	if err := r.log.damaged; err != nil && !r.log.alone && !r.awaitsRepair() { // the only copy waits for an operator
-		r.core.Lose(r.env, r.host.faultText(err))
+		r.core.Lose(r.env, r.store.faultText(err))
 	} else if r.log.poisoned() {
 		r.core.Fail(r.env, errFlushFailed.Error())
 		r.log.closePoisoned()
 	}
 }
 
-// report publishes the replica's state to the heartbeat and to the host's loop.
+// report publishes the replica's state to the heartbeat, and records its status for the host's loop.
 func (r *Replica) report() {
-	h := r.host
 	var hb control.Heartbeat
 	r.core.Report(&hb)
 	r.reportDamage(&hb)
 	r.followCore()
 	r.active.Store(r.leader != nil)
-	if r.assigned.Leader != h.cfg.Node {
+	if r.assigned.Leader != r.node {
 		r.successor = ""
 	}
-	h.cfg.Cluster.setReport(r, &hb)
+	r.cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 
-	status := replicaStatus{serving: r.leader.served(), lost: r.core.Lost()}
+	status := replicaStatus{serving: r.served(), lost: r.core.Lost()}
 	if err := cmp.Or(r.log.damaged, r.log.retry.err); err != nil {
-		status.waiting = h.faultText(err)
-	}
-	if status == r.reported {
-		return
+		status.waiting = r.store.faultText(err)
 	}
 	if status.lost != r.reported.lost {
 		r.log.opts.Logger.Error("this copy of the shard is damaged and leaves the replica set", "shard", r.Ref.Shard, "reason", status.lost)
 	}
 	r.reported = status
-	h.inLoop(func() {
-		s := h.slots[r.Ref]
-		s.shard, s.waiting, h.catalog.dirty[r.Ref.Log] = status.serving, status.waiting, true
-		if status.lost != "" {
-			s.damaged = errors.New(status.lost)
-		}
-	})
 }
 
 func (r *Replica) finish(inbox []received, why *code.Error) {
 	if r.leader != nil {
-		r.leader.close(why)
+		r.leader.inbox.close(why) // first, so that clients get this reason rather than a redirect
 	}
 	r.core.Fail(r.env, why.Message)
-	c := r.host.cfg.Cluster
+	c := r.cluster
 	c.mu.Lock()
 	delete(c.replicas, r.Ref)
 	delete(c.reports, r.Ref)
@@ -363,7 +331,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 	for _, in := range inbox {
 		in.release()
 	}
-	r.standby.take(r.host)
+	r.standby.take(r.keyMemory)
 	r.repair.closeJob()
 	if r.log.poisoned() {
 		r.log.closePoisoned()
@@ -374,22 +342,22 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 
 // Busy reports whether the replica has work for another turn.
 func (r *Replica) Busy() bool {
-	return len(r.wake) > 0 || r.leader != nil && r.leader.busy()
+	return len(r.wake) > 0 || r.leader != nil && r.canStep() && r.leader.Busy()
 }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
 	d := r.repairPause()
 	if r.due != 0 {
-		d = min(d, r.due-r.host.cfg.Cluster.cfg.Boot())
+		d = min(d, r.due-r.cluster.cfg.Boot())
 	}
 	if r.log.retry.err != nil {
-		d = min(d, r.log.retry.at.Sub(r.host.cfg.Clock()))
+		d = min(d, r.log.retry.at.Sub(r.store.clock()))
 	}
 	if r.leader != nil {
-		d = min(d, r.leader.pause())
+		d = min(d, r.leaderPause(r.leader))
 	} else if r.standby.behind {
-		d = min(d, r.standby.due.Sub(r.host.cfg.Clock()))
+		d = min(d, r.standby.due.Sub(r.store.clock()))
 	}
 	return max(d, time.Millisecond)
 }

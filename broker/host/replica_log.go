@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,10 +30,12 @@ var errFlushFailed = errors.New("a flush of the log failed")
 // replicaLog is a replica's log, on disk or in memory. It implements [replica.Log] and [replica.Storage], and
 // reopens itself after a failed flush. The replica's goroutine owns it.
 type replicaLog struct {
-	host  *Host
-	ref   Ref
-	opts  storage.Options
-	watch *diskhealth.Watch
+	store   *logStore
+	cluster *Cluster // holds the promises, and learns of disk faults
+	node    string
+	ref     Ref
+	opts    storage.Options
+	watch   *diskhealth.Watch
 
 	memory bool
 	lazy   bool // the leader does not flush after every write
@@ -55,16 +56,16 @@ type replicaLog struct {
 }
 
 func (l *replicaLog) openIfDue() {
-	h := l.host
-	if l.disk != nil || l.damaged != nil || h.cfg.Clock().Before(l.retry.at) {
+	if l.disk != nil || l.damaged != nil || l.store.clock().Before(l.retry.at) {
 		return
 	}
 	defer l.watch.BeginRecovery()()
-	if err := l.check(l.open()); err == nil || l.damaged != nil {
+	err := l.check(l.open())
+	if err == nil || l.damaged != nil { // damage waits for a repair, not for another attempt
 		l.retry = retryOpen{}
 	} else {
 		l.opts.Logger.Error("open replica", "shard", l.ref.Shard, "error", err)
-		l.retry.later(h.cfg.Clock(), replicaMaxBackoff, err)
+		l.retry.later(l.store.clock(), replicaMaxBackoff, err)
 	}
 }
 
@@ -77,9 +78,9 @@ func (l *replicaLog) open() error {
 	}
 	opts.CutTo = l.retry.cut
 	var found storage.StartFinder
-	disk, made, err := l.host.recoverLog(opts, found.Visit)
+	disk, made, err := l.store.open(opts, found.Visit)
 	if err == nil && disk == nil {
-		disk, err = l.host.createLog(l.opts)
+		disk, err = l.store.create(l.opts)
 	}
 	if err != nil {
 		return err
@@ -111,16 +112,16 @@ func (l *replicaLog) check(err error) error {
 	corrupt, _ := errors.AsType[*storage.CorruptError](err)
 	switch {
 	case err == nil || errors.Is(err, storage.ErrDropped):
-	case corrupt != nil && l.disk != nil && !isNewer(err):
+	case corrupt != nil && l.disk != nil && !isNewer(err): // the intact parts of an open log still serve
 		l.flaw.Store(corrupt)
 	case isDamage(err) && !isNewer(err):
 		l.damaged = err
 	case errors.Is(err, storage.ErrFull):
 		if !l.memory {
-			l.host.space.MarkFull()
+			l.store.space.MarkFull()
 		}
 	default:
-		l.host.cfg.Cluster.diskFailed(err)
+		l.cluster.diskFailed(err)
 	}
 	return err
 }
@@ -131,11 +132,11 @@ func (l *replicaLog) poisoned() bool { return l.disk != nil && l.disk.State().Po
 // which covers everything that the replica has confirmed.
 func (l *replicaLog) closePoisoned() {
 	flushed := l.disk.State().Flushed
-	l.host.metrics.poisoned.Inc()
+	l.store.metrics.poisoned.Inc()
 	l.opts.Logger.Error("flush failed; reopening the replica at its last flushed batch", "shard", l.ref.Shard)
 	l.close()
 	l.retry.cut = &flushed
-	l.retry.later(l.host.cfg.Clock(), replicaMaxBackoff, l.check(errFlushFailed))
+	l.retry.later(l.store.clock(), replicaMaxBackoff, l.check(errFlushFailed))
 }
 
 func (l *replicaLog) close() {
@@ -145,8 +146,9 @@ func (l *replicaLog) close() {
 	if err := l.disk.Close(); err != nil && !l.poisoned() {
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
-	if l.disk = nil; !l.memory {
-		l.host.descriptors.Release()
+	l.disk = nil
+	if !l.memory {
+		l.store.descriptors.Release()
 	}
 }
 
@@ -181,7 +183,8 @@ func (l *replicaLog) Read(sequence uint64) ([]batch.Batch, error) {
 	batches := l.recent[sequence-l.recent[0].Sequence():]
 	size := 0
 	for i, b := range batches {
-		if size += len(b); size > shipBytes && i > 0 {
+		size += len(b)
+		if size > shipBytes && i > 0 {
 			return batches[:i], nil
 		}
 	}
@@ -197,8 +200,9 @@ func (l *replicaLog) read(from, until uint64, limit int) ([]batch.Batch, error) 
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	if !l.memory && l.host.space.Exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
-		!l.host.space.MayUseReserve(l.ref, diskspace.FollowerFloor) {
+	// Control batches are always taken, because they are what frees space.
+	if !l.memory && l.store.space.Exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
+		!l.store.space.MayUseReserve(l.ref, diskspace.FollowerFloor) {
 		return storage.ErrFull
 	}
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage
@@ -214,15 +218,15 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.host.disk.CountWrite(appendCopied(l.disk, state, batches))
+	err := l.store.disk.CountWrite(appendCopied(l.disk, state, batches))
 	if l.memory {
 		return err
 	}
-	if l.host.disk.NoteWrite(l.ref, err); err != nil {
+	l.store.disk.NoteWrite(l.ref, err)
+	if err != nil {
 		return l.check(err)
 	}
-	l.host.metrics.wrote(size, len(batches))
-	l.host.space.Wrote(size)
+	l.store.wrote(size, len(batches))
 	return nil
 }
 
@@ -230,13 +234,13 @@ func (l *replicaLog) Flush() error {
 	if l.disk == nil {
 		return cmp.Or(l.damaged, l.retry.err, storage.ErrClosed)
 	}
-	if err := l.host.flushReplica(l.disk); err != nil {
+	if err := l.store.flushReplica(l.disk); err != nil {
 		return l.check(err)
 	}
 	// Before the copy counts, record that it exists, so that missing files are not taken for an
 	// empty log.
 	if state := l.State(); !l.made && !l.memory && state.Flushed > state.Start {
-		if err := l.host.cfg.Dir.SetMade(l.ref.Log, l.ref.Shard); err != nil {
+		if err := l.store.dir.SetMade(l.ref.Log, l.ref.Shard); err != nil {
 			return l.check(err)
 		}
 		l.made = true
@@ -257,33 +261,35 @@ func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64)
 	return bytes
 }
 
-// flushInBackground starts a leader's flush, counted in tasks, and signals done when it has ended.
-func (l *replicaLog) flushInBackground(tasks *sync.WaitGroup, done chan struct{}) {
+// beginFlush returns a leader's flush, which the caller must run in the background. It signals done
+// when it has ended.
+func (l *replicaLog) beginFlush(done chan struct{}) (flush func()) {
 	disk := l.disk
 	l.flushing.Store(true)
 	l.watch.BeginFlush()
-	l.host.background(tasks, func() {
-		_ = l.host.flushReplica(disk) // a failure poisons the log, which the next turn sees
+	return func() {
+		_ = l.store.flushReplica(disk) // a failure poisons the log, which the next turn sees
 		l.watch.EndFlush()
 		l.flushing.Store(false)
 		signal(done)
-	})
+	}
 }
 
-func (h *Host) flushReplica(disk storage.Log) error {
-	before, began := disk.State(), h.cfg.Clock()
-	if before.Flushed == before.Length && !before.Poisoned {
+// flushReplica flushes a replica's log unless that has nothing to do.
+func (st *logStore) flushReplica(disk storage.Log) error {
+	before, began := disk.State(), st.clock()
+	if before.Flushed == before.Length && !before.Poisoned { // a poisoned log must return its error
 		return nil
 	}
-	_, err := h.flushLog(disk)
+	_, err := st.flush(disk)
 	if err == nil {
-		h.metrics.flushed(int64(before.NextOffset-before.FlushedOffset), h.cfg.Clock().Sub(began))
+		st.metrics.flushed(int64(before.NextOffset-before.FlushedOffset), st.clock().Sub(began))
 	}
 	return err
 }
 
 func (l *replicaLog) Truncate(length uint64) error {
-	l.host.metrics.truncations.Inc()
+	l.store.metrics.truncations.Inc()
 	return l.check(l.disk.Truncate(length))
 }
 
@@ -292,37 +298,37 @@ func (l *replicaLog) Erase() error {
 		return nil
 	}
 	l.opts.Logger.Warn("the replica shares no retained batch with its leader; copying the log again", "shard", l.ref.Shard)
-	return l.replace(func() error { return l.host.cfg.Dir.RemoveShard(l.ref.Log, l.ref.Shard) })
+	return l.replace(func() error { return l.store.dir.RemoveShard(l.ref.Log, l.ref.Shard) })
 }
 
 // replace closes the log, calls remove to take its files away, and opens an empty one.
 func (l *replicaLog) replace(remove func() error) error {
-	l.host.metrics.rebuilds.Inc()
+	l.store.metrics.rebuilds.Inc()
 	l.close()
 	err := remove()
 	if err == nil {
 		l.flaw.Store(nil)
-		l.host.space.Measure()
+		l.store.space.Measure()
 		err = l.open()
 	}
 	if err != nil {
-		l.retry.later(l.host.cfg.Clock(), replicaMaxBackoff, err)
+		l.retry.later(l.store.clock(), replicaMaxBackoff, err)
 	}
 	return l.check(err)
 }
 
 func (l *replicaLog) DropBefore(sequence uint64) {
-	n, err := l.host.dropSegments(l.watch, l.disk, l.opts.Dir, sequence)
+	n, err := l.store.dropSegments(l.watch, l.disk, l.opts.Dir, sequence)
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
-	l.host.metrics.deletedBytes.Add(float64(n))
+	l.store.metrics.deletedBytes.Add(float64(n))
 	forgetDeletedDamage(&l.flaw, l.disk)
-	if l.host.space.KnownFull() { // otherwise the leader may delete more than necessary
-		l.host.space.Measure()
+	if l.store.space.KnownFull() { // otherwise the leader may delete more than necessary
+		l.store.space.Measure()
 	}
 }
 
 func (l *replicaLog) Promise(generation uint64) error {
-	return l.check(l.host.disk.CountWrite(l.host.cfg.Cluster.promises.Raise(l.ref, generation)))
+	return l.check(l.store.disk.CountWrite(l.cluster.promises.Raise(l.ref, generation)))
 }

@@ -28,7 +28,7 @@ type keptReport struct {
 }
 
 func (e replicaEnv) GenerationEnd(generation uint64) control.Position {
-	generation, length := e.r.leader.shard.core.GenerationEnd(generation)
+	generation, length := e.r.leader.core.GenerationEnd(generation)
 	return control.Position{Generation: generation, Length: length}
 }
 
@@ -41,7 +41,7 @@ func (l *replicaLog) Keep(from uint64) error {
 	if err != nil || first == nil {
 		return l.check(err)
 	}
-	dir, state, entry := l.host.cfg.Dir, disk.State(), storage.LostName+"/"
+	dir, state, entry := l.store.dir, disk.State(), storage.LostName+"/"
 	if from > state.StartSequence || state.Segments == 1 && state.Bytes <= maxUncommitted {
 		var kept string
 		kept, err = dir.KeepTail(disk, from)
@@ -64,7 +64,7 @@ func (l *replicaLog) Keep(from uint64) error {
 	reason := fmt.Sprintf("%s of generation %d are missing from the leader's log and may have been acknowledged; they are kept in %s",
 		what, state.Generation, entry)
 	l.opts.Logger.Warn(reason, "shard", l.ref.Shard)
-	l.host.cfg.Cluster.reportKept(control.Loss{Shard: l.ref, Node: l.host.cfg.Node, Reason: reason})
+	l.cluster.reportKept(control.Loss{Shard: l.ref, Node: l.node, Reason: reason})
 	return nil
 }
 

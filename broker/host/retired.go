@@ -40,7 +40,7 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 		l := h.catalog.logs[a.Log].log
 		h.changeClosed(s, a.Ref(), "removing a retired replica", func() error {
 			if a.Elects() { // the record keeps the broker from voting without its files
-				if err := h.storeRecord(a.Ref(), record); err != nil {
+				if err := h.cfg.Cluster.storeRecord(a.Ref(), record); err != nil {
 					return err
 				}
 			}

@@ -94,5 +94,5 @@ func (e replicaEnv) Observe(event replica.Event) {
 		r.declined = slices.DeleteFunc(r.declined, func(old replica.Event) bool { return old.Peer == event.Peer })
 		r.declined = append(r.declined, event)
 	}
-	r.host.roles.add(r.Ref, r.settings.FullName(), event)
+	r.roles.add(r.Ref, r.settings.FullName(), event)
 }

@@ -5,7 +5,6 @@ package host
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/router"
@@ -20,7 +19,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 		switch s := h.slots[a.Ref()]; {
 		case s == nil || !h.assigned(l, a):
 		case s.replica != nil: // a local fault leads to an election, so clients are not told of it
-			if s.shard != nil && s.shard.lead.generation == a.Generation {
+			if s.shard != nil && s.shard.lease.generation == a.Generation {
 				route.Handle = s.shard
 			}
 		case s.shard != nil:
@@ -35,10 +34,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 	return r
 }
 
-// faultText returns an error's text without the data directory's path, for clients.
-func (h *Host) faultText(err error) string {
-	return strings.ReplaceAll(err.Error(), h.cfg.Dir.Path(), "DATA")
-}
+func (h *Host) faultText(err error) string { return faultText(h.cfg.Dir, err) }
 
 // WaitApplied waits until the routing map reflects at least this catalog version.
 func (h *Host) WaitApplied(ctx context.Context, version uint64) error {

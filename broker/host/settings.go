@@ -3,18 +3,26 @@
 package host
 
 import (
+	"time"
+
 	"margay.dev/broker/shard"
 	"margay.dev/wire/control"
 )
 
+// shardSettings is a log's settings in the form in which a shard applies them.
+type shardSettings struct {
+	core          shard.Config
+	fsyncInterval time.Duration
+}
+
 // update passes changed settings to an open shard, which applies them before its next request. It
 // returns false if the shard must reopen instead, because the change needs different indexes.
-func (s *Shard) update(old, l *control.Log) bool {
+func (f *shardFactory) update(s *Shard, old, l *control.Log) bool {
 	if old.Keep != l.Keep || old.Storage != l.Storage {
 		return false
 	}
 	if *old != *l {
-		s.settings.Store(l)
+		s.settings.Store(&shardSettings{core: f.config(l, s.cfg.Generation), fsyncInterval: l.FsyncInterval})
 		s.inbox.kick()
 	}
 	return true
@@ -33,19 +41,19 @@ func cleanupOf(l *control.Log) shard.Cleanup {
 
 // applySettings applies the latest update, if any. An open log keeps its preallocation hints.
 func (s *Shard) applySettings() {
-	l := s.settings.Swap(nil)
-	if l == nil {
+	update := s.settings.Swap(nil)
+	if update == nil {
 		return
 	}
-	next := s.host.shardConfig(l, s.cfg.Generation)
+	next := update.core
 	if next.Fsync != s.cfg.Fsync && s.writer.schedule.dirty() {
 		s.eff.Flush = true // the new mode may never flush what the old one left
 	}
 	s.cfg.Update(next)
 	s.core.Update(next)
-	if s.lead != nil {
+	if s.lease != nil {
 		s.inbox.kick() // the next turn commits by the new rule
 	}
-	s.writer.schedule.setInterval(l.FsyncInterval)
+	s.writer.schedule.setInterval(update.fsyncInterval)
 	s.retention.tickSoon()
 }

@@ -60,8 +60,8 @@ func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 // SharedBatch returns the batch at seq, which must be committed. The batch must not be modified. If
 // it was deleted, the error is [storage.ErrDropped]. Sequential calls read ahead.
 func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
-	c := &s.host.shared
-	if x := c.get(sharedKey{s.opening, seq}); x != nil {
+	c := s.shared
+	if x := c.get(sharedKey{s.log.opening, seq}); x != nil {
 		return x, nil
 	}
 	ahead := s.ahead.Load() == seq
@@ -71,7 +71,7 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 			return nil, err
 		}
 		s.ahead.Store(seq + 1)
-		return c.put(sharedKey{s.opening, seq}, trimCapacity(b)), nil
+		return c.put(sharedKey{s.log.opening, seq}, trimCapacity(b)), nil
 	}
 	l := s.log.Load()
 	if l == nil {
@@ -79,18 +79,18 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	}
 	chunk, err := l.ReadTo(nil, seq, max(seq+1, s.hub.Sequence()), readAhead)
 	if err != nil {
-		return nil, dropped(s.checkRead(err))
+		return nil, dropped(s.log.check(err))
 	}
 	if len(chunk) == 0 {
 		return nil, storage.ErrDropped
 	}
-	first, next := c.putChunk(s.opening, seq, trimCapacity(chunk))
+	first, next := c.putChunk(s.log.opening, seq, trimCapacity(chunk))
 	s.ahead.Store(next)
 	return first, nil
 }
 
 // KeptBatch is like [Shard.SharedBatch], but returns nil if the batch is not cached.
-func (s *Shard) KeptBatch(seq uint64) *Shared { return s.host.shared.get(sharedKey{s.opening, seq}) }
+func (s *Shard) KeptBatch(seq uint64) *Shared { return s.shared.get(sharedKey{s.log.opening, seq}) }
 
 // trimCapacity copies b if it has much spare capacity, so that a small batch does not pin a large buffer.
 func trimCapacity[B ~[]byte](b B) B {

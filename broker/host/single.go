@@ -38,11 +38,15 @@ func (r *retryOpen) later(now time.Time, limit time.Duration, why error) {
 // reconcileSingle applies a log's settings to a shard and reports whether the shard is due to open.
 func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
 	switch {
-	case s.shard != nil && s.shard.update(s.config, l):
-		s.config = l
 	case s.shard != nil:
-		s.shard.inbox.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
-	case s.inUse() || s.damaged != nil || h.stopping:
+		if applied := h.shards.update(s.shard, s.config, l); applied {
+			s.config = l
+		} else {
+			s.shard.inbox.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
+		}
+	case s.inUse(): // the log is reconciled again when that work ends
+	case s.damaged != nil: // the files stay untouched for an operator
+	case h.stopping:
 	case h.cfg.Clock().Before(s.retry.at):
 		h.retryAt(ref.Log, s.retry.at)
 	default:
@@ -76,7 +80,7 @@ func (h *Host) open(ctx context.Context, refs []Ref) {
 
 // electSelf durably starts a generation of each shard that is still this broker's, in one write.
 func (h *Host) electSelf(refs []Ref, known map[Ref]control.Assignment) (led []control.Assignment, err error) {
-	err = h.storeRecords(func(ref Ref, e *promise.Entry) {
+	err = h.cfg.Cluster.storeRecords(func(ref Ref, e *promise.Entry) {
 		if next, ok := e.ElectSelf(h.cfg.Node, h.cfg.Cluster.cfg.Incarnation.Disk, known[ref], e.Promised); ok {
 			e.Record, led = next, append(led, next.Assignment)
 		}
@@ -149,12 +153,12 @@ func (h *Host) opened(ref Ref, opened *Shard, err error) {
 	switch {
 	case err == nil:
 		s.shard, s.retry = opened, retryOpen{}
-		if h.stopping {
+		if h.stopping { // it was not there to be closed when the host stopped
 			opened.inbox.close(shuttingDown())
 		}
 		if h.stepped == nil {
 			h.spawn(func() func() {
-				opened.run()
+				runTurns(opened, opened.inbox.wake, opened.turn)
 				return func() { h.reap(opened) }
 			})
 		}

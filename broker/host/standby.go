@@ -5,6 +5,7 @@ package host
 import (
 	"time"
 
+	"margay.dev/broker/internal/hot"
 	"margay.dev/storage/keyindex"
 )
 
@@ -25,9 +26,8 @@ type standby struct {
 }
 
 // catchUp applies the next chunk of batches below mark.
-func (s *standby) catchUp(l *replicaLog, mark uint64) {
-	h := l.host
-	now, start := h.cfg.Clock(), l.State().Start
+func (s *standby) catchUp(l *replicaLog, memory *hot.KeyMemory, mark uint64) {
+	now, start := l.store.clock(), l.State().Start
 	s.next = l.PastGap(s.next)
 	s.behind = l.disk != nil && l.damaged == nil && max(s.next, start) < mark
 	if !s.behind || now.Before(s.due) {
@@ -45,22 +45,23 @@ func (s *standby) catchUp(l *replicaLog, mark uint64) {
 	if s.next == mark {
 		s.behind, s.due = false, now.Add(standbyInterval)
 	}
-	if s.count(h) > h.cfg.KeyBytes || err != nil { // the shards that this broker leads come first
-		s.take(h)
+	used := s.count(memory)
+	if used > memory.Limit() || err != nil { // the shards that this broker leads come first
+		s.take(memory)
 		s.due = now.Add(standbyRetry)
 	}
 }
 
 // count updates and returns the memory used by all key indexes.
-func (s *standby) count(h *Host) int64 {
+func (s *standby) count(memory *hot.KeyMemory) int64 {
 	grown := s.index.Bytes() - s.bytes
 	s.bytes += grown
-	return h.keyMemory.Grow(grown)
+	return memory.Grow(grown)
 }
 
 // take returns the standby and leaves s empty.
-func (s *standby) take(h *Host) standby {
-	h.keyMemory.Release(s.bytes)
+func (s *standby) take(memory *hot.KeyMemory) standby {
+	memory.Release(s.bytes)
 	taken := standby{index: s.index, next: s.next}
 	*s = standby{}
 	return taken

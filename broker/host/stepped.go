@@ -5,7 +5,6 @@ package host
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"margay.dev/broker/internal/shardref"
@@ -24,7 +23,7 @@ type Stepped struct {
 // NewStepped returns a host for a simulation. cfg should set the simulation's clocks.
 func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
-	x.h.stepped = x
+	x.h.stepped, x.h.runner.queue = x, &x.jobs
 	x.h.space.Measure()
 	return x
 }
@@ -97,9 +96,6 @@ func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 	return true, x.Again(ctx)
 }
 
-// Busy reports whether the shard has work for another turn.
-func (s *Shard) Busy() bool { return s.inbox.more() }
-
 // Stop asks every shard to close. They close in their next turns.
 func (x *Stepped) Stop() { x.h.stop() }
 
@@ -118,7 +114,8 @@ func (x *Stepped) Replicas() []*Replica {
 // TurnReplica runs one iteration of a replica's loop, which includes the [Shard] that it leads, and
 // reports whether it was the last. A leader's flush is a job for [Stepped.Work].
 func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
-	if ended = r.turn(); ended {
+	ended = x.h.turnReplica(r)
+	if ended {
 		x.h.reapReplica(r)
 	}
 	if len(x.h.catalog.dirty) > 0 || len(x.h.woken) > 0 {
@@ -130,15 +127,6 @@ func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
 // Inspect returns the replica's log, or nil if it is closed, and the length known to be committed. It
 // may be called only between turns of a [Stepped] host.
 func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.log.disk, r.core.Mark() }
-
-// background runs work on another goroutine, counted in wg, or queues it as a simulation's job.
-func (h *Host) background(wg *sync.WaitGroup, work func()) {
-	if h.stepped != nil {
-		h.stepped.jobs = append(h.stepped.jobs, work)
-		return
-	}
-	wg.Go(work)
-}
 
 // LogState is the state of the shard's log, if it has one.
 func (s *Shard) LogState() (storage.State, bool) {

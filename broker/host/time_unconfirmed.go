@@ -49,7 +49,7 @@ func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
 // refuseJoinIfHeld returns an error if the event adds a consumer while the shard's time is held. A hold
 // begins before any shard is led, so no group has a claim during it.
 func (s *Shard) refuseJoinIfHeld(event shard.Event) *code.Error {
-	if _, joins := event.(*shard.JoinGroup); !joins || !s.host.timeUnconfirmed() {
+	if _, joins := event.(*shard.JoinGroup); !joins || !s.clock.time.timeUnconfirmed() {
 		return nil
 	}
 	return code.New(code.Unavailable, "shard %d cannot time claims, because no other clock confirms "+

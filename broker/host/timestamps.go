@@ -58,14 +58,14 @@ func (s *Shard) relocatedCheck(ctx context.Context) func(offset uint64) (bool, e
 }
 
 // indexedLog implements [timeindex.Log].
-type indexedLog struct{ s *Shard }
+type indexedLog struct{ log *shardLog }
 
-func (l indexedLog) Segments() []storage.SegmentInfo { return l.s.log.Load().Segments() }
+func (l indexedLog) Segments() []storage.SegmentInfo { return l.log.Load().Segments() }
 
 func (l indexedLog) Read(seq, until uint64) ([]byte, error) {
-	if l.s.closing() {
+	if isClosed(l.log.quit) { // readChunk might still win a slot, and the shard waits for the search
 		return nil, errClosing
 	}
-	chunk, err := l.s.readChunk(seq, until)
-	return chunk, l.s.checkRead(err)
+	chunk, err := l.log.readChunk(seq, until)
+	return chunk, l.log.check(err)
 }

@@ -4,18 +4,26 @@ package host
 
 import (
 	"errors"
+	"log/slog"
 	"time"
 
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
-// logWriter appends a shard's batches to its log, flushes them, and reports the results to the core.
-// A leader's flushes run in the background instead; see [leadership]. The shard's goroutine owns it.
+// logWriter appends a shard's batches to its log. For a shard with one copy, it also creates,
+// flushes and closes the log; otherwise [replicaLog] does. The shard's loop owns it.
 type logWriter struct {
-	shard    *Shard
+	ref    Ref
+	cfg    *shard.Config
+	opts   storage.Options
+	log    *shardLog
+	store  *logStore
+	logger *slog.Logger
+
 	schedule flushSchedule
 	made     bool      // the data directory records that the shard has held records
 	failure  error     // of a flush; the shard must close
@@ -23,89 +31,82 @@ type logWriter struct {
 	probeAt  time.Time // when to check again whether a read-only disk is writable
 }
 
-// write appends the step's batches. Batches that cannot be written are refused and rolled back.
-func (w *logWriter) write(now int64) bool {
-	s := w.shard
-	l := s.log.Load()
-	if l == nil {
-		created, err := w.create()
-		if err != nil {
-			s.host.disk.NoteWrite(s.Ref, err)
-			w.writeFailed(now, err)
-			return false
-		}
-		l = created
+// create creates the log unless it exists. A shard that is never written thus needs no file.
+func (w *logWriter) create() error {
+	if w.log.Load() != nil {
+		return nil
 	}
-	err := s.host.disk.CountWrite(l.Append(s.eff.Append...))
-	if !s.cfg.Memory {
-		s.host.disk.NoteWrite(s.Ref, err)
+	if w.cfg.Memory {
+		w.log.Store(&logBox{storage.NewMemory(w.opts)})
+		return nil
 	}
-	st := l.State()
-	s.core.Step(now, shard.Written{Length: st.Length}, &s.eff)
+	d, err := w.store.create(w.opts)
 	if err != nil {
-		// If the write rolled a segment, the batches before the roll are flushed and must be
-		// acknowledged.
-		s.core.Step(now, shard.Flushed{Length: st.Flushed}, &s.eff)
-		w.writeFailed(now, err)
-		return false
+		w.store.disk.NoteWrite(w.ref, err)
+		return err
 	}
-	w.refused = false
-	var n int64
-	for _, b := range s.eff.Append {
-		n += int64(b.Size())
+	w.log.Store(&logBox{d})
+	return nil
+}
+
+// append writes batches, and returns the log's state even after an error: some may be in the log.
+func (w *logWriter) append(batches []batch.Batch) (storage.State, error) {
+	l := w.log.Load()
+	err := w.store.disk.CountWrite(l.Append(batches...))
+	if !w.cfg.Memory {
+		w.store.disk.NoteWrite(w.ref, err)
+	}
+	if err == nil {
+		w.refused = false
+	}
+	return l.State(), err
+}
+
+// count accounts for appended batches. It returns their size, and whether one began a segment.
+func (w *logWriter) count(batches []batch.Batch) (bytes int64, rolled bool) {
+	for _, b := range batches {
+		bytes += int64(b.Size())
 		if b.HasOffsets() {
 			w.schedule.wrote(b.Count())
 		}
-		if b.IsCheckpointStart() {
-			s.retention.tickSoon() // a sealed segment may be more than retention allows
-		}
+		rolled = rolled || b.IsCheckpointStart()
 	}
-	s.keys.wrote(n)
-	s.host.metrics.wrote(n, len(s.eff.Append))
-	s.host.space.Wrote(n)
-	return true
+	w.store.wrote(bytes, len(batches))
+	return bytes, rolled
 }
 
-func (w *logWriter) create() (*logBox, error) {
-	s := w.shard
-	var l storage.Log
-	if s.cfg.Memory {
-		l = storage.NewMemory(s.opts)
-	} else {
-		d, err := s.host.createLog(s.opts)
-		if err != nil {
-			return nil, err
-		}
-		l = d
-	}
-	box := &logBox{l}
-	s.log.Store(box)
-	return box, nil
-}
-
-func (w *logWriter) writeFailed(now int64, err error) {
-	s := w.shard
+// refusal records a failed write, and returns the error for the requests that it rolls back.
+func (w *logWriter) refusal(err error) *code.Error {
 	repeated := w.refused
-	w.refused = !s.cfg.Memory
+	w.refused = !w.cfg.Memory
 	switch {
-	case errors.Is(err, storage.ErrPoisoned):
-		w.lose(now, err)
 	case errors.Is(err, diskspace.ErrNoDescriptor):
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.TooMany, "%w", err).Retry(time.Second)}, &s.eff)
-	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step
-		s.retention.tickSoon()
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)}, &s.eff)
+		return code.New(code.TooMany, "%w", err).Retry(time.Second)
+	case errors.Is(err, storage.ErrFull) && w.cfg.Memory:
+		return code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)
 	case errors.Is(err, storage.ErrFull):
-		s.host.space.MarkFull()
-		s.retention.setFull(now, true)
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the disk is full: the record was not stored").Retry(time.Second)}, &s.eff)
-	default:
-		if s.lead != nil {
-			s.lead.writeFailed(err)
-		}
-		if !repeated {
-			s.host.log.Error("write failed and was rolled back", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
-		}
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.Unavailable, "the disk refused a write: %w", err).Retry(time.Second)}, &s.eff)
+		return code.New(code.StorageFull, "the disk is full: the record was not stored").Retry(time.Second)
 	}
+	if isDiskFault(err) && !repeated { // clients retry, and each attempt would log a line
+		w.logger.Error("write failed and was rolled back", "error", err)
+	}
+	return code.New(code.Unavailable, "the disk refused a write: %w", err).Retry(time.Second)
+}
+
+// isDiskFault reports whether a write failed for a reason that nothing else handles. A poisoned log
+// is reopened, and space and descriptors return by themselves.
+func isDiskFault(err error) bool {
+	return !errors.Is(err, storage.ErrPoisoned) && !errors.Is(err, diskspace.ErrNoDescriptor) && !errors.Is(err, storage.ErrFull)
+}
+
+// close closes the log of a shard with one copy.
+func (w *logWriter) close() {
+	l := w.log.Load()
+	if l == nil || w.cfg.Memory { // the next opening reuses a memory log
+		return
+	}
+	if err := l.Close(); err != nil && w.failure == nil { // a failed flush is logged already
+		w.logger.Error("close log", "error", err)
+	}
+	w.store.descriptors.Release()
 }

@@ -14,12 +14,12 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "retain-by-unconfirmed-limits", why: "S11: a partition from the control plane may hide a raised limit.",
-			file: "broker/host/timers.go", old: "s.host.limitsSuspended()", new: "s.host.catalogMayBeStale()",
+			file: "broker/host/retention.go", old: "r.guard.limitsSuspended()", new: "r.guard.catalogMayBeStale()",
 			caught: by("broker/host", "TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow"),
 		},
 		{
 			name: "drop-oldest-by-a-stale-catalog", why: "S11: on_full may have been changed to refuse.",
-			file: "broker/host/drop_oldest.go", old: " || s.host.catalogMayBeStale() {", new: " {",
+			file: "broker/host/drop_oldest.go", old: "case s.retention.guard.catalogMayBeStale():", new: "case false:",
 			caught: by("broker/host", "TestLeaderWithAStaleCatalogDoesNotDropOldest"),
 		},
 		{

@@ -50,9 +50,9 @@ func deliveryRules() []mutation {
 		{
 			name: "fan-out-less-than-is-committed",
 			why:  "R1: every batch below the hub's position must have been offered to subscribers.",
-			file: "broker/host/shard.go",
-			old:  "			} else if c.Batch.HasOffsets() {\n",
-			new:  "			} else if false {\n",
+			file: "broker/host/round.go",
+			old:  "		} else if c.Batch.HasOffsets() {\n",
+			new:  "		} else if false {\n",
 
 			caught: by("cluster/tests/streams", "TestLastWillIsPublishedWhenTheConnectionIsLost"),
 		},
@@ -131,9 +131,9 @@ func deliveryRules() []mutation {
 		{
 			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
-			file: "broker/host/flush.go",
-			old:  "	if err != nil {\n		w.lose(now, err)\n		return\n	}\n",
-			new:  "	if err != nil {\n		defer w.lose(now, err)\n		length = l.State().Length\n	}\n",
+			file: "broker/host/single_turn.go",
+			old:  "	if err != nil {\n		s.lose(now, err)\n		return\n	}\n",
+			new:  "	if err != nil {\n		defer s.lose(now, err)\n		length = s.log.Load().State().Length\n	}\n",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},

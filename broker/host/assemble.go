@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"cmp"
+	"sync/atomic"
+
+	"margay.dev/broker/group"
+	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/timeindex"
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+)
+
+// A memory log holds at most memoryBytes. Retention trims it to memoryKept, which leaves space for
+// the writes between two retention checks.
+const (
+	memoryBytes = storage.DefaultMemoryBytes
+	memoryKept  = memoryBytes / 4 * 3
+	memoryFull  = memoryBytes / 8 * 7
+)
+
+// shardFactory assembles shards. It holds the resources that a broker's shards share, and gives each
+// part those that it uses. It is safe for concurrent use.
+type shardFactory struct {
+	node        string
+	limits      shard.Limits
+	saveKeys    int64
+	groupMemory *group.Budget
+	keyMemory   *hot.KeyMemory
+	hot         *hot.Batches
+	shared      *shared
+	store       *logStore
+	guard       *limitGuard
+	time        timeSource
+	indexing    chan struct{} // bounds the log reads that build indexes
+	openings    atomic.Uint64 // counts shard openings in this process
+}
+
+func (h *Host) newShardFactory() *shardFactory {
+	cfg := &h.cfg
+	return &shardFactory{
+		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
+		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
+		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
+		time: h, indexing: make(chan struct{}, keysParallel),
+	}
+}
+
+// loopLinks is what a shard shares with the loop that runs its rounds: its replica's, or its own.
+type loopLinks struct {
+	wake   chan struct{}
+	watch  *diskhealth.Watch
+	damage *atomic.Pointer[storage.CorruptError]
+	lease  *lease // nil for a shard with one copy
+}
+
+// newShard returns a shard with an empty core.
+func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, links loopLinks) *Shard {
+	store, opts := f.store, f.store.options(ref, l)
+	logger := store.logger.With("log", ref.Log, "shard", ref.Shard)
+	s := &Shard{
+		Ref: ref, cfg: f.config(l, generation), lease: links.lease, shared: f.shared, logger: logger, metrics: store.metrics,
+		inbox:     inbox{shard: ref.Shard, wake: links.wake, lease: links.lease},
+		clock:     shardClock{time: f.time},
+		placement: newPlacementState(ref.Shard, l.FullName(), store.logger),
+		newest:    newestRecords{scan: newLogScan(), memory: f.keyMemory},
+	}
+	s.watch = links.watch
+	s.tasks = tasks{runner: store.runner, inbox: &s.inbox, quit: make(chan struct{})}
+	s.log = shardLog{
+		opening: f.openings.Add(1), hot: f.hot, slots: f.indexing, quit: s.tasks.quit, clock: store.clock,
+		damage: links.damage, lease: links.lease, wake: links.wake,
+	}
+	s.writer = logWriter{
+		ref: ref, cfg: &s.cfg, opts: opts, log: &s.log, store: store, logger: logger,
+		schedule: flushSchedule{interval: l.FsyncInterval},
+	}
+	s.retention = retention{
+		ref: ref, cfg: &s.cfg, dir: opts.Dir, log: &s.log, store: store, guard: f.guard, watch: links.watch, logger: logger,
+	}
+	s.keys = keyState{
+		cfg: &s.cfg, opts: &s.writer.opts, log: &s.log, tasks: &s.tasks, memory: f.keyMemory, logger: logger, saveEvery: f.saveKeys,
+	}
+	s.groups = groupReader{log: &s.log, tasks: &s.tasks, logger: logger}
+	s.times = timeindex.New(indexedLog{&s.log}, opts)
+
+	s.cfg.Read = s.log.readRecord
+	if links.lease != nil {
+		set := links.lease.replicas()
+		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
+	}
+	s.core = shard.New(s.cfg)
+	if store.runner.simulated() {
+		s.inbox.simulated = s.core
+	}
+	return s
+}
+
+// config returns the core's configuration for a log's settings.
+func (f *shardFactory) config(l *control.Log, generation uint64) shard.Config {
+	c := shard.Config{
+		Node: f.node, Generation: generation, Rule: ackLevel(l.Ack), MinAck: ackLevel(l.MinAck), Memory: l.Storage == control.StorageMemory,
+		MaxAge: l.MaxAge, MaxBytes: l.MaxBytes, SegmentBytes: l.SegmentSize(), SegmentAge: l.SegmentAge,
+		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow,
+		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
+		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
+	}
+	c.GroupMemory = f.groupMemory
+	f.limits.Apply(&c)
+	switch l.Fsync {
+	case control.FsyncInterval:
+		c.Fsync = shard.FsyncInterval
+	case control.FsyncNever:
+		c.Fsync = shard.FsyncNever
+	}
+	if c.Memory {
+		if c.MaxBytes <= 0 || c.MaxBytes > memoryKept {
+			c.MaxBytes = memoryKept
+		}
+		// Retention deletes whole segments, so each must be a small part of the log.
+		c.SegmentBytes = min(c.SegmentBytes, max(c.MaxBytes/16, shard.MinSegmentBytes))
+	}
+	return c
+}
+
+func ackLevel(s string) shard.AckLevel {
+	switch s {
+	case control.AckNone:
+		return shard.AckNone
+	case control.AckLeader:
+		return shard.AckLeader
+	}
+	return shard.AckQuorum
+}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/shard"
+)
+
+const (
+	maxTick       = 10 * time.Second // between retention checks
+	minTick       = 100 * time.Millisecond
+	spaceInterval = diskspace.Interval
+	dropAgain     = time.Second // between two tries to remove segments
+)
+
+// retention schedules a shard's retention checks, deletes its segments, and tracks whether its disk
+// or memory is full. The core decides what to delete. The shard's loop owns it.
+type retention struct {
+	ref    Ref
+	cfg    *shard.Config
+	dir    string // of the log
+	log    *shardLog
+	store  *logStore
+	guard  *limitGuard
+	watch  *diskhealth.Watch
+	logger *slog.Logger
+
+	nextTick   time.Time
+	dropFailed bool      // segments below the start could not be removed
+	dropped    time.Time // when a deletion for a full disk last committed
+	full       bool      // the core refuses records
+	spaceAt    time.Time // when to check again whether it must
+	doubted    bool      // the operator was told of records whose retention is in doubt
+}
+
+// tickEvery returns the interval of retention checks: a tenth of the time limit, within bounds.
+func (r *retention) tickEvery() time.Duration {
+	if r.cfg.MaxAge > 0 {
+		return min(max(r.cfg.MaxAge/10, minTick), maxTick)
+	}
+	return cmp.Or(r.cfg.Cleanup.Interval(), maxTick)
+}
+
+// applies reports whether a check can have any effect. If not, an idle shard needs no timer.
+func (r *retention) applies() bool {
+	c := r.cfg
+	return r.log.Load() != nil && (c.MaxAge > 0 || c.MaxBytes > 0 || c.SegmentAge > 0 || c.KeepNewest || c.KeepUnsettled)
+}
+
+// tick returns the event that has the core apply retention, if a check is due.
+func (r *retention) tick() (event shard.Tick, due bool) {
+	now := r.store.clock()
+	if now.Before(r.nextTick) {
+		return event, false
+	}
+	r.nextTick = now.Add(r.tickEvery())
+	l, c := r.log.Load(), r.cfg
+	if l == nil {
+		return event, false
+	}
+	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0
+	stale := limited && !c.Memory && r.guard.limitsSuspended() // a memory log has no space to wait in
+	return shard.Tick{Segments: l.forCore(), StaleLimits: stale}, true
+}
+
+// tickSoon makes the next step apply retention.
+func (r *retention) tickSoon() { r.nextTick = time.Time{} }
+
+// pause returns how long retention and the check for space can wait.
+func (r *retention) pause(now time.Time) time.Duration {
+	d := time.Hour
+	if r.applies() || r.dropFailed {
+		d = r.nextTick.Sub(now)
+	}
+	if r.full { // nothing wakes the shard when space returns
+		d = min(d, r.spaceAt.Sub(now))
+	}
+	return d
+}
+
+// moved counts and logs committed moves of the log's start.
+func (r *retention) moved(moves []shard.Move) {
+	for _, m := range moves {
+		r.store.metrics.moved(m)
+		switch m.Cause {
+		case shard.ByFullDisk:
+			r.dropped = r.store.clock()
+			r.logger.Warn("the disk is full: deleting the oldest records because on_full is drop-oldest", "from", m.From.Offset, "to", m.To.Offset)
+		case shard.ByTrim:
+			r.logger.Info("the log was trimmed", "from", m.From.Offset, "to", m.To.Offset)
+		case shard.ByLiveness:
+			r.tickSoon() // the next segment may be due for compaction
+		case shard.ByRetention: // too frequent to log
+		}
+	}
+}
+
+// drop deletes the segments below a sequence.
+func (r *retention) drop(below uint64) {
+	l := r.log.Load().Log
+	n, err := r.store.dropSegments(r.watch, l, r.dir, below)
+	if err != nil { // the core asks again at the next check
+		r.dropFailed, r.nextTick = true, r.store.clock().Add(dropAgain)
+		r.logger.Error("drop segments", "error", err)
+		return
+	}
+	r.dropFailed = false
+	forgetDeletedDamage(r.log.damage, l)
+	r.store.metrics.deletedBytes.Add(float64(n))
+}
+
+// expiryScanned takes note of the end of an expiry scan. inDoubt means that it kept records whose
+// retention is unknown.
+func (r *retention) expiryScanned(inDoubt bool) {
+	r.tickSoon() // compaction has waited for the scan
+	if inDoubt && !r.doubted {
+		r.doubted = true
+		r.logger.Warn("keeping old records that have no TTL; if this is a Kafka topic of an earlier release, " +
+			"set its retention.ms again with a Kafka client to expire them")
+	}
+}
+
+// outOfSpace reports whether this broker has no space for the shard's records.
+func (r *retention) outOfSpace() bool {
+	if !r.cfg.Memory {
+		return r.store.space.Full()
+	}
+	// A cache must refuse records early, because its compaction needs space too. Other memory logs
+	// delete their oldest records instead.
+	l := r.log.Load()
+	return r.cfg.KeepNewest && l != nil && l.State().Bytes > memoryFull
+}
+
+// observeSpace records whether space is short. If that changes whether records are refused, it
+// returns the event for the core. Writes thus resume by themselves.
+func (r *retention) observeSpace(short bool) (event shard.Space, changed bool) {
+	full := short && !r.store.space.MayUseReserve(r.ref, diskspace.LeaderFloor)
+	if full != r.full {
+		return r.setFull(full), true
+	}
+	if full {
+		r.spaceAt = r.store.clock().Add(spaceInterval)
+	}
+	if full && r.cfg.Memory {
+		r.tickSoon() // compaction may free memory
+	}
+	return event, false
+}
+
+// diskFilled records that a write found the disk full, and returns the event for the core.
+func (r *retention) diskFilled() shard.Space {
+	r.store.space.MarkFull()
+	return r.setFull(true)
+}
+
+func (r *retention) setFull(full bool) shard.Space {
+	r.full, r.spaceAt = full, r.store.clock().Add(spaceInterval)
+	return shard.Space{Full: full}
+}
+
+// forCore describes the log's segments for the core.
+func (l *logBox) forCore() []shard.Segment {
+	infos := l.Segments()
+	segs := make([]shard.Segment, 0, len(infos))
+	for _, i := range infos {
+		segs = append(segs, shard.Segment{
+			BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, FirstAppendTime: i.FirstAppendTime, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes,
+		})
+	}
+	return segs
+}

@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"errors"
+
+	"margay.dev/broker/fanout"
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/wire/code"
+)
+
+// This file has the steps of a round, in the order in which [Shard] lists them. They are the same
+// for a shard with one copy and for a replicated one.
+
+// round is the work that a shard takes from its inbox at once. It is valid until the next one.
+type round struct {
+	publishes []*Request
+	events    []posted
+	asks      []func(*shard.Core)
+	closed    *code.Error // why the inbox refuses new work, or nil
+	now       int64       // the shard's time (us)
+	held      bool        // that time is unconfirmed; see [Shard.refuseIfHeld]
+}
+
+// beginRound takes up to limit bytes of publishes from the inbox, and applies changed settings.
+func (s *Shard) beginRound(limit int) round {
+	r := s.inbox.drain(limit)
+	r.held = s.clock.time.timeUnconfirmed() // before the time is read, because the hold may end at any moment
+	r.now = s.Now()
+	s.applySettings()
+	return r
+}
+
+// reportSpace tells the core whether records must be refused for lack of space, if that has changed.
+func (s *Shard) reportSpace(full bool) {
+	if event, changed := s.retention.observeSpace(full); changed {
+		s.core.Step(s.Now(), event, &s.eff)
+	}
+}
+
+// step passes a round's publishes and events to the core, and then the timers that are due.
+func (s *Shard) step(r *round) {
+	skew := s.Skew().Microseconds()
+	for _, request := range r.publishes {
+		p := &request.Publish
+		if err := s.refuseIfHeld(r.held, p.Batch); err != nil {
+			s.eff.Answers = append(s.eff.Answers, shard.Answer{To: p.To, Err: err})
+			continue
+		}
+		if p.Deadline != 0 { // it was taken from the wall clock
+			p.Deadline += skew
+		}
+		s.core.Step(r.now, p, &s.eff)
+	}
+	s.stepEvents(r.now, r.events)
+	if tick, due := s.retention.tick(); due {
+		s.core.Step(r.now, tick, &s.eff)
+	}
+	if limit, changed := s.keys.count(s.core.KeyBytes()); changed {
+		s.core.Step(r.now, limit, &s.eff)
+	}
+}
+
+// append writes the batches in eff to the log, and reports the result to the core. If it returns an
+// error, the core has rolled back and refused the batches that were not written.
+func (s *Shard) append(now int64) error {
+	if err := s.writer.create(); err != nil {
+		s.appendFailed(now, err)
+		return err
+	}
+	state, err := s.writer.append(s.eff.Append)
+	s.core.Step(now, shard.Written{Length: state.Length}, &s.eff)
+	if err != nil {
+		// If the write rolled a segment, the batches before the roll are flushed and must be
+		// acknowledged.
+		s.core.Step(now, shard.Flushed{Length: state.Flushed}, &s.eff)
+		s.appendFailed(now, err)
+		return err
+	}
+	bytes, rolled := s.writer.count(s.eff.Append)
+	s.keys.wrote(bytes)
+	if rolled {
+		s.retention.tickSoon() // a sealed segment may be more than retention allows
+	}
+	return nil
+}
+
+// appendFailed has the core roll back the batches that are not in the log.
+func (s *Shard) appendFailed(now int64, err error) {
+	refusal := s.writer.refusal(err)
+	switch {
+	case errors.Is(err, storage.ErrPoisoned): // a roll flushes, so an append can fail as a flush does
+		s.lose(now, err)
+		return
+	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step
+		s.retention.tickSoon()
+	case errors.Is(err, storage.ErrFull):
+		s.core.Step(now, s.retention.diskFilled(), &s.eff)
+	}
+	s.core.Step(now, shard.WriteFailed{Err: refusal}, &s.eff)
+}
+
+// lose closes the shard after a failed flush. Unflushed batches may not be on the disk even though
+// reads would return them from the page cache. The log is reopened at its last flushed length.
+func (s *Shard) lose(now int64, err error) {
+	s.writer.failure = err
+	if s.lease == nil { // a replica reports and reopens its own log
+		s.metrics.poisoned.Inc()
+		s.logger.Error("flush failed; reopening the shard at its last flushed batch", "error", err)
+	}
+	s.core.Step(now, shard.Lost{Err: code.New(code.OutcomeUnknown, "the disk failed to flush: %w", err)}, &s.eff)
+}
+
+// deliver performs the effects that follow a commit, and empties eff. The leader of a replicated
+// shard must check its lease first; see [Replica.deliver].
+func (s *Shard) deliver() {
+	s.publishView() // first, so that a client that has its response can read its write
+	s.respond()
+	s.fanOut()
+	s.startReads()
+	s.deliverToGroups()
+	s.keys.saveIfDue(s.view.Load(), s.core)
+	s.retention.moved(s.eff.Moves)
+	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
+		s.retention.drop(s.eff.Drop)
+	}
+	s.metrics.did(&s.eff)
+	s.eff.Reset()
+}
+
+func (s *Shard) publishView() {
+	v := s.core.View()
+	if was := s.view.Load(); was == nil || *was != v {
+		s.view.Store(&v)
+		s.placement.observe(v.Placement)
+	}
+}
+
+// respond sends the collected responses, with one send per lane.
+func (s *Shard) respond() {
+	for _, a := range s.eff.Answers {
+		switch to := a.To.(type) {
+		case *Request:
+			s.recoverSums(to, &a)
+			if first := to.Lane.Answer(to, a.Ack, a.Err); first {
+				s.touched = append(s.touched, to.Lane)
+			}
+		case Waiter:
+			to.Answered(a)
+		}
+	}
+	clear(s.eff.Answers)
+	s.eff.Answers = s.eff.Answers[:0]
+	for i, l := range s.touched {
+		l.Flush()
+		s.touched[i] = nil
+	}
+	s.touched = s.touched[:0]
+}
+
+// fanOut passes the batches just committed to the live subscribers.
+func (s *Shard) fanOut() {
+	if len(s.eff.Committed) == 0 {
+		return
+	}
+	v := s.core.View()
+	envs := make([]*fanout.Envelope, 0, len(s.eff.Committed))
+	for _, c := range s.eff.Committed {
+		// A request's buffer becomes the frame, unless the core stored a batch derived from it.
+		if r, ok := c.To.(*Request); ok && !r.Publish.Derived {
+			envs = append(envs, r.envelope(s.Ref.Shard, v.Ceiling))
+		} else if c.Batch.HasOffsets() {
+			envs = append(envs, envelopeOf(c.Batch, s.Ref.Shard, v.Ceiling))
+		}
+	}
+	s.hub.Publish(envs, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}, s.Now())
+}
+
+// startReads starts the long reads of the log that the core has asked for. They run in the
+// background, so that publishes do not wait for them.
+func (s *Shard) startReads() {
+	if s.eff.Keys != nil {
+		s.keys.build(s.eff.Keys)
+	}
+	if s.eff.Places != nil {
+		s.groups.buildPlaces(s.eff.Places)
+	}
+	if s.eff.Reclaim != nil {
+		c := &compaction{
+			cfg: &s.cfg, log: &s.log, view: &s.view, inbox: &s.inbox, tasks: &s.tasks,
+			logger: s.logger, metrics: s.metrics, oldest: *s.eff.Reclaim,
+		}
+		c.start()
+	}
+	if s.eff.Expiry != nil {
+		e := &expiryScan{log: &s.log, tasks: &s.tasks, retention: &s.retention, logger: s.logger, scan: s.eff.Expiry, view: s.View()}
+		s.tasks.start(e.run)
+	}
+}
+
+// endRound runs the round's queries. They come last, so that they see its effects.
+func (s *Shard) endRound(r *round) {
+	s.inbox.releaseRound()
+	s.publishView()
+	for _, ask := range r.asks {
+		ask(s.core)
+	}
+}
