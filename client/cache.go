@@ -153,6 +153,7 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 	if rec.TTL, err = k.timeToLive(ctx, r, o); err != nil {
 		return Future{}, code.From(err)
 	}
+	rec.DedupID = rec.options.dedupID
 	f, err := k.pub.add(ctx, rec)
 	if err != nil {
 		return Future{}, code.From(err)

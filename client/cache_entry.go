@@ -57,6 +57,11 @@ func (e *Entry) fill(key string, w *wire.Entry) *Error {
 	if err != nil {
 		return code.New(code.Protocol, "headers of key %.200q: %w", key, err)
 	}
-	e.Headers = headers
+	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
+		headers = headers[1:] // it identifies one write, and a put of these headers would be refused
+	}
+	if len(headers) > 0 {
+		e.Headers = headers
+	}
 	return nil
 }

@@ -129,6 +129,33 @@ func TTL(d time.Duration) LifeOption { return lifeOption{livesGiven, d} }
 // NoTTL stores a value without expiry, overriding the cache's default TTL.
 func NoTTL() LifeOption { return lifeOption{lives: livesForEver} }
 
+// WriteOption configures [Cache.Put], [Cache.Delete] and [Cache.Add]. See [DedupID].
+type WriteOption interface {
+	PutOption
+	DeleteOption
+	AddOption
+}
+
+type dedupOption string
+
+func (id dedupOption) applyPut(o *putOptions) { id.applyDelete(&o.recordOptions) }
+func (id dedupOption) applyAdd(o *putOptions) { id.applyDelete(&o.recordOptions) }
+
+func (id dedupOption) applyDelete(o *recordOptions) {
+	o.dedupID = string(id)
+	if id == "" {
+		o.problem = code.New(code.BadRequest, "write to a cache: the dedup id is empty")
+	}
+}
+
+// DedupID makes a write safe to repeat from any process, like [Record.DedupID]. Within the cache's
+// dedup window, a repeat changes nothing and returns the first result, even if its condition no
+// longer holds. Use each id for one operation on one key.
+//
+// If compaction has since removed an increment's record, a repeat still adds nothing, but returns
+// an error of class [Unknown] instead of the sum.
+func DedupID(id string) WriteOption { return dedupOption(id) }
+
 type putOption func(o *putOptions)
 
 func (f putOption) applyPut(o *putOptions) { f(o) }

@@ -24,6 +24,7 @@ type recordOptions struct {
 	sequenced   bool
 	sequence    uint64
 	derive      wire.DeriveOp // of caches
+	dedupID     string        // of a cache's write, which copies it to the record
 	apart       bool          // in a batch of its own
 	awaited     bool          // its caller waits for the outcome
 	// Values that With copies into the record, if set.

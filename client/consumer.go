@@ -354,6 +354,14 @@ func (g *Consumer) next(ctx context.Context) (*Message, *Error) {
 // Group returns the name of the consumer's group.
 func (g *Consumer) Group() string { return g.group }
 
+// AckWait returns the group's ack wait as the brokers last reported it. If shards differ, it is the
+// shortest.
+func (g *Consumer) AckWait() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.ackWait
+}
+
 // InFlight returns the number of messages that the application has received and not settled.
 func (g *Consumer) InFlight() int {
 	g.mu.Lock()

@@ -80,7 +80,15 @@ type commits struct {
 	next      uint64
 	waiting   map[uint64]*pendingCommit
 	stored    map[uint32]uint64
-	cuts      map[uint32][]uint64 // the offsets at which each shard was truncated, in order
+	cuts      map[uint32][]truncation // of each shard, in order
+}
+
+// truncation is a loss of records that a subscription had received.
+type truncation struct {
+	offset uint64 // of the first lost record
+	// generation is the newest that the subscription knew of before. The records that replace the
+	// lost ones have a later generation.
+	generation uint64
 }
 
 // readPosition is a position to commit, with the number of truncations that the reader had passed.
@@ -89,11 +97,11 @@ type readPosition struct {
 	cuts int
 }
 
-func (c *commits) cut(shard uint32, at uint64) {
+func (c *commits) cut(shard uint32, at truncation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cuts == nil {
-		c.cuts = map[uint32][]uint64{}
+		c.cuts = map[uint32][]truncation{}
 	}
 	c.cuts[shard] = append(c.cuts[shard], at)
 	delete(c.stored, shard) // the cursor may have been lost with the records
@@ -244,7 +252,7 @@ func (c *commits) send(at []readPosition, done chan *Error) (sent int, err *Erro
 	for _, p := range at {
 		// A position among lost records would skip the new records at their offsets.
 		for _, cut := range c.cuts[p.Shard][p.cuts:] {
-			p.Offset = min(p.Offset, cut)
+			p.Offset = min(p.Offset, cut.offset)
 		}
 		switch was, known := c.stored[p.Shard]; {
 		case known && p.Offset <= was:

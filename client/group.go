@@ -7,7 +7,6 @@ import (
 	crand "crypto/rand"
 	"fmt"
 	"math"
-	"reflect"
 	"strings"
 	"time"
 
@@ -159,8 +158,9 @@ func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 		return err
 	}
 	want, _ := cfg.settings() // validated by create
-	if have := info.Config; !reflect.DeepEqual(have, configOf(&want)) {
-		return code.New(code.Conflict, "group %s of %s already exists with different settings: %+v", g.name, g.q.name, have)
+	if differences := info.Config.differences(configOf(&want)); len(differences) > 0 {
+		return code.New(code.Conflict, "group %s of %s already exists with different settings: %s",
+			g.name, g.q.name, strings.Join(differences, "; "))
 	}
 	return nil
 }

@@ -4,11 +4,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"reflect"
+	"strconv"
 
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // configure runs an update, pause or resume in every shard. Concurrent calls may reach the shards in
@@ -88,4 +91,42 @@ func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, g
 		return nil, code.New(code.NotFound, "queue %s has no group %s in shard %d", q.name, group, shard)
 	}
 	return &page.Infos[0], nil
+}
+
+// differences describes each setting in which c differs from want. It uses the names of the REST
+// API, whose callers read it too. Both configurations must have their defaults filled in.
+func (c *GroupConfig) differences(want GroupConfig) (list []string) {
+	wanted := want.named()
+	for i, have := range c.named() {
+		if have.value != wanted[i].value {
+			list = append(list, fmt.Sprintf("%s is %s, asked for %s", have.name, have.value, wanted[i].value))
+		}
+	}
+	return list
+}
+
+type namedSetting struct{ name, value string }
+
+func (c *GroupConfig) named() []namedSetting {
+	attempts, order := strconv.Itoa(c.MaxAttempts), "none"
+	if c.MaxAttempts == Unlimited {
+		attempts = "unlimited"
+	}
+	if c.OrderByKey {
+		order = "key"
+	}
+	backoff := make([]string, len(c.Backoff))
+	for i, d := range c.Backoff {
+		backoff[i] = control.Duration(d).String()
+	}
+	return []namedSetting{
+		{"ack_wait", control.Duration(c.AckWait).String()},
+		{"max_attempts", attempts},
+		{"backoff", fmt.Sprint(backoff)},
+		{"order", order},
+		{"fair_keys", strconv.FormatBool(c.FairKeys)},
+		{"priority_age", control.Duration(c.PriorityAge).String()},
+		{"dead_letter_expired", strconv.FormatBool(c.DeadLetterExpired)},
+		{"max_dead_letters", strconv.Itoa(c.MaxDeadLetters)},
+	}
 }

@@ -121,15 +121,16 @@ func (s *shardState) progress(next, generation uint64) (e entry, ok bool) {
 	return entry{kind: entryProgress, shard: s, to: next, generation: generation}, true
 }
 
-// cut rewinds to the offset at which the log was truncated.
+// cut rewinds to the offset at which the log was truncated. The entry has the newest generation that
+// an earlier position can have.
 func (s *shardState) cut(at, generation uint64) (e entry, ok bool) {
 	s.placeAtStart()
-	from, to := at, s.receive
+	from, to, newest := at, s.receive, max(s.received, s.serving)
 	s.receive, s.received = at, generation
 	if from >= to {
 		return entry{}, false
 	}
-	return entry{kind: entryGap, shard: s, from: from, to: to, reason: GapCut}, true
+	return entry{kind: entryGap, shard: s, from: from, to: to, reason: GapCut, generation: newest}, true
 }
 
 // outOfRange skips to the earliest retained offset. It fails if the position is beyond the end of

@@ -99,7 +99,7 @@ func (s *subscribeLeg) enqueue(e entry, ok bool) {
 		return
 	}
 	if e.kind == entryGap && e.reason == GapCut {
-		s.commits.cut(e.shard.id, e.from)
+		s.commits.cut(e.shard.id, truncation{e.from, e.generation})
 	}
 	s.inbox.put(e)
 }

@@ -86,8 +86,9 @@ func (d dataRoutes) registerDeadLetters() {
 	const path = "/{group}/dead-letters"
 	op := logOperation("groups", token.Consume) // the manage grant does not allow reading messages
 	registerOnLog(d, op("list-dead-letters", http.MethodGet, path, "List a group's dead letters; keys and values are in base64"),
-		func(ctx context.Context, r LogReaders, in *deadLettersInput) (*payload[control.Page[control.DeadLetter]], error) {
-			return brokerResult(r.DeadLetters(ctx, in.Group, in.Cursor, in.Limit))
+		func(ctx context.Context, r LogReaders, in *deadLettersInput) (*payload[control.Page[deadLetter]], error) {
+			page, err := r.DeadLetters(ctx, in.Group, in.Cursor, in.Limit)
+			return brokerResult(withEncodings(page), err)
 		})
 	op = logOperation("groups", token.Consume, token.Manage)
 	registerOnLog(d, op("redrive-dead-letters", http.MethodPost, path+"/redrive", "Deliver dead letters again"),

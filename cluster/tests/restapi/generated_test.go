@@ -132,7 +132,7 @@ func (s *site) driveGeneratedClient() {
 	d.driveConnections()
 	d.driveCluster()
 	for id := range s.operations {
-		if !d.called[id] {
+		if !d.called[strings.TrimPrefix(id, "queue-")] { // a gateway serves the group routes below /queues too
 			s.t.Errorf("the generated client did not call %s", id)
 		}
 	}

@@ -57,7 +57,7 @@ func TestConditionalRequests(t *testing.T) {
 		{"GET", "If-Match", `"2"`, 412, `"3"`},
 		{"DELETE", "If-Match", `"2"`, 412, `"3"`},
 		{"DELETE", "If-Match", `"3"`, 204, `"4"`},
-		{"GET", "If-None-Match", `"3"`, 404, ``},
+		{"GET", "If-None-Match", `"3"`, 404, `"0"`},
 	} {
 		c := f.caller
 		if step.method == "PUT" {
@@ -126,4 +126,16 @@ func TestETagOfADeletedCacheMatchesNothing(t *testing.T) {
 	}
 	late.want(204, "PUT"+key, "newer", "If-Match", current)
 	writer.want(204, "PUT"+key, "newest", "If-Match", `"2"`)
+}
+
+func TestMissingKeyDiffersFromMissingCache(t *testing.T) {
+	f := start(t, Config{})
+	version := func(cache string) string {
+		return f.want(404, "GET /caches/"+cache+"/keys/k", "").header.Get("Margay-Version")
+	}
+	if key, cache := version("c"), version("other"); key != "0" || cache != "" {
+		t.Errorf("a missing key has version %q, and a missing cache %q", key, cache)
+	}
+	f.operator().want(204, "DELETE /caches/c", "")
+	eventually(t, "the deleted cache to be reported", func() bool { return version("c") == "" })
 }

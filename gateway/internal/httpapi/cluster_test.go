@@ -5,10 +5,13 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"margay.dev/client"
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
 	"margay.dev/wire/control"
@@ -159,4 +162,25 @@ func TestSettlementsAndCommitsSurviveFailover(t *testing.T) {
 	if rest := api.records("durable=d&limit=1000"); len(rest) != total-len(first.Items) {
 		t.Errorf("%d records follow the first %d of %d", len(rest), len(first.Items), total)
 	}
+}
+
+func TestRenewedTokenSettlesWhileAShardIsDown(t *testing.T) {
+	c := cluster.Start(t, cluster.Config{Gateway: true})
+	c.Create(control.PresetQueue, control.LogSpec{Name: "q", Shards: new(3), Replicas: new(1)})
+	must(0, c.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: time.Hour}))
+	api := newCaller(t, c.Gateway(), c.Context().APIKey)
+	for i := range 60 {
+		api.want(200, fmt.Sprint(push, "?key=", i), "job")
+	}
+	down := c.Leader("q", 0)
+	alive := map[uint32]bool{1: c.Leader("q", 1) != down, 2: c.Leader("q", 2) != down}
+	var held []message
+	eventually(t, "two messages of other brokers", func() bool {
+		held = append(held, slices.DeleteFunc(api.receive("max=60"), func(m message) bool { return !alive[m.Shard] })...)
+		return len(held) >= 2
+	})
+	renewed := api.as(must(c.Control().Exchange(t.Context())).Token)
+	c.Kill(down)
+	renewed.want(204, held[0].do("ack"), "")
+	renewed.want(200, settleAll, items(held[1].item("ack")))
 }

@@ -14,6 +14,7 @@ import (
 
 type incrementInput struct {
 	LogPath
+	Repeatable
 	Key   string `query:"key" required:"true" doc:"The key"`
 	Delta int64  `query:"delta" default:"1" doc:"The amount to add; it may be negative"`
 	TTL   string `query:"ttl" doc:"A duration that restarts the key's lifetime, or none to keep its expiry; the default is the cache's TTL"`
@@ -35,7 +36,7 @@ func (g *Gateway) registerCounters() {
 		id: "increment-value", route: "POST /caches/{name}/increment", tag: "values", needs: token.Write,
 		summary: "Add to a key's number atomically", returns: bodies{jsonType: counter{}},
 		description: "A missing key counts as 0. The result reveals the value, so read is needed too. " +
-			"Repeating a request whose outcome is unknown may add twice.",
+			"Without an Idempotency-Key, repeating a request whose outcome is unknown may add twice.",
 	}, increment)
 	register(g, operation{
 		id: "touch-value", route: "POST /caches/{name}/touch", tag: "values", needs: token.Write,
@@ -44,10 +45,10 @@ func (g *Gateway) registerCounters() {
 }
 
 func increment(ctx context.Context, c *call, in *incrementInput) error {
-	if len(c.r.Header["Idempotency-Key"]) > 0 {
-		return badRequest("an increment takes no Idempotency-Key: to retry safely, use PUT with If-Match")
+	opts, err := dedupOptions[client.AddOption](c, "increment", in.Key)
+	if err != nil {
+		return err
 	}
-	var opts []client.AddOption
 	if in.TTL != "" {
 		ttl, err := parseTTL(in.TTL)
 		if err != nil {
@@ -56,7 +57,7 @@ func increment(ctx context.Context, c *call, in *incrementInput) error {
 		opts = append(opts, lifeOption(ttl))
 	}
 	var result counter
-	err := deriveValue(ctx, c, func(k *client.Cache) (_ uint64, err error) {
+	err = deriveValue(ctx, c, func(k *client.Cache) (_ uint64, err error) {
 		result.Value, result.Version, err = k.Add(ctx, in.Key, in.Delta, opts...)
 		return result.Version, err
 	})

@@ -68,6 +68,9 @@ func (d *documents) render(source []byte) (*rendered, error) {
 		return nil, err
 	}
 	docs := &rendered{source: source}
+	if source, err = withQueueGroupPaths(source); err != nil {
+		return nil, err
+	}
 	if docs.document, err = merge(own, source); err == nil {
 		docs.page, err = api.RenderDocs(docs.document)
 	}

@@ -31,6 +31,7 @@ type commitInput struct {
 	KeyFilters
 	Cursor   string `path:"cursor" doc:"Name of the durable subscription" example:"reports"`
 	Position string `query:"position" required:"true" doc:"The position of a page, or the id of an event"`
+	Holder   string `query:"holder" doc:"From the ready event of an exclusive tail at the same gateway, with the same credential. The status is 409 if that tail has ended"`
 }
 
 func commitCursor(ctx context.Context, c *call, in *commitInput) error {
@@ -38,11 +39,16 @@ func commitCursor(ctx context.Context, c *call, in *commitInput) error {
 		return err
 	}
 	c.onFinish(c.g.removeReader)
-	if err := c.session.client.CommitCursor(ctx, c.log, in.Cursor, in.Position, in.options()...); err != nil {
-		return err
+	var err error
+	if in.Holder != "" {
+		err = commitAsHolder(ctx, c, in)
+	} else {
+		err = c.session.client.CommitCursor(ctx, c.log, in.Cursor, in.Position, in.options()...)
 	}
-	c.writeHeader(http.StatusNoContent)
-	return nil
+	if err == nil {
+		c.writeHeader(http.StatusNoContent)
+	}
+	return err
 }
 
 // atCursor returns the committed position of a durable subscription, which it creates at start if it

@@ -62,7 +62,7 @@ type Config struct {
 	Registerer prometheus.Registerer // may be nil
 
 	// Tests raise these, so that they do not depend on the machine's speed.
-	closeGrace, shardWait time.Duration
+	closeGrace, shardWait, holderLinger time.Duration
 }
 
 // Gateway translates HTTP requests to calls of the Go client. It is safe for concurrent use.
@@ -72,6 +72,7 @@ type Gateway struct {
 	api      huma.API
 	pool     *pool
 	receipts sync.Map // of *receipt, by its text
+	holders  sync.Map // of *holder, by its text
 	bodies   *semaphore.Weighted
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
 	readers  chan struct{}       // one element for each open reader
@@ -93,6 +94,7 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
 	cfg.KeepAlive = cmp.Or(cfg.KeepAlive, defaultKeepAlive)
 	cfg.closeGrace, cfg.shardWait = cmp.Or(cfg.closeGrace, closeGrace), cmp.Or(cfg.shardWait, shardWait)
+	cfg.holderLinger = cmp.Or(cfg.holderLinger, holderLinger)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	trust := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: cfg.ServerName}
 	if len(cfg.CA) > 0 {

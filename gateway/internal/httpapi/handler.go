@@ -31,6 +31,8 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			documents.ServeHTTP(w, r)
 		case path == tokenPath && g.listedOrigin(r):
 			g.serveToken(w, r, next)
+		case isQueueGroupPath(path):
+			next.ServeHTTP(w, belowLogs(r))
 		default:
 			next.ServeHTTP(w, r)
 		}

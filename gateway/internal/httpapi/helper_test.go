@@ -95,6 +95,7 @@ type events struct {
 	t     testing.TB
 	lines *bufio.Reader
 	id    string
+	ready string // the data of the first event
 }
 
 func (c caller) tail(path string, headers ...string) *events {
@@ -104,7 +105,7 @@ func (c caller) tail(path string, headers ...string) *events {
 		c.t.Fatalf("tail %s: %s", path, must(io.ReadAll(resp.Body)))
 	}
 	e := &events{Closer: resp.Body, t: c.t, lines: bufio.NewReader(resp.Body)}
-	e.want(eventReady)
+	e.ready = e.want(eventReady)
 	return e
 }
 

@@ -32,12 +32,17 @@ type receipt struct {
 }
 
 // openLease joins a group. The caller must call [lease.hold] before its request ends.
-func openLease(ctx context.Context, c *call, group string, limit int) (*lease, error) {
+func openLease(ctx context.Context, c *call, in *receiveInput) (*lease, error) {
 	if err := c.g.addReader(); err != nil {
 		return nil, err
 	}
-	consumer, err := c.session.queue(c.log).Consume(ctx, group,
-		client.MaxInFlight(limit), client.Concurrency(limit), client.ConsumeBuffer(maxPageBytes), client.ConsumerName("gateway"))
+	opts := []client.ConsumeOption{
+		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName("gateway"),
+	}
+	if !in.Create {
+		opts = append(opts, client.MustExist())
+	}
+	consumer, err := c.session.queue(c.log).Consume(ctx, in.Group, opts...)
 	if err != nil {
 		c.g.removeReader()
 		return nil, err
@@ -101,8 +106,8 @@ func (r *receipt) extend(ctx context.Context, by time.Duration) error {
 // findReceipt returns the receipt in the path, if the caller may use it.
 func findReceipt(ctx context.Context, c *call, in *ReceiptPath) (*receipt, error) {
 	r, err := c.receipt(in.Group, in.Receipt)
-	if err == nil && c.borrows(r) {
-		err = c.mayUseGroup(ctx, in.Group)
+	if err == nil {
+		err = c.authorizeBorrowed(ctx, r)
 	}
 	return r, err
 }
@@ -116,11 +121,18 @@ func (c *call) receipt(group, text string) (*receipt, error) {
 	return r, nil
 }
 
-// borrows reports whether another credential received the message, as after a token's renewal. The
-// caller must then pass [call.mayUseGroup].
-func (c *call) borrows(r *receipt) bool { return r.lease.session.key != c.session.key }
-
-func (c *call) mayUseGroup(ctx context.Context, group string) error {
-	_, err := c.session.queue(c.log).Group(group).Info(ctx)
-	return err
+// authorizeBorrowed checks the caller's grant if another credential received one of the messages, as
+// before a token's renewal. It asks only the shards of those messages, so that a shard that is down
+// does not fail the settlements of the others. Nil receipts are skipped.
+func (c *call) authorizeBorrowed(ctx context.Context, receipts ...*receipt) error {
+	var shards []uint32
+	for _, r := range receipts {
+		if r != nil && r.lease.session.key != c.session.key {
+			shards = append(shards, r.message.Shard)
+		}
+	}
+	if len(shards) == 0 {
+		return nil
+	}
+	return c.session.queue(c.log).CheckGrant(ctx, shards...)
 }

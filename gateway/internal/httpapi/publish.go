@@ -5,8 +5,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
@@ -74,8 +72,8 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 		}
 		rec.Headers = append(rec.Headers, client.Header{Key: name, Value: []byte(value)})
 	}
-	if keys := c.r.Header["Idempotency-Key"]; len(keys) > 1 || slices.Contains(keys, "") {
-		return badRequest("Idempotency-Key is empty or repeated")
+	if _, err := c.idempotencyKey(); err != nil {
+		return err
 	}
 	switch lines := isNDJSON(c.r.Header.Get("Content-Type")); {
 	case c.hasConditions():
@@ -128,8 +126,7 @@ func (c *call) conflictStatus(err error) int {
 // covers the record's key, so that callers who write different keys cannot suppress each other's
 // records. Records without a key or shard key go to one shard, which keeps them in order.
 func deduplicate(rec *client.Record, idempotencyKey string, index int) {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %s", idempotencyKey, index, rec.Key))
-	rec.DedupID = base64.RawURLEncoding.EncodeToString(sum[:18])
+	rec.DedupID = dedupID(fmt.Appendf(nil, "%q %d %s", idempotencyKey, index, rec.Key))
 	if rec.Key == nil && rec.ShardKey == nil {
 		rec.ShardKey = []byte(idempotencyKey)
 	}

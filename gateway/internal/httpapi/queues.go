@@ -43,6 +43,8 @@ type receiveInput struct {
 	GroupPath
 	Max  int    `query:"max" default:"1" minimum:"1" maximum:"1000" doc:"Most messages to return"`
 	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
+	// Create defaults to true because earlier releases always created the group.
+	Create bool `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
 }
 
 type nackInput struct {
@@ -64,7 +66,9 @@ type message struct {
 }
 
 type messageList struct {
-	Items []message `json:"items" nullable:"false"`
+	Items     []message `json:"items" nullable:"false"`
+	AckWait   int64     `json:"ack_wait_ms" doc:"The group's ack wait, in milliseconds"`
+	ExpiresIn int64     `json:"expires_in_ms" doc:"Milliseconds until the first of these claims expires, for callers whose clock differs"`
 }
 
 type extension struct {
@@ -75,7 +79,8 @@ func (g *Gateway) registerQueues() {
 	const group = "POST /queues/{name}/groups/{group}"
 	register(g, operation{
 		id: "receive-messages", route: group + "/receive", tag: "messages", needs: token.Consume,
-		summary: "Wait for messages and claim them", description: "A missing group is created.",
+		summary: "Wait for messages and claim them", description: "A missing group is created, and then holds back the queue's messages. " +
+			"Send create=false so that a misspelt name is an error.",
 		returns: bodies{jsonType: messageList{}},
 	}, receive)
 	op := func(verb, summary string) operation {
@@ -114,7 +119,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	if err != nil || wait < 0 || wait > maxWait {
 		return badRequest("wait %.40q: want a duration from 0s to 60s", in.Wait)
 	}
-	l, err := openLease(ctx, c, in.Group, in.Max)
+	l, err := openLease(ctx, c, in)
 	if err != nil {
 		return err
 	}
@@ -133,9 +138,11 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		l.hold(nil)
 		return err
 	}
-	list := messageList{Items: []message{}}
+	list := messageList{Items: []message{}, AckWait: l.consumer.AckWait().Milliseconds()}
+	list.ExpiresIn = list.AckWait
 	for i, text := range l.hold(claimed) {
 		m := claimed[i]
+		list.ExpiresIn = min(list.ExpiresIn, max(time.Until(m.Deadline()).Milliseconds(), 0))
 		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), viewRecord(&m.Record)})
 	}
 	return c.ok(list)
@@ -165,9 +172,9 @@ func extend(ctx context.Context, c *call, in *extendInput) error {
 	return c.ok(extension{r.message.Deadline().UTC()})
 }
 
-// claimError reports the end of a lease's consumer or credential as the end of its claims.
+// claimError reports the end of a consumer, a subscription or its credential as the end of what it held.
 func claimError(err error) error {
-	if e := code.From(err); e.Code == code.Closed || e.Code == code.Unauthenticated {
+	if e := code.From(err); e != nil && (e.Code == code.Closed || e.Code == code.Unauthenticated) {
 		return code.New(code.NoLongerOwner, "%s", e.Message).WithClass(e.Class)
 	}
 	return err

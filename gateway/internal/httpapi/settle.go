@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -101,15 +100,13 @@ func settleBatch(ctx context.Context, c *call, in *GroupPath) error {
 	if err != nil {
 		return err
 	}
-	// Authorize every item before any takes effect.
-	authorize := sync.OnceValue(func() error { return c.mayUseGroup(ctx, in.Group) })
 	receipts, results := make([]*receipt, len(items)), make([]error, len(items))
 	for i, s := range items {
-		if receipts[i], results[i] = c.receipt(in.Group, s.Receipt); results[i] == nil && c.borrows(receipts[i]) {
-			if err := authorize(); err != nil {
-				return err
-			}
-		}
+		receipts[i], results[i] = c.receipt(in.Group, s.Receipt)
+	}
+	// Authorize every item before any takes effect.
+	if err := c.authorizeBorrowed(ctx, receipts...); err != nil {
+		return err
 	}
 	// Begin all settlements before waiting for any, so that they share frames and flushes.
 	waits := make([]func(context.Context) error, len(items))

@@ -24,6 +24,8 @@ type readInput struct {
 	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
 	Durable  string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. Implies skip_lost"`
 	SkipLost bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
+	// Exclusive is optional because earlier releases let readers share a name.
+	Exclusive bool `query:"exclusive" doc:"With durable, for a tail: hold the name until another reader takes it over. Commit with the holder from the ready event"`
 }
 
 type recordPage struct {
@@ -57,7 +59,8 @@ func (g *Gateway) registerStreams() {
 		id: "commit-cursor", route: "POST /streams/{name}/cursors/{cursor}/commit", tag: "records", needs: token.Subscribe,
 		summary: "Store a durable subscription's position",
 		description: "A position never moves back, so a commit is safe to repeat. A missing subscription is created. " +
-			"A credential that is limited to some keys must repeat the filters of its read.",
+			"A credential that is limited to some keys must repeat the filters of its read. " +
+			"Without holder, a commit ends the exclusive tail that has the name.",
 	}, commitCursor)
 	g.registerSearch()
 	g.registerTrim()
@@ -81,13 +84,16 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	}
 	c.onFinish(c.g.removeReader)
 	start, err := in.start(ctx, c)
+	if err == nil && in.Exclusive {
+		return tailExclusively(ctx, c, in, start)
+	}
 	if err == nil && in.Durable != "" && in.LastEventID == "" {
 		start, err = in.atCursor(ctx, c, start)
 	}
 	if err != nil {
 		return err
 	}
-	opts := in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+	opts := in.readerOptions(start)
 	if in.SkipLost || in.Durable != "" {
 		opts = append(opts, client.SkipLost())
 	}
@@ -102,10 +108,19 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	if !c.live() {
 		return readPage(ctx, c, sub, in.Limit)
 	}
-	feed[client.Record]{items: sub.Records, position: sub.Position, view: func(r client.Record) (any, int) {
-		return viewRecord(&r), sizeOf(r.Key, r.Value, r.Headers)
-	}}.tail(c)
+	recordFeed(sub).tail(c)
 	return nil
+}
+
+// readerOptions returns the options of the subscription that serves a page or a tail.
+func (in *readInput) readerOptions(start client.SubscribeOption) []client.SubscribeOption {
+	return in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+}
+
+func recordFeed(sub *client.Subscription) feed[client.Record] {
+	return feed[client.Record]{items: sub.Records, position: sub.Position, view: func(r client.Record) (any, int) {
+		return viewRecord(&r), sizeOf(r.Key, r.Value, r.Headers)
+	}}
 }
 
 func readPage(ctx context.Context, c *call, sub *client.Subscription, limit int) error {

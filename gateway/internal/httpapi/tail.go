@@ -34,6 +34,11 @@ type event struct {
 	Data any    `json:"data"`
 }
 
+// readyData is the data of a tail's first event.
+type readyData struct {
+	Holder string `json:"holder,omitempty"` // of an exclusive tail
+}
+
 // sink sends events to a caller. A call fails if the caller stalls.
 type sink interface {
 	send(events ...event) error
@@ -46,6 +51,7 @@ type feed[T any] struct {
 	items    func(context.Context) iter.Seq2[T, error]
 	position func() string
 	view     func(T) (data any, size int)
+	ready    readyData
 	preface  []any // messages to send first
 }
 
@@ -68,7 +74,7 @@ func (f feed[T]) tail(c *call) {
 
 // run returns an error if a write to the caller fails.
 func (f feed[T]) run(ctx context.Context, c *call, out sink) error {
-	events := []event{{eventReady, f.position(), struct{}{}}}
+	events := []event{{eventReady, f.position(), f.ready}}
 	for _, data := range f.preface {
 		events = append(events, event{eventMessage, f.position(), data})
 	}

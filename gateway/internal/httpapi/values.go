@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,11 +40,23 @@ type Lifetime struct {
 type putInPath struct {
 	KeyInPath
 	Lifetime
+	Repeatable
+}
+
+type deleteInPath struct {
+	KeyInPath
+	Repeatable
 }
 
 type putInQuery struct {
 	KeyInQuery
 	Lifetime
+	Repeatable
+}
+
+type deleteInQuery struct {
+	KeyInQuery
+	Repeatable
 }
 
 func (k KeyInPath) key() string  { return k.Key }
@@ -84,15 +97,17 @@ type putInput interface {
 }
 
 func (g *Gateway) registerValues() {
-	registerValue[KeyInPath, putInPath](g, "value", "/caches/{name}/keys/{key}")
-	registerValue[KeyInQuery, putInQuery](g, "value-by-query", "/caches/{name}/key")
+	registerValue[KeyInPath, deleteInPath, putInPath](g, "value", "/caches/{name}/keys/{key}")
+	registerValue[KeyInQuery, deleteInQuery, putInQuery](g, "value-by-query", "/caches/{name}/key")
 	g.registerCounters()
 }
 
-func registerValue[K keyInput, P putInput](g *Gateway, id, path string) {
+func registerValue[K, D keyInput, P putInput](g *Gateway, id, path string) {
 	register(g, operation{
 		id: "get-" + id, route: "GET " + path, tag: "values", needs: token.Read, summary: "Get a key's value",
-		description: "ETag identifies the value, Margay-Version is its version, and Margay-Expires the end of the TTL.", returns: bodies{binaryType: rawBytes()},
+		description: "ETag identifies the value, Margay-Version is its version, and Margay-Expires the end of the TTL. " +
+			"A 404 has Margay-Version 0 if the cache exists.",
+		returns: bodies{binaryType: rawBytes()},
 	}, getValue[K])
 	register(g, operation{
 		id: "put-" + id, route: "PUT " + path, tag: "values", needs: token.Write, summary: "Set a key's value",
@@ -101,7 +116,7 @@ func registerValue[K keyInput, P putInput](g *Gateway, id, path string) {
 	register(g, operation{
 		id: "delete-" + id, route: "DELETE " + path, tag: "values", needs: token.Write, summary: "Delete a key",
 		description: "Without a condition, deleting a missing key succeeds.",
-	}, deleteValue[K])
+	}, deleteValue[D])
 }
 
 func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
@@ -117,6 +132,12 @@ func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
 		e, err = c.session.cache(c.log).Get(ctx, (*in).key())
 		return err == nil, err
 	})
+	if errors.Is(err, code.NotFound) {
+		// Only this header tells a missing key from a missing cache.
+		if _, lookupErr := c.session.cache(c.log).ID(ctx); lookupErr == nil {
+			c.setBareVersion(0)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -142,14 +163,22 @@ func putValue[P putInput](ctx context.Context, c *call, in *P) error {
 	if err != nil {
 		return err
 	}
+	dedup, err := dedupOptions[client.PutOption](c, "put", (*in).key())
+	if err != nil {
+		return err
+	}
 	return writeValue(ctx, c, func(opts ...client.PutOption) (uint64, error) {
-		return c.session.cache(c.log).Put(ctx, (*in).key(), c.body, append(opts, life...)...)
+		return c.session.cache(c.log).Put(ctx, (*in).key(), c.body, slices.Concat(opts, life, dedup)...)
 	})
 }
 
 func deleteValue[K keyInput](ctx context.Context, c *call, in *K) error {
+	dedup, err := dedupOptions[client.DeleteOption](c, "delete", (*in).key())
+	if err != nil {
+		return err
+	}
 	return writeValue(ctx, c, func(opts ...client.DeleteOption) (uint64, error) {
-		return c.session.cache(c.log).Delete(ctx, (*in).key(), opts...)
+		return c.session.cache(c.log).Delete(ctx, (*in).key(), slices.Concat(opts, dedup)...)
 	})
 }
 

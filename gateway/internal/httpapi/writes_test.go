@@ -38,7 +38,6 @@ func TestIncrement(t *testing.T) {
 		}
 	}
 	f.want(400, add, "5")
-	f.want(400, add, "", "Idempotency-Key", "k")
 	f.want(400, add, "", "If-Match", r.header.Get("ETag"))
 	f.key("writer", "write:default/c").want(403, add, "")
 	if got := f.want(200, "GET /caches/c/keys/a/b", ""); got.body != "-5" || got.header.Get("Margay-Expires") == "" {
