@@ -9,8 +9,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file keeps the newest assignment of a shard whose replicas elect the leader, and lets that
-// leader change it.
+// This file keeps and stores the newest assignment of a shard whose replicas elect the leader.
 
 const releasedReason = "the log was in memory and has been released"
 
@@ -18,17 +17,20 @@ const releasedReason = "the log was in memory and has been released"
 // be newer than the last one passed to [Core.Assign], and may change in any call that takes an [Env].
 func (c *Core) Assignment() control.Assignment { return c.assigned }
 
-func (c *Core) elects() bool { return c.assigned.Elects() }
-
-// restore starts from the record of an earlier replica.
+// restore starts from the record of an earlier replica, if there is one.
 func (c *Core) restore(r Record) {
 	if !r.Assignment.Elects() {
 		return
 	}
-	c.record, c.assigned = r, r.Assignment.Expand()
+	c.mode = elected{}
+	c.record = r
+	c.assigned = r.Assignment.Expand()
 	c.generation = max(c.generation, r.Assignment.Generation)
-	if c.cfg.Empty && r.Copy != (control.Copy{}) && r.Lost == "" && !c.isAlone() {
-		c.record.Lost, c.unsaved = releasedReason, true
+	// A memory log has lost what it confirmed. That is harmless only if no other member relied on it.
+	heldCopy := r.Copy != control.Copy{} && r.Lost == ""
+	if c.cfg.Empty && heldCopy && !c.isAlone() {
+		c.record.Lost = releasedReason
+		c.unsaved = true
 	}
 	c.lost = c.record.Lost
 }
@@ -39,6 +41,12 @@ func (c *Core) isAlone() bool {
 	return len(set.Members) == 1 && !set.Changing
 }
 
+// assign takes the plan from the catalog's assignment. The rest of that may be out of date.
+func (elected) assign(c *Core, env Env, a control.Assignment) {
+	next, _ := a.Merge(c.assigned)
+	c.accept(env, next.Expand())
+}
+
 // learn merges an assignment that a peer sent.
 func (c *Core) learn(env Env, seen control.Assignment) {
 	if next, changed := c.assigned.Merge(seen); changed {
@@ -46,20 +54,24 @@ func (c *Core) learn(env Env, seen control.Assignment) {
 	}
 }
 
-// accept switches to an assignment that someone else wrote, and which is no older than the current one.
+// accept switches to an assignment that someone else wrote, and which is no older than the current
+// one. The replicas elect the leader in that assignment.
 func (c *Core) accept(env Env, next control.Assignment) {
 	old := c.assigned
 	newer := next.Compare(old) > 0
 	c.fence(env, next.Generation)
+	c.mode = elected{}
 	c.assigned = next
-	if newer || !slices.Equal(old.Replication.Lost, next.Replication.Lost) {
-		c.record.Assignment, c.unsaved = next.WithoutPlan(), true
-		for i := range c.leader.followers {
-			c.leader.followers[i].announcedSet = false
-		}
+	if newer || !sameCopies(old.Replication, next.Replication) { // the plan alone is not stored
+		c.record.Assignment = next.WithoutPlan()
+		c.unsaved = true
+		c.leader.announceAgain()
 	}
-	if newer {
-		c.election.restart(next.Generation > old.Generation)
+	if newer { // the ballots so far were for another replica set or leader
+		c.election.abandon()
+	}
+	if newer && next.Generation > old.Generation {
+		c.election.forgetLeader()
 	}
 	c.checkCopy(env)
 	c.save(env)
@@ -71,6 +83,11 @@ func (c *Core) accept(env Env, next control.Assignment) {
 	}
 }
 
+// sameCopies reports whether two sets of one version agree on their disks and losses.
+func sameCopies(a, b *control.Replication) bool {
+	return slices.Equal(a.Lost, b.Lost) && slices.Equal(a.Copies, b.Copies)
+}
+
 // checkCopy compares the copy that the assignment expects of this broker with the one that it has.
 func (c *Core) checkCopy(env Env) {
 	set := c.assigned.Replication
@@ -79,18 +96,22 @@ func (c *Core) checkCopy(env Env) {
 		c.unfollow(env, NotMember)
 		return
 	}
+	recorded := c.record.Copy != control.Copy{}
 	// A process that ended before it stored the switch to elections has left no record of its copy.
-	released := c.cfg.Empty && c.cfg.Unregistered && c.record.Copy == control.Copy{} && !set.Forced && !c.isAlone()
+	released := c.cfg.Empty && c.cfg.Unregistered && !recorded && !set.Forced && !c.isAlone()
 	if isLater(expected, c.record.Copy) { // nothing has been confirmed for it yet
-		if c.record.Copy != (control.Copy{}) || set.Forced {
-			c.lost, c.diverged = "", false
+		if recorded || set.Forced { // a loss concerned the earlier copy, or an operator has accepted it
+			c.lost = ""
+			c.diverged = false
 		}
-		c.record.Copy, c.record.Lost, c.unsaved = expected, c.lost, true
+		c.record.Copy = expected
+		c.record.Lost = c.lost
+		c.unsaved = true
 	}
 	switch {
-	case expected.Disk != c.cfg.Disk:
+	case expected.Disk != c.cfg.Disk: // this directory lacks that copy's votes and batches
 		c.Lose(env, "the copy was in another data directory")
-	case expected != c.record.Copy:
+	case expected != c.record.Copy: // the files now belong to a later copy
 		c.Lose(env, "the replica set lists a copy that has since been replaced")
 	case released:
 		c.Lose(env, releasedReason)
@@ -99,13 +120,41 @@ func (c *Core) checkCopy(env Env) {
 	}
 }
 
+func (elected) recordLoss(c *Core, env Env) {
+	c.record.Lost = c.lost
+	c.unsaved = true
+	c.save(env)
+}
+
 // save stores the record if it has changed, and reports whether it is durable. Until then, the replica
 // does not follow, vote or take the lead.
 func (c *Core) save(env Env) bool {
-	if c.unsaved = c.unsaved && env.(Elector).Store(c.record) != nil; c.unsaved {
-		c.unfollow(env, DiskError)
+	if !c.unsaved {
+		return true
 	}
-	return !c.unsaved
+	if err := env.(Elector).Store(c.record); err != nil {
+		c.unfollow(env, DiskError)
+		return false
+	}
+	c.unsaved = false
+	return true
+}
+
+// retrySave is save, with a pause after each failure.
+func (c *Core) retrySave(now time.Duration, env Env) {
+	if now < c.saveAt {
+		return
+	}
+	saved := c.save(env)
+	if !saved {
+		c.saveAt = now + retryDelay
+	}
+}
+
+// mayFollow requires the leader's assignment to be stored. After a restart, the replica would otherwise
+// vote in a replaced set, and not know whose lease it had granted.
+func (elected) mayFollow(c *Core, generation uint64) bool {
+	return !c.unsaved && c.assigned.Generation == generation
 }
 
 // write stores an assignment that this replica has made as the leader, and switches to it. After a
@@ -118,168 +167,8 @@ func (c *Core) write(env Env, generation uint64, set control.Replication) error 
 	if err := env.(Elector).Store(record); err != nil {
 		return err
 	}
-	c.record, c.unsaved = record, false
-	c.assigned, _ = c.assigned.Merge(record.Assignment)
+	c.record = record
+	c.unsaved = false
+	c.assigned, _ = c.assigned.Merge(record.Assignment) // keeps the plan
 	return nil
-}
-
-func (c *Core) announcement() *Message {
-	return &Message{Kind: Announce, Election: &Election{Assignment: c.record.Assignment}}
-}
-
-// announce sends the assignment to a follower that may lack it, and reports whether it has been sent.
-func (c *Core) announce(env Env, f *follower) bool {
-	f.announcedSet = f.announcedSet || !c.elects() || c.request(env, f, c.announcement())
-	return f.announcedSet
-}
-
-// confirmStored responds to a leader's announcement, which has been merged.
-func (c *Core) confirmStored(env Env, from Session, m *Message) {
-	if m.Round == 0 || c.lost != "" || !c.assigned.Replication.Holds(c.cfg.Node) || !c.save(env) {
-		return // the leader's probe is refused
-	}
-	self := env.(Elector).Broker(c.cfg.Node)
-	env.Send(from, &Message{
-		Kind: Stored, Shard: m.Shard, Generation: m.Generation, Round: m.Round, Mark: c.generation,
-		Election: &Election{Assignment: c.record.Assignment, Unfit: self.Unfit, Damaged: self.Damaged},
-	})
-}
-
-// noteStored records that a follower has the assignment, unless it has voted against this leader.
-func (c *Core) noteStored(env Env, from Session, m *Message) {
-	c.fence(env, m.Mark)
-	if f := c.leader.follower(from.Peer); f != nil && from == f.session && m.Generation == c.generation {
-		f.hasSet = f.hasSet || m.Election.Assignment.Compare(c.leader.adopting) >= 0
-		f.unfit = m.Election.Unfit || m.Election.Damaged
-	}
-}
-
-// beginAdoption makes the leader wait for a majority that has the current assignment and log.
-func (c *Core) beginAdoption(env Env) {
-	l := &c.leader
-	l.adopting, l.adoptAt, l.adopted = c.record.Assignment, env.State().End.Length, false
-	for i := range l.followers {
-		l.followers[i].hasSet = false
-	}
-}
-
-// checkAdoption notes when the leader has adopted its replica set. From then on, no election can
-// succeed in an earlier set, and every majority of this one holds what earlier sets committed.
-func (c *Core) checkAdoption(flushed uint64) {
-	l := &c.leader
-	flushed = c.onMajority(flushed, func(f *follower) uint64 {
-		if !f.hasSet {
-			return 0
-		}
-		return f.confirmed
-	})
-	if flushed >= l.adoptAt {
-		l.adopted, l.wasAlone = true, len(c.assigned.Replication.Members) == 1
-	}
-}
-
-// changeSet writes the leader's next assignment, if one is due, and reports whether it tried.
-func (c *Core) changeSet(env Env) bool {
-	set := c.assigned.Replication
-	var next control.Replication
-	switch {
-	case c.mayApply(set.Proposal):
-		next = applyProposal(*set, set.Proposal)
-	case set.Changing && c.leader.adopted:
-		next = *set
-		next.Version, next.Changing, next.Forced = set.Version+1, false, false
-	default:
-		return false
-	}
-	if err := c.write(env, c.generation, next); err != nil {
-		c.Fail(env, "store the replica set: "+err.Error())
-		return true
-	}
-	c.updateFollowers()
-	for i := range c.leader.followers {
-		c.leader.followers[i].announcedSet = false
-	}
-	if next.Changing {
-		c.beginAdoption(env)
-	}
-	return true
-}
-
-// mayApply reports whether the leader may apply a proposal now. It does not trust the catalog, which
-// may have been restored from a backup.
-func (c *Core) mayApply(p *control.Proposal) bool {
-	set := c.assigned.Replication
-	if p == nil || p.Generation != c.generation || p.Version != set.Version {
-		return false
-	}
-	added, removed := missingFrom(set.Members, p.Members), missingFrom(p.Members, set.Members)
-	switch {
-	case slices.Contains(removed, c.cfg.Node) || slices.Contains(set.Members, p.Learner) || slices.Contains(p.Members, p.Learner):
-		return false
-	case len(added) > 0 && added[0] != set.Learner:
-		return false
-	case len(added)+len(removed) > 1: // majorities of the two sets might not overlap
-		return false
-	case len(added)+len(removed) == 0:
-		return true
-	}
-	// A leader that was alone is in every majority since, so it may undo an addition that is stuck.
-	return c.leader.adopted || c.leader.wasAlone && len(p.Members) == 1
-}
-
-func applyProposal(set control.Replication, p *control.Proposal) control.Replication {
-	next := set
-	next.Members, next.Learner = slices.Compact(slices.Sorted(slices.Values(p.Members))), p.Learner
-	next.Version, next.Changing, next.Copies = set.Version+1, true, nil
-	next.Lost = missingFrom(missingFrom(p.Members, set.Members), set.Lost)
-	for _, node := range slices.Sorted(slices.Values(append(slices.Clone(next.Members), next.Learner))) {
-		if held := set.Copy(node); held != (control.Copy{}) {
-			next.Copies = append(next.Copies, held)
-		} else if node != "" {
-			next.Copies = append(next.Copies, control.Copy{Node: node, Disk: p.Disk, Generation: p.Generation, Version: next.Version})
-		}
-	}
-	return next
-}
-
-// missingFrom returns the nodes that set does not contain.
-func missingFrom(set, nodes []string) (missing []string) {
-	for _, node := range nodes {
-		if !slices.Contains(set, node) {
-			missing = append(missing, node)
-		}
-	}
-	return missing
-}
-
-// excludeLost adds the members that have lost confirmed batches to the assignment, so that elections
-// do without them even if the control plane is down.
-func (c *Core) excludeLost(env Env) {
-	for i := 0; i < len(c.leader.followers); i++ {
-		if f, set := &c.leader.followers[i], c.assigned.Replication; f.lost != "" && set.Counts(f.node) {
-			next, lost := c.assigned, *set
-			lost.Lost, next.Replication = []string{f.node}, &lost
-			c.learn(env, next)
-		}
-	}
-}
-
-// lead does an elected leader's work, and returns the time at which it must be called again.
-func (c *Core) lead(now time.Duration, env Env) time.Duration {
-	c.excludeLost(env)
-	for c.Leading() {
-		wake := c.replicate(now, env)
-		if !c.changeSet(env) {
-			return earliest(wake, c.resignIfCutOff(now, env))
-		}
-	}
-	return 0
-}
-
-// earliest returns the earlier of two times, where zero means never.
-func earliest(a, b time.Duration) time.Duration {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
 }

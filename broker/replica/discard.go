@@ -23,49 +23,58 @@ type Archive interface {
 	GenerationEnd(generation uint64) control.Position
 }
 
-// completeSince returns the [control.Replication.CompleteSince] of a truncate or a rebuild. These
-// carry it in a field that they do not otherwise use, and that earlier releases leave at zero.
-func (m *Message) completeSince() uint64 { return m.FlushTo }
-
-// requestDiscard sends a truncate or a rebuild.
-func (c *Core) requestDiscard(env Env, f *follower, m Message) bool {
-	m.FlushTo = c.assigned.Replication.CompleteSince
-	return c.request(env, f, &m)
+// truncateTail discards the batches beyond the leader's limit, and reports the new position.
+func (c *Core) truncateTail(env Env, t truncateRequest) {
+	agreed, err := prefixWithin(env, t.limit)
+	if err != nil {
+		c.unfollow(env, DiskError)
+		return
+	}
+	discarded := c.discard(env, agreed, agreed, t.completeSince)
+	if discarded {
+		c.reportPosition(env)
+	}
 }
 
 // rebuild erases a copy that shares no retained batch with its leader's log.
-func (c *Core) rebuild(env Env, m *Message) {
+func (c *Core) rebuild(env Env, r rebuildRequest) {
 	// Everything that this copy shares with the leader lies before a committed log start. A majority
 	// without this replica holds that start, so no election depends on this copy.
-	agreed, err := sharedHistory(env, m, c.mark)
+	agreed, err := sharedHistory(env, r, c.mark)
 	if err != nil {
 		c.unfollow(env, DiskError)
-	} else if c.discard(env, m, agreed, 0) {
-		c.mark, c.caughtUp, c.following.next = 0, false, m.Start
+		return
+	}
+	erased := c.discard(env, agreed, 0, r.completeSince)
+	if erased {
+		c.mark = 0
+		c.caughtUp = false
+		c.following.next = r.start
 	}
 }
 
 // sharedHistory returns the length of a follower's log that the sender of a rebuild has deleted by a
 // committed decision. The batches after it were never part of that leader's log.
-func sharedHistory(log Log, m *Message, mark uint64) (uint64, error) {
-	if m.Position == (control.Position{}) { // the leader does not know, or runs an earlier release
-		return m.Start, nil
+func sharedHistory(log Log, r rebuildRequest, mark uint64) (uint64, error) {
+	if r.generationEnd == (control.Position{}) { // the leader does not know, or runs an earlier release
+		return r.start, nil
 	}
-	length, err := prefixWithin(log, m.Position)
+	length, err := prefixWithin(log, r.generationEnd)
 	start := log.State().Start
 	if err != nil || length <= start {
-		return min(start, m.Position.Length), err
+		return min(start, r.generationEnd.Length), err
 	}
 	generation, err := log.GenerationAt(length - 1)
-	if generation != m.Position.Generation { // the logs may have diverged in any earlier generation
+	if generation != r.generationEnd.Generation { // the logs may have diverged in any earlier generation
 		length = min(length, max(start, mark))
 	}
 	return length, err
 }
 
 // discard shortens the log to length, because it differs from the leader's after at most agreed batches.
-func (c *Core) discard(env Env, m *Message, agreed, length uint64) bool {
-	if agreed < c.mark {
+// It reports whether it did.
+func (c *Core) discard(env Env, agreed, length, completeSince uint64) bool {
+	if agreed < c.mark { // committed batches are never removed
 		c.Lose(env, fmt.Sprintf("leader %s diverges at sequence %d, below the committed length %d; the copy will be kept in lost/",
 			c.following.session.Peer, agreed, c.mark))
 		c.diverged = true
@@ -77,7 +86,7 @@ func (c *Core) discard(env Env, m *Message, agreed, length uint64) bool {
 	// Without the promise, an older leader would take the shorter log for data loss after a restart.
 	err := env.Promise(c.generation)
 	if err == nil {
-		err = keepIfInDoubt(env, agreed, m.completeSince())
+		err = keepIfInDoubt(env, agreed, completeSince)
 	}
 	if err == nil {
 		err = truncate(env, length)
@@ -92,13 +101,17 @@ func (c *Core) discard(env Env, m *Message, agreed, length uint64) bool {
 func keepIfInDoubt(env Env, from, completeSince uint64) error {
 	archive, ok := env.(Archive)
 	log := env.State()
-	if from = max(from, log.Start); !ok || from >= log.End.Length {
+	from = max(from, log.Start)
+	if !ok || from >= log.End.Length {
 		return nil
 	}
-	if completeSince != 0 {
+	if completeSince != 0 { // otherwise nothing is known about any election
 		generation, err := env.GenerationAt(from)
-		if err != nil || generation >= completeSince {
+		if err != nil {
 			return err
+		}
+		if generation >= completeSince { // every later election proved that its winner lacked no commit
+			return nil
 		}
 	}
 	return archive.Keep(from)

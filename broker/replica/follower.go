@@ -13,16 +13,16 @@ type following struct {
 	received   uint64 // bytes of batches written in this round
 	mark       uint64 // the leader's committed length
 	start      uint64 // the leader's oldest batch at that mark
-	lazy       bool   // see [Message]
+	lazy       bool   // see [appendRequest]
 	flushTo    uint64
-	unacked    bool
+	unacked    bool // an append has arrived since the last ack
 }
 
 func (f *following) active() bool { return f.generation != 0 }
 
 // Following returns the session of the leader that the replica follows, or the zero Session.
 func (c *Core) Following() Session {
-	if c.following.generation <= c.granted.released {
+	if c.following.generation <= c.granted.released { // that leader has stopped
 		return Session{}
 	}
 	return c.following.session
@@ -30,22 +30,27 @@ func (c *Core) Following() Session {
 
 func (c *Core) respond(env Env, m *Message) {
 	f := &c.following
-	m.Shard, m.Generation, m.Round = c.cfg.Shard, f.generation, f.round
+	m.Shard = c.cfg.Shard
+	m.Generation = f.generation
+	m.Round = f.round
 	env.Send(f.session, m)
 }
 
 // follow handles a probe. The replica need not have seen the election: only an elected leader probes.
 func (c *Core) follow(env Env, from Session, m *Message) {
-	if set := c.assigned.Replication; c.lost != "" || !set.Counts(from.Peer) || !set.Holds(c.cfg.Node) {
+	set := c.assigned.Replication
+	ownLost := c.lost != "" || !set.Holds(c.cfg.Node) // its confirmations would count, but it will not vote
+	leaderLost := !set.Counts(from.Peer)              // that log may lack committed batches
+	if ownLost || leaderLost {
 		env.Send(from, m.Refusal(NotMember, 0))
 		return
 	}
 	c.fence(env, m.Generation)
-	if m.Generation < c.generation || c.Leading() {
+	if m.Generation < c.generation || c.Leading() { // its vote may have elected another leader
 		env.Send(from, m.Refusal(Superseded, c.generation))
 		return
 	}
-	if c.elects() && (c.unsaved || c.assigned.Generation != m.Generation) { // it must store the assignment first
+	if !c.mode.mayFollow(c, m.Generation) {
 		env.Send(from, m.Refusal(DiskError, c.generation))
 		return
 	}
@@ -53,7 +58,8 @@ func (c *Core) follow(env Env, from Session, m *Message) {
 		observe(env, Event{Kind: BecameFollower, Generation: m.Generation, Peer: from.Peer})
 	}
 	c.unfollow(env, Superseded)
-	c.election.resigned, c.election.askAt = 0, 0
+	c.election.resigned = 0 // the probe shows that the leader works
+	c.election.askAt = 0
 	c.following = following{session: from, generation: m.Generation, round: m.Round}
 	c.reportPosition(env)
 }
@@ -66,7 +72,7 @@ func (c *Core) unfollow(env Env, reason Reason) {
 	}
 	// The refusal goes out first. A ping received after LastPing is read is then answered after the
 	// refusal, and does not count for this shard.
-	c.respond(env, &Message{Kind: Refuse, Reason: reason, Position: control.Position{Generation: c.generation}})
+	c.respond(env, refusal{reason: reason, seen: c.generation}.message())
 	c.granted.generation = max(c.granted.generation, f.generation)
 	c.granted.until = max(c.granted.until, env.LastPing(f.session)+LeaseDuration)
 	*f = following{}
@@ -77,7 +83,7 @@ func (c *Core) reportPosition(env Env) {
 	if err != nil {
 		c.unfollow(env, DiskError)
 	}
-	if c.following.active() {
+	if c.following.active() { // not if the log holds a later generation than the leader's
 		c.following.next = position.Length
 		c.respond(env, &Message{Kind: Report, Position: position})
 	}
@@ -90,35 +96,34 @@ func (c *Core) receiveRequest(env Env, from Session, m *Message) {
 	}
 	switch m.Kind {
 	case Truncate:
-		agreed, err := prefixWithin(env, m.Position)
-		if err != nil {
-			c.unfollow(env, DiskError)
-		} else if c.discard(env, m, agreed, agreed) {
-			c.reportPosition(env)
-		}
+		c.truncateTail(env, m.truncateRequest())
 	case Rebuild:
-		c.rebuild(env, m)
+		c.rebuild(env, m.rebuildRequest())
 	default:
-		c.appendBatches(env, m)
+		c.appendBatches(env, m.appendRequest(), m.Bytes())
 	}
 }
 
-func (c *Core) appendBatches(env Env, m *Message) {
+// appendBatches writes an append whose batches have size bytes. [Core.confirm] flushes it.
+func (c *Core) appendBatches(env Env, a appendRequest, size int) {
 	f := &c.following
-	if m.follows() != f.next {
+	if a.follows() != f.next { // the logs are known to agree only up to next
 		c.unfollow(env, Gap)
 		return
 	}
-	if len(m.Batches) > 0 {
-		if err := env.Append(m.Batches); err != nil {
+	if len(a.batches) > 0 {
+		if err := env.Append(a.batches); err != nil {
 			c.unfollow(env, DiskError)
 			return
 		}
 	}
-	f.next = m.Position.Length + uint64(len(m.Batches))
-	f.received += uint64(m.Bytes())
-	f.mark, f.start, f.unacked = m.Mark, m.Start, true
-	f.lazy, f.flushTo = m.Lazy, m.FlushTo
+	f.next = a.end()
+	f.received += uint64(size)
+	f.mark = a.mark
+	f.start = a.start
+	f.lazy = a.lazy
+	f.flushTo = a.flushTo
+	f.unacked = true
 }
 
 // confirm flushes and acknowledges everything appended since the last call: a follower's group commit.
@@ -128,10 +133,13 @@ func (c *Core) confirm(env Env) {
 		return
 	}
 	f.unacked = false
-	if (!f.lazy || env.State().Flushed < f.flushTo) && env.Flush() != nil {
-		c.unfollow(env, DiskError)
-		return
+	if !f.lazy || env.State().Flushed < f.flushTo {
+		if err := env.Flush(); err != nil {
+			c.unfollow(env, DiskError)
+			return
+		}
 	}
+	// Only the flushed length counts towards a commit: a power cut may take the rest.
 	log := env.State()
 	flushed := control.Position{Generation: log.End.Generation, Length: log.Flushed}
 	if log.Flushed <= log.Start {
@@ -139,7 +147,10 @@ func (c *Core) confirm(env Env) {
 	}
 	c.respond(env, &Message{Kind: Ack, Position: flushed, Written: log.End.Length, Received: f.received})
 	c.mark = max(c.mark, min(f.mark, flushed.Length))
-	c.caughtUp = c.caughtUp || flushed.Generation == f.generation && flushed.Length >= f.mark
+	// A new leader's mark may lag. With its opening batch, the log also holds all earlier commits.
+	if flushed.Generation == f.generation && flushed.Length >= f.mark {
+		c.caughtUp = true
+	}
 	// Compaction relocates live records before it moves the start. Old segments may go only once
 	// this copy has those records too.
 	if f.start > log.Start && flushed.Length >= f.mark {

@@ -12,14 +12,10 @@ type Gaps interface {
 }
 
 // skipGap moves the start of an append past a gap.
-func skipGap(env Env, m *Message) {
+func skipGap(env Env, a *appendRequest) {
 	if gaps, ok := env.(Gaps); ok {
-		next := gaps.PastGap(m.Position.Length)
-		m.Received = next - m.Position.Length
-		m.Position.Length = next
+		next := gaps.PastGap(a.sequence)
+		a.gap = next - a.sequence
+		a.sequence = next
 	}
 }
-
-// follows returns the length of the log that an append continues. The size of the gap is in a field
-// that earlier releases ignore, so they refuse the append as out of order.
-func (m *Message) follows() uint64 { return m.Position.Length - m.Received }

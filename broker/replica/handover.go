@@ -3,20 +3,25 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
+
+	"margay.dev/wire/control"
 )
 
-// This file is how an elected leader gives up the lead.
+// This file is how a leader gives up the lead.
 
 // cutOffWait is how long a leader with sessions to only a minority waits for more.
 const cutOffWait = time.Second
 
 // Successor returns the member to which the leader should hand over, or "" if it should stay. That is
 // the catalog's choice. Without one, an elected leader that is leaving or damaged chooses by itself.
-func (c *Core) Successor(env Env) string {
+func (c *Core) Successor(env Env) string { return c.mode.successor(c, env) }
+
+func (elected) successor(c *Core, env Env) string {
 	set := c.assigned.Replication
-	if !c.elects() || set.Successor != "" && set.Successor != c.cfg.Node {
+	if set.Successor != "" && set.Successor != c.cfg.Node {
 		return set.Successor
 	}
 	brokers := env.(Elector)
@@ -26,11 +31,24 @@ func (c *Core) Successor(env Env) string {
 	best := ""
 	for i := range c.leader.followers {
 		f := &c.leader.followers[i]
-		if f.inSync && !f.unfit && set.Counts(f.node) && !brokers.Broker(f.node).Unfit && (best == "" || c.comparePlaces(f.node, best) < 0) {
+		switch {
+		case !f.inSync || !set.Counts(f.node): // it could not win the election
+		case f.unfit || brokers.Broker(f.node).Unfit: // it would have to hand over again
+		case best == "" || c.compareSuccessors(f.node, best) < 0:
 			best = f.node
 		}
 	}
 	return best
+}
+
+// compareSuccessors orders two possible successors: those that a move keeps come first.
+func (c *Core) compareSuccessors(x, y string) int {
+	move := cmp.Or(c.assigned.Replication.Move, &control.Move{})
+	return cmp.Or(
+		trueFirst(x == move.Leader, y == move.Leader),
+		trueFirst(slices.Contains(move.To, x), slices.Contains(move.To, y)),
+		cmp.Compare(c.hash(x), c.hash(y)),
+	)
 }
 
 // HandOver makes a leader resign in favor of a member that has flushed its whole log.
@@ -41,36 +59,35 @@ func (c *Core) HandOver(env Env, successor, reason string) {
 	}
 }
 
-// release tells a follower that the leader has stopped serving.
-func (c *Core) release(env Env, f *follower) {
-	m := Message{Kind: Release}
-	if c.elects() {
-		m.Election = &Election{Successor: c.election.successor}
+// stepDown stops serving, then releases the followers from their leases so that they can vote at once.
+func (c *Core) stepDown(env Env) {
+	if !c.Leading() {
+		return
 	}
-	c.request(env, f, &m)
+	env.StopLeading()
+	c.granted.released = max(c.granted.released, c.generation)
+	for i := range c.leader.followers {
+		c.request(env, &c.leader.followers[i], c.mode.release(c))
+	}
+	c.leader = leader{}
+}
+
+func (elected) release(c *Core) *Message {
+	return &Message{Kind: Release, Election: &Election{Successor: c.election.successor}}
 }
 
 // resignIfCutOff resigns if the leader reaches some members but no majority, because those members
 // decline polls while they hear its pings. It returns the time at which it must be called again.
 func (c *Core) resignIfCutOff(now time.Duration, env Env) time.Duration {
-	set, l := c.assigned.Replication, &c.leader
-	reached, able := 1, len(set.Members)-len(set.Lost)
-	hung := 0
-	for i := range l.followers {
-		switch f := &l.followers[i]; {
-		case f.session == Session{} || f.node == set.Learner || slices.Contains(set.Lost, f.node):
-		case f.refusing: // its copy may be lost without the leader knowing
-		case !f.inSync && env.(Elector).Broker(f.node).Hung: // it renews the lease and confirms nothing
-			hung++
-		default:
-			reached++
-		}
-	}
-	if hung > 0 { // if the disks are the obstacle, only a majority of the other members can do better
-		able -= hung + 1
-	}
+	l := &c.leader
+	majority := c.assigned.Replication.Majority()
+	reached, able := c.countReached(env)
 	switch {
-	case reached == 1 || reached >= set.Majority() || able < set.Majority():
+	case reached >= majority:
+		l.resignAt = 0
+	case reached == 1: // no member that could vote is waiting for this leader
+		l.resignAt = 0
+	case able < majority: // no other leader could do better
 		l.resignAt = 0
 	case l.resignAt == 0:
 		l.resignAt = now + cutOffWait
@@ -78,4 +95,28 @@ func (c *Core) resignIfCutOff(now time.Duration, env Env) time.Duration {
 		c.Fail(env, "it cannot reach a majority")
 	}
 	return l.resignAt
+}
+
+// countReached returns how many members work with this leader, including itself, and how many might
+// work with another.
+func (c *Core) countReached(env Env) (reached, able int) {
+	set := c.assigned.Replication
+	reached = 1
+	hung := 0
+	for i := range c.leader.followers {
+		switch f := &c.leader.followers[i]; {
+		case f.session == Session{}:
+		case f.node == set.Learner || slices.Contains(set.Lost, f.node): // it is in no majority
+		case f.refusing: // its copy may be lost without the leader knowing
+		case !f.inSync && env.(Elector).Broker(f.node).Hung: // it renews the lease and confirms nothing
+			hung++
+		default:
+			reached++
+		}
+	}
+	able = len(set.Members) - len(set.Lost)
+	if hung > 0 { // if the disks are the obstacle, only a majority of the other members can do better
+		able -= hung + 1
+	}
+	return reached, able
 }

@@ -29,15 +29,15 @@ const (
 type leader struct {
 	opened    uint64 // length of the log with the opening batch; zero if not leading
 	followers []follower
-	log       LogState // at the last call of Advance
+	log       LogState // state of the log at the last call of Advance or Ship
 	written   uint64   // length written on a majority
 	adoptAt   uint64   // length of the log when the replica set last changed
 	adopted   bool     // a majority of the current set has flushed that length
 
 	// Of an elected leader.
-	adopting control.Assignment // what that majority must also have stored
+	adopting control.Assignment // assignment that the majority must also have stored
 	wasAlone bool               // the set last adopted in this generation was the leader alone
-	resignAt time.Duration      // unless it reaches a majority again
+	resignAt time.Duration      // when the leader resigns unless it reaches a majority; zero if it does
 }
 
 type phase uint8
@@ -60,21 +60,21 @@ type follower struct {
 
 	announcedSet bool // the current assignment was sent in this round
 	hasSet       bool // it has stored the assignment that the leader is adopting
-	unfit        bool // when it last confirmed an assignment
+	unfit        bool // it was unfit to lead when it last confirmed an assignment
 	refusing     bool // its latest response to a probe was a refusal
 
 	next           uint64 // sequence of the next batch to send
 	sent, received uint64 // bytes in this round
 	start          uint64 // log start last sent
-	flushTo        uint64 // last sent
+	flushTo        uint64 // flushed length last sent
 	announced      bool   // the current start and flushTo were sent in this round
 
-	credit     int64 // bytes that may be sent beyond the copy rate
-	pacedUntil time.Duration
+	credit     int64         // bytes that may be sent beyond the copy rate
+	pacedUntil time.Duration // when the copy rate allows the next append
 
 	retryAt, backoff time.Duration
 
-	inSync   bool
+	inSync   bool   // see [follower.checkLag]
 	target   uint64 // the leader's length at targetAt
 	targetAt time.Duration
 }
@@ -82,91 +82,143 @@ type follower struct {
 // retry ends the round and schedules the next probe.
 func (f *follower) retry(now time.Duration) {
 	f.backoff = min(max(2*f.backoff, minBackoff), maxBackoff)
-	f.phase, f.inSync, f.retryAt = idle, false, now+f.backoff
+	f.phase = idle
+	f.inSync = false
+	f.retryAt = now + f.backoff
 }
 
-// Leading reports whether the replica is the leader of its generation.
-func (c *Core) Leading() bool { return c.leader.opened != 0 }
-
-// Established reports whether the replica leads and its opening batch is committed.
-func (c *Core) Established() bool { return c.Leading() && c.mark >= c.leader.opened }
-
-func (c *Core) takeLead(now time.Duration, env Env) {
-	a := &c.assigned
-	c.attempted = a.Generation
-	if a.Replication.LeaderStart != c.cfg.StartID {
-		c.resigned = "the broker restarted after it was elected"
-		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
-		return
+// lead does an elected leader's work, and returns the time at which it must be called again.
+func (c *Core) lead(now time.Duration, env Env) time.Duration {
+	c.excludeLost(env)
+	for c.Leading() {
+		wake := c.replicate(now, env)
+		changed := c.changeSet(env)
+		if !changed { // otherwise there is a new assignment to announce
+			return earliest(wake, c.resignIfCutOff(now, env))
+		}
 	}
-	position, err := c.stablePosition(env)
+	return 0
+}
+
+// replicate advances the committed length and serves each follower.
+func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
+	l := &c.leader
+	log := env.State()
+	flushed := c.onMajority(log.Flushed, func(f *follower) uint64 { return f.confirmed })
+	// A batch of an earlier generation can still be replaced even if a majority holds it. It is safe
+	// only once that majority also holds the opening batch (figure 8 of the Raft paper).
+	if flushed >= l.opened {
+		c.mark = max(c.mark, flushed)
+		c.caughtUp = true
+		written := c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written })
+		l.written = max(l.written, written)
+	}
+	earned := creditPerByte * (log.Appended - l.log.Appended)
+	l.log = log
+	c.mode.checkAdoption(c, flushed)
+	for i := range l.followers {
+		f := &l.followers[i]
+		f.credit = min(f.credit+earned, maxCredit)
+		if f.inSync { // it is not paced, and must not save up for a burst
+			f.credit = 0
+		}
+		wake = earliest(wake, c.serveFollower(now, env, f, log))
+	}
+	return wake
+}
+
+// serveFollower does the work of a follower's phase. A round runs from a probe to a refusal or to the
+// end of the session.
+func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogState) time.Duration {
+	if session := env.Outbound(f.node); session != f.session { // messages may have been lost
+		f.session = session
+		f.phase = idle
+		f.inSync = false
+		f.retryAt = 0
+		f.credit = 0
+	}
 	switch {
-	case err != nil:
-	case position.Compare(a.Replication.Elected) < 0:
-		c.Lose(env, fmt.Sprintf("the log has %d batches but had %d when it was elected", position.Length, a.Replication.Elected.Length))
-		return
-	case position.Generation >= a.Generation:
-		err = fmt.Errorf("the log already holds generation %d", position.Generation)
-	default:
-		err = env.StartLeading(a.Generation)
+	case f.lost != "": // it may return only as a learner, with a new copy
+		return 0
+	case f.session == Session{} || f.phase == probing:
+		return 0
+	case f.phase == streaming:
+		announced := c.mode.announce(c, env, f)
+		if !announced {
+			return now + minBackoff
+		}
+		return c.ship(now, env, f, log)
+	case now < f.retryAt:
+		return f.retryAt
 	}
-	if err != nil {
-		c.resigned, c.voteAfter = err.Error(), max(c.voteAfter, now+retryDelay)
-		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
-		return
-	}
-	end := env.State().End.Length
-	c.leader = leader{opened: end, adoptAt: end}
-	c.updateFollowers()
-	observe(env, Event{Kind: BecameLeader, Generation: a.Generation})
+	return c.probe(now, env, f)
 }
 
-// stepDown stops serving, then releases the followers from their leases so that they can vote at once.
-func (c *Core) stepDown(env Env) {
-	if !c.Leading() {
-		return
+// probe starts a round. The assignment goes first, because the follower must store it.
+func (c *Core) probe(now time.Duration, env Env, f *follower) time.Duration {
+	f.round++
+	f.announcedSet = false
+	sent := c.mode.announce(c, env, f)
+	if sent {
+		sent = c.request(env, f, &Message{Kind: Probe})
 	}
-	env.StopLeading()
-	c.granted.released = max(c.granted.released, c.generation)
-	for i := range c.leader.followers {
-		c.release(env, &c.leader.followers[i])
+	if !sent {
+		f.retry(now)
+		return f.retryAt
 	}
-	c.leader = leader{}
+	f.phase = probing
+	return 0
 }
 
+// request sends a message in the follower's current round, and reports whether it did.
 func (c *Core) request(env Env, f *follower, m *Message) bool {
-	m.Shard, m.Generation, m.Round = c.cfg.Shard, c.generation, f.round
-	return f.session != Session{} && env.Send(f.session, m)
+	if f.session == (Session{}) {
+		return false
+	}
+	m.Shard = c.cfg.Shard
+	m.Generation = c.generation
+	m.Round = f.round
+	return env.Send(f.session, m)
 }
 
 func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Message) {
-	if m.Kind == Refuse {
-		c.fence(env, m.Position.Generation)
+	if m.Kind == Refuse { // even in an ended round, it may show that another election has begun
+		c.fence(env, m.refusal().seen)
 	}
 	for i := range c.leader.followers {
 		f := &c.leader.followers[i]
 		switch {
-		case from != f.session || m.Generation != c.generation || m.Round != f.round:
+		case from != f.session:
+		case m.Generation != c.generation || m.Round != f.round: // the follower's log may have changed since
 		case m.Kind == Refuse:
-			f.refusing = f.refusing || f.phase == probing
+			if f.phase == probing {
+				f.refusing = true
+			}
 			f.retry(now)
 		case m.Kind == Report && f.phase == probing:
-			if f.refusing = false; !c.reconcile(now, env, f, m.Position) {
+			f.refusing = false
+			continues := c.reconcile(now, env, f, m.Position)
+			if !continues {
 				f.retry(now)
 			}
 		case m.Kind == Ack && f.phase == streaming:
-			f.confirmed, f.received = max(f.confirmed, min(m.Position.Length, f.next)), m.Received
-			f.written, f.backoff = max(f.confirmed, min(m.Written, f.next)), 0
+			// Only the batches before next are known to match the leader's.
+			f.confirmed = max(f.confirmed, min(m.Position.Length, f.next))
+			f.written = max(f.confirmed, min(m.Written, f.next))
+			f.received = m.Received
+			f.backoff = 0
 		}
 	}
 }
 
 // reconcile compares a follower's position with the log. It starts streaming if the follower holds a
-// prefix of the log, and otherwise asks it to truncate and report again.
+// prefix of the log, and otherwise asks it to truncate and report again. It reports whether the round
+// continues.
 func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control.Position) bool {
-	if theirs.Length < f.confirmed {
+	if theirs.Length < f.confirmed { // its disk has lost flushed batches
 		f.lost = fmt.Sprintf("it has %d batches but had confirmed %d as flushed", theirs.Length, f.confirmed)
-		f.confirmed, f.written = 0, 0
+		f.confirmed = 0
+		f.written = 0
 		return false
 	}
 	log := env.State()
@@ -175,75 +227,39 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 	if err == nil && length > log.Start {
 		ours.Generation, err = env.GenerationAt(length - 1)
 	}
+	completeSince := c.assigned.Replication.CompleteSince
 	switch {
 	case err != nil:
 		return false
-	case ours == theirs && length >= log.Start:
+	case ours == theirs && length >= log.Start: // logs that share a batch share all before it
 		f.next = length
-	case length > log.Start:
-		return c.requestDiscard(env, f, Message{Kind: Truncate, Position: ours})
-	default:
-		f.next, f.confirmed = log.Start, 0
-		m := Message{Kind: Rebuild, Start: log.Start}
+	case length > log.Start: // they may agree before this length, which the next report shows
+		return c.request(env, f, truncateRequest{limit: ours, completeSince: completeSince}.message())
+	default: // they share no batch that the leader still has
+		f.next = log.Start
+		f.confirmed = 0 // otherwise an interrupted rebuild would pass for a loss
+		rebuild := rebuildRequest{start: log.Start, completeSince: completeSince}
 		if archive, ok := env.(Archive); ok {
-			m.Position = archive.GenerationEnd(theirs.Generation)
+			rebuild.generationEnd = archive.GenerationEnd(theirs.Generation)
 		}
-		if !c.requestDiscard(env, f, m) {
+		sent := c.request(env, f, rebuild.message())
+		if !sent {
 			return false
 		}
 	}
-	f.phase, f.sent, f.received, f.announced = streaming, 0, 0, false
-	f.written, f.target, f.targetAt = 0, log.End.Length, now
+	f.beginStreaming(now, log.End.Length)
 	return true
 }
 
-// replicate advances the committed length and serves each follower.
-func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
-	log := env.State()
-	flushed := c.onMajority(log.Flushed, func(f *follower) uint64 { return f.confirmed })
-	// A batch of an earlier generation can still be replaced even if a majority holds it. It is safe
-	// only once that majority also holds the opening batch (figure 8 of the Raft paper).
-	if flushed >= c.leader.opened {
-		c.mark, c.caughtUp = max(c.mark, flushed), true
-		c.leader.written = max(c.leader.written, c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written }))
-	}
-	earned := creditPerByte * (log.Appended - c.leader.log.Appended)
-	if c.leader.log = log; !c.elects() {
-		c.leader.adopted = flushed >= c.leader.adoptAt
-	} else if !c.leader.adopted {
-		c.checkAdoption(log.Flushed)
-	}
-	for i := range c.leader.followers {
-		f := &c.leader.followers[i]
-		if f.credit = min(f.credit+earned, maxCredit); f.inSync {
-			f.credit = 0
-		}
-		wake = earliest(wake, c.serveFollower(now, env, f, log))
-	}
-	return wake
-}
-
-func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogState) time.Duration {
-	if session := env.Outbound(f.node); session != f.session {
-		f.session, f.phase, f.inSync, f.retryAt, f.credit = session, idle, false, 0, 0
-	}
-	switch {
-	case f.lost != "" || f.session == Session{} || f.phase == probing:
-		return 0
-	case f.phase == streaming:
-		if !c.announce(env, f) {
-			return now + minBackoff
-		}
-		return c.ship(now, env, f, log)
-	case now >= f.retryAt:
-		f.round, f.announcedSet = f.round+1, false
-		if c.announce(env, f) && c.request(env, f, &Message{Kind: Probe}) {
-			f.phase = probing
-			return 0
-		}
-		f.retry(now)
-	}
-	return f.retryAt
+// beginStreaming resets what the leader counts in each round. end is the length of its log.
+func (f *follower) beginStreaming(now time.Duration, end uint64) {
+	f.phase = streaming
+	f.sent = 0
+	f.received = 0
+	f.written = 0
+	f.announced = false
+	f.target = end
+	f.targetAt = now
 }
 
 // ship sends written batches until the follower's window is full. It never sends a batch before the
@@ -255,54 +271,79 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		flushTo = log.Flushed // followers flush whenever the leader has
 	}
 	if f.flushTo != flushTo || c.Established() && f.start != log.Start {
-		f.announced = false
+		f.announced = false // worth an append without batches
 	}
 	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced) {
+		// A backlog must not starve clients, unless their writes wait for this follower.
 		paced := !f.inSync && f.credit <= 0 && c.commitsWithout(f)
 		if paced && now < f.pacedUntil {
 			return f.pacedUntil
 		}
-		if gate, ok := env.(Gate); ok && f.next < log.End.Length && !gate.MaySend(f.session) {
-			break
+		if gate, ok := env.(Gate); ok && f.next < log.End.Length {
+			granted := gate.MaySend(f.session)
+			if !granted {
+				break
+			}
 		}
-		m := Message{Kind: Append, Position: control.Position{Length: f.next}, Mark: c.mark, Lazy: log.Lazy, FlushTo: flushTo}
-		if c.Established() { // until then the mark may not cover the batch that moved the start
-			m.Start = log.Start
-		}
-		var err error
-		if log.Start <= f.next && f.next < log.End.Length {
-			skipGap(env, &m)
-			m.Batches, err = env.Read(m.Position.Length)
-		}
-		if err != nil || f.next < log.Start {
+		if f.next < log.Start { // retention has overtaken the follower, so the next round rebuilds it
 			f.retry(now)
 			return f.retryAt
 		}
-		if !c.request(env, f, &m) {
+		request, err := c.readAppend(env, f.next, log, flushTo)
+		if err != nil {
+			f.retry(now)
+			return f.retryAt
+		}
+		m := request.message()
+		sent := c.request(env, f, m)
+		if !sent {
 			return now + minBackoff
 		}
-		f.next = m.Position.Length + uint64(len(m.Batches))
-		f.sent += uint64(m.Bytes())
-		f.start, f.flushTo, f.announced = m.Start, flushTo, true
+		size := m.Bytes()
+		f.next = request.end()
+		f.sent += uint64(size)
+		f.start = request.start
+		f.flushTo = flushTo
+		f.announced = true
 		if paced {
-			f.pacedUntil = env.Pace(m.Bytes())
+			f.pacedUntil = env.Pace(size)
 		} else if f.credit > 0 {
-			f.credit -= int64(m.Bytes())
+			f.credit -= int64(size)
 		}
 	}
-	if f.inSync && f.written < f.target {
+	if f.inSync && f.written < f.target { // to notice if it falls behind
 		return f.targetAt + maxLag
 	}
 	return 0
+}
+
+// readAppend returns the append that continues a follower's log at a sequence. At the end of the
+// leader's log, it has no batches.
+func (c *Core) readAppend(env Env, sequence uint64, log LogState, flushTo uint64) (a appendRequest, err error) {
+	a = appendRequest{sequence: sequence, mark: c.mark, lazy: log.Lazy, flushTo: flushTo}
+	if c.Established() { // until then the mark may not cover the batch that moved the start
+		a.start = log.Start
+	}
+	if sequence < log.End.Length {
+		skipGap(env, &a)
+		a.batches, err = env.Read(a.sequence)
+	}
+	return a, err
 }
 
 // checkLag decides whether the follower is in sync: whether it reaches the leader's length within
 // maxLag, time after time.
 func (f *follower) checkLag(now time.Duration, end uint64) {
 	late := now >= f.targetAt+maxLag
-	if f.written >= f.target {
-		f.inSync, f.target, f.targetAt = f.inSync || !late || f.written >= end, end, now
-	} else if late {
-		f.inSync = false
+	if f.written < f.target {
+		if late {
+			f.inSync = false
+		}
+		return
 	}
+	if !late || f.written >= end { // reaching an old target late shows nothing about the present
+		f.inSync = true
+	}
+	f.target = end
+	f.targetAt = now
 }

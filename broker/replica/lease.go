@@ -20,7 +20,7 @@ const (
 
 // grant is the last lease that a follower granted and no longer renews.
 type grant struct {
-	generation uint64
+	generation uint64 // of the leader that holds the lease
 	until      time.Duration
 	released   uint64 // highest generation whose leader has reported that it stopped serving
 }
@@ -30,6 +30,19 @@ func (g grant) expiry() time.Duration {
 		return 0
 	}
 	return g.until
+}
+
+// leasesEnd returns the time until which a leader may rely on this replica not to vote. lastLed is the
+// latest generation that this replica can have followed.
+func (c *Core) leasesEnd(lastLed uint64) time.Duration {
+	if c.granted.released >= lastLed {
+		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
+	}
+	if c.isAlone() { // there is no other leader to hold a lease
+		return 0
+	}
+	// The previous process may have granted a lease just before it ended.
+	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
 }
 
 // Leases tracks the leases that one peer grants over one outbound session. A single ping renews the
@@ -44,14 +57,15 @@ type Leases struct {
 // does not renew the refused shard.
 func (l *Leases) Observe(m *Message) {
 	switch {
-	case m.Kind == Pong:
+	case m.Kind == Pong: // counts from when the ping was sent, which is before the peer received it
 		l.until = max(l.until, m.Sent+LeaseDuration-leaseMargin)
 	case m.Kind == Ack && m.Position.Generation == m.Generation:
+		// The peer has flushed a batch of this generation, so it remembers that after a restart.
 		if l.shards == nil {
 			l.shards = map[control.ShardRef]uint64{}
 		}
 		l.shards[m.Shard] = m.Generation
-	case m.Kind == Refuse && l.shards[m.Shard] <= m.Generation:
+	case m.Kind == Refuse && l.shards[m.Shard] <= m.Generation: // the peer may be about to vote
 		delete(l.shards, m.Shard)
 	}
 }

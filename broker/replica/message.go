@@ -79,7 +79,8 @@ const (
 )
 
 // Message is one message of the peer protocol. Each [Kind] lists the fields that it uses in
-// addition to Shard, Generation and Round.
+// addition to Shard, Generation and Round. A field's comment gives the use that it is named for.
+// Kinds that reuse it for something else are read and written through typed views; see views.go.
 type Message struct {
 	Kind       Kind
 	Reason     Reason
@@ -89,9 +90,9 @@ type Message struct {
 	// Round counts the leader's probes of this follower, so that stale messages can be ignored.
 	Round    uint32
 	Position control.Position
-	Mark     uint64 // the leader's committed length
-	Start    uint64 // sequence of the leader's oldest batch
-	Received uint64
+	Mark     uint64 // in an append: the leader's committed length
+	Start    uint64 // in an append or a rebuild: sequence of the leader's oldest batch
+	Received uint64 // in an ack: bytes of batches written in this round
 	// Lazy, in an append, lets the follower skip the flush unless it has flushed less than FlushTo.
 	Lazy    bool
 	FlushTo uint64
@@ -112,10 +113,11 @@ func (m *Message) Bytes() (n int) {
 
 // Refusal returns the response that refuses the request m.
 func (m *Message) Refusal(reason Reason, generation uint64) *Message {
-	return &Message{
-		Kind: Refuse, Reason: reason, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
-		Position: control.Position{Generation: generation},
-	}
+	response := refusal{reason: reason, seen: generation}.message()
+	response.Shard = m.Shard
+	response.Generation = m.Generation
+	response.Round = m.Round
+	return response
 }
 
 // Absence returns the response to a Poll or a Vote from a broker that runs no replica of the shard.

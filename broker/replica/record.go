@@ -59,7 +59,8 @@ func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
 	if catalog.Compare(r.Assignment) < 0 { // the broker may have joined again
 		return r, false
 	}
-	r.Assignment, r.Lost = catalog.WithoutPlan(), "the copy was deleted"
+	r.Assignment = catalog.WithoutPlan()
+	r.Lost = "the copy was deleted" // so that the broker never votes without its files
 	return r, true
 }
 
@@ -69,10 +70,16 @@ func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
 func (r Record) ElectSelf(node, disk string, known control.Assignment, above uint64) (Record, bool) {
 	a, _ := known.Merge(r.Assignment)
 	only := a.Single.Copy
-	if a.Replication != nil || a.Leader != node || only.Disk != disk || r.Lost != "" && !isLater(only, r.Copy) {
+	switch {
+	case a.Replication != nil || a.Leader != node: // the shard has moved, or is moving
+		return r, false
+	case only.Disk != disk: // this directory would serve the shard without its records
+		return r, false
+	case r.Lost != "" && !isLater(only, r.Copy): // only a forced promotion revives a lost copy
 		return r, false
 	}
-	a.Generation, a.Single.LeaderStart = max(a.Generation, above)+1, ""
+	a.Generation = max(a.Generation, above) + 1
+	a.Single.LeaderStart = ""
 	return Record{Assignment: a, Copy: only}, true
 }
 

@@ -3,7 +3,8 @@
 // Package replica implements the replication protocol of one shard on one broker. It is
 // deterministic: it has no goroutine or clock, and reaches the disk and the network only through [Env].
 //
-// A generation (leader epoch) runs as follows.
+// A generation (leader epoch) runs as follows. election.go gives steps 1 and 2 in detail, and role.go
+// the roles that a replica takes.
 //
 //  1. A member without a live leader polls the others. If a majority is willing, the best of them asks
 //     for votes in a generation above all of their promises.
@@ -26,7 +27,7 @@
 // A learner follows like a member but is in no majority.
 //
 // Until a cluster has been upgraded, the control plane collects the votes and writes the assignments;
-// see [control.Assignment.Elects].
+// see mode.go.
 //
 // Logs with weaker durability run the same protocol. They only acknowledge batches earlier than
 // [Core.Mark], which is what a failover can lose.
@@ -65,26 +66,27 @@ type Config struct {
 // and after a change of an outbound session.
 type Core struct {
 	cfg        Config
+	mode       mode
 	assigned   control.Assignment
 	generation uint64 // highest generation seen; older ones are refused
 	mark       uint64 // length known to be committed
 	caughtUp   bool   // see [Core.CaughtUp]
-	lost       string // why this copy no longer counts
-	diverged   bool   // it holds committed batches that a leader lacks
+	lost       string // why this copy no longer counts; empty if it does
+	diverged   bool   // the copy holds committed batches that a leader lacks
 
 	vote      control.Vote  // reported while its generation is current and has no known leader
 	voteAfter time.Duration // no vote before this time
-	granted   grant
+	granted   grant         // last lease that this replica granted
 
 	attempted uint64 // highest generation that this process has tried to lead
-	resigned  string // why it does not lead that generation
+	resigned  string // why this process does not lead that generation
 	leader    leader
 	following following
 
 	// Used once the replicas elect the leader.
 	record   Record
 	unsaved  bool          // record has yet to be stored
-	saveAt   time.Duration // of the next attempt
+	saveAt   time.Duration // time of the next attempt to store it
 	election election
 }
 
@@ -93,7 +95,7 @@ func New(cfg Config) *Core {
 	if cfg.Window <= 0 {
 		cfg.Window = DefaultWindow
 	}
-	c := &Core{cfg: cfg, generation: cfg.Promised}
+	c := &Core{cfg: cfg, mode: appointed{}, generation: cfg.Promised}
 	c.restore(cfg.Record)
 	return c
 }
@@ -108,14 +110,7 @@ func (c *Core) Clone() *Core {
 
 // Assign gives the replica the catalog's assignment, which must be of a replicated shard. If the
 // replicas elect the leader, env must be an [Elector], and the replica keeps a newer one that it knows.
-func (c *Core) Assign(env Env, a control.Assignment) {
-	if !a.Elects() && !c.elects() {
-		c.assignAppointed(env, a)
-		return
-	}
-	next, _ := a.Merge(c.assigned)
-	c.accept(env, next.Expand())
-}
+func (c *Core) Assign(env Env, a control.Assignment) { c.mode.assign(c, env, a) }
 
 // Receive handles a message for this shard.
 func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
@@ -127,21 +122,21 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 	case Truncate, Rebuild, Append:
 		c.receiveRequest(env, from, m)
 	case Release:
-		c.granted.released = max(c.granted.released, m.Generation)
+		c.granted.released = max(c.granted.released, m.Generation) // ends the lease early
 		if m.Election != nil && m.Generation == c.assigned.Generation {
 			c.election.successor = m.Election.Successor
 		}
 	case Resign:
 		if from.Peer == c.assigned.Leader && m.Generation == c.assigned.Generation {
-			c.election.resigned = m.Generation
+			c.election.resigned = m.Generation // the lease stands: a blocked leader may resume
 		}
 	case Poll, Vote, Ballot, Announce, Stored:
 		if m.Election == nil {
 			return
 		}
-		if c.learn(env, m.Election.Assignment); c.elects() {
-			c.receiveElection(now, env, from, m)
-		}
+		// The sender's assignment may end this replica's role, exclude its copy or switch its mode.
+		c.learn(env, m.Election.Assignment)
+		c.mode.receiveElection(c, now, env, from, m)
 	default:
 	}
 }
@@ -149,10 +144,7 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 // Advance does the work that is due: it confirms, votes, takes the lead, ships and commits. It
 // returns the time at which it must be called again, or zero if it waits only for events.
 func (c *Core) Advance(now time.Duration, env Env) time.Duration {
-	if c.elects() {
-		return c.advanceElected(now, env)
-	}
-	return c.advanceAppointed(now, env)
+	return c.mode.advance(c, now, env)
 }
 
 // Ship is the part of [Core.Advance] that sends and commits a leader's batches. It never ends the
@@ -162,55 +154,14 @@ func (c *Core) Ship(now time.Duration, env Env) time.Duration {
 	if !c.Leading() {
 		return 0
 	}
-	wake, set := c.replicate(now, env), c.assigned.Replication
-	if c.elects() && c.leader.adopted && set.Changing || c.mayApply(set.Proposal) {
+	wake := c.replicate(now, env)
+	if c.mode.setChangeDue(c) {
 		return now
 	}
 	if c.unsaved {
 		wake = earliest(wake, max(c.saveAt, now))
 	}
 	return earliest(wake, c.leader.resignAt)
-}
-
-// fence ends the replica's part in all generations before the given one.
-func (c *Core) fence(env Env, generation uint64) {
-	if generation <= c.generation {
-		return
-	}
-	const reason = "a later generation has begun"
-	if c.Leading() {
-		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
-	}
-	c.stepDown(env)
-	c.generation = generation
-	if c.election.campaign.generation != 0 {
-		observe(env, Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
-		c.election.restart(false)
-	}
-	c.unfollow(env, Superseded)
-}
-
-// Fail reports that the replica cannot continue in its role, for example after a disk error. A
-// leader resigns. A follower waits to be probed again.
-func (c *Core) Fail(env Env, reason string) {
-	if c.Leading() {
-		c.resigned = reason
-		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
-	}
-	c.stepDown(env)
-	c.unfollow(env, DiskError)
-}
-
-// Lose reports that the copy is damaged. From then on the replica does not vote, confirm or lead.
-func (c *Core) Lose(env Env, reason string) {
-	if c.lost == "" {
-		c.lost = reason
-		c.Fail(env, reason)
-		if c.elects() {
-			c.record.Lost, c.unsaved = reason, true
-			c.save(env)
-		}
-	}
 }
 
 // stablePosition flushes the log and returns its end. It first removes an incomplete checkpoint,
@@ -229,6 +180,11 @@ func (c *Core) stablePosition(env Env) (control.Position, error) {
 	return end, nil
 }
 
+// noteVote sets the vote that heartbeats report.
+func (c *Core) noteVote(position control.Position) {
+	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
+}
+
 // Mark returns the length of the log that is known to be flushed on a majority.
 func (c *Core) Mark() uint64 { return c.mark }
 
@@ -244,19 +200,25 @@ func (c *Core) Lost() string { return c.lost }
 
 // Report adds the replica's vote, resignation, losses and lagging followers to a heartbeat.
 func (c *Core) Report(hb *control.Heartbeat) {
-	switch a := &c.assigned; {
+	switch set := c.assigned.Replication; {
 	case c.lost != "":
-		if a.Replication.Holds(c.cfg.Node) {
+		if set.Holds(c.cfg.Node) {
 			hb.Losses = append(hb.Losses, control.Loss{
-				Shard: c.cfg.Shard, Node: c.cfg.Node, Copy: a.Replication.Copy(c.cfg.Node), Reason: c.lost, Diverged: c.diverged,
+				Shard: c.cfg.Shard, Node: c.cfg.Node, Copy: set.Copy(c.cfg.Node), Reason: c.lost, Diverged: c.diverged,
 			})
 		}
 	case c.Leading():
 		c.reportFollowers(hb)
 		c.reportProgress(hb)
-	case !c.elects():
-		c.reportAppointed(hb)
-	case c.vote != control.Vote{} && c.vote.Generation == a.Generation && c.counts():
-		hb.Votes = append(hb.Votes, c.vote)
+	default:
+		c.mode.report(c, hb)
 	}
+}
+
+// earliest returns the earlier of two times, where zero means never.
+func earliest(a, b time.Duration) time.Duration {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
 }

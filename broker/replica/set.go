@@ -14,8 +14,8 @@ import (
 func (c *Core) updateFollowers() {
 	set, l := c.assigned.Replication, &c.leader
 	l.followers = slices.DeleteFunc(l.followers, func(f follower) bool {
-		reporting := c.elects() && f.lost != "" && slices.Contains(set.Members, f.node) // the catalog may not know yet
-		return !set.Holds(f.node) && !reporting
+		// A lost copy will not vote, so what it confirms must not count.
+		return !set.Holds(f.node) && !c.mode.reportsLoss(c, &f)
 	})
 	for _, node := range append(slices.Clone(set.Members), set.Learner) {
 		if node != "" && node != c.cfg.Node && set.Holds(node) && l.follower(node) == nil {
@@ -35,9 +35,11 @@ func (l *leader) follower(node string) *follower {
 
 // onMajority returns the highest value that the leader and enough members to form a majority reach.
 func (c *Core) onMajority(own uint64, value func(*follower) uint64) uint64 {
-	set, values := c.assigned.Replication, make([]uint64, 0, 8)
+	set := c.assigned.Replication
+	values := make([]uint64, 0, 8)
 	for i := range c.leader.followers {
-		if f := &c.leader.followers[i]; f.node != set.Learner {
+		f := &c.leader.followers[i]
+		if f.node != set.Learner { // a learner does not vote, so an election may not see its batches
 			values = append(values, value(f))
 		}
 	}
@@ -46,7 +48,8 @@ func (c *Core) onMajority(own uint64, value func(*follower) uint64) uint64 {
 
 // commitsWithout reports whether writes commit while f catches up.
 func (c *Core) commitsWithout(f *follower) bool {
-	set, inSync := c.assigned.Replication, 1
+	set := c.assigned.Replication
+	inSync := 1 // the leader
 	for i := range c.leader.followers {
 		if other := &c.leader.followers[i]; other != f && other.inSync && other.node != set.Learner {
 			inSync++
@@ -91,8 +94,11 @@ func (c *Core) reportProgress(hb *control.Heartbeat) {
 		return
 	}
 	p := control.Progress{SetVersion: c.assigned.SetVersion(), Adopted: l.adopted}
-	if f, start := l.follower(set.Learner), l.log.Start; f != nil {
-		p.CaughtUp, p.Copied, p.Total = f.inSync, max(f.written, f.confirmed, start)-start, l.log.End.Length-start
+	if f := l.follower(set.Learner); f != nil {
+		start := l.log.Start
+		p.CaughtUp = f.inSync
+		p.Copied = max(f.written, f.confirmed, start) - start
+		p.Total = l.log.End.Length - start
 	}
 	hb.Progress = append(hb.Progress, p)
 }
