@@ -5,7 +5,7 @@ package main
 // controlPlaneRules are the rules of elections and of the catalog.
 func controlPlaneRules() []mutation {
 	const (
-		election = "controlplane/election/legacy.go"
+		election = "controlplane/election/appointed.go"
 		view     = "controlplane/election/view.go"
 		internal = "controlplane/internal/"
 	)
@@ -68,7 +68,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "resume-an-election-after-a-restore", why: "S1: the lost catalog may have named a leader.",
-			file: "controlplane/election/restore.go", old: "a = Open(a, seen.Generation)", new: "a = seen",
+			file: "controlplane/election/appointed.go", old: "a = Open(a, seen.Generation)", new: "a = seen",
 			caught: by("controlplane/election", "TestMergeAfterRestore"),
 		},
 		{

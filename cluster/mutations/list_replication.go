@@ -48,7 +48,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-election-proves-too-much",
 			why:    "S11: a restarted voter may have been rolled back.",
-			file:   "controlplane/election/legacy.go",
+			file:   "controlplane/election/appointed.go",
 			old:    "return trusted[x] && votes[x]",
 			new:    "return (trusted[x] || true) && votes[x]",
 			caught: by("controlplane/election", "TestRestartedVoterDoesNotProveTheLeaderComplete"),
@@ -80,7 +80,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-trust-a-restarted-voter",
 			why:    "S2: recovery takes damage in the last flush for an interrupted write.",
-			file:   "controlplane/election/legacy.go",
+			file:   "controlplane/election/appointed.go",
 			old:    "restarted && outstanding",
 			new:    "restarted && false",
 			caught: by("controlplane/election", "TestChoiceOfLeader"),
@@ -362,7 +362,7 @@ func replicationRules() []mutation {
 		{
 			name:   "move-change-before-adoption",
 			why:    "S2: majorities of sets that differ by two members need not overlap.",
-			file:   "controlplane/election/change.go",
+			file:   "controlplane/election/appointed.go",
 			old:    "c.Changing && c.v.Progress(c.a).Adopted",
 			new:    "c.Changing",
 			caught: by("cluster/explore/replication", "TestWalksThroughMoves"),

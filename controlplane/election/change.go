@@ -31,23 +31,6 @@ func (c *change) did(format string, args ...any) {
 	c.steps = append(c.steps, fmt.Sprintf(format, args...))
 }
 
-// advance takes the steps that are possible now, and returns what the move then waits for. If the
-// replicas elect the leader, [change.plan] takes its place.
-func (c *change) advance() (blocked string) {
-	c.confirmDeletions()
-	if c.Changing && c.v.Progress(c.a).Adopted {
-		c.Changing, c.Forced = false, false
-		c.did("%s adopted the replica set", c.a.Leader)
-	}
-	c.dropBrokenLearner()
-	c.excludeDamaged()
-	if c.Move != nil {
-		blocked = c.move()
-	}
-	c.chooseSuccessor()
-	return blocked
-}
-
 func (c *change) confirmDeletions() {
 	for _, x := range c.v.reports[c.a.Ref()].deleted {
 		if x.report == c.a.SetVersion() && slices.Contains(c.Retired, x.node) {

@@ -10,7 +10,8 @@
 //     newer assignment.
 //
 // The control plane itself writes only a shard's first assignment, with [View.Switch], and forced
-// ones, with [View.Force]. Before the switch, Decide also runs the shard's elections.
+// ones, with [View.Force]. Before the switch, Decide also runs the shard's elections; appointed.go
+// has that code.
 //
 // The caller must store each decision on the condition that the assignment and the registered nodes
 // have not changed.
@@ -44,7 +45,7 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 	if a.Elects() || v.Latest(a).Elects() {
 		return v.follow(a)
 	}
-	return v.decideLegacy(a, overdue)
+	return v.decideAppointed(a, overdue)
 }
 
 // applyLosses records the losses that brokers report, and describes each.
@@ -82,8 +83,26 @@ func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
 // If a broker registers an incarnation that does not continue the stored one, the caller applies
 // Lose to every shard in the same transaction.
 func Lose(a control.Assignment, node string) (control.Assignment, bool) {
+	if !a.Elects() {
+		return loseAppointed(a, node)
+	}
+	if a.Replication == nil || node != a.Replication.Learner {
+		return loseMember(a, node)
+	}
+	r := *a.Replication
+	if !r.Holds(node) || slices.Contains(r.Abandoned, node) {
+		return a, false
+	}
+	// Only the leader can drop a learner, and may just have made it a member.
+	r.Abandoned = with(r.Abandoned, node)
+	a.Replication = &r
+	return a, true
+}
+
+// loseMember is [Lose] for a node that is not the learner.
+func loseMember(a control.Assignment, node string) (control.Assignment, bool) {
 	if a.Replication == nil {
-		if a.Leader != node || a.Generation == 0 && !a.Elects() {
+		if a.Leader != node {
 			return a, false
 		}
 		a.Leader = ""
@@ -93,16 +112,7 @@ func Lose(a control.Assignment, node string) (control.Assignment, bool) {
 		return a, false
 	}
 	r := *a.Replication
-	switch {
-	case node != r.Learner:
-		r.Lost = with(r.Lost, node)
-	case !a.Elects():
-		retire(&r, node)
-	case slices.Contains(r.Abandoned, node):
-		return a, false
-	default: // only the leader can drop it, and may just have made it a member
-		r.Abandoned = with(r.Abandoned, node)
-	}
+	r.Lost = with(r.Lost, node)
 	a.Replication = &r
 	return a, true
 }

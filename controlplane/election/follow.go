@@ -118,33 +118,3 @@ func (c *change) propose() (blocked string) {
 	c.did("proposed: %s", strings.Join(next.steps, ", "))
 	return pending
 }
-
-// Switch returns the first assignment with which a shard's replicas elect its leader. It reports
-// false if they already do, or if the shard has no leader or is in the middle of a change. Every
-// broker must support such elections.
-func (v *View) Switch(a control.Assignment) (control.Assignment, bool) {
-	if a.Elects() || a.Leader == "" || v.Due(a) != "" {
-		return a, false
-	}
-	r := control.Replication{Members: []string{a.Leader}}
-	if a.Replication != nil {
-		r = *a.Replication
-	}
-	if r.Changing || r.Move != nil || r.Learner+r.Successor != "" {
-		return a, false
-	}
-	for _, m := range r.Members {
-		disk := v.registered[m].Disk
-		if disk == "" && r.Counts(m) { // after `margay restore`, it has yet to register
-			return a, false
-		}
-		r.Copies = append(r.Copies, control.Copy{Node: m, Disk: disk, Generation: a.Generation, Version: r.Version})
-	}
-	slices.SortFunc(r.Copies, func(x, y control.Copy) int { return strings.Compare(x.Node, y.Node) })
-	if a.Replication == nil {
-		a.Single = control.SingleCopy{Copy: r.Copies[0]}
-	} else {
-		a.Replication = &r
-	}
-	return a, true
-}

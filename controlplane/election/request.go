@@ -89,3 +89,12 @@ func Forget(a control.Assignment, node string) (control.Assignment, bool) {
 	a.Replication = &r
 	return collapse(a), true
 }
+
+// highestWritten returns the latest generation that a voter holds a batch of. It reaches the
+// generation of an open election only if the catalog was restored from a backup.
+func (v *View) highestWritten(a control.Assignment) (generation uint64) {
+	for _, x := range v.reports[a.Ref()].votes {
+		generation = max(generation, x.report.Position.Generation)
+	}
+	return generation
+}

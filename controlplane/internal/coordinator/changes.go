@@ -73,7 +73,8 @@ func (t *tally) add(st *store.State, d election.Decision) {
 		}
 		t.record(e, control.EventElected, a.Leader, d.Reason)
 	}
-	kind, node := "", ""
+	var kind, node string
+	electionKind, electionNode := appointedEvent(old.Assignment, a)
 	switch {
 	case set.Forced && set.Version != was.Version:
 		kind, node = control.EventForced, set.Members[0]
@@ -81,10 +82,8 @@ func (t *tally) add(st *store.State, d election.Decision) {
 		if kind = control.EventMove; set.Move == nil {
 			t.moved++
 		}
-	case !a.Elects() && a.Generation > old.Generation:
-		kind, node = control.EventElection, old.Leader
-	case !a.Elects() && a.Leader != old.Leader:
-		kind, node = control.EventElected, a.Leader
+	case electionKind != "":
+		kind, node = electionKind, electionNode
 	case len(set.Lost) > len(was.Lost):
 		kind = control.EventLost
 	case learned:

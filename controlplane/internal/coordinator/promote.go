@@ -102,7 +102,7 @@ func (s *survey) survivor(a store.Shard) (best string) {
 	switch {
 	case len(up) < len(s.intact(a, mayRun)):
 		return ""
-	case len(up) == 1 && up[0] == a.Leader && !a.Elects():
+	case len(up) == 1 && up[0] == appointedLeader(a):
 		return a.Leader
 	case !known:
 		return ""
@@ -121,7 +121,7 @@ func (s *survey) survivor(a store.Shard) (best string) {
 	for _, node := range up {
 		votes := s.live[node].Votes
 		i := slices.IndexFunc(votes, func(v control.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
-		if i < 0 || a.Leader != "" && !a.Elects() {
+		if i < 0 || appointedLeader(a) != "" { // those replicas vote only in an open election
 			return ""
 		}
 		if best == "" || votes[i].Position.Compare(furthest) > 0 {
@@ -132,15 +132,6 @@ func (s *survey) survivor(a store.Shard) (best string) {
 		return lost
 	}
 	return best
-}
-
-// callVotes opens an election, unless one is open. It cannot succeed without a majority, but the
-// votes report the survivors' positions. Replicas that elect their leader report them unasked.
-func callVotes(a store.Shard) []election.Decision {
-	if a.Leader == "" || a.Replication == nil || a.Elects() {
-		return nil
-	}
-	return []election.Decision{{Assignment: election.Open(a.Assignment, a.Generation), Reason: "comparing the surviving replicas"}}
 }
 
 // revive restarts a memory shard whose majority is lost. No operator could do better: the other
@@ -161,7 +152,7 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 		p.Loses = fmt.Sprintf("any acknowledged record that is not on the disk of %s, whose copy counted as lost", node)
 	case !r.Counts(node):
 		p.Loses = fmt.Sprintf("up to all records, because %s has no intact copy", node)
-	case node == a.Leader && l.Fsync == control.FsyncAlways && !a.Elects(): // or the others may have elected another
+	case node == appointedLeader(a) && l.Fsync == control.FsyncAlways:
 		p.Loses = fmt.Sprintf("no committed record, because %s was the last leader", node)
 	default:
 		p.Loses = fmt.Sprintf("any acknowledged record that reached %s but not %s", strings.Join(others, " or "), node)

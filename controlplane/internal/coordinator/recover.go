@@ -102,21 +102,6 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 	}
 }
 
-// electsInOlderSet reports whether stored looks as recent as seen only because the restored catalog
-// opened an election, among members that have since changed.
-func electsInOlderSet(stored, seen control.Assignment) bool {
-	switch old, r := stored.Replication, seen.Replication; {
-	case old == nil || stored.Leader != "" || stored.Generation < seen.Generation:
-		return false
-	case r == nil: // its next election would be in a set of one
-		return stored.Generation == seen.Generation+1 && len(old.Members) > 1
-	case stored.Generation == seen.Generation && len(r.Members) == 1: // versions restart in a set of one
-		return len(old.Members) > 1
-	default:
-		return r.Version > old.Version
-	}
-}
-
 // restarts maps each broker that has restarted to whether it was also wiped.
 type restarts map[string]bool
 

@@ -216,7 +216,7 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 	due := s.view.Due(a.Assignment)
 	electable := r != nil && (due != "" || a.Leader == "") && slices.ContainsFunc(r.Members, canLead)
 	switch {
-	case electable && s.blocked && !a.Elects():
+	case electable && s.blocksElection(a):
 		return control.ShardUnavailable, cmp.Or(due, "the shard has no leader") + ", and an election must wait until the catalog is writable"
 	case r == nil && available == 0:
 		return control.ShardUnavailable, "the shard has no other copy"

@@ -169,19 +169,6 @@ func (c *catalog) lists(n control.Node) bool {
 	return slices.ContainsFunc(c.common.Nodes, func(m control.Node) bool { return m.ID == n.ID && m.Incarnation == n.Incarnation })
 }
 
-// exceeding returns the promises that are above their shard's generation. Replicas that elect their
-// leader are ahead of the catalog after each election, and report that in heartbeats.
-func (c *catalog) exceeding(promises []control.Promise) (ahead []control.Promise) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range promises {
-		if a, ok := c.shards[p.Shard]; ok && !a.Elects() && p.Generation > a.Generation {
-			ahead = append(ahead, p)
-		}
-	}
-	return ahead
-}
-
 // unknown removes the shards of known logs from refs.
 func (c *catalog) unknown(refs []control.ShardRef) []control.ShardRef {
 	c.mu.Lock()

@@ -12,7 +12,7 @@ import (
 )
 
 // This file elects the leaders of shards that have not been through [View.Switch]: those of a cluster
-// that is being upgraded, and those that `margay restore` has just written.
+// that is being upgraded.
 //
 //  1. The control plane opens an election: the generation rises and the shard has no leader.
 //  2. Each replica durably promises to confirm nothing for earlier generations, and votes with the
@@ -20,8 +20,8 @@ import (
 //  3. The control plane names a voter whose position is at least that of a majority. An acknowledged
 //     record is on a majority, and any two majorities overlap, so that voter holds every such record.
 
-// decideLegacy is [View.Decide] for a shard whose replicas do not elect its leader.
-func (v *View) decideLegacy(a control.Assignment, overdue bool) Decision {
+// decideAppointed is [View.Decide] for a shard whose replicas do not elect its leader.
+func (v *View) decideAppointed(a control.Assignment, overdue bool) Decision {
 	if a.Replication == nil {
 		return Decision{Assignment: a}
 	}
@@ -55,15 +55,6 @@ func (v *View) decideLegacy(a control.Assignment, overdue bool) Decision {
 	return Decision{
 		Assignment: a, Changed: len(reasons) > 0, Reason: strings.Join(reasons, "; "), Waiting: waiting, Blocked: blocked,
 	}
-}
-
-// highestWritten returns the latest generation that a voter holds a batch of. It reaches the
-// generation of an open election only if the catalog was restored from a backup.
-func (v *View) highestWritten(a control.Assignment) (generation uint64) {
-	for _, x := range v.reports[a.Ref()].votes {
-		generation = max(generation, x.report.Position.Generation)
-	}
-	return generation
 }
 
 // Open starts an election for a replicated shard, above both its generation and the given one.
@@ -163,4 +154,128 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 	}
 	a.Replication = &r
 	return a, false
+}
+
+// advance takes the steps that are possible now, and returns what the move then waits for. After the
+// switch, [change.plan] takes its place.
+func (c *change) advance() (blocked string) {
+	c.confirmDeletions()
+	if c.Changing && c.v.Progress(c.a).Adopted {
+		c.Changing, c.Forced = false, false
+		c.did("%s adopted the replica set", c.a.Leader)
+	}
+	c.dropBrokenLearner()
+	c.excludeDamaged()
+	if c.Move != nil {
+		blocked = c.move()
+	}
+	c.chooseSuccessor()
+	return blocked
+}
+
+// loseAppointed is [Lose] for a shard whose replicas do not elect its leader.
+func loseAppointed(a control.Assignment, node string) (control.Assignment, bool) {
+	switch r := a.Replication; {
+	case r == nil && a.Generation == 0: // the shard has never been opened, so it had no records
+		return a, false
+	case r == nil || node != r.Learner || !r.Holds(node):
+		return loseMember(a, node)
+	}
+	r := *a.Replication
+	retire(&r, node)
+	a.Replication = &r
+	return a, true
+}
+
+// mergeAppointed is [Merge] for a shard whose replicas do not elect its leader. Losses accumulate only
+// within one version of the set.
+//
+// If the broker saw an open election, the lost catalog may have named its winner, so the merge opens a
+// new one. A broker votes in the restored catalog only after its assignments have been merged. A
+// majority of votes at generation G therefore shows that the lost catalog named no leader at G.
+func mergeAppointed(stored, seen control.Assignment) control.Assignment {
+	a, other := stored, seen
+	if compareAge(seen, stored) > 0 {
+		a, other = seen, stored
+	}
+	if a.Replication == nil {
+		return a
+	}
+	if a.Leader == "" && seen.Generation == a.Generation {
+		a = Open(a, seen.Generation)
+	}
+	if r := other.Replication; r != nil && r.Version == a.Replication.Version && slices.Equal(r.Members, a.Replication.Members) {
+		for _, node := range r.Lost {
+			if slices.Contains(r.Abandoned, node) {
+				a, _ = Wipe(a, node)
+			} else {
+				a, _ = Lose(a, node)
+			}
+		}
+	}
+	return a
+}
+
+// compareAge orders two assignments of a shard, the earlier first.
+func compareAge(a, b control.Assignment) int {
+	// Within a generation, a shard passes through these stages in order.
+	stage := func(a control.Assignment) []uint64 {
+		const electing, replicated, single, lost = 0, 1, 2, 3
+		switch r := a.Replication; {
+		case r != nil && a.Leader == "":
+			return []uint64{a.Generation, electing, r.Version}
+		case r != nil:
+			return []uint64{a.Generation, replicated, r.Version}
+		case a.Leader != "":
+			return []uint64{a.Generation, single}
+		}
+		return []uint64{a.Generation, lost}
+	}
+	return slices.Compare(stage(a), stage(b))
+}
+
+// Exceed returns an assignment that cannot reuse a generation that a replica promised to a lost
+// catalog, and reports whether it differs from a. Replicas that elect their leader do that themselves.
+func Exceed(a control.Assignment, promised uint64) (control.Assignment, bool) {
+	switch {
+	case promised < a.Generation || a.Elects():
+		return a, false
+	case a.Replication == nil:
+		changed := promised > a.Generation
+		a.Generation = promised
+		return a, changed
+	case promised == a.Generation && a.Leader != "":
+		return a, false
+	}
+	return Open(a, promised), true
+}
+
+// Switch returns the first assignment with which a shard's replicas elect its leader. It reports
+// false if they already do, or if the shard has no leader or is in the middle of a change. Every
+// broker must support such elections.
+func (v *View) Switch(a control.Assignment) (control.Assignment, bool) {
+	if a.Elects() || a.Leader == "" || v.Due(a) != "" {
+		return a, false
+	}
+	r := control.Replication{Members: []string{a.Leader}}
+	if a.Replication != nil {
+		r = *a.Replication
+	}
+	if r.Changing || r.Move != nil || r.Learner+r.Successor != "" {
+		return a, false
+	}
+	for _, m := range r.Members {
+		disk := v.registered[m].Disk
+		if disk == "" && r.Counts(m) { // an earlier release restored it, and it has yet to register
+			return a, false
+		}
+		r.Copies = append(r.Copies, control.Copy{Node: m, Disk: disk, Generation: a.Generation, Version: r.Version})
+	}
+	slices.SortFunc(r.Copies, func(x, y control.Copy) int { return strings.Compare(x.Node, y.Node) })
+	if a.Replication == nil {
+		a.Single = control.SingleCopy{Copy: r.Copies[0]}
+	} else {
+		a.Replication = &r
+	}
+	return a, true
 }
