@@ -148,17 +148,27 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 		tx.PutLog(store.Log{Log: l})
 	}
 	for ref, set := range p.sets {
-		a := control.Assignment{Log: ref.Log, Shard: ref.Shard, Generation: beyond(e.Generation, now)}
-		if len(set) == 1 {
-			a.Leader = set[0]
-		} else { // the members elect a leader
-			a.Replication = &control.Replication{Members: set}
-		}
-		tx.Assign(a)
+		tx.Assign(p.firstAssignment(ref, set, beyond(e.Generation, now)))
 	}
 	if p.cfg.Single {
 		// The node replaces its own key at the first start, but clients still use the old one.
 		return tx.PutExported(e.Rows, "local", fmt.Sprint("local-", now.UnixMilli()))
 	}
+	tx.EnableElections()
 	return tx.PutExported(e.Rows, store.AdminKeyName, "") // instances derive it from their secret
+}
+
+// firstAssignment returns a restored shard's assignment. In a cluster, its replicas elect the leader.
+// Their disks stay unnamed until each broker registers, because part of a disk's id is random.
+func (p *RestorePlan) firstAssignment(ref control.ShardRef, members []string, generation uint64) control.Assignment {
+	a := control.Assignment{Log: ref.Log, Shard: ref.Shard, Generation: generation}
+	if p.cfg.Single { // a single node has no elections
+		a.Leader = members[0]
+		return a
+	}
+	a.Replication = &control.Replication{Members: members}
+	for _, node := range members {
+		a.Replication.Copies = append(a.Replication.Copies, control.Copy{Node: node, Generation: generation})
+	}
+	return a.Collapse()
 }

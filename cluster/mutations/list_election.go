@@ -14,6 +14,14 @@ func electionRules() []mutation {
 			caught: by("broker/replica", "TestVoterRefusesAnOlderAssignment"),
 		},
 		{
+			name:   "elect-let-two-disks-share-a-restored-copy",
+			why:    "S2: a directory that was restored again has forgotten its votes and its batches.",
+			file:   "wire/control/assignment.go",
+			old:    "case r.Counts(own.Node):",
+			new:    "case false:",
+			caught: by("wire/control", "TestMergeCombinesTheDisksOfRestoredCopies"),
+		},
+		{
 			name:   "elect-act-on-an-unstored-assignment",
 			why:    "S2: after a restart the replica would vote in a replaced set.",
 			file:   "broker/replica/assignment.go",

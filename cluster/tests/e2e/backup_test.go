@@ -21,6 +21,7 @@ import (
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/storage"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -226,6 +227,51 @@ func TestRestoreCluster(t *testing.T) {
 			single.Start()
 			check(single)
 		})
+	}
+}
+
+// A restored cluster never depends on the control plane for elections, even while a broker has yet to
+// start. That broker keeps its restored copy when it does.
+func TestRestoredReplicasElectBeforeEveryBrokerHasStarted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a cluster several times")
+	}
+	ok, c := succeeds(t), cluster.Start(t, cluster.Config{})
+	log := c.Create(control.PresetCache, control.LogSpec{Name: "k", Replicas: new(3)})
+	conn := c.Connect()
+	ok(conn.Cache("k").Put(within(t), "restored", []byte("x")))
+	dir := filepath.Join(t.TempDir(), "backup")
+	operator.Run(t, c.Context(), 0, "backup", dir)
+	conn.Close()
+	c.Kill(c.Brokers()...)
+	operator.Restore(t, c, dir, []string{"cp1", "b1", "b2", "b3"})
+
+	c.Start("cp1")
+	c.Start("b1", "b2")
+	leader := c.Leader("k", 0)
+	conn = c.Connect()
+	ok(conn.Cache("k").Put(within(t), "before", []byte("x")))
+	c.Kill("cp1")
+	c.Kill(leader)
+	c.Start(leader)
+	await.True(t, "a write after an election without the control plane", func() bool {
+		_, err := conn.Cache("k").Put(within(t), "after", []byte("x"))
+		return err == nil
+	})
+
+	c.Start("cp1")
+	c.Start("b3")
+	c.Await("k", local.Online)
+	c.Converge(log)
+	if lost, _ := os.ReadDir(filepath.Join(c.Process("b3").Data, storage.LostName)); len(lost) > 0 {
+		t.Errorf("b3 set its restored copy aside: %v", lost)
+	}
+	if events := operator.Run(t, c.Context(), 0, "event", "list"); strings.Contains(events, "lost") {
+		t.Errorf("a copy counted as lost:\n%s", events)
+	}
+	c.Kill(c.Leader("k", 0)) // if that is not b3, the election needs its vote
+	for _, key := range []string{"restored", "before", "after"} {
+		ok(conn.Cache("k").Get(within(t), key))
 	}
 }
 

@@ -46,8 +46,10 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 				return nil
 			}
 			lost = loseAll(tx, from.node)
-		} else if !ok || old.Incarnation.StartID != "" { // a restored broker has not run before
+		} else if !ok || old.Incarnation.StartID != "" {
 			loseCopies(tx, from.node, false)
+		} else { // a restored broker that has not run before
+			nameRestoredDisk(tx, from)
 		}
 		c.brokersChanged(tx)
 		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Elects: r.Elects}

@@ -3,10 +3,12 @@
 package coordinator
 
 import (
+	"slices"
 	"strings"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // checkRestored refuses a broker whose directory does not belong to the catalog that
@@ -25,4 +27,26 @@ func (from caller) checkRestored(st *store.State) error {
 			"%s: run `margay restore` with the catalog's backup, --brokers and --replicas", from.node)
 	}
 	return nil
+}
+
+// nameRestoredDisk ties the copies that `margay restore` assigned to a broker to the directory with
+// which it first registers. That happens in the commit of the registration, so the broker never sees
+// them without a disk. If its directory is restored again, it has another disk and loses them.
+func nameRestoredDisk(tx *store.Tx, from caller) {
+	unnamed := func(c control.Copy) bool { return c.Node == from.node && c.Disk == "" }
+	for _, shard := range tx.Shards {
+		a := shard.Assignment
+		switch {
+		case unnamed(a.Single.Copy):
+			a.Single.Copy.Disk = from.incarnation.Disk
+		case a.Replication != nil && slices.ContainsFunc(a.Replication.Copies, unnamed):
+			r := *a.Replication
+			r.Copies = slices.Clone(r.Copies)
+			r.Copies[slices.IndexFunc(r.Copies, unnamed)].Disk = from.incarnation.Disk
+			a.Replication = &r
+		default:
+			continue
+		}
+		tx.Assign(a)
+	}
 }
