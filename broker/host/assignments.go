@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/internal/promise"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/batch"
@@ -61,8 +62,8 @@ func (c *Cluster) learn(a control.Assignment) bool {
 	// Everyone relays a forced promotion, because the old majority may be unable to reach its leader.
 	forced := isForced(merged) || merged.Generation >= old.Generation+forcedGap
 	if merged.Compare(old) > 0 && (forced || merged.Leader == c.host.cfg.Node) {
-		for _, p := range c.sortedPeers() {
-			p.outbound.announce(ref)
+		for _, p := range c.peers.Sorted() {
+			p.Outbound().Announce(ref)
 		}
 	}
 	return true
@@ -72,7 +73,8 @@ func isForced(a control.Assignment) bool { return a.Replication != nil && a.Repl
 
 // hear is learn for an assignment that the host's loop has not seen. The caller holds mu.
 func (c *Cluster) hear(a control.Assignment) {
-	if c.learn(a) {
+	isNews := c.learn(a)
+	if isNews {
 		c.unmerged[a.Ref()] = true
 		c.wakeHost()
 	}
@@ -86,46 +88,26 @@ func (c *Cluster) wakeHost() {
 	signal(c.host.woken)
 }
 
-// greet queues the announcements that a new session needs. The caller holds mu.
-func (s *PeerSession) greet() {
-	c := s.cluster
+// toAnnounce returns the shards whose assignments a new session needs, in order. The caller holds mu.
+func (c *Cluster) toAnnounce() (refs []Ref) {
 	for ref, a := range c.known {
 		if a.Leader == c.host.cfg.Node || isForced(a) {
-			s.unannounced = append(s.unannounced, ref)
+			refs = append(refs, ref)
 		}
 	}
-	slices.SortFunc(s.unannounced, compareRefs)
-	s.flushAnnouncements()
+	slices.SortFunc(refs, compareRefs)
+	return refs
 }
 
-// announce sends a shard's newest assignment. s may be nil. The caller holds Cluster.mu.
-func (s *PeerSession) announce(ref Ref) {
-	if s != nil && !slices.Contains(s.unannounced, ref) {
-		s.unannounced = append(s.unannounced, ref)
-		s.flushAnnouncements()
-	}
-}
-
-// flushAnnouncements sends until the link refuses. The next tick resumes.
-func (s *PeerSession) flushAnnouncements() {
-	for ; len(s.unannounced) > 0; s.unannounced = s.unannounced[1:] {
-		ref := s.unannounced[0]
-		a, ok := s.cluster.known[ref]
-		if ok && !s.link.Send(&replica.Message{Kind: replica.Announce, Shard: ref, Generation: a.Generation, Election: &replica.Election{Assignment: a}}) {
-			return
-		}
-	}
-}
-
-// receiveAssignment handles the assignment in a peer's message. The caller holds Cluster.mu.
-func (s *PeerSession) receiveAssignment(m *replica.Message) {
+// receiveAssignment handles the assignment in a peer's message. The caller holds mu.
+func (c *Cluster) receiveAssignment(from *peersession.Peer, m *replica.Message) {
 	if m.Election == nil || !m.Election.Assignment.Elects() {
 		return
 	}
-	c, a := s.cluster, m.Election.Assignment
+	a := m.Election.Assignment
 	c.hear(a)
 	if m.Kind == replica.Announce && a.Generation < c.known[m.Shard].Generation {
-		s.peer.outbound.announce(m.Shard) // the peer may believe that it still leads
+		from.Outbound().Announce(m.Shard) // the peer may believe that it still leads
 	}
 }
 
@@ -158,7 +140,8 @@ func (c *Cluster) storeRecord(ref Ref, r replica.Record) error {
 // shards of which either has changed.
 func (h *Host) mergeAssignments() {
 	c, changed := h.cfg.Cluster, h.catalog.unmerged
-	if h.catalog.unmerged = nil; c == nil {
+	h.catalog.unmerged = nil
+	if c == nil {
 		return
 	}
 	c.mu.Lock()
@@ -178,13 +161,16 @@ func (h *Host) mergeAssignments() {
 		merged, ahead := listed.Merge(c.known[ref])
 		l.assignments[ref.Shard], h.catalog.dirty[ref.Log] = merged, true
 		c.learn(listed)
-		_, was := c.unreported[ref]
 		if ahead && c.promises.Get(ref).Assignment.Elects() {
 			c.unreported[ref] = c.known[ref]
-		} else if delete(c.unreported, ref); !was || len(c.unreported) == 0 {
+			signal(c.changed)
 			continue
 		}
-		signal(c.changed)
+		_, wasUnreported := c.unreported[ref]
+		delete(c.unreported, ref)
+		if wasUnreported && len(c.unreported) > 0 { // the rest may not have fitted into the last heartbeat
+			signal(c.changed)
+		}
 	}
 }
 
@@ -194,7 +180,8 @@ func (c *Cluster) forgetAssignments(id batch.LogID, shards int, deleted bool) {
 	defer c.mu.Unlock()
 	for i := range shards {
 		ref := Ref{Log: id, Shard: uint32(i)}
-		if delete(c.unreported, ref); deleted { // a log that is merely missing may return
+		delete(c.unreported, ref)
+		if deleted { // a log that is merely missing may return
 			delete(c.known, ref)
 		}
 	}

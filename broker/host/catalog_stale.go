@@ -21,13 +21,13 @@ func (g *limitGuard) catalogMayBeStale() bool {
 	inContact := c.cfg.CatalogCurrent == nil || c.cfg.CatalogCurrent()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isolated := len(c.peers) > 0 && !inContact
-	for _, p := range c.peers {
-		if p.unreachable || p.outbound == nil {
+	isolated := c.peers.Len() > 0 && !inContact
+	for p := range c.peers.All() {
+		if p.Unreachable() || p.Outbound() == nil {
 			continue
 		}
 		isolated = false
-		if p.catalogVersion > c.catalogVersion.Load() {
+		if p.CatalogVersion() > c.catalogVersion.Load() {
 			return true
 		}
 	}
@@ -58,10 +58,5 @@ func (g *limitGuard) limitsSuspended() bool {
 func (c *Cluster) anyPeerFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range c.peers {
-		if p.outbound != nil && p.outbound.diskFull {
-			return true
-		}
-	}
-	return false
+	return c.peers.AnyDiskFull()
 }

@@ -3,28 +3,25 @@
 package host
 
 import (
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/heartbeat"
+	"margay.dev/broker/internal/lineage"
+	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/internal/promise"
-	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
 
 // TickInterval is how often [Cluster.Tick] must be called. Silence is counted in ticks, so a broker
 // that was itself paused does not blame its peers.
-const TickInterval = 100 * time.Millisecond
+const TickInterval = diskhealth.ReviewInterval
 
-const (
-	unreachableTicks = 10  // of silence before a peer is reported
-	disconnectTicks  = 20  // of silence before a session is closed
-	unfitTicks       = 100 // for which elections avoid a broker after a disk error
-)
+// unfitTicks is for how many ticks elections avoid a broker after a disk error.
+const unfitTicks = 100
 
 // ClusterConfig configures a [Cluster].
 type ClusterConfig struct {
@@ -53,18 +50,18 @@ type Cluster struct {
 	host     *Host
 	started  time.Duration
 	promises *promise.Store
+	witness  *lineage.Witness
 	changed  chan struct{} // a heartbeat is due
 
 	catalogVersion atomic.Uint64 // the latest that the host has received
 	switched       atomic.Bool   // some shard elects its leader
 
 	mu         sync.Mutex
-	peers      map[string]*peer
-	sessions   uint64 // number of sessions so far
+	peers      *peersession.Table
 	replicas   map[Ref]*Replica
-	reports    map[Ref]control.Heartbeat // of the replicas that have something to report
-	remnants   map[Ref]control.Remnant   // of the copies that count as lost
-	leaderless []control.Resignation     // from findLeaderless
+	reports    heartbeat.Reports
+	remnants   map[Ref]control.Remnant // of the copies that count as lost
+	leaderless []control.Resignation   // from findLeaderless
 	kept       []keptReport
 	ticks      int
 	unfit      string // the last disk fault
@@ -74,7 +71,6 @@ type Cluster struct {
 	self       fitness
 	needsTime  bool         // a replica waits for the broker's first time
 	abandoned  map[Ref]bool // from resignAbandoned
-	witness    witness
 	pace       *diskhealth.Pace
 	testDue    chan struct{} // a disk test is due
 	assignments
@@ -88,13 +84,13 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
-		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
+		replicas: map[Ref]*Replica{},
 		remnants: map[Ref]control.Remnant{},
 	}
 	c.testDue = make(chan struct{}, 1)
 	c.loadAssignments()
-	counts, ok := readCounts(cfg.Dir)
-	c.witness = witness{counts: counts, unknown: !ok}
+	c.witness = lineage.OpenWitness(cfg.Dir, cfg.Incarnation)
+	c.peers = peersession.New(peersession.Config{Broker: localBroker{c}, Lock: &c.mu, Boot: cfg.Boot})
 	return c, nil
 }
 
@@ -102,95 +98,30 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 func (c *Cluster) setNodes(nodes []control.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, n := range nodes {
-		if n.ID == c.host.cfg.Node {
-			continue
-		}
-		if c.peers[n.ID] == nil {
-			c.peers[n.ID] = &peer{}
-		}
-		p := c.peers[n.ID]
-		if p.node.Incarnation != n.Incarnation {
-			c.meet(p, n.Incarnation) // the control plane has compared it with the previous one
-		}
-		p.node = n
-	}
-	if len(c.peers) < len(nodes) { // nodes includes this broker
-		return
-	}
-	for _, p := range c.sortedPeers() {
-		if !slices.Contains(nodes, p.node) {
-			c.meet(p, control.Incarnation{})
-			delete(c.peers, p.node.ID)
-		}
-	}
+	c.peers.SetNodes(c.host.cfg.Node, nodes)
 }
 
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
 func (c *Cluster) Undialed() (nodes []control.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range c.sortedPeers() {
-		if p.outbound == nil {
-			nodes = append(nodes, p.node)
-		}
-	}
-	return nodes
-}
-
-func (c *Cluster) sortedPeers() []*peer {
-	peers := make([]*peer, 0, len(c.peers))
-	for _, name := range slices.Sorted(maps.Keys(c.peers)) {
-		peers = append(peers, c.peers[name])
-	}
-	return peers
+	return c.peers.Undialed()
 }
 
 // Tick pings the peers, detects silent ones, and compares their clocks and disks with this broker's.
 func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ticks++; c.ticks%leaderlessTicks == 0 {
+	c.ticks++
+	if c.ticks%leaderlessTicks == 0 {
 		c.findLeaderless()
 		c.resignAbandoned()
 	}
 	c.reviewTime()
 	c.reviewDisk()
 	c.host.roles.writeIfDue(c.host.log, c.ticks)
-	c.reviewFitness()
-	for _, p := range c.sortedPeers() {
-		p.sincePing++
-		p.sincePong++
-		c.checkReachable(p)
-		c.setAlive(p, p.alive && p.sincePing < unreachableTicks)
-		for _, s := range []*PeerSession{p.outbound, p.inbound} {
-			if s == nil {
-				continue
-			}
-			if s.silent++; s.silent > disconnectTicks {
-				s.closeLocked()
-			}
-		}
-		if p.outbound != nil {
-			p.outbound.link.Send(c.ping())
-			p.outbound.expireGrant()
-			p.outbound.flushAnnouncements()
-		}
-	}
-}
-
-func (c *Cluster) checkReachable(p *peer) {
-	unreachable := max(p.sincePing, p.sincePong) >= unreachableTicks
-	if unreachable == p.unreachable {
-		return
-	}
-	p.unreachable = unreachable
-	signal(c.changed)
-	if unreachable {
-		c.host.log.Warn("peer is unreachable", "peer", p.node.ID)
-	} else {
-		c.host.log.Info("peer is reachable", "peer", p.node.ID)
-	}
+	c.reviewFitness() // after the time and the disk, on which it depends
+	c.peers.Tick(c.ping)
 }
 
 // diskFailed makes elections avoid this broker for a while.
@@ -212,31 +143,16 @@ func (c *Cluster) wakeLeaders() {
 
 // leaseEnd returns the time until which a majority will not replace the leader of a generation.
 func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *control.Replication) time.Duration {
-	ends := make([]time.Duration, 0, 8)
-	c.eachFollower(set, func(s *PeerSession) { ends = append(ends, s.leases.Until(ref, generation)) })
-	return replica.Quorum(ends, set.Majority())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers.LeaseEnd(ref, generation, set)
 }
 
 // followerSpace counts the connected followers with and without free disk space.
 func (c *Cluster) followerSpace(set *control.Replication) (free, full int) {
-	c.eachFollower(set, func(s *PeerSession) {
-		if s.diskFull {
-			full++
-		} else {
-			free++
-		}
-	})
-	return free, full
-}
-
-func (c *Cluster) eachFollower(set *control.Replication, f func(*PeerSession)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, node := range set.Members {
-		if p := c.peers[node]; p != nil && p.outbound != nil && set.Counts(node) {
-			f(p.outbound)
-		}
-	}
+	return c.peers.FollowerSpace(set)
 }
 
 // signal wakes the receiver of a channel with capacity one.

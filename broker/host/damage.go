@@ -3,23 +3,10 @@
 package host
 
 import (
-	"path"
 	"slices"
-	"sync/atomic"
 
 	"margay.dev/storage"
-	"margay.dev/storage/segment"
 )
-
-// forgetDeletedDamage clears recorded damage if its segment has been deleted.
-func forgetDeletedDamage(damage *atomic.Pointer[storage.CorruptError], log storage.Log) {
-	d := damage.Load()
-	if d != nil && !slices.ContainsFunc(log.Segments(), func(s storage.SegmentInfo) bool {
-		return segment.Name(s.BaseSequence) == path.Base(d.File)
-	}) {
-		damage.Store(nil)
-	}
-}
 
 // Copy is a log that this broker has open, as a leader or a follower. The caller may only read it,
 // and reads fail once the broker has closed it.

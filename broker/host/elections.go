@@ -45,15 +45,10 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 			Damaged: r.log.damaged != nil || r.log.flaw.Load() != nil,
 		}
 	}
-	p := c.peers[node]
-	if p == nil {
-		return replica.Broker{}
+	if p := c.peers.Peer(node); p != nil {
+		return p.Status()
 	}
-	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit, Hung: p.disk().Hangs()}
-	if p.inbound != nil {
-		b.Inbound = p.inbound.id
-	}
-	return b
+	return replica.Broker{}
 }
 
 // mayCampaign reports whether the broker has a time by which to lead. The wait for other clocks
@@ -65,7 +60,7 @@ func (c *Cluster) mayCampaign(r *Replica) bool {
 	}
 	set, connected := r.given.assigned.Replication, 1
 	for _, node := range set.Members {
-		if p := c.peers[node]; p != nil && p.outbound != nil {
+		if c.peers.Outbound(node) != nil {
 			connected++
 		}
 	}
@@ -83,17 +78,11 @@ func (c *Cluster) reviewFitness() {
 		leaving: c.stopping || h.time.wrong.Load(),
 		hasTime: timekeeper.State(h.time.state.Load()) != timekeeper.Unknown || c.needsTime && h.hasTime(),
 	}
-	next.unfit = next.leaving || h.space.KnownFull() || c.ticks < c.unfitUntil || h.disk.Failing() || c.pace.Hung() || h.disk.Slow()
+	diskFails := h.space.KnownFull() || c.ticks < c.unfitUntil || h.disk.Failing()
+	diskStalls := c.pace.Hung() || h.disk.Slow()
+	next.unfit = next.leaving || diskFails || diskStalls
 	if next != c.self {
 		c.self = next
-		c.wakeElectors()
-	}
-}
-
-// setAlive records whether a peer's current process sends pings. The caller holds mu.
-func (c *Cluster) setAlive(p *peer, alive bool) {
-	if p.alive != alive {
-		p.alive = alive
 		c.wakeElectors()
 	}
 }
@@ -132,8 +121,8 @@ func (c *Cluster) resignAbandoned() {
 // lost, [Cluster.resignAbandoned] repeats it. The caller holds mu.
 func (c *Cluster) sendResign(a control.Assignment) {
 	for _, node := range a.Replication.Members {
-		if p := c.peers[node]; p != nil && p.outbound != nil {
-			p.outbound.link.Send(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})
+		if s := c.peers.Outbound(node); s != nil {
+			s.Send(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})
 		}
 	}
 }

@@ -89,9 +89,9 @@ func (c *Cluster) stillLed() (left, moving bool) {
 	defer c.mu.Unlock()
 	for _, r := range c.replicas {
 		w := &r.watch
-		next := c.peers[w.successor]
+		next := c.peers.Peer(w.successor)
 		if !w.alone && (w.leader == c.host.cfg.Node || w.leader == "" && next != nil) {
-			left, moving = true, moving || next != nil && next.outbound != nil
+			left, moving = true, moving || next != nil && next.Outbound() != nil
 		}
 	}
 	return left, moving

@@ -39,21 +39,12 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 	if c.ticks < c.unfitUntil {
 		hb.Unfit = c.unfit
 	}
-	for _, p := range c.sortedPeers() {
-		if p.unreachable {
-			hb.Unreachable = append(hb.Unreachable, p.node.ID)
+	for _, p := range c.peers.Sorted() {
+		if p.Unreachable() {
+			hb.Unreachable = append(hb.Unreachable, p.Name())
 		}
 	}
-	for _, ref := range slices.SortedFunc(maps.Keys(c.reports), compareRefs) {
-		r := c.reports[ref]
-		hb.Votes = append(hb.Votes, r.Votes...)
-		hb.Resignations = append(hb.Resignations, r.Resignations...)
-		hb.Losses = append(hb.Losses, r.Losses...)
-		hb.Degraded = append(hb.Degraded, r.Degraded...)
-		hb.Damaged = append(hb.Damaged, r.Damaged...)
-		hb.Progress = append(hb.Progress, r.Progress...)
-		hb.Deleted = append(hb.Deleted, r.Deleted...)
-	}
+	c.reports.AppendTo(hb)
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 	// A leader that is blocked on its disk cannot resign by itself.
@@ -79,24 +70,11 @@ func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 }
 
 func (c *Cluster) setReportLocked(ref Ref, r *control.Heartbeat) {
-	if len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0 {
-		delete(c.reports, ref)
-		return
-	}
-	old := c.reports[ref]
-	c.reports[ref] = *r
-	if !slices.Equal(old.Votes, r.Votes) || !slices.Equal(old.Resignations, r.Resignations) || !slices.Equal(old.Losses, r.Losses) ||
-		!slices.EqualFunc(old.Damaged, r.Damaged, sameRepair) || !slices.Equal(old.Deleted, r.Deleted) || !slices.EqualFunc(old.Progress, r.Progress, sameStep) {
+	urgent := c.reports.Set(ref, r)
+	if urgent {
 		signal(c.changed)
 	}
 }
-
-// sameStep reports whether two reports differ in their figures at most.
-func sameStep(a, b control.Progress) bool {
-	return a.SetVersion == b.SetVersion && a.Adopted == b.Adopted && a.CaughtUp == b.CaughtUp && a.Unchecked == b.Unchecked
-}
-
-func sameRepair(a, b control.Loss) bool { return a.Repairing == b.Repairing }
 
 // HeartbeatChanged receives a value when a new heartbeat should be sent without delay. It is nil
 // outside a cluster.

@@ -210,7 +210,7 @@ func (h *Host) Run(ctx context.Context) error {
 			return nil
 		})
 		g.Go(func() error {
-			h.keepCounts(gctx)
+			h.cfg.Cluster.keepCounts(gctx)
 			return nil
 		})
 	} else {

@@ -41,9 +41,13 @@ func (c *Cluster) findLeaderless() {
 	c.leaderless = nil
 	for ref, r := range c.replicas {
 		w := &r.watch
-		if p := c.peers[w.leader]; w.elects || p == nil || p.inbound == nil || p.inbound.id == w.following {
+		p := c.peers.Peer(w.leader)
+		if w.elects || p == nil || p.Inbound() == nil || p.Inbound().ID() == w.following {
 			w.misses = 0
-		} else if w.misses++; w.misses > 2 {
+			continue
+		}
+		w.misses++
+		if w.misses > 2 {
 			c.leaderless = append(c.leaderless, control.Resignation{Shard: ref, Generation: w.generation})
 		}
 	}

@@ -3,67 +3,21 @@
 package host
 
 import (
-	"encoding/json"
-	"fmt"
-	"hash/crc32"
-	"path"
-
+	"margay.dev/broker/internal/lineage"
 	"margay.dev/storage"
-	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
-const (
-	lineageName    = "lineage.json"
-	maxLineageFile = 4 << 10
-)
+// This file connects package [lineage] to the host's loop and to the peers.
 
-// savedLineage is the content of the lineage file.
-type savedLineage struct {
-	control.Lineage
-	Registered bool `json:"registered"` // the branch has ended
-	// Checksum covers the lineage, because a changed branch would make the directory count as wiped.
-	Checksum string `json:"checksum"`
-}
-
-func lineageChecksum(l control.Lineage) string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(l.StartID(""))))
-}
+// ErrRolledBack ends [Host.Run] if a peer proves that the data directory has lost flushed writes.
+var ErrRolledBack = lineage.ErrRolledBack
 
 // NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
-// unique to the run and contain no dot or plus sign.
-//
-// A missing or damaged lineage file starts a new branch. If the file cannot be written, NewIncarnation
-// fails, because a run without a lineage is judged by its start count alone. The exception is a full
-// disk, on which the broker must start to free space.
+// unique to the run and contain no dot or plus sign. It fails if the run cannot be recorded in dir,
+// unless the disk is full.
 func NewIncarnation(dir *storage.Dir, random string) (control.Incarnation, error) {
-	id := random + countSuffix(dir)
-	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: id}
-	var saved savedLineage
-	data, err := vfs.ReadFile(dir.FS(), path.Join(dir.Path(), lineageName), maxLineageFile)
-	if err != nil || json.Unmarshal(data, &saved) != nil || saved.Checksum != lineageChecksum(saved.Lineage) {
-		saved = savedLineage{Registered: true}
-	}
-	l := saved.Lineage
-	if saved.Registered {
-		l = control.Lineage{Since: i.Starts, Branch: random, Base: saved.Branch}
-	}
-	// An open branch is written again, because the run that wrote it may have failed to flush it.
-	switch err := saveLineage(dir, l, false); {
-	case err == nil:
-		i.StartID = l.StartID(id)
-	case !vfs.IsFull(err):
-		return control.Incarnation{}, fmt.Errorf("record this start in the data directory: %w", err)
-	}
-	return i, nil
-}
-
-func saveLineage(dir *storage.Dir, l control.Lineage, registered bool) error {
-	data, err := json.Marshal(savedLineage{Lineage: l, Registered: registered, Checksum: lineageChecksum(l)})
-	if err != nil {
-		return err
-	}
-	return vfs.WriteFile(dir.FS(), path.Join(dir.Path(), lineageName), append(data, '\n'))
+	return lineage.NewIncarnation(dir, random)
 }
 
 // endBranch records that the control plane has registered this run.
@@ -73,9 +27,34 @@ func (h *Host) endBranch() {
 		return
 	}
 	h.spawn(func() func() {
-		if err := saveLineage(h.cfg.Dir, l, true); err != nil {
+		if err := lineage.EndBranch(h.cfg.Dir, l); err != nil {
 			h.log.Warn("cannot record the registration; a restore to this run's directory may go unnoticed", "error", err)
 		}
 		return func() {}
 	})
+}
+
+// foundRollback handles a peer's report that an earlier run on this directory reached a count. The
+// caller holds mu.
+func (c *Cluster) foundRollback(peer string, count uint64) {
+	proved := c.witness.Accuse(peer, count)
+	if proved {
+		c.peers.CloseAll() // no replica may vote or confirm with what it has forgotten
+		c.wakeHost()
+	}
+}
+
+// disown returns the error that ends the run if the directory was rolled back. c may be nil.
+func (c *Cluster) disown() error {
+	if c == nil {
+		return nil
+	}
+	return c.witness.Disown()
+}
+
+// saveCounts saves the write counters. It does nothing until replicas elect their leaders.
+func (c *Cluster) saveCounts() {
+	if c.switched.Load() {
+		c.witness.Save(c.host.disk.Writes(), c.host.cfg.Wall())
+	}
 }

@@ -42,7 +42,7 @@ func (s *slot) inUse() bool {
 // turn waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.
 func (h *Host) turn(ctx context.Context, changes <-chan *control.Change) error {
-	if err := h.disown(); err != nil {
+	if err := h.cfg.Cluster.disown(); err != nil {
 		return err
 	}
 	timer := time.NewTimer(h.untilRetry())

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -80,7 +81,7 @@ func (s *Shard) attach(l storage.Log) error {
 	s.log.Store(&logBox{l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
-	s.core.Repaired(deletedByRepairs(l))
+	s.core.Repaired(repair.DeletedOffsets(l))
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
 	return nil
 }

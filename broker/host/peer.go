@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
 )
+
+// This file connects package [peersession] to the transport, and routes messages to the replicas.
 
 // Link is a transport's connection to a peer. Its methods must not block or call the [Cluster].
 type Link interface {
@@ -20,39 +23,15 @@ type Link interface {
 	Close()
 }
 
-// peer is the state of one other broker. [Cluster.mu] guards it.
-type peer struct {
-	node              control.Node
-	incarnation       control.Incarnation // the latest accepted
-	outbound, inbound *PeerSession
-	earlierPing       time.Duration // last ping on any closed inbound session
-
-	sincePing, sincePong int // in ticks
-	unreachable          bool
-	alive                bool   // this incarnation has sent a ping within unreachableTicks
-	unfit                bool   // in its last pong
-	catalogVersion       uint64 // in its last pong; zero from earlier releases
-
-	delay        time.Duration // of its disk, in its last pong
-	reportsDelay bool          // false for earlier releases
-}
-
 // PeerSession is one connection with a peer. On an outbound session this broker sends the requests of
 // the shards that it leads. On an inbound session it responds as a follower.
 type PeerSession struct {
 	cluster *Cluster
-	peer    *peer
-	id      replica.Session
-	link    Link
+	session *peersession.Session // guarded by Cluster.mu; nil if the peer was rolled back
 
-	// Guarded by Cluster.mu.
-	silent      int // ticks since the last ping or pong
-	lastPing    time.Duration
-	leases      replica.Leases
-	diskFull    bool
-	queue       sendQueue
-	unannounced []Ref  // shards whose assignment is yet to be sent
-	missed      uint64 // a write count that the peer has lost; if set, the session only reports that
+	// A peer that was rolled back gets no session. Its link only reports the write count that it lost.
+	link   Link
+	missed uint64
 }
 
 // Connect starts a session with an authenticated peer, replacing any earlier one in that direction.
@@ -60,151 +39,137 @@ type PeerSession struct {
 func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound bool, link Link) (*PeerSession, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := c.peers[node]
-	if p == nil {
-		return nil, fmt.Errorf("broker %q is not registered with the control plane", node)
+	p, err := c.peers.Admit(node, incarnation)
+	if err != nil {
+		return nil, err
 	}
-	if !incarnation.Continues(p.incarnation) {
-		return nil, fmt.Errorf("the data directory of broker %q was replaced or restored; the broker must register with the control plane first", node)
+	if err := c.witness.Proof(); err != nil {
+		return nil, err // this broker was rolled back, and is about to stop
 	}
-	missed := c.witness.missedCount(node, incarnation)
-	switch {
-	case c.witness.proof != nil:
-		return nil, c.witness.proof
+	switch missed := c.witness.Missed(node, incarnation); {
 	case missed != 0 && outbound:
 		return nil, fmt.Errorf("the data directory of broker %q was restored from an older snapshot", node)
-	case missed != 0:
-		return &PeerSession{cluster: c, peer: p, link: link, missed: missed}, nil
+	case missed != 0: // the peer learns of its rollback only from a pong
+		return &PeerSession{cluster: c, link: link, missed: missed}, nil
 	}
-	c.meet(p, incarnation)
-	c.wakeElectors()
-	c.sessions++
-	s := &PeerSession{cluster: c, peer: p, id: replica.Session{Peer: node, ID: c.sessions}, link: link}
-	if !outbound {
-		p.inbound.closeLocked()
-		p.inbound = s
-		return s, nil
+	s := p.Connect(incarnation, outbound, link)
+	if outbound {
+		s.Send(c.ping().Message()) // the pong wakes the leaders
+		s.Greet(c.toAnnounce())
 	}
-	p.outbound.closeLocked()
-	p.outbound = s
-	link.Send(c.ping()) // the pong wakes the leaders
-	s.greet()
-	return s, nil
-}
-
-// meet records a peer's incarnation and ends the sessions with its previous process.
-func (c *Cluster) meet(p *peer, incarnation control.Incarnation) {
-	if incarnation != p.incarnation {
-		p.incarnation, p.alive, p.unfit = incarnation, false, false
-		c.wakeElectors()
-		p.outbound.closeLocked()
-		p.inbound.closeLocked()
-	}
+	return &PeerSession{cluster: c, session: s}, nil
 }
 
 // Close ends the session. The transport calls it when the connection fails. It may be called twice.
 func (s *PeerSession) Close() {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
-	s.closeLocked()
-}
-
-func (s *PeerSession) closeLocked() {
-	if s == nil {
-		return
-	}
-	switch p := s.peer; s {
-	case p.outbound:
-		p.outbound = nil
-		s.cluster.wakeLeaders()
-	case p.inbound:
-		p.inbound, p.earlierPing = nil, max(p.earlierPing, s.lastPing)
-	default:
-		return
-	}
-	s.cluster.wakeElectors()
-	s.link.Close()
+	s.session.Close()
 }
 
 // Receive takes ownership of a message whose batches have been verified. If done is not nil, it is
 // called when the message has been processed, so that the transport can bound its memory.
 func (s *PeerSession) Receive(m *replica.Message, done func()) {
-	in := received{s.id, m, done}
-	if r := s.dispatch(m); r == nil || !r.receive(in) {
+	in := received{message: m, done: done}
+	queued := false
+	if s.session == nil {
+		s.reportRollback(m)
+	} else if r := s.cluster.dispatch(s.session, m); r != nil {
+		in.from = s.session.ID()
+		queued = r.receive(in)
+	}
+	if !queued {
 		in.release()
 	}
 }
 
-// dispatch handles pings and leases, and returns the replica that the message is for, if any.
-func (s *PeerSession) dispatch(m *replica.Message) *Replica {
-	c, p := s.cluster, s.peer
+func (s *PeerSession) reportRollback(m *replica.Message) {
+	if m.Kind == replica.Ping {
+		s.link.Send(peersession.Pong{MissedCount: s.missed}.Message())
+	}
+}
+
+// dispatch handles pings and leases, and returns the replica that the message is for, if any. It runs
+// on the transport's goroutine, so a replica that waits for its disk delays no lease.
+func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	r := c.replicas[m.Shard]
 	switch {
-	case s.missed != 0:
-		if m.Kind == replica.Ping {
-			s.link.Send(&replica.Message{Kind: replica.Pong, FlushTo: s.missed})
-		}
-		return nil
-	case s == p.outbound && m.Kind == replica.Pong && m.FlushTo != 0:
-		c.foundRollback(p.node.ID, m.FlushTo)
-		return nil
-	case s == p.outbound && m.Kind.IsResponse():
-		if m.Kind == replica.Pong {
-			c.receivePong(s, m)
-		}
-		if m.DiskFull != s.diskFull || m.Kind == replica.Pong && s.leases.Expired(c.cfg.Boot()) {
-			c.wakeLeaders()
-		}
-		s.diskFull = m.DiskFull
-		s.leases.Observe(m)
-	case s != p.inbound || m.Kind.IsResponse():
+	case !s.Accepts(m.Kind):
 		return nil
 	case m.Kind == replica.Ping:
-		s.lastPing, s.silent, p.sincePing = c.cfg.Boot(), 0, 0
-		c.checkReachable(p)
-		c.setAlive(p, true)
-		c.witness.sawPing(p, m.Start)
-		if m.Round == pingTestDisk && c.pace.BeginAskedTest() {
-			c.startDiskTest()
+		c.receivePing(s, peersession.PingOf(m))
+	case m.Kind == replica.Pong:
+		pong := peersession.PongOf(m)
+		if pong.MissedCount != 0 {
+			c.foundRollback(s.Peer().Name(), pong.MissedCount)
+			return nil
 		}
-		s.respond(c.pong(m))
-	case m.Kind == replica.Probe && c.replicas[m.Shard] == nil:
-		s.respond(m.Refusal(replica.NotMember, 0))
-	case (m.Kind == replica.Poll || m.Kind == replica.Vote) && c.replicas[m.Shard] == nil:
-		s.respond(m.Absence(c.known[m.Shard]))
+		c.receivePong(s, pong)
+		s.HearResponse(m)
+	case m.Kind.IsResponse():
+		s.HearResponse(m)
+	// No replica can respond, and silence would make the sender wait for a timeout.
+	case r == nil && m.Kind == replica.Probe:
+		s.Respond(m.Refusal(replica.NotMember, 0))
+	case r == nil && (m.Kind == replica.Poll || m.Kind == replica.Vote):
+		s.Respond(m.Absence(c.known[m.Shard]))
 	}
-	s.receiveAssignment(m)
-	return c.replicas[m.Shard]
+	c.receiveAssignment(s.Peer(), m)
+	return r
 }
 
-// pongUnfit is the Round of a pong whose sender should lead only if no other broker can.
-const pongUnfit = 1
+// ping returns the next ping. The caller holds mu.
+func (c *Cluster) ping() peersession.Ping {
+	return peersession.Ping{
+		Sent: c.cfg.Boot(), Steady: c.host.readClocks(c.host.cfg.Clock()).Steady, WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
+	}
+}
 
-func (c *Cluster) receivePong(s *PeerSession, m *replica.Message) {
-	p := s.peer
-	s.silent, p.sincePong, p.catalogVersion = 0, 0, m.Written
-	c.checkReachable(p)
-	c.hearClocks(p.node.ID, m)
-	c.hearDelay(p, m)
+func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
+	s.HearPing()
+	c.witness.SawPing(s.Peer().Name(), s.Incarnation(), ping.WriteCount)
+	if ping.TestDisk {
+		c.testDiskForPeer()
+	}
+	pong := peersession.Pong{
+		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
+		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit,
+	}
+	pong.Wall, pong.Agreed = c.host.clocksForPeer()
+	s.Respond(pong.Message())
+}
+
+func (c *Cluster) receivePong(s *peersession.Session, pong peersession.Pong) {
+	s.HearPong(pong)
+	if pong.Wall != 0 { // earlier releases send no clocks
+		c.host.hearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
+	}
 	if !c.self.hasTime {
-		c.reviewFitness()
-	}
-	if unfit := m.Round == pongUnfit; unfit != p.unfit {
-		p.unfit = unfit
-		c.wakeElectors()
+		c.reviewFitness() // an election may be waiting for this clock, and the next tick is later
 	}
 }
 
-// respond sends on an inbound session. A dropped refusal would let later pongs renew a revoked
-// lease, so the session ends if the response cannot be queued. The caller holds Cluster.mu.
-func (s *PeerSession) respond(m *replica.Message) bool {
-	m.DiskFull = s.cluster.host.space.KnownFull()
-	if !s.link.Send(m) {
-		s.closeLocked()
-		return false
+// localBroker implements [peersession.Broker]. Its user holds Cluster.mu.
+type localBroker struct{ c *Cluster }
+
+func (b localBroker) WakeLeaders()   { b.c.wakeLeaders() }
+func (b localBroker) WakeElectors()  { b.c.wakeElectors() }
+func (b localBroker) DiskFull() bool { return b.c.host.space.KnownFull() }
+
+func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
+	a, ok := b.c.known[ref]
+	return a, ok
+}
+
+func (b localBroker) ReachabilityChanged(node string, unreachable bool) {
+	signal(b.c.changed)
+	if unreachable {
+		b.c.host.log.Warn("peer is unreachable", "peer", node)
+	} else {
+		b.c.host.log.Info("peer is reachable", "peer", node)
 	}
-	return true
 }
 
 // network implements [replica.Network].
@@ -213,39 +178,52 @@ type network struct{ c *Cluster }
 func (n network) Outbound(node string) replica.Session {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	if p := n.c.peers[node]; p != nil && p.outbound != nil {
-		return p.outbound.id
+	if s := n.c.peers.Outbound(node); s != nil {
+		return s.ID()
 	}
 	return replica.Session{}
 }
 
-func (n network) Send(to replica.Session, m *replica.Message) bool {
-	n.c.mu.Lock()
-	p := n.c.peers[to.Peer]
-	if p == nil || m.Kind.IsResponse() {
-		defer n.c.mu.Unlock()
-		return p != nil && p.inbound != nil && p.inbound.id == to && p.inbound.respond(m)
+// outbound returns the session with the given id, or nil if it has ended. The caller holds mu.
+func (c *Cluster) outbound(id replica.Session) *peersession.Session {
+	if s := c.peers.Outbound(id.Peer); s != nil && s.ID() == id {
+		return s
 	}
-	s := p.outbound
+	return nil
+}
+
+func (n network) Send(to replica.Session, m *replica.Message) bool {
+	if m.Kind.IsResponse() {
+		return n.respond(to, m)
+	}
+	n.c.mu.Lock()
+	s := n.c.outbound(to)
 	n.c.mu.Unlock() // copying batches must not delay other shards
-	if s == nil || s.id != to || !s.link.Send(m) {
+	if s == nil {
 		return false
 	}
-	n.c.host.metrics.shipped.Add(float64(m.Bytes()))
-	return true
+	sent := s.Send(m)
+	if sent {
+		n.c.host.metrics.shipped.Add(float64(m.Bytes()))
+	}
+	return sent
+}
+
+// respond sends a response on the session of its request, and on no later one.
+func (n network) respond(to replica.Session, m *replica.Message) bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	p := n.c.peers.Peer(to.Peer)
+	if p == nil || p.Inbound() == nil || p.Inbound().ID() != to {
+		return false
+	}
+	return p.Inbound().Respond(m)
 }
 
 func (n network) LastPing(id replica.Session) time.Duration {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	p := n.c.peers[id.Peer]
-	if p == nil { // it was removed from the cluster
-		return n.c.cfg.Boot()
-	}
-	if p.inbound != nil && p.inbound.id == id {
-		return p.inbound.lastPing
-	}
-	return p.earlierPing
+	return n.c.peers.LastPing(id)
 }
 
 const (

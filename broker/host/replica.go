@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -48,10 +49,10 @@ type Replica struct {
 	leader     *Shard     // nil unless the replica leads
 	leadership leadership // valid while it does
 	standby    standby
-	healing
-	due      time.Duration // when the core must advance; zero if it waits for events
-	reported replicaStatus
-	declined []replica.Event // the last logged for each peer
+	repair     *repair.Repairer
+	due        time.Duration // when the core must advance; zero if it waits for events
+	reported   replicaStatus
+	declined   []replica.Event // the last logged for each peer
 }
 
 // replicaResources is what a replica uses of its broker.
@@ -118,6 +119,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 		Disk: c.cfg.Incarnation.Disk, Promised: stored.Promised, Record: stored.Record, Empty: r.log.memory && s.kept == nil,
 		Unregistered: !h.catalog.current,
 	})
+	r.repair = r.newRepairer()
 	r.active.Store(true) // opening the log may take long
 	r.watch.elects, r.watch.name = a.Elects(), l.FullName()
 	r.log.watch = h.disk.NewWatch(r.Ref)
@@ -206,7 +208,9 @@ func (r *Replica) turn() (ended bool) {
 	r.checkLog() // before any message, so that a log in doubt confirms nothing and casts no vote
 	now := r.cluster.cfg.Boot()
 	for _, in := range inbox {
-		if handled := r.receiveRepair(now, in.from.Peer, in.message); !handled {
+		if repair.Handles(in.message.Kind) {
+			r.repair.Receive(now, in.from.Peer, in.message)
+		} else {
 			r.core.Receive(now, r.env, in.from, in.message)
 		}
 		in.release()
@@ -220,7 +224,7 @@ func (r *Replica) turn() (ended bool) {
 	} else if r.settings.Keep == control.KeepNewest {
 		r.standby.catchUp(&r.log, r.keyMemory, r.core.Mark())
 	}
-	r.advanceCheck()
+	r.repair.AdvanceCheck(r.assigned.Replication.Move, r.leader != nil)
 	r.checkLog() // again, because nothing else would wake the replica for a fault of this turn
 	r.report()
 	return false
@@ -287,7 +291,7 @@ func (r *Replica) advance(step func(time.Duration, replica.Env) time.Duration) {
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (r *Replica) checkLog() {
 	r.advanceRepair()
-	if err := r.log.damaged; err != nil && !r.log.alone && !r.awaitsRepair() { // the only copy waits for an operator
+	if err := r.log.damaged; err != nil && !r.log.alone && !r.repair.Awaited(r.assigned.Replication) { // the only copy waits for an operator
 		r.core.Lose(r.env, r.store.faultText(err))
 	} else if r.log.poisoned() {
 		r.core.Fail(r.env, errFlushFailed.Error())
@@ -326,13 +330,13 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 	c := r.cluster
 	c.mu.Lock()
 	delete(c.replicas, r.Ref)
-	delete(c.reports, r.Ref)
+	c.reports.Delete(r.Ref)
 	c.mu.Unlock()
 	for _, in := range inbox {
 		in.release()
 	}
 	r.standby.take(r.keyMemory)
-	r.repair.closeJob()
+	r.repair.Close()
 	if r.log.poisoned() {
 		r.log.closePoisoned()
 	} else if !r.log.memory { // the host keeps or drops a memory log
@@ -347,7 +351,7 @@ func (r *Replica) Busy() bool {
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
-	d := r.repairPause()
+	d := r.repair.Pause()
 	if r.due != 0 {
 		d = min(d, r.due-r.cluster.cfg.Boot())
 	}

@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -86,7 +87,7 @@ func (l *replicaLog) open() error {
 		return err
 	}
 	l.disk, l.made, l.startsLate = disk, made, disk.CheckStart(found.Start) != nil
-	if err := l.admitGaps(disk); err != nil {
+	if err := repair.AdmitGaps(disk, l.opts.Dir, l.alone); err != nil {
 		l.close()
 		return err
 	}
@@ -218,7 +219,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.store.disk.CountWrite(appendCopied(l.disk, state, batches))
+	err := l.store.disk.CountWrite(repair.AppendCopied(l.disk, state, batches))
 	if l.memory {
 		return err
 	}
@@ -323,7 +324,7 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
 	l.store.metrics.deletedBytes.Add(float64(n))
-	forgetDeletedDamage(&l.flaw, l.disk)
+	repair.ForgetDeleted(&l.flaw, l.disk)
 	if l.store.space.KnownFull() { // otherwise the leader may delete more than necessary
 		l.store.space.Measure()
 	}

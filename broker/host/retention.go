@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/shard"
 )
 
@@ -111,7 +112,7 @@ func (r *retention) drop(below uint64) {
 		return
 	}
 	r.dropFailed = false
-	forgetDeletedDamage(r.log.damage, l)
+	repair.ForgetDeleted(r.log.damage, l)
 	r.store.metrics.deletedBytes.Add(float64(n))
 }
 

@@ -3,19 +3,14 @@
 package host_test
 
 import (
-	"errors"
 	"math/rand/v2"
 	"slices"
-	"strconv"
-	"syscall"
 	"testing"
 	"time"
 
 	"margay.dev/broker/host"
 	"margay.dev/router"
 	"margay.dev/storage"
-	"margay.dev/storage/vfs"
-	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )
@@ -68,62 +63,4 @@ func TestCopyRetiredByARestoredCatalogIsSetAside(t *testing.T) {
 	x.change(func(r *control.Replication) { r.Changing = false })
 	kept, _ := x.c.disk.List("/data/lost")
 	x.want(len(kept) == 1, "set aside: %v", kept)
-}
-
-func TestLineageFaultsDoNotCountAsAWipe(t *testing.T) {
-	const file = "/data/lineage.json"
-	for name, fault := range map[string]func(*faultfs.FS) error{
-		"missing": func(f *faultfs.FS) error { return f.Remove(file) },
-		"changed": func(f *faultfs.FS) error {
-			return vfs.WriteFile(f, file, []byte(`{"since":1,"branch":"other","checksum":"00000000"}`))
-		},
-		"unwritable": func(f *faultfs.FS) error {
-			f.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Err: vfs.ErrFull})
-			return nil
-		},
-	} {
-		disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
-		var runs []control.Incarnation
-		for i := range 4 {
-			dir, err := storage.OpenDir(disk, "/data", storage.Identity{Node: "a", Cluster: "c1"})
-			if err == nil && i == 2 {
-				err = fault(disk)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			run, err := host.NewIncarnation(dir, strconv.Itoa(i))
-			if err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
-			for _, earlier := range runs {
-				if !run.Continues(earlier) {
-					t.Errorf("%s: %+v does not continue %+v", name, run, earlier)
-				}
-			}
-			runs = append(runs, run)
-			disk.Clear()
-			if err := dir.Close(); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}
-
-// If such a run were registered, a directory restored from before it could pass as its successor.
-func TestRunDoesNotStartWithoutItsLineage(t *testing.T) {
-	for _, op := range []faultfs.Op{faultfs.Create, faultfs.Sync, faultfs.SyncDir} {
-		disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
-		dir, err := storage.OpenDir(disk, "/data", storage.Identity{Node: "a", Cluster: "c1"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		disk.Add(&faultfs.Rule{Ops: []faultfs.Op{op}, Err: syscall.EIO, Max: 1})
-		if run, err := host.NewIncarnation(dir, "1"); !errors.Is(err, syscall.EIO) {
-			t.Errorf("after a failed %s: got %+v, %v", op, run, err)
-		}
-		if err := dir.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

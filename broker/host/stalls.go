@@ -13,9 +13,6 @@ import (
 
 // This file acts on the verdicts of [diskhealth.Pace], which explains the rules.
 
-// pingTestDisk is the Round of a ping that asks the receiver to test its disk.
-const pingTestDisk = 1
-
 // reviewDisk makes the leaders resign that a majority could do without. The caller holds mu.
 func (c *Cluster) reviewDisk() {
 	verdict := c.pace.Review(paceView{c})
@@ -43,8 +40,8 @@ func (v paceView) Leads(ref Ref) (set *control.Replication, serving bool) {
 
 func (v paceView) PeerDisks() map[string]diskhealth.PeerDisk {
 	disks := map[string]diskhealth.PeerDisk{}
-	for node, p := range v.c.peers {
-		disks[node] = p.disk()
+	for p := range v.c.peers.All() {
+		disks[p.Name()] = p.Disk()
 	}
 	return disks
 }
@@ -53,25 +50,6 @@ func (v paceView) PeerDisks() map[string]diskhealth.PeerDisk {
 func (c *Cluster) isLeaderOf(a control.Assignment) bool {
 	return a.Replication != nil && a.Leader == c.host.cfg.Node && a.Replication.LeaderStart == c.cfg.Incarnation.StartID
 }
-
-func (p *peer) disk() diskhealth.PeerDisk {
-	return diskhealth.PeerDisk{Known: p.reportsDelay && p.outbound != nil && !p.unreachable, Delay: p.delay, Unfit: p.unfit}
-}
-
-// hearDelay records the delay in a pong. The caller holds mu.
-func (c *Cluster) hearDelay(p *peer, pong *replica.Message) {
-	hung := p.disk().Hangs()
-	p.reportsDelay = pong.Position.Length > 0
-	if p.reportsDelay {
-		p.delay = time.Duration(min(pong.Position.Length-1, uint64(diskhealth.MaxDelay.Milliseconds()))) * time.Millisecond
-	}
-	if p.disk().Hangs() != hung {
-		c.wakeLeaders()
-	}
-}
-
-// reportedDelay returns the delay as a pong carries it. The caller holds mu.
-func (c *Cluster) reportedDelay() uint64 { return uint64(c.pace.Delay().Milliseconds()) + 1 }
 
 // depose ends a stalled leader's generation. The members are told at once, and the replica steps down
 // when it can run again. The caller holds mu.
@@ -86,22 +64,27 @@ func (c *Cluster) depose(stall diskhealth.Stall) {
 	c.host.roles.add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
 }
 
+// testDiskForPeer starts a disk test unless one is running or has just ended. The caller holds mu.
+func (c *Cluster) testDiskForPeer() {
+	due := c.pace.BeginAskedTest()
+	if due {
+		c.startDiskTest()
+	}
+}
+
 // startDiskTest runs the test in the background, because the caller holds mu and the disk may hang.
 func (c *Cluster) startDiskTest() {
 	if x := c.host.stepped; x != nil {
-		x.jobs = append(x.jobs, c.host.runDiskTest)
+		x.jobs = append(x.jobs, c.runDiskTest)
 	} else {
 		signal(c.testDue)
 	}
 }
 
 // runDiskTest rewrites the file of write counters, which creates, writes, flushes and renames.
-func (h *Host) runDiskTest() {
-	c := h.cfg.Cluster
-	c.mu.Lock()
-	c.witness.unsaved = true
-	c.mu.Unlock()
-	h.saveCounts()
+func (c *Cluster) runDiskTest() {
+	c.witness.Touch()
+	c.saveCounts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pace.EndTest()
@@ -109,17 +92,17 @@ func (h *Host) runDiskTest() {
 
 // keepCounts saves the write counters each second and runs the disk tests, until ctx ends. One goroutine
 // does both, so that a test never skips the write because a save is in progress.
-func (h *Host) keepCounts(ctx context.Context) {
+func (c *Cluster) keepCounts(ctx context.Context) {
 	timer := time.NewTimer(time.Second)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.cfg.Cluster.testDue:
-			h.runDiskTest()
+		case <-c.testDue:
+			c.runDiskTest()
 		case <-timer.C:
-			h.saveCounts()
+			c.saveCounts()
 		}
 		timer.Reset(time.Second)
 	}

@@ -48,13 +48,13 @@ func (x *Stepped) Again(ctx context.Context) error {
 func (x *Stepped) CheckSpace() {
 	x.h.space.Measure()
 	if c := x.h.cfg.Cluster; c != nil && c.switched.Load() {
-		x.jobs = append(x.jobs, x.h.saveCounts)
+		x.jobs = append(x.jobs, c.saveCounts)
 	}
 }
 
 // Disown returns [ErrRolledBack] if [Host.Run] would end with it. The data directory then has a new
 // disk id, and the caller must end the simulated process.
-func (x *Stepped) Disown() error { return x.h.disown() }
+func (x *Stepped) Disown() error { return x.h.cfg.Cluster.disown() }
 
 // UntilAgain returns the time until the next retry is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/timekeeper"
-	"margay.dev/broker/replica"
 )
 
 const (
@@ -186,46 +185,24 @@ func (h *Host) ObserveClock(instance string, t time.Time, roundTrip time.Duratio
 	return confirmed
 }
 
-// ping returns a ping, which also asks for the peer's clocks.
-func (c *Cluster) ping() *replica.Message {
-	m := &replica.Message{
-		Kind: replica.Ping, Sent: c.cfg.Boot(), Mark: uint64(c.host.readClocks(c.host.cfg.Clock()).Steady), Start: c.witness.counts.Own,
-	}
-	if c.pace.Asking() {
-		m.Round = pingTestDisk
-	}
-	return m
-}
-
-// pong returns the response to a ping.
-func (c *Cluster) pong(ping *replica.Message) *replica.Message {
-	h := c.host
-	agreed := timekeeper.State(h.time.state.Load()) == timekeeper.Agreed
+// clocksForPeer returns the wall clock, and the time if the cluster agrees on it.
+func (h *Host) clocksForPeer() (wall, agreed int64) {
+	isAgreed := timekeeper.State(h.time.state.Load()) == timekeeper.Agreed
 	now := h.readClocks(h.cfg.Clock())
-	m := &replica.Message{Kind: replica.Pong, Sent: ping.Sent, Mark: ping.Mark, Start: uint64(now.Wall), Written: c.catalogVersion.Load()}
-	m.Position.Length = c.reportedDelay()
-	if c.self.unfit {
-		m.Round = pongUnfit
+	if isAgreed {
+		agreed = timekeeper.Time(now.Wall, now.Steady, h.time.offset.Load())
 	}
-	if agreed {
-		m.Received = uint64(timekeeper.Time(now.Wall, now.Steady, h.time.offset.Load()))
-	}
-	return m
+	return now.Wall, agreed
 }
 
-// hearClocks counts the clocks in a pong. Earlier releases send none.
-func (c *Cluster) hearClocks(node string, pong *replica.Message) {
-	if pong.Start == 0 {
-		return
-	}
-	c.host.keepTime(func(k *timekeeper.Keeper, now timekeeper.Now) {
-		k.Hear(now, node, timekeeper.Reading{
-			Wall: int64(pong.Start), Agreed: int64(pong.Received), RoundTrip: now.Steady - int64(pong.Mark), Peer: true,
-		})
+// hearPeer counts the clocks that a peer returned for a request that was sent at a steady time.
+func (h *Host) hearPeer(node string, wall, agreed, sent int64) {
+	h.keepTime(func(k *timekeeper.Keeper, now timekeeper.Now) {
+		k.Hear(now, node, timekeeper.Reading{Wall: wall, Agreed: agreed, RoundTrip: now.Steady - sent, Peer: true})
 	})
 }
 
 // reviewTime follows the majority of the clocks. The caller holds Cluster.mu.
 func (c *Cluster) reviewTime() {
-	c.host.keepTime(func(k *timekeeper.Keeper, now timekeeper.Now) { k.Review(now, len(c.peers)) })
+	c.host.keepTime(func(k *timekeeper.Keeper, now timekeeper.Now) { k.Review(now, c.peers.Len()) })
 }

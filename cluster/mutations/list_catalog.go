@@ -43,8 +43,8 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "start-without-a-lineage", why: "F5: a directory restored from before this run could pass as its successor.",
-			file: "broker/host/lineage.go", old: "case !vfs.IsFull(err):", new: "case false:",
-			caught: by("broker/host", "TestRunDoesNotStartWithoutItsLineage"),
+			file: "broker/internal/lineage/lineage.go", old: "case !vfs.IsFull(err):", new: "case false:",
+			caught: by("broker/internal/lineage", "TestRunDoesNotStartWithoutItsLineage"),
 		},
 		{
 			name: "remove-a-log-before-saving-its-deletion", why: "After a crash, the broker could serve the log without its records.",

@@ -27,8 +27,8 @@ func damageRules() []mutation {
 		{
 			name: "share-the-gap-of-one-of-several-copies",
 			why:  "F1: a repaired member would vote without the batches that it confirmed.",
-			file: "broker/host/repair_gaps.go",
-			old:  "case l.alone:",
+			file: "broker/internal/repair/gaps.go",
+			old:  "case onlyCopy:",
 			new:  "case true:",
 
 			caught: by("cluster/bubble", "TestRepairedMemberIsRebuilt"),

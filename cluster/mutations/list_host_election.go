@@ -5,7 +5,7 @@ package main
 // hostElectionRules are the broker's rules for shards whose replicas elect the leader.
 func hostElectionRules() []mutation {
 	const host = "broker/host"
-	const assignments, rollback = host + "/assignments.go", host + "/rollback.go"
+	const assignments, rollback = host + "/assignments.go", "broker/internal/lineage/witness.go"
 	return []mutation{
 		{
 			name: "host-deletes-by-a-restored-catalog", why: "F8: the copy may have been rebuilt in the same generation.",
@@ -45,7 +45,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-tests-no-idle-disk", why: "F14: a freeze of all disks would look like a fault of the leader.",
-			file: host + "/peer.go", old: "m.Round == pingTestDisk", new: "false",
+			file: host + "/peer.go", old: "if ping.TestDisk {", new: "if false {",
 			caught: by("cluster/bubble", "TestBusyDisksCauseNoElection"),
 		},
 	}

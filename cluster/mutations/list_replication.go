@@ -338,7 +338,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-accept-a-wiped-peer",
 			why:    "S2: it has forgotten its log and its promises.",
-			file:   "broker/host/peer.go",
+			file:   "broker/internal/peersession/table.go",
 			old:    "!incarnation.Continues(p.incarnation)",
 			new:    "false",
 			caught: by("broker/host", "TestPeerWithAnotherDiskIsRefused"),

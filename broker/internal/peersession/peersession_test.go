@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peersession
+
+import (
+	"reflect"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
+)
+
+var firstRun = control.Incarnation{Disk: "d", Starts: 1, StartID: "1"}
+
+// rig is broker "a" with the registered peer "b".
+type rig struct {
+	*Table
+	now time.Duration
+}
+
+func newRig() *rig {
+	r := &rig{now: time.Second}
+	r.Table = New(Config{Broker: r, Lock: new(sync.Mutex), Boot: func() time.Duration { return r.now }})
+	r.SetNodes("a", []control.Node{{ID: "a"}, {ID: "b", Incarnation: firstRun}})
+	return r
+}
+
+func (*rig) WakeLeaders()                     {}
+func (*rig) WakeElectors()                    {}
+func (*rig) ReachabilityChanged(string, bool) {}
+func (*rig) DiskFull() bool                   { return false }
+
+func (*rig) Assignment(control.ShardRef) (control.Assignment, bool) {
+	return control.Assignment{}, true
+}
+
+func (r *rig) connect(outbound bool) (*Session, *fakeLink) {
+	l := &fakeLink{}
+	return r.Peer("b").Connect(firstRun, outbound, l), l
+}
+
+func (r *rig) tick(n int) {
+	for range n {
+		r.Tick(func() Ping { return Ping{} })
+	}
+}
+
+type fakeLink struct {
+	sent         []replica.Kind
+	full, closed bool
+	wake         func()
+}
+
+func (l *fakeLink) Close() { l.closed = true }
+
+func (l *fakeLink) Send(m *replica.Message) bool {
+	if !l.full {
+		l.sent = append(l.sent, m.Kind)
+	}
+	return !l.full
+}
+
+func (l *fakeLink) HasCapacity(wake func()) bool {
+	l.wake = wake
+	return !l.full
+}
+
+func TestUnknownAndWipedPeersAreRefused(t *testing.T) {
+	r := newRig()
+	_, unknown := r.Admit("c", firstRun)
+	_, wiped := r.Admit("b", control.Incarnation{Disk: "other", Starts: 2, StartID: "2"})
+	_, same := r.Admit("b", firstRun)
+	if unknown == nil || wiped == nil || same != nil {
+		t.Errorf("unknown: %v; wiped: %v; same: %v", unknown, wiped, same)
+	}
+}
+
+func TestSilentPeerIsReportedAndThenDisconnected(t *testing.T) {
+	r := newRig()
+	in, link := r.connect(false)
+	in.HearPing()
+	p := r.Peer("b")
+	r.tick(unreachableTicks - 1)
+	if p.Unreachable() || !p.Status().Alive {
+		t.Fatal("the peer is reported too early")
+	}
+	r.tick(1)
+	if !p.Unreachable() || p.Status().Alive || link.closed {
+		t.Fatal("want the peer reported and still connected")
+	}
+	r.tick(disconnectTicks - unreachableTicks + 1)
+	if !link.closed || in.Accepts(replica.Ping) {
+		t.Fatal("the session stays open")
+	}
+}
+
+func TestDroppedResponseEndsTheSessionButNotItsLease(t *testing.T) {
+	r := newRig()
+	in, link := r.connect(false)
+	in.HearPing()
+	link.full = true
+	if in.Respond(&replica.Message{Kind: replica.Refuse}) || !link.closed {
+		t.Fatal("the session outlives a dropped response")
+	}
+	r.now = time.Minute
+	r.connect(false)
+	if got := r.LastPing(in.ID()); got != time.Second {
+		t.Errorf("the last ping is at %v", got)
+	}
+	r.SetNodes("a", []control.Node{{ID: "a"}})
+	if got := r.LastPing(in.ID()); got != r.now {
+		t.Errorf("the last ping of a removed peer is at %v", got)
+	}
+}
+
+func TestRefusedAnnouncementIsSentOnce(t *testing.T) {
+	r := newRig()
+	out, link := r.connect(true)
+	link.full = true
+	out.Announce(control.ShardRef{})
+	out.Announce(control.ShardRef{})
+	link.full = false
+	r.tick(2)
+	if want := []replica.Kind{replica.Ping, replica.Announce, replica.Ping}; !slices.Equal(link.sent, want) {
+		t.Errorf("sent %v, want %v", link.sent, want)
+	}
+}
+
+type fakeLeader struct{ grants int }
+
+func (*fakeLeader) Leading() bool { return true }
+func (l *fakeLeader) Grant()      { l.grants++ }
+
+func TestHungLeaderLosesItsGrant(t *testing.T) {
+	r := newRig()
+	out, link := r.connect(true)
+	first, second := &fakeLeader{}, &fakeLeader{}
+	link.full = true
+	out.Shipped(first, false)
+	if out.MaySend(second) || first.grants != 0 {
+		t.Fatal("a leader may send on a full link")
+	}
+	link.full = false
+	link.wake()
+	r.tick(grantTicks - 1)
+	if first.grants != 1 || second.grants != 0 {
+		t.Fatalf("grants: %d and %d", first.grants, second.grants)
+	}
+	r.tick(1)
+	if second.grants != 1 || !out.MaySend(second) {
+		t.Fatal("the second leader still waits")
+	}
+}
+
+// The fields are part of the peer protocol.
+func TestPingAndPongKeepTheirFields(t *testing.T) {
+	ping := Ping{Sent: 1, Steady: 2, WriteCount: 3, TestDisk: true}
+	want := &replica.Message{Kind: replica.Ping, Sent: 1, Mark: 2, Start: 3, Round: 1}
+	if !reflect.DeepEqual(ping.Message(), want) || PingOf(want) != ping {
+		t.Errorf("ping: %+v", ping.Message())
+	}
+	pong := Pong{Sent: 1, Steady: 2, Wall: 3, Agreed: 4, CatalogVersion: 5, Delay: 6 * time.Millisecond, HasDelay: true, Unfit: true, MissedCount: 8}
+	want = &replica.Message{
+		Kind: replica.Pong, Sent: 1, Mark: 2, Start: 3, Received: 4, Written: 5, Position: control.Position{Length: 7}, Round: 1, FlushTo: 8,
+	}
+	if !reflect.DeepEqual(pong.Message(), want) || PongOf(want) != pong {
+		t.Errorf("pong: %+v", pong.Message())
+	}
+}

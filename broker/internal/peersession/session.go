@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peersession
+
+import (
+	"slices"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
+)
+
+// Link is a transport's connection to a peer. Its methods must not block or take the lock.
+type Link interface {
+	// Send queues a copy of m and reports whether it did. Messages are delivered in order, except
+	// that pings may overtake other requests. If one is lost, none after it is delivered.
+	Send(m *replica.Message) bool
+	// Close ends the connection.
+	Close()
+}
+
+// fetcher is implemented by a [Link] that knows whether its peer announced [replica.Fetch].
+type fetcher interface{ CanFetch() bool }
+
+// Session is one connection with a peer.
+type Session struct {
+	peer   *Peer
+	id     replica.Session
+	link   Link
+	silent int // ticks since the last ping or pong
+
+	lastPing time.Duration // of an inbound session, on the lease clock
+
+	// Of an outbound session. They end with it, because its last responses may have been lost.
+	leases      replica.Leases
+	diskFull    bool // the peer's disk, in its last response
+	queue       sendQueue
+	unannounced []control.ShardRef // shards whose assignment is yet to be sent
+}
+
+// ID identifies the session to replicas. It needs no lock.
+func (s *Session) ID() replica.Session { return s.id }
+
+// Peer returns the other end.
+func (s *Session) Peer() *Peer { return s.peer }
+
+// Incarnation returns the latest accepted run of the peer.
+func (s *Session) Incarnation() control.Incarnation { return s.peer.incarnation }
+
+// CanFetch reports whether the peer takes part in repairs.
+func (s *Session) CanFetch() bool {
+	f, ok := s.link.(fetcher)
+	return ok && f.CanFetch()
+}
+
+func (s *Session) broker() Broker { return s.peer.table.cfg.Broker }
+
+// Close ends the session. s may be nil, or closed already.
+func (s *Session) Close() {
+	if s == nil {
+		return
+	}
+	switch p := s.peer; s {
+	case p.outbound:
+		p.outbound = nil
+		s.broker().WakeLeaders()
+	case p.inbound:
+		p.inbound = nil
+		p.earlierPing = max(p.earlierPing, s.lastPing) // the peer may still count on that lease
+	default:
+		return
+	}
+	s.broker().WakeElectors()
+	s.link.Close()
+}
+
+// countSilence counts a tick, and closes a session that has been silent for too long. s may be nil.
+func (s *Session) countSilence() {
+	if s == nil {
+		return
+	}
+	s.silent++
+	if s.silent > disconnectTicks {
+		s.Close()
+	}
+}
+
+// Send queues a request on an outbound session, and reports whether it did. It needs no lock.
+func (s *Session) Send(m *replica.Message) bool { return s.link.Send(m) }
+
+// Respond queues a response on an inbound session, and reports whether it did.
+func (s *Session) Respond(m *replica.Message) bool {
+	m.DiskFull = s.broker().DiskFull()
+	sent := s.link.Send(m)
+	if !sent {
+		s.Close() // after a dropped refusal, later pongs would renew a revoked lease
+	}
+	return sent
+}
+
+// Accepts reports whether the session is open, and a message of this kind may arrive on it.
+func (s *Session) Accepts(kind replica.Kind) bool {
+	if kind.IsResponse() {
+		return s == s.peer.outbound
+	}
+	return s == s.peer.inbound
+}
+
+// HearPing records a ping. Call it before responding, because the pong renews the peer's leases.
+func (s *Session) HearPing() {
+	p := s.peer
+	s.lastPing = p.table.cfg.Boot()
+	s.silent = 0
+	p.sincePing = 0
+	p.checkReachable()
+	p.setAlive(true)
+}
+
+// HearPong records what a pong reports about the peer. The message is also a response, for
+// [Session.HearResponse].
+func (s *Session) HearPong(pong Pong) {
+	p := s.peer
+	s.silent = 0
+	p.sincePong = 0
+	p.catalogVersion = pong.CatalogVersion
+	p.checkReachable()
+
+	hung := p.Disk().Hangs()
+	p.reportsDelay = pong.HasDelay
+	if pong.HasDelay {
+		p.delay = pong.Delay
+	}
+	if p.Disk().Hangs() != hung {
+		s.broker().WakeLeaders()
+	}
+	if pong.Unfit != p.unfit {
+		p.unfit = pong.Unfit
+		s.broker().WakeElectors()
+	}
+}
+
+// HearResponse records the leases and the disk space that a response reports.
+func (s *Session) HearResponse(m *replica.Message) {
+	// Leaders hold requests while they lack a lease or space, and nothing else would wake them.
+	renewed := m.Kind == replica.Pong && s.leases.Expired(s.peer.table.cfg.Boot())
+	if renewed || m.DiskFull != s.diskFull {
+		s.broker().WakeLeaders()
+	}
+	s.diskFull = m.DiskFull
+	s.leases.Observe(m)
+}
+
+// Greet sends the assignments of the given shards on a new outbound session.
+func (s *Session) Greet(refs []control.ShardRef) {
+	s.unannounced = refs
+	s.flushAnnouncements()
+}
+
+// Announce sends a shard's newest assignment on an outbound session. s may be nil.
+func (s *Session) Announce(ref control.ShardRef) {
+	if s != nil && !slices.Contains(s.unannounced, ref) {
+		s.unannounced = append(s.unannounced, ref)
+		s.flushAnnouncements()
+	}
+}
+
+// flushAnnouncements sends until the link refuses. The next tick resumes.
+func (s *Session) flushAnnouncements() {
+	for ; len(s.unannounced) > 0; s.unannounced = s.unannounced[1:] {
+		ref := s.unannounced[0]
+		a, known := s.broker().Assignment(ref) // read now, so that a delayed announcement is not stale
+		if !known {
+			continue
+		}
+		sent := s.Send(&replica.Message{Kind: replica.Announce, Shard: ref, Generation: a.Generation, Election: &replica.Election{Assignment: a}})
+		if !sent {
+			return
+		}
+	}
+}
