@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"margay.dev/broker/group"
+	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/timeindex"
@@ -35,7 +36,7 @@ type shardFactory struct {
 	shared      *shared
 	store       *logStore
 	guard       *limitGuard
-	time        timeSource
+	time        *brokertime.Clock
 	indexing    chan struct{} // bounds the log reads that build indexes
 	openings    atomic.Uint64 // counts shard openings in this process
 }
@@ -46,7 +47,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
-		time: h, indexing: make(chan struct{}, keysParallel),
+		time: h.time, indexing: make(chan struct{}, keysParallel),
 	}
 }
 
@@ -65,7 +66,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s := &Shard{
 		Ref: ref, cfg: f.config(l, generation), lease: links.lease, shared: f.shared, logger: logger, metrics: store.metrics,
 		inbox:     inbox{shard: ref.Shard, wake: links.wake, lease: links.lease},
-		clock:     shardClock{time: f.time},
+		clock:     f.time.NewShardClock(),
 		placement: newPlacementState(ref.Shard, l.FullName(), store.logger),
 		newest:    newestRecords{scan: newLogScan(), memory: f.keyMemory},
 	}

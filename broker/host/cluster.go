@@ -117,7 +117,7 @@ func (c *Cluster) Tick() {
 		c.findLeaderless()
 		c.resignAbandoned()
 	}
-	c.reviewTime()
+	c.host.time.Review(c.peers.Len())
 	c.reviewDisk()
 	c.host.roles.writeIfDue(c.host.log, c.ticks)
 	c.reviewFitness() // after the time and the disk, on which it depends

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/broker/internal/timekeeper"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
 )
@@ -68,15 +67,15 @@ func (c *Cluster) mayCampaign(r *Replica) bool {
 		return false
 	}
 	c.needsTime = true
-	return c.host.hasTime()
+	return c.host.time.HasTime()
 }
 
 // reviewFitness wakes the replicas if this broker's fitness has changed. The caller holds mu.
 func (c *Cluster) reviewFitness() {
 	h := c.host
 	next := fitness{
-		leaving: c.stopping || h.time.wrong.Load(),
-		hasTime: timekeeper.State(h.time.state.Load()) != timekeeper.Unknown || c.needsTime && h.hasTime(),
+		leaving: c.stopping || h.time.Wrong(),
+		hasTime: h.time.Known() || c.needsTime && h.time.HasTime(),
 	}
 	diskFails := h.space.KnownFull() || c.ticks < c.unfitUntil || h.disk.Failing()
 	diskStalls := c.pace.Hung() || h.disk.Slow()

@@ -22,7 +22,7 @@ func (h *Host) Heartbeat() control.Heartbeat {
 	} else if h.disk.Slow() {
 		hb.Unfit = diskhealth.SlowReason
 	} else if h.cfg.Cluster != nil {
-		hb.Unfit = h.clockFault()
+		hb.Unfit = h.time.Fault()
 	}
 	if h.cfg.Cluster != nil {
 		h.cfg.Cluster.fill(&hb)

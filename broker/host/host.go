@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/hot"
@@ -102,7 +103,7 @@ type Host struct {
 	shards      *shardFactory
 	runner      runner
 	keyMemory   *hot.KeyMemory
-	time        brokerTime
+	time        *brokertime.Clock
 
 	stepped *Stepped      // set if a simulation drives the host instead of Run
 	results chan func()   // of background work, to be run by the loop
@@ -179,7 +180,7 @@ func New(cfg Config) *Host {
 		cfg.Cluster.pace = h.disk.NewPace()
 	}
 	h.woken = make(chan struct{}, 1)
-	h.startTime()
+	h.time = newBrokerTime(&cfg)
 	h.store = h.newLogStore()
 	h.shards = h.newShardFactory()
 	h.metrics = newMetrics(h)
@@ -214,8 +215,8 @@ func (h *Host) Run(ctx context.Context) error {
 			return nil
 		})
 	} else {
-		saved := h.resumeTime()
-		h.workers.Go(func() { h.keepTimeFile(gctx, saved) })
+		file := h.time.Resume(h.cfg.FS, h.cfg.Dir.Path())
+		h.workers.Go(func() { file.Keep(gctx) })
 	}
 	g.Go(func() error {
 		defer h.closeAll()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/broker/internal/brokertime"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -199,8 +200,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.close(code.New(code.Deleted, "the log was deleted"))
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
-	case assigned && h.elected(a) && !a.Elects() && !h.hasTime():
-		h.retryAt(ref.Log, h.cfg.Clock().Add(timePoll))
+	case assigned && h.elected(a) && !a.Elects() && !h.time.HasTime():
+		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
 	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
 	case s.inUse(): // it has left this broker, or changes between one copy and several

@@ -123,7 +123,7 @@ func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Replica 
 // ping returns the next ping. The caller holds mu.
 func (c *Cluster) ping() peersession.Ping {
 	return peersession.Ping{
-		Sent: c.cfg.Boot(), Steady: c.host.readClocks(c.host.cfg.Clock()).Steady, WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
+		Sent: c.cfg.Boot(), Steady: c.host.time.Steady(), WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
 	}
 }
 
@@ -137,14 +137,14 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
 		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit,
 	}
-	pong.Wall, pong.Agreed = c.host.clocksForPeer()
+	pong.Wall, pong.Agreed = c.host.time.ForPeer()
 	s.Respond(pong.Message())
 }
 
 func (c *Cluster) receivePong(s *peersession.Session, pong peersession.Pong) {
 	s.HearPong(pong)
 	if pong.Wall != 0 { // earlier releases send no clocks
-		c.host.hearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
+		c.host.time.HearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
 	}
 	if !c.self.hasTime {
 		c.reviewFitness() // an election may be waiting for this clock, and the next tick is later

@@ -69,7 +69,7 @@ type health struct {
 // Report returns the host's health. It checks the disk's free space.
 func (h *Host) Report() Report {
 	h.space.Measure()
-	clockError := h.clockError()
+	clockError := h.time.WallAhead()
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	r := Report{

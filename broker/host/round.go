@@ -27,7 +27,7 @@ type round struct {
 // beginRound takes up to limit bytes of publishes from the inbox, and applies changed settings.
 func (s *Shard) beginRound(limit int) round {
 	r := s.inbox.drain(limit)
-	r.held = s.clock.time.timeUnconfirmed() // before the time is read, because the hold may end at any moment
+	r.held = s.clock.Unconfirmed() // before the time is read, because the hold may end at any moment
 	r.now = s.Now()
 	s.applySettings()
 	return r

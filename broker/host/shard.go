@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
@@ -63,7 +64,7 @@ type Shard struct {
 	hub       *fanout.Hub
 	times     *timeindex.Index
 	view      atomic.Pointer[shard.View]
-	clock     shardClock
+	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed and not yet applied
 	placement placementState
 	newest    newestRecords

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -108,14 +109,12 @@ func (s *Shard) OnEnd(f func(why *code.Error)) (forget func()) {
 
 // putChunk caches consecutive batches. It returns the first, and the sequence after the last.
 func (c *shared) putChunk(opening, seq uint64, chunk []byte) (first *Shared, next uint64) {
-	for len(chunk) > 0 {
-		b := batch.Batch(chunk)
-		b = b[:b.Size():b.Size()]
+	for b := range logread.Batches(chunk) {
 		x := c.put(sharedKey{opening, seq}, b)
 		if first == nil {
 			first = x
 		}
-		chunk, seq = chunk[len(b):], seq+1
+		seq++
 	}
 	return first, seq
 }

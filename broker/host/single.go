@@ -119,7 +119,7 @@ func (h *Host) openWith(ctx context.Context, refs []Ref, lead func(context.Conte
 		}
 		return func() {
 			for _, ref := range refs {
-				if generation, ok := granted[ref]; ok && err == nil && !h.stopping && h.hasTime() {
+				if generation, ok := granted[ref]; ok && err == nil && !h.stopping && h.time.HasTime() {
 					h.openAt(ref, generation)
 				} else {
 					h.endOpening(ref).retry.later(h.cfg.Clock(), feedMaxBackoff, cmp.Or(err, errNotGranted))

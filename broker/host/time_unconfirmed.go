@@ -5,7 +5,6 @@ package host
 import (
 	"time"
 
-	"margay.dev/broker/internal/timekeeper"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -16,22 +15,6 @@ import (
 // Once another clock is heard, their time jumps forward. A record that was stamped before that would
 // expire early, and so would a claim or a backoff. Such records, and consumers, are
 // refused meanwhile.
-
-// timeUnconfirmed reports whether the broker's time must not be followed.
-func (h *Host) timeUnconfirmed() bool {
-	return timekeeper.State(h.time.state.Load()) == timekeeper.Unconfirmed
-}
-
-func (h *Host) logConfirmation(was, is timekeeper.State) {
-	switch {
-	case was == is:
-	case is == timekeeper.Unconfirmed:
-		h.log.Warn("no other broker or control plane instance confirms this clock; " +
-			"until one does, shards count on from their last append and refuse consumers and records that can expire")
-	case was == timekeeper.Unconfirmed:
-		h.log.Info("another clock has been heard; shards follow the broker's time")
-	}
-}
 
 // refuseIfHeld returns an error if the shard's time is held, and the batch depends on its append time.
 func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
@@ -49,7 +32,7 @@ func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
 // refuseJoinIfHeld returns an error if the event adds a consumer while the shard's time is held. A hold
 // begins before any shard is led, so no group has a claim during it.
 func (s *Shard) refuseJoinIfHeld(event shard.Event) *code.Error {
-	if _, joins := event.(*shard.JoinGroup); !joins || !s.clock.time.timeUnconfirmed() {
+	if _, joins := event.(*shard.JoinGroup); !joins || !s.clock.Unconfirmed() {
 		return nil
 	}
 	return code.New(code.Unavailable, "shard %d cannot time claims, because no other clock confirms "+
