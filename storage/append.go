@@ -125,8 +125,7 @@ func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 // extend appends batches to the newest segment.
 func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) error {
 	s := l.tail()
-	l.preallocate(s, s.Size+sizeOf(batches))
-	end, err := l.write(s.h.file, s.Size, nil, batches)
+	end, err := l.writeOrHold(s, batches)
 	if err != nil && end == s.Size && writeProtected(err) {
 		// There is nothing to undo. Trying would fail too, and poison a log that is intact.
 		return fmt.Errorf("write %s: %w", segment.Name(s.Base), err)
@@ -134,7 +133,6 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 	if err != nil {
 		return l.rollBackWrite(s, err)
 	}
-	l.zeroAhead(s, end, end-s.Size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.sharesFlushes() {
@@ -142,6 +140,24 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 	}
 	l.advance(s, batches, c, complete, end)
 	return nil
+}
+
+// writeOrHold puts batches after the end of the newest segment, and returns the position reached, even
+// on error.
+func (l *Disk) writeOrHold(s *seg, batches []batch.Batch) (int64, error) {
+	size := sizeOf(batches)
+	l.preallocate(s, s.Size+size)
+	if l.holdsAppend(s, size) {
+		if err := s.h.file.hold(s.Size, batches); err != nil {
+			return s.Size, err
+		}
+		return s.Size + size, nil
+	}
+	end, err := l.write(s.h.file, s.Size, nil, batches)
+	if err == nil {
+		l.zeroAhead(s, end, size)
+	}
+	return end, err
 }
 
 // advance makes written batches part of the log. The caller holds mu.

@@ -38,6 +38,8 @@ type Disk struct {
 	flushed       uint64
 	flushedOffset uint64
 	bytes         int64 // of all segment files
+	mayHold       bool  // see [Disk.HoldSmallAppends]
+	lastShared    bool  // the journal served the last FlushShared that had work
 	poison        error
 	closed        bool
 	epoch         uint64 // counts truncations; a read retries if it changes

@@ -12,12 +12,12 @@ import (
 
 // handle is a reference-counted open file.
 type handle struct {
-	file vfs.File
+	file *tailFile
 	refs atomic.Int32
 }
 
 func newHandle(f vfs.File) *handle {
-	h := &handle{file: f}
+	h := &handle{file: &tailFile{File: f}}
 	h.refs.Store(1)
 	return h
 }

@@ -66,7 +66,8 @@ type JournalStats struct {
 // Journal makes the appends of many logs durable with one flush. Segments remain the log: the
 // journal is read only after an unclean stop or a failed flush. It is safe for concurrent use.
 //
-//  1. A log appends to its segment, and keeps a copy of the unflushed bytes if they are few.
+//  1. A log appends to its segment, and keeps a copy of the unflushed bytes if they are few. With
+//     [Disk.HoldSmallAppends], the segment's write may wait until step 3.
 //  2. If other logs are flushing too, [Disk.FlushShared] queues that copy as an entry. The first
 //     caller writes all queued entries as one frame and flushes it. If the journal is full or
 //     fails, each log flushes its own segment instead.
@@ -185,9 +186,10 @@ func (j *Journal) Stats() JournalStats {
 	return s
 }
 
-// enter counts a flush until leave is called, and reports whether it should use the journal.
-func (j *Journal) enter() bool {
-	flushing := int(j.flushing.Add(1))
+// enter counts the flush of some logs until leave is called, and reports whether it should use the
+// journal.
+func (j *Journal) enter(logs int) bool {
+	flushing := int(j.flushing.Add(int32(logs)))
 	if flushing >= j.o.Sharers {
 		j.credit.Store(sharingCredit)
 	}
@@ -199,7 +201,7 @@ func (j *Journal) enter() bool {
 	return !paused
 }
 
-func (j *Journal) leave() { j.flushing.Add(-1) }
+func (j *Journal) leave(logs int) { j.flushing.Add(-int32(logs)) }
 
 // takeOne decrements a positive counter, and reports whether it was positive.
 func takeOne(n *atomic.Int32) bool {
@@ -251,13 +253,21 @@ func (j *Journal) withFile(f func()) {
 	}
 }
 
-// add reports whether it made an entry durable. The caller holds the log's flushing lock.
-func (j *Journal) add(l *Disk, e journal.Entry) bool {
+// add reports whether it made the entries durable. The caller holds their logs' flushing locks.
+func (j *Journal) add(entries ...pendingEntry) bool {
 	f := j.submit(func(f *frame) {
-		f.add(l, e)
-		f.reserve = max(f.reserve, l.o.DiskReserve)
+		for _, p := range entries {
+			f.add(p.log, p.Entry)
+			f.reserve = max(f.reserve, p.log.o.DiskReserve)
+		}
 	})
-	return f.err == nil && !f.refused
+	if f.err != nil || f.refused {
+		return false
+	}
+	for _, p := range entries {
+		p.durable()
+	}
+	return true
 }
 
 // void durably cancels the entries that the shards have. Unless a shard is about to be deleted, it

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"margay.dev/storage/internal/journal"
+	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
 )
 
@@ -77,8 +78,9 @@ func (l *Disk) FlushShared(alone func() (uint64, error)) (uint64, error) {
 	if !l.sharesFlushes() {
 		return alone()
 	}
-	share := l.o.Journal.enter()
-	defer l.o.Journal.leave()
+	j := l.o.Journal
+	share := j.enter(1)
+	defer j.leave(1)
 	length, durable := l.flushToJournal(share)
 	if durable {
 		return length, nil
@@ -91,33 +93,93 @@ func (l *Disk) FlushShared(alone func() (uint64, error)) (uint64, error) {
 func (l *Disk) flushToJournal(share bool) (uint64, bool) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	l.mu.Lock()
-	s, c := l.newest(), l.cursor
-	usable := s != nil && l.usable() == nil
-	done := l.flushed >= c.Sequence
-	// The flushed length never lies inside a checkpoint, so an entry must not end there.
-	if !usable || done || !share || c.InCheckpoint() {
-		defer l.mu.Unlock()
-		return l.flushed, usable && done
+	if state := l.State(); state.Flushed >= state.Length {
+		return state.Flushed, l.isUsable()
 	}
-	end := s.Size
-	e := journal.Entry{Key: l.key(), Base: s.Base, Position: s.unflushed.from, Data: s.unflushed.upTo(end)}
-	l.mu.Unlock()
-	if e.IsVoid() { // the copy is incomplete, and an entry without data would cancel the others
-		return 0, false
+	if share {
+		if p, ok := l.pendingEntry(); ok && l.o.Journal.add(p) {
+			return p.end.Sequence, true
+		}
 	}
-	added := l.o.Journal.add(l, e)
-	if !added {
-		return 0, false
-	}
-	// The flush note can wait for the segment's own flush: a replay raises it.
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.unflushed.durable(end) // not the current size: the entry lacks what was appended meanwhile
-	l.flushed = c.Sequence
-	l.flushedOffset = c.Offset
+	l.lastShared = false
+	return 0, false
+}
+
+// isUsable reports whether the log has a segment, and is neither closed nor poisoned.
+func (l *Disk) isUsable() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.newest() != nil && l.usable() == nil
+}
+
+// FlushLogs makes the earlier appends of several of the directory's logs durable with one frame. If it
+// cannot or should not do so for a log, it calls skipped with the log's index as soon as it knows, and
+// the caller must flush that log. skipped must not block.
+func (j *Journal) FlushLogs(logs []*Disk, skipped func(i int)) {
+	share := j.enter(len(logs))
+	defer j.leave(len(logs))
+	entries, indexes := make([]pendingEntry, 0, len(logs)), make([]int, 0, len(logs))
+	for i, l := range logs {
+		// Waiting for the lock would let one hung segment hold up all logs.
+		if !share || !l.sharesFlushes() || !l.flushing.TryLock() {
+			skipped(i)
+			continue
+		}
+		p, ok := l.pendingEntry()
+		if !ok {
+			l.flushing.Unlock()
+			skipped(i)
+			continue
+		}
+		entries, indexes = append(entries, p), append(indexes, i)
+	}
+	durable := len(entries) == 0 || j.add(entries...)
+	for n, p := range entries {
+		p.log.flushing.Unlock()
+		if !durable {
+			skipped(indexes[n])
+		}
+	}
+}
+
+// pendingEntry is a log's unflushed bytes on their way into the journal. It is valid while the log's
+// flushing lock is held.
+type pendingEntry struct {
+	journal.Entry
+	log *Disk
+	seg *seg
+	end segment.Cursor // of the log after these bytes
+}
+
+// pendingEntry returns the entry that would flush the log, if there is one. The caller holds the
+// flushing lock.
+func (l *Disk) pendingEntry() (pendingEntry, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s, c := l.newest(), l.cursor
+	// The flushed length never lies inside a checkpoint, so an entry must not end there.
+	if s == nil || l.usable() != nil || l.flushed >= c.Sequence || c.InCheckpoint() {
+		return pendingEntry{}, false
+	}
+	e := journal.Entry{Key: l.key(), Base: s.Base, Position: s.unflushed.from, Data: s.unflushed.upTo(s.Size)}
+	// Without data, the copy is incomplete, and the entry would cancel the others.
+	return pendingEntry{e, l, s, c}, !e.IsVoid()
+}
+
+// durable records that the journal has flushed the entry. The flush note can wait for the segment's
+// own flush, because a replay raises it.
+func (p pendingEntry) durable() {
+	l := p.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// Not the current size: the entry lacks what was appended meanwhile.
+	p.seg.unflushed.durable(p.Position + int64(len(p.Data)))
+	l.flushed = p.end.Sequence
+	l.flushedOffset = p.end.Offset
 	l.journaled = true
-	return c.Sequence, true
+	l.lastShared = true
 }
 
 // voidEntries flushes the segment and cancels its entries, so that no replay writes to it. The

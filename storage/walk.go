@@ -71,15 +71,16 @@ func (l *Disk) checkFile(base uint64) error {
 }
 
 func (l *Disk) checkHeader(v *view) error {
+	size := v.h.file.inFile(v.Size) // before the Stat, because the file only grows
 	info, err := l.o.FS.Stat(l.path(segment.Name(v.Base)))
 	switch {
 	case errors.Is(err, ErrNotExist):
 		return l.corruptFile(v.Base, v.BaseOffset, errors.New("the segment file is missing"))
 	case err != nil:
 		return err
-	case info.Size < v.Size:
+	case info.Size < size:
 		return l.corruptFile(v.Base, v.BaseOffset,
-			fmt.Errorf("the file has %d bytes, want %d", info.Size, v.Size))
+			fmt.Errorf("the file has %d bytes, want %d", info.Size, size))
 	}
 	b, err := segment.NewWindow(v.h.file, v.Size, 1).Bytes(0, segment.HeaderSize)
 	if err != nil {

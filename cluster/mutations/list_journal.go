@@ -23,6 +23,14 @@ func journalRules() []mutation {
 			caught: by(tests, "TestJournalGrowthKeepsAVoidPastItsRecordedSize"),
 		},
 		{
+			name: "segment-flush-skips-the-held-tail", why: "S2: the journal would be reused while it has the only copy.",
+			file: "storage/tail_file.go",
+			old:  "if err := f.writeHeld(); err != nil {\n\t\treturn err\n\t}\n\treturn f.File.Sync()",
+			new:  "return f.File.Sync()",
+
+			caught: by(tests, "TestHeldAppendsAreReadAndSurviveInTheJournal"),
+		},
+		{
 			name: "journal-serves-a-lone-log", why: "A lone log would write its bytes twice and save no flush.",
 			file: "storage/journal.go",
 			old:  "flushing >= j.o.Sharers",
@@ -41,8 +49,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-forgets-a-concurrent-append", why: "S2: bytes appended during a flush are not covered by it.",
 			file: "storage/journal_log.go",
-			old:  "s.unflushed.durable(end)",
-			new:  "s.unflushed.durable(s.Size)",
+			old:  "p.seg.unflushed.durable(p.Position + int64(len(p.Data)))",
+			new:  "p.seg.unflushed.durable(p.seg.Size)",
 
 			caught: by(tests, "TestAppendDuringAFlushIsInTheNextEntry"),
 		},
@@ -193,8 +201,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-trusts-a-failed-flush", why: "S2: a failed frame commits nothing.",
 			file: "storage/journal.go",
-			old:  "return f.err == nil && !f.refused",
-			new:  "return !f.refused",
+			old:  "if f.err != nil || f.refused {\n\t\treturn false",
+			new:  "if f.refused {\n\t\treturn false",
 
 			caught: by(tests, "TestFailedJournalFlushFallsBackToTheSegments"),
 		},

@@ -5,9 +5,11 @@ package sim
 import (
 	"bytes"
 	"errors"
+	"path"
 	"strings"
 
 	"margay.dev/storage"
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 )
@@ -67,7 +69,7 @@ func (n *node) checkReplay() {
 }
 
 // checkVoided checks, if a turn may have truncated a replica's log, that a replay of the journal would
-// change none of its segments.
+// write nothing into its segments but the log's own batches, which it may still hold in memory.
 func (l *loop) checkVoided(log storage.Log) {
 	n, was := l.p.node, l.logEnd
 	if log == nil || n.damaged || l.p.journaled == 0 {
@@ -83,10 +85,30 @@ func (l *loop) checkVoided(log storage.Log) {
 	for i := 0; err == nil && i < len(segments); i++ {
 		file, fileErr := vfs.ReadFile(n.disk.mem, segments[i], maxFile)
 		replayed, viewErr := vfs.ReadFile(view, segments[i], maxFile)
-		if l.p.check(errors.Join(fileErr, viewErr)); !bytes.Equal(file, replayed) {
+		if l.p.check(errors.Join(fileErr, viewErr)); !bytes.Equal(file, replayed) && !restoresOnly(log, segments[i], file, replayed) {
 			n.w.violate("F2 %s: a replay of the journal would bring truncated batches back to %s", n.name, segments[i])
 		}
 	}
+}
+
+// restoresOnly reports whether every byte that a replay changes in a segment file is the log's.
+func restoresOnly(log storage.Log, name string, file, replayed []byte) bool {
+	base, _, _ := segment.ParseName(path.Base(name))
+	own := make([]byte, segment.HeaderSize)
+	// If a read fails, own is too short, and the result is false.
+	_ = storage.Walk(log, base, log.State().Length, func(of uint64, run []byte) error {
+		if of == base {
+			own = append(own, run...)
+		}
+		return nil
+	})
+	for i, b := range replayed {
+		unchanged := i < len(file) && file[i] == b
+		if !unchanged && (i >= len(own) || own[i] != b) {
+			return false
+		}
+	}
+	return true
 }
 
 // closeDir ends an orderly stop. It reports whether the process survived that.

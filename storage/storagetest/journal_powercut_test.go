@@ -16,7 +16,7 @@ import (
 
 // TestJournalPowerCut runs random operations on three logs that share a small journal, and cuts the
 // power before every change of the disk. No acknowledged batch may be lost, and no truncated one may
-// return. With even seeds, writes and flushes fail too.
+// return. With even seeds, writes and flushes fail too. With half of each kind, the logs hold their tails.
 func TestJournalPowerCut(t *testing.T) {
 	first, last := uint64(1), uint64(16)
 	if *powerSeed != 0 {
@@ -24,11 +24,12 @@ func TestJournalPowerCut(t *testing.T) {
 	} else if *powerSeeds != 0 {
 		last = *powerSeeds
 	} else if testing.Short() {
-		last = 2
+		last = 4
 	}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := &journalCutter{journalRig: newJournalRig(t, 3, 16<<10), rng: rand.New(rand.NewPCG(seed, 2))}
+			c.holds = seed%4 >= 2
 			c.watch()
 			for range 100 {
 				c.step(seed%2 == 0)
@@ -162,6 +163,10 @@ func (c *journalCutter) publishAll() (err error) {
 				}
 			})
 		}
+	}
+	if c.rng.IntN(3) == 0 {
+		c.joined = nil
+		c.flushAll()
 	}
 	for len(c.joined) > 0 {
 		c.Yield()

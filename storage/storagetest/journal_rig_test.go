@@ -28,6 +28,7 @@ type journalRig struct {
 	fs     *faultfs.FS
 	dir    *storage.Dir
 	bytes  int64 // of the journal
+	holds  bool  // the logs keep small appends in memory
 	shards []*rigShard
 	joined []func() // run by the next flush that waits for its frame
 	logged bytes.Buffer
@@ -124,6 +125,7 @@ func (r *journalRig) append(s *rigShard, size int) error {
 
 func (r *journalRig) add(s *rigShard, b batch.Batch) error {
 	s.written = append(s.written, b)
+	s.log.HoldSmallAppends(r.holds)
 	err := s.log.Append(b)
 	if state := s.log.State(); !state.Poisoned && state.Length < s.length() {
 		s.rewind(state.Length)
@@ -137,6 +139,21 @@ func (r *journalRig) flush(s *rigShard) error {
 		s.acked = length
 	}
 	return err
+}
+
+// flushAll flushes all logs with one frame, as far as the journal serves them.
+func (r *journalRig) flushAll() {
+	var logs []*storage.Disk
+	for _, s := range r.shards {
+		logs = append(logs, s.log)
+	}
+	skipped := map[int]bool{}
+	r.dir.Journal().FlushLogs(logs, func(i int) { skipped[i] = true })
+	for i, s := range r.shards {
+		if !skipped[i] {
+			s.acked = s.length()
+		}
+	}
 }
 
 // publish appends and flushes records of 300 bytes, one at a time.
