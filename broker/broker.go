@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/ingress"
+	"margay.dev/broker/internal/bootclock"
 	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/broker/internal/quota"
@@ -136,7 +137,7 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
-		Steady: cfg.Steady, Boot: bootTime,
+		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now,
 	})
 	b.keys.wall, b.keys.names = b.host.Wall, realNames{table}
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)

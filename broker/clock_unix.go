@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootTime reads a monotonic clock that keeps counting while the machine is suspended.
-func bootTime() time.Duration {
+// systemBootTime reads a monotonic clock that keeps counting while the machine is suspended.
+func systemBootTime() time.Duration {
 	var t unix.Timespec
 	if err := readBootClock(&t); err != nil {
 		panic("read the lease clock: " + err.Error()) // no lease can be trusted without it

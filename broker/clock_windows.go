@@ -8,5 +8,5 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// bootTime reads a monotonic clock that keeps counting while the machine is suspended.
-func bootTime() time.Duration { return windows.DurationSinceBoot() }
+// systemBootTime reads a monotonic clock that keeps counting while the machine is suspended.
+func systemBootTime() time.Duration { return windows.DurationSinceBoot() }

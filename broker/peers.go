@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/bootclock"
 	"margay.dev/broker/internal/meter"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/wire/control"
@@ -60,7 +61,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	}
 	boot := p.Boot
 	if boot == nil {
-		boot = bootTime
+		boot = bootclock.New(systemBootTime).Now
 	}
 	cluster, err := host.OpenCluster(host.ClusterConfig{
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
