@@ -53,7 +53,7 @@ func (h *Host) newShardFactory() *shardFactory {
 
 // loopLinks is what a shard shares with the loop that runs its rounds: its replica's, or its own.
 type loopLinks struct {
-	wake   chan struct{}
+	wake   waker
 	watch  *diskhealth.Watch
 	damage *atomic.Pointer[storage.CorruptError]
 	lease  *lease // nil for a shard with one copy

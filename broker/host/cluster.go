@@ -136,7 +136,7 @@ func (c *Cluster) diskFailed(err error) {
 func (c *Cluster) wakeLeaders() {
 	for _, r := range c.replicas {
 		if r.leading.Load() != 0 {
-			signal(r.wake)
+			r.wake.signal()
 		}
 	}
 }

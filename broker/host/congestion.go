@@ -13,7 +13,7 @@ func (s sender) Leading() bool { return s.r.leading.Load() != 0 }
 
 func (s sender) Grant() {
 	s.r.granted.Store(true)
-	signal(s.r.wake)
+	s.r.wake.signal()
 }
 
 // MaySend reports whether the leader may send batches. If it may not, it is woken when it may.

@@ -49,7 +49,7 @@ func (h *Host) ReportDamage(ref Ref, damage *storage.CorruptError) {
 		defer c.mu.Unlock()
 		if r := c.replicas[ref]; r != nil {
 			r.log.flaw.Store(damage)
-			signal(r.wake)
+			r.wake.signal()
 		}
 	}
 }

@@ -90,7 +90,7 @@ func (c *Cluster) reviewFitness() {
 func (c *Cluster) wakeElectors() {
 	for _, r := range c.replicas {
 		if r.watch.elects {
-			signal(r.wake)
+			r.wake.signal()
 		}
 	}
 }

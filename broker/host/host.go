@@ -7,6 +7,7 @@ package host
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -100,6 +102,7 @@ type Host struct {
 	space       *diskspace.Space
 	sessions    Sessions
 	store       *logStore
+	scheduler   *scheduler.Scheduler // steps the replicas
 	shards      *shardFactory
 	runner      runner
 	keyMemory   *hot.KeyMemory
@@ -182,6 +185,7 @@ func New(cfg Config) *Host {
 	h.woken = make(chan struct{}, 1)
 	h.time = newBrokerTime(&cfg)
 	h.store = h.newLogStore()
+	h.scheduler = scheduler.New(runtime.GOMAXPROCS(0), h.store.cycle.run)
 	h.shards = h.newShardFactory()
 	h.metrics = newMetrics(h)
 	h.store.metrics = h.metrics
@@ -198,6 +202,7 @@ func (h *Host) Run(ctx context.Context) error {
 	h.space.Measure()
 	defer h.roles.write(h.log) // the last events are those of the stop
 	defer h.workers.Wait()
+	defer h.scheduler.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return h.follow(gctx, changes) })

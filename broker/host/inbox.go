@@ -15,9 +15,9 @@ import (
 // inbox queues the work for a shard's loop. It is safe for concurrent use, but only the loop may
 // drain it.
 type inbox struct {
-	shard uint32        // for errors
-	wake  chan struct{} // of the loop; a leader shares its replica's
-	lease *lease        // nil for a shard with one copy
+	shard uint32 // for errors
+	wake  waker  // of the loop; a leader shares its replica's
+	lease *lease // nil for a shard with one copy
 	// simulated is the core in a simulation, where waiting for the loop would block the only goroutine.
 	simulated *shard.Core
 
@@ -143,7 +143,7 @@ func (in *inbox) addAsk(ask func(*shard.Core)) *code.Error {
 }
 
 // kick makes the shard's goroutine run another iteration.
-func (in *inbox) kick() { signal(in.wake) }
+func (in *inbox) kick() { in.wake.signal() }
 
 // close refuses new work and asks the shard to stop. The first reason applies.
 func (in *inbox) close(why *code.Error) {

@@ -115,6 +115,7 @@ func (r *Replica) replicate(s *Shard, now int64) {
 	lazy := s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
 	var fresh []batch.Batch
 	if len(s.eff.Append) > 0 {
+		r.holdAppends(!lazy)
 		switch err := s.append(now); {
 		case err == nil: // only now, because the sequences of a failed write are used again
 			fresh = s.eff.Append
@@ -145,7 +146,11 @@ func (r *Replica) startFlush(s *Shard) {
 	}
 	s.writer.schedule.reset()
 	// As a task of the shard, so that the flush has ended before the replica follows another leader.
-	s.tasks.start(r.log.beginFlush(r.wake))
+	ended := s.tasks.begin()
+	r.log.startFlush(func() {
+		r.wake.signal()
+		ended()
+	})
 }
 
 // ship sends the leader's log to the followers. The batches in fresh were just appended, and are
@@ -155,7 +160,7 @@ func (r *Replica) ship(fresh []batch.Batch) {
 	r.advance(r.core.Ship)
 	r.log.recent = nil
 	if r.log.alone {
-		signal(r.wake) // no acknowledgement will arrive
+		r.wake.signal() // no acknowledgement will arrive
 	}
 }
 
@@ -303,6 +308,7 @@ func (r *Replica) writeOpening(s *Shard) error {
 // stopLeading closes the shard and keeps its key index. Its pending batches stay in the log, for the
 // next leader to commit or truncate.
 func (r *Replica) stopLeading() {
+	r.wake.mayBlock() // the shard waits for its flush, which begins only when the cycle ends
 	s := r.leader
 	r.leader = nil
 	r.leading.Store(0)

@@ -27,6 +27,7 @@ type logStore struct {
 	dir         *storage.Dir
 	files       *storage.Files
 	committer   *commit.Committer
+	cycle       *cycleFlush
 	descriptors *diskspace.Descriptors
 	space       *diskspace.Space
 	disk        *diskhealth.Monitor
@@ -42,11 +43,13 @@ type logStore struct {
 // newLogStore returns a store without its metrics, whose gauges read it.
 func (h *Host) newLogStore() *logStore {
 	cfg := &h.cfg
-	return &logStore{
+	st := &logStore{
 		fs: cfg.FS, dir: cfg.Dir, files: storage.NewFiles(cfg.SealedFiles), committer: commit.New(cfg.FlushSlots),
 		descriptors: h.descriptors, space: h.space, disk: h.disk, logger: cfg.Logger, clock: cfg.Clock,
 		freeing: semaphore.NewWeighted(maxFreeing), runner: &h.runner, workers: &h.workers,
 	}
+	st.cycle = &cycleFlush{store: st}
+	return st
 }
 
 // clockFunc implements [storage.Clock].

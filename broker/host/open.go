@@ -26,7 +26,7 @@ import (
 // Damage fails the opening; it never yields a shorter or an empty log.
 func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64, kept storage.Log) (*Shard, error) {
 	s := h.shards.newShard(ref, l, generation, loopLinks{
-		wake: make(chan struct{}, 1), watch: h.disk.NewWatch(ref), damage: new(atomic.Pointer[storage.CorruptError]),
+		wake: newWaker(), watch: h.disk.NewWatch(ref), damage: new(atomic.Pointer[storage.CorruptError]),
 	})
 	if kept != nil {
 		if err := s.recovered(kept); err != nil {

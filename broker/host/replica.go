@@ -18,12 +18,12 @@ import (
 )
 
 // Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member or
-// the learner, and owns the log. While it leads, it also runs a [Shard] on its goroutine; that
+// the learner, and owns the log. While it leads, it also runs a [Shard] in its turns; that
 // Shard is discarded when the generation ends.
 type Replica struct {
 	Ref Ref
 	replicaResources
-	wake       chan struct{}
+	wake       waker
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
 	stalledIn  atomic.Uint64 // a generation that it must stop leading; see [Cluster.depose]
@@ -39,20 +39,21 @@ type Replica struct {
 	inbox  []received  // bounded by the transport
 	closed *code.Error
 
-	// Owned by the goroutine.
-	given      assignment // the last passed to the core
-	assignment            // what the core acts on, which may be newer
-	successor  string     // to which the leader is handing over
-	core       *replica.Core
-	env        replica.Env
-	log        replicaLog
-	leader     *Shard     // nil unless the replica leads
-	leadership leadership // valid while it does
-	standby    standby
-	repair     *repair.Repairer
-	due        time.Duration // when the core must advance; zero if it waits for events
-	reported   replicaStatus
-	declined   []replica.Event // the last logged for each peer
+	// Owned by the turns, which never overlap.
+	given       assignment // the last passed to the core
+	assignment             // what the core acts on, which may be newer
+	successor   string     // to which the leader is handing over
+	core        *replica.Core
+	env         replica.Env
+	log         replicaLog
+	leader      *Shard     // nil unless the replica leads
+	leadership  leadership // valid while it does
+	standby     standby
+	repair      *repair.Repairer
+	awaitsFlush bool          // the turn is suspended; see [Host.stepReplica]
+	due         time.Duration // when the core must advance; zero if it waits for events
+	reported    replicaStatus
+	declined    []replica.Event // the last logged for each peer
 }
 
 // replicaResources is what a replica uses of its broker.
@@ -103,7 +104,7 @@ func (e replicaEnv) StopLeading()                         { e.r.stopLeading() }
 
 func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	c := h.cfg.Cluster
-	r := &Replica{Ref: a.Ref(), wake: make(chan struct{}, 1), replicaResources: replicaResources{
+	r := &Replica{Ref: a.Ref(), wake: newWaker(), replicaResources: replicaResources{
 		node: h.cfg.Node, cluster: c, store: h.store, shards: h.shards, keyMemory: h.keyMemory, sessions: &h.sessions, roles: &h.roles,
 	}}
 	r.log.store, r.log.cluster, r.log.node = h.store, c, h.cfg.Node
@@ -124,27 +125,21 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	r.watch.elects, r.watch.name = a.Elects(), l.FullName()
 	r.log.watch = h.disk.NewWatch(r.Ref)
 	r.generation.Store(max(r.core.Generation(), a.Generation))
-	r.assign(l, a)
+	if h.stepped == nil {
+		r.wake.task = h.scheduler.Add(func() (time.Duration, bool) { return h.stepReplica(r) })
+	}
+	r.next = &assignment{l, a}
 	*s = slot{replica: r}
 	c.mu.Lock()
 	c.replicas[r.Ref] = r
 	c.mu.Unlock()
 	if h.stepped == nil {
 		h.spawn(func() func() {
-			runTurns(r, r.wake, func() bool { return h.turnReplica(r) })
+			<-r.wake.task.Done()
 			return func() { h.reapReplica(r) }
 		})
 	}
-}
-
-// turnReplica runs one turn of a replica, and passes a change of its status to the host's loop.
-func (h *Host) turnReplica(r *Replica) (ended bool) {
-	before := r.reported
-	ended = r.turn()
-	if status := r.reported; status != before {
-		h.noteStatus(r.Ref, status)
-	}
-	return ended
+	r.wake.signal()
 }
 
 func (h *Host) noteStatus(ref Ref, status replicaStatus) {
@@ -157,7 +152,7 @@ func (h *Host) noteStatus(ref Ref, status replicaStatus) {
 	})
 }
 
-// reapReplica removes a replica whose goroutine has returned. The shard may reopen with one copy.
+// reapReplica removes a replica whose last turn has ended. The shard may reopen with one copy.
 func (h *Host) reapReplica(r *Replica) {
 	*h.slots[r.Ref], h.catalog.dirty[r.Ref.Log] = slot{kept: r.log.disk, retry: retryOpen{cut: r.log.retry.cut}}, true
 }
@@ -167,7 +162,7 @@ func (r *Replica) assign(l *control.Log, a control.Assignment) {
 	defer r.mu.Unlock()
 	if next := (assignment{l, a}); r.next == nil || *r.next != next {
 		r.next = &next
-		signal(r.wake)
+		r.wake.signal()
 	}
 }
 
@@ -176,7 +171,7 @@ func (r *Replica) receive(in received) bool {
 	defer r.mu.Unlock()
 	if r.closed == nil {
 		r.inbox = append(r.inbox, in)
-		signal(r.wake)
+		r.wake.signal()
 	}
 	return r.closed == nil
 }
@@ -185,49 +180,7 @@ func (r *Replica) close(why *code.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = cmp.Or(r.closed, why)
-	signal(r.wake)
-}
-
-// turn runs one iteration of the replica's loop and reports whether it was the last.
-func (r *Replica) turn() (ended bool) {
-	r.log.watch.BeginTurn()
-	defer func() { r.log.watch.EndTurn(ended) }()
-	clearSignal(r.wake)
-	r.mu.Lock()
-	next, inbox, closed := *r.next, r.inbox, r.closed
-	r.inbox = nil
-	r.mu.Unlock()
-	if closed != nil {
-		r.finish(inbox, closed)
-		return true
-	}
-	if next != r.given {
-		r.reassign(next)
-	}
-	r.log.openIfDue()
-	r.checkLog() // before any message, so that a log in doubt confirms nothing and casts no vote
-	now := r.cluster.cfg.Boot()
-	for _, in := range inbox {
-		if repair.Handles(in.message.Kind) {
-			r.repair.Receive(now, in.from.Peer, in.message)
-		} else {
-			r.core.Receive(now, r.env, in.from, in.message)
-		}
-		in.release()
-	}
-	r.advance(r.core.Advance)
-	if r.log.startsLate && r.core.CaughtUp() {
-		r.log.recheckStart()
-	}
-	if r.leader != nil {
-		r.lead()
-	} else if r.settings.Keep == control.KeepNewest {
-		r.standby.catchUp(&r.log, r.keyMemory, r.core.Mark())
-	}
-	r.repair.AdvanceCheck(r.assigned.Replication.Move, r.leader != nil)
-	r.checkLog() // again, because nothing else would wake the replica for a fault of this turn
-	r.report()
-	return false
+	r.wake.signal()
 }
 
 // lead runs one turn of the shard that the replica leads.
@@ -235,7 +188,7 @@ func (r *Replica) lead() {
 	if r.stalledIn.Load() == r.leader.lease.generation {
 		// Its broker has resigned for it. Further probes would keep the followers from electing.
 		r.core.Fail(r.env, "its disk stalled")
-		signal(r.wake)
+		r.wake.signal()
 		return
 	}
 	r.successor = r.core.Successor(r.env)
@@ -248,7 +201,7 @@ func (r *Replica) lead() {
 		return
 	}
 	if r.assigned.Elects() {
-		signal(r.wake) // to take part in the election
+		r.wake.signal() // to take part in the election
 	}
 }
 
@@ -346,7 +299,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 
 // Busy reports whether the replica has work for another turn.
 func (r *Replica) Busy() bool {
-	return len(r.wake) > 0 || r.leader != nil && r.canStep() && r.leader.Busy()
+	return r.wake.pending() || r.leader != nil && r.canStep() && r.leader.Busy()
 }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.

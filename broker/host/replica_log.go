@@ -29,7 +29,7 @@ const (
 var errFlushFailed = errors.New("a flush of the log failed")
 
 // replicaLog is a replica's log, on disk or in memory. It implements [replica.Log] and [replica.Storage], and
-// reopens itself after a failed flush. The replica's goroutine owns it.
+// reopens itself after a failed flush. The replica's turns own it.
 type replicaLog struct {
 	store   *logStore
 	cluster *Cluster // holds the promises, and learns of disk faults
@@ -53,7 +53,7 @@ type replicaLog struct {
 	recent     []batch.Batch // just written by the leader, and shipped without reading them back
 
 	appended int64       // bytes written as a leader
-	flushing atomic.Bool // the leader's background flush is running
+	flushing atomic.Bool // the log is part of a cycle's flush
 }
 
 func (l *replicaLog) openIfDue() {
@@ -262,17 +262,21 @@ func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64)
 	return bytes
 }
 
-// beginFlush returns a leader's flush, which the caller must run in the background. It signals done
-// when it has ended.
-func (l *replicaLog) beginFlush(done chan struct{}) (flush func()) {
-	disk := l.disk
+// startFlush adds the log to the cycle's flush, which calls done when it has ended.
+func (l *replicaLog) startFlush(done func()) {
 	l.flushing.Store(true)
 	l.watch.BeginFlush()
-	return func() {
-		_ = l.store.flushReplica(disk) // a failure poisons the log, which the next turn sees
+	l.store.cycle.add(l.disk, func() {
 		l.watch.EndFlush()
 		l.flushing.Store(false)
-		signal(done)
+		done()
+	})
+}
+
+// holdAppends calls [storage.Disk.HoldSmallAppends] if the log is on disk.
+func (l *replicaLog) holdAppends(on bool) {
+	if disk, ok := l.disk.(*storage.Disk); ok {
+		disk.HoldSmallAppends(on)
 	}
 }
 

@@ -36,15 +36,16 @@ const (
 // Two functions call these steps, and differ mainly in step 4. With one copy, [Shard.runRound]
 // flushes the log. With several, [Replica.runRound] ships the batches, and a later turn commits them.
 // Requests that arrive during a write or flush share the next one: the group commit. Neither
-// function starts a goroutine or waits for work; [runTurns] or a simulation decides when they run.
+// function starts a goroutine or waits for work; [runTurns], the broker's scheduler or a simulation
+// decides when they run.
 //
 // Calls run one way: from the replica to the shard, from the shard to its parts, and from those to
 // the log. Results come back as values. A part holds only what it uses, and never the shard.
 //
 // Invariants:
 //
-//   - Only the loop, the goroutine that runs the rounds, touches the core. Other goroutines read the
-//     view, the hub and the committed part of the log. Background work posts its result to the inbox.
+//   - Only the loop, the sequence of turns that run the rounds, touches the core. Other goroutines read
+//     the view, the hub and the committed part of the log. Background work posts its result to the inbox.
 //   - The view is published before the responses, so a client can read its own write, and before
 //     segments are deleted, so a reader sees the new start first.
 //   - Every request that the inbox accepts gets exactly one response, which may be a refusal.

@@ -37,7 +37,7 @@ type shardLog struct {
 	damage    *atomic.Pointer[storage.CorruptError] // shared with the replica, if any
 	damagedAt atomic.Pointer[time.Time]             // when a reader of a leader first met damage
 	lease     *lease                                // nil for a shard with one copy
-	wake      chan struct{}                         // of the loop
+	wake      waker                                 // of the loop
 }
 
 // check records damage that a read found, and returns the error for the reader.
@@ -50,7 +50,7 @@ func (l *shardLog) check(err error) error {
 	if l.lease == nil {
 		return err
 	}
-	signal(l.wake) // the replica reports and repairs it
+	l.wake.signal() // the replica reports and repairs it
 	now := l.clock()
 	l.damagedAt.CompareAndSwap(nil, &now)
 	if len(l.lease.replicas().Members) == 1 || now.Sub(*l.damagedAt.Load()) > takeoverWait {

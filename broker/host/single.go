@@ -158,7 +158,7 @@ func (h *Host) opened(ref Ref, opened *Shard, err error) {
 		}
 		if h.stepped == nil {
 			h.spawn(func() func() {
-				runTurns(opened, opened.inbox.wake, opened.turn)
+				runTurns(opened)
 				return func() { h.reap(opened) }
 			})
 		}

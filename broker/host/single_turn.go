@@ -15,7 +15,7 @@ import (
 func (s *Shard) turn() (ended bool) {
 	s.watch.BeginTurn()
 	defer func() { s.watch.EndTurn(ended) }()
-	clearSignal(s.inbox.wake)
+	s.inbox.wake.clear()
 	taken, closed := s.runRound()
 	switch {
 	case s.writer.failure == nil && closed == nil:

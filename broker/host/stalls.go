@@ -59,7 +59,7 @@ func (c *Cluster) depose(stall diskhealth.Stall) {
 	if deposed == a.Generation {
 		return // [Cluster.resignAbandoned] repeats the message
 	}
-	signal(r.wake)
+	r.wake.signal()
 	c.sendResign(a)
 	c.host.roles.add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
 }

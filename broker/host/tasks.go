@@ -40,6 +40,15 @@ type tasks struct {
 // for the work to end.
 func (t *tasks) start(work func()) { t.runner.start(&t.running, work) }
 
+// begin counts work that runs elsewhere, until ended is called. Only the shard's loop may call it.
+func (t *tasks) begin() (ended func()) {
+	if t.runner.simulated() { // the work is a queued job, which cannot run while the loop waits
+		return func() {}
+	}
+	t.running.Add(1)
+	return t.running.Done
+}
+
 // resume is like start, but does nothing once the shard has ended. A [Waiter] must use it, because
 // it is also called for the refusals of a closing shard.
 func (t *tasks) resume(work func()) {

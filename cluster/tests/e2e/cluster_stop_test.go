@@ -18,8 +18,11 @@ func stalledBroker(t *testing.T, settings ...string) (*cluster.Cluster, string) 
 	t.Helper()
 	c := cluster.Start(t, cluster.Config{Brokers: 1, Settings: settings})
 	c.Create(control.PresetStream, control.LogSpec{Name: "s", Fsync: new(control.FsyncNever)})
-	if _, err := c.Connect().Publisher("s").Publish(within(t), client.Record{Value: []byte("v")}); err != nil {
-		t.Fatal(err)
+	publisher := c.Connect().Publisher("s")
+	for range 3 { // a flush that follows the shard's opening may cover the first
+		if _, err := publisher.Publish(within(t), client.Record{Value: []byte("v")}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	c.SetDisk(local.DiskStalled, "b1")
 	return c, "b1"

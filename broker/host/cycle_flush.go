@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"sync"
+
+	"margay.dev/storage"
+)
+
+// cycleFlush collects the flushes that replicas request during a cycle. It is safe for concurrent use.
+type cycleFlush struct {
+	store *logStore
+
+	mu       sync.Mutex
+	requests []flushRequest // at most one for each replica
+}
+
+type flushRequest struct {
+	log  storage.Log
+	done func() // also after a failure, which poisons the log
+}
+
+func (f *cycleFlush) add(log storage.Log, done func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.requests = append(f.requests, flushRequest{log, done})
+	if runner := f.store.runner; runner.simulated() && len(f.requests) == 1 { // a simulation has no cycles
+		runner.start(nil, f.run)
+	}
+}
+
+// run flushes the logs that have been added since its last call.
+func (f *cycleFlush) run() {
+	f.mu.Lock()
+	requests := f.requests
+	f.requests = nil
+	f.mu.Unlock()
+	var onDisk []flushRequest
+	for _, r := range requests {
+		if _, ok := r.log.(*storage.Disk); ok {
+			onDisk = append(onDisk, r)
+		} else {
+			f.flushAlone(r) // a log in memory does not block
+		}
+	}
+	switch len(onDisk) {
+	case 0:
+	case 1: // it may still share a frame with another cycle
+		f.flushAlone(onDisk[0])
+	default:
+		f.flushTogether(onDisk)
+	}
+}
+
+func (f *cycleFlush) flushAlone(r flushRequest) {
+	_ = f.store.flushReplica(r.log) // the replica's next turn sees that the log is poisoned
+	r.done()
+}
+
+// flushTogether flushes logs with one frame of the journal. Each log that the journal skips gets a
+// goroutine, so that its disk delays no other.
+func (f *cycleFlush) flushTogether(requests []flushRequest) {
+	st := f.store
+	disks, records := make([]*storage.Disk, len(requests)), make([]int64, len(requests))
+	for i, r := range requests {
+		state := r.log.State()
+		disks[i], records[i] = r.log.(*storage.Disk), int64(state.NextOffset-state.FlushedOffset)
+	}
+	began, skipped := st.clock(), make([]bool, len(requests))
+	st.dir.Journal().FlushLogs(disks, func(i int) {
+		skipped[i] = true
+		st.runner.start(st.workers, func() { f.flushAlone(requests[i]) })
+	})
+	took := st.clock().Sub(began)
+	for i, r := range requests {
+		if !skipped[i] {
+			_ = st.disk.CountWrite(nil) // before the confirmation, which a rollback of the directory must not hide
+			st.metrics.flushed(records[i], took)
+			r.done()
+		}
+	}
+}
