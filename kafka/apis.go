@@ -50,7 +50,6 @@ func newAPIs() map[int16]api {
 	register(m, 0, 4, smallRequest, (*conn).initProducerID)
 
 	registerGroups(m)
-	register(m, 1, 1, smallRequest, (*conn).consumerGroupHeartbeat)
 
 	registerAdmin(m)
 	register(m, 0, 2, mediumRequest, (*conn).deleteRecords)
@@ -83,12 +82,4 @@ func (s *Server) apiVersions(version int16) kmsg.Response {
 // errTransactions has a code that clients treat as fatal. They would retry most others forever.
 func errTransactions() *errcode.Error {
 	return errcode.New(errcode.TransactionalIDAuthorizationFailed, "Margay does not support transactions: remove transactional.id")
-}
-
-// consumerGroupHeartbeat refuses the newer group protocol. If the request were not advertised,
-// librdkafka would wait for it silently.
-func (*conn) consumerGroupHeartbeat(context.Context, *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
-	out := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	out.ErrorCode, out.ErrorMessage = errcode.UnsupportedVersion, new("Margay does not support group.protocol=consumer: use classic")
-	return out
 }

@@ -26,19 +26,22 @@ const (
 // may have, under the longest names.
 const groupListRequest = control.KafkaGroupsShards*coordinator.TenantGroups*(group.MaxName+4) + smallRequest
 
-// registerGroups lists the requests of consumer groups, with the versions of Kafka 3.6.
+// registerGroups lists the requests of consumer groups, with the versions of Kafka 3.6 and
+// those that the consumer protocol needs.
 func registerGroups(m map[int16]api) {
 	register(m, 0, 4, groupListRequest, (*conn).findCoordinator)
 	register(m, 0, 9, largeRequest, (*conn).joinGroup)
 	register(m, 0, 5, largeRequest, (*conn).syncGroup)
 	register(m, 0, 4, smallRequest, (*conn).heartbeat)
 	register(m, 0, 5, largeRequest, (*conn).leaveGroup)
-	register(m, 0, 8, largeRequest, (*conn).offsetCommit)
-	register(m, 0, 8, groupListRequest, (*conn).offsetFetch)
+	register(m, 0, 9, largeRequest, (*conn).offsetCommit)
+	register(m, 0, 9, groupListRequest, (*conn).offsetFetch)
 	register(m, 0, 0, largeRequest, (*conn).offsetDelete)
 	register(m, 0, 5, groupListRequest, (*conn).describeGroups)
-	register(m, 0, 4, smallRequest, (*conn).listGroups)
+	register(m, 0, 5, smallRequest, (*conn).listGroups)
 	register(m, 0, 2, groupListRequest, (*conn).deleteGroups)
+	register(m, 0, 1, largeRequest, (*conn).consumerGroupHeartbeat)
+	register(m, 0, 1, groupListRequest, (*conn).consumerGroupDescribe)
 }
 
 // mayUseGroups reports whether the user has one of the actions on some topic of the namespace. A grant

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
@@ -90,6 +91,10 @@ func (c *conn) describeGroup(ctx context.Context, id string) kmsg.DescribeGroups
 	if code == errcode.None {
 		g.State = cmp.Or(d.State, stateDead)
 	}
+	if consumergroup.Stores(d.Membership) {
+		describeAsClassic(&g, d.Membership)
+		return g
+	}
 	for _, m := range d.Members {
 		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: orNull(m.InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host}
 		if d.State == group.Stable {
@@ -106,10 +111,7 @@ func (c *conn) listGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.R
 	if !c.user.mayUseGroups(token.Subscribe, token.Manage) {
 		return out
 	}
-	states := map[string]bool{}
-	for _, state := range r.StatesFilter {
-		states[strings.ToLower(strings.TrimSpace(state))] = true
-	}
+	states, types := newFilter(r.StatesFilter), newFilter(r.TypesFilter)
 	for i := range uint32(control.KafkaGroupsShards) {
 		var all []groupstore.Listed
 		shard, code := c.srv.groups.coordinator(ctx, i)
@@ -121,13 +123,37 @@ func (c *conn) listGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.R
 			break
 		}
 		for _, g := range all {
-			if len(states) == 0 || states[strings.ToLower(g.Summary.State)] {
-				out.Groups = append(out.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name.Group, ProtocolType: g.Summary.ProtocolType, GroupState: g.Summary.State})
+			listed := kmsg.ListGroupsResponseGroup{
+				Group: g.Name.Group, ProtocolType: g.Summary.ProtocolType, GroupState: g.Summary.State, GroupType: protocolOf(g.Summary),
+			}
+			if states.accepts(listed.GroupState) && types.accepts(listed.GroupType) {
+				out.Groups = append(out.Groups, listed)
 			}
 		}
 	}
 	return out
 }
+
+// protocolOf returns a group's value of group.protocol.
+func protocolOf(s groupstore.Summary) string {
+	if s.Consumer {
+		return control.KafkaProtocolConsumer
+	}
+	return control.KafkaProtocolClassic
+}
+
+// filter is a set of names whose case does not matter. If it is empty, it accepts all.
+type filter map[string]bool
+
+func newFilter(names []string) filter {
+	f := filter{}
+	for _, name := range names {
+		f[strings.ToLower(strings.TrimSpace(name))] = true
+	}
+	return f
+}
+
+func (f filter) accepts(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
 
 func (c *conn) deleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

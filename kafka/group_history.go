@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
@@ -29,17 +30,20 @@ type PeerDialer interface {
 	DialBroker(ctx context.Context, address string) (session.Conn, error)
 }
 
-// history implements [coordinator.Histories].
-func (g *groupShards) history(n groupstore.Name, topicName string) (group.History, bool) {
+// topic implements [coordinator.Topics].
+func (g *groupShards) topic(n groupstore.Name, topicName string) consumergroup.Topic {
 	l, found := g.srv.cfg.Broker.Routes().Load().ByName(control.FullName(n.Tenant, n.Namespace, storedName(topicName)))
 	if !found {
-		return group.History{}, false
+		return consumergroup.Topic{}
+	}
+	if t, visible := topicOf(l); !visible || t.name != topicName { // no client could resolve or fetch it
+		return consumergroup.Topic{}
 	}
 	h := group.History{Log: [16]byte(l.ID)}
 	for i := range l.Shards {
 		h.Era += group.Era(l.Shards[i].Generation)
 	}
-	return h, true
+	return consumergroup.Topic{History: h, Partitions: len(l.Shards)}
 }
 
 // rewind moves a group's offsets in the asked topics back to where their shards were rolled back, and
@@ -82,7 +86,8 @@ func (c *conn) findRewinds(ctx context.Context, suspect map[groupstore.Partition
 			return nil, err
 		}
 		r := coordinator.Rewind{From: offsets[p], Generation: route.Generation}
-		if r.To, err = leader.survivingOffset(ctx, p, r.From); err != nil {
+		r.To, err = leader.survivingOffset(ctx, p, r.From)
+		if err != nil {
 			return nil, err
 		}
 		rewinds[p] = r

@@ -34,7 +34,8 @@ func orNull(s string) *string {
 func (c *conn) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.Response {
 	out := kmsg.NewPtrJoinGroupResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
-	if out.ErrorCode, out.MemberID = code, r.MemberID; code != errcode.None {
+	out.ErrorCode, out.MemberID = code, r.MemberID
+	if code != errcode.None {
 		return out
 	}
 	m := group.Member{
@@ -72,7 +73,8 @@ func (c *conn) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.Res
 func (c *conn) syncGroup(ctx context.Context, r *kmsg.SyncGroupRequest) kmsg.Response {
 	out := kmsg.NewPtrSyncGroupResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
-	if out.ErrorCode = code; code != errcode.None {
+	out.ErrorCode = code
+	if code != errcode.None {
 		return out
 	}
 	request := group.SyncRequest{
@@ -96,7 +98,8 @@ func (c *conn) syncGroup(ctx context.Context, r *kmsg.SyncGroupRequest) kmsg.Res
 func (c *conn) heartbeat(ctx context.Context, r *kmsg.HeartbeatRequest) kmsg.Response {
 	out := kmsg.NewPtrHeartbeatResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
-	if out.ErrorCode = code; code == errcode.None {
+	out.ErrorCode = code
+	if code == errcode.None {
 		out.ErrorCode = shard.Heartbeat(ctx, name, group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation})
 	}
 	return out
@@ -105,7 +108,8 @@ func (c *conn) heartbeat(ctx context.Context, r *kmsg.HeartbeatRequest) kmsg.Res
 func (c *conn) leaveGroup(ctx context.Context, r *kmsg.LeaveGroupRequest) kmsg.Response {
 	out := kmsg.NewPtrLeaveGroupResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
-	if out.ErrorCode = code; code != errcode.None {
+	out.ErrorCode = code
+	if code != errcode.None {
 		return out
 	}
 	if r.Version < 3 {

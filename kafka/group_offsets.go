@@ -84,6 +84,9 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 		return out
 	}
 	code := shard.Commit(ctx, name, group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation}, offsets)
+	if code == errcode.StaleMemberEpoch && r.Version < 9 { // older versions lack that code
+		code = errcode.IllegalGeneration
+	}
 	for _, t := range out.Topics {
 		for i := range t.Partitions {
 			t.Partitions[i].ErrorCode = cmp.Or(t.Partitions[i].ErrorCode, code)
@@ -92,7 +95,8 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 	return out
 }
 
-// offsetFetch ignores RequireStable: without transactions, no offset is ever pending.
+// offsetFetch ignores RequireStable: without transactions, no offset is ever pending. It also ignores
+// the member and its epoch. Anyone may read the offsets, and a stale member can commit nothing.
 func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -167,7 +171,8 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 				p.ErrorCode = cmp.Or(code, topicCode)
 			} else if topicCode == errcode.None && code == errcode.None {
 				var o groupstore.Offset
-				if o, found = offsets[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}]; found {
+				o, found = offsets[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}]
+				if found {
 					p.Offset, p.Metadata = o.Offset, &o.Metadata
 					if o.LeaderEpoch != nil {
 						p.LeaderEpoch = c.srv.committedEpoch(t, partition, *o.LeaderEpoch)
@@ -190,7 +195,8 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 func (c *conn) offsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest) kmsg.Response {
 	out := kmsg.NewPtrOffsetDeleteResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
-	if out.ErrorCode = code; code != errcode.None {
+	out.ErrorCode = code
+	if code != errcode.None {
 		return out
 	}
 	allowed := map[coordinator.TopicPartition]bool{}
@@ -201,7 +207,8 @@ func (c *conn) offsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest) km
 		}
 	}
 	subscribed, code := shard.DeleteOffsets(ctx, name, allowed)
-	if out.ErrorCode = code; code != errcode.None {
+	out.ErrorCode = code
+	if code != errcode.None {
 		return out
 	}
 	for _, t := range r.Topics {

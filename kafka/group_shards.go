@@ -111,7 +111,7 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 		}
 		if next.term != (term{}) {
 			store := groupstore.Store{Log: batch.LogID(next.log), Call: g.call, Limits: g.srv.cfg.Limits}
-			next.Shard = coordinator.Start(ctx, store, uint32(i), g.history, g.srv.report)
+			next.Shard = coordinator.Start(ctx, store, uint32(i), g.topic, g.srv.report)
 		}
 		g.mu.Lock()
 		close(g.changed)
@@ -156,7 +156,8 @@ func (g *groupShards) create(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if g.cache() == nil && time.Since(g.createdAt) >= createRetry {
-		if g.createErr = g.srv.cfg.Groups.CreateCache(ctx); g.createErr == nil {
+		g.createErr = g.srv.cfg.Groups.CreateCache(ctx)
+		if g.createErr == nil {
 			g.srv.awaitRoutes(ctx, func() bool { return g.cache() != nil })
 		} else {
 			g.srv.report("cannot create the cache of Kafka groups; the control plane must be reachable and upgraded", "error", g.createErr)
@@ -179,7 +180,12 @@ func (g *groupShards) call(ctx context.Context, _ uint32, request, response wire
 		}
 		err = lane.call(ctx, request, response)
 		busy := errors.Is(err, code.Overloaded) || errors.Is(err, code.TooMany)
-		if !busy || code.From(err).Class != code.ClassRefused || !pause(ctx, busyRetry) {
+		if !busy || code.From(err).Class != code.ClassRefused { // any other write may have taken effect
+			return err
+		}
+		select {
+		case <-time.After(busyRetry):
+		case <-ctx.Done():
 			return err
 		}
 	}
@@ -205,7 +211,8 @@ func (g *groupShards) connect(ctx context.Context) (*groupLink, error) {
 		return nil, err
 	}
 	link := &groupLink{native: n}
-	if err = n.control.call(ctx, &wire.Auth{Token: g.srv.cfg.Groups.Token()}, &wire.AuthOk{}); err == nil {
+	err = n.control.call(ctx, &wire.Auth{Token: g.srv.cfg.Groups.Token()}, &wire.AuthOk{})
+	if err == nil {
 		link.writes, err = n.openCaller(ctx)
 	}
 	if err != nil {

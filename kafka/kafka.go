@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/records"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
@@ -71,6 +72,9 @@ type Config struct {
 	DevToken func() string
 	// Topics selects whether topics are created on use, and the defaults of new topics.
 	Topics Topics
+	// SessionTimeout is how long a member with group.protocol=consumer keeps its partitions without a
+	// heartbeat. Classic members choose their own. The default is 45 s, and the range 3 s to 30 minutes.
+	SessionTimeout time.Duration
 	// Limits are the broker's limits on batches.
 	Limits batch.Limits
 	// MaxConnections limits the open sockets. The default is 10,000.
@@ -118,6 +122,9 @@ func (c *Config) Validate() error {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: a default retention of %v is not between %v and %v; 0s means no limit",
 			control.Duration(d), control.Duration(control.MinMaxAge), control.Duration(control.MaxTTL)))
 	}
+	if d := c.SessionTimeout; d != 0 && (d < minSessionTimeout || d > group.MaxSession) {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: a session timeout of %v is not between %v and %v", d, minSessionTimeout, group.MaxSession))
+	}
 	return errors.Join(errs...)
 }
 
@@ -154,6 +161,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 10_000)
 	cfg.RequestBytes = max(cmp.Or(cfg.RequestBytes, 256<<20), 64<<20)
 	cfg.LoginTimeout = cmp.Or(cfg.LoginTimeout, 10*time.Second)
+	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, defaultSessionTimeout)
 	cfg.Topics.Partitions = cmp.Or(cfg.Topics.Partitions, 1)
 	cfg.Topics.Retention = cfg.Topics.Retention.Truncate(time.Millisecond)
 	s := &Server{

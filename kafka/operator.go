@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire"
@@ -87,7 +88,7 @@ func (o *Operator) boundsOf(ctx context.Context, log string, p groupstore.Partit
 func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.KafkaGroup {
 	doc := control.KafkaGroup{
 		Tenant: g.Name.Tenant, Namespace: g.Name.Namespace, Name: g.Name.Group, State: control.KafkaGroupRebalancing,
-		ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
+		Protocol: protocolOf(g.Summary), ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
 		Members: []control.KafkaMember{}, Offsets: []control.KafkaOffset{},
 	}
 	switch g.Summary.State {
@@ -108,7 +109,11 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	}
 	for i := range g.Membership.Members {
 		m := &g.Membership.Members[i]
-		doc.Members = append(doc.Members, control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host})
+		member := control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host}
+		if consumergroup.Stores(g.Membership) {
+			member.InstanceID = consumergroup.Decode(*m).InstanceID
+		}
+		doc.Members = append(doc.Members, member)
 		if g.Membership.ProtocolType == "consumer" {
 			o.addAssigned(ctx, g, m, rows)
 		}

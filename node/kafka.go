@@ -40,6 +40,9 @@ type Kafka struct {
 	// defaults are one partition and no limit.
 	DefaultPartitions int
 	DefaultRetention  time.Duration
+	// SessionTimeout is how long a group member with group.protocol=consumer keeps its partitions
+	// without a heartbeat. The default is 45 s.
+	SessionTimeout time.Duration
 }
 
 // kafkaListener is the [listener] for Kafka clients. They reach the broker through in-memory
@@ -147,6 +150,7 @@ func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err
 		Limits: limits.Records, RequestBytes: 2 * limits.InFlight, LoginTimeout: limits.AuthTimeout,
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer,
+		SessionTimeout: n.cfg.Kafka.SessionTimeout,
 		Topics: kafka.Topics{
 			CreateOnUse: k.cfg.CreateTopics, Partitions: k.cfg.DefaultPartitions, Retention: k.cfg.DefaultRetention,
 		},

@@ -107,6 +107,9 @@ func (c *Config) cluster(dir string) local.Config {
 	if c.KafkaDev {
 		cfg.Kafka = local.KafkaDev
 	}
+	if c.hasKafkaClients() { // a member that fails to leave then stalls its group no longer than a classic one
+		cfg.Settings = append([]string{"kafka.session_timeout=6s"}, c.Settings...)
+	}
 	if c.Store == local.Postgres {
 		cfg.ControlPlanes = 2
 	}

@@ -6,6 +6,7 @@ package main
 // coordinator.
 func kafkaGroupRules() []mutation {
 	const tests, actor = "kafka/internal/coordinator", "kafka/internal/coordinator/actor.go"
+	const core = "kafka/internal/consumergroup"
 	return []mutation{
 		{
 			name: "kafka-group-load-without-writing-the-fence",
@@ -83,7 +84,7 @@ func kafkaGroupRules() []mutation {
 			name: "kafka-group-keep-members-when-a-topic-is-replaced",
 			why:  "A member would commit its old position, and skip the new topic's first records.",
 			file: actor,
-			old:  "	a.core.Follow(a.now, a.history)\n",
+			old:  "	a.follow()\n",
 			new:  "",
 
 			caught: by(tests, "TestMembersEndWithTheHistoryOfTheirTopic"),
@@ -96,6 +97,60 @@ func kafkaGroupRules() []mutation {
 			new:  "if a.stored.Summary.Members >= 0 || ",
 
 			caught: by(tests, "TestMembersEndWithARollbackOfTheGroupsShard"),
+		},
+		{
+			name: "kafka-consumers-free-a-partition-before-its-release",
+			why:  "Two members would consume one partition.",
+			file: core + "/member.go",
+			old:  "sorted(slices.Concat(m.Assigned, m.Revoking))",
+			new:  "m.Assigned",
+
+			caught: by(core, "TestPartitionNeverHasTwoOwners"),
+		},
+		{
+			name: "kafka-consumers-trust-a-report-of-the-previous-epoch",
+			why:  "A delayed heartbeat would release a partition that its member has received since.",
+			file: core + "/heartbeat.go",
+			old:  "h.Epoch == m.Epoch && !m.settled",
+			new:  "!m.settled",
+
+			caught: by(core, "TestPartitionNeverHasTwoOwners"),
+		},
+		{
+			name: "kafka-consumers-commit-after-a-release",
+			why:  "A delayed commit would overwrite that of the partition's next owner.",
+			file: core + "/reconcile.go",
+			old:  "		next.ReleaseEpoch = next.Epoch\n",
+			new:  "",
+
+			caught: by(core, "TestMemberCommitsUntilItReleasesOrTimesOut"),
+		},
+		{
+			name: "kafka-consumers-keep-positions-in-a-replaced-topic",
+			why:  "A member would commit its old position, and skip the new topic's first records.",
+			file: core + "/target.go",
+			old:  "			next.Status = Fenced\n",
+			new:  "",
+
+			caught: by(core, "TestReplacedTopicFencesOnlyItsConsumers"),
+		},
+		{
+			name: "kafka-consumers-store-the-instance-id-for-earlier-releases",
+			why:  "An earlier release would let a classic client replace a member that is still consuming.",
+			file: core + "/stored.go",
+			old:  "		ID: m.ID, ClientID",
+			new:  "		ID: m.ID, InstanceID: m.InstanceID, ClientID",
+
+			caught: by(core, "TestClassicRulesKeepMembersForTheirSessions"),
+		},
+		{
+			name: "kafka-consumers-admit-a-classic-member",
+			why:  "The members of each protocol would consume all partitions.",
+			file: "kafka/internal/coordinator/requests.go",
+			old:  "if a.core.Len() > 0 {",
+			new:  "if a.core.Len() < 0 {",
+
+			caught: by(tests, "TestOnlyAnEmptyGroupChangesItsProtocol"),
 		},
 	}
 }

@@ -17,17 +17,24 @@ const (
 	KafkaGroupStable      = "stable"
 )
 
+// Values of [KafkaGroup.Protocol].
+const (
+	KafkaProtocolClassic  = "classic"
+	KafkaProtocolConsumer = "consumer"
+)
+
 // KafkaGroup is a consumer group of Kafka clients.
 type KafkaGroup struct {
 	Tenant       string        `json:"tenant"`
 	Namespace    string        `json:"namespace"`
 	Name         string        `json:"name"`
 	State        string        `json:"state" enum:"empty,rebalancing,stable"`
+	Protocol     string        `json:"protocol,omitempty" enum:"classic,consumer" doc:"The group.protocol of its current or last members"`
 	ProtocolType string        `json:"protocol_type" doc:"consumer, or another protocol such as connect; empty if the group only commits"`
-	Generation   int32         `json:"generation" doc:"Number of the last completed rebalance"`
+	Generation   int32         `json:"generation" doc:"Number of the last completed rebalance; with the consumer protocol, the group's epoch"`
 	Lag          int64         `json:"lag" doc:"Sum over the offsets"`
 	Incomplete   bool          `json:"incomplete,omitempty" doc:"Whether the lag of some shards is unknown, because they did not respond"`
-	Members      []KafkaMember `json:"members" doc:"As of the last completed rebalance"`
+	Members      []KafkaMember `json:"members" doc:"With the classic protocol, as of the last completed rebalance"`
 	Offsets      []KafkaOffset `json:"offsets" doc:"In order of log and shard; only logs on which the token grants subscribe or manage"`
 
 	Unassigned      []KafkaOffset `json:"unassigned,omitempty" doc:"The other shards of the logs in offsets, which have neither a commit nor a member"`

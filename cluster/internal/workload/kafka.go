@@ -21,9 +21,9 @@ import (
 
 // The kinds of topic in a [Kafka] workload.
 const (
-	// PlainTopic has an idempotent producer, one that is not idempotent, and a group.
+	// PlainTopic has an idempotent producer, one that is not idempotent, and a group of each protocol.
 	PlainTopic = "kafka"
-	// CompactedTopic has an idempotent producer and a group.
+	// CompactedTopic has an idempotent producer and a group of each protocol.
 	CompactedTopic = "kafka-compacted"
 	// RecreatedTopic has both producers, and consumers with and without topic ids. It is the only
 	// kind for [Kafka.Recreate].

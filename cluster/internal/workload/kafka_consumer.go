@@ -21,8 +21,10 @@ const memberLife = 8 * time.Second
 
 // kafkaConsumer reads the topic with one client after another.
 type kafkaConsumer struct {
-	name     string
-	grouped  bool
+	name    string
+	grouped bool
+	// assigned selects group.protocol=consumer, in which the brokers assign the partitions.
+	assigned bool
 	versions *kversion.Versions // nil for the newest
 	polls    atomic.Int64       // that returned records, which a group has also committed
 	received sync.Map           // topichistory.Record to nothing
@@ -34,7 +36,7 @@ func (c *kafkaConsumer) hasReceived(r topichistory.Record) bool {
 }
 
 func (k *Kafka) startConsumers() {
-	k.consumers = []*kafkaConsumer{{name: "group", grouped: true}}
+	k.consumers = []*kafkaConsumer{{name: "group", grouped: true}, {name: "consumer-protocol", grouped: true, assigned: true}}
 	if k.kind == RecreatedTopic {
 		k.consumers = append(k.consumers,
 			&kafkaConsumer{name: "no-group"},
@@ -61,6 +63,11 @@ func (k *Kafka) consumerOptions(c *kafkaConsumer) []kgo.Opt {
 		opts = append(opts,
 			kgo.ConsumerGroup(k.Log+"-"+c.name), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
 			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))
+	}
+	if c.assigned { // the brokers then choose the session timeout and the heartbeat interval
+		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
+		// Without commits, franz-go leaves a dead coordinator only once that is missing from the metadata.
+		opts = append(opts, kgo.MetadataMaxAge(2*time.Second))
 	}
 	return opts
 }

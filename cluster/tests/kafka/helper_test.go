@@ -80,7 +80,8 @@ func startNode(tb testing.TB, mode string, opts ...margaytest.Option) *server {
 	free, err := ports.Free(1)
 	must(tb, err)
 	address := ports.Address(free[0])
-	n := margaytest.Start(tb, append(opts, func(c *node.Config) { c.Kafka = &node.Kafka{Listen: address, Dev: mode == local.KafkaDev} })...)
+	listen := func(c *node.Config) { c.Kafka = &node.Kafka{Listen: address, Dev: mode == local.KafkaDev} }
+	n := margaytest.Start(tb, append([]margaytest.Option{listen}, opts...)...)
 	s := &server{tb: tb, seeds: []string{address}, secure: mode == local.KafkaTLS, context: n.Context(), connect: n.Connect, node: n}
 	s.control, err = control.NewClient(s.context.Client())
 	must(tb, err)

@@ -72,7 +72,6 @@ func TestUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	c := s.dial()
 	id := c.call(4, &kmsg.InitProducerIDRequest{TransactionalID: new("txn")}).(*kmsg.InitProducerIDResponse)
 	expectCode(t, "InitProducerId", id.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
-	expectCode(t, "consumer protocol", c.call(1, &kmsg.ConsumerGroupHeartbeatRequest{}).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode, kerr.UnsupportedVersion)
 	old := c.call(2, produceRequest("t", []byte("old format"))).(*kmsg.ProduceResponse)
 	expectCode(t, "Produce version 2", old.Topics[0].Partitions[0].ErrorCode, kerr.UnsupportedVersion)
 	c.send(4, &kmsg.ApiVersionsRequest{})

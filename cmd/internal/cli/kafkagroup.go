@@ -131,6 +131,9 @@ func (k *kafkaGroups) print(g *control.KafkaGroup) error {
 	}
 	if k.Format() == output.Text {
 		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), g.State, command.Count(len(g.Members), "member"), kafkaLag(g))
+		if err == nil && g.Protocol == control.KafkaProtocolConsumer {
+			err = k.Line("It uses group.protocol=consumer, so the brokers assign its partitions")
+		}
 		if err == nil && g.Uncommitted > 0 {
 			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", command.Count(int(g.Uncommitted), "record"))
 		}

@@ -19,6 +19,8 @@ type Kafka struct {
 	CreateTopics      bool     `yaml:"create_topics" default:"false" doc:"Create a missing topic on its first use by an API key that may manage it, if the client allows that; kafka.dev implies it"`
 	DefaultPartitions int      `yaml:"default_partitions" default:"1" min:"1" max:"1024" doc:"Partitions of a topic that is created on use, or by a request that gives no number"`
 	DefaultRetention  Duration `yaml:"default_retention" default:"0s" min:"0s" max:"3650d" doc:"retention.ms of a new topic that does not set it: at least 1s, or 0s for no limit. Existing topics keep theirs"`
+
+	SessionTimeout Duration `yaml:"session_timeout" default:"45s" min:"3s" max:"30m" doc:"How long a group member with group.protocol=consumer keeps its partitions without a heartbeat. Classic members choose their own"`
 }
 
 func (k *Kafka) check(fault func(format string, args []any, paths ...string)) {
@@ -42,5 +44,6 @@ func (k *Kafka) node() *node.Kafka {
 	return &node.Kafka{
 		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev,
 		CreateTopics: k.CreateTopics, DefaultPartitions: k.DefaultPartitions, DefaultRetention: time.Duration(k.DefaultRetention),
+		SessionTimeout: time.Duration(k.SessionTimeout),
 	}
 }

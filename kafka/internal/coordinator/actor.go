@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire/code"
@@ -34,13 +35,14 @@ type actor struct {
 	stored groupstore.Head // as last read or written
 
 	exists      bool
-	core        *group.Group
+	core        core
 	offsets     map[groupstore.Partition]groupstore.Offset
 	offsetBytes int
 	idle        time.Duration // see groupstore.Summary
 
 	now       time.Time
 	changed   map[groupstore.Partition]*groupstore.Offset // not stored yet
+	unsaved   *group.Membership                           // not stored yet by a core that was replaced
 	responses []func()                                    // not sent yet
 }
 
@@ -69,32 +71,44 @@ func (a *actor) serve(ctx context.Context) error {
 			return ctx.Err()
 		case <-a.wake:
 		case <-timer.C:
-			if members, _ := a.core.Size(); members == 0 && a.summary() == a.stored.Summary && a.retire() {
-				return errUnused
+			// If the summary differs, it is wrong in the store, and the step corrects it first.
+			if !a.inUse() && a.summary() == a.stored.Summary {
+				if err := a.retire(); err != nil {
+					return err
+				}
 			}
 		}
 		if err := a.step(ctx); err != nil {
 			return err
 		}
-		if !a.exists && a.retire() {
-			return errUnused
+		if !a.exists { // or requests for made-up names could fill the memory
+			if err := a.retire(); err != nil {
+				return err
+			}
 		}
-		if members, _ := a.core.Size(); members == 0 {
-			timer.Reset(linger)
-		} else {
+		if a.inUse() {
 			timer.Reset(time.Until(a.core.Due()))
+		} else {
+			timer.Reset(linger)
 		}
 	}
 }
 
-// retire removes the actor from its shard, unless requests are waiting.
-func (a *actor) retire() bool {
+// inUse reports whether the group has members, or has offered a client an id.
+func (a *actor) inUse() bool {
+	members, _ := a.core.Size()
+	return members > 0
+}
+
+// retire removes the actor from its shard and returns errUnused, unless requests are waiting.
+func (a *actor) retire() error {
 	a.shard.mu.Lock()
 	defer a.shard.mu.Unlock()
-	if len(a.queue) == 0 {
-		delete(a.shard.groups, a.name)
+	if len(a.queue) > 0 {
+		return nil
 	}
-	return len(a.queue) == 0
+	delete(a.shard.groups, a.name)
+	return errUnused
 }
 
 // load follows rule 1.
@@ -107,10 +121,12 @@ func (a *actor) load(ctx context.Context) (err error) {
 	}
 	var members groupstore.Membership
 	a.offsets = map[groupstore.Partition]groupstore.Offset{}
-	if a.exists = a.stored.Fence != (groupstore.Fence{}); a.exists {
+	a.exists = a.stored.Fence != (groupstore.Fence{})
+	if a.exists {
 		if err := a.dropMembersAfterRollback(ctx); err != nil {
 			return err
 		}
+		// A predecessor's write may still be in flight. This makes it fail before the keys are read.
 		if err := a.write(ctx, groupstore.Change{Summary: a.stored.Summary}); err != nil {
 			return err
 		}
@@ -121,7 +137,8 @@ func (a *actor) load(ctx context.Context) (err error) {
 	for _, o := range a.offsets {
 		a.offsetBytes += o.Size()
 	}
-	a.core, a.idle = group.Restore(time.Now(), members), a.stored.Summary.Idle
+	a.core = a.restoreCore(time.Now(), members)
+	a.idle = a.stored.Summary.Idle
 	return nil
 }
 
@@ -141,9 +158,6 @@ func (a *actor) dropMembersAfterRollback(ctx context.Context) error {
 	return a.write(ctx, groupstore.Change{Summary: summary, Membership: &empty})
 }
 
-// history implements [group.Histories].
-func (a *actor) history(topic string) (group.History, bool) { return a.shard.history(a.name, topic) }
-
 // step serves the waiting requests and the timeouts. The requests come first, because a heartbeat
 // may have waited for the previous write.
 func (a *actor) step(ctx context.Context) error {
@@ -153,7 +167,7 @@ func (a *actor) step(ctx context.Context) error {
 	a.shard.mu.Unlock()
 	a.now, a.changed = time.Now(), map[groupstore.Partition]*groupstore.Offset{}
 	// A commit has resolved its topics by now, so the histories are at least as recent as its logs.
-	a.core.Follow(a.now, a.history)
+	a.follow()
 	for _, request := range requests {
 		request(a)
 	}
@@ -171,8 +185,9 @@ func (a *actor) step(ctx context.Context) error {
 
 func (a *actor) summary() groupstore.Summary {
 	_, bytes := a.core.Size()
+	_, consumer := a.core.(*consumergroup.Group)
 	return groupstore.Summary{
-		State: a.core.State(), ProtocolType: a.core.ProtocolType(), Members: a.core.Len(),
+		State: a.core.State(), Consumer: consumer, ProtocolType: a.core.ProtocolType(), Members: a.core.Len(),
 		Offsets: len(a.offsets), Bytes: bytes + a.offsetBytes, Idle: a.idle,
 	}
 }
@@ -181,9 +196,10 @@ func (a *actor) summary() groupstore.Summary {
 func (a *actor) commit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	c := groupstore.Change{Summary: a.summary(), Membership: a.core.Unsaved(), Offsets: a.changed, Delete: !a.exists}
+	c := groupstore.Change{Summary: a.summary(), Membership: a.takeUnsaved(), Offsets: a.changed, Delete: !a.exists}
 	wasStored := a.stored.Fence != groupstore.Fence{}
-	if a.exists != wasStored || a.exists && (c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0) {
+	changed := c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0
+	if a.exists != wasStored || a.exists && changed {
 		return a.write(ctx, c)
 	}
 	if len(a.responses) == 0 {
@@ -198,7 +214,8 @@ func (a *actor) commit(ctx context.Context) error {
 
 func (a *actor) write(ctx context.Context, c groupstore.Change) (err error) {
 	a.stored.Summary = c.Summary
-	if a.stored.Fence, err = a.shard.store.Write(ctx, a.name, a.stored.Fence, c); errors.Is(err, code.Conflict) {
+	a.stored.Fence, err = a.shard.store.Write(ctx, a.name, a.stored.Fence, c)
+	if errors.Is(err, code.Conflict) {
 		return errFenced
 	}
 	return err
@@ -209,7 +226,8 @@ func (a *actor) setOffset(p groupstore.Partition, o *groupstore.Offset) {
 	if old, ok := a.offsets[p]; ok {
 		a.offsetBytes -= old.Size()
 	}
-	if a.changed[p] = o; o == nil {
+	a.changed[p] = o
+	if o == nil {
 		delete(a.offsets, p)
 		return
 	}
@@ -222,14 +240,14 @@ func (a *actor) remove() {
 	for p := range a.offsets {
 		a.setOffset(p, nil)
 	}
-	a.exists, a.idle, a.core = false, 0, group.Restore(a.now, group.Membership{})
+	a.exists, a.idle = false, 0
+	a.replaceCore(group.Restore(a.now, group.Membership{}))
 }
 
 // age counts one more step of idle time, of which the first may be incomplete. It deletes the offsets
 // whose retention has passed, and the group once it has none to keep.
 func (a *actor) age() {
-	members, _ := a.core.Size()
-	if !a.exists || members > 0 {
+	if !a.exists || a.inUse() { // a member may have joined since the listing
 		return
 	}
 	for p, o := range a.offsets {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
@@ -16,9 +17,9 @@ import (
 // restored is a generation that a restore or a forced promotion starts.
 const restored = 1_800_000_000_000_000
 
-func (r *rig) history(_ groupstore.Name, topic string) (h group.History, exists bool) {
-	r.cache.change(func() { h, exists = r.topics[topic] })
-	return h, exists
+func (r *rig) topic(_ groupstore.Name, name string) (t consumergroup.Topic) {
+	r.cache.change(func() { t = r.topics[name] })
+	return t
 }
 
 // setTopic gives the topic "t" a log and a generation. Log 0 deletes it.
@@ -26,7 +27,7 @@ func (r *rig) setTopic(log byte, generation uint64) {
 	r.cache.change(func() {
 		clear(r.topics)
 		if log != 0 {
-			r.topics["t"] = group.History{Log: batch.LogID{log}, Era: group.Era(generation)}
+			r.topics["t"] = consumergroup.Topic{History: group.History{Log: batch.LogID{log}, Era: group.Era(generation)}, Partitions: 2}
 		}
 	})
 }

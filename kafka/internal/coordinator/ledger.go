@@ -56,13 +56,13 @@ func (l *ledger) refresh(all []groupstore.Listed, inMemory func(groupstore.Name)
 
 func (l *ledger) put(n groupstore.Name, u usage) {
 	l.tenants[n.Tenant] = l.tenants[n.Tenant].plus(-1, l.groups[n]).plus(1, u)
-	if l.groups[n] = u; u == (usage{}) {
+	l.groups[n] = u
+	if u == (usage{}) {
 		delete(l.groups, n)
 	}
 }
 
-// account records the group's usage, and returns what its tenant has left. It also sets the core's
-// limits accordingly.
+// account records the group's usage, and returns what its tenant has left.
 func (a *actor) account() (left usage) {
 	members, bytes := a.core.Size()
 	var own usage
@@ -74,10 +74,20 @@ func (a *actor) account() (left usage) {
 	l.put(a.name, own)
 	left = usage{TenantGroups, TenantMembers, TenantBytes}.plus(-1, l.tenants[a.name.Tenant])
 	l.mu.Unlock()
-	limits := a.shard.store.Limits.Effective()
-	a.core.Limits = group.Limits{
-		Members: min(MaxMembers, members+left.members),
-		Bytes:   min(MaxMembershipBytes, limits.Batch/2, limits.Record/2, bytes+left.bytes),
-	}
 	return left
+}
+
+// limits returns how far the group's membership may grow now.
+func (a *actor) limits() group.Limits {
+	left := a.account()
+	members, bytes := a.core.Size()
+	batches := a.shard.store.Limits.Effective() // the membership is one record
+	limits := group.Limits{
+		Members: min(MaxMembers, members+left.members),
+		Bytes:   min(MaxMembershipBytes, batches.Batch/2, batches.Record/2, bytes+left.bytes),
+	}
+	if !a.exists && left.groups <= 0 { // the first member would create the group
+		limits.Members = 0
+	}
+	return limits
 }

@@ -23,18 +23,23 @@ func callForCode(ctx context.Context, s *Shard, n groupstore.Name, request func(
 }
 
 // Join waits until the client is a member of the next generation. It creates the group if necessary.
+// If the group has members of the consumer protocol, it fails with INCONSISTENT_GROUP_PROTOCOL.
 func (s *Shard) Join(ctx context.Context, n groupstore.Name, r group.JoinRequest) group.JoinResult {
 	result, failure := call(ctx, s, n, func(a *actor, respond func(group.JoinResult)) {
-		if left := a.account(); !a.exists && left.groups <= 0 {
-			a.core.Limits.Members = 0
+		c, current := a.core.(*group.Group)
+		if !current {
+			if a.core.Len() > 0 { // the two cores would each assign all partitions
+				respond(group.RefusedJoin(errcode.InconsistentGroupProtocol, r.ID))
+				return
+			}
+			c = group.Restore(a.now, a.successor())
 		}
-		a.core.Join(a.now, r, respond)
-		if members, _ := a.core.Size(); members > 0 {
-			a.exists, a.idle = true, 0
-		}
+		c.Limits = a.limits()
+		c.Join(a.now, r, respond)
+		a.adopt(c)
 	})
 	if failure != errcode.None {
-		return group.JoinResult{Code: failure, MemberID: r.ID, Membership: group.Membership{Generation: -1}}
+		return group.RefusedJoin(failure, r.ID)
 	}
 	return result
 }
@@ -42,19 +47,29 @@ func (s *Shard) Join(ctx context.Context, n groupstore.Name, r group.JoinRequest
 // Sync waits for a member's assignment.
 func (s *Shard) Sync(ctx context.Context, n groupstore.Name, r group.SyncRequest) group.SyncResult {
 	result, failure := call(ctx, s, n, func(a *actor, respond func(group.SyncResult)) {
-		a.account()
-		a.core.Sync(a.now, r, respond)
+		c, current := a.core.(*group.Group)
+		if !current {
+			respond(group.SyncResult{Code: errcode.UnknownMemberID})
+			return
+		}
+		c.Limits = a.limits()
+		c.Sync(a.now, r, respond)
 		if len(r.Assignments) > 0 { // the histories are stored before any member has a position
-			a.core.Follow(a.now, a.history)
+			c.Follow(a.now, a.history)
 		}
 	})
 	result.Code = cmp.Or(failure, result.Code)
 	return result
 }
 
-// Heartbeat renews a member's session.
+// Heartbeat renews a classic member's session.
 func (s *Shard) Heartbeat(ctx context.Context, n groupstore.Name, who group.Identity) int16 {
-	return callForCode(ctx, s, n, func(a *actor) int16 { return a.core.Heartbeat(a.now, who) })
+	return callForCode(ctx, s, n, func(a *actor) int16 {
+		if c, current := a.core.(*group.Group); current {
+			return c.Heartbeat(a.now, who)
+		}
+		return errcode.UnknownMemberID
+	})
 }
 
 // Leave removes members, and returns a code for each unless the whole request fails.
@@ -71,10 +86,8 @@ func (s *Shard) Leave(ctx context.Context, n groupstore.Name, members []group.Id
 // Commit stores offsets. It creates the group if necessary.
 func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identity, offsets Offsets) int16 {
 	return callForCode(ctx, s, n, func(a *actor) int16 {
-		for _, o := range offsets {
-			a.core.FollowRevoked(a.now, who, o.Topic, a.history)
-		}
-		if code := a.core.MayCommit(a.now, who); code != errcode.None || len(offsets) == 0 {
+		code := a.admitCommit(who, offsets)
+		if code != errcode.None || len(offsets) == 0 {
 			return code
 		}
 		growth := 0
@@ -84,7 +97,9 @@ func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identit
 				growth -= old.Size()
 			}
 		}
-		if left := a.account(); growth > max(left.bytes, 0) || !a.exists && left.groups <= 0 {
+		// A commit that only replaces offsets succeeds even over the limit, so that consumers advance.
+		left := a.account()
+		if growth > max(left.bytes, 0) || !a.exists && left.groups <= 0 {
 			return errcode.InvalidCommitOffsetSize
 		}
 		a.exists, a.idle = true, 0
@@ -93,6 +108,16 @@ func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identit
 		}
 		return errcode.None
 	})
+}
+
+// admitCommit checks that a client may commit the offsets, in a group of either protocol.
+func (a *actor) admitCommit(who group.Identity, offsets Offsets) int16 {
+	if c, classic := a.core.(*group.Group); classic {
+		for _, o := range offsets {
+			c.FollowRevoked(a.now, who, o.Topic, a.history)
+		}
+	}
+	return a.core.MayCommit(a.now, who)
 }
 
 // Offsets returns all committed offsets of a group.
@@ -113,7 +138,7 @@ func (s *Shard) Rewind(ctx context.Context, n groupstore.Name, rewinds map[group
 		for p, r := range rewinds {
 			o, ok := a.offsets[p]
 			if !ok || o.Offset != r.From.Offset || o.Generation != r.From.Generation {
-				continue
+				continue // the check says nothing about a later commit
 			}
 			if r.To != o.Offset {
 				o.LeaderEpoch = nil // it is that of a lost record

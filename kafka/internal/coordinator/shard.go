@@ -11,6 +11,8 @@
 //  4. Before it responds from memory, the coordinator reads the fence key. That checks the leader's
 //     lease, and reveals writes by others, such as an operator who resets offsets.
 //
+// The rules of the members are in a core for each protocol: [group.Group] and [consumergroup.Group].
+//
 // Members outlive a failover, but not a rollback of the group's shard or the end of a topic's
 // [group.History]. Their positions may then be beyond records that they have never seen.
 package coordinator
@@ -22,8 +24,8 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire/code"
 )
@@ -43,16 +45,15 @@ const (
 	ageStep = time.Hour
 )
 
-// Histories returns the current history of a topic in a group's namespace, or false if the topic is
-// not known to exist. It must not block.
-type Histories func(n groupstore.Name, topic string) (group.History, bool)
+// Topics returns the current state of a topic in a group's namespace. It must not block.
+type Topics func(n groupstore.Name, topic string) consumergroup.Topic
 
 // Shard coordinates the groups of one shard during one generation of it. Its methods are safe for
 // concurrent use, and return Kafka's error codes.
 type Shard struct {
 	store   groupstore.Store
 	index   uint32
-	history Histories
+	topics  Topics
 	warn    func(msg string, args ...any)
 	launch  func(*actor) // runs it until the shard stops
 	stopped <-chan struct{}
@@ -67,10 +68,11 @@ type Shard struct {
 
 // Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
 // The caller must call [Shard.Close].
-func Start(ctx context.Context, store groupstore.Store, index uint32, history Histories, warn func(msg string, args ...any)) *Shard {
-	s := &Shard{store: store, index: index, history: history, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, warn func(msg string, args ...any)) *Shard {
+	s := &Shard{store: store, index: index, topics: topics, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
 	ctx, s.stop = context.WithCancel(ctx)
-	s.stopped, s.launch = ctx.Done(), func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
+	s.stopped = ctx.Done()
+	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
 	s.running.Go(func() { s.maintain(ctx) })
 	return s
 }
@@ -100,17 +102,24 @@ func (s *Shard) maintain(ctx context.Context) {
 			loaded()
 		}
 		if time.Since(agedAt) >= ageStep && err == nil {
-			for _, l := range all {
-				if l.Summary.Members == 0 {
-					_, _ = call(ctx, s, l.Name, func(a *actor, respond func(bool)) { a.age(); respond(true) }) // a failure only delays the deletion
-				}
-			}
+			s.ageEmpty(ctx, all)
 			agedAt = time.Now()
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(wait):
+		}
+	}
+}
+
+func (s *Shard) ageEmpty(ctx context.Context, all []groupstore.Listed) {
+	for _, l := range all {
+		if l.Summary.Members == 0 {
+			_ = callForCode(ctx, s, l.Name, func(a *actor) int16 { // a failure only delays the deletion
+				a.age()
+				return errcode.None
+			})
 		}
 	}
 }
@@ -184,7 +193,7 @@ func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request f
 	}
 	select {
 	case <-s.scanned:
-	default:
+	default: // until then, the ledger would let a tenant exceed its limits
 		select {
 		case <-s.scanned:
 		case <-time.After(storeTimeout):
@@ -208,7 +217,7 @@ func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request f
 	case <-ctx.Done():
 		return none, ctx.Err()
 	case <-a.ended:
-		if len(response) > 0 {
+		if len(response) > 0 { // it was stored before the actor ended
 			return <-response, nil
 		}
 		return none, a.cause

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
@@ -32,20 +33,20 @@ type rig struct {
 	t     *testing.T
 	cache *cache
 	// topics holds the existing topics. The cache's lock guards it.
-	topics map[string]group.History
+	topics map[string]consumergroup.Topic
 }
 
 func withRig(t *testing.T, f func(*rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, cache: &cache{keys: map[string]wire.Entry{}, generation: 1}, topics: map[string]group.History{}}
+		r := &rig{t: t, cache: &cache{keys: map[string]wire.Entry{}, generation: 1}, topics: map[string]consumergroup.Topic{}}
 		r.Shard = r.start()
 		f(r)
 	})
 }
 
 func (r *rig) start() *Shard {
-	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.history, func(string, ...any) {})
+	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.topic, func(string, ...any) {})
 	r.t.Cleanup(s.Close)
 	synctest.Wait()
 	return s

@@ -63,6 +63,11 @@ const (
 	GroupSubscribedToTopic             int16 = 86
 	InvalidRecord                      int16 = 87
 	UnknownTopicID                     int16 = 100
+	FencedMemberEpoch                  int16 = 110
+	UnreleasedInstanceID               int16 = 111
+	UnsupportedAssignor                int16 = 112
+	StaleMemberEpoch                   int16 = 113
+	InvalidRegularExpression           int16 = 128
 )
 
 // Error is a Kafka error code with an explanation for the responses that can carry one.

@@ -83,7 +83,7 @@ func Restore(now time.Time, m Membership) *Group {
 		g.renew(now, g.add(stored))
 	}
 	g.restoreHistories(m)
-	if m.Incomplete && g.state == Stable {
+	if m.Incomplete && g.state == Stable { // some partitions have no owner
 		g.prepare(now)
 	}
 	return g
@@ -133,8 +133,9 @@ func (g *Group) savedIndex(id string) int {
 
 func (g *Group) add(details Member) *member {
 	m := &member{Member: details}
-	g.members, g.byID[m.ID] = append(g.members, m), m
-	g.bytes += m.size() + base64Size(m.Assignment)
+	g.members = append(g.members, m)
+	g.byID[m.ID] = m
+	g.bytes += m.StoredSize()
 	return m
 }
 
@@ -143,7 +144,8 @@ func (g *Group) remove(m *member) {
 	m.refuse(errcode.UnknownMemberID)
 	g.members = slices.DeleteFunc(g.members, func(other *member) bool { return other == m })
 	delete(g.byID, m.ID)
-	g.bytes -= m.size() + base64Size(m.Assignment)
+	g.bytes -= m.StoredSize()
+	// The next coordinator must not restore the member, and must reassign its partitions.
 	if i := g.savedIndex(m.ID); i >= 0 {
 		g.saved.Members = slices.Delete(g.saved.Members, i, i+1)
 		g.saved.Incomplete, g.unsaved = true, true
@@ -164,7 +166,7 @@ func (g *Group) removeIf(matches func(*member) bool) (removed bool) {
 // refuse fails the request that the member waits for, if any.
 func (m *member) refuse(code int16) {
 	if m.joining != nil {
-		m.joining(refusedJoin(code, m.ID))
+		m.joining(RefusedJoin(code, m.ID))
 	}
 	if m.syncing != nil {
 		m.syncing(SyncResult{Code: code})
@@ -187,9 +189,10 @@ func (g *Group) static(instanceID string) *member {
 func (g *Group) find(who Identity) (*member, int16) {
 	m := g.byID[who.ID]
 	if who.InstanceID != "" && (m == nil || m.InstanceID != who.InstanceID) {
-		if m = nil; g.static(who.InstanceID) != nil {
+		if g.static(who.InstanceID) != nil { // a successor has its partitions, so it must not join again
 			return nil, errcode.FencedInstanceID
 		}
+		return nil, errcode.UnknownMemberID
 	}
 	if m == nil {
 		return nil, errcode.UnknownMemberID
@@ -203,7 +206,7 @@ func (g *Group) admit(now time.Time, who Identity) (*member, int16) {
 	if code != errcode.None {
 		return nil, code
 	}
-	if who.Generation != g.generation {
+	if who.Generation != g.generation { // its partitions may belong to others by now
 		return nil, errcode.IllegalGeneration
 	}
 	g.renew(now, m)
@@ -269,9 +272,16 @@ func (g *Group) Tick(now time.Time) {
 		return
 	}
 	syncOverdue := g.state == Completing && !now.Before(g.deadline)
-	if g.removeIf(func(m *member) bool { return !m.waiting() && (syncOverdue || !now.Before(m.expires)) }) || g.state == Preparing {
+	// A member that waits for a response sends no heartbeats, and is not what delays the group.
+	removed := g.removeIf(func(m *member) bool { return !m.waiting() && (syncOverdue || !now.Before(m.expires)) })
+	if removed || g.state == Preparing {
 		g.rebalance(now)
 	}
+	g.reschedule(now)
+}
+
+// reschedule finds the next timeout, and withdraws the offered ids that have expired.
+func (g *Group) reschedule(now time.Time) {
 	g.due = time.Time{}
 	for id, expires := range g.offered {
 		if now.Before(expires) {

@@ -46,7 +46,8 @@ func Era(generation uint64) uint64 {
 // back is only a view that is out of date.
 func RolledBack(before, after uint64) bool { return int64(after-before) >= eraGap }
 
-func (h History) endedBy(current History) bool {
+// EndedBy reports whether positions in h are void, given the topic's current history.
+func (h History) EndedBy(current History) bool {
 	return h.Log != current.Log || RolledBack(h.Era, current.Era)
 }
 
@@ -100,10 +101,11 @@ func (g *Group) Follow(now time.Time, current Histories) {
 		latest, exists := current(topic)
 		switch {
 		case !exists || h.Revoked:
+			// No member reads it. [Group.FollowRevoked] checks a commit in it.
 		case h == History{}:
 			g.histories[topic] = latest
 			g.unsaved = true
-		case h.endedBy(latest):
+		case h.EndedBy(latest):
 			g.evict(now)
 			return
 		}
@@ -116,7 +118,7 @@ func (g *Group) FollowRevoked(now time.Time, who Identity, topic string, current
 	if !h.Revoked || g.byID[who.ID] == nil {
 		return
 	}
-	if latest, exists := current(topic); exists && h.endedBy(latest) {
+	if latest, exists := current(topic); exists && h.EndedBy(latest) {
 		g.evict(now)
 	}
 }

@@ -14,6 +14,10 @@ import (
 // metadata and assignments in formats of their own.
 const ConsumerProtocol = "consumer"
 
+// ReservedProtocol is the assignment strategy under which groups of the newer protocol are stored. No
+// classic member may offer it.
+const ReservedProtocol = "margay-consumer-protocol"
+
 // Membership is the part of a group that survives its coordinator: the members of the last
 // generation that got assignments, without those that have left since.
 type Membership struct {
@@ -72,6 +76,9 @@ func (m *Member) size() int {
 	}
 	return n
 }
+
+// StoredSize is an upper bound for the member's JSON.
+func (m *Member) StoredSize() int { return m.size() + base64Size(m.Assignment) }
 
 func base64Size(b []byte) int { return (len(b) + 2) / 3 * 4 }
 

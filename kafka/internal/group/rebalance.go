@@ -4,6 +4,7 @@ package group
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -49,7 +50,8 @@ type JoinResult struct {
 	Membership
 }
 
-func refusedJoin(code int16, id string) JoinResult {
+// RefusedJoin returns the response to a join that fails with code.
+func RefusedJoin(code int16, id string) JoinResult {
 	return JoinResult{Code: code, MemberID: id, Membership: Membership{Generation: -1}}
 }
 
@@ -58,22 +60,15 @@ func (g *Group) Join(now time.Time, r JoinRequest, respond func(JoinResult)) {
 	m, code := g.checkJoin(&r)
 	switch {
 	case code != errcode.None:
-		respond(refusedJoin(code, r.ID))
+		respond(RefusedJoin(code, r.ID))
 	case m == nil && r.ID == "" && r.InstanceID == "" && r.Confirm:
+		// The client becomes a member only once it shows that it has received its id.
 		g.offered[r.NewID] = now.Add(r.SessionTimeout)
 		g.schedule(g.offered[r.NewID])
-		respond(refusedJoin(errcode.MemberIDRequired, r.NewID))
+		respond(RefusedJoin(errcode.MemberIDRequired, r.NewID))
 	case m == nil:
-		if delete(g.offered, r.ID); r.ID == "" {
-			r.ID = r.NewID
-		}
-		if g.state == Empty || !g.notUntil.IsZero() {
-			g.protocolType, g.notUntil = r.ProtocolType, now.Add(gathering)
-			g.schedule(g.notUntil)
-		}
-		g.add(r.Member).joining = respond
-		g.rebalance(now)
-	case r.ID == "":
+		g.addNew(now, r, respond)
+	case r.ID == "": // a static member has restarted
 		g.replace(now, m, r, respond)
 	case g.state != Preparing && sameProtocols(m.Protocols, r.Protocols) && (g.state == Completing || m.ID != g.leader):
 		// The client has missed its response. A leader instead joins again to ask for a rebalance.
@@ -87,6 +82,19 @@ func (g *Group) Join(now time.Time, r JoinRequest, respond func(JoinResult)) {
 	}
 }
 
+func (g *Group) addNew(now time.Time, r JoinRequest, respond func(JoinResult)) {
+	delete(g.offered, r.ID)
+	r.ID = cmp.Or(r.ID, r.NewID)
+	if g.state == Empty || !g.notUntil.IsZero() { // the first rebalance is still gathering members
+		g.protocolType = r.ProtocolType
+		g.notUntil = now.Add(gathering)
+		g.schedule(g.notUntil)
+	}
+	m := g.add(r.Member)
+	m.joining = respond
+	g.rebalance(now)
+}
+
 // checkJoin validates a request. It returns the member that joins again or is replaced, or nil.
 func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
 	_, offered := g.offered[r.ID]
@@ -98,28 +106,42 @@ func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
 	case r.ID == "":
 		m = g.static(r.InstanceID)
 	case !offered || r.InstanceID != "":
-		if m, code = g.find(Identity{ID: r.ID, InstanceID: r.InstanceID}); code != errcode.None {
+		m, code = g.find(Identity{ID: r.ID, InstanceID: r.InstanceID})
+		if code != errcode.None {
 			return nil, code
 		}
 		r.InstanceID = m.InstanceID
 	}
-	if !ValidName(r.ProtocolType) || g.state != Empty && r.ProtocolType != g.protocolType || len(r.Protocols) > MaxProtocols ||
-		slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return !ValidName(p.Name) }) ||
-		!slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, m) }) {
+	if !g.acceptsProtocols(r, m) {
 		return nil, errcode.InconsistentGroupProtocol
 	}
 	next := r.Member
-	if next.ID == "" {
-		next.ID = r.NewID
-	}
-	members, growth := len(g.members)+len(g.offered), next.size()
+	next.ID = cmp.Or(next.ID, r.NewID)
+	growth := next.size()
 	if m != nil {
 		growth -= m.size()
 	}
-	if m == nil && !offered && members >= g.Limits.Members || growth > 0 && g.bytes+growth > g.Limits.Bytes {
+	counted := m != nil || offered
+	if !counted && len(g.members)+len(g.offered) >= g.Limits.Members || g.exceedsBytes(growth) {
 		return nil, errcode.GroupMaxSizeReached
 	}
 	return m, errcode.None
+}
+
+// exceedsBytes never refuses a change that does not enlarge the group, so a lower limit stops nobody.
+func (g *Group) exceedsBytes(growth int) bool { return growth > 0 && g.bytes+growth > g.Limits.Bytes }
+
+// acceptsProtocols reports whether the group can work with a client. replaced may be nil.
+func (g *Group) acceptsProtocols(r *JoinRequest, replaced *member) bool {
+	invalid := func(p Protocol) bool { return !ValidName(p.Name) || p.Name == ReservedProtocol }
+	switch {
+	case !ValidName(r.ProtocolType) || len(r.Protocols) > MaxProtocols || slices.ContainsFunc(r.Protocols, invalid):
+		return false
+	case g.state != Empty && r.ProtocolType != g.protocolType:
+		return false // the members could not read each other's metadata
+	}
+	// chooseProtocol relies on at least one protocol that all members support.
+	return slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, replaced) })
 }
 
 func (g *Group) allSupport(protocol string, except *member) bool {
@@ -141,7 +163,8 @@ func (g *Group) replace(now time.Time, m *member, r JoinRequest, respond func(Jo
 	r.ID = r.NewID
 	g.update(m, r.Member)
 	delete(g.byID, old.ID)
-	if g.byID[m.ID] = m; leader == old.ID {
+	g.byID[m.ID] = m
+	if leader == old.ID {
 		g.leader = m.ID
 	}
 	if g.state == Stable && g.chooseProtocol() == g.protocol && g.sameSubscription(&old, &m.Member) {
@@ -149,6 +172,7 @@ func (g *Group) replace(now time.Time, m *member, r JoinRequest, respond func(Jo
 		g.renew(now, m)
 		result := g.joined(m)
 		if r.CanSkip {
+			// A leader must know that it leads, because only a leader watches for new partitions.
 			result.SkipAssignment = m.ID == g.leader
 		} else {
 			// The response names the earlier leader, so that a restarted leader does not assign again.
@@ -158,7 +182,8 @@ func (g *Group) replace(now time.Time, m *member, r JoinRequest, respond func(Jo
 		return
 	}
 	if i := g.savedIndex(old.ID); i >= 0 { // or the next coordinator would fence the new id
-		g.saved.Members[i].ID, g.saved.Incomplete, g.unsaved = m.ID, true, true
+		g.saved.Members[i].ID = m.ID
+		g.saved.Incomplete, g.unsaved = true, true
 	}
 	m.joining = respond
 	g.rebalance(now)
@@ -197,9 +222,13 @@ func (g *Group) rebalance(now time.Time) {
 		g.prepare(now)
 	}
 	absent := func(m *member) bool { return m.joining == nil }
-	if !now.Before(g.deadline) {
+	switch {
+	case !now.Before(g.deadline):
+		// A static member stays until its session ends, because it may only be restarting.
 		g.removeIf(func(m *member) bool { return absent(m) && m.InstanceID == "" })
-	} else if len(g.members) > 0 && (now.Before(g.notUntil) || slices.ContainsFunc(g.members, absent)) {
+	case slices.ContainsFunc(g.members, absent):
+		return // it may still be consuming the partitions that the next generation assigns
+	case len(g.members) > 0 && now.Before(g.notUntil):
 		return
 	}
 	g.notUntil = time.Time{}
@@ -215,7 +244,7 @@ func (g *Group) rebalance(now time.Time) {
 		g.begin(now, Preparing)
 		return
 	}
-	if leader := g.byID[g.leader]; leader == nil || absent(leader) {
+	if leader := g.byID[g.leader]; leader == nil || absent(leader) { // only a member that waits can assign
 		g.leader = g.members[first].ID
 	}
 	g.generation++
@@ -241,7 +270,8 @@ func (g *Group) chooseProtocol() (best string) {
 	for _, m := range g.members {
 		for _, p := range m.Protocols {
 			if _, common := votes[p.Name]; common {
-				if votes[p.Name]++; votes[p.Name] > votes[best] {
+				votes[p.Name]++
+				if votes[p.Name] > votes[best] {
 					best = p.Name
 				}
 				break
@@ -286,7 +316,8 @@ func (g *Group) Sync(now time.Time, r SyncRequest, respond func(SyncResult)) {
 		respond(g.synced(m))
 	default:
 		m.refuse(errcode.RebalanceInProgress) // a request that the client has abandoned
-		if m.syncing = respond; m.ID == g.leader {
+		m.syncing = respond
+		if m.ID == g.leader {
 			g.assign(now, m, r.Assignments)
 		}
 	}
@@ -299,12 +330,13 @@ func (g *Group) assign(now time.Time, leader *member, assignments map[string][]b
 	}
 	// The histories have a limit of their own, which is as large.
 	histories := g.nextHistories(assignments)
-	if growth > 0 && g.bytes+growth > g.Limits.Bytes || historyBytes(histories) > max(g.Limits.Bytes, historyBytes(g.histories)) {
+	if g.exceedsBytes(growth) || historyBytes(histories) > max(g.Limits.Bytes, historyBytes(g.histories)) {
 		leader.refuse(errcode.GroupMaxSizeReached)
 		g.prepare(now)
 		return
 	}
-	g.state, g.bytes, g.histories = Stable, g.bytes+growth, histories
+	g.state, g.histories = Stable, histories
+	g.bytes += growth
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(assignments[m.ID])
 		if respond := m.syncing; respond != nil {

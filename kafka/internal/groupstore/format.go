@@ -49,7 +49,10 @@ func parseName(path string) (n Name, err error) {
 
 // Summary is the value of a group's fence key.
 type Summary struct {
-	State        string `json:"state"` // see [group.Group.State]
+	State string `json:"state"` // as Kafka names it
+	// Consumer is set if the group uses the consumer protocol rather than the classic one. It is only
+	// for listings: a coordinator of an earlier release drops it, and the membership decides.
+	Consumer     bool   `json:"consumer,omitempty"`
 	ProtocolType string `json:"protocol_type,omitempty"`
 	Members      int    `json:"members,omitempty"`
 	Offsets      int    `json:"offsets,omitempty"`

@@ -54,9 +54,12 @@ func (s Store) SetOffsets(ctx context.Context, n Name, offsets map[Partition]Off
 		c.Summary.Idle = 0
 		for p, o := range offsets {
 			if old, ok := g.Offsets[p]; ok {
-				c.Summary.Offsets, c.Summary.Bytes = c.Summary.Offsets-1, c.Summary.Bytes-old.Size()
+				c.Summary.Offsets--
+				c.Summary.Bytes -= old.Size()
 			}
-			c.Offsets[p], c.Summary.Offsets, c.Summary.Bytes = &o, c.Summary.Offsets+1, c.Summary.Bytes+o.Size()
+			c.Offsets[p] = &o
+			c.Summary.Offsets++
+			c.Summary.Bytes += o.Size()
 		}
 		return nil
 	})
@@ -91,10 +94,12 @@ func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func
 		if err := change(g, &c); err != nil {
 			return err
 		}
-		if g.Summary.Members > 0 {
+		if g.Summary.Members > 0 { // they would overwrite the change with their own positions
 			return code.New(code.Conflict, "Kafka group %q has members: stop its consumers first", n.Group)
 		}
-		if _, err = s.Write(ctx, n, g.fence, c); !errors.Is(err, code.Conflict) {
+		// The fence makes the write fail if a member has joined since the read.
+		_, err = s.Write(ctx, n, g.fence, c)
+		if !errors.Is(err, code.Conflict) {
 			return err
 		}
 	}

@@ -118,13 +118,15 @@ type Listed struct {
 func (s Store) List(ctx context.Context, shard uint32, tenant, namespace string) (all []Listed, err error) {
 	prefix := fencePrefix
 	if tenant != "" {
-		if prefix += tenant + "/"; namespace != "" {
+		prefix += tenant + "/"
+		if namespace != "" {
 			prefix += namespace + "/"
 		}
 	}
 	err = s.scan(ctx, shard, prefix, func(e *wire.Entry) (err error) {
 		var l Listed
-		if l.Name, err = parseName(strings.TrimPrefix(string(e.Key), fencePrefix)); err == nil {
+		l.Name, err = parseName(strings.TrimPrefix(string(e.Key), fencePrefix))
+		if err == nil {
 			err = decode(e, &l.Summary)
 		}
 		all = append(all, l)
@@ -164,9 +166,11 @@ func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, er
 	for {
 		count := s.fit(records)
 		last := count == len(records)
+		// The fence key goes last. Without it, the keys that remain after a failure would never be listed.
 		fence := record(fencePrefix+path, c.Summary, c.Delete && last)
 		var err error
-		if at, err = s.publish(ctx, n.Shard(), at, fence, records[:count]); err != nil || last {
+		at, err = s.publish(ctx, n.Shard(), at, fence, records[:count])
+		if err != nil || last {
 			return at, err
 		}
 		records = records[count:]
@@ -177,7 +181,8 @@ func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, er
 func (s Store) fit(records []batch.Record) int {
 	limits, size := s.Limits.Effective(), 0
 	for i, r := range records {
-		if size += 32 + len(r.Key) + len(r.Value); i > 0 && (size > limits.Batch/2 || i+1 >= limits.Records) {
+		size += 32 + len(r.Key) + len(r.Value)
+		if i > 0 && (size > limits.Batch/2 || i+1 >= limits.Records) { // the fence key must fit too
 			return i
 		}
 	}
