@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command mutations checks that the tests protect the design's rules. It breaks one rule at a time
-// in a temporary copy of the tree and expects a named test to fail.
+// in a temporary copy of the tree and expects a named test to fail. Most mutations share one build.
 //
 // The mutations are listed in list_*.go. The command fails if one survives, no longer applies or
 // does not compile.

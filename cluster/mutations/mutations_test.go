@@ -10,6 +10,7 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -127,11 +128,37 @@ func TestVerdicts(t *testing.T) {
 			t.Fatalf("the copy was not restored: %s, %v", b, err)
 		}
 	}
-	if err := s.baseline(t.Context(), []mutation{m("a", "b", "TestAdd"), m("a", "b", "TestMute")}, options{timeout: generous}); err != nil {
-		t.Errorf("baseline of passing tests: %v", err)
+	wantSwitched(t, s)
+}
+
+// wantSwitched installs mutations in the small module, and checks what the shared build decides.
+func wantSwitched(t *testing.T, s *scratch) {
+	t.Helper()
+	cases := []struct {
+		old, new, test string
+		switched       bool
+		want           verdict // empty if the mutation needs a build of its own
+	}{
+		{"a + b", "a - b", "TestAdd", true, caught},
+		{"a + b", "b + a", "TestAdd", true, ""},
+		{"a + b", "a + c", "TestAdd", false, ""},
+		{"a, b int", "b, a int", "TestAdd", false, ""},
+		{"a + b", "a * b", "TestNone", true, odd},
 	}
-	if err := s.baseline(t.Context(), []mutation{m("a", "b", "TestNone")}, options{timeout: generous}); err == nil {
-		t.Error("baseline with a missing test succeeded, want an error")
+	var all []mutation
+	for _, c := range cases {
+		all = append(all, mutation{name: "m-" + strconv.Itoa(len(all)), file: "add.go", old: c.old, new: c.new, caught: by(".", c.test)})
+	}
+	switched, err := s.installSwitches(t.Context(), all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, c := range cases {
+		m := &all[i]
+		r, decided := s.trySwitched(t.Context(), m, switched[m.name], options{timeout: generous})
+		if switched[m.name] != c.switched || decided != (c.want != "") || decided && r.verdict != c.want {
+			t.Errorf("%q for %q: switched %t, decided %t, %s\n%s", c.new, c.old, switched[m.name], decided, r.verdict, r.detail)
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -34,44 +33,45 @@ type result struct {
 	detail  string // output that explains the verdict
 }
 
-// runAll checks that every catcher passes on the unchanged code, and then runs each against its
-// mutation.
+// runAll runs each mutation's catcher, which must pass without the mutation and fail with it.
 func runAll(ctx context.Context, root string, all []mutation, o options) ([]result, error) {
+	shared, err := newScratch(ctx, root)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = shared.remove() }()
+	switched, err := shared.installSwitches(ctx, all)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = fmt.Fprintf(os.Stderr, "%d of %d mutations share one build\n", len(switched), len(all))
 	results := make([]result, len(all))
 	next := make(chan int, len(all))
 	for i := range all {
 		next <- i
 	}
 	close(next)
-	base, err := newScratch(ctx, root)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = base.remove() }()
-	if err := base.baseline(ctx, all, o); err != nil {
-		return nil, err
-	}
 	var workers sync.WaitGroup
 	faults := make([]error, max(o.parallel, 1))
-	var printing sync.Mutex
 	for w := range faults {
 		workers.Go(func() {
-			s := base
-			if w > 0 {
-				if s, faults[w] = newScratch(ctx, root); faults[w] != nil {
-					return
-				}
-				defer func() { _ = s.remove() }()
+			var own *scratch
+			if own, faults[w] = newScratch(ctx, root); faults[w] != nil {
+				return
 			}
+			defer func() { _ = own.remove() }()
 			for i := range next {
-				if ctx.Err() != nil {
-					faults[w] = ctx.Err()
+				if faults[w] = ctx.Err(); faults[w] != nil {
 					return
 				}
-				results[i] = s.try(ctx, &all[i], o)
-				printing.Lock()
-				_, _ = fmt.Fprintf(os.Stderr, "%s: %s\n", results[i].name, results[i].verdict)
-				printing.Unlock()
+				m, began := &all[i], time.Now()
+				r, decided := shared.trySwitched(ctx, m, switched[m.name], o)
+				if !decided {
+					r = own.try(ctx, m, o)
+				}
+				r.took = time.Since(began)
+				results[i] = r
+				_, _ = fmt.Fprintf(os.Stderr, "%s: %s\n", r.name, r.verdict)
 			}
 		})
 	}
@@ -79,45 +79,42 @@ func runAll(ctx context.Context, root string, all []mutation, o options) ([]resu
 	return results, errors.Join(faults...)
 }
 
-// baseline runs every catcher on the unchanged code. One that fails or does not exist would prove
-// nothing.
-func (s *scratch) baseline(ctx context.Context, all []mutation, o options) error {
-	tests := map[string][]string{}
-	seeds := 0
-	for _, m := range all {
-		if m.caught.seeds > 0 {
-			seeds = max(seeds, m.caught.seeds)
-		} else if !slices.Contains(tests[m.caught.folder], m.caught.test) {
-			tests[m.caught.folder] = append(tests[m.caught.folder], m.caught.test)
+// trySwitched runs a catcher in the shared copy: without a mutation, and then with m if it is switched.
+// If that does not catch m, it decides nothing, because a test's child process may lack the variable.
+func (s *scratch) trySwitched(ctx context.Context, m *mutation, switched bool, o options) (r result, decided bool) {
+	r = result{name: m.name, by: m.caught.String()}
+	build := s.once("build "+m.caught.folder, func() (string, error) { return s.buildCatcher(ctx, m.caught) })
+	unmutated := s.once("run "+r.by, func() (string, error) {
+		out, err := build()
+		if err == nil {
+			out, err = s.runCatcher(ctx, m.caught, "", o.timeout)
 		}
+		if err == nil && m.caught.seeds == 0 && !strings.Contains(out, "--- PASS: "+m.caught.test+" ") {
+			err = errors.New("the test did not run")
+		}
+		return out, err
+	})
+	if out, err := unmutated(); err != nil { // a catcher that always fails would prove nothing
+		r.verdict, r.detail = odd, fmt.Sprintf("without the mutation: %v\n%s", err, tail(out))
+		return r, true
 	}
-	var errs []error
-	for folder, names := range tests {
-		_, _ = fmt.Fprintf(os.Stderr, "unbroken: %s: %s\n", folder, strings.Join(names, " "))
-		out, err := s.test(ctx, folder, strings.Join(names, "|"), time.Duration(len(names))*o.timeout)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s fails without a mutation: %w\n%s", folder, err, tail(out)))
-		}
-		for _, name := range names {
-			if err == nil && !strings.Contains(out, "--- PASS: "+name+" ") {
-				errs = append(errs, fmt.Errorf("%s: %s did not run", folder, name))
-			}
-		}
+	if !switched {
+		return r, false
 	}
-	if seeds > 0 {
-		_, _ = fmt.Fprintf(os.Stderr, "unbroken: %s\n", bySimulation(seeds))
-		if out, err := s.simulate(ctx, seeds, 5*o.timeout); err != nil {
-			errs = append(errs, fmt.Errorf("the simulation fails without a mutation: %w\n%s", err, tail(out)))
-		}
-	}
-	return errors.Join(errs...)
+	out, err := s.runCatcher(ctx, m.caught, m.name, o.timeout)
+	r.verdict = judge(m, out, err)
+	return r, r.verdict == caught || r.verdict == hung
+}
+
+// once returns a function that calls f, unless one with the same key has been called.
+func (s *scratch) once(key string, f func() (string, error)) func() (string, error) {
+	first, _ := s.done.LoadOrStore(key, sync.OnceValues(f))
+	return first.(func() (string, error))
 }
 
 // try applies a mutation to the copy, runs its catcher, and restores the copy.
 func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
-	began := time.Now()
 	r = result{name: m.name, by: m.caught.String()}
-	defer func() { r.took = time.Since(began) }()
 	restore, err := s.apply(m)
 	defer func() {
 		if err := restore(); err != nil {
@@ -128,11 +125,9 @@ func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
 		r.verdict, r.detail = stale, err.Error()
 		return r
 	}
-	var out string
-	if m.caught.seeds > 0 {
-		out, err = s.simulate(ctx, m.caught.seeds, o.timeout)
-	} else {
-		out, err = s.test(ctx, m.caught.folder, m.caught.test, o.timeout)
+	out, err := s.buildCatcher(ctx, m.caught)
+	if err == nil {
+		out, err = s.runCatcher(ctx, m.caught, "", o.timeout)
 	}
 	r.verdict = judge(m, out, err)
 	if r.verdict != caught && r.verdict != hung {
@@ -162,23 +157,36 @@ func judge(m *mutation, out string, err error) verdict {
 	}
 }
 
-// test builds a folder's tests and runs those that match. It trims the copy's paths from the build,
-// so that all copies share the build cache.
-func (s *scratch) test(ctx context.Context, folder, names string, timeout time.Duration) (string, error) {
-	bin := filepath.Join(s.dir, "mutation.test")
-	if out, err := s.build(ctx, "test", "-trimpath", "-c", "-o", bin, "./"+folder); err != nil {
-		return out, err
+// binary returns the path of a catcher's program.
+func (s *scratch) binary(c catcher) string { return filepath.Join(s.dir, c.folder, "mutation.test") }
+
+// buildCatcher builds a folder's tests, or the simulator. It trims the copy's paths from the build, so
+// that all copies share the build cache.
+func (s *scratch) buildCatcher(ctx context.Context, c catcher) (string, error) {
+	if c.seeds > 0 {
+		return s.build(ctx, "build", "-trimpath", "-ldflags=-w", "-o", s.binary(c), "./cmd/margay")
 	}
-	return s.start(ctx, filepath.Join(s.dir, folder), timeout, bin,
-		"-test.run", "^("+names+")$", "-test.v", "-test.short", "-test.count=1", "-test.timeout", timeout.String())
+	return s.build(ctx, "test", "-trimpath", "-ldflags=-w", "-vet=off", "-c", "-o", s.binary(c), "./"+c.folder)
 }
 
-func (s *scratch) simulate(ctx context.Context, seeds int, timeout time.Duration) (string, error) {
-	bin := filepath.Join(s.dir, "mutation-margay")
-	if out, err := s.build(ctx, "build", "-trimpath", "-o", bin, "./cmd/margay"); err != nil {
-		return out, err
+// runCatcher runs a catcher that has been built. active names a switched mutation, or is empty. If the
+// program ignores its own timeout, it is killed a little later.
+func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, timeout time.Duration) (string, error) {
+	args := []string{"-test.run", "^" + c.test + "$", "-test.v", "-test.short", "-test.count=1", "-test.timeout", timeout.String()}
+	if c.seeds > 0 {
+		args, timeout = []string{"sim", "--seeds", fmt.Sprint(c.seeds)}, 5*timeout
 	}
-	return s.start(ctx, s.dir, timeout, bin, "sim", "--seeds", fmt.Sprint(seeds))
+	ctx, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, s.binary(c), args...)
+	cmd.Dir = filepath.Join(s.dir, c.folder)
+	cmd.Env = append(cmd.Environ(), switchVariable+"="+active)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	if err != nil && ctx.Err() != nil {
+		err = errHangs
+	}
+	return string(out), err
 }
 
 func (s *scratch) build(ctx context.Context, args ...string) (string, error) {
@@ -189,20 +197,6 @@ func (s *scratch) build(ctx context.Context, args ...string) (string, error) {
 		return string(out), fmt.Errorf("%w: %w", errCompile, err)
 	}
 	return "", nil
-}
-
-// start runs a program. If it ignores its own timeout, it is killed a little later.
-func (s *scratch) start(ctx context.Context, dir string, timeout time.Duration, name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir = dir
-	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	if err != nil && ctx.Err() != nil {
-		err = errHangs
-	}
-	return string(out), err
 }
 
 // tail returns the end of an output, where a failure is reported.

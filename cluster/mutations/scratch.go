@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // findRoot looks for the root of the repository, from the working directory upwards.
@@ -33,7 +34,10 @@ func findRoot() (string, error) {
 }
 
 // scratch is a copy of the tree that mutations may change.
-type scratch struct{ dir string }
+type scratch struct {
+	dir  string
+	done sync.Map // see [scratch.once]
+}
 
 // newScratch copies the working tree's tracked files and those that are not ignored.
 func newScratch(ctx context.Context, root string) (*scratch, error) {
