@@ -61,7 +61,7 @@ func (c *Cluster) learn(a control.Assignment) bool {
 	c.switched.Store(true)
 	// Everyone relays a forced promotion, because the old majority may be unable to reach its leader.
 	forced := isForced(merged) || merged.Generation >= old.Generation+forcedGap
-	if merged.Compare(old) > 0 && (forced || merged.Leader == c.host.cfg.Node) {
+	if merged.Compare(old) > 0 && (forced || merged.Leader == c.node) {
 		for _, p := range c.peers.Sorted() {
 			p.Outbound().Announce(ref)
 		}
@@ -82,16 +82,16 @@ func (c *Cluster) hear(a control.Assignment) {
 
 // wakeHost makes the host's loop run. The caller holds mu.
 func (c *Cluster) wakeHost() {
-	if x := c.host.stepped; x != nil && len(c.host.woken) == 0 {
-		x.jobs = append(x.jobs, func() {}) // the loop runs after each job
+	if c.runner.simulated() && len(c.woken) == 0 {
+		c.runner.start(nil, func() {}) // the loop runs after each job
 	}
-	signal(c.host.woken)
+	signal(c.woken)
 }
 
 // toAnnounce returns the shards whose assignments a new session needs, in order. The caller holds mu.
 func (c *Cluster) toAnnounce() (refs []Ref) {
 	for ref, a := range c.known {
-		if a.Leader == c.host.cfg.Node || isForced(a) {
+		if a.Leader == c.node || isForced(a) {
 			refs = append(refs, ref)
 		}
 	}
@@ -113,11 +113,10 @@ func (c *Cluster) receiveAssignment(from *peersession.Peer, m *replica.Message) 
 
 // storeRecords durably applies edit to the records of some shards, and publishes their assignments.
 func (c *Cluster) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
-	h := c.host
-	if err := h.cfg.Dir.RequireElections(); err != nil {
+	if err := c.cfg.Dir.RequireElections(); err != nil {
 		return err
 	}
-	if err := h.disk.CountWrite(c.promises.Update(edit, refs...)); err != nil {
+	if err := c.disk.CountWrite(c.promises.Update(edit, refs...)); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -202,16 +201,17 @@ func (c *Cluster) reportAssignments() (all []control.Assignment) {
 }
 
 // lostUnrecorded reports whether a lists this broker's copy as lost, and its record does not.
-func (h *Host) lostUnrecorded(a control.Assignment) bool {
-	if !a.Elects() || h.cfg.Cluster == nil {
+// c may be nil.
+func (c *Cluster) lostUnrecorded(a control.Assignment) bool {
+	if !a.Elects() || c == nil {
 		return false
 	}
 	set := a.Expand().Replication
-	if !slices.Contains(set.Lost, h.cfg.Node) {
+	if !slices.Contains(set.Lost, c.node) {
 		return false
 	}
-	lost, e := set.Copy(h.cfg.Node), h.cfg.Cluster.promises.Get(a.Ref())
-	return lost.Disk == h.cfg.Dir.Disk() && (e.Lost == "" || e.Copy != lost)
+	lost, e := set.Copy(c.node), c.promises.Get(a.Ref())
+	return lost.Disk == c.cfg.Dir.Disk() && (e.Lost == "" || e.Copy != lost)
 }
 
 // recordLoss stores that a closed copy is lost, so that it does not vote after a restart with an older

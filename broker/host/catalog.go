@@ -4,6 +4,7 @@ package host
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -89,18 +90,25 @@ func (c *catalog) merge(change *control.Change) {
 	}
 }
 
-// follow reads the control plane's feed until ctx ends. While the feed fails, the last state applies.
-func (h *Host) follow(ctx context.Context, to chan<- *control.Change) error {
+// catalogFeed reads the catalog's changes from the control plane.
+type catalogFeed struct {
+	plane     ControlPlane
+	snapshots bool // each change must hold the whole catalog
+	log       *slog.Logger
+}
+
+// follow reads the feed until ctx ends. While the feed fails, the last state applies.
+func (f catalogFeed) follow(ctx context.Context, to chan<- *control.Change) error {
 	var version uint64
 	backoff := feedFirstBackoff
 	for {
-		change, err := h.nextChange(ctx, version)
+		change, err := f.next(ctx, version)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {
 			if backoff == feedFirstBackoff {
-				h.log.Warn("catalog watch failed; keeping the current state and retrying", "error", err)
+				f.log.Warn("catalog watch failed; keeping the current state and retrying", "error", err)
 			}
 			if !sleep(ctx, backoff) {
 				return ctx.Err()
@@ -117,11 +125,11 @@ func (h *Host) follow(ctx context.Context, to chan<- *control.Change) error {
 	}
 }
 
-func (h *Host) nextChange(ctx context.Context, after uint64) (control.Change, error) {
-	if feed, ok := h.cfg.ControlPlane.(ChangeFeed); ok && h.cfg.OnSnapshot == nil {
+func (f catalogFeed) next(ctx context.Context, after uint64) (control.Change, error) {
+	if feed, ok := f.plane.(ChangeFeed); ok && !f.snapshots {
 		return feed.Changes(ctx, after)
 	}
-	s, err := h.cfg.ControlPlane.Watch(ctx, after)
+	s, err := f.plane.Watch(ctx, after)
 	return control.Change{Snapshot: s, Full: true}, err
 }
 

@@ -3,11 +3,14 @@
 package host
 
 import (
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/heartbeat"
 	"margay.dev/broker/internal/lineage"
 	"margay.dev/broker/internal/peersession"
@@ -43,15 +46,15 @@ type ClusterConfig struct {
 // Cluster is the state that a broker's replicas share: sessions with peers, promises, and reports for
 // the control plane. Pass it to one [Host] as [Config.Cluster]. A transport connects it to its peers.
 //
-// It is safe for concurrent use. Its methods never wait for a disk or a shard, so a stalled disk
-// does not delay leases.
+// It is safe for concurrent use. Nothing waits for a disk or a shard while it holds the cluster's
+// lock, so a stalled disk does not delay leases.
 type Cluster struct {
-	cfg      ClusterConfig
-	host     *Host
-	started  time.Duration
-	promises *promise.Store
-	witness  *lineage.Witness
-	changed  chan struct{} // a heartbeat is due
+	cfg             ClusterConfig
+	brokerResources               // set by [New]
+	started         time.Duration // when this process opened the cluster, on the lease clock
+	promises        *promise.Store
+	witness         *lineage.Witness
+	changed         chan struct{} // a heartbeat is due
 
 	catalogVersion atomic.Uint64 // the latest that the host has received
 	switched       atomic.Bool   // some shard elects its leader
@@ -64,9 +67,9 @@ type Cluster struct {
 	leaderless []control.Resignation   // from findLeaderless
 	kept       []keptReport
 	ticks      int
-	unfit      string // the last disk fault
-	unfitUntil int
-	stopping   bool
+	unfit      string        // the last disk fault
+	unfitUntil int           // the tick at which that fault stops counting
+	stopping   bool          // the broker is handing over its shards
 	copiedTill time.Duration // the copy rate is used up until then
 	self       fitness
 	needsTime  bool         // a replica waits for the broker's first time
@@ -74,6 +77,26 @@ type Cluster struct {
 	pace       *diskhealth.Pace
 	testDue    chan struct{} // a disk test is due
 	assignments
+}
+
+// brokerResources is what a [Cluster] uses of its broker. All of it is safe for concurrent use.
+type brokerResources struct {
+	node    string
+	log     *slog.Logger
+	wall    func() time.Time
+	time    *brokertime.Clock
+	space   *diskspace.Space
+	disk    *diskhealth.Monitor
+	metrics *metrics
+	roles   *roleLog
+	runner  *runner
+	woken   chan struct{} // wakes the host's loop
+}
+
+// attach gives the cluster its broker's resources. It precedes every other use of the cluster.
+func (c *Cluster) attach(r brokerResources) {
+	c.brokerResources = r
+	c.pace = r.disk.NewPace()
 }
 
 // OpenCluster reads the broker's promises and assignments. It returns a [*storage.CorruptError] if they are lost.
@@ -98,7 +121,7 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 func (c *Cluster) setNodes(nodes []control.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.peers.SetNodes(c.host.cfg.Node, nodes)
+	c.peers.SetNodes(c.node, nodes)
 }
 
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
@@ -117,9 +140,9 @@ func (c *Cluster) Tick() {
 		c.findLeaderless()
 		c.resignAbandoned()
 	}
-	c.host.time.Review(c.peers.Len())
+	c.time.Review(c.peers.Len())
 	c.reviewDisk()
-	c.host.roles.writeIfDue(c.host.log, c.ticks)
+	c.roles.writeIfDue(c.log, c.ticks)
 	c.reviewFitness() // after the time and the disk, on which it depends
 	c.peers.Tick(c.ping)
 }
@@ -128,7 +151,8 @@ func (c *Cluster) Tick() {
 func (c *Cluster) diskFailed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unfit, c.unfitUntil = c.host.faultText(err), c.ticks+unfitTicks
+	c.unfit = faultText(c.cfg.Dir, err)
+	c.unfitUntil = c.ticks + unfitTicks
 	c.reviewFitness()
 }
 

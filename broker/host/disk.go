@@ -20,7 +20,8 @@ func (h *Host) trackDisk() {
 		IsSystem: func(ref Ref) bool { return isSystemLog(cfg.Table.Load(), ref) },
 	})
 	h.disk = diskhealth.New(diskhealth.Config{
-		Clock: cfg.Clock, Logger: cfg.Logger, Describe: h.faultText,
+		Clock: cfg.Clock, Logger: cfg.Logger,
+		Describe:   func(err error) string { return faultText(cfg.Dir, err) },
 		NearlyFull: func() bool { return h.space.NearlyFull(maxRound) },
 		Recovered:  func(took time.Duration) { h.metrics.openSeconds.Observe(took.Seconds()) },
 	})

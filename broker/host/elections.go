@@ -67,18 +67,17 @@ func (c *Cluster) mayCampaign(r *Replica) bool {
 		return false
 	}
 	c.needsTime = true
-	return c.host.time.HasTime()
+	return c.time.HasTime()
 }
 
 // reviewFitness wakes the replicas if this broker's fitness has changed. The caller holds mu.
 func (c *Cluster) reviewFitness() {
-	h := c.host
 	next := fitness{
-		leaving: c.stopping || h.time.Wrong(),
-		hasTime: h.time.Known() || c.needsTime && h.time.HasTime(),
+		leaving: c.stopping || c.time.Wrong(),
+		hasTime: c.time.Known() || c.needsTime && c.time.HasTime(),
 	}
-	diskFails := h.space.KnownFull() || c.ticks < c.unfitUntil || h.disk.Failing()
-	diskStalls := c.pace.Hung() || h.disk.Slow()
+	diskFails := c.space.KnownFull() || c.ticks < c.unfitUntil || c.disk.Failing()
+	diskStalls := c.pace.Hung() || c.disk.Slow()
 	next.unfit = next.leaving || diskFails || diskStalls
 	if next != c.self {
 		c.self = next

@@ -90,7 +90,7 @@ func (c *Cluster) stillLed() (left, moving bool) {
 	for _, r := range c.replicas {
 		w := &r.watch
 		next := c.peers.Peer(w.successor)
-		if !w.alone && (w.leader == c.host.cfg.Node || w.leader == "" && next != nil) {
+		if !w.alone && (w.leader == c.node || w.leader == "" && next != nil) {
 			left, moving = true, moving || next != nil && next.Outbound() != nil
 		}
 	}

@@ -48,7 +48,7 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 	// A leader that is blocked on its disk cannot resign by itself.
-	hung := c.host.disk.Hung()
+	hung := c.disk.Hung()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
 		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 && !r.watch.elects {
 			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: r.leading.Load(), Reason: hung[ref]})

@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package host runs the shards of one broker. It follows the catalog, opens and closes logs, performs
-// the disk and network work that the shard and replica cores decide on, and maintains the routing map.
+// Package host runs the shards of one broker.
+//
+//   - [Host] follows the catalog, opens and closes shards, and maintains the routing map.
+//   - [Shard] and [Replica] perform the disk and network work that the shard and replica cores decide on.
+//   - [Cluster] is what the replicas share. It routes the peers' messages to them.
+//
+// The jobs that serve all shards have their own packages, which cannot reach the host: [diskspace],
+// [diskhealth], [brokertime], [hot], peersession, heartbeat, repair, lineage and lastwill.
 package host
 
 import (
@@ -141,7 +147,7 @@ const (
 // New returns a host. Call [Host.Run] to start it.
 func New(cfg Config) *Host {
 	if cfg.Steady == nil && cfg.Clock == nil && cfg.Cluster == nil {
-		cfg.Steady = cfg.Wall
+		cfg.Steady = cfg.Wall // before the defaults, which would hide that only Wall was set
 	}
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
@@ -178,10 +184,6 @@ func New(cfg Config) *Host {
 		},
 	}
 	h.trackDisk()
-	if cfg.Cluster != nil {
-		cfg.Cluster.host = h
-		cfg.Cluster.pace = h.disk.NewPace()
-	}
 	h.woken = make(chan struct{}, 1)
 	h.time = newBrokerTime(&cfg)
 	h.store = h.newLogStore()
@@ -189,6 +191,12 @@ func New(cfg Config) *Host {
 	h.shards = h.newShardFactory()
 	h.metrics = newMetrics(h)
 	h.store.metrics = h.metrics
+	if c := cfg.Cluster; c != nil {
+		c.attach(brokerResources{
+			node: cfg.Node, log: h.log, wall: cfg.Wall, time: h.time, space: h.space, disk: h.disk,
+			metrics: h.metrics, roles: &h.roles, runner: &h.runner, woken: h.woken,
+		})
+	}
 	return h
 }
 
@@ -205,10 +213,12 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.scheduler.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return h.follow(gctx, changes) })
-	g.Go(func() error { return h.writeBackJournal(gctx) })
+	feed := catalogFeed{plane: h.cfg.ControlPlane, snapshots: h.cfg.OnSnapshot != nil, log: h.log}
+	g.Go(func() error { return feed.follow(gctx, changes) })
+	g.Go(func() error { return writeBackJournal(gctx, h.cfg.Dir.Journal()) })
 	if h.cfg.Cluster != nil {
-		g.Go(func() error { return h.prunePendingCopies(gctx) })
+		pruner := pendingPruner{store: h.store, cluster: h.cfg.Cluster, copies: h.Copies}
+		g.Go(func() error { return pruner.run(gctx) })
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for sleep(gctx, time.Second) {
 				h.space.Measure()
@@ -220,7 +230,7 @@ func (h *Host) Run(ctx context.Context) error {
 			return nil
 		})
 	} else {
-		file := h.time.Resume(h.cfg.FS, h.cfg.Dir.Path())
+		file := h.time.Resume(h.cfg.FS, h.cfg.Dir.Path()) // before any shard reads the time
 		h.workers.Go(func() { file.Keep(gctx) })
 	}
 	g.Go(func() error {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/meter"
+	"margay.dev/storage"
 )
 
 const (
@@ -20,8 +21,7 @@ const (
 
 // writeBackJournal flushes the segments that depend on the journal whenever it is half full, has
 // become idle or has old entries, until ctx ends.
-func (h *Host) writeBackJournal(ctx context.Context) error {
-	j := h.cfg.Dir.Journal()
+func writeBackJournal(ctx context.Context, j *storage.Journal) error {
 	added := j.Added()
 	var idle, old <-chan time.Time
 	for {
@@ -50,8 +50,7 @@ func (h *Host) writeBackJournal(ctx context.Context) error {
 	}
 }
 
-func (h *Host) journalMetrics(on meter.Set) {
-	j := h.cfg.Dir.Journal()
+func journalMetrics(on meter.Set, j *storage.Journal) {
 	on.CounterFunc("margay_journal_flushes_total", "Flushes of the journal that all shards share.", func() uint64 {
 		return j.Stats().Flushes
 	})

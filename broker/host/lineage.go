@@ -55,6 +55,6 @@ func (c *Cluster) disown() error {
 // saveCounts saves the write counters. It does nothing until replicas elect their leaders.
 func (c *Cluster) saveCounts() {
 	if c.switched.Load() {
-		c.witness.Save(c.host.disk.Writes(), c.host.cfg.Wall())
+		c.witness.Save(c.disk.Writes(), c.wall())
 	}
 }

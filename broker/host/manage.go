@@ -154,10 +154,13 @@ func (h *Host) apply(ctx context.Context) {
 		if c := h.cfg.Cluster; c != nil {
 			c.forgetAssignments(id, len(l.assignments), l.log.Deleted)
 		}
-		if !inUse && l.log.Deleted && !l.removed && h.removeFiles(l) {
-			removed = append(removed, id)
+		if !inUse && l.log.Deleted && !l.removed {
+			h.removeFiles(l)
+			if l.removed {
+				removed = append(removed, id)
+			}
 		}
-		if !inUse && l.absent {
+		if !inUse && l.absent { // until then, the shards' results refer to the entry
 			delete(h.catalog.logs, id)
 			dropped = dropped || !l.removed
 		}
@@ -179,8 +182,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s = &slot{}
 	}
 	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
-	retired := l.live() && h.catalog.current && !assigned && h.isRetired(l.listed[ref.Shard], a)
-	lost := l.live() && h.lostUnrecorded(a)
+	retired := l.live() && h.catalog.current && !assigned && isRetired(h.cfg.Node, l.listed[ref.Shard], a)
+	lost := l.live() && h.cfg.Cluster.lostUnrecorded(a)
 	if s.removed && !retired {
 		s.removed = false
 		h.cfg.Cluster.reportDeleted(ref)
@@ -200,16 +203,17 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.close(code.New(code.Deleted, "the log was deleted"))
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
-	case assigned && h.elected(a) && !a.Elects() && !h.time.HasTime():
+	case assigned && a.Replication != nil && h.cfg.Cluster.isLeaderOf(a) && !a.Elects() && !h.time.HasTime():
+		// The control plane has named this process, whose opening batch would get an unchecked time.
 		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
 	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
 	case s.inUse(): // it has left this broker, or changes between one copy and several
 		s.close(notLeader(ref))
-	case h.stopping:
-	case lost:
+	case h.stopping: // closeAll waits for the work in flight, so none may begin
+	case lost: // first, so that the copy cannot vote after a restart with an older catalog
 		h.recordLoss(s, a)
-	case unread:
+	case unread: // before its removal, because a forced promotion may need it
 		h.readRemnant(ref, s, l.log)
 	case retired:
 		h.removeRetired(s, l.listed[ref.Shard])
@@ -225,11 +229,6 @@ func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
 		return l.live() && h.cfg.Cluster != nil && a.Replication.Holds(h.cfg.Node)
 	}
 	return l.live() && a.Leader == h.cfg.Node
-}
-
-// elected reports whether this process is to lead a replicated shard.
-func (h *Host) elected(a control.Assignment) bool {
-	return a.Replication != nil && a.Leader == h.cfg.Node && a.Replication.LeaderStart == h.cfg.Cluster.cfg.Incarnation.StartID
 }
 
 func notLeader(ref Ref) *code.Error {
@@ -302,24 +301,23 @@ func (h *Host) changeClosed(s *slot, ref Ref, what string, work func() error, do
 
 // removeFiles deletes the files of a log that the catalog marks as deleted. A log that is merely
 // missing from the catalog is never deleted (S11).
-func (h *Host) removeFiles(l *catalogLog) bool {
+func (h *Host) removeFiles(l *catalogLog) {
 	if h.cfg.Cluster != nil && !h.catalog.current { // the mark comes from a saved catalog
-		return false
+		return
 	}
 	if saver, ok := h.cfg.ControlPlane.(CatalogSaver); ok && saver.SaveAttempted() < l.deletedAt {
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(savePoll))
-		return false
+		return
 	}
 	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
 		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))
-		return false
+		return
 	}
 	if h.cfg.Cluster != nil {
 		h.cfg.Cluster.promises.Forget(l.log.ID)
 	}
 	l.removed = true
-	return true
 }
 
 // forget reports to the control plane that this broker has removed the files of deleted logs.

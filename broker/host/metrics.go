@@ -30,21 +30,21 @@ var causes = []string{"retention", "trim", "full_disk", "liveness"}
 func newMetrics(h *Host) *metrics {
 	on := meter.On(h.cfg.Registerer)
 	h.diskMetrics(on)
-	h.journalMetrics(on)
+	journalMetrics(on, h.cfg.Dir.Journal())
 	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
-		n, _ := h.queued()
+		n, _ := queued(h.Shards())
 		return float64(n)
 	})
 	on.GaugeFunc("margay_inbox_bytes", "Bytes of publishes queued in the inboxes of all shards.", func() float64 {
-		_, n := h.queued()
+		_, n := queued(h.Shards())
 		return float64(n)
 	})
 	on.GaugeFunc("margay_cursors", "Cursors of durable subscriptions, by name and shard.", func() float64 {
-		n, _ := h.remembered()
+		n, _ := remembered(h.Shards())
 		return float64(n)
 	})
 	on.GaugeFunc("margay_last_records", "Registered last wills.", func() float64 {
-		_, n := h.remembered()
+		_, n := remembered(h.Shards())
 		return float64(n)
 	})
 	on.GaugeFunc("margay_replication_degraded_shards", "Replicated shards led by this broker that are opening or have a lagging follower.", func() float64 {

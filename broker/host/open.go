@@ -41,7 +41,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 			return nil, err
 		}
 		if d != nil { // otherwise the first append creates it
-			if err := errors.Join(s.attach(d), h.checkUnused(ref, generation, d.State().Generation)); err != nil {
+			if err := errors.Join(s.attach(d), h.cfg.Cluster.checkUnused(ref, generation, d.State().Generation)); err != nil {
 				h.descriptors.Release()
 				return nil, errors.Join(err, d.Close())
 			}

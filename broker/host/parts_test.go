@@ -51,3 +51,15 @@ func TestNoPartHoldsTheWhole(t *testing.T) {
 		t.Errorf("%v hold the whole, want only %v; give a part of a replica only what it uses", found, want)
 	}
 }
+
+// The host calls the cluster, which can only wake the host's loop.
+func TestClusterDoesNotHoldTheHost(t *testing.T) {
+	for f := range reflect.TypeFor[Cluster]().Fields() {
+		if f.Type == reflect.TypeFor[*Host]() {
+			t.Errorf("Cluster.%s holds the host", f.Name)
+		}
+	}
+	if found := fieldsOfType(reflect.TypeFor[brokerResources](), reflect.TypeFor[Host]()); found != nil {
+		t.Errorf("%v hold the host", found)
+	}
+}

@@ -123,7 +123,7 @@ func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Replica 
 // ping returns the next ping. The caller holds mu.
 func (c *Cluster) ping() peersession.Ping {
 	return peersession.Ping{
-		Sent: c.cfg.Boot(), Steady: c.host.time.Steady(), WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
+		Sent: c.cfg.Boot(), Steady: c.time.Steady(), WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
 	}
 }
 
@@ -137,14 +137,14 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
 		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit,
 	}
-	pong.Wall, pong.Agreed = c.host.time.ForPeer()
+	pong.Wall, pong.Agreed = c.time.ForPeer()
 	s.Respond(pong.Message())
 }
 
 func (c *Cluster) receivePong(s *peersession.Session, pong peersession.Pong) {
 	s.HearPong(pong)
 	if pong.Wall != 0 { // earlier releases send no clocks
-		c.host.time.HearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
+		c.time.HearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
 	}
 	if !c.self.hasTime {
 		c.reviewFitness() // an election may be waiting for this clock, and the next tick is later
@@ -156,7 +156,7 @@ type localBroker struct{ c *Cluster }
 
 func (b localBroker) WakeLeaders()   { b.c.wakeLeaders() }
 func (b localBroker) WakeElectors()  { b.c.wakeElectors() }
-func (b localBroker) DiskFull() bool { return b.c.host.space.KnownFull() }
+func (b localBroker) DiskFull() bool { return b.c.space.KnownFull() }
 
 func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
 	a, ok := b.c.known[ref]
@@ -166,9 +166,9 @@ func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
 func (b localBroker) ReachabilityChanged(node string, unreachable bool) {
 	signal(b.c.changed)
 	if unreachable {
-		b.c.host.log.Warn("peer is unreachable", "peer", node)
+		b.c.log.Warn("peer is unreachable", "peer", node)
 	} else {
-		b.c.host.log.Info("peer is reachable", "peer", node)
+		b.c.log.Info("peer is reachable", "peer", node)
 	}
 }
 
@@ -204,7 +204,7 @@ func (n network) Send(to replica.Session, m *replica.Message) bool {
 	}
 	sent := s.Send(m)
 	if sent {
-		n.c.host.metrics.shipped.Add(float64(m.Bytes()))
+		n.c.metrics.shipped.Add(float64(m.Bytes()))
 	}
 	return sent
 }

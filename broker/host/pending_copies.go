@@ -14,12 +14,19 @@ import (
 // needs additional disk space for what it copies in this time.
 const pruneInterval = time.Second
 
-// prunePendingCopies deletes the pending copies in lost/ as their shards are rebuilt, until ctx ends.
-func (h *Host) prunePendingCopies(ctx context.Context) error {
+// pendingPruner deletes the pending copies in lost/ as their shards are rebuilt.
+type pendingPruner struct {
+	store   *logStore
+	cluster *Cluster
+	copies  func() []Copy // the broker's open logs
+}
+
+// run prunes until ctx ends.
+func (p pendingPruner) run(ctx context.Context) error {
 	for failing := false; ; {
-		remain, err := h.prunePending(ctx)
+		remain, err := p.prune(ctx)
 		if err != nil && !failing {
-			h.log.Warn("cannot compare an earlier copy in lost/ with the new one; retrying", "error", err)
+			p.store.logger.Warn("cannot compare an earlier copy in lost/ with the new one; retrying", "error", err)
 		}
 		failing = err != nil
 		var again <-chan time.Time
@@ -29,28 +36,28 @@ func (h *Host) prunePendingCopies(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-h.cfg.Dir.PendingAdded():
+		case <-p.store.dir.PendingAdded():
 		case <-again:
 		}
 	}
 }
 
-// prunePending makes one pass over the pending copies, and reports whether there were any.
-func (h *Host) prunePending(ctx context.Context) (found bool, err error) {
-	pending, err := h.cfg.Dir.PendingCopies()
+// prune makes one pass over the pending copies, and reports whether there were any.
+func (p pendingPruner) prune(ctx context.Context) (found bool, err error) {
+	pending, err := p.store.dir.PendingCopies()
 	if len(pending) == 0 {
 		return false, err
 	}
-	for _, c := range h.Copies() {
+	for _, c := range p.copies() {
 		disk, onDisk := c.Log.(*storage.Disk)
 		for _, entry := range pending[storage.ShardRef{Log: c.Ref.Log, Shard: c.Ref.Shard}] {
 			if !onDisk || ctx.Err() != nil {
 				break
 			}
-			rebuilt := storage.Rebuilt{Log: disk, Committed: c.Mark, CompleteSince: h.cfg.Cluster.completeSince(c.Ref)}
-			deleted, failure := h.cfg.Dir.PrunePending(entry, rebuilt)
+			rebuilt := storage.Rebuilt{Log: disk, Committed: c.Mark, CompleteSince: p.cluster.completeSince(c.Ref)}
+			deleted, failure := p.store.dir.PrunePending(entry, rebuilt)
 			if deleted > 0 {
-				h.space.Measure()
+				p.store.space.Measure()
 			}
 			// The new copy may close, or delete its oldest segment, at any time.
 			if !errors.Is(failure, storage.ErrClosed) && !errors.Is(failure, storage.ErrDropped) {
@@ -66,7 +73,7 @@ func (c *Cluster) completeSince(ref Ref) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set := c.known[ref].Replication
-	if set == nil || set.Changing || !set.Counts(c.host.cfg.Node) {
+	if set == nil || set.Changing || !set.Counts(c.node) {
 		return 0
 	}
 	return set.CompleteSince

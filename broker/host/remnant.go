@@ -35,7 +35,7 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 	s.reading = true
 	h.spawn(func() func() {
 		defer h.disk.BeginRecovery()()
-		end, err := h.storedEnd(ref, l)
+		end, err := h.store.storedEnd(ref, l)
 		found := control.Remnant{Shard: ref, Position: end}
 		if err != nil {
 			h.log.Warn("cannot read a lost copy", "log", l.FullName(), "shard", ref.Shard, "error", err)
@@ -52,12 +52,12 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 }
 
 // storedEnd opens a closed copy and returns its end, which is zero if there is none.
-func (h *Host) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
-	d, _, err := h.store.open(h.store.options(ref, l), nil)
+func (st *logStore) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
+	d, _, err := st.open(st.options(ref, l), nil)
 	if d == nil {
 		return control.Position{}, err
 	}
-	defer h.descriptors.Release()
+	defer st.descriptors.Release()
 	state := d.State()
 	return control.Position{Generation: state.Generation, Length: state.Length}, d.Close()
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/storage"
 )
 
 // State is the state of a shard on this broker.
@@ -81,16 +82,17 @@ func (h *Host) Report() Report {
 		if open := h.health.open[ref]; open != nil {
 			r.ClockSkew = max(r.ClockSkew, open.Skew())
 			if err := open.log.damage.Load(); err != nil {
-				s.State, s.Reason = Quarantined, h.faultText(err)
+				s.State, s.Reason = Quarantined, h.store.faultText(err)
 			}
 		}
 		r.Shards[s.State]++
 		switch s.State {
 		case Open:
-			if s.Reason = r.Unwritable[ref]; s.Reason == "" {
+			s.Reason = r.Unwritable[ref]
+			if s.Reason == "" {
 				continue
 			}
-		case Quarantined:
+		case Quarantined: // waiting would not help, so it does not delay readiness
 			r.Quarantined[ref] = s.Reason
 		default:
 			r.Ready = false
@@ -114,24 +116,24 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	delete(h.health.open, ref)
 	s, a := h.slots[ref], l.assignments[ref.Shard]
 	if s == nil || !h.assigned(l, a) {
-		h.disk.NoteWrite(ref, nil)
+		h.disk.NoteWrite(ref, nil) // no later write would clear its last failure
 		return
 	}
 	if s.shard != nil {
 		h.health.open[ref] = s.shard
 	}
-	if state, reason := h.stateOf(s); a.Leader == h.cfg.Node || state > Opening {
+	if state, reason := s.state(h.cfg.Dir); a.Leader == h.cfg.Node || state > Opening {
 		h.health.shards[ref] = Unwell{ref, l.log.FullName(), state, reason}
 		h.metrics.shards[state].Inc()
 	}
 }
 
-func (h *Host) stateOf(s *slot) (State, string) {
+func (s *slot) state(dir *storage.Dir) (State, string) {
 	switch {
 	case s.shard != nil:
 		return Open, ""
 	case s.damaged != nil:
-		return Quarantined, h.faultText(s.damaged)
+		return Quarantined, faultText(dir, s.damaged)
 	case s.waiting != "":
 		return Waiting, s.waiting
 	case s.replica != nil:
@@ -176,7 +178,8 @@ func (h *Host) countUnknown() {
 	var named []string
 	for _, d := range dirs {
 		if l := h.catalog.logs[d.Log]; l == nil || l.absent {
-			if n++; len(named) < maxNamed && !slices.Contains(named, d.Log.String()) {
+			n++
+			if len(named) < maxNamed && !slices.Contains(named, d.Log.String()) {
 				named = append(named, d.Log.String())
 			}
 		}
@@ -199,17 +202,17 @@ func (h *Host) Shards() []*Shard {
 }
 
 // queued returns the total size of the shards' inboxes.
-func (h *Host) queued() (requests, bytes int) {
-	for _, s := range h.Shards() {
+func queued(shards []*Shard) (requests, bytes int) {
+	for _, s := range shards {
 		n, size := s.inbox.size()
 		requests, bytes = requests+n, bytes+size
 	}
 	return requests, bytes
 }
 
-// remembered counts the cursors and last wills of the open shards.
-func (h *Host) remembered() (cursors, lasts int) {
-	for _, s := range h.Shards() {
+// remembered counts the cursors and last wills of the shards.
+func remembered(shards []*Shard) (cursors, lasts int) {
+	for _, s := range shards {
 		v := s.View()
 		cursors += v.Cursors
 		lasts += v.Lasts

@@ -22,10 +22,10 @@ func (h *Host) noteRegistered(nodes []control.Node) {
 	}
 }
 
-// isRetired reports whether the catalog lists this broker's copy as retired, and no later assignment
+// isRetired reports whether the catalog lists a broker's copy as retired, and no later assignment
 // is known. A catalog that was restored from a backup may list a copy that has been rebuilt since.
-func (h *Host) isRetired(listed, newest control.Assignment) bool {
-	return listed.Replication != nil && slices.Contains(listed.Replication.Retired, h.cfg.Node) && listed.Compare(newest) >= 0
+func isRetired(node string, listed, newest control.Assignment) bool {
+	return listed.Replication != nil && slices.Contains(listed.Replication.Retired, node) && listed.Compare(newest) >= 0
 }
 
 // removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
@@ -53,7 +53,7 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 	defer h.space.Measure()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
-	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.store.inDoubt(a, l) {
 		return h.cfg.Dir.SetAsideForRebuild(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)
@@ -61,12 +61,12 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 
 // inDoubt reports whether a closed copy may hold acknowledged batches that an election has missed,
 // because it has not followed a leader since one that depended on a restarted voter.
-func (h *Host) inDoubt(a control.Assignment, l *control.Log) bool {
+func (st *logStore) inDoubt(a control.Assignment, l *control.Log) bool {
 	if a.Replication.CompleteSince <= 1 || l.Storage == control.StorageMemory {
 		return false
 	}
-	defer h.disk.BeginRecovery()()
-	end, err := h.storedEnd(a.Ref(), l)
+	defer st.disk.BeginRecovery()()
+	end, err := st.storedEnd(a.Ref(), l)
 	return err != nil || end.Length > 0 && end.Generation < a.Replication.CompleteSince
 }
 

@@ -25,7 +25,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 		case s.shard != nil:
 			route.Handle, route.Generation = s.shard, s.shard.View().Generation
 		case s.damaged != nil:
-			route.Fault = h.faultText(s.damaged)
+			route.Fault = h.store.faultText(s.damaged)
 		case errors.Is(s.retry.err, diskspace.ErrNoDescriptor):
 			route.NoRoom = s.retry.err.Error()
 		}
@@ -33,8 +33,6 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 	}
 	return r
 }
-
-func (h *Host) faultText(err error) string { return faultText(h.cfg.Dir, err) }
 
 // WaitApplied waits until the routing map reflects at least this catalog version.
 func (h *Host) WaitApplied(ctx context.Context, version uint64) error {

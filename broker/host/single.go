@@ -75,26 +75,25 @@ func (h *Host) open(ctx context.Context, refs []Ref) {
 		}
 		return led, err
 	})
-	h.openWith(ctx, electing, func(context.Context) ([]control.Assignment, error) { return h.electSelf(electing, known) })
+	h.openWith(ctx, electing, func(context.Context) ([]control.Assignment, error) { return h.cfg.Cluster.electSelf(electing, known) })
 }
 
 // electSelf durably starts a generation of each shard that is still this broker's, in one write.
-func (h *Host) electSelf(refs []Ref, known map[Ref]control.Assignment) (led []control.Assignment, err error) {
-	err = h.cfg.Cluster.storeRecords(func(ref Ref, e *promise.Entry) {
-		if next, ok := e.ElectSelf(h.cfg.Node, h.cfg.Cluster.cfg.Incarnation.Disk, known[ref], e.Promised); ok {
+func (c *Cluster) electSelf(refs []Ref, known map[Ref]control.Assignment) (led []control.Assignment, err error) {
+	err = c.storeRecords(func(ref Ref, e *promise.Entry) {
+		if next, ok := e.ElectSelf(c.node, c.cfg.Incarnation.Disk, known[ref], e.Promised); ok {
 			e.Record, led = next, append(led, next.Assignment)
 		}
 	}, refs...)
 	if err != nil {
-		h.log.Error("storing new leader generations failed; the shards stay closed", "shards", len(refs), "error", err)
+		c.log.Error("storing new leader generations failed; the shards stay closed", "shards", len(refs), "error", err)
 	}
 	return led, err
 }
 
 // checkUnused fails if a broker has elected itself at a generation that the log already holds, as it
-// may after losing its promise files. The next attempt is above it.
-func (h *Host) checkUnused(ref Ref, generation, inLog uint64) error {
-	c := h.cfg.Cluster
+// may after losing its promise files. The next attempt is above it. c may be nil.
+func (c *Cluster) checkUnused(ref Ref, generation, inLog uint64) error {
 	if inLog < generation || c == nil || !c.promises.Get(ref).Assignment.Elects() {
 		return nil
 	}

@@ -48,7 +48,7 @@ func (v paceView) PeerDisks() map[string]diskhealth.PeerDisk {
 
 // isLeaderOf reports whether an assignment names this process, and not an earlier one on this broker.
 func (c *Cluster) isLeaderOf(a control.Assignment) bool {
-	return a.Replication != nil && a.Leader == c.host.cfg.Node && a.Replication.LeaderStart == c.cfg.Incarnation.StartID
+	return a.Replication != nil && a.Leader == c.node && a.Replication.LeaderStart == c.cfg.Incarnation.StartID
 }
 
 // depose ends a stalled leader's generation. The members are told at once, and the replica steps down
@@ -61,7 +61,7 @@ func (c *Cluster) depose(stall diskhealth.Stall) {
 	}
 	r.wake.signal()
 	c.sendResign(a)
-	c.host.roles.add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
+	c.roles.add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
 }
 
 // testDiskForPeer starts a disk test unless one is running or has just ended. The caller holds mu.
@@ -74,10 +74,10 @@ func (c *Cluster) testDiskForPeer() {
 
 // startDiskTest runs the test in the background, because the caller holds mu and the disk may hang.
 func (c *Cluster) startDiskTest() {
-	if x := c.host.stepped; x != nil {
-		x.jobs = append(x.jobs, c.runDiskTest)
+	if c.runner.simulated() {
+		c.runner.start(nil, c.runDiskTest)
 	} else {
-		signal(c.testDue)
+		signal(c.testDue) // to keepCounts
 	}
 }
 

@@ -34,7 +34,8 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 		return u, nil
 	}
 	err = s.Ask(ctx, func(c *shard.Core) {
-		if u.Consumers = consumersOf(c); s.cfg.KeepUnsettled {
+		u.Consumers = consumersOf(c)
+		if s.cfg.KeepUnsettled {
 			u.Depth = int64(c.Depth())
 			for _, x := range u.Consumers {
 				u.Dead += x.Dead

@@ -15,7 +15,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-forgets-a-loss", why: "A lost copy must not complete a majority after a restart.",
-			file: host + "/manage.go", old: "lost := l.live() && h.lostUnrecorded(a)", new: "lost := false",
+			file: host + "/manage.go", old: "lost := l.live() && h.cfg.Cluster.lostUnrecorded(a)", new: "lost := false",
 			caught: by(host, "TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog"),
 		},
 		{

@@ -188,7 +188,7 @@ func (c *Clock) HearPeer(node string, wall, agreed, sent int64) {
 // HearInstance counts the clock of a control-plane instance, which showed t during a request that has
 // just ended. It reports whether most of the known clocks agree with this broker's wall clock.
 func (c *Clock) HearInstance(instance string, t time.Time, roundTrip time.Duration) (confirmed bool) {
-	source := "/" + instance // so that it cannot replace the reading of a broker with the same name
+	source := "/" + instance // so that it does not replace the reading of a broker with the same name
 	c.step(func(k *timekeeper.Keeper, now timekeeper.Now) {
 		k.Hear(now, source, timekeeper.Reading{Wall: t.UnixMicro(), RoundTrip: roundTrip.Microseconds()})
 		confirmed = k.Confirmed(now)
