@@ -130,6 +130,9 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 		served := probeGroups
 		if f.group == "" {
 			served = probeOffsets
+		} else if err := q.extendGroups(ctx, f.group); err != nil {
+			yield(nil, err)
+			return
 		}
 		shards, err := q.c.readable(ctx, r.info.Log, r.shardsOf(&f.filter), served)
 		if err != nil {

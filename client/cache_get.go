@@ -17,8 +17,8 @@ import (
 // Get returns the value of a key, or [ErrNotFound]. If the shard is unavailable, Get retries until
 // ctx ends, or for [DefaultRequestTimeout] if ctx has no deadline.
 //
-// If a Kafka producer has placed the log's keys by another hash than the log's, Get, [Cache.GetMany],
-// [Cache.List] and [Cache.Count] need every shard, and the record with the latest append time wins.
+// If shards were added to a stream, or a Kafka producer has placed its keys by another hash, Get,
+// [Cache.GetMany], [Cache.List] and [Cache.Count] need every shard, and the latest append time wins.
 // They fail with [ErrUnsupported] for a value that is older than records which another shard has
 // removed. Conditions, counters, touches and watches of such a log fail with that error too.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {

@@ -4,15 +4,52 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
-// This file reads a log whose keys a Kafka producer has scattered, so that any shard may hold a key's
-// newest record. The route remembers that after the first refusal.
+// This file reads a log in which any shard may hold a key's newest record, because a Kafka producer has
+// scattered its keys or shards were added. The route remembers that after the first refusal.
+
+// clockDifference is the most by which the clocks of two leaders differ. A broker whose clock is off
+// by half of this gives up leading.
+const clockDifference = time.Second
+
+// whyScattered returns the reason that a key may have records in several shards.
+func (r *route) whyScattered() string {
+	if r.info.FirstShards != 0 {
+		return "shards were added to the stream"
+	}
+	return "a Kafka producer has scattered the log's keys over its shards"
+}
+
+// onAllShards calls read with r, and again with a new route whenever read fails because the stream has
+// more shards than that.
+func (k *Cache) onAllShards(ctx context.Context, r *route, read func(*route) *Error) *Error {
+	for wait := k.c.backoff(); ; {
+		r.scattered.Store(true)
+		err := read(r)
+		if err == nil || !errors.Is(err, errOutgrown) {
+			return err
+		}
+		k.pub.outgrow(r)
+		next, err := k.resolve(ctx)
+		switch {
+		case err != nil:
+			return err
+		case next.info.Log != r.info.Log:
+			return code.New(code.Deleted, "read %s: the stream was deleted", k.name)
+		case len(next.lanes) == len(r.lanes): // from a broker that is behind
+			backoff.Pause(ctx, wait.Next())
+		}
+		r = next
+	}
+}
 
 // isScattered reports whether err refuses a read because the keys are scattered.
 func isScattered(err *Error) bool {
@@ -42,36 +79,74 @@ func (k *Cache) newestOf(r *route, key string, candidates []candidate) (*wire.En
 			newest = c.entry
 		}
 	}
+	if err := k.checkOrder(r, key, newest, candidates); err != nil {
+		return nil, err
+	}
 	if newest == nil || newest.Kind == wire.EntryDeleted {
 		return nil, nil
 	}
 	for shard, c := range candidates {
 		if c.entry == nil && c.forgotten >= newest.AppendTime {
-			return nil, code.New(code.Unsupported, "read key %.200q of %s: a Kafka producer has scattered the log's keys over its shards, "+
+			return nil, code.New(code.Unsupported, "read key %.200q of %s: %s, "+
 				"and shard %d has since removed old records, which may have replaced or deleted the value of %s: write or delete the key again",
-				key, k.name, shard, time.UnixMicro(newest.AppendTime).UTC().Format(time.RFC3339))
+				key, k.name, r.whyScattered(), shard, time.UnixMicro(newest.AppendTime).UTC().Format(time.RFC3339))
 		}
 	}
 	return newest, nil
 }
 
+// checkOrder refuses a key of a grown stream if its newest record may only seem so. A publisher that
+// moves a key writes to two leaders within milliseconds, and the second one's clock may be behind. A
+// record in the shard that the key has moved to needs no such doubt.
+func (k *Cache) checkOrder(r *route, key string, newest *wire.Entry, candidates []candidate) *Error {
+	if newest == nil || r.info.FirstShards == 0 || !k.c.router.Clustered() {
+		return nil
+	}
+	home := r.shardOf(key)
+	moved := home != shardAmong(r.info.Partitioner, []byte(key), originalShards(r.info))
+	if moved && newest == candidates[home].entry {
+		return nil
+	}
+	for _, c := range candidates {
+		if c.entry == nil || c.entry == newest || c.entry.Kind == wire.EntryDeleted && newest.Kind == wire.EntryDeleted {
+			continue
+		}
+		if newest.AppendTime-c.entry.AppendTime < clockDifference.Microseconds() {
+			return code.New(code.Unsupported, "read key %.200q of %s: shards were added to the stream, and two of them stored the key "+
+				"within %v, so their clocks cannot tell which record is newer: write or delete the key again", key, k.name, clockDifference)
+		}
+	}
+	return nil
+}
+
 // askNewest sends a GetNewest or ListNewest, and explains in an error why the shard is needed.
-func (k *Cache) askNewest(ctx context.Context, shard uint32, request wire.Frame, response *wire.Newest) *Error {
+func (k *Cache) askNewest(ctx context.Context, r *route, shard uint32, request wire.Frame, response *wire.Newest) *Error {
 	err := k.c.caller.call(ctx, request, response)
+	if err == nil && int(response.Shards) > len(r.lanes) {
+		return code.New(code.Unavailable, "read %s: %w", k.name, errOutgrown)
+	}
 	if err == nil {
 		return nil
 	}
 	explained := *err
-	explained.Message = fmt.Sprintf("a Kafka producer has scattered the keys of %s, so a read needs every shard: shard %d: %s", k.name, shard, err.Message)
+	explained.Message = fmt.Sprintf("read %s: %s, so a read needs every shard: shard %d: %s", k.name, r.whyScattered(), shard, err.Message)
 	return &explained
 }
 
 // getScattered returns the values of the keys that exist. If atLeast is not 0, there is one key, and
 // its home waits for that offset.
-func (k *Cache) getScattered(ctx context.Context, r *route, keys []string, atLeast uint64) (map[string]Entry, *Error) {
-	r.scattered.Store(true)
+func (k *Cache) getScattered(ctx context.Context, r *route, keys []string, atLeast uint64) (found map[string]Entry, _ *Error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
+	err := k.onAllShards(ctx, r, func(r *route) (err *Error) {
+		found, err = k.getNewest(ctx, r, keys, atLeast)
+		return err
+	})
+	return found, err
+}
+
+// getNewest is [Cache.getScattered] for the shards of one route.
+func (k *Cache) getNewest(ctx context.Context, r *route, keys []string, atLeast uint64) (map[string]Entry, *Error) {
 	deadline, _ := ctx.Deadline()
 	found := make(map[string]Entry, len(keys))
 	responses := make([]wire.Newest, len(r.lanes))
@@ -83,7 +158,7 @@ func (k *Cache) getScattered(ctx context.Context, r *route, keys []string, atLea
 			if atLeast > 0 && ask.Shard == r.shardOf(keys[0]) {
 				ask.AtLeast, ask.TimeoutMs = atLeast, responseWait(time.Until(deadline))
 			}
-			if err := k.askNewest(ctx, ask.Shard, ask, &responses[i]); err != nil {
+			if err := k.askNewest(ctx, r, ask.Shard, ask, &responses[i]); err != nil {
 				return err
 			}
 			return checkGot(asked, &wire.Got{Entries: responses[i].Entries})
@@ -131,7 +206,17 @@ func (k *Cache) valueOf(r *route, key string, candidates []candidate) (e Entry, 
 // listScattered calls yield with the selected keys in order, until it returns false. It reads every
 // shard, even with [WithPartialReads], because the others could yield old values.
 func (k *Cache) listScattered(ctx context.Context, r *route, o *listOptions, yield func(Entry) bool) *Error {
-	r.scattered.Store(true)
+	rest := *o
+	return k.onAllShards(ctx, r, func(r *route) *Error {
+		return k.listNewest(ctx, r, &rest, func(e Entry) bool {
+			rest.after, rest.afterKey = true, e.Key
+			return yield(e)
+		})
+	})
+}
+
+// listNewest is [Cache.listScattered] for the shards of one route.
+func (k *Cache) listNewest(ctx context.Context, r *route, o *listOptions, yield func(Entry) bool) *Error {
 	l := newLister(k, r, o, firstShards(len(r.lanes)))
 	l.scattered = true
 	candidates := make([]candidate, len(l.pages))
@@ -161,7 +246,7 @@ func (l *lister) ask(ctx context.Context, p *page, request *wire.List, response 
 		return l.k.c.caller.call(ctx, request, response)
 	}
 	newest := wire.Newest{Entries: response.Entries}
-	if err := l.k.askNewest(ctx, p.shard, (*wire.ListNewest)(request), &newest); err != nil {
+	if err := l.k.askNewest(ctx, l.r, p.shard, (*wire.ListNewest)(request), &newest); err != nil {
 		return err
 	}
 	response.More, response.Next, response.Entries = newest.More, newest.Next, newest.Entries

@@ -345,3 +345,22 @@ func TestCacheIsRecreated(t *testing.T) {
 		t.Fatalf("%q, %v", e.Value, err)
 	}
 }
+
+// The fake broker pushes no routes, so the client learns of the shard only from the read itself.
+func TestGetAsksShardsThatTheClientDidNotKnow(t *testing.T) {
+	b, l, k := cached(t, 1)
+	put(t, k, "a", "old")
+	b.Change(func() { l.Shards = append(l.Shards, &fakebroker.Shard{Generation: 1}) })
+	b.Script(func(s *fakebroker.Script) {
+		s.Get = func(g *wire.Get) error {
+			return code.New(code.Unsupported, "shards were added").With(code.DetailShard, uint64(g.Shard))
+		}
+		s.Newest = func(g *wire.GetNewest) *wire.Newest {
+			kind := []wire.EntryKind{wire.EntryValue, wire.EntryDeleted}[g.Shard]
+			return &wire.Newest{Shards: 2, Entries: []wire.Entry{{Kind: kind, Key: g.Keys[0], AppendTime: int64(g.Shard) + 1}}}
+		}
+	})
+	if _, err := k.Get(within(t), "a"); !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("got %v for a key that was deleted in the new shard", err)
+	}
+}

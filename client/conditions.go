@@ -146,6 +146,9 @@ func CurrentVersion(err error) (version uint64, index int, ok bool) {
 // if a record fails, all later ones for its shard fail with [ErrClosed], and a new publisher must
 // resume. A failed condition does not stop the publisher.
 //
+// If shards are added to the stream, the publisher keeps to the original ones, and records with a key
+// fail with [ErrUnsupported].
+//
 // Only one process may use a name at a time. A shard remembers 10,000 producers, and beyond that
 // forgets one that has been idle for 15 minutes. The producer id is the first eight bytes of the
 // name's SHA-256, little-endian, or 1 if they are zero.
@@ -171,19 +174,22 @@ func (p *Publisher) LastSequence(ctx context.Context, shard uint32) (uint64, err
 	if err != nil {
 		return 0, err
 	}
+	if shard >= uint32(len(r.lanes)) && r.outgrown.Load() { // a named publisher uses no added shard
+		return 0, nil
+	}
 	if shard >= uint32(len(r.lanes)) {
 		return 0, code.New(code.BadRequest, "last sequence of %s: there is no shard %d", p.name, shard)
 	}
 	return p.lastSequence(ctx, r, shard)
 }
 
-// Sequences returns [Publisher.LastSequence] for every shard.
+// Sequences returns [Publisher.LastSequence] for every shard, except those that were added to the stream.
 func (p *Publisher) Sequences(ctx context.Context) ([]uint64, error) {
 	r, err := p.named(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]uint64, len(r.lanes))
+	all := make([]uint64, originalShards(r.info))
 	for s := range all {
 		if all[s], err = p.lastSequence(ctx, r, uint32(s)); err != nil {
 			return nil, err
@@ -223,6 +229,9 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 	rec = rec.With(opts...)
 	if rec.free() {
 		return 0, code.New(code.BadRequest, "choose a shard of %s: a record without a key has no fixed shard", p.name)
+	}
+	if err := p.checkNamedKey(r, &rec); err != nil { // a replay must not skip it as stored either
+		return 0, err
 	}
 	return r.laneOf(&rec).shard, nil
 }

@@ -64,7 +64,10 @@ func (g *Consumer) findDamage(ctx context.Context) (damage *Error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	for _, s := range g.shards {
+	g.mu.Lock()
+	shards := g.shards
+	g.mu.Unlock()
+	for _, s := range shards {
 		state, err := g.q.groupState(ctx, g.log, s.id, g.group)
 		if err == nil && state.Ready > 0 { // without one, browsing would read all delayed messages
 			f := findConfig{group: g.group, states: Ready, page: 1}

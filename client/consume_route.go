@@ -30,12 +30,12 @@ func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.
 	for _, id := range others {
 		g.shards[id].joining = g.closing
 	}
-	g.mu.Unlock()
-	poke(g.kick)
 	led := make([]*consumeShard, len(target.Shards))
 	for i, id := range target.Shards {
 		led[i] = g.shards[id]
 	}
+	g.mu.Unlock()
+	poke(g.kick)
 	return target, led
 }
 
@@ -81,6 +81,11 @@ func (g *Consumer) allJoined() bool {
 func (g *Consumer) rejoin(shards []*consumeShard) {
 	defer poke(g.kick)
 	l, shards, err := g.join(g.ctx, shards)
+	if err != nil {
+		if err = g.extendGroup(g.ctx, shards, err); err == nil {
+			return
+		}
+	}
 	if err != nil && g.mayCreate(shards, err) {
 		if err = g.createGroup(g.ctx, err); err == nil {
 			return

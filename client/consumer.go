@@ -102,6 +102,8 @@ type consumeShard struct {
 	// kept holds, by offset, the messages in progress whose claims were lost with a lane. See keep.
 	kept   map[uint64]*Message
 	joined time.Time
+	// mayLackGroup is set for a shard that was added to the stream; see [Group.extend].
+	mayLackGroup bool
 }
 
 // Consume joins a group of the queue. A missing group is created with default settings, unless
@@ -137,7 +139,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	}
 	g.log = r.info.Log
 	for i := range r.info.Shards {
-		g.shards = append(g.shards, &consumeShard{id: uint32(i), wait: g.wait})
+		g.shards = append(g.shards, &consumeShard{id: uint32(i), wait: g.wait, mayLackGroup: isAdded(r.info, uint32(i))})
 	}
 	g.together = len(g.shards)
 	g.ctx, g.cancel = context.WithCancel(q.c.ctx)
@@ -146,6 +148,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 		q.gone(r, err)
 		return nil, err
 	}
+	q.c.watchShards(g.ctx, r.info, g.addShards)
 	g.awaitLanes(ctx)
 	return g, nil
 }
@@ -165,6 +168,9 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 		l, err := g.joinFirst(ctx, shards)
 		if err == nil {
 			return g.start(l)
+		}
+		if err = g.extendGroup(ctx, shards, err); err == nil {
+			continue
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -3,7 +3,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,7 +21,8 @@ type Cursor struct {
 	// Offset is the next record to read. Generation is the generation of the record before it, or 0
 	// if unknown.
 	Offset, Generation uint64
-	// Updated is when it was last opened or moved.
+	// Updated is when it was last opened or moved. It is zero in an added shard that the subscription
+	// has not opened yet.
 	Updated time.Time
 	// Held reports whether a subscription has the cursor open.
 	Held bool
@@ -58,7 +61,28 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 			})
 		}
 	}
-	return out, nil
+	return withAddedShards(out, info, func(shard uint32) bool { return !c.router.Clustered() || slices.Contains(shards, shard) }), nil
+}
+
+// withAddedShards adds a cursor at offset 0 wherever a name from shard 0 has none in an added shard
+// that was listed, because its subscription will start there.
+func withAddedShards(all []Cursor, info *wire.LogInfo, listed func(shard uint32) bool) []Cursor {
+	if info.FirstShards == 0 {
+		return all
+	}
+	has := map[Cursor]bool{}
+	for _, x := range all {
+		has[Cursor{Name: x.Name, Shard: x.Shard}] = true
+	}
+	for _, x := range all {
+		for shard := info.FirstShards; x.Shard == 0 && int(shard) < len(info.Shards); shard++ {
+			if start := (Cursor{Name: x.Name, Shard: shard}); !has[start] && listed(shard) {
+				all = append(all, start)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Cursor) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Name, b.Name)) })
+	return all
 }
 
 // DeleteCursor deletes a durable subscription's cursors. A subscription that has them open ends

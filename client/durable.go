@@ -31,7 +31,7 @@ const (
 
 // Durable stores the subscription's position in the cluster, in a cursor with the given name in
 // each shard. A later subscription with that name resumes there. Start options apply only where no
-// cursor exists yet.
+// cursor exists yet. A shard that was added to the stream after the name is read from its start.
 //
 // One subscription holds a name at a time. A newer one takes over and the older ends with
 // [ErrTakenOver], unless it was disconnected at the time: then it may take the name back on

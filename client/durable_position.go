@@ -35,9 +35,10 @@ func (s *Subscription) CommitPosition(ctx context.Context, token string) error {
 	case p.log != s.log:
 		return code.New(code.BadRequest, "commit %s: the position belongs to another log", s.name)
 	}
+	shards := s.currentShards()
 	at := make([]readPosition, len(p.shards))
 	for i, sh := range p.shards {
-		if findShard(s.shards, sh.shard) == nil {
+		if findShard(shards, sh.shard) == nil {
 			return code.New(code.BadRequest, "commit %s: the subscription does not read shard %d", s.name, sh.shard)
 		}
 		at[i] = readPosition{wire.Committing{Shard: sh.shard, Offset: sh.next}, s.commits.cutsBefore(sh)}

@@ -177,7 +177,7 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 		return err
 	}
 	defer cmd.cancel()
-	if len(cfg.From.shards) > 0 && len(cmd.r.lanes) > 1 {
+	if len(cfg.From.shards) > 0 && (originalShards(cmd.r.info) > 1 || cfg.From.shards[0] > 0) {
 		return code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
 	}
 	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
@@ -200,7 +200,11 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 		if i == 0 {
 			return nil
 		}
-		done, err := cmd.ask(uint32(i), &f)
+		own := f
+		if isAdded(cmd.r.info, uint32(i)) && (!first.Created || len(cfg.From.shards) > 0) { // the group may be older than the shard
+			own.Position = PlaceEarliest().at
+		}
+		done, err := cmd.ask(uint32(i), &own)
 		if err == nil && done.GroupID != f.GroupID {
 			err = code.New(code.Conflict, "group %s of %s: shard %d has another group of that name", g.name, g.q.name, i)
 		}
@@ -338,7 +342,7 @@ func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Err
 	own := *f
 	own.ID, own.Log, own.Group, own.Shard = c.id, c.r.info.Log, c.g.name, shard
 	done := &wire.GroupDone{}
-	if err := c.g.q.c.caller.call(c.ctx, &own, done); err != nil {
+	if err := c.send(&own, done); err != nil {
 		c.g.q.gone(c.r, err)
 		if err.Class != Fatal && !atLimit(err) {
 			err.Class = Unknown // an earlier attempt may have succeeded
@@ -400,6 +404,11 @@ func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []M
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
+	if g.name == "" { // the command must reach every group
+		if err := g.q.extendGroups(ctx, ""); err != nil {
+			return 0, err
+		}
+	}
 	counts := make([]uint64, len(order))
 	err := changeShards(order, func(i int) *Error {
 		rest := offsets[order[i]]

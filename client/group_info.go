@@ -136,26 +136,14 @@ func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []In
 			return nil, err
 		}
 	}
-	byShard := make([][]wire.GroupInfo, len(shards))
-	err = together(len(shards), func(i int) *Error {
-		own := ask
-		own.Shard = shards[i]
-		for {
-			var page wire.GroupInfos
-			if err := q.c.caller.call(ctx, &own, &page); err != nil {
-				return err
-			}
-			byShard[i] = append(byShard[i], page.Infos...)
-			if !page.More || len(page.Infos) == 0 {
-				return nil
-			}
-			last := page.Infos[len(page.Infos)-1].Name
-			if last <= own.After {
-				return code.New(code.Protocol, "list groups: the page after %q does not advance (it ends at %q)", own.After, last)
-			}
-			own.After = last
-		}
-	})
+	byShard, err := q.queryShards(ctx, r, shards, &ask)
+	extended := false
+	if err == nil {
+		extended, err = q.extendListed(ctx, r, shards, byShard)
+	}
+	if err == nil && extended {
+		byShard, err = q.queryShards(ctx, r, shards, &ask)
+	}
 	if err != nil {
 		q.gone(r, err)
 		if q.pub.recreated(ctx, r, err) {
@@ -174,6 +162,34 @@ func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []In
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *GroupInfo) int { return strings.Compare(a.Name, b.Name) }), nil
+}
+
+// queryShards returns all pages of a query for each of the shards.
+func (q *Queue) queryShards(ctx context.Context, r *route, shards []uint32, ask *wire.GroupQuery) ([][]wire.GroupInfo, *Error) {
+	byShard := make([][]wire.GroupInfo, len(shards))
+	return byShard, together(len(shards), func(i int) *Error {
+		own := *ask
+		own.Shard = shards[i]
+		for {
+			var page wire.GroupInfos
+			err := q.c.caller.call(ctx, &own, &page)
+			if err != nil && err.Code == code.NotFound && isAdded(r.info, own.Shard) {
+				return nil // the group may not have been extended to it yet
+			}
+			if err != nil {
+				return err
+			}
+			byShard[i] = append(byShard[i], page.Infos...)
+			if !page.More || len(page.Infos) == 0 {
+				return nil
+			}
+			last := page.Infos[len(page.Infos)-1].Name
+			if last <= own.After {
+				return code.New(code.Protocol, "list groups: the page after %q does not advance (it ends at %q)", own.After, last)
+			}
+			own.After = last
+		}
+	})
 }
 
 // add merges one shard's state into g.

@@ -9,8 +9,12 @@ import (
 
 // shardOfKey returns the shard of a log that holds a key.
 func shardOfKey(info *wire.LogInfo, key []byte) uint32 {
-	if info.Partitioner == wire.PartitionerMurmur2 {
-		return hash.Murmur2Shard(key, len(info.Shards))
+	return shardAmong(info.Partitioner, key, len(info.Shards))
+}
+
+func shardAmong(p wire.Partitioner, key []byte, shards int) uint32 {
+	if p == wire.PartitionerMurmur2 {
+		return hash.Murmur2Shard(key, shards)
 	}
-	return hash.Shard(key, len(info.Shards))
+	return hash.Shard(key, shards)
 }

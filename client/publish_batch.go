@@ -37,6 +37,15 @@ func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck
 	if len(recs) == 0 {
 		return nil, code.New(code.BadRequest, "publish batch: no records")
 	}
+	for {
+		acks, err := p.publishOnRoute(ctx, recs)
+		if !errors.Is(err, errOutgrown) {
+			return acks, err
+		}
+	}
+}
+
+func (p *Publisher) publishOnRoute(ctx context.Context, recs []Record) ([]BatchAck, error) {
 	r, err := p.resolve(ctx)
 	if err != nil {
 		return nil, err
@@ -55,6 +64,13 @@ func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck
 		return nil, err
 	}
 	flights := make([]*flight, len(acks))
+	r.adding.RLock()
+	if r.outgrown.Load() {
+		r.adding.RUnlock()
+		p.c.budget.Release(total)
+		p.drop(r)
+		return nil, errOutgrown
+	}
 	for i := range acks {
 		f, err := r.lanes[acks[i].Shard].addBatch(recs, acks[i].Records, sizes[i], nil)
 		if err != nil {
@@ -68,6 +84,7 @@ func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck
 		}
 		flights[i] = f
 	}
+	r.adding.RUnlock()
 	var first error
 	for i, f := range flights {
 		if f != nil {

@@ -44,6 +44,10 @@ type route struct {
 	ttl      atomic.Pointer[ttlSetting]
 	// scattered is set once a broker has reported that any shard may hold any key.
 	scattered atomic.Bool
+	// outgrown is set once the log has more shards than lanes. It is set under adding, which a caller
+	// holds to queue batches in either all of its lanes or none.
+	outgrown atomic.Bool
+	adding   sync.RWMutex
 	// sticky is the shard for records without a key: one batch, then the next shard.
 	sticky  atomic.Uint32
 	keyless atomic.Bool // such a record has been published
@@ -136,6 +140,9 @@ func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
 		if err := p.checkOptions(rec); err != nil {
 			return Future{}, err
 		}
+		if err := p.checkNamedKey(r, rec); err != nil {
+			return Future{}, err
+		}
 		size := rec.size()
 		if err := p.charge(ctx, size); err != nil {
 			return Future{}, err
@@ -219,6 +226,9 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	if err := p.awaitRedirect(ctx, info.Log); err != nil {
 		return nil, err
 	}
+	if err := p.awaitOutgrown(ctx, info); err != nil {
+		return nil, err
+	}
 	return p.adopt(info)
 }
 
@@ -235,6 +245,7 @@ func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
 func (p *Publisher) newRoute(info *wire.LogInfo) *route {
 	r := &route{info: info, limits: p.c.limits(), redirect: redirect{queued: make(chan struct{})}}
 	r.ttl.Store(&ttlSetting{micros: info.DefaultTTL, checked: time.Now()})
+	r.scattered.Store(info.FirstShards != 0)
 	r.builders = newBuilders(r.limits)
 	r.lanes = make([]*lane, len(info.Shards))
 	for i := range r.lanes {
@@ -256,6 +267,7 @@ func (p *Publisher) install(r *route) bool {
 	}
 	p.routes = append(p.routes, r)
 	p.route.Store(r)
+	p.c.watchShards(p.ctx, r.info, func(int) { p.outgrow(r) })
 	return true
 }
 
@@ -268,7 +280,7 @@ func (r *route) laneOf(rec *Record) *lane {
 	case bound:
 		return r.lanes[shardOfKey(r.info, key)]
 	case rec.options.sequenced:
-		return r.lanes[rec.options.sequence%uint64(len(r.lanes))]
+		return r.lanes[rec.options.sequence%uint64(originalShards(r.info))]
 	}
 	return r.stickyLane()
 }

@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -146,12 +147,25 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 
 // publishSettling atomically stores records and a settlement in one shard.
 func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard uint32, recs []Record, s *batch.Settlement) ([]Ack, error) {
+	for {
+		acks, err := p.settleOnRoute(ctx, log, shard, recs, s)
+		if !errors.Is(err, errOutgrown) {
+			return acks, err
+		}
+	}
+}
+
+func (p *Publisher) settleOnRoute(ctx context.Context, log batch.LogID, shard uint32, recs []Record, s *batch.Settlement) ([]Ack, error) {
 	r, err := p.resolve(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if r.info.Log != log {
 		return nil, code.New(code.Deleted, "publish to %s: the message's queue was deleted", p.name)
+	}
+	if int(shard) >= len(r.lanes) { // the consumer has noticed the added shard first
+		p.outgrow(r)
+		return nil, errOutgrown
 	}
 	var size int64
 	pick := make([]int, len(recs))
@@ -167,7 +181,7 @@ func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard 
 		if rec.DedupID != "" {
 			return nil, code.New(code.BadRequest, "publish with a settlement: record %d has a DedupID", i)
 		}
-		if key, bound := rec.binding(); bound && shardOfKey(r.info, key) != shard {
+		if key, bound := rec.binding(); bound && !wasHome(r.info, key, shard) {
 			return nil, code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, but the message is in shard %d; set ShardKey or publish it separately",
 				i, shardOfKey(r.info, key), shard)
 		}
@@ -183,6 +197,10 @@ func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard 
 	f, err := r.lanes[shard].addBatch(recs, pick, size, s)
 	if err != nil {
 		p.c.budget.Release(size)
+		if errors.Is(err, errLaneEnded) && r.outgrown.Load() {
+			p.drop(r)
+			return nil, errOutgrown
+		}
 		return nil, code.From(err)
 	}
 	first, err := f.wait(ctx, 0)

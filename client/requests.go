@@ -130,6 +130,9 @@ func (c *caller) attempt(ctx context.Context, n int, request, response wire.Fram
 	}
 	target := router.Any()
 	err := c.exchange(ctx, target, request, response)
+	if info, ok := response.(*wire.LogInfo); ok && err == nil && router.Outdated(info) {
+		err = code.New(code.Unavailable, "look up %s: the broker does not know the added shards yet", info.Name)
+	}
 	if err != nil && err.Class != Fatal {
 		router.Avoid(target.Address)
 	}

@@ -13,10 +13,11 @@ import (
 // shardState is a subscription's position in one shard, on both sides of the inbox. The leg's
 // goroutine owns the receiving side, which filters out repeats after a resume.
 type shardState struct {
-	id     uint32
-	mark   atomic.Uint64 // the high-water mark that the broker last reported
-	start  wire.Start    // requested until the broker has resolved it to an offset
-	placed bool
+	id       uint32
+	mark     atomic.Uint64 // the high-water mark that the broker last reported
+	start    wire.Start    // requested until the broker has resolved it to an offset
+	placed   bool
+	skipLost bool // as with [SkipLost], but for this shard only
 	// receive is the offset of the next expected record, and received the generation of the
 	// previous one.
 	receive, received uint64

@@ -50,15 +50,31 @@ func findShard(shards []*shardState, id uint32) *shardState {
 func (s *subscribeLeg) shard(id uint32) *shardState { return findShard(s.shards, id) }
 
 // connect subscribes to every shard and returns the legs with their streams.
-func (s *Subscription) connect(ctx context.Context) (legs []*subscribeLeg, streams []*subscribeStream, _ *Error) {
-	legs = []*subscribeLeg{{Subscription: s, shards: s.shards}}
-	for len(streams) < len(legs) {
-		st, err := legs[len(streams)].establish(ctx, true, func(l *subscribeLeg) { legs = append(legs, l) })
-		if err != nil {
-			closeStreams(streams)
-			return nil, nil, err
+func (s *Subscription) connect(ctx context.Context, info *wire.LogInfo) (legs []*subscribeLeg, streams []*subscribeStream, _ *Error) {
+	open := func(shards []*shardState) *Error {
+		if len(shards) > 0 {
+			legs = append(legs, &subscribeLeg{Subscription: s, shards: shards})
 		}
-		streams = append(streams, st)
+		for len(streams) < len(legs) {
+			st, err := legs[len(streams)].establish(ctx, true, func(l *subscribeLeg) { legs = append(legs, l) })
+			if err != nil {
+				return err
+			}
+			streams = append(streams, st)
+		}
+		return nil
+	}
+	first, later := s.openingOrder(info)
+	err := open(first)
+	if err == nil && len(later) > 0 {
+		err = s.startAdded(ctx, later)
+	}
+	if err == nil {
+		err = open(later)
+	}
+	if err != nil {
+		closeStreams(streams)
+		return nil, nil, err
 	}
 	s.legs.running, s.legs.unfinished = len(legs), len(legs)
 	return legs, streams, nil
@@ -74,6 +90,11 @@ func closeStreams(streams []*subscribeStream) {
 func (s *Subscription) spawn(leg *subscribeLeg) {
 	s.legs.mu.Lock()
 	defer s.legs.mu.Unlock()
+	s.spawnLocked(leg)
+}
+
+// spawnLocked is spawn with legs.mu held.
+func (s *Subscription) spawnLocked(leg *subscribeLeg) {
 	s.legs.running++
 	s.legs.unfinished++
 	s.legs.disconnected++

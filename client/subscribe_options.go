@@ -59,6 +59,7 @@ type subscribeConfig struct {
 	durable       string
 	manualCommit  bool
 	keepStart     bool
+	addedShards   bool
 	receiveBuffer int64
 	onStatus      func(Status)
 	problems      []error
@@ -113,13 +114,14 @@ func FromTime(t time.Time) SubscribeOption {
 }
 
 // FromPosition resumes from a token returned by [Subscription.Position] or [Watch.Position], in the
-// shards that the token covers.
+// shards that the token covers. If those were all of the stream's, it also reads any added since.
 func FromPosition(token string) PlaceOption {
 	p, err := parsePosition(token)
 	return placeOption{p, err}
 }
 
-// Shards subscribes to the given shards only. The default is all shards.
+// Shards subscribes to the given shards only. The default is all shards, including those that are
+// added while the subscription runs.
 func Shards(shards ...uint32) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.shards = append(s.shards, shards...) })
 }

@@ -55,7 +55,7 @@ func (s *subscribeLeg) judge(e *Error) *Error {
 		s.enqueue(shard.cut(at, e.Generation))
 		return nil
 	case code.OutOfRange:
-		if shard == nil || !s.cfg.skipLost {
+		if shard == nil || !s.cfg.skipLost && !shard.skipLost {
 			return e
 		}
 		if entry, ok := shard.outOfRange(&e.Details); ok {
@@ -118,7 +118,7 @@ func (s *subscribeLeg) subscribe(leader *leaderLane) error {
 	// A request for all shards opens the name again. One for some shards must not displace a newer
 	// holder, which would then end without this subscription having the other shards.
 	holder := s.holder.Load()
-	opens := holder == nil || len(s.shards) == len(s.Subscription.shards)
+	opens := holder == nil || len(s.shards) == len(s.currentShards())
 	if !opens && leader.conn.Hello.Features.Has(wire.FeatureHolders) {
 		req.Holder = *holder
 	}

@@ -33,7 +33,7 @@ type Subscription struct {
 	gone chan struct{}
 	err  *Error
 
-	shards        []*shardState // in order of the shard; read-only
+	shards        []*shardState // in order of the shard; guarded by turn once the legs run
 	legs          legCounts
 	ending        sync.Once
 	receiving     context.Context //nolint:containedctx // the lifetime of the legs, ended by the first that fails
@@ -65,6 +65,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	if e != nil {
 		return nil, e
 	}
+	follows := cfg.widen(info)
 	if e := cfg.check(name, len(info.Shards)); e != nil {
 		return nil, e
 	}
@@ -86,7 +87,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	s.receiving, s.stopReceiving = context.WithCancel(s.ctx)
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	legs, streams, e := s.connect(ctx)
+	legs, streams, e := s.connect(ctx, info)
 	if e != nil {
 		s.cancel()
 		return nil, e
@@ -107,6 +108,9 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 		s.wg.Go(s.autoCommit)
 	}
 	c.mu.Unlock()
+	if follows {
+		c.watchShards(s.receiving, info, s.addShards)
+	}
 	return s, nil
 }
 

@@ -37,6 +37,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
+	defer l.endIfGrown(f.Log)()
 	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
 			s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, n)

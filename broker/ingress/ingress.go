@@ -93,6 +93,7 @@ type Server struct {
 
 	readAhead cache.Lists
 	surveys   surveys
+	growth    growthWaiters
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 
@@ -164,6 +165,7 @@ func (s *Server) Serve(ctx context.Context, ls []session.Listener, grace time.Du
 	if s.cfg.Peers != nil {
 		s.wg.Go(func() { s.readers.run(accepting) })
 	}
+	s.wg.Go(func() { s.growth.run(accepting, s.cfg.Table) })
 	err := s.acceptAll(accepting, ls)
 	stop()
 	s.drain(grace, settle)

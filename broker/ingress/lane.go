@@ -255,7 +255,8 @@ func badFrame(err error) error {
 
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered
+	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
+	wire.FeatureGrowth
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
@@ -356,6 +357,9 @@ func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
 	}
 	if info.Partitioner == control.PartitionerMurmur2 && len(rl.Shards) > 1 {
 		out.Partitioner = wire.PartitionerMurmur2
+	}
+	if info.Grown() {
+		out.FirstShards = uint32(info.FirstShards)
 	}
 	out.Shards = routesOf(rl)
 	return out

@@ -24,6 +24,9 @@ func (l *lane) lookup(f *wire.Lookup) (wire.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
+	if refused := l.conn.checkGrowth(m, infoOf(rl).ID); refused != nil {
+		return nil, refused
+	}
 	agreed := wire.Features(l.conn.features.Load())
 	out := logInfo(rl, agreed)
 	if out.Partitioner != wire.PartitionerXXH64 && !agreed.Has(wire.FeaturePartitioner) {

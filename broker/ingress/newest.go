@@ -54,6 +54,9 @@ func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind 
 	}
 	defer l.releaseReadSlot()
 	response, err := metered(l, s, read)
+	if err == nil {
+		response.Shards, err = l.conn.srv.shardsToAsk(s)
+	}
 	if err = checkRead(s, err); err != nil {
 		l.sendError(corr, code.From(err))
 		return

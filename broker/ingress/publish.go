@@ -54,6 +54,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return err
 	}
+	if refused := l.conn.checkGrowth(m, f.Log); refused != nil {
+		return refused
+	}
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
 		if l.mayForward(refused) {
@@ -70,7 +73,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		return err
 	}
 	// A shard that knows that it is scattered refuses these itself, after it has recognized retries.
-	if len(f.Conditions)+len(f.Derives) > 0 && s.Placement() == shard.PlacementUnknown {
+	readsKeys := len(f.Conditions)+len(f.Derives) > 0
+	moved := readsKeys && keysMoved(logOf(m, f.Log)) // likewise
+	if readsKeys && !moved && s.Placement() == shard.PlacementUnknown {
 		if err := l.requireHome(ctx, s, shard.NoConditions); err != nil {
 			return err
 		}
@@ -85,7 +90,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
-	r.Publish.To = r
+	r.Publish.To, r.Publish.KeysMoved = r, moved
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers)
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {

@@ -43,6 +43,9 @@ func (c *conn) cannotRoute() bool {
 // led resolves a shard for a client's request. A client that cannot route would retry NotLeader
 // here forever, so it gets a fatal error instead.
 func (l *lane) led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
+	if refused := l.conn.checkGrowth(m, id); refused != nil {
+		return nil, refused
+	}
 	s, err := led(m, id, n)
 	if err != nil && err.Code == code.NotLeader && l.conn.cannotRoute() {
 		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s: upgrade this client to use a cluster", n, err.Address).
@@ -63,6 +66,8 @@ func led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
 		err = code.New(code.NotLeader, "another broker leads shard %d", n).At(r.Address, r.Generation)
 	case r.Reason == router.UnknownLog:
 		return nil, code.New(code.NotFound, "there is no such log")
+	case r.Reason == router.NoSuchShard && int64(n) < int64(logOf(m, id).NextShards):
+		err = code.New(code.Unavailable, "shard %d is being added", n).Retry(retryOpening)
 	case r.Reason == router.NoSuchShard:
 		return nil, code.New(code.NotFound, "the log has no shard %d", n)
 	case r.Reason == router.Exhausted:

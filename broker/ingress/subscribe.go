@@ -30,6 +30,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
+	defer l.endIfGrown(f.Log)()
 	sub, ok, err := stream.Open(ctx, l.lane, &f, parts, l.conn.srv.cfg.Wall(), l.durable())
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

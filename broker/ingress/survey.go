@@ -51,6 +51,9 @@ type survey struct {
 
 // requireHome returns an error unless the shard holds all records of the keys whose home it is.
 func (l *lane) requireHome(ctx context.Context, s *host.Shard, consequence string) error {
+	if keysMoved(logOf(l.conn.srv.cfg.Table.Load(), s.Ref.Log)) {
+		return shard.ErrKeysMoved(consequence).With(code.DetailShard, uint64(s.Ref.Shard))
+	}
 	placement := s.Placement()
 	if placement == shard.PlacementUnknown && l.conn.srv.cfg.KafkaEnabled {
 		var pending bool

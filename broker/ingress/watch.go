@@ -44,6 +44,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
+	defer l.endWatchesIfGrown(f.Log)()
 	defer l.stopReading()
 	defer x.forgetShards()
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{

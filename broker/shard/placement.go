@@ -109,6 +109,9 @@ func (c *Core) raisePlacement(now int64, ev RaisePlacement, eff *Effects) {
 // newer ones. A pending placement counts, because the publish would be ordered after it.
 func (c *Core) checkPlacement(p *Publish) *code.Error {
 	readsKeys := len(p.Conditions)+len(p.Derives) > 0
+	if readsKeys && p.KeysMoved {
+		return ErrKeysMoved(NoConditions)
+	}
 	if readsKeys && c.placements.below(c.log.length).Scattered() {
 		return ErrScattered(NoConditions)
 	}
@@ -126,4 +129,9 @@ const ScatterRemedy = "use a new log with the partitioner murmur2, and the same 
 func ErrScattered(consequence string) *code.Error {
 	return code.New(code.Unsupported, "a Kafka producer has placed this log's keys by another hash than the log's, "+
 		"so a key can have records in several shards: %s. To undo that, %s", consequence, ScatterRemedy)
+}
+
+// ErrKeysMoved is like [ErrScattered] for a stream with added shards.
+func ErrKeysMoved(consequence string) *code.Error {
+	return code.New(code.Unsupported, "shards were added to this stream, so a key can have records in several of them: %s", consequence)
 }

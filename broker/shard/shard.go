@@ -65,6 +65,8 @@ type Publish struct {
 	Earliest uint64
 	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
 	FromKafka bool
+	// KeysMoved is set if shards were added to the log, so that this one may lack a key's newest record.
+	KeysMoved bool
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The

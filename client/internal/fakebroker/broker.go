@@ -87,6 +87,8 @@ type Script struct {
 	Lookup func(name string) error
 	// Get may refuse a Get, or hold it.
 	Get func(g *wire.Get) error
+	// Newest responds to a GetNewest. It must be set if a client can send one.
+	Newest func(g *wire.GetNewest) *wire.Newest
 	// List is called before the response to a List.
 	List func()
 	// Watch may refuse a Watch.

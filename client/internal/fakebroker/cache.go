@@ -64,6 +64,11 @@ func (b *Broker) ask(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
 		if err = f.Parse(body); err == nil {
 			response, err = b.get(&f)
 		}
+	case wire.TypeGetNewest:
+		var f wire.GetNewest
+		if err = f.Parse(body); err == nil {
+			response = b.current().Newest(&f)
+		}
 	case wire.TypeList:
 		var f wire.List
 		if err = f.Parse(body); err == nil {

@@ -47,7 +47,7 @@ func (r *Router) startFollowers() {
 	if r.unwatch != nil {
 		r.unwatch() // its lane would keep the seed connection from being swept
 	}
-	for len(r.followers) < maxFollowers && r.ctx.Err() == nil {
+	for len(r.followers) < r.wantedFollowers() && r.ctx.Err() == nil {
 		f := &follower{wake: make(chan struct{}, 1)}
 		r.followers = append(r.followers, f)
 		r.wg.Go(func() { r.runFollower(f) })
@@ -85,7 +85,9 @@ func (f *follower) send(request wire.Follow) {
 func (r *Router) runFollower(f *follower) {
 	wait := backoff.Backoff{Rand: r.cfg.Rand, Base: 50 * time.Millisecond, Cap: time.Second}
 	for r.ctx.Err() == nil {
-		if address := r.assign(f); address != "" {
+		if !r.Clustered() {
+			r.cfg.Logger.Debug("stopped following shard counts", "error", r.follow(f, seeds))
+		} else if address := r.assign(f); address != "" {
 			err := r.follow(f, address)
 			r.cfg.Logger.Debug("stopped following routes", "address", address, "error", err)
 			r.Avoid(address)
@@ -94,7 +96,7 @@ func (r *Router) runFollower(f *follower) {
 		f.address, f.connected, f.outbox = "", false, nil
 		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
 		r.mu.Unlock()
-		if backoff.Pause(r.ctx, wait.Next()) && isolated {
+		if backoff.Pause(r.ctx, wait.Next()) && isolated && r.Clustered() {
 			if lane := r.discover(r.ctx); lane != nil { // every address may have changed
 				lane.Reset(code.Cancelled)
 			}
@@ -214,7 +216,9 @@ func (r *Router) receive(lane *session.Lane, from string) error {
 			return err
 		}
 		r.mu.Lock()
-		r.brokers = f.Addresses
+		if r.Clustered() { // a single node is reached only through the seeds
+			r.brokers = f.Addresses
+		}
 		r.mu.Unlock()
 	case wire.TypeError:
 		return frames.Error(body)

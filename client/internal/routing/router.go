@@ -5,7 +5,8 @@
 //
 // A killed or frozen leader cannot report that it was replaced. The router therefore follows the
 // routes through several brokers at once, and interrupts work on a [Target] as soon as any of them
-// reports a change. With a single node there is no routing: all traffic goes to the seed addresses.
+// reports a change. With a single node there is no routing: all traffic goes to the seed addresses,
+// and routes are followed only to learn of added shards.
 package routing
 
 import (
@@ -51,7 +52,8 @@ type Router struct {
 	hello  *wire.HelloOk // of the first connection
 	scheme string        // of the first connection; prefixed to the addresses that brokers report
 
-	grown atomic.Bool // see [Router.notice]
+	grown      atomic.Bool // see [Router.notice]
+	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
 	cancel context.CancelFunc
@@ -60,6 +62,7 @@ type Router struct {
 	mu        sync.Mutex
 	links     map[linkKey]*link.Link
 	logs      map[batch.LogID]*logRoutes
+	watches   map[batch.LogID]map[*shardWatch]struct{}
 	brokers   []string
 	preferred string // the broker for requests that need no leader
 	followers []*follower
@@ -70,6 +73,7 @@ type Router struct {
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, seed: link.New(cfg), logs: map[batch.LogID]*logRoutes{}}
+	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
 	r.links = map[linkKey]*link.Link{{seeds, Requests}: r.seed}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	conn, err := r.seed.Conn(ctx)
@@ -78,6 +82,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		return nil, err
 	}
 	r.hello = &conn.Hello
+	r.noticeGrowth(conn)
 	if scheme, _, ok := strings.Cut(conn.Address, "://"); ok {
 		r.scheme = scheme + "://"
 	}
@@ -119,9 +124,10 @@ func (r *Router) Clustered() bool { return r.hello.Features.Has(wire.FeatureRout
 func (r *Router) notice(conn *link.Conn) {
 	if conn.Hello.Features.Has(wire.FeatureRouting) && !r.Clustered() && r.grown.CompareAndSwap(false, true) {
 		r.mu.Lock()
-		defer r.mu.Unlock()
 		r.startFollowers()
+		r.mu.Unlock()
 	}
+	r.noticeGrowth(conn)
 }
 
 // Hello returns the features and limits of the seed broker.

@@ -21,6 +21,7 @@ const (
 type logRoutes struct {
 	shards   map[uint32]*shardRoute
 	version  uint64 // highest catalog version at which the log was seen
+	count    int    // of shards
 	followed bool
 	deleted  bool
 	changed  chan struct{} // closed and replaced when a leader changes
@@ -39,6 +40,16 @@ func (r *Router) routesOf(log batch.LogID) *logRoutes {
 	if l == nil {
 		l = &logRoutes{shards: map[uint32]*shardRoute{}, changed: make(chan struct{})}
 		r.logs[log] = l
+	}
+	return l
+}
+
+// followed is like routesOf, and also asks the brokers for the log's changes.
+func (r *Router) followed(log batch.LogID) *logRoutes {
+	l := r.routesOf(log)
+	if !l.followed {
+		l.followed = true
+		r.announce(wire.Follow{Log: log})
 	}
 	return l
 }
@@ -98,6 +109,7 @@ func (r *Router) Learn(info *wire.LogInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.routesOf(info.Log)
+	r.noteCount(info.Log, l, info.MapVersion, len(info.Shards))
 	if l.merge(info.MapVersion, info.Shards) && l.followed {
 		r.startSweep()
 	}
@@ -110,7 +122,10 @@ func (r *Router) update(from string, f *wire.Routes) {
 	defer r.mu.Unlock()
 	switch l := r.logs[f.Log]; {
 	case l == nil:
+	case !r.Clustered():
+		r.updateSingle(l, f)
 	case len(f.Shards) > 0:
+		r.noteCount(f.Log, l, f.MapVersion, len(f.Shards))
 		if l.merge(f.MapVersion, f.Shards) {
 			r.preferred = from
 			r.startSweep()
@@ -136,11 +151,7 @@ func (r *Router) Resolve(ctx context.Context, log batch.LogID, shards ...uint32)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l := r.routesOf(log)
-	if !l.followed {
-		l.followed = true
-		r.announce(wire.Follow{Log: log})
-	}
+	l := r.followed(log)
 	if l.firstLeader(shards) == "" {
 		r.awaitLeader(ctx, l, shards)
 	}

@@ -114,7 +114,11 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 
 // readerOptions returns the options of the subscription that serves a page or a tail.
 func (in *readInput) readerOptions(start client.SubscribeOption) []client.SubscribeOption {
-	return in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+	opts := in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+	if len(in.Shards) == 0 { // last and from become offsets, which would otherwise choose the shards
+		opts = append(opts, client.WithAddedShards())
+	}
+	return opts
 }
 
 func recordFeed(sub *client.Subscription) feed[client.Record] {
