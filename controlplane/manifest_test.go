@@ -73,3 +73,24 @@ func TestInvalidManifestChangesNothing(t *testing.T) {
 		s.expect(code.NotFound, errOf(s.Tenants().Get(ctx, "shop")))
 	}
 }
+
+func TestManifestAddsShardsOnlyWithConsent(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	value(s.Apply(ctx, shopManifest(), ""))
+	more := shopManifest(`"shards": 2`, `"shards": 5`)
+	s.expect(code.BadRequest, errOf(s.Diff(ctx, more)))
+	diff := value(s.DiffMovingKeys(ctx, more))
+	if want := []string{"shards: 2 -> 5"}; len(diff.Changes) != 1 || !reflect.DeepEqual(diff.Changes[0].Fields, want) {
+		t.Fatalf("got %+v, want %q", diff, want)
+	}
+	value(s.ApplyMovingKeys(ctx, more, diff.Digest))
+	if got := value(s.operator.Stream(ctx, "shop", "prod", "orders")); got.Shards != 5 || got.FirstShards != 2 {
+		t.Errorf("%d shards, first %d", got.Shards, got.FirstShards)
+	}
+	for _, m := range []control.Manifest{shopManifest(), more, value(s.Export(ctx, ""))} {
+		if d := value(s.Diff(ctx, m)); len(d.Changes) != 0 {
+			t.Errorf("a manifest of the grown stream differs: %+v", d)
+		}
+	}
+	s.expect(code.BadRequest, errOf(s.DiffMovingKeys(ctx, shopManifest(`"shards": 2`, `"shards": 1`))))
+}

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
@@ -145,7 +146,7 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	}
 	for _, l := range p.cfg.Logs {
 		l.Version = version
-		tx.PutLog(store.Log{Log: l})
+		tx.PutLog(store.Log{Log: coordinator.Withdrawn(l)})
 	}
 	for ref, set := range p.sets {
 		tx.Assign(p.firstAssignment(ref, set, beyond(e.Generation, now)))

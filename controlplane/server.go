@@ -130,7 +130,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 		BrokerTime: s.cfg.BrokerTime,
 	}
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
-	cluster.MeasureLocal = s.cfg.Measure
+	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
+	cluster.WithdrawAnnounced(ctx)
+	s.logs.Grow = cluster.Grow
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,

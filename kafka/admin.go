@@ -29,6 +29,7 @@ const (
 func registerAdmin(m map[int16]api) {
 	register(m, 0, 7, mediumRequest, (*conn).createTopics)
 	register(m, 0, 6, mediumRequest, (*conn).deleteTopics)
+	register(m, 0, 3, mediumRequest, (*conn).createPartitions)
 	register(m, 0, 4, mediumRequest, (*conn).describeConfigs)
 	register(m, 0, 2, mediumRequest, (*conn).alterConfigs)
 	register(m, 0, 1, mediumRequest, (*conn).incrementalAlterConfigs)

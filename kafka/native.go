@@ -17,7 +17,7 @@ import (
 
 // features includes routing, without which the broker would forward publishes to other leaders.
 const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
-	wire.FeaturePartitioner | wire.FeatureKafkaProducers
+	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth
 
 // writeGrace keeps a request that is cancelled or late from ending a lane that the broker is reading.
 const writeGrace = 500 * time.Millisecond

@@ -92,7 +92,7 @@ func (t topic) misplaced(b batch.Batch, shard uint32, matters func(home uint32) 
 // placeKeys returns nil if a batch may be stored in a shard: its keys belong there, or both that
 // shard and their homes have committed that the log is scattered.
 func (c *conn) placeKeys(ctx context.Context, t topic, shard uint32, b batch.Batch) *errcode.Error {
-	if t.Shards == 1 || t.refusesMisplaced() {
+	if t.Shards == 1 || t.refusesMisplaced() || t.Grown() { // readers of a grown topic ask every shard anyway
 		return nil
 	}
 	missing, sent := c.scattered.get(t)

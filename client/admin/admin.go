@@ -133,7 +133,7 @@ func (c *Client) Streams(ctx context.Context) iter.Seq2[Stream, error] {
 }
 
 // UpdateStream applies the patch. If version is neither zero nor the stream's current Version, it
-// returns [code.Conflict].
+// returns [code.Conflict]. To add shards, set both Shards and MoveKeys.
 func (c *Client) UpdateStream(ctx context.Context, name string, version uint64, patch StreamPatch) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).update(ctx, name, version, control.LogPatch(patch))
 	return (*Stream)(d), err

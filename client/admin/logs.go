@@ -132,7 +132,9 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	if have.FsyncInterval != nil {
 		interval = *have.FsyncInterval
 	}
-	diffs = diff(diffs, "shards", spec.Shards, have.Shards)
+	if spec.Shards != nil && !have.HadShards(*spec.Shards) { // a program from before an addition must still start
+		diffs = diff(diffs, "shards", spec.Shards, have.Shards)
+	}
 	diffs = diff(diffs, "replicas", spec.Replicas, have.Replicas)
 	diffs = diff(diffs, "ack", spec.Ack, have.Ack)
 	diffs = diff(diffs, "min_ack", spec.MinAck, have.MinAck)
@@ -149,7 +151,9 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "dedup_window", spec.DedupWindow, have.DedupWindow)
 	diffs = diff(diffs, "segment_bytes", spec.SegmentBytes, have.SegmentBytes)
 	diffs = diff(diffs, "segment_age", spec.SegmentAge, have.SegmentAge)
-	diffs = diff(diffs, "partitioner", spec.Partitioner, cmp.Or(have.Partitioner, control.PartitionerXXH64))
+	if have.FirstShards != 1 || spec.Shards != nil && *spec.Shards > 1 { // otherwise it may have changed with the added shards
+		diffs = diff(diffs, "partitioner", spec.Partitioner, cmp.Or(have.Partitioner, control.PartitionerXXH64))
+	}
 	diffs = diff(diffs, "kafka_name", spec.KafkaName, have.KafkaName)
 	diffs = diff(diffs, "compaction_lag", spec.CompactionLag, have.CompactionLag)
 	diffs = diff(diffs, "append_timestamps", spec.AppendTimestamps, have.AppendTimestamps)

@@ -88,7 +88,7 @@ func (c *Config) Resolve() error {
 	case !c.Standby && slices.ContainsFunc(standbyKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults postgres-freeze and postgres-failover need a standby")
 	case !c.hasKafkaClients() && slices.ContainsFunc(kafkaKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
-		return errors.New("the faults kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
+		return errors.New("the faults kafka-grow, kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
 	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults controlplane, recreate and kafka-outage need a separate control plane")
 	case len(c.Program) > 0:

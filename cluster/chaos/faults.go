@@ -35,6 +35,7 @@ type kind struct {
 	standby  bool // it needs Config.Standby
 	kafka    bool // it needs the Kafka clients
 	separate bool // it needs control plane processes
+	early    bool // it comes before all others, so that even a short run has it
 	// log, if set, is the log whose leader it hits.
 	log string
 	// during, if set, is the outage in which it always occurs.

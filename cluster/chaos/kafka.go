@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"margay.dev/cluster/internal/workload"
@@ -14,11 +15,15 @@ import (
 
 const kafkaRecreatedLog = "chaos-" + workload.RecreatedTopic
 
+// maxPartitions bounds the growth of a topic, and with it the load of a long run.
+const maxPartitions = 24
+
 // hasKafkaClients reports whether the built-in clients include Kafka's.
 func (c *Config) hasKafkaClients() bool { return c.KafkaDev && c.Workload != "" }
 
 func kafkaKinds() []kind {
 	return []kind{
+		{name: "kafka-grow", inject: target.growTopic, kafka: true, early: true, log: "chaos-" + workload.PlainTopic},
 		{name: "kafka-recreate", inject: target.recreateTopic, alone: true, kafka: true},
 		{
 			name: "kafka-outage", inject: target.kill, kafka: true, separate: true, log: "chaos-" + workload.PlainTopic,
@@ -36,11 +41,31 @@ func (l *load) startKafka(ctx context.Context, c *local.Cluster, seed uint64) er
 		}
 		l.workloads = append(l.workloads, namedWorkload{topic, w})
 		l.builtIn = append(l.builtIn, cfg.Log)
-		if topic == workload.RecreatedTopic {
+		switch topic {
+		case workload.PlainTopic:
+			l.growing = w
+		case workload.RecreatedTopic:
 			l.recreated = w
 		}
 	}
 	return nil
+}
+
+// growTopic adds partitions to a topic under its running clients. It does not wait, so that a second
+// fault can interrupt the change.
+func (t target) growTopic(context.Context) (string, error) {
+	w, n := t.run.load.growing, 1+t.rng.Int32N(3)
+	had := w.Partitions()
+	if had+n > maxPartitions {
+		return "", errNotApplicable
+	}
+	w.Grow(n)
+	t.afterwards(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		return w.AwaitGrowth(ctx)
+	})
+	return fmt.Sprintf("%s from %d to %d partitions", t.log, had, had+n), nil
 }
 
 // recreateTopic deletes a topic and creates it again under its running clients.

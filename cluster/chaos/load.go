@@ -35,6 +35,7 @@ type load struct {
 	builtIn   []string // logs
 	program   *program
 	recreated *workload.Kafka // nil without Kafka clients
+	growing   *workload.Kafka // likewise
 }
 
 // start starts the clients. It arranges for stop to be called if the program ends.

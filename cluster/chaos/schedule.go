@@ -34,7 +34,11 @@ func schedule(cfg *Config) iter.Seq[round] {
 				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined
 		})
 		for {
-			for _, i := range rng.Perm(len(deck)) {
+			order := rng.Perm(len(deck))
+			if at := slices.IndexFunc(order, func(i int) bool { return deck[i].early }); at > 0 {
+				order[0], order[at] = order[at], order[0]
+			}
+			for _, i := range order {
 				first, second := deck[i], pick(rng, deck)
 				r := round{
 					kinds: []kind{first}, seed: rng.Uint64(),

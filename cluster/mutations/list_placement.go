@@ -6,13 +6,13 @@ package main
 // producer has misplaced the key.
 func placementRules() []mutation {
 	const tests = "cluster/tests/kafka"
-	return []mutation{
+	return append([]mutation{
 		{
 			name: "placement-store-a-misplaced-key-unannounced",
 			why:  "The key's home shard would go on returning its old value.",
 			file: "kafka/placement.go",
-			old:  "if t.Shards == 1 || t.refusesMisplaced() {",
-			new:  "if t.Shards >= 1 || t.refusesMisplaced() {",
+			old:  "if t.Shards == 1 || t.refusesMisplaced() ||",
+			new:  "if t.Shards >= 1 || t.refusesMisplaced() ||",
 
 			caught: by(tests, "TestReadsByKeySeeWhatKcatOverwrote"),
 		},
@@ -43,5 +43,5 @@ func placementRules() []mutation {
 
 			caught: by(tests, "TestCompactedTombstoneDoesNotReviveAnotherShardsValue"),
 		},
-	}
+	}, growthRules()...)
 }

@@ -108,6 +108,10 @@ func (a *API) registerCluster() {
 
 func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.LogDocument], error) {
 	l, problems := in.Body.Spec.Log(in.Body.Preset, in.Body.Tenant, in.Body.Namespace)
+	if len(problems) == 0 && in.Body.FirstShards != 0 {
+		l.FirstShards = in.Body.FirstShards
+		problems = l.Validate()
+	}
 	id, err := batch.ParseLogID(in.ID)
 	switch {
 	case err != nil:

@@ -75,9 +75,10 @@ func (a *API) registerQuota(kind, parent string, write map[string]any) {
 }
 
 type applyInput struct {
-	DryRun bool   `query:"dry_run" doc:"Only validate the manifest and return the diff"`
-	Digest string `query:"digest" doc:"Proceed only if the diff still has this digest"`
-	Body   control.Manifest
+	DryRun   bool   `query:"dry_run" doc:"Only validate the manifest and return the diff"`
+	Digest   string `query:"digest" doc:"Proceed only if the diff still has this digest"`
+	MoveKeys bool   `query:"move_keys" doc:"Consent to more shards for existing streams, which moves their keys"`
+	Body     control.Manifest
 }
 
 func (a *API) registerManifest(kind, parent string, needs map[string]any) {
@@ -94,6 +95,7 @@ func (a *API) registerManifest(kind, parent string, needs map[string]any) {
 		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
 		return respond(a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
 			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
+			MoveKeys: in.MoveKeys,
 		}))
 	})
 }

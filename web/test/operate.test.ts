@@ -280,6 +280,19 @@ test("changes retention, but not over a concurrent change", async () => {
   ui.expectClean(/status of 412/);
 });
 
+test("adds shards after a warning", async () => {
+  await margay.run("stream create growing");
+  await ui.go("streams/default/default/growing/settings");
+  await ui.button("Edit settings").click();
+  await ui.submit({ Shards: "3" });
+  await ui.confirm("Keys move to other shards");
+  await ui.see("3 (created with 1)");
+  assert.equal((await read("/streams/growing")).shards, 3);
+  ui.expectClean();
+  await ui.go(`streams/default/default/${orders}/settings`);
+  await margay.run("stream delete growing");
+});
+
 test("sets a quota, and shows the usage beside it", async () => {
   await margay.run(`quota set default/default/${orders} --records-out 5000`);
   await ui.button("Edit quota").click();

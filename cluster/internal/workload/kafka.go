@@ -44,7 +44,9 @@ type Kafka struct {
 	history   topichistory.History
 	producers []*kafkaProducer
 	consumers []*kafkaConsumer
-	paused    atomic.Bool // consumers do not poll
+	paused    atomic.Bool  // consumers do not poll
+	added     atomic.Int32 // partitions that [Kafka.Grow] has added
+	growing   atomic.Bool
 }
 
 // StartKafka creates the topic cfg.Log with three replicas and small segments, and starts its
@@ -73,6 +75,7 @@ func (k *Kafka) connect(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.WithContext(k.ctx), kgo.SeedBrokers(k.brokers...), kgo.MetadataMinAge(kafkaBackoff),
 		kgo.RetryBackoffFn(func(int) time.Duration { return kafkaBackoff }), kgo.RetryTimeout(10 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.DialTimeout(2 * time.Second), kgo.FetchMaxWait(time.Second),
+		kgo.MetadataMaxAge(k.metadataAge()),
 		kgo.AlwaysRetryEOF(), // or a broker that dies during the first request counts as a missing login
 	}, opts...)...)
 }
@@ -194,7 +197,7 @@ func (k *Kafka) read(ctx context.Context) (stored []topichistory.Record, err err
 			}
 			for r := range fetches.RecordsAll() {
 				stored = append(stored, historyRecord(r))
-				if r.Offset+1 >= ends[r.Partition] {
+				if int(r.Partition) < len(ends) && r.Offset+1 >= ends[r.Partition] {
 					ends[r.Partition] = 0
 				}
 			}
@@ -209,7 +212,8 @@ func (k *Kafka) ends(ctx context.Context, c *kgo.Client) ([]int64, error) {
 	const latest = -1
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: k.Log}}
-	for partition := range int32(kafkaPartitions) {
+	partitions := k.Partitions()
+	for partition := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = partition, latest
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
@@ -218,7 +222,7 @@ func (k *Kafka) ends(ctx context.Context, c *kgo.Client) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	ends := make([]int64, kafkaPartitions)
+	ends := make([]int64, partitions)
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			ends[p.Partition] = p.Offset

@@ -108,5 +108,5 @@ func (k *Kafka) hasAllProducers(stored []topichistory.Record) bool {
 		producer, _, _ := strings.Cut(r.Value, "/")
 		seen[source{producer, r.Partition}] = true
 	}
-	return len(seen) == len(k.producers)*kafkaPartitions
+	return len(seen) == len(k.producers)*int(k.Partitions())
 }

@@ -44,6 +44,18 @@ func TestKafkaWorkloadOfChaos(t *testing.T) {
 		}
 	})
 
+	t.Run("consumers get every record of a growing topic", func(t *testing.T) {
+		w, err := workload.StartKafka(within(t), workload.Config{Log: "growing", Pause: 20 * time.Millisecond}, workload.PlainTopic, s.seeds)
+		must(t, err)
+		defer w.Close()
+		must(t, w.Progress(within(t), 20))
+		w.Grow(2)
+		must(t, w.AwaitGrowth(within(t)))
+		for _, err := range w.Check(within(t)) {
+			t.Error(err)
+		}
+	})
+
 	t.Run("consumers get every record of a recreated topic", func(t *testing.T) {
 		w := start(t, workload.RecreatedTopic)
 		must(t, w.Recreate(within(t), true))

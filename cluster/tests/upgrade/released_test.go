@@ -5,6 +5,7 @@ package upgrade_test
 import (
 	"errors"
 	"flag"
+	"io"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -125,6 +126,29 @@ func TestReleasedBinaryDrivesServe(t *testing.T) {
 		runSteps(t, *released, p, scheme, writeSteps)
 		runSteps(t, *released, p, scheme, readSteps)
 	}
+}
+
+// A released subscriber would never read added shards, so it must end before they get a record.
+func TestReleasedBinarySubscriberEndsWhenShardsAreAdded(t *testing.T) {
+	needReleased(t)
+	p := process.Start(t, process.Config{})
+	current := func(steps ...step) { runSteps(t, process.Binary(t), p, "margay", steps) }
+	current(step{command: "stream create orders"}, step{command: "pub orders a"})
+	sub := exec.CommandContext(within(t), *released, "sub", "orders", "--from", "earliest")
+	sub.Env = []string{"MARGAY_CONTEXT=" + p.ContextFile(), "MARGAY_OUTPUT=raw"}
+	var stderr strings.Builder
+	sub.Stderr = &stderr
+	out, err := sub.StdoutPipe()
+	must(t, errors.Join(err, sub.Start()))
+	_, err = io.ReadFull(out, make([]byte, len("a\n")))
+	must(t, err)
+
+	current(step{command: "stream update orders --shards 4 --move-keys"})
+	if _ = sub.Wait(); sub.ProcessState.ExitCode() != 4 || !strings.Contains(stderr.String(), "shards were added") {
+		t.Errorf("the subscriber ended with %v: %s", sub.ProcessState, &stderr)
+	}
+	runSteps(t, *released, p, "margay", []step{{command: "pub orders b", code: 4}, {command: "sub orders --end", code: 4}})
+	current(step{command: "sub orders --from earliest --end", want: "a"})
 }
 
 func TestReleasedBinaryServesCurrentClient(t *testing.T) {

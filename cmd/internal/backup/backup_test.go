@@ -72,6 +72,16 @@ func TestLogsDeletedOrReplacedMeanwhileAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestShardsAddedMeanwhileAreCopied(t *testing.T) {
+	b := take(t, func(api *admin.Client) error {
+		_, err := api.UpdateStream(t.Context(), "b", 0, admin.StreamPatch{Shards: new(3), MoveKeys: true})
+		return err
+	})
+	if got := b.Summary().Shards; got != 5 {
+		t.Errorf("the backup has %d shards, want 5", got)
+	}
+}
+
 // A broker that is restored again has forgotten its votes, so it must get a new disk identity.
 func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	b := take(t, func(*admin.Client) error { return nil })

@@ -79,10 +79,6 @@ func (t *taking) readCatalog(ctx context.Context) (_ []control.Log, err error) {
 }
 
 func (t *taking) copyLogs(ctx context.Context, logs []control.Log) error {
-	for _, l := range logs {
-		t.manifest.Logs[l.ID] = make([][]file, l.Shards)
-		t.progress.TotalShards.Add(int64(l.Shards))
-	}
 	// Kafka's committed offsets come first, so that none is beyond the end of its restored topic. A
 	// consumer would otherwise skip the records that get those offsets after the restore.
 	system := slices.DeleteFunc(slices.Clone(logs), func(l control.Log) bool { return !l.System() })
@@ -92,7 +88,15 @@ func (t *taking) copyLogs(ctx context.Context, logs []control.Log) error {
 	return t.copyConcurrently(ctx, slices.DeleteFunc(logs, func(l control.Log) bool { return l.System() }))
 }
 
+// copyConcurrently copies those shards of the logs that the manifest lacks.
 func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error {
+	copied := map[batch.LogID]int{}
+	for _, l := range logs { // before any goroutine reads the map
+		files := t.manifest.Logs[l.ID]
+		copied[l.ID] = len(files)
+		t.manifest.Logs[l.ID] = append(files, make([][]file, l.Shards-len(files))...)
+		t.progress.TotalShards.Add(int64(l.Shards - len(files)))
+	}
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(parallel)
 	for _, l := range logs {
@@ -103,7 +107,7 @@ func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error
 			})
 			return shards, err
 		})
-		for i := 0; i < l.Shards && running.Err() == nil; i++ {
+		for i := copied[l.ID]; i < l.Shards && running.Err() == nil; i++ {
 			g.Go(func() error {
 				defer t.progress.Shards.Add(1)
 				shards, err := locate()
@@ -158,14 +162,34 @@ func (t *taking) copyShard(ctx context.Context, leader string, ref control.Shard
 	}
 }
 
+// finalCatalog reads the catalog until it lists no added shard that the backup lacks. It copies those,
+// because a backup must hold every shard of its logs.
+func (t *taking) finalCatalog(ctx context.Context) (logs []control.Log, _ error) {
+	for {
+		err := t.from.Retry(ctx, func(bool) (err error) {
+			logs, err = t.readCatalog(ctx)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		grown := slices.DeleteFunc(slices.Clone(logs), func(l control.Log) bool {
+			files, included := t.manifest.Logs[l.ID]
+			return !included || len(files) >= l.Shards
+		})
+		if len(grown) == 0 {
+			return logs, nil
+		}
+		if err := t.copyConcurrently(ctx, grown); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // finish reads the catalog again, so that no record is newer than its log's settings, and writes the
 // manifest.
 func (t *taking) finish(ctx context.Context) error {
-	var logs []control.Log
-	err := t.from.Retry(ctx, func(bool) (err error) {
-		logs, err = t.readCatalog(ctx)
-		return err
-	})
+	logs, err := t.finalCatalog(ctx)
 	if err != nil {
 		return err
 	}

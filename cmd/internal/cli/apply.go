@@ -57,6 +57,7 @@ those. If a log's groups cannot be read, a warning says so.`,
 type applyFlags struct {
 	file        string
 	dryRun, yes bool
+	moveKeys    bool
 }
 
 func (a *app) applyCommand() *cobra.Command {
@@ -78,6 +79,7 @@ their defaults. An invalid manifest changes nothing. If the command is interrupt
 	var f applyFlags
 	cmd.Flags().StringVarP(&f.file, "file", "f", "", "the manifest in YAML or JSON, or - for standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the changes")
+	cmd.Flags().BoolVar(&f.moveKeys, "move-keys", false, moveKeysHelp)
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error { return a.applyManifest(ctx, c, f) })
 }
@@ -91,7 +93,11 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if err != nil {
 		return err
 	}
-	diff, err := c.Diff(ctx, m)
+	compare, apply := c.Diff, c.Apply
+	if f.moveKeys {
+		compare, apply = c.DiffMovingKeys, c.ApplyMovingKeys
+	}
+	diff, err := compare(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -109,7 +115,7 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if a.Streams.InTerminal && !f.yes && !a.confirmApply(ctx) {
 		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
 	}
-	if _, err := c.Apply(ctx, m, diff.Digest); err != nil {
+	if _, err := apply(ctx, m, diff.Digest); err != nil {
 		return err
 	}
 	if err := applyGroups(ctx, c.client, groups); err != nil || a.Format() != output.Text {

@@ -106,9 +106,13 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 			if v.Held {
 				held = "open"
 			}
+			updated := x.Updated.Local().Format(time.DateTime)
+			if x.Updated.IsZero() { // the shard was added since
+				updated = "-"
+			}
 			rows = append(rows, []string{
 				v.Name, strconv.FormatUint(uint64(v.Shard), 10), strconv.FormatUint(v.Offset, 10),
-				strconv.FormatUint(v.Behind, 10), held, x.Updated.Local().Format(time.DateTime),
+				strconv.FormatUint(v.Behind, 10), held, updated,
 			})
 		}
 		if err != nil {

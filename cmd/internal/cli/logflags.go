@@ -17,6 +17,7 @@ import (
 // once.
 type logFlags struct {
 	shards, replicas                  int
+	moveKeys                          bool
 	ack, minAck, fsync, storage       string
 	keep, onFull, partitioner         string
 	maxKeys                           int64
@@ -44,11 +45,19 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		minAck += " (default: that of --ack if the log is replicated, otherwise none)"
 		f.fsyncInterval = command.Duration(control.DefaultFsyncInterval)
 		f.dedupWindow = command.Duration(control.DefaultDedupWindow)
-		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; cannot change later")
+		later := "cannot change later"
+		if k.preset == control.PresetStream {
+			later = "can only rise later"
+		}
+		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; "+later)
 		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk, or memory (lost on restart; not with --keep unsettled)")
 		flags.StringVar(&f.partitioner, "partitioner", control.PartitionerXXH64, "hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later")
 		command.Complete(cmd, "partitioner", control.PartitionerXXH64, control.PartitionerMurmur2)
 		command.Complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
+	}
+	if !create && k.preset == control.PresetStream {
+		flags.IntVar(&f.shards, "shards", 0, "higher number of shards (partitions); the new ones start empty; needs --move-keys")
+		flags.BoolVar(&f.moveKeys, "move-keys", false, moveKeysHelp)
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
 	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "replicas that must store a record before it is committed: leader or quorum")
@@ -72,6 +81,9 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	command.Complete(cmd, "on-full", control.OnFullRefuse, control.OnFullDropOldest)
 	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 }
+
+const moveKeysHelp = "consent to more shards: a key's order does not hold across the change, conditions, counters and " +
+	"watches stop working, and clients of earlier releases are refused"
 
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
@@ -101,6 +113,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 
 func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 	return control.LogPatch{
+		Shards: given(flags, "shards", f.shards), MoveKeys: f.moveKeys,
 		Replicas: given(flags, "replicas", f.replicas),
 		Ack:      given(flags, "ack", f.ack), MinAck: given(flags, "min-ack", f.minAck), OnFull: given(flags, "on-full", f.onFull),
 		Keep: given(flags, "keep", f.keep), MaxKeys: given(flags, "max-keys", f.maxKeys), TTL: given(flags, "ttl", control.Duration(f.ttl)),

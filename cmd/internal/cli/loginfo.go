@@ -128,10 +128,14 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	if d.SegmentBytes > 0 {
 		segment = command.FormatSize(d.SegmentBytes)
 	}
+	shards := strconv.Itoa(d.Shards)
+	if d.FirstShards != 0 {
+		shards += " (created with " + strconv.Itoa(d.FirstShards) + ")"
+	}
 	rows := [][]string{
 		{k.preset, control.RealName(control.FullName(d.Tenant, d.Namespace, d.Name), d.KafkaName)},
 		{"id", d.ID},
-		{"shards", strconv.Itoa(d.Shards)},
+		{"shards", shards},
 		{"replicas", strconv.Itoa(d.Replicas)},
 		{"ack", d.Ack + " (at least " + d.MinAck + ")"},
 		{"fsync", fsync},

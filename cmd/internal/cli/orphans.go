@@ -39,7 +39,7 @@ in DATA/shards/ID.`,
 
 func (a *app) attachCommand() *cobra.Command {
 	var preset string
-	var shards int
+	var shards, firstShards int
 	presets := []string{control.PresetStream, control.PresetCache, control.PresetQueue}
 	cmd := &cobra.Command{
 		Use:   "attach ID NAME",
@@ -47,7 +47,8 @@ func (a *app) attachCommand() *cobra.Command {
 		Long: `Serve orphaned shards again, as a log with one copy and default settings.
 
 Give the log's original kind and number of shards. A shard that never held a record has no
-directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards.`,
+directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If
+shards were added to the stream, also give --first-shards, or reads by key miss older records.`,
 		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4\n" +
 			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
 		Args:        cobra.ExactArgs(2),
@@ -59,6 +60,7 @@ directory, so the number cannot be derived, and a wrong one sends keys to the wr
 			return a.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
 				d, err := c.AttachOrphan(cmd.Context(), args[0], control.Attachment{
 					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: control.LogSpec{Name: name, Shards: &shards},
+					FirstShards: firstShards,
 				})
 				if err != nil {
 					return err
@@ -68,7 +70,8 @@ directory, so the number cannot be derived, and a wrong one sends keys to the wr
 		},
 	}
 	cmd.Flags().StringVar(&preset, "as", "", "original kind of the log: stream, cache or queue")
-	cmd.Flags().IntVar(&shards, "shards", 0, "original number of shards")
+	cmd.Flags().IntVar(&shards, "shards", 0, "number of shards that the log had")
+	cmd.Flags().IntVar(&firstShards, "first-shards", 0, "for a stream that had shards added: the number that it was created with")
 	command.Complete(cmd, "as", presets...)
 	return cmd
 }

@@ -60,7 +60,7 @@ func (c *Client) Shards(ctx context.Context, l *control.Log) ([]control.ShardDoc
 	switch {
 	case errors.Is(err, code.NotFound), err == nil && named.ID != l.ID.String():
 		return nil, ErrDeleted
-	case err == nil && len(shards) != l.Shards:
+	case err == nil && len(shards) < l.Shards: // there may be more by now
 		err = code.New(code.Unavailable, "the control plane lists %d of %d shards", len(shards), l.Shards)
 	}
 	return shards, err

@@ -34,6 +34,9 @@ type Coordinator struct {
 	Policy placement.Policy
 	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
 	MeasureLocal func(context.Context) *brokerapi.Measurements
+	// AwaitLocal waits until the broker of a single node has applied a version of the catalog. It must be
+	// set before the first use, if at all.
+	AwaitLocal func(ctx context.Context, version uint64)
 	// Voters returns the ids of the joined nodes that vote on the catalog. It must be set before the
 	// first use, if at all.
 	Voters func() []string

@@ -25,7 +25,7 @@ const applyWait = 3 * time.Second
 // Logs returns the service that manages a cluster's logs. It places new shards, and returns from a
 // change once the live brokers have applied it.
 func (c *Coordinator) Logs() *logs.Service {
-	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers}
+	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow}
 }
 
 func (c *Coordinator) brokers(ctx context.Context) (n int, err error) {
@@ -45,7 +45,7 @@ type clusterLogs struct {
 
 func (s clusterLogs) Create(ctx context.Context, l control.Log, _ string) (control.Log, error) {
 	s.c.awaitExpected(ctx)
-	stored, err := s.c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error { return s.c.place(tx, &l) })
+	stored, err := s.c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error { return s.c.placeFrom(tx, &l, 0) })
 	if err == nil || errors.Is(err, catalog.ErrExists) {
 		s.c.awaitApplied(ctx, stored.Version)
 	}
@@ -68,9 +68,35 @@ func (s clusterLogs) Delete(ctx context.Context, n catalog.Name, version uint64,
 	return err
 }
 
-func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
-	if n := accepting(tx.State); n < l.Replicas {
-		return code.New(code.Unavailable, "%d replicas need one broker each, but only %d brokers accept new shards", l.Replicas, n)
+func checkAccepting(st *store.State, replicas int) error {
+	if n := accepting(st); n < replicas {
+		return code.New(code.Unavailable, "%d replicas need one broker each, but only %d brokers accept new shards", replicas, n)
+	}
+	return nil
+}
+
+// placeFrom assigns the shards of l that have at least the given number.
+func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
+	if err := checkAccepting(tx.State, l.Replicas); err != nil {
+		return err
+	}
+	// An added shard may have existed before a restore, which has raised the other shards' generations
+	// above all that clients have seen. Starting from those, it repeats none either.
+	var generation uint64
+	logLeads, logCopies := map[string]int{}, map[string]int{}
+	for s := range tx.ShardsOf(l.ID) {
+		generation = max(generation, s.Generation)
+		logLeads[s.Leader]++
+		for _, member := range s.Members() {
+			logCopies[member]++
+		}
+	}
+	if c.local != nil {
+		node := c.local().Node
+		for shard := first; shard < l.Shards; shard++ {
+			tx.Assign(control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: node, Generation: generation})
+		}
+		return nil
 	}
 	live := c.fleet().live(tx.State)
 	suspects := live.suspects()
@@ -81,16 +107,16 @@ func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
 		}
 		r, up := live[id]
 		nodes = append(nodes, placement.Node{
-			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id],
+			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id], LogLeads: logLeads[id], LogCopies: logCopies[id],
 			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit(),
 		})
 	}
 	view, elects := election.NewView(tx.NodeList(), nil), switchOver(tx, live)
-	for shard, set := range placement.Place(nodes, l.ID, l.Shards, l.Replicas) {
-		a := control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: set[0]}
+	for i, set := range placement.Place(nodes, l.ID, l.Shards-first, l.Replicas) {
+		a := control.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}
 		if len(set) > 1 {
 			slices.Sort(set)
-			a.Generation = 1
+			a.Generation = max(generation, 1)
 			a.Replication = &control.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
 		}
 		if elects {

@@ -38,7 +38,7 @@ func TestShardIsUnavailableWhileItsElectionCannotBeStored(t *testing.T) {
 			r.wipe(node)
 		}
 		l.ID = batch.LogID{2}
-		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.place(tx, &l) })
+		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
 		r.must(err)
 		r.run(10)
 		a := r.snapshot().Assignments[0]

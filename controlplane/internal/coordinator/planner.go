@@ -37,6 +37,7 @@ type plan struct {
 // moves; [Coordinator.Run] takes their steps.
 func (c *Coordinator) RunPlanner(ctx context.Context) {
 	var away []string
+	var announced map[announcement]time.Time
 	for failing := false; ctx.Err() == nil; {
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
@@ -48,6 +49,7 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 			c.log.Warn("cannot store planned moves; retrying", "error", err)
 		}
 		failing = err != nil
+		announced = c.withdrawAbandoned(ctx, announced, abandonedAfter)
 		pause(ctx, rest, nil)
 		pause(ctx, planInterval, changed)
 	}

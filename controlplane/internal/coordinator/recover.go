@@ -81,6 +81,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		tx.PutMeta(meta)
 		m.logs(snap)
 	}
+	m.addedShards(snap)
 	if snap.Access != nil {
 		tx.Revoke(snap.Access.Revoked...)
 	}
@@ -131,7 +132,7 @@ func (m *merger) logs(snap *control.Snapshot) {
 			tx.MarkDeleted(l, everyone...)
 			m.exists[l.ID] = false
 			continue
-		case !ok || l.Version > stored.Version:
+		case !ok || l.Version > stored.Version && l.Shards >= stored.Shards: // a merge never removes shards
 			tx.PutLog(store.Log{Log: l})
 			m.exists[l.ID] = true
 		}
@@ -147,6 +148,19 @@ func (m *merger) logs(snap *control.Snapshot) {
 				Kind: control.EventRestored, Log: name.String(),
 				Message: fmt.Sprintf("removed log %s, which was deleted or replaced after the backup", id),
 			})
+		}
+	}
+}
+
+// addedShards adopts the logs that have more shards in a snapshot than in the catalog. It does so even
+// if the catalog's version is higher, because those shards' records would otherwise be unreachable.
+func (m *merger) addedShards(snap *control.Snapshot) {
+	for _, l := range snap.Logs {
+		stored, known := m.tx.Logs[l.ID]
+		_, merged := m.exists[l.ID]
+		if known && !merged && !stored.Deleted && !l.Deleted && l.Shards > stored.Shards {
+			m.tx.ChangeLog(l)
+			m.exists[l.ID] = true
 		}
 	}
 }

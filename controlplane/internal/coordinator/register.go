@@ -38,6 +38,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		if err := checkRelease(tx.State, from.node, r.Elects); err != nil {
 			return err
 		}
+		if tx.StreamsGrow && !r.Grows {
+			return code.New(code.PermissionDenied, "shards were added to a stream, and the release of %s cannot serve that: upgrade it", from.node)
+		}
 		if err := checkKafkaID(tx.State, r.Node); err != nil {
 			return err
 		}

@@ -47,6 +47,7 @@ type fakeNode struct {
 	incarnation          control.Incarnation
 	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
 	length               uint64
+	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
 	ahead                time.Duration // of its clock
 	unfit                string
 }
@@ -70,7 +71,7 @@ func runRig(t *testing.T, elects bool, brokers int, l control.Log, f func(*rig))
 		}
 		l.ID, l.Name = batch.LogID{1}, orders.Name
 		l.SetDefaults()
-		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.place(tx, &l) })
+		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
 		r.must(err)
 		r.run(10)
 		f(r)
@@ -108,7 +109,7 @@ func (r *rig) wipe(node string) {
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
 	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
-	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Elects: r.elects})
+	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Elects: r.elects, Grows: r.elects})
 	if err == nil {
 		n.incarnation, n.down = next, false
 	}
@@ -154,7 +155,9 @@ func (r *rig) beat() {
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
 			status := &control.Status{Time: time.Now().Add(n.ahead)}
-			r.receive(report{Report: brokerapi.Report{Heartbeat: h, ClockSkew: n.ahead, Status: status, Elects: r.elects}, received: time.Now()})
+			r.receive(report{received: time.Now(), Report: brokerapi.Report{
+				Heartbeat: h, ClockSkew: n.ahead, Status: status, Elects: r.elects, Grows: r.elects, Saved: cmp.Or(n.saved, snap.Version),
+			}})
 		}
 	}
 }

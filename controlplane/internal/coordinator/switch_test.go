@@ -63,7 +63,7 @@ func TestElectionIsShownAtOnceAndRecordedAfterAnOutage(t *testing.T) {
 			r.wipe(node)
 		}
 		l.ID = batch.LogID{2}
-		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.place(tx, &l) })
+		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
 		r.must(err)
 		r.run(10)
 		old := r.shard().Leader

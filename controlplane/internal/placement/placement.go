@@ -19,6 +19,8 @@ type Node struct {
 	// Down and Unfit nodes are used only if there are too few others, unfit ones first.
 	Down, Unfit   bool
 	Leads, Copies int
+	// LogLeads and LogCopies count the node's part of a log that gets more shards.
+	LogLeads, LogCopies int
 }
 
 type candidate struct {
@@ -31,7 +33,7 @@ type candidate struct {
 	chosen    bool   // the node is a member of the current shard
 }
 
-// Place returns the replica set of each shard, with the leader first. There must be at least as
+// Place returns the replica set of each new shard, with the leader first. There must be at least as
 // many nodes as replicas.
 //
 // Among healthy nodes, the numbers of the log's leaders differ by at most one, and each set spans
@@ -43,7 +45,7 @@ func Place(nodes []Node, log batch.LogID, shards, replicas int) [][]string {
 	for i, n := range nodes {
 		h := fnv.New64a()
 		_, _ = h.Write(append(log[:], n.ID...)) // never fails
-		all[i] = &candidate{Node: n, seed: h.Sum64()}
+		all[i] = &candidate{Node: n, seed: h.Sum64(), logLeads: n.LogLeads, logCopies: n.LogCopies}
 		copies += n.Copies
 	}
 	sets := make([][]string, shards)

@@ -157,8 +157,8 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	return tx.PutLog(Log{Log: l}), nil
 }
 
-// ChangeLog stores new settings of a log that exists.
-func (tx *Tx) ChangeLog(l control.Log) {
+// ChangeLog stores new settings of a log that exists, and returns it as stored.
+func (tx *Tx) ChangeLog(l control.Log) control.Log {
 	l.Version = tx.next.Version
-	tx.PutLog(Log{Log: l})
+	return tx.PutLog(Log{Log: l})
 }

@@ -13,9 +13,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// exported reports whether a backup keeps a kind of row. It keeps every kind that does not describe
+// exported reports whether a backup keeps a row. It keeps every kind that does not describe
 // the current brokers or the catalog's own history, except for the keys that sign tokens.
-func exported(kind string) bool {
+func exported(kind, key string) bool {
+	if kind == kindFeature && key == featureGrowth { // an earlier release must not restore a grown stream
+		return true
+	}
 	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindFeature, kindMember, kindInvitation}, kind)
 }
 
@@ -26,7 +29,7 @@ func (s *Store) Export(ctx context.Context) (e control.CatalogExport, err error)
 		return e, wrap(err, "export catalog")
 	}
 	for _, r := range rows {
-		if exported(r.Kind) {
+		if exported(r.Kind, r.Key) {
 			e.Rows = append(e.Rows, control.CatalogRow{Kind: r.Kind, Key: r.Key, Value: r.Value})
 		}
 	}
@@ -61,7 +64,7 @@ func (s *Store) loadAll(ctx context.Context) ([]Row, error) {
 func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
 	var rows []Row
 	for _, r := range e.Rows {
-		if !exported(r.Kind) {
+		if !exported(r.Kind, r.Key) {
 			return nil, fmt.Errorf("%w: unexpected row of kind %q", catalog.ErrDamaged, r.Kind)
 		}
 		rows = append(rows, Row{Kind: r.Kind, Key: r.Key, Value: r.Value})

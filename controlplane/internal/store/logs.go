@@ -62,7 +62,7 @@ func (s *Store) List(ctx context.Context, tenant, namespace, after string, limit
 // Update implements catalog.Logs.
 func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (l control.Log, err error) {
 	err = s.Transact(ctx, func(tx *Tx) error {
-		have, err := tx.namedAt(n, version)
+		have, err := tx.NamedAt(n, version)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 // Delete implements catalog.Logs.
 func (s *Store) Delete(ctx context.Context, n catalog.Name, version uint64, allow func(*control.Log) error) error {
 	return wrap(s.Transact(ctx, func(tx *Tx) error {
-		l, err := tx.namedAt(n, version)
+		l, err := tx.NamedAt(n, version)
 		if err == nil && allow != nil {
 			err = allow(&l)
 		}
@@ -138,7 +138,8 @@ func (tx *Tx) Forget(node string, ids []batch.LogID) {
 	}
 }
 
-func (st *State) namedAt(n catalog.Name, version uint64) (control.Log, error) {
+// NamedAt is like [State.Named], but returns catalog.ErrVersion unless version is zero or the log's.
+func (st *State) NamedAt(n catalog.Name, version uint64) (control.Log, error) {
 	l, err := st.Named(n)
 	if err == nil && version != 0 && l.Version != version {
 		err = fmt.Errorf("%w: it is at version %d, not %d", catalog.ErrVersion, l.Version, version)

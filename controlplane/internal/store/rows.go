@@ -29,6 +29,10 @@ const (
 // not know its kind, and so refuse the catalog.
 const featureElections = "elections"
 
+// featureGrowth is the key of the row that the first addition of shards writes. An earlier release would
+// forget that a stream's keys have moved.
+const featureGrowth = "growth"
+
 type featureRow struct {
 	Since time.Time `json:"since"`
 }
@@ -111,13 +115,16 @@ type logRow struct {
 	AppendTimestamps bool   `json:"append_timestamps,omitempty"`
 	KafkaConfigs     string `json:"kafka_configs,omitempty"`
 	OneCopy          bool   `json:"one_copy,omitempty"`
+	FirstShards      int    `json:"first_shards,omitempty"`
+	NextShards       int    `json:"next_shards,omitempty"`
 }
 
 func newLogRow(l *Log) logRow {
 	return logRow{
 		ID: l.ID, Version: l.Version, Holders: l.Holders,
 		Tenant: l.Tenant, Namespace: l.Namespace, Name: l.Name, Preset: l.Preset,
-		Shards: l.Shards, Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
+		Shards: l.Shards, FirstShards: l.FirstShards, NextShards: l.NextShards,
+		Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
 		Fsync: l.Fsync, FsyncIntervalUS: l.FsyncInterval.Microseconds(), Storage: l.Storage,
 		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(), TombstonesUS: l.TombstoneRetention.Microseconds(),
 		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
@@ -139,7 +146,8 @@ func (r *logRow) log() Log {
 	us := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 	return Log{Holders: r.Holders, Log: control.Log{
 		ID: r.ID, Tenant: r.Tenant, Namespace: r.Namespace, Name: r.Name, Preset: r.Preset,
-		Shards: r.Shards, Replicas: r.Replicas, Ack: r.Ack, MinAck: r.MinAck,
+		Shards: r.Shards, FirstShards: r.FirstShards, NextShards: r.NextShards,
+		Replicas: r.Replicas, Ack: r.Ack, MinAck: r.MinAck,
 		Fsync: r.Fsync, FsyncInterval: us(r.FsyncIntervalUS), Storage: r.Storage,
 		Keep: cmp.Or(r.Keep, control.KeepAll), MaxKeys: r.MaxKeys, TTL: us(r.TTLUS), TombstoneRetention: us(r.TombstonesUS),
 		MaxAge: us(r.MaxAgeUS), MaxBytes: r.MaxBytes, OnFull: cmp.Or(r.OnFull, control.OnFullRefuse),

@@ -33,6 +33,8 @@ type State struct {
 	Events        []control.Event // oldest first
 	// ReplicasElect is set, permanently, once every broker can take part in elections among replicas.
 	ReplicasElect bool
+	// StreamsGrow is set, permanently, once an addition of shards has been announced.
+	StreamsGrow bool
 	tenancy
 
 	realNames   *sync.Map // see [Store.RealName]
@@ -164,8 +166,11 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 	case KindNode:
 		return decoded(r, func(n nodeRow) { st.putNode(n.node()) })
 	case kindFeature:
-		if r.Key == featureElections {
+		switch r.Key {
+		case featureElections:
 			return decoded(r, func(featureRow) { st.ReplicasElect = true })
+		case featureGrowth:
+			return decoded(r, func(featureRow) { st.StreamsGrow = true })
 		}
 	case KindAPIKey:
 		return decoded(r, func(k catalog.APIKey) { st.putKey(k, d) })

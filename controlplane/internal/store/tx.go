@@ -61,6 +61,9 @@ func (tx *Tx) PutLog(l Log) control.Log {
 	tx.scopeLog(&l.Log)
 	row := newLogRow(&l)
 	tx.writes[rowID{KindLog, l.ID.String()}] = row
+	if l.FirstShards != 0 && !tx.StreamsGrow { // here, so that restores and merges write it too
+		tx.writes[rowID{kindFeature, featureGrowth}] = featureRow{Since: tx.now}
+	}
 	if l.Deleted {
 		tx.deleteShards(l.ID)
 	}

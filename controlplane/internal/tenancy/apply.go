@@ -23,6 +23,7 @@ type ApplyOptions struct {
 	Operator bool   // allows new tenants, and changes to their quotas and providers
 	DryRun   bool
 	Digest   string // if set, the digest that the diff must have
+	MoveKeys bool   // allows more shards for existing streams
 }
 
 // Apply creates and updates the resources of a manifest. It validates all of them first. It then

@@ -218,7 +218,11 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		return []control.Problem{{Path: "name", Message: "it belongs to a " + old.Preset}}
 	}
 	next, patch := old, convert[control.LogPatch](spec)
-	if old.Shards > 1 || patch.Shards == nil || *patch.Shards == 1 {
+	if patch.Shards != nil && old.HadShards(*patch.Shards) {
+		patch.Shards = nil // a manifest from before an addition stays valid
+	}
+	patch.MoveKeys = p.options.MoveKeys
+	if old.Shards > 1 || patch.Shards == nil {
 		patch.Partitioner = nil // it applies only to a new log, or to one that gets its second shard
 	}
 	problems := patch.ApplyFor(&next, p.brokers)

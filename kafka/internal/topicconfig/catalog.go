@@ -45,6 +45,7 @@ func AddToSpec(spec *control.LogSpec, l *control.Log) {
 // Current returns l with the version and the changeable settings that the control plane reports.
 func Current(l control.Log, d *control.LogDocument) control.Log {
 	l.Version, l.Replicas, l.Ack, l.MinAck = d.Version, d.Replicas, d.Ack, d.MinAck
+	l.Shards, l.FirstShards, l.Partitioner = d.Shards, d.FirstShards, d.Partitioner
 	l.Fsync, l.FsyncInterval = d.Fsync, 0
 	if d.FsyncInterval != nil {
 		l.FsyncInterval = time.Duration(*d.FsyncInterval)

@@ -64,6 +64,8 @@ func setCompaction(l *control.Log, p Policy) *errcode.Error {
 		return invalid("%s must keep compact: the replaced records are gone, so create a new topic instead", cleanupPolicy)
 	case l.Keep != control.KeepAll:
 		return invalid("%s cannot become compact: the topic is a queue, which deletes settled records", cleanupPolicy)
+	case l.FirstShards != 0:
+		return errcode.New(errcode.PolicyViolation, "%s cannot become compact: partitions were added, so a key may have a value in several", cleanupPolicy)
 	case l.OnFull == control.OnFullDropOldest:
 		return invalid("%s cannot become compact while the log's on_full setting is %q, which would drop keys", cleanupPolicy, l.OnFull)
 	case l.Shards > 1 && l.Partitioner != control.PartitionerMurmur2:

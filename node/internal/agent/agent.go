@@ -77,6 +77,7 @@ type Agent struct {
 	known        atomic.Pointer[[]*instance]
 	knownChanged chan struct{}
 
+	saved          atomic.Uint64 // the version of the catalog on disk; 0 until this process has saved it
 	saveAttempted  atomic.Uint64 // see [Agent.SaveAttempted]
 	earlierContact time.Time     // with the control plane, before this process
 }

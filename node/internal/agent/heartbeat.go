@@ -93,6 +93,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
 			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Elects: a.cfg.Elects,
+			Grows: true, Saved: a.saved.Load(),
 		}
 		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation

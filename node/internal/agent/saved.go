@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"margay.dev/wire/control"
@@ -92,6 +93,10 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 			err := a.save(savedCatalog{Head: head, Disk: a.cfg.Node.Incarnation.Disk, Snapshot: snap})
 			if err == nil {
 				version = head.Version
+				a.saved.Store(version)
+				if slices.ContainsFunc(snap.Logs, func(l control.Log) bool { return l.NextShards != 0 }) {
+					a.wakeHeartbeats() // the control plane waits for this before it adds the shards
+				}
 			} else if !failing {
 				a.log.Warn("cannot save the catalog; retrying", "error", err)
 			}

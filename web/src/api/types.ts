@@ -43,6 +43,9 @@ export interface Log {
 
 export interface Settings {
   version: number;
+  shards: number;
+  /** Absent unless shards were added. */
+  first_shards?: number;
   replicas: number;
   name: string;
   kafka_name?: string;

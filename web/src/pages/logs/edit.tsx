@@ -93,6 +93,19 @@ function retention(d: Settings): Setting[] {
   ];
 }
 
+/** Only a stream on disk that keeps all records can get more shards. */
+function shards(log: Log, d: Settings): Setting[] {
+  if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
+  const risk = () =>
+    "Keys move to other shards, so their order does not hold across the change. " +
+    "Conditions, counters and watches stop working, and clients of earlier releases are refused. " +
+    "Shards cannot be removed.";
+  const hint = "Can only rise";
+  return [
+    { name: "shards", label: "Shards", initial: String(d.shards), hint, parse: parseCount, risk },
+  ];
+}
+
 function durability(d: Settings): Setting[] {
   const choice = (
     name: "ack" | "min_ack" | "fsync",
@@ -147,7 +160,7 @@ export function EditSettings({
   path: string;
   current: Settings;
 }) {
-  const settings = [...retention(current), ...durability(current)];
+  const settings = [...retention(current), ...durability(current), ...shards(log, current)];
   const review = async (fields: Fields): Promise<Review> => {
     // The server lowers min_ack together with ack, so the review must list that change too.
     const lowered =
@@ -163,8 +176,10 @@ export function EditSettings({
       c.label,
       `${c.initial || "unlimited"} → ${c.text || "unlimited"}`,
     ]);
+    // The review's warning is the consent.
+    const body = "shards" in patch ? { ...patch, move_keys: true } : patch;
     const run = async () => {
-      await send("PATCH", path, patch, `"${current.version}"`).catch((error) => {
+      await send("PATCH", path, body, `"${current.version}"`).catch((error) => {
         throw hasStatus(error, 412)
           ? new Error("the settings have changed since you opened this dialog")
           : error;

@@ -15,6 +15,7 @@ import { Trim } from "./trim";
 
 const describe = (d: Settings) => ({
   "Stored as": d.kafka_name && d.name,
+  Shards: d.first_shards ? `${d.shards} (created with ${d.first_shards})` : String(d.shards),
   Partitioner: d.partitioner ?? "xxh64",
   Storage: d.storage,
   Acknowledgement: `${d.ack} (at least ${d.min_ack})`,
