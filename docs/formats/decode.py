@@ -1036,8 +1036,6 @@ def read_body(name, flags, raw):
         need(out.get("family", 1), "value")
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1) and out.get("first_shards", 1), "value")
-    elif name == "newest":
-        need(out.get("shards", 1), "value")
     elif name in ("published", "watched"):
         need(not flags & 1 or out.get("sums") or out.get("now"), "value")
     elif name in ("scatter", "survey", "placement"):
@@ -1049,6 +1047,7 @@ def read_body(name, flags, raw):
     elif name == "watch":
         need(out["start"] == 1 or not (out["offset"] or out["generation"]), "value")
     elif name in ENTRIES_OF:
+        need(out.get("shards", 1), "value")
         kinds, least = ENTRIES_OF[name]
         need(least <= len(out["entries"]) <= (1024 if name == "got" else 10_000), "value")
         need(all(e["kind"] in kinds for e in out["entries"]), "value")
