@@ -16,6 +16,8 @@ vars:
   TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
+  # An interpreter with the packages that sdk/python/install-tools.sh lists.
+  PYTHON: '{{env "MARGAY_TEST_PYTHON" | default (print .ROOT_DIR "/bin/python/bin/python")}}'
   VERSION:
     sh: echo "$(cat cmd/margay/VERSION)+$(git describe --always --dirty --exclude '*' 2>/dev/null || echo unknown)"
   COMMIT:
@@ -34,15 +36,17 @@ tasks:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
   release:
-    desc: build archives, Debian packages, checksums and a module proxy in dist (`-- -targets host` for this platform only)
+    desc: build archives, Debian packages, checksums, a module proxy, a wheel and an npm package in dist (`-- -targets host` for this platform only)
     cmds:
       - GOWORK=off go -C tools/release build -trimpath -o ../../bin/tools/release .
       - bin/tools/release {{.CLI_ARGS}}
 
   test-release:
-    desc: install a release of this platform in each documented way, and type-check the others; needs git and dpkg-deb
+    desc: install a release of this platform in each documented way, and type-check the others; needs git, dpkg-deb, Node.js and micromamba
     dir: tools/release
+    env: { MARGAY_TEST_PYTHON: "{{.PYTHON}}" }
     cmds:
+      - ../../sdk/python/install-tools.sh
       - GOWORK=off {{.TEST}} -exec=env -parallel 3 . {{.CLI_ARGS}}
 
   test:
@@ -102,6 +106,62 @@ tasks:
       - npm run build -- --outDir ../bin/console
       - diff -rq ../bin/console ../gateway/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
       - npm test
+
+  sdk:
+    desc: format the Python and TypeScript clients, and rebuild the latter's checked-in output
+    deps: [sdk-tools]
+    cmds:
+      - cd sdk/python && {{.PYTHON}} -m ruff check --fix && {{.PYTHON}} -m ruff format
+      - cd sdk/typescript && npm run format && rm -rf dist && npm run build
+
+  sdk-tools:
+    internal: true
+    run: once
+    cmds:
+      - sdk/python/install-tools.sh
+      - npm ci --prefix sdk/typescript
+
+  test-sdk:
+    desc: lint, type-check and test the Python and TypeScript clients; needs Node.js, Chromium and micromamba
+    deps: [build, sdk-tools]
+    cmds:
+      - task: test-sdk-languages
+
+  test-sdk-languages:
+    internal: true
+    deps: [test-python, test-typescript] # both mostly wait, so they run together
+
+  test-python:
+    internal: true
+    dir: sdk/python
+    cmds:
+      - "{{.PYTHON}} -m ruff check"
+      - "{{.PYTHON}} -m ruff format --check"
+      - "{{.PYTHON}} -m mypy"
+      - "{{.PYTHON}} -m pytest -q"
+
+  test-typescript:
+    internal: true
+    dir: sdk/typescript
+    cmds:
+      - npm run lint
+      - rm -rf ../../bin/sdk && npm run build -- --outDir ../../bin/sdk
+      - diff -rq ../../bin/sdk dist || { echo 'sdk/typescript/dist is out of date; run ./task sdk'; exit 1; }
+      - npm test
+
+  bench-sdk:
+    desc: measure how fast the Python and TypeScript workers settle messages with their defaults (`-- MESSAGES`)
+    deps: [build, sdk-tools]
+    cmds:
+      - "{{.PYTHON}} sdk/python/tools/bench.py {{.CLI_ARGS}}"
+      - cd sdk/typescript && node --import tsx tools/bench.ts {{.CLI_ARGS}}
+
+  chaos-sdk:
+    desc: run the Python and TypeScript clients under the faults of `margay cluster chaos` (`-- --minutes 10`)
+    deps: [build, sdk-tools]
+    dir: bin
+    cmds:
+      - ./margay cluster chaos {{.CLI_ARGS}} -- {{.ROOT_DIR}}/sdk/chaos.sh {{.PYTHON}}
 
   test-kafka-clients:
     desc: install and test the Python, JavaScript and Java clients of Kafka, an older sarama, and rsyslog; needs root, micromamba, npm and a JDK

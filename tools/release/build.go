@@ -54,7 +54,7 @@ func (b *builder) build(ctx context.Context, targets []target) error {
 			return fmt.Errorf("build %s: %w", t, err)
 		}
 	}
-	return nil
+	return writeClients(b.src, b.dist)
 }
 
 // compile returns the path of t's binary. It drops DWARF but keeps the symbols that profilers and

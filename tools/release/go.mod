@@ -3,6 +3,7 @@ module margay.dev/tools/release
 go 1.26.0
 
 require (
+	github.com/BurntSushi/toml v1.6.0
 	github.com/goreleaser/nfpm/v2 v2.45.2
 	golang.org/x/mod v0.42.0
 )

@@ -20,6 +20,16 @@ func TestInstall(t *testing.T) {
 	check(t, release(t.Context(), src, []target{host}, dist))
 	must(command(t.Context(), dist, nil, "sha256sum", "--strict", "-c", checksumFile))
 	released := "margay " + src.version + " " + src.commit + " "
+	files := map[string]string{} // includes uncommitted changes, unlike a clone of the checkout
+	for name, f := range src.files {
+		files[name] = string(f.Data)
+	}
+	url := "file://" + repository(t, files)
+
+	t.Run("clients", func(t *testing.T) {
+		t.Parallel()
+		installClients(t, dist, url)
+	})
 
 	t.Run("proxy", func(t *testing.T) {
 		t.Parallel()
@@ -42,11 +52,7 @@ func TestInstall(t *testing.T) {
 
 	t.Run("git", func(t *testing.T) {
 		t.Parallel()
-		files := map[string]string{} // includes uncommitted changes, unlike a clone of the checkout
-		for name, f := range src.files {
-			files[name] = string(f.Data)
-		}
-		u := newUser(t, "URL=file://"+repository(t, files), "GOMODCACHE="+goEnv(t, "GOMODCACHE"))
+		u := newUser(t, "URL="+url, "GOMODCACHE="+goEnv(t, "GOMODCACHE"))
 		u.follow("The binary from git")
 		commit := strings.TrimSpace(u.run("git -C margay rev-parse HEAD; rm -rf margay"))
 		contains(t, u.run("margay version"), "margay "+strings.TrimSpace(files[versionFile])+" "+commit+" ")

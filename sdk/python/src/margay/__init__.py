@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Margay's streams, caches and queues, through the HTTP gateway.
+
+Start with `connect`, or with `margay.aio.connect` for asyncio.
+"""
+
+from . import aio
+from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
+from ._config import Options
+from ._errors import ConfigError, MargayError, Reject, Retry
+from ._types import Ack, Change, DeadLetter, Entry, Message, NewRecord, Record
+
+__all__ = [
+    "Ack",
+    "Cache",
+    "Change",
+    "Client",
+    "ConfigError",
+    "DeadLetter",
+    "Entry",
+    "MargayError",
+    "Message",
+    "NewRecord",
+    "Options",
+    "Queue",
+    "Record",
+    "Reject",
+    "Retry",
+    "Stream",
+    "Subscription",
+    "Worker",
+    "aio",
+    "connect",
+]

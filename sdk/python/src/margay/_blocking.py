@@ -1,0 +1,326 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The blocking client: it performs the I/O of the other modules with threads."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from queue import Empty, SimpleQueue
+from typing import Concatenate, Generic, ParamSpec
+
+import httpx
+from typing_extensions import Self, Unpack
+
+from . import _calls, _config, _feed, _work
+from ._errors import MargayError, Seconds, seconds
+from ._session import FAILURES, Attempts, Call, Session, T
+from ._types import Message
+
+P = ParamSpec("P")
+
+
+def connect(**options: Unpack[_config.Options]) -> Client:
+    """Returns a client for the current context, or as `Options` describes. It sends nothing yet."""
+    return Client(_config.resolve(options))
+
+
+class Client:
+    """A pool of connections to a gateway. It is safe for concurrent use. See `connect`."""
+
+    def __init__(self, config: _config.Config) -> None:
+        self._session = Session(config)
+        self._http = httpx.Client(
+            verify=config.verify,
+            trust_env=not config.local,  # a proxy must not get requests for this host
+            limits=httpx.Limits(max_connections=None),  # each feed keeps one
+        )
+
+    def stream(self, name: str) -> Stream:
+        return Stream(self, _calls.Log(self._session, "streams", name))
+
+    def cache(self, name: str) -> Cache:
+        return Cache(self, _calls.Log(self._session, "caches", name))
+
+    def queue(self, name: str) -> Queue:
+        return Queue(self, _calls.Log(self._session, "queues", name))
+
+    def close(self) -> None:
+        self._http.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _send(self, call: Call[T]) -> T:
+        attempts = Attempts(self._session, time.monotonic(), call.retry_for)
+        while True:
+            try:
+                return attempts.read(call, self._http.send(attempts.request(call)))
+            except FAILURES as failure:
+                time.sleep(attempts.pause(failure, time.monotonic()))
+
+
+class Subscription(Generic[T]):
+    """An iterator over records or changes, for one thread. Close it, or use `with`.
+
+    It connects on entering `with` or on the first iteration, and delivers every later write.
+    """
+
+    def __init__(self, client: Client, feed: _feed.Feed[T]) -> None:
+        self._client = client
+        self._feed = feed
+        self._response: httpx.Response | None = None
+        self._chunks: Iterator[bytes] = iter(())
+
+    @property
+    def position(self) -> str | None:
+        """The position after the last item. Pass it as `start` to resume there."""
+        return self._feed.position
+
+    def __enter__(self) -> Self:
+        while not self._feed.ready and not self._feed.closed:
+            self._step()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        while not self._feed.closed:
+            if (item := self._feed.take()) is not None:
+                return item
+            self._step()
+        raise StopIteration
+
+    def commit(self) -> None:
+        """Stores a durable subscription's position now, including the current record."""
+        while self._feed.must_commit():
+            self._step()
+
+    def close(self) -> None:
+        """Commits the records that count as processed, and disconnects."""
+        try:
+            if call := self._feed.close():
+                self._client._send(call)
+        except MargayError as error:
+            _feed.logger.warning("the last commit failed, so records may repeat: %s", error)
+        finally:
+            self._disconnect()
+
+    def _step(self) -> None:
+        feed = self._feed
+        try:
+            if self._response is None:
+                self._response = self._client._http.send(feed.opening(), stream=True)
+                if not self._response.is_success:
+                    self._response.read()
+                feed.opened(self._response)
+                self._chunks = self._response.iter_bytes()
+            elif call := feed.due_commit(time.monotonic()):
+                self._client._send(call)
+            elif not feed.advance():
+                feed.receive(next(self._chunks, None))
+        except FAILURES as failure:
+            self._disconnect()
+            time.sleep(feed.pause(failure))
+
+    def _disconnect(self) -> None:
+        response, self._response = self._response, None
+        if response is not None:
+            response.close()
+
+
+class Worker:
+    """Calls a handler for a group's messages, on threads. See `Queue.worker`."""
+
+    def __init__(self, client: Client, work: _work.Work, handler: Callable[[Message], object]):
+        self._client = client
+        self._work = work
+        self._handler = handler
+        self._available = threading.Condition()  # guards _work
+        # Wakes the dispatcher. Unlike an Event, it is safe to use in a signal handler.
+        self._wake: SimpleQueue[None] = SimpleQueue()
+        self._done = threading.Event()
+
+    def run(self) -> None:
+        """Works until `stop`, a KeyboardInterrupt or a lasting error, and then stops cleanly."""
+        self._work.start()
+        # The dispatcher has its own thread, so that an interrupt cannot break it halfway.
+        for target in [self._dispatch] + [self._handle] * self._work.concurrency:
+            threading.Thread(target=target, name="margay-worker", daemon=True).start()
+        try:
+            self._wait()
+        except BaseException:  # an interrupt, or what a signal handler raised
+            self.stop()
+            self._wait()
+            raise
+        if self._work.error:
+            raise self._work.error
+
+    def _wait(self) -> None:
+        while not self._done.wait(1):  # on Windows, an endless wait ignores Ctrl-C
+            pass
+
+    def stop(self, grace: Seconds = _work.DEFAULT_GRACE) -> None:
+        """Makes `run` return once the running handlers have finished and everything is settled.
+
+        Messages that have not started are released. So are those whose handlers outlast `grace`.
+        It does not wait, and may be called from any thread or from a signal handler.
+        """
+        self._work.stop(time.monotonic() + seconds(grace))
+        self._wake.put(None)
+
+    def _dispatch(self) -> None:
+        try:
+            with ThreadPoolExecutor(_work.MAX_REQUESTS, "margay-request") as requests:
+                while self._send_due(requests):
+                    with contextlib.suppress(Empty):
+                        self._wake.get(timeout=max(self._work.wake_at - time.monotonic(), 0))
+        except Exception as error:  # for example, no thread can be started
+            self._work.error = error
+            self.stop()
+        finally:
+            with self._available:
+                self._available.notify_all()
+            self._done.set()
+
+    def _send_due(self, requests: ThreadPoolExecutor) -> bool:
+        with self._available:
+            for job in self._work.due(time.monotonic()):
+                requests.submit(self._request, job)
+            self._available.notify(self._work.waiting)
+            return not self._work.finished
+
+    def _request(self, job: _work.Job) -> None:
+        try:
+            result = self._client._send(job.call)
+        except Exception as error:
+            result = error
+        with self._available:
+            job.done(result, time.monotonic())
+        self._wake.put(None)
+
+    def _handle(self) -> None:
+        while True:
+            with self._available:
+                while (claim := self._work.take()) is None:
+                    if self._work.stopping:
+                        return
+                    self._available.wait()
+            failure = self._attempt(claim.message)
+            with self._available:
+                if self._work.finish(claim, failure):
+                    self._wake.put(None)
+
+    def _attempt(self, message: Message) -> BaseException | None:
+        try:
+            if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
+                raise TypeError(_ASYNC_HANDLER)
+        except BaseException as failure:  # even sys.exit must not end the thread with its claim
+            _work.report(message, failure)
+            return failure
+        return None
+
+
+_ASYNC_HANDLER = "the handler is asynchronous: use margay.aio"
+
+
+class _Handle:
+    def __init__(self, client: Client, log: _calls.Log) -> None:
+        self._client = client
+        self._log = log
+
+
+def _once(
+    build: Callable[Concatenate[_calls.Log, P], Call[T]],
+) -> Callable[Concatenate[_Handle, P], T]:
+    def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return self._client._send(build(self._log, *args, **kwargs))
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+def _paged(
+    build: Callable[Concatenate[_calls.Log, P], Call[_calls.Page[T]]],
+) -> Callable[Concatenate[_Handle, P], Iterator[T]]:
+    def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
+        while call:
+            page = self._client._send(call)
+            yield from page.items
+            call = page.next
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+def _live(
+    build: Callable[Concatenate[_calls.Log, P], _feed.Feed[T]],
+) -> Callable[Concatenate[_Handle, P], Subscription[T]]:
+    def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Subscription[T]:
+        return Subscription(self._client, build(self._log, *args, **kwargs))
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+class Stream(_Handle):
+    """A log that is read in order."""
+
+    create = _once(_calls.create)
+    publish = _once(_calls.publish)
+    publish_batch = _once(_calls.publish_batch)
+    subscribe = _live(_feed.subscribe)
+
+
+class Cache(_Handle):
+    """A log that is read by key."""
+
+    create = _once(_calls.create)
+    get = _once(_calls.get)
+    put = _once(_calls.put)
+    compare_and_set = _once(_calls.compare_and_set)
+    delete = _once(_calls.delete)
+    increment = _once(_calls.increment)
+    list = _paged(_calls.entries)
+    watch = _live(_feed.watch)
+
+
+class Queue(_Handle):
+    """A log whose messages are shared among the workers of each group."""
+
+    create = _once(_calls.create)
+    create_group = _once(_calls.create_group)
+    push = _once(_calls.publish)
+    push_batch = _once(_calls.publish_batch)
+    dead_letters = _paged(_calls.dead_letters)
+
+    def worker(
+        self,
+        group: str,
+        handler: Callable[[Message], object],
+        *,
+        concurrency: int = 1,
+        create_group: bool = False,
+    ) -> Worker:
+        """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
+
+        If the handler returns, the message is acked. If it raises, the message is redelivered
+        after the group's backoff; see also `Retry` and `Reject`. Claims are extended meanwhile.
+        Delivery is at least once. A missing group is an error, unless `create_group` is true.
+        """
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError(_ASYNC_HANDLER)
+        work = _work.Work(self._log, group, concurrency, create_group)
+        return Worker(self._client, work, handler)

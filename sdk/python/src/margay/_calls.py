@@ -1,0 +1,257 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The operations on logs. Each builds a call, which either client sends."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, Literal
+
+import httpx
+
+from ._errors import Seconds, duration, seconds
+from ._session import Call, Query, Session, T, check, segment
+from ._types import Ack, Data, DeadLetter, Entry, Json, NewRecord, encode_line, entry_of, to_bytes
+
+Lifetime = Seconds | Literal["none"] | None
+
+
+class Log:
+    """A stream, cache or queue, by its name: [[TENANT/]NAMESPACE/]NAME."""
+
+    def __init__(self, session: Session, kind: str, name: str) -> None:
+        levels = name.split("/")
+        if len(levels) > 3:
+            raise ValueError(f"name {name!r}: want name, namespace/name or tenant/namespace/name")
+        defaults = [session.config.tenant, session.config.namespace]
+        tenant, namespace, self.name = defaults[: 3 - len(levels)] + levels
+        self.session = session
+        self.collection = f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}/{kind}"
+        self.path = f"{self.collection}/{segment(self.name)}"
+        self.records = "/messages" if kind == "queues" else "/records"
+
+    def group(self, name: str) -> str:
+        return f"{self.path}/groups/{segment(name)}"
+
+    def write(self, call: Call[T], idempotency_key: str | None) -> Call[T]:
+        call.headers |= self.session.idempotency(idempotency_key)
+        call.repeatable = "Idempotency-Key" in call.headers
+        return call
+
+
+@dataclass
+class Page(Generic[T]):
+    items: list[T]
+    next: Call[Page[T]] | None
+
+
+def nothing(response: httpx.Response) -> None:
+    check(response)
+
+
+def post_json(path: str, body: Json, read: Callable[[httpx.Response], T]) -> Call[T]:
+    headers = {"Content-Type": "application/json"}
+    return Call("POST", path, read, body=json.dumps(body).encode(), headers=headers)
+
+
+def _pages(
+    path: str, query: Query, item: Callable[[Json], T], cursor: str | None = None
+) -> Call[Page[T]]:
+    def read(response: httpx.Response) -> Page[T]:
+        page = check(response).json()
+        following = _pages(path, query, item, page["next"]) if page.get("next") else None
+        return Page([item(data) for data in page["items"]], following)
+
+    return Call("GET", path, read, [*query, ("limit", 1000), ("cursor", cursor)])
+
+
+def _span(value: Seconds | None) -> str | None:
+    return None if value is None else duration(value)
+
+
+def _lifetime(ttl: Lifetime) -> str | None:
+    return ttl if isinstance(ttl, str) else _span(ttl)
+
+
+def optional_bytes(data: Data | None) -> bytes | None:
+    return None if data is None else to_bytes(data)
+
+
+def _settings(settings: Mapping[str, Any]) -> Json:
+    """Formats timedeltas, and numbers that are durations, as the REST API wants them."""
+
+    def convert(name: str, value: Any) -> Any:
+        if isinstance(value, list | tuple):
+            return [convert(name, item) for item in value]
+        timed = name.endswith(("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag"))
+        if (timed or name.endswith("_retention")) and not isinstance(value, str):
+            return f"{seconds(value):.6f}s"
+        return value
+
+    return {name: convert(name, value) for name, value in settings.items()}
+
+
+def create(log: Log, /, **settings: Any) -> Call[None]:
+    """Creates the log, unless it exists with the same settings, such as `shards=4`."""
+    return post_json(log.collection, {"name": log.name, **_settings(settings)}, nothing)
+
+
+def publish(
+    log: Log,
+    /,
+    value: Data,
+    *,
+    key: Data | None = None,
+    headers: Mapping[str, Data] | None = None,
+    delay: Seconds | None = None,
+    ttl: Seconds | None = None,
+    priority: int = 0,
+    shard_key: str | None = None,
+    idempotency_key: str | None = None,
+) -> Call[Ack]:
+    """Stores a record durably, and once despite retries.
+
+    `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay`, and
+    higher priorities (0 to 9) first. Pass `idempotency_key` to deduplicate across processes.
+    """
+    query: list[tuple[str, str | bytes | int | None]] = [
+        ("key", optional_bytes(key)),
+        ("shard_key", shard_key),
+        ("delay", _span(delay)),
+        ("ttl", _span(ttl)),
+        ("priority", priority or None),
+    ]
+    for name, data in (headers or {}).items():
+        if ":" in name:
+            raise ValueError(f"header {name!r}: only a batch can have a name with a colon")
+        query.append(("header", name.encode() + b":" + to_bytes(data)))
+
+    def read(response: httpx.Response) -> Ack:
+        ack = check(response).json()
+        return Ack(ack["shard"], ack["offset"], ack["duplicate"])
+
+    call = Call("POST", log.path + log.records, read, query, to_bytes(value))
+    return log.write(call, idempotency_key)
+
+
+def publish_batch(
+    log: Log, /, records: Iterable[NewRecord | Data], *, idempotency_key: str | None = None
+) -> Call[None]:
+    """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
+
+    A batch is not atomic. A retry stores the missing records after those already stored.
+    """
+    if isinstance(records, str | bytes):
+        raise TypeError("want a list of records, not one value")
+    body = b"\n".join(map(encode_line, records))
+
+    def read(response: httpx.Response) -> None:
+        if body or response.status_code != 400:  # the gateway refuses an empty batch
+            check(response)
+
+    headers = {"Content-Type": "application/x-ndjson"}
+    call = Call("POST", log.path + log.records, read, (), body, headers)
+    return log.write(call, idempotency_key)
+
+
+def create_group(
+    log: Log, /, group: str, *, start: str = "earliest", **settings: Any
+) -> Call[None]:
+    """Creates a group, unless it exists with the same settings, such as `max_attempts=3`.
+
+    `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
+    group has settled it.
+    """
+    spec = {"name": group, "from": start, "settings": _settings(settings)}
+    return post_json(log.path + "/groups", spec, nothing)
+
+
+def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
+    """Iterates over the messages that the group no longer delivers."""
+    return _pages(log.group(group) + "/dead-letters", (), DeadLetter)
+
+
+def get(log: Log, /, key: Data) -> Call[Entry | None]:
+    """Returns the key's entry, without its headers, or None if the key is missing."""
+
+    def read(response: httpx.Response) -> Entry | None:
+        if response.status_code == 404 and "Margay-Version" in response.headers:
+            return None  # otherwise the cache is missing
+        expires = response.headers.get("Margay-Expires")
+        return entry_of(key, response.content, _version(response), expires)
+
+    return Call("GET", log.path + "/key", read, [("key", to_bytes(key))])
+
+
+def _version(response: httpx.Response) -> int:
+    return int(check(response).headers["Margay-Version"])
+
+
+def _condition(version: int) -> dict[str, str]:
+    return {"If-Match": f'"{version:d}"'} if version != 0 else {"If-None-Match": "*"}
+
+
+def put(
+    log: Log, /, key: Data, value: Data, *, ttl: Lifetime = None, idempotency_key: str | None = None
+) -> Call[int]:
+    """Sets a key and returns its version. The default `ttl` is the cache's; "none" overrides it."""
+    query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
+    call = Call("PUT", log.path + "/key", _version, query, to_bytes(value))
+    return log.write(call, idempotency_key)
+
+
+def compare_and_set(
+    log: Log,
+    /,
+    key: Data,
+    value: Data,
+    *,
+    version: int,
+    ttl: Lifetime = None,
+    idempotency_key: str | None = None,
+) -> Call[int | None]:
+    """Sets a key only if it has `version`, which is 0 for a missing key.
+
+    Returns the new version, or None if the key has another.
+    """
+
+    def read(response: httpx.Response) -> int | None:
+        return None if response.status_code == 412 else _version(response)
+
+    query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
+    call = Call("PUT", log.path + "/key", read, query, to_bytes(value), _condition(version))
+    return log.write(call, idempotency_key)
+
+
+def delete(
+    log: Log, /, key: Data, *, version: int | None = None, idempotency_key: str | None = None
+) -> Call[bool]:
+    """Deletes a key, which need not exist. Returns false only if it does not have `version`."""
+
+    def read(response: httpx.Response) -> bool:
+        return response.status_code != 412 and check(response).is_success
+
+    headers = {} if version is None else _condition(version)
+    call = Call("DELETE", log.path + "/key", read, [("key", to_bytes(key))], None, headers)
+    return log.write(call, idempotency_key)
+
+
+def increment(
+    log: Log, /, key: Data, by: int = 1, *, ttl: Lifetime = None, idempotency_key: str | None = None
+) -> Call[int]:
+    """Adds to a key's number, once despite retries, and returns the sum. A missing key is 0."""
+
+    def read(response: httpx.Response) -> int:
+        return int(check(response).json()["value"])
+
+    query: Query = [("key", to_bytes(key)), ("delta", by), ("ttl", _lifetime(ttl))]
+    return log.write(Call("POST", log.path + "/increment", read, query), idempotency_key)
+
+
+def entries(
+    log: Log, /, prefix: Data | None = None, *, pattern: str | None = None
+) -> Call[Page[Entry]]:
+    """Iterates over the entries in the byte order of their keys. `pattern` is like "a/+/c"."""
+    query = [("prefix", optional_bytes(prefix)), ("pattern", pattern)]
+    return _pages(log.path + "/keys", query, Entry)

@@ -1,0 +1,206 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Records, messages and entries, and their JSON forms."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal
+
+from ._errors import Seconds, duration
+
+Data = str | bytes
+"""A key, a value or a header's value. Text is stored as UTF-8."""
+
+Json = dict[str, Any]
+
+
+def to_bytes(data: Data) -> bytes:
+    if isinstance(data, str):
+        return data.encode("utf-8", "surrogateescape")  # so that a key that was read can be written
+    if isinstance(data, bytes | bytearray | memoryview):
+        return bytes(data)
+    raise TypeError(f"want str or bytes, not {type(data).__name__}; encode it, as with json.dumps")
+
+
+def _encode(data: Data) -> tuple[str, str]:
+    raw = to_bytes(data)
+    try:
+        return raw.decode(), "text"
+    except UnicodeDecodeError:
+        return base64.b64encode(raw).decode(), "base64"
+
+
+def _decode(text: str, encoding: str | None) -> bytes:
+    return base64.b64decode(text) if encoding == "base64" else text.encode()
+
+
+def parse_time(text: str) -> datetime:
+    """Reads an RFC 3339 time in UTC. Python 3.10 accepts neither a Z nor nine decimals."""
+    whole, _, fraction = text.removesuffix("Z").partition(".")
+    return datetime.fromisoformat(f"{whole}.{fraction[:6]:0<6}+00:00")
+
+
+@dataclass(frozen=True)
+class NewRecord:
+    """A record or message of a batch. The fields are those of `Stream.publish`."""
+
+    value: Data
+    key: Data | None = None
+    headers: Mapping[str, Data] | None = None
+    delay: Seconds | None = None
+    ttl: Seconds | None = None
+    priority: int = 0
+    shard_key: str | None = None
+
+
+def encode_line(record: NewRecord | Data) -> bytes:
+    """Returns a record as a line of NDJSON."""
+    if not isinstance(record, NewRecord):
+        record = NewRecord(record)
+    line: Json = {"priority": record.priority or None, "shard_key": record.shard_key}
+    line["value"], line["encoding"] = _encode(record.value)
+    if record.key is not None:
+        line["key"], line["key_encoding"] = _encode(record.key)
+    for name, data in (record.headers or {}).items():
+        value, encoding = _encode(data)
+        line.setdefault("headers", []).append({"key": name, "value": value, "encoding": encoding})
+    for name, span in ("delay", record.delay), ("ttl", record.ttl):
+        line[name] = None if span is None else duration(span)
+    given = {name: value for name, value in line.items() if value is not None}
+    return json.dumps(given, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+@dataclass(frozen=True)
+class Ack:
+    """Where a record is stored. `duplicate` is true if an earlier attempt had stored it."""
+
+    shard: int
+    offset: int
+    duplicate: bool
+
+
+class _Content:
+    """The key, value and headers of a gateway's JSON object."""
+
+    def __init__(self, data: Json) -> None:
+        self._data = data
+
+    @property
+    def key_bytes(self) -> bytes:
+        """The key, or no bytes if there is none."""
+        return _decode(self._data.get("key") or "", self._data.get("key_encoding"))
+
+    @property
+    def key(self) -> str:
+        """The key as text. Bytes that are not UTF-8 are escaped as in `os.fsdecode`."""
+        return self.key_bytes.decode("utf-8", "surrogateescape")
+
+    @property
+    def value(self) -> bytes:
+        """The value, or no bytes if there is none."""
+        return _decode(self._data.get("value") or "", self._data.get("encoding"))
+
+    @property
+    def text(self) -> str:
+        """The value as text. Raises UnicodeDecodeError if it is not UTF-8."""
+        return self.value.decode()
+
+    def json(self) -> Any:
+        """Parses the value as JSON."""
+        return json.loads(self.value)
+
+    @property
+    def headers(self) -> dict[str, bytes]:
+        """The headers. If a name is repeated, its last value counts."""
+        headers = self._data.get("headers", ())
+        return {h["key"]: _decode(h.get("value", ""), h.get("encoding")) for h in headers}
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} key={self.key!r} value={self.value[:60]!r}>"
+
+
+class Record(_Content):
+    """A record of a stream."""
+
+    def __init__(self, data: Json) -> None:
+        self._data = data
+        self.shard: int = data["shard"]
+        self.offset: int = data["offset"]
+
+    @property
+    def tombstone(self) -> bool:
+        """Whether the record deletes its key."""
+        return self._data["value"] is None
+
+    @property
+    def append_time(self) -> datetime:
+        return parse_time(self._data["append_time"])
+
+    @property
+    def gap(self) -> range | None:
+        """The offsets before this record that were lost, for example to retention."""
+        gap = self._data.get("gap")
+        return range(gap["from"], gap["to"]) if gap else None
+
+
+class Message(Record):
+    """A delivery of a queue's message.
+
+    Attributes:
+        id: SHARD/OFFSET, the same in every delivery.
+        attempt: The number of this attempt, from 1.
+        claim_lost: Becomes true if the claim has ended. Another worker may then have the message.
+    """
+
+    def __init__(self, data: Json) -> None:
+        super().__init__(data)
+        self.id: str = data["id"]
+        self.attempt: int = data["attempt"]
+        self.claim_lost = False
+
+
+class DeadLetter(_Content):
+    """A message that a group no longer delivers. `error` is what its last handler raised."""
+
+    def __init__(self, data: Json) -> None:
+        self._data = data
+        self.id: str = data["id"]
+        self.attempts: int = data["attempts"]
+        self.reason: Literal["attempts", "rejected", "expired"] = data["reason"]
+        self.error: str = data.get("error", "")
+
+
+class Entry(_Content):
+    """A key of a cache. Pass `version` to `Cache.compare_and_set`."""
+
+    def __init__(self, data: Json) -> None:
+        self._data = data
+        self.version: int = data.get("version", 0)
+
+    @property
+    def expires(self) -> datetime | None:
+        return parse_time(self._data["expires"]) if self._data.get("expires") else None
+
+
+def entry_of(key: Data, value: bytes, version: int, expires: str | None) -> Entry:
+    data: Json = {"version": version, "expires": expires}
+    data["key"], data["key_encoding"] = _encode(key)
+    data["value"], data["encoding"] = _encode(value)
+    return Entry(data)
+
+
+class Change(Entry):
+    """An event of a watch.
+
+    On "reset", discard all keys: the current ones follow as puts, and then "snapshot_complete".
+    Those two kinds have no key.
+    """
+
+    def __init__(self, data: Json) -> None:
+        super().__init__(data)
+        self.kind: Literal["put", "deleted", "expired", "reset", "snapshot_complete"]
+        self.kind = data["change"]

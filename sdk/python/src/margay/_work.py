@@ -1,0 +1,274 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A worker's decisions: what to receive, extend, release and settle. It performs no I/O."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from ._calls import Log, post_json
+from ._errors import MargayError, Reject, Retry, from_response
+from ._session import Call, Query, backoff, check
+from ._types import Json, Message
+
+logger = logging.getLogger("margay")
+
+_MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
+_MAX_IN_FLIGHT = 4  # requests that settle, and as many that extend
+MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
+
+# Times are in seconds.
+DEFAULT_GRACE = 30.0
+_PREFETCH = 0.25  # of work that is fetched ahead, at the recent pace
+_MAX_IDLE = 1.0  # that a message waits for a handler before other workers get it
+_SETTLE_LINGER = 0.05  # that results wait for a settlement in flight
+_SETTLE_FOR = 10.0  # of retries; after that the messages are redelivered
+# A stopping worker waits for its receive. If it aborted that, the messages in the response would
+# stay claimed and lose an attempt.
+_RECEIVE_WAIT = "1s"
+
+
+@dataclass(slots=True)
+class Claim:
+    message: Message
+    receipt: str
+    received: float
+    extend_at: float
+    extend_every: float
+
+
+@dataclass
+class Job:
+    """A call to send. Pass its result or its exception, and the time, to `done`."""
+
+    call: Call[Any]
+    done: Callable[[Any, float], None]
+
+
+class Work:
+    """The state of one worker. Only `stop` is safe for concurrent use.
+
+    Runners loop over `take` and `finish`. A dispatcher sends the jobs from `due` concurrently,
+    until `finished`. It calls `due` again at `wake_at`, after a job is done, after `stop`, and
+    if `finish` returns true.
+    """
+
+    def __init__(self, log: Log, group: str, concurrency: int, create_group: bool) -> None:
+        if not isinstance(concurrency, int) or concurrency < 1:
+            raise ValueError(f"concurrency {concurrency!r}: want at least 1")
+        self.concurrency = concurrency
+        self.error: BaseException | None = None  # why the worker stopped by itself
+        self.wake_at = math.inf
+        self._session = log.session
+        self._path = log.group(group)
+        self._create = create_group
+        self._claims: dict[str, Claim] = {}  # waiting or running, by receipt
+        self._waiting: deque[Claim] = deque()
+        self._running = 0
+        self._results: list[Json] = []
+        self._settled_at = self._receive_at = self._paced_at = 0.0
+        self._extend_at = self._abandon_at = math.inf
+        self._settling = self._extending = self._failures = 0
+        self._started = self._receiving = self._woken = self.stopping = False
+        self._pace = 0.0  # messages finished in about the last _PREFETCH
+
+    @property
+    def waiting(self) -> int:
+        return len(self._waiting)
+
+    @property
+    def finished(self) -> bool:
+        busy = self._claims or self._results or self._receiving or self._settling
+        return self.stopping and not busy and not self._extending
+
+    def start(self) -> None:
+        if self._started:
+            raise RuntimeError("a worker runs only once")
+        self._started = True
+
+    def stop(self, abandon_at: float) -> None:
+        """Ends receiving. Handlers that still run at `abandon_at` lose their messages."""
+        self.stopping = True
+        self._abandon_at = min(self._abandon_at, abandon_at)
+
+    def take(self) -> Claim | None:
+        while self._waiting and not self.stopping:
+            claim = self._waiting.popleft()
+            if not claim.message.claim_lost:
+                self._running += 1
+                return claim
+        return None
+
+    def finish(self, claim: Claim, failure: BaseException | None) -> bool:
+        """Records a handler's outcome, and reports whether to wake the dispatcher."""
+        self._running -= 1
+        self._pace += 1
+        if failure is None:
+            self._settle(claim, "ack")
+        elif isinstance(failure, Reject):
+            self._settle(claim, "reject", reason=_reason(str(failure)))
+        elif isinstance(failure, Retry):
+            self._settle(claim, "nack", delay=failure.delay, reason=_reason(failure.reason))
+        else:
+            self._settle(claim, "nack", reason=_reason(f"{type(failure).__name__}: {failure}"))
+        wake = self.stopping or len(self._results) in (1, _MAX_BATCH) or self._wanted() > 0
+        if not wake or self._woken:
+            return False
+        self._woken = True
+        return True
+
+    def _settle(self, claim: Claim, action: str, **fields: str) -> None:
+        if self._claims.pop(claim.receipt, None):
+            self._results.append({"receipt": claim.receipt, "action": action, **fields})
+
+    def due(self, now: float) -> list[Job]:
+        self._woken = False
+        self.wake_at = now + 60
+        self._pace *= math.exp((self._paced_at - now) / _PREFETCH)
+        self._paced_at = now
+        self._release(now)
+        return self._extensions(now) + self._settlements(now) + self._receives(now)
+
+    def _reached(self, at: float, now: float) -> bool:
+        """Reports whether a time has come, and otherwise arranges to wake then."""
+        if now < at:
+            self.wake_at = min(self.wake_at, at)
+        return now >= at
+
+    def _release(self, now: float) -> None:
+        while self._waiting:
+            idle = self._reached(self._waiting[0].received + _MAX_IDLE, now)
+            if not idle and not self.stopping:
+                break
+            self._settle(self._waiting.popleft(), "release")
+        if self._reached(self._abandon_at, now):
+            for claim in list(self._claims.values()):
+                logger.warning("stopping without the handler of message %s", claim.message.id)
+                claim.message.claim_lost = True
+                self._settle(claim, "release")
+
+    def _wanted(self) -> int:
+        """Returns the number of messages to receive now."""
+        if self._receiving or self.stopping or len(self._results) >= 2 * _MAX_BATCH:
+            return 0
+        ahead = min(int(self._pace), 2 * _MAX_BATCH)
+        if len(self._waiting) > ahead // 2:  # few large receives cost less than many small ones
+            return 0
+        return min(self.concurrency + ahead - self._running - len(self._waiting), _MAX_BATCH)
+
+    def _receives(self, now: float) -> list[Job]:
+        wanted = self._wanted()
+        if wanted <= 0 or not self._reached(self._receive_at, now):
+            return []
+        self._receiving = True
+        create = "true" if self._create else "false"
+        query: Query = [("max", wanted), ("wait", _RECEIVE_WAIT), ("create", create)]
+        # The worker does the later retries, so that a stop need not wait for them.
+        call = Call("POST", self._path + "/receive", lambda r: check(r).json(), query, retry_for=1)
+        return [Job(call, self._received)]
+
+    def _received(self, result: Json | Exception, now: float) -> None:
+        self._receiving = False
+        if isinstance(result, Exception):
+            self._receive_failed(result, now)
+            return
+        self._failures = 0
+        self._create = False  # a group that is deleted later must stay deleted
+        extend_at = now + result["expires_in_ms"] / 3000
+        every = result["ack_wait_ms"] / 3000
+        self._extend_at = min(self._extend_at, extend_at)
+        for data in result["items"]:
+            claim = Claim(Message(data), data["receipt"], now, extend_at, every)
+            self._claims[claim.receipt] = claim
+            self._waiting.append(claim)
+
+    def _receive_failed(self, error: Exception, now: float) -> None:
+        if isinstance(error, MargayError):
+            error.may_have_happened = False  # nothing was written
+            if error.retryable and self._session.reached:
+                logger.warning("receive from %s failed; retrying: %s", self._path, error)
+                self._failures += 1
+                self._receive_at = now + max(error.retry_after, backoff(self._failures))
+                return
+        self.error = error
+        self.stop(now + DEFAULT_GRACE)
+
+    def _extensions(self, now: float) -> list[Job]:
+        jobs = []
+        while self._extending < _MAX_IN_FLIGHT and self._reached(self._extend_at, now):
+            # Claims that are due soon join in, or each would get a request of its own.
+            due = [c for c in self._claims.values() if c.extend_at <= now + c.extend_every / 4]
+            del due[_MAX_BATCH:]
+            for claim in due:
+                claim.extend_at = now + claim.extend_every
+            self._extend_at = min((c.extend_at for c in self._claims.values()), default=math.inf)
+            if due:
+                jobs.append(self._extension(due))
+        return jobs
+
+    def _extension(self, claims: list[Claim]) -> Job:
+        def done(result: dict[int, str] | Exception, _: float) -> None:
+            self._extending -= 1
+            if isinstance(result, Exception):
+                logger.warning("extending %d claims failed: %s", len(claims), result)
+                return
+            for claim in (claims[i] for i, code in result.items() if code == "no_longer_owner"):
+                if self._claims.pop(claim.receipt, None):  # otherwise it was settled meanwhile
+                    logger.warning("lost the claim of message %s", claim.message.id)
+                    claim.message.claim_lost = True
+
+        self._extending += 1
+        items = [{"receipt": claim.receipt, "action": "extend"} for claim in claims]
+        return Job(self._settle_call(items, min(claims[0].extend_every, _SETTLE_FOR)), done)
+
+    def _settlements(self, now: float) -> list[Job]:
+        jobs = []
+        while self._results and self._settling < _MAX_IN_FLIGHT:
+            # Results gather during a request, but one slow shard must not hold back the others.
+            gathering = self._settling > 0 and len(self._results) < _MAX_BATCH
+            if gathering and not self._reached(self._settled_at + _SETTLE_LINGER, now):
+                break
+            items, self._results = self._results[:_MAX_BATCH], self._results[_MAX_BATCH:]
+            self._settling += 1
+            self._settled_at = now
+            jobs.append(Job(self._settle_call(items, _SETTLE_FOR), self._settled))
+        return jobs
+
+    def _settled(self, result: dict[int, str] | Exception, _: float) -> None:
+        self._settling -= 1
+        if isinstance(result, Exception):
+            logger.warning("settling failed, so messages may be redelivered: %s", result)
+        elif result:
+            logger.warning("unconfirmed settlements: %d; expect redeliveries", len(result))
+
+    def _settle_call(self, items: list[Json], retry_for: float) -> Call[dict[int, str]]:
+        call = post_json(self._path + "/settle", {"items": items}, _failed_items)
+        call.retry_for = retry_for
+        return call
+
+
+def _failed_items(response: httpx.Response) -> dict[int, str]:
+    """Returns the codes of a settlement's failed items by index. All others took effect."""
+    if response.is_success:
+        return {}
+    error = from_response(response)
+    items = {p: code for p, code in error.details.items() if p.startswith("items[")}
+    if not items:
+        raise error
+    return {int(path[len("items[") : -1]): code for path, code in items.items()}
+
+
+def _reason(text: str) -> str:
+    return text[:256]  # the broker keeps no more, and a batch must fit in a request
+
+
+def report(message: Message, failure: BaseException) -> None:
+    """Logs a handler's exception, unless it was deliberate or no longer counts."""
+    if not isinstance(failure, Retry | Reject) and not message.claim_lost:
+        logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)

@@ -1,0 +1,343 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The asyncio client. It has the operations of the blocking one, as coroutines."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from typing import Any, Concatenate, Generic, ParamSpec
+
+import httpx
+from typing_extensions import Self, Unpack
+
+from . import _calls, _config, _feed, _work
+from ._errors import MargayError, Seconds, seconds
+from ._session import FAILURES, Attempts, Call, Session, T
+from ._types import Message
+
+__all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
+
+P = ParamSpec("P")
+
+# The user's calls in flight, so that a large `gather` does not open a connection for each. Workers
+# and commits are exempt, because claims would expire while they wait.
+_MAX_CALLS = 64
+
+
+def connect(**options: Unpack[_config.Options]) -> Client:
+    """Returns a client for the current context, or as `Options` describes. It sends nothing yet."""
+    return Client(_config.resolve(options))
+
+
+class Client:
+    """A pool of connections to a gateway, for one event loop. See `connect`."""
+
+    def __init__(self, config: _config.Config) -> None:
+        self._session = Session(config)
+        self._http = httpx.AsyncClient(
+            verify=config.verify,
+            trust_env=not config.local,  # a proxy must not get requests for this host
+            limits=httpx.Limits(max_connections=None),  # each feed keeps one
+        )
+        self._slots = asyncio.Semaphore(_MAX_CALLS)
+
+    def stream(self, name: str) -> Stream:
+        return Stream(self, _calls.Log(self._session, "streams", name))
+
+    def cache(self, name: str) -> Cache:
+        return Cache(self, _calls.Log(self._session, "caches", name))
+
+    def queue(self, name: str) -> Queue:
+        return Queue(self, _calls.Log(self._session, "queues", name))
+
+    async def aclose(self) -> None:
+        await self._http.aclose()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def _send(self, call: Call[T]) -> T:
+        attempts = Attempts(self._session, time.monotonic(), call.retry_for)
+        while True:
+            try:
+                return attempts.read(call, await self._http.send(attempts.request(call)))
+            except FAILURES as failure:
+                await asyncio.sleep(attempts.pause(failure, time.monotonic()))
+
+
+class Subscription(Generic[T]):
+    """An iterator over records or changes, for one task. Close it, or use `async with`.
+
+    It connects on entering `async with` or on the first iteration, and delivers every later write.
+    An iteration may be cancelled, as by `asyncio.wait_for`, and then continued.
+    """
+
+    def __init__(self, client: Client, feed: _feed.Feed[T]) -> None:
+        self._client = client
+        self._feed = feed
+        self._response: httpx.Response | None = None
+        self._chunks: AsyncIterator[bytes] | None = None
+        self._read: asyncio.Future[bytes | None] | None = None
+
+    @property
+    def position(self) -> str | None:
+        """The position after the last item. Pass it as `start` to resume there."""
+        return self._feed.position
+
+    async def __aenter__(self) -> Self:
+        try:
+            while not self._feed.ready and not self._feed.closed:
+                await self._step()
+        except asyncio.CancelledError:
+            await self._disconnect()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        while not self._feed.closed:
+            if (item := self._feed.take()) is not None:
+                return item
+            await self._step()
+        raise StopAsyncIteration
+
+    async def commit(self) -> None:
+        """Stores a durable subscription's position now, including the current record."""
+        while self._feed.must_commit():
+            await self._step()
+
+    async def aclose(self) -> None:
+        """Commits the records that count as processed, and disconnects."""
+        try:
+            if call := self._feed.close():
+                await self._client._send(call)
+        except MargayError as error:
+            _feed.logger.warning("the last commit failed, so records may repeat: %s", error)
+        finally:
+            await self._disconnect()
+
+    async def _step(self) -> None:
+        feed = self._feed
+        try:
+            if self._chunks is None:
+                await self._disconnect()  # an earlier attempt may have been cancelled
+                self._response = await self._client._http.send(feed.opening(), stream=True)
+                if not self._response.is_success:
+                    await self._response.aread()
+                feed.opened(self._response)
+                self._chunks = self._response.aiter_bytes()
+            elif call := feed.due_commit(time.monotonic()):
+                await self._client._send(call)
+            elif not feed.advance():
+                # Cancelling the read would close the connection, which the last commit needs.
+                read = self._read = self._read or asyncio.ensure_future(anext(self._chunks, None))
+                await asyncio.wait([read])
+                self._read = None
+                if not feed.closed:
+                    feed.receive(read.result())
+        except FAILURES as failure:
+            await self._disconnect()
+            await asyncio.sleep(feed.pause(failure))
+
+    async def _disconnect(self) -> None:
+        read, response = self._read, self._response
+        self._read = self._response = self._chunks = None
+        if read is not None:
+            read.cancel()
+            await asyncio.gather(read, return_exceptions=True)
+        if response is not None:
+            await response.aclose()
+
+
+class Worker:
+    """Calls a handler for a group's messages, in tasks. See `Queue.worker`."""
+
+    def __init__(
+        self, client: Client, work: _work.Work, handler: Callable[[Message], Awaitable[object]]
+    ) -> None:
+        self._client = client
+        self._work = work
+        self._handler = handler
+        self._wake = asyncio.Event()
+        self._available = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ended = False
+
+    async def run(self) -> None:
+        """Works until `stop`, a cancellation or a lasting error, and then stops cleanly.
+
+        A second cancellation also cancels the handlers, and leaves their claims to expire.
+        """
+        self._work.start()
+        for _ in range(self._work.concurrency):
+            self._spawn(self._handle())
+        try:
+            await self._dispatch()
+        except asyncio.CancelledError:
+            self.stop()
+            await self._dispatch()
+            raise
+        finally:
+            self._ended = True
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+        if self._work.error:
+            raise self._work.error
+
+    def stop(self, grace: Seconds = _work.DEFAULT_GRACE) -> None:
+        """Makes `run` return once the running handlers have finished and everything is settled.
+
+        Messages that have not started are released. So are those whose handlers outlast `grace`,
+        which are cancelled. It does not wait. Call it on the loop, as `add_signal_handler` does.
+        """
+        self._work.stop(time.monotonic() + seconds(grace))
+        self._wake.set()
+
+    def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _dispatch(self) -> None:
+        work, loop = self._work, asyncio.get_running_loop()
+        while True:
+            self._wake.clear()
+            now = time.monotonic()
+            for job in work.due(now):
+                self._spawn(self._request(job))
+            if work.waiting:
+                self._available.set()
+            if work.finished:
+                return
+            timer = loop.call_later(work.wake_at - now, self._wake.set)
+            await self._wake.wait()
+            timer.cancel()
+
+    async def _request(self, job: _work.Job) -> None:
+        result: object = MargayError("cancelled", "the request's task was cancelled")
+        try:
+            result = await self._client._send(job.call)
+        except Exception as error:
+            result = error
+        finally:  # asyncio.run cancels every task at its end, and the dispatcher waits for this one
+            job.done(result, time.monotonic())
+            self._wake.set()
+
+    async def _handle(self) -> None:
+        while not self._ended and not self._work.stopping:
+            if (claim := self._work.take()) is None:
+                self._available.clear()
+                await self._available.wait()
+                continue
+            failure: BaseException | None = None
+            try:
+                if inspect.isawaitable(result := self._handler(claim.message)):
+                    await result
+            except (Exception, asyncio.CancelledError) as error:  # as from a task that it awaits
+                _work.report(claim.message, error)
+                failure = error
+            if self._work.finish(claim, failure):
+                self._wake.set()
+            await asyncio.sleep(0)  # a handler that never waits must not block the requests
+
+
+class _Handle:
+    def __init__(self, client: Client, log: _calls.Log) -> None:
+        self._client = client
+        self._log = log
+
+
+def _once(
+    build: Callable[Concatenate[_calls.Log, P], Call[T]],
+) -> Callable[Concatenate[_Handle, P], Coroutine[Any, Any, T]]:
+    async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        call = build(self._log, *args, **kwargs)
+        async with self._client._slots:
+            return await self._client._send(call)
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+def _paged(
+    build: Callable[Concatenate[_calls.Log, P], Call[_calls.Page[T]]],
+) -> Callable[Concatenate[_Handle, P], AsyncIterator[T]]:
+    async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
+        call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
+        while call:
+            page = await self._client._send(call)
+            for item in page.items:
+                yield item
+            call = page.next
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+def _live(
+    build: Callable[Concatenate[_calls.Log, P], _feed.Feed[T]],
+) -> Callable[Concatenate[_Handle, P], Subscription[T]]:
+    def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Subscription[T]:
+        return Subscription(self._client, build(self._log, *args, **kwargs))
+
+    functools.update_wrapper(method, build)
+    return method
+
+
+class Stream(_Handle):
+    """A log that is read in order."""
+
+    create = _once(_calls.create)
+    publish = _once(_calls.publish)
+    publish_batch = _once(_calls.publish_batch)
+    subscribe = _live(_feed.subscribe)
+
+
+class Cache(_Handle):
+    """A log that is read by key."""
+
+    create = _once(_calls.create)
+    get = _once(_calls.get)
+    put = _once(_calls.put)
+    compare_and_set = _once(_calls.compare_and_set)
+    delete = _once(_calls.delete)
+    increment = _once(_calls.increment)
+    list = _paged(_calls.entries)
+    watch = _live(_feed.watch)
+
+
+class Queue(_Handle):
+    """A log whose messages are shared among the workers of each group."""
+
+    create = _once(_calls.create)
+    create_group = _once(_calls.create_group)
+    push = _once(_calls.publish)
+    push_batch = _once(_calls.publish_batch)
+    dead_letters = _paged(_calls.dead_letters)
+
+    def worker(
+        self,
+        group: str,
+        handler: Callable[[Message], Awaitable[object]],
+        *,
+        concurrency: int = 1,
+        create_group: bool = False,
+    ) -> Worker:
+        """Like `margay.Queue.worker`, with `concurrency` tasks.
+
+        A handler that blocks the event loop also blocks the extension of claims.
+        """
+        work = _work.Work(self._log, group, concurrency, create_group)
+        return Worker(self._client, work, handler)

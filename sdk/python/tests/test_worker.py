@@ -1,0 +1,215 @@
+# SPDX-License-Identifier: Apache-2.0
+import asyncio
+import contextlib
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import Connect
+from harness import PATIENCE, Proxy, Server, eventually
+
+import margay
+from margay import MargayError, Message, NewRecord
+
+
+def create(client: margay.Client, name: str, **settings: Any) -> margay.Queue:
+    queue = client.queue(name)
+    queue.create(shards=1)
+    queue.create_group("g", **{"ack_wait": "1h", "backoff": [0.001], **settings})
+    return queue
+
+
+@contextlib.contextmanager
+def running(worker: margay.Worker) -> Iterator[Future[None]]:
+    with ThreadPoolExecutor(1) as thread:
+        done = thread.submit(worker.run)
+        try:
+            yield done
+        finally:
+            worker.stop()
+        done.result(PATIENCE)
+
+
+def test_outcomes(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name, max_attempts=3)
+    queue.push_batch(["ok", "flaky", "broken", "later", NewRecord(b"\xff", "größe", {"h": b"\0"})])
+    queue.push("delayed", delay=3600)
+    seen = []
+
+    def handle(message: Message) -> None:
+        seen.append((message.value, message.attempt))
+        if message.value == b"\xff":
+            raise margay.Reject("not text")
+        if message.text == "later":
+            raise margay.Retry(3600)
+        if message.text == "broken" or (message.text == "flaky" and message.attempt == 1):
+            raise OSError("no disk")
+
+    with running(queue.worker("g", handle, concurrency=2)):
+        eventually(lambda: len(seen) == 8)
+    assert [n for value, n in seen if value == b"flaky"] == [1, 2]
+    dead = [(d.key, d.value, d.headers, d.reason, d.error) for d in queue.dead_letters("g")]
+    assert dead == [
+        ("", b"broken", {}, "attempts", "OSError: no disk"),
+        ("größe", b"\xff", {"h": b"\0"}, "rejected", "not text"),
+    ]
+    counts = server.group(name)
+    assert (counts["acked"], counts["delayed"], counts["in_flight"]) == (2, 2, 0)
+
+
+def test_group_is_created_only_on_request(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name)
+    with pytest.raises(MargayError, match=r"not_found.*wrokers"):
+        queue.worker("wrokers", print).run()
+    assert "wrokers" not in server.run("group", "list", name)
+    with pytest.raises(MargayError, match="ack_wait is 1h, asked for 5s"):
+        queue.create_group("g", ack_wait=5)
+    queue.push("job")
+    seen: list[Message] = []
+    with running(queue.worker("new", seen.append, create_group=True)):
+        eventually(lambda: seen)
+
+
+def test_handler_may_outlast_its_claim(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name, ack_wait=2, max_attempts=0)
+    queue.push("slow")
+    # An overloaded machine may lose a claim. Without extensions, no attempt would ever be acked.
+    with running(queue.worker("g", lambda _: time.sleep(3))):
+        eventually(lambda: server.group(name)["acked"] == 1)
+
+
+def test_stop_finishes_running_and_releases_waiting(
+    connect: Connect, server: Server, name: str
+) -> None:
+    queue = create(connect(), name)
+    queue.push_batch(map(str, range(1000)))
+    seen: list[Message] = []
+    gate = threading.Event()
+
+    def handle(message: Message) -> None:
+        seen.append(message)
+        if len(seen) > 300:  # after these fast ones, the worker has fetched ahead
+            gate.wait(PATIENCE)
+
+    worker = queue.worker("g", handle)
+    with running(worker) as done:
+        eventually(lambda: len(seen) == 301)
+        worker.stop(PATIENCE)
+        eventually(lambda: server.group(name)["in_flight"] == 1)
+        assert not done.done()
+        gate.set()
+    counts = server.group(name)
+    assert (counts["acked"], counts["in_flight"], counts["failed_attempts"]) == (301, 0, 0)
+
+
+def test_busy_worker_leaves_messages_to_others(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name)
+    queue.push_batch(map(str, range(1000)))
+    seen: list[Message] = []
+    gate = threading.Event()
+
+    def handle(message: Message) -> None:
+        seen.append(message)
+        if len(seen) > 300:
+            gate.wait(PATIENCE)
+
+    worker = queue.worker("g", handle, concurrency=2)
+    with running(worker) as done:
+        eventually(lambda: len(seen) == 302 and server.group(name)["in_flight"] == 2)
+        worker.stop(grace=0)
+        done.result(PATIENCE)
+        assert seen[-1].claim_lost
+        gate.set()
+    counts = server.group(name)
+    assert (counts["acked"], counts["in_flight"], counts["failed_attempts"]) == (300, 0, 0)
+
+
+def test_lost_responses_lose_no_message(
+    connect: Connect, server: Server, proxy: Proxy, name: str
+) -> None:
+    queue = create(connect(url=proxy.url), name, ack_wait=1, max_attempts=0)
+    queue.push_batch(map(str, range(50)))
+    proxy.lose = [b"/receive", b"/settle", b"/receive", b"/settle"]
+    seen = set()
+    with running(queue.worker("g", lambda message: seen.add(message.text), concurrency=4)):
+        eventually(lambda: server.group(name)["acked"] == 50)
+    assert (len(seen), proxy.lose) == (50, [])
+
+
+def test_worker_survives_a_crash_and_reports_the_lost_claim(
+    connect: Connect, server: Server, name: str
+) -> None:
+    queue = create(connect(), name, ack_wait=3, max_attempts=0)
+    queue.push("job")
+    seen: list[Message] = []
+
+    def handle(message: Message) -> None:
+        seen.append(message)
+        if len(seen) == 1:
+            eventually(lambda: message.claim_lost)
+
+    with running(queue.worker("g", handle)):
+        eventually(lambda: seen)
+        server.kill()
+        server.start()
+        eventually(lambda: server.group(name)["acked"] == 1)
+    assert seen[0].claim_lost
+    assert seen[1].id == seen[0].id
+
+
+def test_blocking_worker_refuses_a_coroutine_function(server: Server) -> None:
+    async def handle(_: Message) -> None: ...
+
+    with margay.connect(context=server.context) as client, pytest.raises(TypeError, match="aio"):
+        client.queue("q").worker("g", handle)
+
+
+def test_cancelled_worker_stops_cleanly(server: Server, name: str) -> None:
+    async def main() -> None:
+        async def handle(_: Message) -> None:
+            run.cancel()
+            await asyncio.sleep(0.05)
+
+        async with margay.aio.connect(context=server.context) as client:
+            queue = client.queue(name)
+            await queue.create()
+            await queue.push("job")
+            run = asyncio.create_task(queue.worker("g", handle, create_group=True).run())
+            with pytest.raises(asyncio.CancelledError):
+                await run
+
+    asyncio.run(main())
+    assert server.group(name)["acked"] == 1
+
+
+@pytest.mark.parametrize(
+    ("example", "output", "stop", "status"),
+    [
+        ("worker.py", "resizing {'image': 42}\n", signal.SIGTERM, 0),
+        ("worker.py", "resizing {'image': 42}\n", signal.SIGINT, -signal.SIGINT),
+        ("watch.py", "put checkout/new on\n", signal.SIGTERM, -signal.SIGTERM),
+    ],
+)
+def test_example(server: Server, example: str, output: str, stop: int, status: int) -> None:
+    root = Path(__file__).parents[1]
+    source = (root / "examples" / example).read_text().partition("\n")[2]
+    assert source in (root / "README.md").read_text()
+    # A shell ignores SIGINT in the commands that it runs in the background.
+    source = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n" + source
+    env = server.env | {"PYTHONPATH": str(root / "src")}
+    command = [sys.executable, "-c", source]
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        found = output in process.stdout
+        process.send_signal(stop)
+        assert (found, process.wait(PATIENCE)) == (True, status)
+    if example == "worker.py":
+        counts = server.group("jobs", "resizers")
+        assert counts["ready"] + counts["in_flight"] == 0

@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A producer, a counter, a durable reader and both workers, for `margay cluster chaos`.
+
+See ../../chaos.sh. The run checks the history; the program fails if a message or record is wrong.
+"""
+
+import asyncio
+import itertools
+import json
+import logging
+import os
+import random
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "src"))
+
+import margay
+
+DRAIN = 45  # seconds; the run allows 60
+logging.basicConfig(format="python %(asctime)s %(message)s")
+history = os.open(os.environ["CHAOS_HISTORY"], os.O_WRONLY | os.O_APPEND)
+stopping = threading.Event()
+pushed: set[str] = set()  # acknowledged values
+handled: dict[str, str] = {}  # the id of each value
+read: list[str] = []
+faults: list[str] = []
+lock = threading.Lock()
+
+
+def record(kind: str, name: str, **fields: object) -> None:
+    os.write(history, json.dumps({"type": kind, "id": name, **fields}).encode() + b"\n")
+
+
+def outcome(write: Callable[..., object], *args: object) -> str:
+    try:
+        write(*args)
+    except margay.MargayError as error:
+        logging.warning("a write failed: %s", error)
+        return "unknown" if error.may_have_happened else "fail"
+    return "ok"
+
+
+def produce(queue: margay.Queue) -> None:
+    for n in itertools.takewhile(lambda _: not stopping.wait(0.05), itertools.count()):
+        values = [f"py-{n}-{i}" for i in range(1 + n % 2 * 3)]
+        for value in values:
+            record("invoke", value, op="push", log="python", key=value, value=value)
+        if len(values) == 1:
+            result = outcome(lambda value: queue.push(value, key=value), values[0])
+        else:
+            result = outcome(queue.push_batch, [margay.NewRecord(v, v) for v in values])
+        for value in values:
+            record(result, value)
+        pushed.update(values if result == "ok" else ())
+
+
+def count(cache: margay.Cache) -> None:
+    """Increments alone, so each sum must follow the last unless an outcome was unknown."""
+    expected: int | None = 1
+    while not stopping.wait(0.1):
+        try:
+            total = cache.increment("n")
+        except margay.MargayError as error:
+            expected = None if error.may_have_happened else expected
+            continue
+        if expected not in (None, total):
+            faults.append(f"an increment returned {total}, not {expected}")
+        expected = total + 1
+
+
+def follow(stream: margay.Stream) -> None:
+    try:
+        for item in stream.subscribe("reader", start="earliest"):
+            read.append(item.text)
+    except margay.MargayError as error:
+        faults.append(f"the subscription ended: {error}")
+
+
+def process(message: margay.Message) -> None:
+    if random.random() < 0.02:
+        raise margay.Retry(0.1)
+    with lock:  # delivery is at least once, so only the first counts as the side effect
+        value = message.text
+        if value not in handled:
+            record("invoke", "do-" + value, op="process", log="python", key=value, value=value)
+            record("ok", "do-" + value)
+        if handled.setdefault(value, message.id) != message.id:
+            faults.append(f"{value} is stored at {handled[value]} and at {message.id}")
+
+
+def duration() -> float:
+    return 6 if random.random() < 0.002 else 0.01  # a few outlast their claims
+
+
+def handle(message: margay.Message) -> None:
+    time.sleep(duration())
+    process(message)
+
+
+async def work_async(drained: threading.Event) -> None:
+    async def handle(message: margay.Message) -> None:
+        await asyncio.sleep(duration())
+        process(message)
+
+    async with margay.aio.connect(url=os.environ["CHAOS_GATEWAY"]) as client:
+        worker = client.queue("python").worker("workers", handle, concurrency=8)
+        stop = asyncio.create_task(asyncio.to_thread(drained.wait))
+        stop.add_done_callback(lambda _: worker.stop(1))
+        await worker.run()
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+    client = margay.connect(url=os.environ["CHAOS_GATEWAY"])
+    queue, cache = client.queue("python"), client.cache("python-counter")
+    queue.create(shards=3, dedup_window="10m")  # it must outlast retries even if a clock jumps
+    cache.create(dedup_window="10m")
+    queue.create_group("workers", ack_wait="5s", max_attempts=0, backoff=["100ms"])
+    queue.create_group("audit")  # never consumes, so the final check finds every message
+    worker, drained = queue.worker("workers", handle, concurrency=8), threading.Event()
+    threading.Thread(target=follow, args=(client.stream("python"),), daemon=True).start()
+    with ThreadPoolExecutor(4) as threads:
+        workers = [threads.submit(worker.run), threads.submit(asyncio.run, work_async(drained))]
+        try:
+            for writer in threads.submit(produce, queue), threads.submit(count, cache):
+                writer.result()
+            end = time.monotonic() + DRAIN
+            while pushed - (handled.copy().keys() & read[:]) and time.monotonic() < end:
+                time.sleep(0.1)
+        finally:
+            stopping.set()
+            drained.set()
+            worker.stop(1)
+        for done in workers:
+            done.result()
+    if missed := pushed - (handled.keys() & read[:]):
+        faults.append(f"{len(missed)} messages were not handled or not read, such as {min(missed)}")
+    if repeats := len(read) - len(set(read)):
+        faults.append(f"the subscription repeated {repeats} records")
+    print(f"python: {len(pushed)} acknowledged, {len(handled)} handled, {len(read)} read")
+    sys.exit("\n".join(faults[:10]) or None)
+
+
+main()

@@ -1,0 +1,126 @@
+import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type RecordOptions, StreamRecord } from "./records.js";
+import { type ClientOptions, type Query, Session } from "./session.js";
+import { Subscription } from "./subscription.js";
+import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+export interface WriteOptions {
+    /** Deduplicates the write across processes. By default, each call gets a random one. */
+    idempotencyKey?: string;
+}
+export interface PutOptions extends WriteOptions {
+    /** The key's lifetime. The default is the cache's; "none" overrides that. */
+    ttlMs?: number | "none";
+}
+/** Selects keys. A pattern is like "device/+/state". A cache takes only one of the three. */
+export interface Selector {
+    key?: Data;
+    prefix?: Data;
+    pattern?: string;
+}
+export interface SubscribeOptions extends Selector {
+    /**
+     * Stores the position in the cluster under this name. A record counts as processed when the next
+     * one is requested. Commits happen during the iteration and on closing, so a crash repeats the
+     * last records. If another reader takes the name, the iteration throws "taken_over".
+     */
+    durable?: string;
+    /**
+     * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
+     * It does not apply to a durable name that exists.
+     */
+    start?: string;
+}
+export interface WatchOptions extends Selector {
+    /** Begins with a reset and the current entries. The default is true. */
+    snapshot?: boolean;
+    /** Resumes after the `position` of an earlier watch instead. */
+    start?: string;
+}
+/** Settings as the REST API names them, such as `{ shards: 4 }` or `{ ack_wait: "2m" }`. */
+export type Settings = Record<string, unknown>;
+/** A client of a gateway. It sends nothing until it is used, and need not be closed. */
+export declare class Client {
+    #private;
+    constructor(options: ClientOptions);
+    /** Returns a stream by its name, [[TENANT/]NAMESPACE/]NAME. */
+    stream(name: string): Stream;
+    cache(name: string): Cache;
+    queue(name: string): Queue;
+}
+declare class Log {
+    #private;
+    protected readonly session: Session;
+    readonly name: string;
+    protected readonly path: string;
+    constructor(session: Session, kind: string, name: string);
+    /** Creates the log, unless it exists with the same settings. */
+    create(settings?: Settings): Promise<void>;
+    protected postJson(path: string, body: unknown): Promise<import("./session.js").Reply>;
+    protected append(route: string, value: Data, options: RecordOptions & WriteOptions): Promise<Ack>;
+    protected appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions): Promise<void>;
+    protected pages<T>(path: string, query: Query, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
+}
+/** A log that is read in order. */
+export declare class Stream extends Log {
+    /** Stores a record durably, and once despite retries. */
+    publish(value: Data, options?: RecordOptions & WriteOptions): Promise<Ack>;
+    /**
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
+     * atomic. A retry stores the missing records after those already stored.
+     */
+    publishBatch(records: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
+    /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+    subscribe(options?: SubscribeOptions): Promise<Subscription<StreamRecord>>;
+}
+/** A log whose messages are shared among the workers of each group. */
+export declare class Queue extends Log {
+    /** Stores a message durably, and once despite retries. */
+    push(value: Data, options?: RecordOptions & WriteOptions): Promise<Ack>;
+    /** Like {@link Stream.publishBatch}. */
+    pushBatch(messages: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
+    /**
+     * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
+     * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
+     */
+    createGroup(group: string, options?: Settings & {
+        start?: string;
+    }): Promise<void>;
+    /**
+     * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
+     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
+     * and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop. Delivery
+     * is at least once.
+     */
+    worker(group: string, handler: Handler, options?: WorkerOptions): Worker;
+    /** Iterates over the messages that the group no longer delivers. */
+    deadLetters(group: string): AsyncGenerator<DeadLetter, void>;
+}
+/** A log that is read by key. */
+export declare class Cache extends Log {
+    #private;
+    /** Returns the key's entry, without its headers, or undefined if the key is missing. */
+    get(key: Data): Promise<Entry | undefined>;
+    /** Sets a key and returns its version. */
+    put(key: Data, value: Data, options?: PutOptions): Promise<number>;
+    /**
+     * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
+     * undefined if the key has another.
+     */
+    compareAndSet(key: Data, value: Data, options: PutOptions & {
+        version: number;
+    }): Promise<number | undefined>;
+    /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
+    delete(key: Data, options?: WriteOptions & {
+        version?: number;
+    }): Promise<boolean>;
+    /**
+     * Adds to a key's number, once despite retries, and returns the sum. A missing key is 0. For sums
+     * beyond 2^53, pass a bigint.
+     */
+    increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
+    increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
+    /** Iterates over the entries in the byte order of their keys. */
+    list(selector?: Selector): AsyncGenerator<Entry, void>;
+    /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
+    watch(options?: WatchOptions): Promise<Subscription<Change>>;
+}
+export {};

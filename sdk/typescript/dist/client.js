@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+import { duration, MargayError } from "./errors.js";
+import { Change, DeadLetter, Entry, encodeLine, StreamRecord, toBytes, toText, } from "./records.js";
+import { Session, segment } from "./session.js";
+import { Subscription } from "./subscription.js";
+import { Worker } from "./worker.js";
+const selection = ({ key, prefix, pattern }) => [
+    ["key", key],
+    ["prefix", prefix],
+    ["pattern", pattern],
+];
+/** A client of a gateway. It sends nothing until it is used, and need not be closed. */
+export class Client {
+    #session;
+    constructor(options) {
+        this.#session = new Session(options);
+    }
+    /** Returns a stream by its name, [[TENANT/]NAMESPACE/]NAME. */
+    stream(name) {
+        return new Stream(this.#session, "streams", name);
+    }
+    cache(name) {
+        return new Cache(this.#session, "caches", name);
+    }
+    queue(name) {
+        return new Queue(this.#session, "queues", name);
+    }
+}
+class Log {
+    session;
+    name;
+    path;
+    #collection;
+    constructor(session, kind, name) {
+        this.session = session;
+        [this.#collection, this.name] = session.locate(kind, name);
+        this.path = `${this.#collection}/${segment(this.name)}`;
+    }
+    /** Creates the log, unless it exists with the same settings. */
+    async create(settings = {}) {
+        await this.postJson(this.#collection, { ...settings, name: this.name });
+    }
+    postJson(path, body) {
+        const headers = { "Content-Type": "application/json" };
+        return this.session.send({ method: "POST", path, body: JSON.stringify(body), headers });
+    }
+    async append(route, value, options) {
+        const query = [
+            ["key", options.key],
+            ["shard_key", options.shardKey],
+            ["delay", duration(options.delayMs)],
+            ["ttl", duration(options.ttlMs)],
+            ["priority", options.priority],
+        ];
+        for (const [name, data] of Object.entries(options.headers ?? {})) {
+            if (name.includes(":")) {
+                throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
+            }
+            query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+        }
+        const call = { method: "POST", path: this.path + route, query, body: toBytes(value) };
+        return (await this.session.write(call, options.idempotencyKey)).json();
+    }
+    async appendBatch(route, records, options) {
+        if (!Array.isArray(records))
+            throw new TypeError("want an array of records");
+        if (records.length === 0)
+            return;
+        const body = records.map(encodeLine).join("\n");
+        const headers = { "Content-Type": "application/x-ndjson" };
+        const call = { method: "POST", path: this.path + route, body, headers };
+        await this.session.write(call, options.idempotencyKey);
+    }
+    async *pages(path, query, item) {
+        let cursor;
+        do {
+            const paged = [...query, ["limit", 1000], ["cursor", cursor]];
+            const reply = await this.session.send({ method: "GET", path, query: paged });
+            const page = reply.json();
+            yield* page.items.map(item);
+            cursor = page.next;
+        } while (cursor);
+    }
+}
+/** A log that is read in order. */
+export class Stream extends Log {
+    /** Stores a record durably, and once despite retries. */
+    publish(value, options = {}) {
+        return this.append("/records", value, options);
+    }
+    /**
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
+     * atomic. A retry stores the missing records after those already stored.
+     */
+    publishBatch(records, options = {}) {
+        return this.appendBatch("/records", records, options);
+    }
+    /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+    async subscribe(options = {}) {
+        const { durable } = options;
+        const query = [...selection(options), ["from", options.start]];
+        let commits;
+        if (durable !== undefined) {
+            query.push(["durable", durable], ["exclusive", "true"]);
+            commits = `${this.path}/cursors/${segment(durable)}/commit`;
+        }
+        const call = { method: "GET", path: `${this.path}/records`, query };
+        return Subscription.open(this.session, call, (data) => new StreamRecord(data), commits);
+    }
+}
+/** A log whose messages are shared among the workers of each group. */
+export class Queue extends Log {
+    /** Stores a message durably, and once despite retries. */
+    push(value, options = {}) {
+        return this.append("/messages", value, options);
+    }
+    /** Like {@link Stream.publishBatch}. */
+    pushBatch(messages, options = {}) {
+        return this.appendBatch("/messages", messages, options);
+    }
+    /**
+     * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
+     * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
+     */
+    async createGroup(group, options = {}) {
+        const { start, ...settings } = options;
+        await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
+    }
+    /**
+     * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
+     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
+     * and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop. Delivery
+     * is at least once.
+     */
+    worker(group, handler, options = {}) {
+        return new Worker(this.session, `${this.path}/groups/${segment(group)}`, handler, options);
+    }
+    /** Iterates over the messages that the group no longer delivers. */
+    deadLetters(group) {
+        const path = `${this.path}/groups/${segment(group)}/dead-letters`;
+        return this.pages(path, [], (data) => new DeadLetter(data));
+    }
+}
+function condition(version) {
+    if (!Number.isInteger(version))
+        throw new TypeError(`version ${version}: want an integer`);
+    return version === 0 ? { "If-None-Match": "*" } : { "If-Match": `"${version}"` };
+}
+const keyQuery = (key, { ttlMs } = {}) => [
+    ["key", toBytes(key)],
+    ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs)],
+];
+const versionOf = ({ headers }) => Number(headers.get("Margay-Version"));
+const conditionFailed = ({ status }) => status === 412;
+/** A log that is read by key. */
+export class Cache extends Log {
+    /** Returns the key's entry, without its headers, or undefined if the key is missing. */
+    async get(key) {
+        const reply = await this.session.send({
+            method: "GET",
+            path: `${this.path}/key`,
+            query: keyQuery(key),
+            // Without that header, the cache is missing.
+            accepts: ({ status, headers }) => status === 404 && headers.has("Margay-Version"),
+        });
+        if (reply.status === 404)
+            return undefined;
+        const expires = reply.headers.get("Margay-Expires");
+        return new Entry({ key, value: reply.body, version: versionOf(reply), expires });
+    }
+    /** Sets a key and returns its version. */
+    async put(key, value, options = {}) {
+        return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
+    }
+    /**
+     * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
+     * undefined if the key has another.
+     */
+    async compareAndSet(key, value, options) {
+        const headers = condition(options.version);
+        const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
+        return conditionFailed(reply) ? undefined : versionOf(reply);
+    }
+    /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
+    async delete(key, options = {}) {
+        const headers = options.version === undefined ? {} : condition(options.version);
+        return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
+    }
+    #write(call, key, options) {
+        const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
+        const accepts = call.headers && conditionFailed;
+        return this.session.write({ ...call, ...target, accepts }, options.idempotencyKey);
+    }
+    async increment(key, by = 1, options = {}) {
+        const query = [...keyQuery(key, options), ["delta", by]];
+        const call = { method: "POST", path: `${this.path}/increment`, query };
+        const reply = await this.session.write(call, options.idempotencyKey);
+        const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
+        if (typeof by === "bigint")
+            return sum;
+        if (Number.isSafeInteger(Number(sum)))
+            return Number(sum);
+        const message = `the increment was applied, but the sum ${sum} needs a bigint`;
+        throw new MargayError("not_a_number", message, { mayHaveHappened: true });
+    }
+    /** Iterates over the entries in the byte order of their keys. */
+    list(selector = {}) {
+        return this.pages(`${this.path}/keys`, selection(selector), (data) => new Entry(data));
+    }
+    /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
+    async watch(options = {}) {
+        const snapshot = String(options.snapshot ?? true);
+        const query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
+        const call = { method: "GET", path: `${this.path}/keys`, query };
+        return Subscription.open(this.session, call, (data) => new Change(data));
+    }
+}

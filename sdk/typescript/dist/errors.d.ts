@@ -1,0 +1,49 @@
+/** A request failed, after any retries. */
+export declare class MargayError extends Error {
+    /** The stable name of the error, such as "not_found" or "conflict". */
+    readonly code: string;
+    readonly name = "MargayError";
+    /** Whether the write may have been applied, in whole or in part. If not, nothing was changed. */
+    mayHaveHappened: boolean;
+    /** Whether the same request may succeed later. */
+    retryable: boolean;
+    retryAfterMs: number;
+    /** Pass it to a repeat of the write, so that it is stored once. */
+    idempotencyKey?: string;
+    /** The failed parts of a batch or the invalid fields, by their paths. */
+    details: Record<string, string>;
+    constructor(
+    /** The stable name of the error, such as "not_found" or "conflict". */
+    code: string, message: string, fields?: Partial<Pick<MargayError, "mayHaveHappened" | "retryable" | "cause">>);
+}
+/** The context file, the environment or an option does not describe a usable connection. */
+export declare class ConfigError extends Error {
+    readonly name = "ConfigError";
+}
+/** Throw it in a handler to have the message redelivered after a delay. It counts an attempt. */
+export declare class Retry extends Error {
+    readonly delayMs: number;
+    readonly name = "Retry";
+    constructor(delayMs: number, reason?: string);
+}
+/** Throw it in a handler to make the message a dead letter at once, with the given reason. */
+export declare class Reject extends Error {
+    readonly name = "Reject";
+}
+/** Formats a duration for the gateway. */
+export declare function duration(ms: number | undefined): string | undefined;
+/** A problem document. */
+export interface Problem {
+    status: number;
+    code: string;
+    class: "refused" | "fatal" | "unknown";
+    detail: string;
+    errors?: {
+        path: string;
+        message: string;
+    }[];
+}
+export declare function fromProblem(problem: Problem): MargayError;
+export declare function fromResponse(status: number, headers: Headers, body: string): MargayError;
+/** Translates a failure of fetch. Node gives its cause; browsers never do. */
+export declare function fromNetwork(failure: unknown, url: string): MargayError;

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A request failed, after any retries. */
+export class MargayError extends Error {
+    code;
+    name = "MargayError";
+    /** Whether the write may have been applied, in whole or in part. If not, nothing was changed. */
+    mayHaveHappened = false;
+    /** Whether the same request may succeed later. */
+    retryable = false;
+    retryAfterMs = 0;
+    /** Pass it to a repeat of the write, so that it is stored once. */
+    idempotencyKey;
+    /** The failed parts of a batch or the invalid fields, by their paths. */
+    details = {};
+    constructor(
+    /** The stable name of the error, such as "not_found" or "conflict". */
+    code, message, fields = {}) {
+        super(`${code}: ${message}`);
+        this.code = code;
+        Object.assign(this, fields);
+    }
+}
+/** The context file, the environment or an option does not describe a usable connection. */
+export class ConfigError extends Error {
+    name = "ConfigError";
+}
+/** Throw it in a handler to have the message redelivered after a delay. It counts an attempt. */
+export class Retry extends Error {
+    delayMs;
+    name = "Retry";
+    constructor(delayMs, reason = "") {
+        super(reason);
+        this.delayMs = delayMs;
+        duration(delayMs); // the gateway would refuse a whole batch of settlements for it
+    }
+}
+/** Throw it in a handler to make the message a dead letter at once, with the given reason. */
+export class Reject extends Error {
+    name = "Reject";
+}
+const maxDurationMs = 9e12; // the gateway's limit, about 285 years
+/** Formats a duration for the gateway. */
+export function duration(ms) {
+    if (ms === undefined)
+        return undefined;
+    if (typeof ms !== "number" || !(ms >= 0 && ms <= maxDurationMs)) {
+        throw new RangeError(`duration ${ms}: want 0 to ${maxDurationMs} milliseconds`);
+    }
+    return `${ms.toFixed(3)}ms`;
+}
+export function fromProblem(problem) {
+    const unknown = problem.class === "unknown";
+    // A batch that was partly stored is unknown, even if the rest can never succeed.
+    const transient = problem.status >= 500 || problem.status === 429;
+    const hint = problem.detail.startsWith("no such path")
+        ? "; the address may be a control plane's rather than a gateway's"
+        : "";
+    const error = new MargayError(problem.code, problem.detail + hint, {
+        mayHaveHappened: unknown,
+        retryable: problem.class === "refused" || (unknown && transient),
+    });
+    error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
+    return error;
+}
+export function fromResponse(status, headers, body) {
+    let error;
+    try {
+        error = fromProblem(JSON.parse(body));
+    }
+    catch {
+        // A proxy responded. It may have passed the request on before it failed.
+        const retryable = status >= 500 || status === 408 || status === 429;
+        const message = `status ${status}: ${JSON.stringify(body.slice(0, 200))}`;
+        const fields = { mayHaveHappened: status >= 500, retryable };
+        error = new MargayError(retryable ? "unavailable" : "protocol", message, fields);
+    }
+    error.retryAfterMs = Number(headers.get("Retry-After")) * 1000 || 0;
+    return error;
+}
+/** Translates a failure of fetch. Node gives its cause; browsers never do. */
+export function fromNetwork(failure, url) {
+    const cause = failure.cause;
+    const code = String(cause?.code);
+    const untrusted = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(code);
+    const unsent = untrusted ||
+        /^(ECONNREFUSED|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/.test(code) ||
+        /^(connect|getaddrinfo)$/.test(String(cause?.syscall));
+    const message = `request to ${url}: ${cause?.code ?? cause ?? failure}`;
+    const fields = { mayHaveHappened: !unsent, retryable: !untrusted, cause: failure };
+    // A browser reports a wrong address or a refused origin as it does a lost response.
+    const reachable = !unsent && cause?.code !== undefined;
+    return new MargayError(reachable ? "outcome_unknown" : "unavailable", message, fields);
+}

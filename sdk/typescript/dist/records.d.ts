@@ -1,0 +1,137 @@
+/** A key, a value or a header's value. Text is stored as UTF-8. */
+export type Data = string | Uint8Array;
+export declare const toText: (bytes: Uint8Array) => string;
+/** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
+export declare function toBytes(data: Data): Uint8Array<ArrayBuffer>;
+/** Replaces halves of surrogate pairs, as TextEncoder does. */
+export declare const wellFormed: (text: string) => string;
+export interface RecordOptions {
+    /** Selects the shard. Records with one key keep their order. */
+    key?: Data;
+    headers?: Record<string, Data>;
+    /** The time before groups receive the record. */
+    delayMs?: number;
+    /** The record's lifetime. */
+    ttlMs?: number;
+    /** From 0 to 9. Groups receive higher ones first. */
+    priority?: number;
+    /** Selects the shard instead of the key. It is not stored. */
+    shardKey?: string;
+}
+/** A record or message of a batch. */
+export interface NewRecord extends RecordOptions {
+    value: Data;
+}
+/** Returns a record as a line of NDJSON. */
+export declare function encodeLine(given: NewRecord | Data): string;
+/** Where a record is stored. */
+export interface Ack {
+    shard: number;
+    offset: number;
+    /** Whether an earlier attempt had stored it. */
+    duplicate: boolean;
+}
+/** The gateway's form of a key, a value and headers. */
+interface Stored {
+    key?: Data | null;
+    key_encoding?: string;
+    value?: Data | null;
+    encoding?: string;
+    headers?: {
+        key: string;
+        value?: string;
+        encoding?: string;
+    }[];
+}
+declare class Content {
+    #private;
+    /** The key as text, or "" if there is none. For a binary key, use {@link keyBytes}. */
+    readonly key: string;
+    constructor(data: Stored);
+    get keyBytes(): Uint8Array;
+    /** The value, or no bytes if there is none. */
+    get value(): Uint8Array;
+    /** The value as text. Bytes that are not UTF-8 become U+FFFD. */
+    get text(): string;
+    /** Parses the value as JSON. It does not check the type. */
+    json<T = unknown>(): T;
+    /** The headers. If a name is repeated, its last value counts. */
+    get headers(): Map<string, Uint8Array>;
+    /** Returns a header's value as text. */
+    header(name: string): string | undefined;
+}
+export interface StoredRecord extends Stored {
+    shard: number;
+    offset: number;
+    append_time: string;
+    gap?: {
+        from: number;
+        to: number;
+        reason: string;
+    };
+}
+/** A record of a stream. */
+export declare class StreamRecord extends Content {
+    readonly shard: number;
+    readonly offset: number;
+    readonly appendTime: Date;
+    /** Whether the record deletes its key. */
+    readonly tombstone: boolean;
+    /** The offsets before this record that were lost, for example to retention. `to` is exclusive. */
+    readonly gap?: {
+        from: number;
+        to: number;
+        reason: string;
+    };
+    constructor(data: StoredRecord);
+}
+export interface StoredMessage extends StoredRecord {
+    id: string;
+    attempt: number;
+    receipt: string;
+}
+/** A delivery of a queue's message. */
+export declare class Message extends StreamRecord {
+    #private;
+    /** SHARD/OFFSET, the same in every delivery. */
+    readonly id: string;
+    /** The number of this attempt, from 1. */
+    readonly attempt: number;
+    constructor(data: StoredMessage, claim: AbortController);
+    /** Aborts if the claim has ended. Another worker may then have the message. */
+    get signal(): AbortSignal;
+}
+/** A message that a group no longer delivers. */
+export declare class DeadLetter extends Content {
+    readonly id: string;
+    readonly attempts: number;
+    readonly reason: "attempts" | "rejected" | "expired";
+    /** What its last handler threw. */
+    readonly error: string;
+    constructor(data: Stored & Pick<DeadLetter, "id" | "attempts" | "reason"> & {
+        error?: string;
+    });
+}
+export interface StoredEntry extends Stored {
+    version?: number;
+    expires?: string | null;
+}
+/** A key of a cache. */
+export declare class Entry extends Content {
+    /** Pass it to `compareAndSet`. */
+    readonly version: number;
+    readonly expires?: Date;
+    constructor(data: StoredEntry);
+}
+/** An event of a watch. */
+export declare class Change extends Entry {
+    /**
+     * On "reset", discard all keys: the current ones follow as puts, and then "snapshot_complete".
+     * Those two kinds have no key.
+     */
+    readonly kind: "put" | "deleted" | "expired" | "reset" | "snapshot_complete";
+    constructor(data: StoredEntry & {
+        change: Change["kind"];
+    });
+}
+export {};

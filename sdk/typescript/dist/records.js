@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+import { duration } from "./errors.js";
+const encoder = new TextEncoder();
+// A value may begin with a byte order mark, which a decoder drops by default.
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+export const toText = (bytes) => decoder.decode(bytes);
+/** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
+export function toBytes(data) {
+    if (typeof data === "string")
+        return encoder.encode(data);
+    if (ArrayBuffer.isView(data)) {
+        return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
+    }
+    throw new TypeError("want a string or a Uint8Array; encode the value, as with JSON.stringify");
+}
+/** Replaces halves of surrogate pairs, as TextEncoder does. */
+export const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
+function encode(data) {
+    if (typeof data === "string")
+        return [wellFormed(data), "text"];
+    return [btoa(Array.from(toBytes(data), (byte) => String.fromCharCode(byte)).join("")), "base64"];
+}
+function decode(text, encoding) {
+    if (typeof text !== "string")
+        return text ?? new Uint8Array();
+    if (encoding !== "base64")
+        return encoder.encode(text);
+    return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
+}
+function decodeText(text, encoding) {
+    return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
+}
+/** Returns a record as a line of NDJSON. */
+export function encodeLine(given) {
+    const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
+    const [value, encoding] = encode(record.value);
+    const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
+    const headers = Object.entries(record.headers ?? {}).map(([key, data]) => {
+        const [value, encoding] = encode(data);
+        return { key, value, encoding };
+    });
+    return JSON.stringify({
+        value,
+        encoding,
+        key,
+        key_encoding,
+        headers: headers.length > 0 ? headers : undefined,
+        delay: duration(record.delayMs),
+        ttl: duration(record.ttlMs),
+        priority: record.priority,
+        shard_key: record.shardKey,
+    });
+}
+class Content {
+    #data;
+    /** The key as text, or "" if there is none. For a binary key, use {@link keyBytes}. */
+    key;
+    constructor(data) {
+        this.#data = data;
+        this.key = decodeText(data.key, data.key_encoding);
+    }
+    get keyBytes() {
+        return decode(this.#data.key, this.#data.key_encoding);
+    }
+    /** The value, or no bytes if there is none. */
+    get value() {
+        return decode(this.#data.value, this.#data.encoding);
+    }
+    /** The value as text. Bytes that are not UTF-8 become U+FFFD. */
+    get text() {
+        return decodeText(this.#data.value, this.#data.encoding);
+    }
+    /** Parses the value as JSON. It does not check the type. */
+    json() {
+        return JSON.parse(this.text);
+    }
+    /** The headers. If a name is repeated, its last value counts. */
+    get headers() {
+        return new Map(this.#data.headers?.map((h) => [h.key, decode(h.value, h.encoding)]));
+    }
+    /** Returns a header's value as text. */
+    header(name) {
+        const value = this.headers.get(name);
+        return value && toText(value);
+    }
+}
+/** A record of a stream. */
+export class StreamRecord extends Content {
+    shard;
+    offset;
+    appendTime;
+    /** Whether the record deletes its key. */
+    tombstone;
+    /** The offsets before this record that were lost, for example to retention. `to` is exclusive. */
+    gap;
+    constructor(data) {
+        super(data);
+        this.shard = data.shard;
+        this.offset = data.offset;
+        this.appendTime = new Date(data.append_time);
+        this.tombstone = data.value === null;
+        this.gap = data.gap;
+    }
+}
+/** A delivery of a queue's message. */
+export class Message extends StreamRecord {
+    /** SHARD/OFFSET, the same in every delivery. */
+    id;
+    /** The number of this attempt, from 1. */
+    attempt;
+    #claim;
+    constructor(data, claim) {
+        super(data);
+        this.id = data.id;
+        this.attempt = data.attempt;
+        this.#claim = claim;
+    }
+    /** Aborts if the claim has ended. Another worker may then have the message. */
+    get signal() {
+        return this.#claim.signal;
+    }
+}
+/** A message that a group no longer delivers. */
+export class DeadLetter extends Content {
+    id;
+    attempts;
+    reason;
+    /** What its last handler threw. */
+    error;
+    constructor(data) {
+        super(data);
+        this.id = data.id;
+        this.attempts = data.attempts;
+        this.reason = data.reason;
+        this.error = data.error ?? "";
+    }
+}
+/** A key of a cache. */
+export class Entry extends Content {
+    /** Pass it to `compareAndSet`. */
+    version;
+    expires;
+    constructor(data) {
+        super(data);
+        this.version = data.version ?? 0;
+        this.expires = data.expires ? new Date(data.expires) : undefined;
+    }
+}
+/** An event of a watch. */
+export class Change extends Entry {
+    /**
+     * On "reset", discard all keys: the current ones follow as puts, and then "snapshot_complete".
+     * Those two kinds have no key.
+     */
+    kind;
+    constructor(data) {
+        super(data);
+        this.kind = data.change;
+    }
+}

@@ -1,0 +1,102 @@
+import { MargayError } from "./errors.js";
+import { type Data } from "./records.js";
+export interface ClientOptions {
+    /** The gateway, or several separated by commas. */
+    url: string;
+    /**
+     * An API key, a token, or a function that returns a current token for each request. Never put an
+     * API key in a web page.
+     */
+    token: string | (() => string | Promise<string>);
+    /** Completes the names of logs. */
+    tenant?: string;
+    /** Completes the names of logs. */
+    namespace?: string;
+    /** Allows http:// to other hosts than this one, which exposes the credential. */
+    allowPlain?: boolean;
+    /** The longest wait for a response, or for a watch's next bytes. The default is 40 s. */
+    timeoutMs?: number;
+    /**
+     * How long a failed request is repeated. The default is 60 s. Together with `timeoutMs`, keep it
+     * below the `dedup_window` of your logs.
+     */
+    retryForMs?: number;
+    /**
+     * If false, writes get no idempotency key unless you pass one, and are not repeated after an
+     * unknown outcome. Use it for bulk loads.
+     */
+    deduplicate?: boolean;
+    /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
+    onWarning?: (message: string, cause?: unknown) => void;
+    fetch?: typeof fetch;
+}
+/** Parameters that are undefined are left out. */
+export type Query = [name: string, value: Data | number | bigint | undefined][];
+export interface Call {
+    method: "GET" | "POST" | "PUT" | "DELETE";
+    path: string;
+    query?: Query;
+    body?: Uint8Array<ArrayBuffer> | string;
+    headers?: Record<string, string>;
+    /** Whether the call must not be repeated after an unknown outcome. */
+    once?: boolean;
+    /** Instead of the client's. */
+    retryForMs?: number;
+    /** Instead of the client's. */
+    token?: string;
+    /** Selects the error responses that are results. */
+    accepts?: (reply: Reply) => boolean;
+}
+export declare class Reply {
+    readonly status: number;
+    readonly headers: Headers;
+    readonly body: Uint8Array;
+    constructor(status: number, headers: Headers, body: Uint8Array);
+    json<T>(): T;
+    error(): MargayError;
+}
+/** Returns a name as one segment of a path. */
+export declare function segment(name: string): string;
+export declare const backoffMs: (failures: number) => number;
+/** Waits, but no longer than until the signal aborts. */
+export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
+/** What a client's requests share. */
+export declare class Session {
+    #private;
+    readonly urls: string[];
+    url: string;
+    /** Whether a gateway has responded. */
+    reached: boolean;
+    constructor(options: ClientOptions);
+    get renewsToken(): boolean;
+    token(): Promise<string>;
+    warn(message: string, cause?: unknown): void;
+    /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
+    locate(kind: string, name: string): [collection: string, name: string];
+    /** Sends a write, with the header that makes it safe to repeat. */
+    write(call: Call, idempotencyKey: string | undefined): Promise<Reply>;
+    send(call: Call): Promise<Reply>;
+    exchange(): Exchange;
+}
+/** One request and its response. */
+export declare class Exchange {
+    #private;
+    private readonly session;
+    private readonly fetcher;
+    private readonly timeoutMs;
+    constructor(session: Session, fetcher: typeof fetch, timeoutMs: number);
+    open({ method, path, query, body, headers, token }: Call): Promise<Response>;
+    reply(response: Response): Promise<Reply>;
+    /** Waits for the network within the timeout, and translates its failures. */
+    wait<T>(operation: Promise<T>): Promise<T>;
+    close(): void;
+}
+/** The attempts of one call, or of one connection of a subscription. */
+export declare class Attempts {
+    #private;
+    private readonly session;
+    private readonly call;
+    constructor(session: Session, call: Call, retryForMs: number);
+    /** Returns the time to wait before the next attempt, or throws the call's error. */
+    pauseMs(error: unknown): number;
+}

@@ -1,0 +1,24 @@
+import { Message } from "./records.js";
+import { type Session } from "./session.js";
+export type Handler = (message: Message) => unknown;
+export interface WorkerOptions {
+    /** The number of handlers that run at once. The default is 1. */
+    concurrency?: number;
+    /** Creates a missing group. By default that is an error, because the name may be misspelt. */
+    createGroup?: boolean;
+}
+/** Calls a handler for a group's messages. See `Queue.worker`. */
+export declare class Worker {
+    #private;
+    constructor(session: Session, path: string, handler: Handler, options: WorkerOptions);
+    /** Works until {@link stop} or a lasting error, and then stops cleanly. */
+    run(): Promise<void>;
+    /**
+     * Resolves once the running handlers have finished and everything is settled. Messages that have
+     * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default. A
+     * handler that calls it must not wait for it.
+     */
+    stop({ graceMs }?: {
+        graceMs?: number;
+    }): Promise<void>;
+}

@@ -1,0 +1,309 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration, MargayError } from "./errors.js";
+import {
+  type Ack,
+  Change,
+  type Data,
+  DeadLetter,
+  Entry,
+  encodeLine,
+  type NewRecord,
+  type RecordOptions,
+  StreamRecord,
+  toBytes,
+  toText,
+} from "./records.js";
+import { type Call, type ClientOptions, type Query, Session, segment } from "./session.js";
+import { Subscription } from "./subscription.js";
+import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+
+export interface WriteOptions {
+  /** Deduplicates the write across processes. By default, each call gets a random one. */
+  idempotencyKey?: string;
+}
+
+export interface PutOptions extends WriteOptions {
+  /** The key's lifetime. The default is the cache's; "none" overrides that. */
+  ttlMs?: number | "none";
+}
+
+/** Selects keys. A pattern is like "device/+/state". A cache takes only one of the three. */
+export interface Selector {
+  key?: Data;
+  prefix?: Data;
+  pattern?: string;
+}
+
+export interface SubscribeOptions extends Selector {
+  /**
+   * Stores the position in the cluster under this name. A record counts as processed when the next
+   * one is requested. Commits happen during the iteration and on closing, so a crash repeats the
+   * last records. If another reader takes the name, the iteration throws "taken_over".
+   */
+  durable?: string;
+  /**
+   * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
+   * It does not apply to a durable name that exists.
+   */
+  start?: string;
+}
+
+export interface WatchOptions extends Selector {
+  /** Begins with a reset and the current entries. The default is true. */
+  snapshot?: boolean;
+  /** Resumes after the `position` of an earlier watch instead. */
+  start?: string;
+}
+
+/** Settings as the REST API names them, such as `{ shards: 4 }` or `{ ack_wait: "2m" }`. */
+export type Settings = Record<string, unknown>;
+
+const selection = ({ key, prefix, pattern }: Selector): Query => [
+  ["key", key],
+  ["prefix", prefix],
+  ["pattern", pattern],
+];
+
+/** A client of a gateway. It sends nothing until it is used, and need not be closed. */
+export class Client {
+  readonly #session: Session;
+
+  constructor(options: ClientOptions) {
+    this.#session = new Session(options);
+  }
+
+  /** Returns a stream by its name, [[TENANT/]NAMESPACE/]NAME. */
+  stream(name: string): Stream {
+    return new Stream(this.#session, "streams", name);
+  }
+
+  cache(name: string): Cache {
+    return new Cache(this.#session, "caches", name);
+  }
+
+  queue(name: string): Queue {
+    return new Queue(this.#session, "queues", name);
+  }
+}
+
+class Log {
+  readonly name: string;
+  protected readonly path: string;
+  readonly #collection: string;
+
+  constructor(
+    protected readonly session: Session,
+    kind: string,
+    name: string,
+  ) {
+    [this.#collection, this.name] = session.locate(kind, name);
+    this.path = `${this.#collection}/${segment(this.name)}`;
+  }
+
+  /** Creates the log, unless it exists with the same settings. */
+  async create(settings: Settings = {}): Promise<void> {
+    await this.postJson(this.#collection, { ...settings, name: this.name });
+  }
+
+  protected postJson(path: string, body: unknown) {
+    const headers = { "Content-Type": "application/json" };
+    return this.session.send({ method: "POST", path, body: JSON.stringify(body), headers });
+  }
+
+  protected async append(route: string, value: Data, options: RecordOptions & WriteOptions) {
+    const query: Query = [
+      ["key", options.key],
+      ["shard_key", options.shardKey],
+      ["delay", duration(options.delayMs)],
+      ["ttl", duration(options.ttlMs)],
+      ["priority", options.priority],
+    ];
+    for (const [name, data] of Object.entries(options.headers ?? {})) {
+      if (name.includes(":")) {
+        throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
+      }
+      query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+    }
+    const call: Call = { method: "POST", path: this.path + route, query, body: toBytes(value) };
+    return (await this.session.write(call, options.idempotencyKey)).json<Ack>();
+  }
+
+  protected async appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions) {
+    if (!Array.isArray(records)) throw new TypeError("want an array of records");
+    if (records.length === 0) return;
+    const body = records.map(encodeLine).join("\n");
+    const headers = { "Content-Type": "application/x-ndjson" };
+    const call: Call = { method: "POST", path: this.path + route, body, headers };
+    await this.session.write(call, options.idempotencyKey);
+  }
+
+  protected async *pages<T>(path: string, query: Query, item: (data: never) => T) {
+    let cursor: string | undefined;
+    do {
+      const paged: Query = [...query, ["limit", 1000], ["cursor", cursor]];
+      const reply = await this.session.send({ method: "GET", path, query: paged });
+      const page = reply.json<{ items: never[]; next?: string }>();
+      yield* page.items.map(item);
+      cursor = page.next;
+    } while (cursor);
+  }
+}
+
+/** A log that is read in order. */
+export class Stream extends Log {
+  /** Stores a record durably, and once despite retries. */
+  publish(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+    return this.append("/records", value, options);
+  }
+
+  /**
+   * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
+   * atomic. A retry stores the missing records after those already stored.
+   */
+  publishBatch(records: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+    return this.appendBatch("/records", records, options);
+  }
+
+  /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+  async subscribe(options: SubscribeOptions = {}): Promise<Subscription<StreamRecord>> {
+    const { durable } = options;
+    const query: Query = [...selection(options), ["from", options.start]];
+    let commits: string | undefined;
+    if (durable !== undefined) {
+      query.push(["durable", durable], ["exclusive", "true"]);
+      commits = `${this.path}/cursors/${segment(durable)}/commit`;
+    }
+    const call: Call = { method: "GET", path: `${this.path}/records`, query };
+    return Subscription.open(this.session, call, (data) => new StreamRecord(data), commits);
+  }
+}
+
+/** A log whose messages are shared among the workers of each group. */
+export class Queue extends Log {
+  /** Stores a message durably, and once despite retries. */
+  push(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+    return this.append("/messages", value, options);
+  }
+
+  /** Like {@link Stream.publishBatch}. */
+  pushBatch(messages: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+    return this.appendBatch("/messages", messages, options);
+  }
+
+  /**
+   * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
+   * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
+   */
+  async createGroup(group: string, options: Settings & { start?: string } = {}): Promise<void> {
+    const { start, ...settings } = options;
+    await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
+  }
+
+  /**
+   * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
+   * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
+   * and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop. Delivery
+   * is at least once.
+   */
+  worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
+    return new Worker(this.session, `${this.path}/groups/${segment(group)}`, handler, options);
+  }
+
+  /** Iterates over the messages that the group no longer delivers. */
+  deadLetters(group: string): AsyncGenerator<DeadLetter, void> {
+    const path = `${this.path}/groups/${segment(group)}/dead-letters`;
+    return this.pages(path, [], (data) => new DeadLetter(data));
+  }
+}
+
+function condition(version: number): Record<string, string> {
+  if (!Number.isInteger(version)) throw new TypeError(`version ${version}: want an integer`);
+  return version === 0 ? { "If-None-Match": "*" } : { "If-Match": `"${version}"` };
+}
+
+const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
+  ["key", toBytes(key)],
+  ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs)],
+];
+
+const versionOf = ({ headers }: { headers: Headers }) => Number(headers.get("Margay-Version"));
+const conditionFailed = ({ status }: { status: number }) => status === 412;
+
+/** A log that is read by key. */
+export class Cache extends Log {
+  /** Returns the key's entry, without its headers, or undefined if the key is missing. */
+  async get(key: Data): Promise<Entry | undefined> {
+    const reply = await this.session.send({
+      method: "GET",
+      path: `${this.path}/key`,
+      query: keyQuery(key),
+      // Without that header, the cache is missing.
+      accepts: ({ status, headers }) => status === 404 && headers.has("Margay-Version"),
+    });
+    if (reply.status === 404) return undefined;
+    const expires = reply.headers.get("Margay-Expires");
+    return new Entry({ key, value: reply.body, version: versionOf(reply), expires });
+  }
+
+  /** Sets a key and returns its version. */
+  async put(key: Data, value: Data, options: PutOptions = {}): Promise<number> {
+    return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
+  }
+
+  /**
+   * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
+   * undefined if the key has another.
+   */
+  async compareAndSet(
+    key: Data,
+    value: Data,
+    options: PutOptions & { version: number },
+  ): Promise<number | undefined> {
+    const headers = condition(options.version);
+    const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
+    return conditionFailed(reply) ? undefined : versionOf(reply);
+  }
+
+  /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
+  async delete(key: Data, options: WriteOptions & { version?: number } = {}): Promise<boolean> {
+    const headers = options.version === undefined ? {} : condition(options.version);
+    return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
+  }
+
+  #write(call: Omit<Call, "path">, key: Data, options: PutOptions) {
+    const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
+    const accepts = call.headers && conditionFailed;
+    return this.session.write({ ...call, ...target, accepts }, options.idempotencyKey);
+  }
+
+  /**
+   * Adds to a key's number, once despite retries, and returns the sum. A missing key is 0. For sums
+   * beyond 2^53, pass a bigint.
+   */
+  increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
+  increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
+  async increment(key: Data, by: number | bigint = 1, options: PutOptions = {}) {
+    const query: Query = [...keyQuery(key, options), ["delta", by]];
+    const call: Call = { method: "POST", path: `${this.path}/increment`, query };
+    const reply = await this.session.write(call, options.idempotencyKey);
+    const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
+    if (typeof by === "bigint") return sum;
+    if (Number.isSafeInteger(Number(sum))) return Number(sum);
+    const message = `the increment was applied, but the sum ${sum} needs a bigint`;
+    throw new MargayError("not_a_number", message, { mayHaveHappened: true });
+  }
+
+  /** Iterates over the entries in the byte order of their keys. */
+  list(selector: Selector = {}): AsyncGenerator<Entry, void> {
+    return this.pages(`${this.path}/keys`, selection(selector), (data) => new Entry(data));
+  }
+
+  /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
+  async watch(options: WatchOptions = {}): Promise<Subscription<Change>> {
+    const snapshot = String(options.snapshot ?? true);
+    const query: Query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
+    const call: Call = { method: "GET", path: `${this.path}/keys`, query };
+    return Subscription.open(this.session, call, (data) => new Change(data));
+  }
+}

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { rootCertificates } from "node:tls";
+import { Client } from "./client.js";
+import { findContext, readText } from "./context.js";
+import { ConfigError } from "./errors.js";
+import type { ClientOptions } from "./session.js";
+
+export * from "./index.js";
+
+/** They override the environment, which overrides the context. */
+export interface ConnectOptions extends Partial<ClientOptions> {
+  /** A context's name or file. The default is MARGAY_CONTEXT, or the current context. */
+  context?: string;
+  /** A file of the certificates to trust. The default is MARGAY_CA. */
+  ca?: string;
+}
+
+/**
+ * Returns a client for the current context. MARGAY_ADDRESS and MARGAY_TOKEN stand in for `url` and
+ * `token`. It sends nothing yet.
+ */
+export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  const { env } = process;
+  const complete = options.url && options.token && !options.context;
+  const context = complete ? {} : findContext(options.context || env.MARGAY_CONTEXT);
+  const address = options.url || env.MARGAY_ADDRESS;
+  const url = address || context.http;
+  if (!url) {
+    throw new ConfigError(
+      "no gateway: run `margay serve`, pass url or context, or set MARGAY_ADDRESS",
+    );
+  }
+  const token = options.token || env.MARGAY_TOKEN || context.api_key;
+  if (!token) {
+    throw new ConfigError(
+      "no credential: pass token, set MARGAY_TOKEN, or use a context's api_key",
+    );
+  }
+  const caFile = options.ca || env.MARGAY_CA;
+  const ca = caFile ? readText(caFile) : context.ca;
+  if ((caFile || ca) && !ca?.includes("-----BEGIN CERTIFICATE-----")) {
+    throw new ConfigError("the CA holds no PEM certificate");
+  }
+  let { fetch } = options;
+  if (ca && !fetch && /https:/i.test(url)) {
+    // A context's CA signs the cluster's certificates, but a gateway elsewhere may have a public one.
+    fetch = await trusting(address && !caFile ? [ca, ...rootCertificates] : [ca]);
+  }
+  const tenant = options.tenant || context.tenant;
+  const namespace = options.namespace || context.namespace;
+  return new Client({ ...options, url, token, tenant, namespace, fetch });
+}
+
+/** Returns a fetch that trusts the certificates. Node's own has no option for that. */
+async function trusting(ca: string[]): Promise<typeof fetch> {
+  const undici = await import("undici");
+  const dispatcher = new undici.Agent({ connect: { ca } });
+  const trustingFetch: typeof undici.fetch = (url, init) =>
+    undici.fetch(url, { ...init, dispatcher });
+  return trustingFetch as unknown as typeof fetch;
+}

@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration } from "./errors.js";
+
+/** A key, a value or a header's value. Text is stored as UTF-8. */
+export type Data = string | Uint8Array;
+
+const encoder = new TextEncoder();
+// A value may begin with a byte order mark, which a decoder drops by default.
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+export const toText = (bytes: Uint8Array) => decoder.decode(bytes);
+
+/** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
+export function toBytes(data: Data): Uint8Array<ArrayBuffer> {
+  if (typeof data === "string") return encoder.encode(data) as Uint8Array<ArrayBuffer>;
+  if (ArrayBuffer.isView(data)) {
+    return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
+  }
+  throw new TypeError("want a string or a Uint8Array; encode the value, as with JSON.stringify");
+}
+
+/** Replaces halves of surrogate pairs, as TextEncoder does. */
+export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
+
+function encode(data: Data): [text: string, encoding: string] {
+  if (typeof data === "string") return [wellFormed(data), "text"];
+  return [btoa(Array.from(toBytes(data), (byte) => String.fromCharCode(byte)).join("")), "base64"];
+}
+
+function decode(text: Stored["value"], encoding: string | undefined): Uint8Array {
+  if (typeof text !== "string") return text ?? new Uint8Array();
+  if (encoding !== "base64") return encoder.encode(text);
+  return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
+}
+
+function decodeText(text: Stored["value"], encoding: string | undefined): string {
+  return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
+}
+
+export interface RecordOptions {
+  /** Selects the shard. Records with one key keep their order. */
+  key?: Data;
+  headers?: Record<string, Data>;
+  /** The time before groups receive the record. */
+  delayMs?: number;
+  /** The record's lifetime. */
+  ttlMs?: number;
+  /** From 0 to 9. Groups receive higher ones first. */
+  priority?: number;
+  /** Selects the shard instead of the key. It is not stored. */
+  shardKey?: string;
+}
+
+/** A record or message of a batch. */
+export interface NewRecord extends RecordOptions {
+  value: Data;
+}
+
+/** Returns a record as a line of NDJSON. */
+export function encodeLine(given: NewRecord | Data): string {
+  const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
+  const [value, encoding] = encode(record.value);
+  const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
+  const headers = Object.entries(record.headers ?? {}).map(([key, data]) => {
+    const [value, encoding] = encode(data);
+    return { key, value, encoding };
+  });
+  return JSON.stringify({
+    value,
+    encoding,
+    key,
+    key_encoding,
+    headers: headers.length > 0 ? headers : undefined,
+    delay: duration(record.delayMs),
+    ttl: duration(record.ttlMs),
+    priority: record.priority,
+    shard_key: record.shardKey,
+  });
+}
+
+/** Where a record is stored. */
+export interface Ack {
+  shard: number;
+  offset: number;
+  /** Whether an earlier attempt had stored it. */
+  duplicate: boolean;
+}
+
+/** The gateway's form of a key, a value and headers. */
+interface Stored {
+  key?: Data | null;
+  key_encoding?: string;
+  value?: Data | null;
+  encoding?: string;
+  headers?: { key: string; value?: string; encoding?: string }[];
+}
+
+class Content {
+  readonly #data: Stored;
+  /** The key as text, or "" if there is none. For a binary key, use {@link keyBytes}. */
+  readonly key: string;
+
+  constructor(data: Stored) {
+    this.#data = data;
+    this.key = decodeText(data.key, data.key_encoding);
+  }
+
+  get keyBytes(): Uint8Array {
+    return decode(this.#data.key, this.#data.key_encoding);
+  }
+
+  /** The value, or no bytes if there is none. */
+  get value(): Uint8Array {
+    return decode(this.#data.value, this.#data.encoding);
+  }
+
+  /** The value as text. Bytes that are not UTF-8 become U+FFFD. */
+  get text(): string {
+    return decodeText(this.#data.value, this.#data.encoding);
+  }
+
+  /** Parses the value as JSON. It does not check the type. */
+  json<T = unknown>(): T {
+    return JSON.parse(this.text);
+  }
+
+  /** The headers. If a name is repeated, its last value counts. */
+  get headers(): Map<string, Uint8Array> {
+    return new Map(this.#data.headers?.map((h) => [h.key, decode(h.value, h.encoding)]));
+  }
+
+  /** Returns a header's value as text. */
+  header(name: string): string | undefined {
+    const value = this.headers.get(name);
+    return value && toText(value);
+  }
+}
+
+export interface StoredRecord extends Stored {
+  shard: number;
+  offset: number;
+  append_time: string;
+  gap?: { from: number; to: number; reason: string };
+}
+
+/** A record of a stream. */
+export class StreamRecord extends Content {
+  readonly shard: number;
+  readonly offset: number;
+  readonly appendTime: Date;
+  /** Whether the record deletes its key. */
+  readonly tombstone: boolean;
+  /** The offsets before this record that were lost, for example to retention. `to` is exclusive. */
+  readonly gap?: { from: number; to: number; reason: string };
+
+  constructor(data: StoredRecord) {
+    super(data);
+    this.shard = data.shard;
+    this.offset = data.offset;
+    this.appendTime = new Date(data.append_time);
+    this.tombstone = data.value === null;
+    this.gap = data.gap;
+  }
+}
+
+export interface StoredMessage extends StoredRecord {
+  id: string;
+  attempt: number;
+  receipt: string;
+}
+
+/** A delivery of a queue's message. */
+export class Message extends StreamRecord {
+  /** SHARD/OFFSET, the same in every delivery. */
+  readonly id: string;
+  /** The number of this attempt, from 1. */
+  readonly attempt: number;
+  readonly #claim: AbortController;
+
+  constructor(data: StoredMessage, claim: AbortController) {
+    super(data);
+    this.id = data.id;
+    this.attempt = data.attempt;
+    this.#claim = claim;
+  }
+
+  /** Aborts if the claim has ended. Another worker may then have the message. */
+  get signal(): AbortSignal {
+    return this.#claim.signal;
+  }
+}
+
+/** A message that a group no longer delivers. */
+export class DeadLetter extends Content {
+  readonly id: string;
+  readonly attempts: number;
+  readonly reason: "attempts" | "rejected" | "expired";
+  /** What its last handler threw. */
+  readonly error: string;
+
+  constructor(data: Stored & Pick<DeadLetter, "id" | "attempts" | "reason"> & { error?: string }) {
+    super(data);
+    this.id = data.id;
+    this.attempts = data.attempts;
+    this.reason = data.reason;
+    this.error = data.error ?? "";
+  }
+}
+
+export interface StoredEntry extends Stored {
+  version?: number;
+  expires?: string | null;
+}
+
+/** A key of a cache. */
+export class Entry extends Content {
+  /** Pass it to `compareAndSet`. */
+  readonly version: number;
+  readonly expires?: Date;
+
+  constructor(data: StoredEntry) {
+    super(data);
+    this.version = data.version ?? 0;
+    this.expires = data.expires ? new Date(data.expires) : undefined;
+  }
+}
+
+/** An event of a watch. */
+export class Change extends Entry {
+  /**
+   * On "reset", discard all keys: the current ones follow as puts, and then "snapshot_complete".
+   * Those two kinds have no key.
+   */
+  readonly kind: "put" | "deleted" | "expired" | "reset" | "snapshot_complete";
+
+  constructor(data: StoredEntry & { change: Change["kind"] }) {
+    super(data);
+    this.kind = data.change;
+  }
+}

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { fromProblem, MargayError } from "./errors.js";
+import { Attempts, type Call, type Exchange, type Session, sleep } from "./session.js";
+
+const commitEveryMs = 1000; // each commit waits for a flush in every shard
+const lastCommitForMs = 2000; // of retries when a subscription is closed
+
+/** One response with server-sent events. */
+interface Connection {
+  reader: ReadableStreamDefaultReader<Uint8Array>;
+  decoder: TextDecoder;
+  events: string[]; // the next is last
+  partial: string;
+  token: string;
+  ready?: { holder?: string };
+}
+
+/**
+ * An iterator over records or changes, which reconnects by itself. Leaving a `for await` loop closes
+ * it, and so does {@link close} from elsewhere.
+ */
+export class Subscription<T> implements AsyncIterableIterator<T> {
+  readonly #session: Session;
+  readonly #call: Call;
+  readonly #item: (data: never) => T;
+  readonly #commitPath?: string; // of a durable subscription
+  readonly #closed = new AbortController();
+  #closing?: Promise<void>;
+  #attempts: Attempts;
+  #exchange?: Exchange;
+  #connection?: Connection;
+  #stepping?: Promise<void>;
+  #next?: { value: T; position?: string };
+  #position?: string;
+  #processed?: string; // the position before the item that the user has
+  #committed?: string;
+  #commitAt = 0;
+
+  /** Returns a subscription that delivers every later write. */
+  static async open<T>(session: Session, call: Call, item: (data: never) => T, commits?: string) {
+    const subscription = new Subscription(session, call, item, commits);
+    while (!subscription.#connection?.ready) await subscription.#step();
+    return subscription;
+  }
+
+  private constructor(session: Session, call: Call, item: (data: never) => T, commits?: string) {
+    this.#session = session;
+    this.#call = call;
+    this.#item = item;
+    this.#commitPath = commits;
+    this.#attempts = new Attempts(session, call, Infinity);
+  }
+
+  /** The position after the last item. Pass it as `start` to resume there. */
+  get position(): string {
+    return this.#position ?? "";
+  }
+
+  [Symbol.asyncIterator]() {
+    return this;
+  }
+
+  async next(): Promise<IteratorResult<T, undefined>> {
+    while (!this.#closed.signal.aborted) {
+      this.#processed = this.#position;
+      const next = this.#next;
+      if (next) {
+        this.#next = undefined;
+        this.#position = next.position;
+        return { value: next.value, done: false };
+      }
+      await this.#step();
+    }
+    await this.#closing;
+    return { value: undefined, done: true };
+  }
+
+  async return(): Promise<IteratorResult<T, undefined>> {
+    await this.close();
+    return { value: undefined, done: true };
+  }
+
+  /** Stores a durable subscription's position now, including the current record. */
+  async commit(): Promise<void> {
+    if (!this.#commitPath) throw new TypeError("commit: the subscription is not durable");
+    this.#processed = this.#position;
+    if (this.#stepping) await this.#sendCommit(0); // that step may wait long for a record
+    while (this.#processed !== this.#committed) {
+      if (this.#closed.signal.aborted)
+        throw new MargayError("closed", "the subscription has ended");
+      this.#commitAt = 0;
+      await this.#step();
+    }
+  }
+
+  /** Commits the records that count as processed, and disconnects. */
+  close(): Promise<void> {
+    this.#closed.abort();
+    this.#closing ??= this.#sendCommit(lastCommitForMs)
+      .catch((error) => this.#session.warn("the last commit failed, so records may repeat", error))
+      .finally(() => this.#disconnect());
+    return this.#closing;
+  }
+
+  /** Connects, commits, applies an event or reads. Concurrent callers share one step. */
+  #step(): Promise<void> {
+    this.#stepping ??= this.#advance()
+      .catch((failure) => this.#recover(failure))
+      .finally(() => {
+        this.#stepping = undefined;
+      });
+    return this.#stepping;
+  }
+
+  async #advance() {
+    const connection = this.#connection;
+    if (!connection) return this.#connect();
+    if (this.#uncommitted() && performance.now() >= this.#commitAt) {
+      this.#commitAt = performance.now() + commitEveryMs;
+      return this.#sendCommit(0);
+    }
+    const event = connection.events.pop();
+    if (event !== undefined) return this.#apply(event, connection);
+    const chunk = await this.#exchange?.wait(connection.reader.read());
+    if (!chunk?.value) {
+      throw new MargayError("unavailable", "the gateway ended the response", { retryable: true });
+    }
+    const text = connection.partial + connection.decoder.decode(chunk.value, { stream: true });
+    connection.events = text.split("\n\n");
+    connection.partial = connection.events.pop() ?? "";
+    connection.events.reverse();
+  }
+
+  async #connect() {
+    const headers: Record<string, string> = { Accept: "text/event-stream" };
+    if (this.#position) headers["Last-Event-ID"] = this.#position;
+    const exchange = this.#session.exchange();
+    this.#exchange = exchange;
+    const token = await this.#session.token(); // a holder's commits need the same one
+    const response = await exchange.open({ ...this.#call, headers, token });
+    if (!response.ok) throw (await exchange.reply(response)).error();
+    if (!response.body || !response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
+      throw new MargayError("protocol", `${this.#session.url} did not respond as a gateway`);
+    }
+    const reader = response.body.getReader();
+    this.#connection = { reader, decoder: new TextDecoder(), events: [], partial: "", token };
+  }
+
+  #apply(event: string, connection: Connection) {
+    const fields = new Map<string, string>();
+    for (const line of event.split("\n")) {
+      const colon = line.indexOf(": ");
+      fields.set(line.slice(0, colon), line.slice(colon + 2));
+    }
+    const position = fields.get("id") ?? this.#position;
+    const data = JSON.parse(fields.get("data") ?? "null");
+    switch (fields.get("event") ?? (data ? "message" : "keepalive")) {
+      case "message":
+        this.#next = { value: this.#item(data as never), position };
+        return;
+      case "end":
+        throw fromProblem(data);
+      case "ready":
+        connection.ready = data;
+        this.#attempts = new Attempts(this.#session, this.#call, Infinity);
+        this.#committed ??= position;
+    }
+    // A keepalive's position passes the records that the filters skipped.
+    this.#position = position;
+    this.#processed = position;
+  }
+
+  #uncommitted() {
+    return this.#connection?.ready?.holder !== undefined && this.#processed !== this.#committed;
+  }
+
+  async #sendCommit(retryForMs: number) {
+    if (!this.#commitPath || !this.#uncommitted()) return;
+    const position = this.#processed;
+    await this.#session.send({
+      method: "POST",
+      path: this.#commitPath,
+      query: [
+        ["position", position],
+        ["holder", this.#connection?.ready?.holder],
+      ],
+      token: this.#connection?.token,
+      retryForMs,
+    });
+    this.#committed = position;
+  }
+
+  async #recover(failure: unknown) {
+    if (this.#closed.signal.aborted) return;
+    this.#disconnect();
+    this.#commitAt = 0;
+    if (failure instanceof MargayError && failure.code === "no_longer_owner") {
+      failure.retryable = true; // the tail ended before its commit, and nobody took it over
+    }
+    try {
+      const pause = this.#attempts.pauseMs(failure);
+      this.#session.warn(`reconnecting to ${this.#call.path}: ${failure}`);
+      await sleep(pause, this.#closed.signal);
+    } catch (error) {
+      this.#closed.abort();
+      throw error;
+    }
+  }
+
+  #disconnect() {
+    this.#exchange?.close();
+    this.#exchange = undefined;
+    this.#connection = undefined;
+  }
+}

@@ -1,0 +1,326 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration, MargayError, Reject, Retry } from "./errors.js";
+import { Message, type StoredMessage, wellFormed } from "./records.js";
+import { backoffMs, type Reply, type Session, sleep } from "./session.js";
+
+const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
+const maxInFlight = 4; // requests that settle, and as many that extend
+const defaultGraceMs = 30_000;
+const prefetchMs = 250; // of work that is fetched ahead, at the recent pace
+const maxIdleMs = 1000; // that a message waits for a handler before other workers get it
+const settleLingerMs = 50; // that results wait for a settlement in flight
+const settleForMs = 10_000; // of retries; after that the messages are redelivered
+const yieldEveryMs = 10; // handlers that never wait must not block the requests
+// A stopping worker waits for its receive. If it aborted that, the messages in the response would
+// stay claimed and lose an attempt.
+const receiveWait = "1s";
+
+export type Handler = (message: Message) => unknown;
+
+export interface WorkerOptions {
+  /** The number of handlers that run at once. The default is 1. */
+  concurrency?: number;
+  /** Creates a missing group. By default that is an error, because the name may be misspelt. */
+  createGroup?: boolean;
+}
+
+interface Claim {
+  message: Message;
+  receipt: string;
+  lost: AbortController;
+  received: number;
+  extendAt: number;
+  extendEveryMs: number;
+}
+
+interface Outcome {
+  action: "ack" | "nack" | "reject" | "release" | "extend";
+  delay?: string;
+  reason?: string;
+}
+
+type Item = Outcome & { receipt: string };
+
+function outcomeOf(failure: unknown): Outcome {
+  // The broker keeps no more of a reason, and a batch must fit in a request.
+  const brief = (text: string) => wellFormed(text.slice(0, 256));
+  if (failure instanceof Reject) return { action: "reject", reason: brief(failure.message) };
+  if (failure instanceof Retry) {
+    return { action: "nack", delay: duration(failure.delayMs), reason: brief(failure.message) };
+  }
+  const printable = failure instanceof Error || typeof failure !== "object";
+  return { action: "nack", reason: brief(printable ? String(failure) : "an object was thrown") };
+}
+
+/** Returns the codes of a settlement's failed items by index. All others took effect. */
+function failedItems(reply: Reply): Map<number, string> {
+  const details = Object.entries(reply.status === 200 ? {} : reply.error().details);
+  const items = details.filter(([path]) => path.startsWith("items["));
+  return new Map(items.map(([path, code]) => [Number(path.slice("items[".length, -1)), code]));
+}
+
+/** Calls a handler for a group's messages. See `Queue.worker`. */
+export class Worker {
+  readonly #session: Session;
+  readonly #path: string;
+  readonly #handler: Handler;
+  readonly #concurrency: number;
+  #create: boolean;
+
+  readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
+  readonly #waiting: Claim[] = [];
+  readonly #results: Item[] = [];
+  readonly #active = { runners: 0, handlers: 0, receives: 0, settlements: 0, extensions: 0 };
+  readonly #at = { receive: 0, settled: 0, paced: 0, extend: Infinity, wake: Infinity };
+  #pace = 0; // messages finished in about the last prefetchMs
+  #failures = 0; // consecutive, of receives
+  #abandonAt?: number; // set once the worker is stopping
+  #error?: unknown; // why the worker stopped by itself
+  #running?: Promise<void>;
+  #wake = () => {};
+
+  constructor(session: Session, path: string, handler: Handler, options: WorkerOptions) {
+    this.#session = session;
+    this.#path = path;
+    this.#handler = handler;
+    this.#concurrency = options.concurrency ?? 1;
+    this.#create = options.createGroup ?? false;
+    if (!Number.isInteger(this.#concurrency) || this.#concurrency < 1) {
+      throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
+    }
+    if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+  }
+
+  /** Works until {@link stop} or a lasting error, and then stops cleanly. */
+  run(): Promise<void> {
+    this.#running ??= this.#dispatch();
+    return this.#running;
+  }
+
+  /**
+   * Resolves once the running handlers have finished and everything is settled. Messages that have
+   * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default. A
+   * handler that calls it must not wait for it.
+   */
+  async stop({ graceMs = defaultGraceMs }: { graceMs?: number } = {}): Promise<void> {
+    this.#abandonAt = Math.min(this.#abandonAt ?? Infinity, performance.now() + graceMs);
+    this.#wake();
+    await this.#running?.catch(() => {}); // run reports it
+  }
+
+  get #stopping() {
+    return this.#abandonAt !== undefined;
+  }
+
+  async #dispatch() {
+    const active = this.#active;
+    for (;;) {
+      const woken = new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      const now = performance.now();
+      this.#at.wake = now + 60_000;
+      this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
+      this.#at.paced = now;
+      this.#release(now);
+      this.#extendDue(now);
+      this.#settleDue(now);
+      const wanted = this.#wanted();
+      if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
+      const requests = active.receives + active.settlements + active.extensions;
+      if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
+      const timer = setTimeout(this.#wake, this.#at.wake - now);
+      await woken;
+      clearTimeout(timer);
+    }
+    if (this.#error) throw this.#error;
+  }
+
+  /** Reports whether a time has come, and otherwise arranges to wake then. */
+  #reached(at: number, now: number): boolean {
+    if (now < at) this.#at.wake = Math.min(this.#at.wake, at);
+    return now >= at;
+  }
+
+  #record(claim: Claim, outcome: Outcome) {
+    if (!this.#claims.delete(claim.receipt)) return; // the claim was lost
+    this.#results.push({ receipt: claim.receipt, ...outcome });
+  }
+
+  #release(now: number) {
+    for (let claim = this.#waiting[0]; claim; claim = this.#waiting[0]) {
+      if (!this.#stopping && !this.#reached(claim.received + maxIdleMs, now)) break;
+      this.#waiting.shift();
+      this.#record(claim, { action: "release" });
+    }
+    if (!this.#reached(this.#abandonAt ?? Infinity, now)) return;
+    for (const claim of this.#claims.values()) {
+      this.#session.warn(`stopping without the handler of message ${claim.message.id}`);
+      this.#record(claim, { action: "release" });
+      claim.lost.abort();
+    }
+  }
+
+  /** Returns the number of messages to receive now. */
+  #wanted(): number {
+    if (this.#active.receives > 0 || this.#stopping || this.#results.length >= 2 * maxBatch) {
+      return 0;
+    }
+    const ahead = Math.min(Math.floor(this.#pace), 2 * maxBatch);
+    if (this.#waiting.length > ahead / 2) return 0; // few large receives cost less than many small
+    const held = this.#active.handlers + this.#waiting.length;
+    return Math.min(this.#concurrency + ahead - held, maxBatch);
+  }
+
+  async #receive(max: number) {
+    this.#active.receives++;
+    try {
+      const reply = await this.#session.send({
+        method: "POST",
+        path: `${this.#path}/receive`,
+        query: [
+          ["max", max],
+          ["wait", receiveWait],
+          ["create", String(this.#create)],
+        ],
+        retryForMs: 1000, // the worker does the later retries, so that a stop need not wait
+      });
+      this.#hold(reply.json());
+      this.#failures = 0;
+      this.#create = false; // a group that is deleted later must stay deleted
+    } catch (error) {
+      this.#receiveFailed(error);
+    }
+    this.#active.receives--;
+    this.#wake();
+  }
+
+  #receiveFailed(error: unknown) {
+    if (error instanceof MargayError) {
+      error.mayHaveHappened = false; // nothing was written
+      if (error.retryable && this.#session.reached) {
+        this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
+        const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
+        this.#at.receive = performance.now() + pause;
+        return;
+      }
+    }
+    this.#error = error;
+    void this.stop();
+  }
+
+  #hold(list: { items: StoredMessage[]; expires_in_ms: number; ack_wait_ms: number }) {
+    const received = performance.now();
+    const extendAt = received + list.expires_in_ms / 3;
+    const extendEveryMs = list.ack_wait_ms / 3;
+    this.#at.extend = Math.min(this.#at.extend, extendAt);
+    for (const data of list.items) {
+      const lost = new AbortController();
+      const message = new Message(data, lost);
+      const claim = { message, receipt: data.receipt, lost, received, extendAt, extendEveryMs };
+      this.#claims.set(claim.receipt, claim);
+      this.#waiting.push(claim);
+    }
+    const idle = Math.min(this.#concurrency - this.#active.runners, this.#waiting.length);
+    for (let i = 0; i < idle; i++) void this.#handleWaiting();
+  }
+
+  async #handleWaiting() {
+    this.#active.runners++;
+    let yieldAt = performance.now() + yieldEveryMs;
+    while (!this.#stopping) {
+      const claim = this.#waiting.shift();
+      if (!claim) break;
+      if (this.#claims.has(claim.receipt)) await this.#handle(claim);
+      if (performance.now() >= yieldAt && this.#waiting.length > 0) {
+        await sleep(0);
+        yieldAt = performance.now() + yieldEveryMs;
+      }
+    }
+    this.#active.runners--;
+    this.#wake();
+  }
+
+  async #handle(claim: Claim) {
+    const { message } = claim;
+    this.#active.handlers++;
+    try {
+      await this.#handler(message);
+      this.#record(claim, { action: "ack" });
+    } catch (failure) {
+      const expected = failure instanceof Retry || failure instanceof Reject;
+      if (!expected && !message.signal.aborted) {
+        this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
+      }
+      this.#record(claim, outcomeOf(failure));
+    }
+    this.#active.handlers--;
+    this.#pace++;
+    const results = this.#results.length;
+    if (results === 1 || results === maxBatch || this.#wanted() > 0) this.#wake();
+  }
+
+  #extendDue(now: number) {
+    while (this.#active.extensions < maxInFlight && this.#reached(this.#at.extend, now)) {
+      const claims = [...this.#claims.values()];
+      // Claims that are due soon join in, or each would get a request of its own.
+      const due = claims.filter((c) => c.extendAt <= now + c.extendEveryMs / 4).slice(0, maxBatch);
+      for (const claim of due) claim.extendAt = now + claim.extendEveryMs;
+      this.#at.extend = claims.reduce((at, claim) => Math.min(at, claim.extendAt), Infinity);
+      if (due[0]) void this.#extend(due, Math.min(due[0].extendEveryMs, settleForMs));
+    }
+  }
+
+  async #extend(claims: Claim[], retryForMs: number) {
+    this.#active.extensions++;
+    try {
+      const items = claims.map(({ receipt }): Item => ({ receipt, action: "extend" }));
+      for (const [index, code] of await this.#send(items, retryForMs)) {
+        const claim = claims[index];
+        // A claim that is no longer held was settled meanwhile.
+        if (code !== "no_longer_owner" || !claim || !this.#claims.delete(claim.receipt)) continue;
+        this.#session.warn(`lost the claim of message ${claim.message.id}`);
+        claim.lost.abort();
+      }
+    } catch (error) {
+      this.#session.warn(`extending ${claims.length} claims failed: ${error}`);
+    }
+    this.#active.extensions--;
+    this.#wake();
+  }
+
+  #settleDue(now: number) {
+    while (this.#results.length > 0 && this.#active.settlements < maxInFlight) {
+      // Results gather during a request, but one slow shard must not hold back the others.
+      const gathering = this.#active.settlements > 0 && this.#results.length < maxBatch;
+      if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now)) break;
+      this.#at.settled = now;
+      void this.#settle(this.#results.splice(0, maxBatch));
+    }
+  }
+
+  async #settle(items: Item[]) {
+    this.#active.settlements++;
+    try {
+      const { size } = await this.#send(items, settleForMs);
+      if (size > 0) this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
+    } catch (error) {
+      this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+    }
+    this.#active.settlements--;
+    this.#wake();
+  }
+
+  async #send(items: Item[], retryForMs: number) {
+    const reply = await this.#session.send({
+      method: "POST",
+      path: `${this.#path}/settle`,
+      body: JSON.stringify({ items }),
+      headers: { "Content-Type": "application/json" },
+      retryForMs,
+      accepts: (reply) => failedItems(reply).size > 0,
+    });
+    return failedItems(reply);
+  }
+}

@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { after, type TestContext, test } from "node:test";
+import type { MargayError, StreamRecord, Subscription } from "../src/node.js";
+import { LossyProxy, newName, Server, take } from "./harness.js";
+
+const server = await new Server().start();
+after(() => server.close());
+const client = await server.connect();
+
+async function lossy(t: TestContext) {
+  const proxy = await new LossyProxy().start(server.url);
+  t.after(() => proxy.close());
+  return proxy;
+}
+
+async function create<L extends { create(settings: { shards: 1 }): Promise<void> }>(log: L) {
+  await log.create({ shards: 1 });
+  return log;
+}
+
+const texts = async (records: Subscription<StreamRecord>, count: number) =>
+  (await take(records, count)).map((record) => record.text).join("");
+
+// Bytes and texts that URLs, JSON, UTF-8 or line splitting might change.
+const awkwardTexts = [
+  "..",
+  "a//b/../c",
+  " +%2F&=#?,\r\n\n",
+  "größe/日本語/🐈",
+  "\ufeffa\x85b\u2028c",
+];
+const bytes = (text: string) => new TextEncoder().encode(text);
+const awkward = [Uint8Array.from({ length: 256 }, (_, i) => i), ...awkwardTexts.map(bytes)];
+
+test("records keep their bytes", async () => {
+  const stream = await create(client.stream(newName()));
+  const records = await stream.subscribe();
+  for (const data of awkward) await stream.publish(data, { key: data, headers: { größe: data } });
+  await stream.publishBatch(awkward.map((d) => ({ value: d, key: d, headers: { größe: d } })));
+  await stream.publishBatch([]);
+  const large = Buffer.alloc(300_001, 0xff).subarray(1);
+  await stream.publishBatch([...awkwardTexts, "", "\ud800", large]);
+  assert.deepEqual(
+    (await take(records, 2 * awkward.length)).map((r) => [r.keyBytes, r.value, r.headers]),
+    [...awkward, ...awkward].map((data) => [data, data, new Map([["größe", data]])]),
+  );
+  assert.equal(await texts(records, awkwardTexts.length + 2), `${awkwardTexts.join("")}\ufffd`);
+  assert.deepEqual((await take(records, 1))[0]?.value, new Uint8Array(large));
+  await records.close();
+});
+
+test("keys keep their bytes", async () => {
+  const cache = await create(client.cache(newName()));
+  for (const data of awkward) {
+    const version = await cache.put(data, data);
+    const entry = await cache.get(data);
+    assert.deepEqual([entry?.keyBytes, entry?.value, entry?.version], [data, data, version]);
+  }
+  for (const text of awkwardTexts) assert.equal((await cache.get(text))?.text, text);
+  const keys = (await take(cache.list())).map((entry) => entry.keyBytes);
+  assert.deepEqual(keys, awkward.toSorted(Buffer.compare));
+});
+
+test("cache operations", async () => {
+  const cache = client.cache(newName());
+  await assert.rejects(cache.get("k"), { code: "not_found" }); // not a missing key
+  await cache.create();
+  assert.equal(await cache.get("k"), undefined);
+  const version = await cache.compareAndSet("k", "first", { version: 0, ttlMs: 3_600_000 });
+  assert.ok(version);
+  assert.equal(await cache.compareAndSet("k", "other", { version: 0 }), undefined);
+  assert.equal(await cache.compareAndSet("k", "other", { version: version + 7 }), undefined);
+  assert.equal(await cache.delete("k", { version: version + 7 }), false);
+  const entry = await client.cache(`default/default/${cache.name}`).get("k");
+  assert.deepEqual([entry?.text, Number(entry?.expires) > Date.now()], ["first", true]);
+  await assert.rejects(cache.increment("k"), { code: "not_a_number", mayHaveHappened: false });
+  assert.equal(await cache.delete("k", { version }), true);
+  assert.equal(await cache.increment("k"), 1);
+  assert.equal(await cache.increment("k", 2n ** 62n), 2n ** 62n + 1n);
+  await assert.rejects(cache.increment("k"), { mayHaveHappened: true });
+  const keys = Array.from({ length: 1100 }, (_, i) => `many/${1000 + i}`);
+  await client.stream(cache.name).publishBatch(keys.map((key) => ({ key, value: "v" })));
+  const listed = (await take(cache.list({ prefix: "many/" }))).map((e) => e.key);
+  assert.deepEqual(listed, keys);
+});
+
+test("lost responses store nothing twice", async (t) => {
+  const proxy = await lossy(t);
+  const client = await server.connect({ url: proxy.url });
+  const stream = await create(client.stream(newName()));
+  const cache = await create(client.cache(newName()));
+  proxy.lose = ["/records", "/records"];
+  assert.equal((await stream.publish("a")).duplicate, true);
+  proxy.lose = ["/records"];
+  await stream.publishBatch(["b", "c"]);
+  assert.equal((await stream.publish("d")).offset, 3);
+  proxy.lose = ["/increment", "PUT /", "DELETE /"];
+  assert.equal(await cache.increment("n", 5), 5);
+  const version = await cache.compareAndSet("k", "v", { version: 0 });
+  assert.ok(version && (await cache.delete("k", { version })));
+  assert.deepEqual(proxy.lose, []);
+
+  proxy.lose = ["/increment"];
+  proxy.hang = true;
+  const impatient = await server.connect({ url: proxy.url, timeoutMs: 1000 });
+  assert.equal(await impatient.cache(cache.name).increment("n"), 6);
+});
+
+test("an error says that a write may have happened", async (t) => {
+  const proxy = await lossy(t);
+  const cache = await create(client.cache(newName()));
+  const tokens = [await server.run("token", "--output", "raw")];
+  for (const [code, options] of [
+    ["outcome_unknown", { retryForMs: 0 }],
+    ["outcome_unknown", { deduplicate: false }],
+    ["unauthenticated", { token: () => tokens.pop() ?? "revoked" }],
+  ] as const) {
+    proxy.lose = ["/increment"];
+    const key = newName();
+    const increment = (await server.connect({ url: proxy.url, ...options }))
+      .cache(cache.name)
+      .increment(key);
+    await assert.rejects(increment, { code, mayHaveHappened: true });
+    const { idempotencyKey } = (await increment.catch((error) => error)) as MargayError;
+    assert.equal(await cache.increment(key, idempotencyKey ? 1 : 0, { idempotencyKey }), 1);
+  }
+});
+
+test("a wrong address fails at once, or yields to the next", async () => {
+  const unused = await new LossyProxy().start(server.url);
+  unused.close();
+  const queue = (await server.connect({ url: unused.url, retryForMs: Infinity })).queue("q");
+  const refused = { code: "unavailable", mayHaveHappened: false };
+  await assert.rejects(queue.push("job"), refused);
+  await assert.rejects(queue.worker("g", () => {}).run(), refused);
+  await (await server.connect({ url: `${unused.url},${server.url}` })).queue(newName()).create();
+});
+
+test("bad arguments are refused", async () => {
+  const stream = client.stream("s");
+  await assert.rejects(stream.publish({ a: 1 } as never), /string or a Uint8Array/);
+  await assert.rejects(stream.publish("v", { delayMs: -1 }), /duration/);
+  await assert.rejects(stream.publish("v", { idempotencyKey: "größe" }), /idempotency key/);
+  await assert.rejects(client.cache("c").compareAndSet("k", "v", {} as never), /version/);
+  assert.throws(() => client.stream(".."), /not a name/);
+});
+
+test("subscriptions, watches and writes resume after a crash", async () => {
+  const stream = await create(client.stream(newName()));
+  const cache = await create(client.cache(newName()));
+  await cache.put("a/1", "old");
+  const readers = [await stream.subscribe(), await stream.subscribe({ durable: "d" })];
+  const changes = await cache.watch({ prefix: "a/" });
+  const next = async (n: number) => (await take(changes, n)).map((c) => `${c.kind} ${c.key}`);
+  assert.deepEqual(await next(3), ["reset ", "put a/1", "snapshot_complete "]);
+  await stream.publish("a");
+  for (const reader of readers) assert.equal(await texts(reader, 1), "a");
+  await server.kill();
+  await Promise.all([stream.publishBatch(["b", "c"]), server.start()]);
+  await cache.put("b/1", "other");
+  await cache.delete("a/1");
+  for (const reader of readers) assert.equal(await texts(reader, 2), "bc");
+  assert.deepEqual(await next(1), ["deleted a/1"]);
+  for (const reader of [...readers, changes]) await reader.close();
+  await cache.put("a/2", "later");
+  const resumed = await cache.watch({ prefix: "a/", start: changes.position });
+  assert.equal((await take(resumed, 1))[0]?.key, "a/2");
+  await server.run("cache", "delete", cache.name);
+  await assert.rejects(resumed.next(), /deleted|not_found/);
+});
+
+test("a durable subscription commits only processed records", async (t) => {
+  const proxy = await lossy(t);
+  const stream = await create((await server.connect({ url: proxy.url })).stream(newName()));
+  await stream.publishBatch([..."abcde"]);
+  const subscribe = () => stream.subscribe({ durable: "d", start: "earliest" });
+  for await (const record of await subscribe()) if (record.text === "c") break;
+  const second = await subscribe();
+  assert.equal(await texts(second, 2), "cd"); // the reader had not asked for the record after c
+  proxy.lose = ["/commit"];
+  proxy.disconnect();
+  await second.commit();
+  assert.deepEqual(proxy.lose, []);
+
+  const third = await subscribe();
+  await assert.rejects(take(second), { code: "taken_over" });
+  assert.equal(await texts(third, 1), "e");
+  const waiting = third.next();
+  await third.close();
+  assert.equal((await waiting).done, true);
+  await stream.publish("f");
+  const fourth = await subscribe();
+  assert.equal(await texts(fourth, 1), "f");
+  await fourth.close();
+});

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { type AddressInfo, createConnection, createServer, type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { type ConnectOptions, connect } from "../src/node.js";
+
+const binary = process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../../bin/margay");
+export const patienceMs = 120_000; // only a failing test waits this long
+
+for (const name of Object.keys(process.env)) {
+  if (/^(MARGAY|XDG)_/.test(name)) delete process.env[name];
+}
+
+export async function eventually(condition: () => unknown) {
+  for (const end = Date.now() + patienceMs; !(await condition()); await sleep(20)) {
+    assert.ok(Date.now() < end, `timed out: ${condition}`);
+  }
+}
+
+export const newName = () => `t${crypto.randomUUID().slice(0, 8)}`;
+
+/** Takes items without closing the iterator. */
+export async function take<T>(items: AsyncIterator<T>, count = Infinity): Promise<T[]> {
+  const taken: T[] = [];
+  while (taken.length < count) {
+    const next = await items.next();
+    if (next.done) break;
+    taken.push(next.value);
+  }
+  return taken;
+}
+
+/** A real `margay serve` with its own home directory. It keeps its ports across restarts. */
+export class Server {
+  readonly home = mkdtempSync(join(tmpdir(), "margay-sdk-"));
+  readonly context = join(this.home, "data/context.yaml");
+  readonly options = { cwd: this.home, env: { HOME: this.home } };
+  url = "";
+  #ports = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+  #children: ChildProcess[] = [];
+
+  async start(...flags: string[]) {
+    const ready = await this.spawn("serve", "--data", "data", ...this.#ports, ...flags);
+    this.url = ready.http;
+    this.#ports = ["--listen", new URL(ready.address).host, "--http", new URL(ready.http).host];
+    return this;
+  }
+
+  /** Starts a server and returns what it prints once it is ready. */
+  async spawn(...args: string[]): Promise<{ address: string; http: string }> {
+    const child = spawn(binary, [...args, "--output", "json"], this.options);
+    this.#children.push(child);
+    let log = "";
+    child.stderr.on("data", (text) => {
+      log += text;
+    });
+    for await (const line of createInterface(child.stdout)) return JSON.parse(line);
+    return assert.fail(log);
+  }
+
+  async kill() {
+    for (const child of this.#children.splice(0)) {
+      if (child.kill("SIGKILL")) await once(child, "exit");
+    }
+  }
+
+  async close() {
+    await this.kill();
+    rmSync(this.home, { recursive: true });
+  }
+
+  connect = (options: ConnectOptions = {}) =>
+    connect({ context: this.context, onWarning: () => {}, ...options });
+
+  async run(...args: string[]): Promise<string> {
+    const all = ["--timeout", "60s", ...args];
+    return (await promisify(execFile)(binary, all, this.options)).stdout.trim();
+  }
+
+  /** Returns a group's counts and totals. */
+  async group(queue: string, group = "g"): Promise<Record<string, number>> {
+    const info = JSON.parse(await this.run("group", "info", queue, group, "--output", "json"));
+    return { ...info, ...info.totals };
+  }
+}
+
+/** Passes connections to a server, and breaks the responses to chosen requests. */
+export class LossyProxy {
+  /** The next request that contains the first text loses its response. */
+  lose: string[] = [];
+  /** Whether a lost response leaves its connection open. */
+  hang = false;
+  url = "";
+  readonly #sockets: Socket[] = [];
+  readonly #listener = createServer();
+
+  async start(target: string) {
+    this.#listener.on("connection", (near) => {
+      const far = createConnection(Number(new URL(target).port), "127.0.0.1");
+      this.#sockets.push(near, far);
+      const end = () => near.destroy() && far.destroy();
+      let doomed = false;
+      near.on("data", (data) => {
+        if (this.lose[0] && data.includes(this.lose[0])) doomed = Boolean(this.lose.shift());
+        far.write(data);
+      });
+      far.on("data", (data) => (doomed ? this.hang || end() : near.write(data)));
+      for (const socket of [near, far]) socket.on("error", end).on("close", end);
+    });
+    await once(this.#listener.listen(0, "127.0.0.1"), "listening");
+    this.url = `http://127.0.0.1:${(this.#listener.address() as AddressInfo).port}`;
+    return this;
+  }
+
+  disconnect() {
+    for (const socket of this.#sockets.splice(0)) socket.destroy();
+  }
+
+  close() {
+    this.#listener.close();
+    this.disconnect();
+  }
+}
