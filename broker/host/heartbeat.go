@@ -3,9 +3,6 @@
 package host
 
 import (
-	"maps"
-	"slices"
-
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/wire/control"
 )
@@ -45,15 +42,8 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		}
 	}
 	c.reports.AppendTo(hb)
-	hb.Resignations = append(hb.Resignations, c.leaderless...)
+	c.reportAbsentLeaders(hb)
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
-	// A leader that is blocked on its disk cannot resign by itself.
-	hung := c.disk.Hung()
-	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
-		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 && !r.watch.elects {
-			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: r.leading.Load(), Reason: hung[ref]})
-		}
-	}
 }
 
 // setReport replaces one replica's part of the heartbeat.

@@ -203,8 +203,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.close(code.New(code.Deleted, "the log was deleted"))
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
-	case assigned && a.Replication != nil && h.cfg.Cluster.isLeaderOf(a) && !a.Elects() && !h.time.HasTime():
-		// The control plane has named this process, whose opening batch would get an unchecked time.
+	case assigned && h.appointedTooEarly(a):
 		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
 	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
