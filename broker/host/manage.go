@@ -140,7 +140,7 @@ func (h *Host) apply(ctx context.Context) {
 		inUse := false
 		for i := range l.assignments {
 			ref := Ref{Log: id, Shard: uint32(i)}
-			if h.reconcile(ref, l) {
+			if due := h.reconcile(ref, l); due {
 				toOpen = append(toOpen, ref)
 			}
 			inUse = inUse || h.slots[ref] != nil

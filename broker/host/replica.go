@@ -18,8 +18,15 @@ import (
 )
 
 // Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member or
-// the learner, and owns the log. While it leads, it also runs a [Shard] in its turns; that
-// Shard is discarded when the generation ends.
+// the learner, and owns the log. While it leads, it also runs a [Shard], which is discarded when the
+// generation ends. Each [Replica.turn] runs these steps:
+//
+//  1. Adopt the catalog's latest assignment, and open the log if it is closed.
+//  2. Pass the peers' messages to the core, and then let it advance. The core stores, flushes, sends
+//     and changes role through [replicaEnv].
+//  3. As the leader, commit and take new requests; see [Replica.turnLeader]. As a follower of a cache,
+//     update the standby index.
+//  4. Report the result to the heartbeat and to the host.
 type Replica struct {
 	Ref Ref
 	replicaResources
@@ -207,7 +214,7 @@ func (r *Replica) lead() {
 
 func (r *Replica) reassign(next assignment) {
 	old := r.settings
-	r.given, r.settings = next, next.settings
+	r.given, r.settings = next, next.settings // r.assigned follows the core, which may know a newer one
 	r.core.Assign(r.env, next.assigned)
 	r.followCore()
 	if r.leader == nil {
@@ -290,7 +297,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 	}
 	r.standby.take(r.keyMemory)
 	r.repair.Close()
-	if r.log.poisoned() {
+	if r.log.poisoned() { // records the length at which the next opening must truncate
 		r.log.closePoisoned()
 	} else if !r.log.memory { // the host keeps or drops a memory log
 		r.log.close()

@@ -178,7 +178,7 @@ func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
 }
 
 func (l *replicaLog) Read(sequence uint64) ([]batch.Batch, error) {
-	if len(l.recent) == 0 || sequence < l.recent[0].Sequence() {
+	if len(l.recent) == 0 || sequence < l.recent[0].Sequence() { // the follower needs older batches
 		return l.read(sequence, l.State().End.Length, shipBytes)
 	}
 	batches := l.recent[sequence-l.recent[0].Sequence():]
@@ -209,7 +209,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage
 	// from a torn tail. Keeping the leader's figure would force one flush here for each of its own.
 	state := l.disk.State()
-	if state.Segments == 0 {
+	if state.Segments == 0 { // a rebuilt log begins at its first batch, wherever that is
 		state.Flushed = batches[0].Sequence()
 	}
 	var size int64

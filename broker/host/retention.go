@@ -66,7 +66,7 @@ func (r *retention) tick() (event shard.Tick, due bool) {
 		return event, false
 	}
 	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0
-	stale := limited && !c.Memory && r.guard.limitsSuspended() // a memory log has no space to wait in
+	stale := limited && !c.Memory && r.guard.limitsSuspended() // memory is too scarce to keep more meanwhile
 	return shard.Tick{Segments: l.forCore(), StaleLimits: stale}, true
 }
 
