@@ -17,30 +17,38 @@ import (
 func (r *Replica) newRepairer() *repair.Repairer {
 	return repair.New(repair.Config{
 		Shard: r.Ref, Node: r.node, Options: r.log.opts, Memory: r.log.memory, PieceBytes: shipBytes,
-		Log: repairedLog{r}, Peers: repairPeers{network{r.cluster}}, Space: r.store.space,
+		Log: repairedLog{&r.log}, Peers: repairPeers{network{r.cluster}}, Space: r.store.space,
 		Boot: r.cluster.cfg.Boot, Installed: r.store.metrics.repairedSegments.Inc,
 	})
 }
 
 // repairedLog implements [repair.Log].
-type repairedLog struct{ r *Replica }
+type repairedLog struct{ log *replicaLog }
 
-func (x repairedLog) Opened() storage.Log  { return x.r.log.disk }
-func (x repairedLog) Flawed() bool         { return x.r.log.flaw.Load() != nil }
-func (x repairedLog) ReadFailed(err error) { _ = x.r.log.check(err) }
+func (x repairedLog) Opened() storage.Log  { return x.log.disk }
+func (x repairedLog) Flawed() bool         { return x.log.flaw.Load() != nil }
+func (x repairedLog) ReadFailed(err error) { _ = x.log.check(err) }
 
 func (x repairedLog) Repaired(file string) {
-	r, l := x.r, &x.r.log
+	l := x.log
 	// A reader may have found damage in another file meanwhile, which must stay known.
 	if flaw := l.flaw.Load(); flaw != nil && flaw.File == file {
 		l.flaw.CompareAndSwap(flaw, nil)
 	}
-	l.damaged = nil
+	l.damaged, l.repaired = nil, true
+	l.openIfDue()
+}
+
+// noteRepaired lets the readers of the log try again, if the repairer has just replaced a segment.
+func (r *Replica) noteRepaired() {
+	if !r.log.repaired {
+		return
+	}
+	r.log.repaired = false
 	r.standby.due = time.Time{}
 	if r.leader != nil {
 		r.leader.log.repaired()
 	}
-	l.openIfDue()
 }
 
 // repairPeers implements [repair.Peers].
@@ -74,6 +82,7 @@ func (r *Replica) advanceRepair() {
 		file = "" // the whole copy will be rebuilt
 	}
 	r.repair.Advance(file, r.assigned.Replication)
+	r.noteRepaired()
 }
 
 // reportDamage adds the state of the repair and the check to a heartbeat.

@@ -19,7 +19,7 @@ import (
 
 // Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member or
 // the learner, and owns the log. While it leads, it also runs a [Shard], which is discarded when the
-// generation ends. Each [Replica.turn] runs these steps:
+// generation ends. Each turn, from [Replica.beginTurn] to [Replica.endTurn], runs these steps:
 //
 //  1. Adopt the catalog's latest assignment, and open the log if it is closed.
 //  2. Pass the peers' messages to the core, and then let it advance. The core stores, flushes, sends

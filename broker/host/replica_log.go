@@ -42,11 +42,12 @@ type replicaLog struct {
 	lazy   bool // the leader does not flush after every write
 	alone  bool // this is the only member
 
-	disk    storage.Log // nil while the log is closed
-	retry   retryOpen
-	damaged error                                // why the log cannot be opened
-	flaw    atomic.Pointer[storage.CorruptError] // damage found in the open log
-	made    bool                                 // the data directory records that this copy exists
+	disk     storage.Log // nil while the log is closed
+	retry    retryOpen
+	damaged  error                                // why the log cannot be opened
+	flaw     atomic.Pointer[storage.CorruptError] // damage found in the open log
+	made     bool                                 // the data directory records that this copy exists
+	repaired bool                                 // a segment was replaced, and the replica has yet to take note
 	// startsLate means that the files begin after the start that the log recorded when it was opened.
 	// Either a file is missing, or a rebuild has not yet copied the entry that moved the start.
 	startsLate bool

@@ -95,6 +95,7 @@ func (r *Replica) beginTurn() (mustFlush, ended bool) {
 		}
 		if repair.Handles(in.message.Kind) {
 			r.repair.Receive(now, in.from.Peer, in.message)
+			r.noteRepaired()
 		} else {
 			r.core.Receive(now, r.env, in.from, in.message)
 		}
