@@ -45,7 +45,7 @@ type ConsumerInfo struct {
 // View gives access to the state of the groups.
 type View struct{ s *Groups }
 
-// View returns a view, which may be used only on the core's goroutine.
+// View returns a view, which may be used only on the shard's loop.
 func (s *Groups) View() *View { return &View{s} }
 
 // Infos returns up to limit groups whose names sort after the given one, in order. If withConsumers

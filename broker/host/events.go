@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Waiter receives the response to an event. It is called once, on the shard's goroutine, and must
+// Waiter receives the response to an event. It is called once, on the shard's loop, and must
 // not block.
 type Waiter interface {
 	Answered(a shard.Answer)

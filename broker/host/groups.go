@@ -17,7 +17,7 @@ import (
 // scanBytes is the size of one read of the log for a consumer group.
 const scanBytes = 1 << 20
 
-// Taker receives the deliveries of one consumer. It is called on the shard's goroutine and must not
+// Taker receives the deliveries of one consumer. It is called on the shard's loop and must not
 // block.
 type Taker interface {
 	// Take receives one delivery.

@@ -39,7 +39,7 @@ func (s *Shard) Submit(r *Request) *code.Error {
 	return s.inbox.addPublish(r)
 }
 
-// Ask runs f on the shard's goroutine, where the core may be read.
+// Ask runs f on the shard's loop, where the core may be read.
 func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error { return s.inbox.ask(ctx, f) }
 
 // ask implements [Shard.Ask].
@@ -142,7 +142,7 @@ func (in *inbox) addAsk(ask func(*shard.Core)) *code.Error {
 	return in.closed
 }
 
-// kick makes the shard's goroutine run another iteration.
+// kick makes the shard's loop run another iteration.
 func (in *inbox) kick() { in.wake.signal() }
 
 // close refuses new work and asks the shard to stop. The first reason applies.

@@ -15,8 +15,8 @@ import (
 // below are in that order:
 //
 //  1. [Replica.runRound] takes it from the inbox and steps the shard's core.
-//  2. [Replica.replicate] appends the batch, starts the local flush in the background, and ships the
-//     batch. The followers flush concurrently.
+//  2. [Replica.replicate] appends the batch, adds the log to the [cycleFlush], and ships the batch.
+//     That flush begins when the scheduler's cycle ends. The followers flush concurrently.
 //  3. In a later turn, [Replica.commit] reports to the core how much a majority has flushed.
 //  4. [Replica.deliver] checks the lease, and the shard responds.
 //
@@ -26,8 +26,8 @@ import (
 //   - The shard serves no client until its opening batch has committed.
 //   - Without a lease, no response or record leaves the shard (S6).
 //
-// The functions take the shard as an argument, because the replica's core may end the leadership
-// while it ships. Replica.leader is then nil for the rest of the turn.
+// None of these steps ends the leadership. [Replica.turnLeader] returns a reason to resign, and
+// [Replica.lead] acts on it afterwards.
 
 const (
 	// maxUncommitted bounds the bytes of one shard that wait for a majority.
@@ -106,7 +106,7 @@ func (r *Replica) runRound(s *Shard) {
 	s.endRound(&round)
 }
 
-// replicate appends the batches that the shard's core has accepted, starts the leader's flush, and
+// replicate appends the batches that the shard's core has accepted, requests the leader's flush, and
 // ships them.
 func (r *Replica) replicate(s *Shard, now int64) {
 	if len(s.eff.Append) == 0 && !s.eff.Flush {
@@ -139,7 +139,8 @@ func (r *Replica) replicate(s *Shard, now int64) {
 // requestFlush makes the next flush cover everything written so far.
 func (r *Replica) requestFlush() { r.leadership.flushTo = r.log.State().End.Length }
 
-// startFlush flushes the leader's log in the background if anything waits for that.
+// startFlush adds the leader's log to the cycle's flush if anything waits for that. The end of the
+// flush wakes the replica.
 func (r *Replica) startFlush(s *Shard) {
 	if r.log.flushing.Load() || r.log.State().Flushed >= max(r.leadership.flushTo, r.core.MustFlush()) {
 		return

@@ -15,7 +15,7 @@ import (
 // Compacted reports whether the log is a cache or a queue, whose records may be relocated.
 func (s *Shard) Compacted() bool { return s.cfg.KeepNewest || s.cfg.KeepUnsettled }
 
-// Relocated calls [shard.Core.Relocated] on the shard's goroutine.
+// Relocated calls [shard.Core.Relocated] on the shard's loop.
 func (s *Shard) Relocated(ctx context.Context, from uint64, limit int) (*shard.RelocatedPage, error) {
 	var page shard.RelocatedPage
 	var refused *code.Error

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Replier sends the responses to publishes. It is called on the shard's goroutine and must not
+// Replier sends the responses to publishes. It is called on the shard's loop and must not
 // block.
 type Replier interface {
 	// Answer queues the response to r and reports whether it is the first since the last Flush.

@@ -17,7 +17,7 @@ import (
 func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err error) {
 	var seq uint64
 	if v := s.View(); offset > v.Start.Offset {
-		// The lookup may read the disk, so it stays off the shard's goroutine. A record's sequence
+		// The lookup may read the disk, so it stays off the shard's loop. A record's sequence
 		// never changes.
 		if seq, err = s.Find(offset); err != nil && !errors.Is(err, storage.ErrDropped) {
 			if errors.Is(err, storage.ErrOutOfRange) {

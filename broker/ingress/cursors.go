@@ -178,7 +178,7 @@ func (d *deletion) shardDone(err *code.Error) {
 	d.lane.sendError(d.corr, failed)
 }
 
-// send sends a response from a shard's goroutine.
+// send sends a response from a shard's loop.
 func (l *lane) send(corr uint64, f wire.Frame) { l.sendBytes(wire.AppendFrame(nil, corr, f)) }
 
 func (l *lane) sendError(corr uint64, why *code.Error) { l.sendBytes(l.frameError(corr, why)) }

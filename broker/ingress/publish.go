@@ -116,7 +116,7 @@ func batchError(err error) error {
 	return code.New(code.BadRequest, "invalid batch: %w", err)
 }
 
-// Answer queues the response to a publish. The shard's goroutine calls it.
+// Answer queues the response to a publish. The shard's loop calls it.
 func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bool) {
 	l.release(int64(len(r.Buffer)))
 	l.account(r, ack, err)

@@ -279,7 +279,7 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 	return context.Cause(ctx)
 }
 
-// inspect calls look on the shard's goroutine and waits until the state that it saw is committed.
+// inspect calls look on the shard's loop and waits until the state that it saw is committed.
 func inspect(ctx context.Context, s Shard, look func(*group.View)) error {
 	done := make(chan *code.Error, 1)
 	to := host.Func(func(a shard.Answer) { done <- a.Err })

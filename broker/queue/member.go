@@ -66,7 +66,7 @@ func (m *member) join(name string) *code.Error {
 	return m.shard.Post(&shard.JoinGroup{Group: name, Consumer: &m.consumer, To: to}, to)
 }
 
-// joinFinished receives the result of the join on the shard's goroutine.
+// joinFinished receives the result of the join on the shard's loop.
 func (m *member) joinFinished(a shard.Answer) {
 	defer close(m.joinDone)
 	m.joined, m.refused = a.Joined, a.Err
@@ -92,7 +92,7 @@ func (m *member) joinFinished(a shard.Answer) {
 	}
 }
 
-// Take queues deliveries for writing. It is called on the shard's goroutine.
+// Take queues deliveries for writing. It is called on the shard's loop.
 func (m *member) Take(_ *host.Shard, h *group.Hand) {
 	l := m.lane
 	l.pool.addUnwritten(len(h.Items))

@@ -115,7 +115,7 @@ type settling struct {
 	messages int
 }
 
-// Answered is called by the shard's goroutine.
+// Answered is called by the shard's loop.
 func (x *settling) Answered(a shard.Answer) {
 	l := x.lane
 	if a.Err != nil {

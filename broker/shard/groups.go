@@ -43,7 +43,7 @@ type CreditBack struct{ Consumer *group.Consumer }
 // GroupCommand applies a [group.Command].
 type GroupCommand struct{ group.Command }
 
-// Inspect calls Look on the core's goroutine. The response waits until the state that it saw is
+// Inspect calls Look on the shard's loop. The response waits until the state that it saw is
 // committed.
 type Inspect struct {
 	Look func(*group.View)

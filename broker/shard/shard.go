@@ -2,7 +2,7 @@
 
 // Package shard is the state machine of one shard (partition) in one generation (leader epoch). It
 // assigns offsets, detects retries, advances the high-water mark and decides when to respond. The
-// host calls [Core.Step] from one goroutine and performs the resulting [Effects]. The core does no
+// host calls [Core.Step], never concurrently, and performs the resulting [Effects]. The core does no
 // I/O and reads no clock; times are Unix microseconds (us).
 //
 // Batches are numbered by sequence and records by offset. A batch that is appended but not

@@ -61,7 +61,7 @@ type Cluster interface {
 }
 
 // Pace finds a leader that keeps its commits waiting, if a majority without it would not. It runs on
-// the cluster's tick, because the leader's own goroutine may be blocked.
+// the cluster's tick, because the leader's turn may be blocked.
 //
 //  1. Each broker sends its delay in pongs: its longest recent wait, from the [Watch] of any shard.
 //  2. A broker whose leader waits asks its peers to test their disks. They may be idle only because

@@ -25,7 +25,7 @@ type Answers struct {
 	// Before, if set, reports whether an acknowledgement still counts, because the power has not
 	// failed yet.
 	Before func() bool
-	// Each, if set, is called after every response, on the shard's goroutine.
+	// Each, if set, is called after every response, on the shard's loop.
 	Each func(corr uint64)
 }
 

@@ -85,7 +85,7 @@ type Config struct {
 //  3. It installs the new file, and then checks the rest of its log.
 //
 // If no copy supplies a piece, the repair is stalled. The control plane may then replace the whole
-// copy. Until it does, the replica keeps trying. The replica's goroutine owns the Repairer.
+// copy. Until it does, the replica keeps trying. The replica's turns own the Repairer.
 type Repairer struct {
 	cfg   Config
 	check check
