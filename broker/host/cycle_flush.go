@@ -5,12 +5,14 @@ package host
 import (
 	"sync"
 
+	"margay.dev/broker/internal/scheduler"
 	"margay.dev/storage"
 )
 
 // cycleFlush collects the flushes that replicas request during a cycle. It is safe for concurrent use.
 type cycleFlush struct {
-	store *logStore
+	store     *logStore
+	scheduler *scheduler.Scheduler // calls run; unused in a simulation
 
 	mu       sync.Mutex
 	requests []flushRequest // at most one for each replica
@@ -23,10 +25,15 @@ type flushRequest struct {
 
 func (f *cycleFlush) add(log storage.Log, done func()) {
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.requests = append(f.requests, flushRequest{log, done})
-	if runner := f.store.runner; runner.simulated() && len(f.requests) == 1 { // a simulation has no cycles
+	first := len(f.requests) == 1
+	f.mu.Unlock()
+	switch runner := f.store.runner; {
+	case !first: // the run that is due for the first takes this one too
+	case runner.simulated(): // a simulation has no cycles
 		runner.start(nil, f.run)
+	default: // the caller's turn may go on to wait for this flush
+		f.scheduler.EnsureCycle()
 	}
 }
 

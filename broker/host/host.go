@@ -188,6 +188,7 @@ func New(cfg Config) *Host {
 	h.time = newBrokerTime(&cfg)
 	h.store = h.newLogStore()
 	h.scheduler = scheduler.New(runtime.GOMAXPROCS(0), h.store.cycle.run)
+	h.store.cycle.scheduler = h.scheduler
 	h.shards = h.newShardFactory()
 	h.metrics = newMetrics(h)
 	h.store.metrics = h.metrics

@@ -72,6 +72,16 @@ func (s *Scheduler) Close() {
 	s.running.Wait()
 }
 
+// EnsureCycle makes sure that a cycle ends after this call. A step calls it when it has left work for
+// the end of the cycle: if the step is detached, no worker may be left to end one.
+func (s *Scheduler) EnsureCycle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.workers == 0 {
+		s.addWorker()
+	}
+}
+
 // enqueue adds a task to the queue. The caller holds mu.
 func (s *Scheduler) enqueue(t *Task) {
 	t.state = queued

@@ -136,6 +136,23 @@ func TestManyBlockedStepsDelayAnotherOnlyBriefly(t *testing.T) {
 	})
 }
 
+func TestDetachedStepCanWaitForTheEndOfACycle(t *testing.T) {
+	withRig(t, 2, func(t *testing.T, r *rig) {
+		r.add(func(self *scheduler.Task) time.Duration {
+			self.Detach()
+			time.Sleep(time.Second)
+			before := r.cycles.Load()
+			r.EnsureCycle()
+			time.Sleep(time.Second)
+			if r.cycles.Load() == before {
+				t.Error("no cycle has ended")
+			}
+			return time.Hour
+		}).Wake()
+		time.Sleep(time.Minute)
+	})
+}
+
 func TestTaskIsSteppedWithinItsPause(t *testing.T) {
 	withRig(t, 2, func(t *testing.T, r *rig) {
 		var pause, steps atomic.Int64
