@@ -194,9 +194,6 @@ func (r *growthReaders) tail(name string, c *cluster.Cluster, query string) {
 }
 
 func TestStreamGrowsUnderLoadAndKills(t *testing.T) {
-	if testing.Short() {
-		t.Skip("kills brokers under load")
-	}
 	t.Parallel()
 	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev, Gateway: true, Settings: []string{"shutdown.grace=30s"}})
 	s := &server{tb: t, seeds: c.KafkaBrokers(), context: c.Context(), control: c.Control(), connect: c.Connect}
@@ -271,9 +268,6 @@ func TestStreamGrowsUnderLoadAndKills(t *testing.T) {
 
 // The leader of a key's new shard may have a clock that is behind that of its old one.
 func TestKeyThatMovesAcrossTwoClocksIsNeverReadWrong(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a cluster of processes")
-	}
 	t.Parallel()
 	c := cluster.Start(t, cluster.Config{})
 	c.Create(control.PresetStream, control.LogSpec{Name: "t"})
