@@ -20,6 +20,7 @@ var about = []struct {
 }{
 	{prefix: "Margay", tuning: "default settings"},
 	{prefix: "JetStream", tuning: "file storage; unflushed is its default, flushed is `sync_interval: always`"},
+	{prefix: "Kafka cluster", tuning: "as its operator has configured it"},
 	{prefix: "core NATS", tuning: "no stream"},
 	{prefix: "Redis", tuning: "`XADD`, `SET` and `GET`; flushed is `appendfsync always`"},
 	{prefix: "etcd", tuning: "flushes every write"},

@@ -42,6 +42,7 @@ type options struct {
 	procs     int
 	kills     int
 	baseline  string
+	kafka     string
 	duration  time.Duration
 }
 
@@ -59,7 +60,8 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.IntVar(&o.procs, "procs", 0, "GOMAXPROCS of every Go process; 0 keeps Go's default")
 	fs.DurationVar(&o.duration, "duration", 1500*time.Millisecond, "how long a cell is measured")
 	fs.IntVar(&o.kills, "kills", 20, "how many leaders the failover rows kill")
-	fs.StringVar(&o.baseline, "baseline", "", "compare the single-node rates with this margay `binary` instead of with the peers")
+	fs.StringVar(&o.baseline, "baseline", "", "compare the single-node and Kafka rates with this margay `binary` instead of with the peers")
+	fs.StringVar(&o.kafka, "kafka", "", "also run the Kafka rows against the cluster at these comma-separated `addresses` (no TLS, no login)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -91,7 +93,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if o.binaries, err = filepath.Abs(cmp.Or(o.binaries, filepath.Join(dir, "bin", "bench"))); err != nil {
 		return err
 	}
-	p := planner{Binaries: systems.Binaries(o.binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills}
+	p := planner{Binaries: systems.Binaries(o.binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills, kafkaBrokers: o.kafka}
 	rows, err := choose(p.plan(), o.only, o.all || o.list)
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
+	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "kafka", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
 		script := fake
 		if name == "redis" {
 			script = "#!/bin/sh\necho 'redis-server is not installed' >&2\nexit 69\n"
@@ -107,6 +107,29 @@ func TestEveryRowIsMeasured(t *testing.T) {
 	for _, dir := range []string{c.root, c.data} {
 		if strings.Contains(text.String()+page.String(), dir) {
 			t.Errorf("the report names %s, a path of this machine", dir)
+		}
+	}
+}
+
+func TestKafkaRowsCompareWithBaselineAndClusterInOneRun(t *testing.T) {
+	p := planner{Binaries: "bin", kafkaBrokers: "127.0.0.1:9092"}
+	rows, err := choose(p.plan(), "kafka-linger", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := p.againstBaseline(rows, "old")[0]
+	want := map[string]string{
+		"kafka-linger/margay-kafka":          "-margay bin/margay -dir d/data -linger 5ms",
+		"kafka-linger/margay-kafka-baseline": "-margay old -dir d/data -linger 5ms",
+		"kafka-linger/kafka":                 "-brokers 127.0.0.1:9092 -linger 5ms",
+	}
+	if len(r.cells) != len(want) || len(r.Claims) != 2 {
+		t.Fatalf("cells %+v, claims %+v", r.Cells, r.Claims)
+	}
+	for _, c := range r.cells {
+		got := strings.Join(c.job.Drive("d", nil).Argv, " ")
+		if want[c.ID] == "" || !strings.HasSuffix(got, want[c.ID]) || c.job.Serve != nil {
+			t.Errorf("%s runs %s", c.ID, got)
 		}
 	}
 }

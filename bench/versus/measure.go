@@ -31,6 +31,8 @@ type cell struct {
 	extra func(out output) map[string]float64
 	// needs is the peer that must be built, or "".
 	needs string
+	// hasBaseline is set if -baseline pairs the cell, although it is not a single node.
+	hasBaseline bool
 	// limit bounds the measurement; 0 means no bound.
 	limit time.Duration
 }

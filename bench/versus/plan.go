@@ -24,13 +24,14 @@ type planner struct {
 	duration, warmup string
 	kills            int
 	quick            bool
+	kafkaBrokers     string // addresses of a Kafka cluster to compare with; empty for none
 }
 
 // plan returns all rows with all their cells.
 func (p planner) plan() []row {
 	return arrange(slices.Concat(
 		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
-		p.remembering(), p.limits(), p.replicating(), p.sharding(), p.lossy(),
+		p.remembering(), p.limits(), p.replicating(), p.sharding(), p.kafka(), p.lossy(),
 	))
 }
 

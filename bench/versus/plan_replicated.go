@@ -203,17 +203,23 @@ func bounded(id, what string, j systems.Job, bounds ...bound) row {
 	return named(r, numberCell("margay", bounds[0].what, bounds[0].number, bounds[0].unit, j, ""))
 }
 
-// againstBaseline keeps the single-node throughput cells, and pairs each with another margay binary.
+// againstBaseline keeps the throughput cells of single nodes and of the Kafka listener, and pairs each
+// with another margay binary. The cells of a Kafka cluster stay too.
 func (p planner) againstBaseline(rows []row, binary string) []row {
 	var paired []row
 	for _, r := range rows {
 		pair := table.Row{ID: r.ID, What: r.What}
 		var cells []cell
 		for _, c := range r.cells {
-			if !c.job.Node || !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
+			c.ID = strings.TrimPrefix(c.ID, r.ID+"/")
+			if c.ID == clusterCell && len(cells) > 0 {
+				cells = append(cells, c)
+				pair.Claims = append(pair.Claims, overKafka(r.ID))
 				continue
 			}
-			c.ID = strings.TrimPrefix(c.ID, r.ID+"/")
+			if !c.job.Node && !c.hasBaseline || !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
+				continue
+			}
 			old := c
 			old.ID, old.System, old.job = c.ID+"-baseline", "baseline "+c.System, p.WithMargay(c.job, binary)
 			cells = append(cells, c, old)

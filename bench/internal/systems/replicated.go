@@ -45,17 +45,19 @@ func (b Binaries) JetStreamFailover(args ...string) Job {
 	}}
 }
 
-// WithMargay returns a job with a server that runs another margay binary, as server and as driver.
+// WithMargay returns a job that uses another margay binary, as server and as driver.
 func (b Binaries) WithMargay(j Job, binary string) Job {
 	swap := func(c launch.Command) launch.Command {
-		if c.Argv[0] == b.path("margay") {
-			c.Argv[0] = binary
+		for i, arg := range c.Argv {
+			if arg == b.path("margay") {
+				c.Argv[i] = binary
+			}
 		}
 		return c
 	}
-	return Job{
-		Node:  j.Node,
-		Serve: func(dir string) launch.Command { return swap(j.Serve(dir)) },
-		Drive: func(dir string, s *launch.Server) launch.Command { return swap(j.Drive(dir, s)) },
+	other := Job{Node: j.Node, Drive: func(dir string, s *launch.Server) launch.Command { return swap(j.Drive(dir, s)) }}
+	if j.Serve != nil {
+		other.Serve = func(dir string) launch.Command { return swap(j.Serve(dir)) }
 	}
+	return other
 }

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Command kafka measures a Kafka cluster with franz-go for bench/versus, and prints the result as
+// JSON. It uses a topic of its own with three replicas, and an idempotent producer with acks=all.
+// The connections have neither TLS nor a login.
+//
+//	kafka -margay BINARY -dir DIR -workload pub|sub [flags]    starts three Margay brokers
+//	kafka -brokers HOST:PORT,... -workload pub|sub [flags]     uses any running cluster
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"margay.dev/bench/internal/proc"
+	"margay.dev/bench/internal/program"
+	"margay.dev/cluster/load"
+	"margay.dev/cluster/local"
+)
+
+func main() { program.Main("kafka", run) }
+
+// options are the flags.
+type options struct {
+	spec        *load.Spec
+	cluster     local.Config
+	brokers     string
+	linger      time.Duration
+	compression string
+}
+
+func parse(args []string, errOut io.Writer) (o options, err error) {
+	fs := flag.NewFlagSet("kafka", flag.ContinueOnError)
+	fs.SetOutput(errOut)
+	o.spec = load.Flags(fs, "")
+	fs.StringVar(&o.brokers, "brokers", "", "comma-separated addresses of a running cluster with at least three brokers")
+	fs.StringVar(&o.cluster.Binary, "margay", "", "the margay binary to start a cluster with")
+	fs.StringVar(&o.cluster.Dir, "dir", "", "a new directory for that cluster")
+	fs.Func("set", "a setting for every broker of that cluster, as KEY=VALUE", func(s string) error {
+		o.cluster.Settings = append(o.cluster.Settings, s)
+		return nil
+	})
+	fs.DurationVar(&o.linger, "linger", 0, "how long a producer waits for a batch to fill")
+	fs.StringVar(&o.compression, "compression", "none", "none, snappy, lz4, gzip or zstd")
+	if err := fs.Parse(args); err != nil {
+		return o, err
+	}
+	_, known := codecs()[o.compression]
+	switch {
+	case fs.NArg() > 0 || o.linger < 0 || !known:
+		return o, errors.New("want flags only, a linger of 0 or more and a known compression (-h lists them)")
+	case (o.brokers == "") == (o.cluster.Binary == ""):
+		return o, errors.New("want either -brokers or -margay")
+	case o.spec.Workload != load.Pub && o.spec.Workload != load.Latency && o.spec.Workload != load.Sub:
+		return o, errors.New("-workload must be pub, latency or sub")
+	}
+	o.spec.Fill()
+	return o, o.spec.Validate()
+}
+
+// result adds the size of the producers' batches to the result of a run.
+type result struct {
+	*load.Result
+	RecordsPerBatch float64 `json:"records_per_batch"`
+}
+
+func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
+	o, err := parse(args, errOut)
+	if err != nil {
+		return err
+	}
+	sys := &system{options: o, seeds: strings.Split(o.brokers, ",")}
+	name := "Kafka protocol"
+	if o.brokers == "" {
+		o.cluster.Kafka = local.KafkaDev
+		o.cluster.ProcessFaultsOnly = true
+		var c *local.Cluster
+		c, err = local.Up(ctx, o.cluster)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, c.Down()) }()
+		name = "margay"
+		sys.seeds = c.KafkaBrokers()
+		sys.local = c
+	}
+	if err := sys.createTopic(ctx); err != nil {
+		return err
+	}
+	r, err := load.Run(ctx, sys, *o.spec, load.Options{})
+	if err == nil {
+		r.System = name
+		r.Server = sys.serverUse(r)
+	}
+	if err := errors.Join(err, sys.Close()); err != nil {
+		return fmt.Errorf("measure topic %s: %w", sys.topic, err)
+	}
+	return json.NewEncoder(out).Encode(result{r, float64(sys.written.records.Load()) / float64(max(sys.written.batches.Load(), 1))})
+}
+
+// brokerCPU returns the CPU time of all brokers so far, or zero if another program has started them.
+func (s *system) brokerCPU() (sum time.Duration) {
+	if s.local == nil {
+		return 0
+	}
+	for _, p := range s.local.Processes() {
+		if p.Kafka != "" {
+			sum += proc.CPU(p.PID)
+		}
+	}
+	return sum
+}
+
+// serverUse returns the brokers' CPU time since the first client of the workload began, or nil if it
+// is unknown. A warm-up counts with its records.
+func (s *system) serverUse(r *load.Result) *load.Server {
+	used := s.brokerCPU() - s.cpuBefore
+	records := s.written.records.Load()
+	if s.spec.Workload == load.Sub {
+		records = r.Messages
+	}
+	if used <= 0 || records == 0 {
+		return nil
+	}
+	return &load.Server{CPU: used.Seconds(), CPUPerMessage: float64(used.Microseconds()) / float64(records)}
+}
