@@ -13,7 +13,7 @@ import (
 )
 
 // franz-go's own test passes records through a chain of three groups whose members come and go, and
-// requires that each arrives once. Its cases for the newer group protocol cannot apply.
+// requires that each arrives once. It covers both group protocols.
 func TestFranzGoGroupETL(t *testing.T) {
 	t.Parallel()
 	binary := filepath.Join(t.TempDir(), "kgo.test")
@@ -21,13 +21,13 @@ func TestFranzGoGroupETL(t *testing.T) {
 		t.Fatalf("build franz-go's tests: %v\n%s", err, out)
 	}
 	s, _ := startGroupCluster(t, local.Embedded)
-	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestGroupETL$", "-test.skip=/./848", "-test.v", "-test.timeout=10m")
+	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestGroupETL$", "-test.v", "-test.timeout=10m")
 	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS=100000") // instead of 500,000
 	if testing.Short() {
 		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // the last value of a name applies
 	}
 	out, err := cmd.CombinedOutput()
-	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static"} {
+	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static", "range/848", "sticky/848", "sticky/848/static"} {
 		if err != nil || !strings.Contains(string(out), "--- PASS: TestGroupETL/"+name+" ") {
 			t.Fatalf("%s: %v; the output ends with:\n%s", name, err, out[max(0, len(out)-16<<10):])
 		}
