@@ -7,8 +7,12 @@ import (
 	"io"
 )
 
-// featureFormat is the format version of a directory while it has any [features].
-const featureFormat = 2
+const (
+	// featureFormat is the format version of a directory while it has any [features].
+	featureFormat = 2
+	// transactionsFormat replaces it once the logs may hold the entries of Kafka transactions.
+	transactionsFormat = 3
+)
 
 // features are the parts of the identity file that a release which reads only [DirFormat] would
 // misuse. Such a release opens the directory again once all are unset.
@@ -16,8 +20,9 @@ type features struct {
 	// Journal is the id of a journal that may have entries.
 	Journal uint64 `json:"journal,omitempty"`
 	// JournalLost means that a shard may be marked as damaged because a journal was lost.
-	JournalLost bool `json:"journal_lost,omitempty"`
-	Elections   bool `json:"elections,omitempty"`
+	JournalLost  bool `json:"journal_lost,omitempty"`
+	Elections    bool `json:"elections,omitempty"`
+	Transactions bool `json:"transactions,omitempty"`
 }
 
 // savedStamp is the identity file as the next start will read it.
@@ -43,6 +48,9 @@ func (d *Dir) changeStamp(change func(*stamp)) error {
 	if s.FormatVersion = DirFormat; s.features != (features{}) {
 		s.FormatVersion = featureFormat
 	}
+	if s.Transactions {
+		s.FormatVersion = transactionsFormat
+	}
 	if s == d.saved.stamp && !d.saved.unknown {
 		return nil
 	}
@@ -58,6 +66,12 @@ func (d *Dir) changeStamp(change func(*stamp)) error {
 // the directory. It is idempotent and safe for concurrent use.
 func (d *Dir) RequireElections() error {
 	return d.changeStamp(func(s *stamp) { s.Elections = true })
+}
+
+// RequireTransactions durably and permanently makes releases without Kafka transactions refuse the
+// directory. It is idempotent and safe for concurrent use.
+func (d *Dir) RequireTransactions() error {
+	return d.changeStamp(func(s *stamp) { s.Transactions = true })
 }
 
 // RenewDisk durably gives the directory a new disk id from the next start onwards. [Dir.Disk] does

@@ -165,9 +165,9 @@ func parseStamp(data []byte) (*stamp, error) {
 	if err := json.Unmarshal(data, &version); err != nil {
 		return nil, fmt.Errorf("%s: %w; restore the file from a backup", identityName, err)
 	}
-	if version.FormatVersion > featureFormat {
+	if version.FormatVersion > transactionsFormat {
 		return nil, fmt.Errorf("%w: it has format version %d, this release reads up to %d; use a newer release",
-			ErrNewerFormat, version.FormatVersion, featureFormat)
+			ErrNewerFormat, version.FormatVersion, transactionsFormat)
 	}
 	var s stamp
 	dec := json.NewDecoder(bytes.NewReader(data))

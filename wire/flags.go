@@ -23,6 +23,8 @@ const (
 	FlagGenerations uint8 = 1 << 2
 	// FlagEpoch of Publish: the producer's family and epoch precede the batch.
 	FlagEpoch uint8 = 1 << 3
+	// FlagStaged of Publish: the number of a Kafka connection follows the epoch.
+	FlagStaged uint8 = 1 << 4
 	// FlagState of Watched: the body ends with Now and LastLoss.
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
@@ -57,7 +59,7 @@ func (t Type) flags() uint8 {
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:
-		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch
+		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged
 	case TypeWatched:
 		return FlagState
 	case TypePublished:

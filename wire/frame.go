@@ -115,6 +115,10 @@ const (
 	TypeGetNewest  Type = 92
 	TypeListNewest Type = 93
 	TypeNewest     Type = 94
+
+	TypeSlot          Type = 100
+	TypeListenerCall  Type = 101
+	TypeListenerReply Type = 102
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -142,6 +146,7 @@ var typeNames = [...]string{
 	TypeConnectionList: "connection_list", TypeConnections: "connections", TypeConnectionClose: "connection_close",
 	TypeScatter: "scatter", TypeSurvey: "survey", TypePlacement: "placement",
 	TypeGetNewest: "get_newest", TypeListNewest: "list_newest", TypeNewest: "newest",
+	TypeSlot: "slot", TypeListenerCall: "listener_call", TypeListenerReply: "listener_reply",
 }
 
 // Known reports whether this build knows the type.

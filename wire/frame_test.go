@@ -44,6 +44,10 @@ func restOf(f Frame) int {
 		return len(f.Batch)
 	case *DeliverSlice:
 		return len(f.Slices)
+	case *ListenerCall:
+		return len(f.Body)
+	case *ListenerReply:
+		return len(f.Body)
 	case *SetLast:
 		return len(f.Batch)
 	case *CopyData:

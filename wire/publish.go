@@ -29,6 +29,9 @@ type Publish struct {
 	// among the last five batches. Flag FlagEpoch.
 	Family uint64
 	Epoch  uint16
+	// Connection, unless 0, makes the batch part of the open transaction of its producer; see [Slot]. It
+	// is the number that the broker gave the producer's Kafka connection. Flag FlagStaged.
+	Connection uint64
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
@@ -68,6 +71,9 @@ func (f *Publish) Head() int {
 	if f.Family != 0 {
 		n += epochSize
 	}
+	if f.Connection != 0 {
+		n += 8
+	}
 	return n
 }
 
@@ -87,6 +93,9 @@ func (f *Publish) Flags() (flags uint8) {
 	}
 	if f.Family != 0 {
 		flags |= FlagEpoch
+	}
+	if f.Connection != 0 {
+		flags |= FlagStaged
 	}
 	return flags
 }
@@ -132,6 +141,9 @@ func (f *Publish) appendFields(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint64(dst, f.Family)
 		dst = binary.LittleEndian.AppendUint16(dst, f.Epoch)
 	}
+	if f.Connection != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Connection)
+	}
 	return dst
 }
 
@@ -167,6 +179,10 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	if flags&FlagEpoch != 0 {
 		f.Family = c.id()
 		f.Epoch = c.u16()
+	}
+	f.Connection = 0
+	if flags&FlagStaged != 0 {
+		f.Connection = c.id()
 	}
 	f.Batch = c.rest()
 	return c.done()

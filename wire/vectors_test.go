@@ -245,6 +245,10 @@ func samples() []sample {
 			{Kind: EntryKey, Key: value.Key, Offset: value.Offset, Generation: 6, AppendTime: value.AppendTime},
 		}}},
 		{"listed_none", 19, &Listed{Shard: 1, Generation: 7}},
+		{"publish_staged", 6, &Publish{Log: log, Family: 8, Epoch: 3, Connection: 77, Batch: batch.Batch("\x01")}},
+		{"slot", 25, &Slot{Log: log, Shard: 2, Op: SlotAbort, Producer: 8, Epoch: 4, Number: 12, Name: "billing-0"}},
+		{"listener_call", 26, &ListenerCall{Body: []byte("{}")}},
+		{"listener_reply", 26, &ListenerReply{Body: []byte("{}")}},
 		{"scatter", 23, &Scatter{Log: log}},
 		{"survey", 23, &Survey{Log: log, Shards: []uint32{0, 3}}},
 		{"placement", 23, &Placement{Scattered: true, Missing: []uint32{3}}},
@@ -353,6 +357,9 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	if t == TypePublish && flags&FlagEpoch == 0 {
 		delete(body, "family")
 		delete(body, "epoch")
+	}
+	if t == TypePublish && flags&FlagStaged == 0 {
+		delete(body, "connection")
 	}
 	if t == TypeSubscribed && flags&FlagDurable == 0 {
 		for _, s := range body["shards"].([]any) {

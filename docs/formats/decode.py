@@ -417,6 +417,30 @@ def read_last(c):
     return entry | {"batch": c.take(c.left()).hex()}
 
 
+def read_slot(c):
+    entry = {"type": "slot", "producer": c.fixed("Q"), "name": c.text(), "epoch": c.uvarint(), "number": c.uvarint()}
+    entry |= {"state": c.fixed("B"), "since": c.varint(), "last_sequence": c.uvarint(), "window": [], "staged": []}
+    need(entry["producer"] and len(entry["name"].encode()) <= 255 and entry["epoch"] < 1 << 16 and entry["state"] <= 2, "entry")
+    for _ in range(c.length()):
+        row = {"sequence": c.uvarint(), "base_offset": c.uvarint(), "count": c.u32()}
+        entry["window"].append(row | {"append_time": c.varint(), "generation": c.uvarint()})
+    entry |= {"records": c.uvarint(), "bytes": c.uvarint()}
+    sequence = 0
+    for _ in range(c.length()):
+        delta = c.uvarint()
+        sequence += delta
+        need(delta and sequence <= U64, "entry")
+        entry["staged"].append(sequence)
+    need(len(entry["window"]) <= 5 and len(entry["staged"]) <= 1 << 20, "entry")
+    return entry
+
+
+def read_staged(c):
+    raw = c.take(c.left())
+    need(len(raw) >= 96 and int.from_bytes(raw[52:56], "little") == len(raw), "entry")
+    return {"type": "staged", "batch": raw.hex()}
+
+
 SETTINGS = ("order_by_key", "fair_keys", "paused", "dead_expired")
 TOTALS = ("acked", "expired", "cancelled", "lost", "discarded", "dead", "redriven", "attempts", "base")
 
@@ -484,7 +508,7 @@ def read_command(c):
 
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
-ENTRIES |= {13: read_command}
+ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged}
 
 
 def check_batch(raw, want):
@@ -742,7 +766,7 @@ FRAMES = {
         "publish",
         [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
-        + [("family", "Q", 8), ("epoch", "H", 8), ("batch", "rest")],
+        + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16), ("batch", "rest")],
     ),
     21: (
         "published",
@@ -792,6 +816,9 @@ FRAMES = {
     90: ("survey", [("log", "log"), ("shards", "numbers")]),
     91: ("placement", [("scattered", "bool"), ("missing", "numbers")]),
     94: ("newest", [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries"), ("shards", "I", 1)]),
+    100: ("slot", [("log", "log"), ("shard", "I"), ("op", 2), ("producer", "id"), ("epoch", "H"), ("number", "Q"), ("name", "text")]),
+    101: ("listener_call", [("body", "rest")]),
+    102: ("listener_reply", [("body", "rest")]),
     54: ("count", [("log", "log"), ("shard", "I"), ("filter", "keys")]),
     55: ("counted", SHARD_AS_OF + [("count", "Q")]),
     56: (
@@ -1033,7 +1060,7 @@ def read_body(name, flags, raw):
             indexes = [x["record"] for x in out[part]]
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
-        need(out.get("family", 1), "value")
+        need(out.get("family", 1) and out.get("connection", 1), "value")
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1) and out.get("first_shards", 1), "value")
     elif name in ("published", "watched"):

@@ -22,10 +22,13 @@ const (
 	TypeAttempt        EntryType = 11
 	TypeDead           EntryType = 12
 	TypeCommand        EntryType = 13
+	TypeSlot           EntryType = 14
+	TypeStaged         EntryType = 15
 )
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
-// [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead] or [Command].
+// [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot] or
+// [Staged].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -158,6 +161,10 @@ func parseEntry(c *cursor) Entry {
 		e = parseDead(&in)
 	case TypeCommand:
 		e = parseCommand(&in)
+	case TypeSlot:
+		e = parseSlot(&in)
+	case TypeStaged:
+		e = parseStaged(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

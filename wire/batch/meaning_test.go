@@ -245,6 +245,10 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 			})
 		}
 		return map[string]any{"type": "dedup", "stored": stored}
+	case batch.Slot:
+		return slotMeaning(e)
+	case batch.Staged:
+		return stagedMeaning(e)
 	case batch.Last:
 		return map[string]any{
 			"type": "last", "id": e.ID, "grace_ms": e.Grace.Milliseconds(), "removed": e.Removed,

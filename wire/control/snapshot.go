@@ -66,6 +66,8 @@ type Snapshot struct {
 	SigningKeys []Key
 	// Access is shared and must not be modified. In a [Change] that is not full, nil means unchanged.
 	Access *Access `json:",omitempty"`
+	// Transactions is set, permanently, once the cluster has been asked for a Kafka transaction.
+	Transactions bool `json:",omitempty"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.

@@ -177,6 +177,12 @@ type entryView struct {
 	Entry any    `json:"entry"`
 }
 
+// stagedView summarizes a batch of a Kafka transaction.
+type stagedView struct {
+	Producer       uint64
+	Records, Bytes int
+}
+
 func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 	entries, err := b.Entries()
 	if err != nil {
@@ -186,6 +192,9 @@ func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 	views := make([]entryView, len(entries))
 	for i, e := range entries {
 		views[i] = entryView{entryName(e), e}
+		if staged, ok := e.(batch.Staged); ok { // its records appear when they are released
+			views[i].Entry = stagedView{staged.Batch.ProducerID(), staged.Batch.Count(), staged.Batch.Size()}
+		}
 	}
 	switch d.Format() {
 	case output.JSON:
@@ -231,6 +240,10 @@ func entryName(e batch.Entry) string {
 		return "attempt"
 	case batch.Dead:
 		return "dead"
+	case batch.Slot:
+		return "slot"
+	case batch.Staged:
+		return "staged"
 	case batch.Command:
 		return "command"
 	}

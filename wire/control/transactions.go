@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"strings"
+	"time"
+)
+
+// TransactionsPrefix begins the [Incarnation.StartID] of a broker that can store Kafka transactions.
+// The start id carries this because control planes of every release store it. It begins with
+// the prefix that announces leader epochs.
+const TransactionsPrefix = "e-t"
+
+// KnowsTransactions reports whether the process can store Kafka transactions.
+func (i Incarnation) KnowsTransactions() bool {
+	return strings.HasPrefix(i.StartID, TransactionsPrefix)
+}
+
+// KafkaProducer is what one shard knows about an idempotent or transactional Kafka producer.
+type KafkaProducer struct {
+	Shard ShardRef
+	ID    int64
+	Epoch int16
+	// Records counts the records that the producer has sent to the shard in this epoch.
+	Records uint64
+	// LastActive is the time of its last batch, or of the last change of its transaction.
+	LastActive time.Time
+	// TransactionalID is empty for a producer that is only idempotent. The fields below are then zero.
+	TransactionalID string
+	Transaction     uint64 // number of the latest one
+	// Open is set until the shard learns the transaction's outcome. Since is when it was opened or ended.
+	Open  bool
+	Since time.Time
+	// StagedRecords and StagedBytes measure what is neither released nor aborted yet.
+	StagedRecords, StagedBytes uint64
+	// HoldsRetention is set if those bytes have kept the shard from deleting a segment.
+	HoldsRetention bool
+}
