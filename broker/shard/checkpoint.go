@@ -17,6 +17,7 @@ func (c *Core) snapshot() []batch.Entry {
 	}
 	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)
 	entries = append(entries, c.placements.entries()...)
+	entries = append(entries, c.slots.entries()...)
 	entries = append(entries, c.dedups.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
 }
@@ -26,6 +27,7 @@ func (c *Core) resetTables() {
 	e := c.env()
 	c.producers, c.cursors, c.dedups = newProducers(e), newCursors(e), newDedups(e)
 	c.lasts = newLasts(e, c)
+	c.slots.reset()
 	c.log.gens = nil
 	c.placements = placements{}
 	c.queue.groups = c.queue.newGroups()
@@ -44,7 +46,7 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 // checkpoint. The core treats them as committed; for replicated shards see [Core.Open].
 func (c *Core) Replay(b batch.Batch) error {
 	if b.HasOffsets() {
-		if id := b.ProducerID(); id != 0 && !c.lasts.endedBy(b) {
+		if id := b.ProducerID(); id != 0 && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) {
 			c.producers.store(id, stored{
 				sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
 				appendTime: b.AppendTime(), generation: b.Generation(),
@@ -66,6 +68,7 @@ func (c *Core) Replay(b batch.Batch) error {
 	c.log.lastAppend = max(c.log.lastAppend, b.AppendTime())
 	c.cursors.commit(c.log.mark)
 	c.lasts.commit(c.log.mark)
+	c.slots.commit(c.log.mark)
 	return nil
 }
 
@@ -75,6 +78,7 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.log.restore(length, nextOffset)
 	c.log.needsCheckpoint = needsCheckpoint
 	c.lasts.allSilent()
+	c.slots.releases.resume()
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
 }
 
@@ -111,6 +115,10 @@ func (c *Core) replayControl(b batch.Batch) error {
 			if err := c.lasts.replay(b.Sequence(), e); err != nil {
 				return err
 			}
+		case batch.Slot:
+			c.slots.set(b.Sequence(), e)
+		case batch.Staged:
+			c.slots.staged(b, e.Batch)
 		case batch.Dedup:
 			c.dedups.load(e)
 		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command:

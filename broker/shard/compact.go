@@ -78,6 +78,7 @@ type compactor struct {
 	env
 	keys  *keys
 	queue *groupDriver
+	slots *slots
 
 	compacting  bool  // a compaction or an expiry scan is running
 	compactAt   int64 // earliest start of the next compaction (us)
@@ -95,7 +96,7 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 		return
 	}
 	head, next := segments[0], segments[1]
-	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
+	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.compacting = true

@@ -56,7 +56,7 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	n := 0
 	for ; n+1 < len(segments); n++ {
 		next := segments[n+1]
-		if next.BaseSequence > c.log.mark || c.headNeeded(segments[n], next) {
+		if !c.mayDeleteBelow(next.BaseSequence) || c.headNeeded(segments[n], next) {
 			break
 		}
 		if next.BaseSequence > to.Sequence {
@@ -78,7 +78,7 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		return
 	}
 	head, next := segments[0], segments[1]
-	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
+	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.compacting = true
@@ -110,7 +110,7 @@ func (c *compactor) unsettledBytes(segments []Segment) int64 {
 // expired messages are garbage.
 func (c *compactor) compactExpired(now int64, segments []Segment, eff *Effects) {
 	next := segments[1]
-	if now < c.compactAt || c.log.full || next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
+	if now < c.compactAt || c.log.full || !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.compacting = true

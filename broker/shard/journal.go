@@ -71,7 +71,7 @@ func (a *segmentStats) grow(b batch.Batch) {
 			a.first = b.AppendTime()
 		}
 		a.bytes += size
-		a.records = a.records || b.HasOffsets()
+		a.records = a.records || b.HasOffsets() || b.IsStaged()
 	}
 }
 

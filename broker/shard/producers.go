@@ -242,6 +242,9 @@ func (t *producers) forgetClosed(now int64, n int, eff *Effects) {
 // ProducerLast returns the sequence and offset of a producer's last committed batch. It ignores
 // pending batches, which the producer would skip even if they were rolled back.
 func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
+	if s, ok := c.slots.committed(id, c.log.mark); ok {
+		return s.LastSequence, 0, s.LastSequence > 0
+	}
 	p := c.producers.byID[id]
 	if p == nil {
 		return 0, 0, false

@@ -14,6 +14,14 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
+	if p.Connection != 0 {
+		c.slots.stage(now, p, eff)
+		return
+	}
+	if _, taken := c.slots.get(p.Batch.ProducerID()); taken { // a replay would mistake the batch for a released one
+		c.replies.respondAfterPending(Answer{To: p.To, Err: code.New(code.Conflict, "the producer is transactional, but the batch is not")}, eff)
+		return
+	}
 	if id := p.Batch.ProducerID(); id != 0 {
 		if c.producers.native() >= c.producers.max && c.producers.byID[id] == nil {
 			c.producers.forgetClosed(now, len(c.producers.closed), eff)
@@ -104,7 +112,7 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	}
 	c.log.append(now, entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}, eff)
 	c.replies.watch(p.Deadline)
-	if id := p.Batch.ProducerID(); id != 0 && !c.lasts.endedBy(p.Batch) {
+	if id := p.Batch.ProducerID(); id != 0 && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) {
 		c.producers.store(id, stored{
 			sequence: p.Batch.ProducerSequence(), base: p.Batch.BaseOffset(), count: uint32(p.Batch.Count()),
 			appendTime: c.log.lastAppend, generation: c.cfg.Generation,

@@ -26,6 +26,7 @@ func (c *Core) Open(now int64, eff *Effects) { c.log.open(now, eff) }
 
 func (c *Core) stall(err *code.Error, eff *Effects) {
 	c.replies.fail(c.log.mark, err, eff)
+	c.slots.failWaiters(err, eff)
 	if c.log.mark < c.log.length {
 		c.queue.groups.Stall(c.log.mark)
 	}

@@ -61,6 +61,9 @@ type Publish struct {
 	RetryWindow int
 	// Epoch is set if the producer is an idempotent Kafka producer.
 	Epoch Epoch
+	// Connection, unless 0, stages the batch in the open transaction of its producer. It is the number of
+	// the producer's Kafka connection; see [Config.Floor].
+	Connection uint64
 	// Earliest is set by the core: [View.Earliest] when it took the publish.
 	Earliest uint64
 	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
@@ -119,6 +122,7 @@ type Effects struct {
 	Places         *BuildPlaces
 	Reclaim        *ReclaimHead
 	Expiry         *ExpiryScan
+	Staged         *ReadStaged
 
 	Hands []group.Hand      // deliveries, to send after the responses
 	Scans []group.Scan      // reads of the log, each completed by GroupsScanned
@@ -241,6 +245,7 @@ type Core struct {
 	dedups    dedups
 	cursors   cursors
 	lasts     lasts
+	slots     *slots
 	keys      *keys
 	queue     *groupDriver
 	compactor compactor
@@ -268,7 +273,8 @@ func New(cfg Config) *Core {
 	c.replies = &responder{log: c.log}
 	c.keys = &keys{env: c.env()}
 	c.queue = &groupDriver{env: c.env()}
-	c.compactor = compactor{env: c.env(), keys: c.keys, queue: c.queue}
+	c.slots = &slots{env: c.env(), keys: c.keys, records: c}
+	c.compactor = compactor{env: c.env(), keys: c.keys, queue: c.queue, slots: c.slots}
 	c.resetTables()
 	return c
 }
@@ -300,6 +306,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case Lost:
 		c.log.lost = ev.Err
 		c.cut(c.log.mark, ev.Err, eff)
+		c.slots.failWaiters(ev.Err, eff)
 	case Space:
 		c.log.full = ev.Full
 	case Tick:
@@ -318,6 +325,10 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.lasts.alive(ev.ID)
 	case ConnectionLost:
 		c.lasts.publish(now, ev.ID, eff)
+	case *ChangeSlot:
+		c.slots.change(now, ev, eff)
+	case *Release:
+		c.slots.release(now, ev, eff)
 	case Time:
 		c.passTime(now, eff)
 	case *Trim:
@@ -346,6 +357,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.queue.handle(now, ev, eff)
 	}
 	c.keys.dropIfIdle(now)
+	c.slots.readNext(now, eff)
 	c.queue.learnPlaces(now, eff)
 	c.queue.turn(now, mayAppend(ev), eff)
 	c.replies.expire(now, eff)
@@ -371,7 +383,7 @@ func (c *Core) Next() int64 {
 		return 1
 	}
 	next := c.lasts.next
-	for _, at := range [...]int64{c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline} {
+	for _, at := range [...]int64{c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline, c.slots.releases.retryAt} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -408,6 +420,7 @@ type View struct {
 	Keys        *keyindex.Index // nil if no index is ready
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
 	Placement   Placement
+	Staged      StagedTotals
 }
 
 // View returns the shard's state.
@@ -417,7 +430,7 @@ func (c *Core) View() View {
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
-		Horizon: c.log.horizon.offset, Placement: c.placements.below(c.log.mark),
+		Horizon: c.log.horizon.offset, Placement: c.placements.below(c.log.mark), Staged: c.slots.totals,
 	}
 }
 

@@ -64,6 +64,7 @@ func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects)
 }
 
 func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h horizon, eff *Effects) {
+	to.Offset = max(to.Offset, c.log.pendingStart().Offset) // a trim may be ahead of the segments; see finishTrim
 	c.log.open(now, eff)
 	lost := to
 	if cause == ByTrim && c.cfg.KeepUnsettled {
@@ -128,6 +129,7 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 			to.Sequence = c.log.length
 			c.log.checkpoint(now, eff)
 		}
+		to.Sequence = c.slots.firstNeeded(to.Sequence) // see finishTrim
 		c.moveStart(now, to, ByTrim, eff)
 	} else if t.Offset > c.pendingEarliest() { // only relocated messages are deleted
 		start := c.log.pendingStart()
@@ -139,6 +141,34 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		return
 	}
 	eff.Answers = append(eff.Answers, a)
+}
+
+// finishTrim deletes the segments that a trim had to leave for their staged batches, and reports whether
+// it did. Such a trim moved the start's offset further than its sequence.
+func (c *compactor) finishTrim(now int64, segments []Segment, eff *Effects) bool {
+	if c.cfg.KeepUnsettled && !c.queue.places.ready {
+		return false
+	}
+	start := c.log.pendingStart()
+	to := start
+	for i := 0; i+1 < len(segments); i++ {
+		next := segments[i+1]
+		trimmed := segments[i].BaseOffset < start.Offset && next.BaseOffset <= start.Offset
+		if !trimmed || !c.mayDeleteBelow(next.BaseSequence) {
+			break
+		}
+		to.Sequence = max(to.Sequence, next.BaseSequence)
+	}
+	if to == start {
+		return false
+	}
+	c.moveStartAndHorizon(now, to, ByTrim, c.log.pendingHorizon(), eff)
+	return true
+}
+
+// mayDeleteBelow reports whether the batches below a sequence are committed, and needed by no transaction.
+func (c *compactor) mayDeleteBelow(sequence uint64) bool {
+	return sequence <= c.log.mark && !c.slots.holdsBelow(sequence)
 }
 
 // freeDiskSpace frees space on a full disk by deleting as many old segments as needed, if DropOldest is
@@ -159,7 +189,7 @@ func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
 	var freed int64
 	for i := 0; i+1 < len(r.Segments) && freed < r.Bytes; i++ {
 		next := r.Segments[i+1]
-		if next.BaseSequence > c.log.mark {
+		if !c.mayDeleteBelow(next.BaseSequence) {
 			break
 		}
 		freed += r.Segments[i].Bytes
@@ -189,6 +219,9 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	}
 	c.dropAgain(segments, eff)
 	c.log.rollByAge(now, eff)
+	if c.finishTrim(now, segments, eff) {
+		return
+	}
 	switch {
 	case c.cfg.KeepNewest:
 		c.keys.started() // frees more of the stale entries
@@ -215,6 +248,9 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 		old := c.cfg.MaxAge > 0 && now-segments[i].LastAppendTime > c.cfg.MaxAge.Microseconds()
 		// Delete by size only if at least MaxBytes remain.
 		if !old && (c.cfg.MaxBytes <= 0 || total-segments[i].Bytes < c.cfg.MaxBytes) {
+			break
+		}
+		if c.slots.holdsBelow(segments[i+1].BaseSequence) {
 			break
 		}
 		total -= segments[i].Bytes

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard_test
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// These tests cover what the search in kafka/internal/explore does not reach: limits, lost batches,
+// compaction and weak settings.
+
+func (l *log) changeSlot(producer, number uint64, state batch.SlotState) {
+	l.step(&shard.ChangeSlot{Producer: producer, Name: "id", Number: number, State: state, To: "slot"})
+}
+
+func (l *log) stage(producer, sequence uint64) shard.Answer {
+	l.t.Helper()
+	l.step(&shard.Publish{Batch: records(l.t, producer, sequence, 1), Previous: sequence - 1, Connection: 1, To: "stage"})
+	l.flush()
+	return l.lastResponse()
+}
+
+// commitSlot commits a transaction and serves its reads. The batches at the given sequences are lost.
+func (l *log) commitSlot(producer, number uint64, lost ...uint64) {
+	l.t.Helper()
+	l.changeSlot(producer, number, batch.SlotCommitted)
+	for read := l.eff.Staged; read != nil; read = l.eff.Staged {
+		l.flush()
+		for i, staged := range read.Batches {
+			if !slices.Contains(lost, staged.Sequence) {
+				read.Batches[i].Batch = bytes.Clone(l.batches[staged.Sequence].Staged())
+			}
+		}
+		l.step(&shard.Release{Batches: read.Batches})
+	}
+	l.flush()
+	if a := l.lastResponse(); a.To != "slot" || a.Err != nil {
+		l.t.Fatalf("the commit got %+v", a)
+	}
+}
+
+func (l *log) rollSegment() {
+	l.core.Roll(l.now, 0, &l.eff)
+	l.flush()
+}
+
+// tickAll applies retention to all segments that have not been deleted.
+func (l *log) tickAll() {
+	var segments []shard.Segment
+	for _, b := range l.batches {
+		if b.IsCheckpointStart() {
+			if b.Sequence() <= l.core.View().Start.Sequence {
+				segments = nil
+			}
+			segments = append(segments, shard.Segment{BaseSequence: b.Sequence(), BaseOffset: b.BaseOffset()})
+		}
+		segments[len(segments)-1].Bytes += int64(b.Size())
+	}
+	l.step(shard.Tick{Segments: segments})
+	l.flush()
+}
+
+func TestTrimLeavesStagedBatchesAndFreesThemLater(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.changeSlot(7, 1, batch.SlotOpen)
+	l.stage(7, 1)
+	staged := uint64(len(l.batches) - 1)
+	l.publish(0, 0, 0, 3)
+	l.flush()
+	l.rollSegment()
+	second := uint64(len(l.batches) - 1)
+	l.publish(0, 0, 0, 3)
+	l.flush()
+	l.step(&shard.Trim{Offset: 4, Sequence: uint64(len(l.batches) - 1), To: "trim"})
+	l.flush()
+	l.tickAll()
+	if start := l.core.View().Start; start != (shard.LogStart{Sequence: staged, Offset: 4}) {
+		t.Fatalf("the log starts at %+v, and the staged batch is at %d", start, staged)
+	}
+	if slots := l.core.Slots(); !slots[0].HoldsRetention {
+		t.Errorf("the slot is described as %+v", slots[0])
+	}
+	l.commitSlot(7, 1)
+	l.tickAll()
+	if start := l.core.View().Start; start != (shard.LogStart{Sequence: second, Offset: 4}) {
+		t.Errorf("the log starts at %+v, and its second segment at %d", start, second)
+	}
+}
+
+func TestCompactionAndFullDiskWaitForStagedBatches(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg    shard.Config
+		starts func(*log) bool
+	}{
+		"cache": {shard.Config{KeepNewest: true, SegmentBytes: 1}, func(l *log) bool {
+			l.step(shard.Time{}) // builds the index
+			l.tickAll()
+			return l.head != nil
+		}},
+		"drop-oldest": {shard.Config{DropOldest: true}, func(l *log) bool {
+			last := uint64(slices.IndexFunc(l.batches[1:], batch.Batch.IsCheckpointStart) + 1)
+			l.step(shard.Reclaim{Segments: []shard.Segment{{Bytes: 1}, {BaseSequence: last}}, Bytes: 1})
+			l.flush()
+			return len(l.moves) > 0
+		}},
+	} {
+		l := newLog(t, c.cfg)
+		l.step(shard.Time{})
+		l.changeSlot(7, 1, batch.SlotOpen)
+		l.stage(7, 1)
+		l.rollSegment()
+		if c.starts(l) {
+			t.Errorf("%s: a segment with a staged batch is being deleted", name)
+		}
+		l.changeSlot(7, 1, batch.SlotAborted)
+		l.flush()
+		if !c.starts(l) {
+			t.Errorf("%s: a segment with an aborted batch stays", name)
+		}
+	}
+}
+
+func TestLimitsApplyAtStagingAndNotAtTheRelease(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.changeSlot(7, 1, batch.SlotOpen)
+	l.stage(7, 1)
+	l.step(shard.Space{Full: true})
+	wantCode(t, l.stage(7, 2).Err, code.StorageFull)
+	if retry := l.stage(7, 1); retry.Err != nil || !retry.Ack.Duplicate {
+		t.Errorf("a retry on a full disk got %+v", retry)
+	}
+	l.commitSlot(7, 1)
+	if len(l.seen) != 1 {
+		t.Errorf("readers see the batches %v", l.seen)
+	}
+}
+
+func TestOnlyReleasedBatchesHaveASlotsProducerID(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.changeSlot(7, 1, batch.SlotOpen)
+	l.publish(7, 1, 0, 1)
+	l.flush()
+	wantCode(t, l.lastResponse().Err, code.Conflict)
+}
+
+func TestReleaseSkipsBatchesThatARepairHasDeleted(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.changeSlot(7, 1, batch.SlotOpen)
+	for sequence := range uint64(4) {
+		l.stage(7, sequence+1)
+	}
+	end := uint64(len(l.batches))
+	l.commitSlot(7, 1, end-3, end-2)
+	l.reopen()
+	if v := l.core.View(); v.Ceiling != 2 || v.Staged != (shard.StagedTotals{}) {
+		t.Errorf("the log has %d records, and %+v is left", v.Ceiling, v.Staged)
+	}
+}
+
+func TestTransactionsWaitForAMajorityWhateverTheAckSetting(t *testing.T) {
+	l := newLog(t, shard.Config{Rule: shard.AckLeader, Replicas: []string{"n1", "n2", "n3"}})
+	confirm := func(what string) {
+		t.Helper()
+		l.responses = nil
+		if l.flush(); len(l.responses) > 0 {
+			t.Errorf("%s is acknowledged by the leader alone", what)
+		}
+		l.step(shard.Quorum{Length: uint64(len(l.batches))})
+		if l.collect(); len(l.responses) != 1 || l.responses[0].Err != nil {
+			t.Errorf("%s got %+v", what, l.responses)
+		}
+	}
+	l.changeSlot(7, 1, batch.SlotOpen)
+	confirm("the opening of a slot")
+	l.step(&shard.Publish{Batch: records(t, 7, 1, 1), Connection: 1, To: "stage"})
+	confirm("a staged batch")
+}
+
+func TestOnlyIdleEndedSlotsMakeSpaceForNewOnes(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	for producer := range uint64(shard.MaxSlots) {
+		l.changeSlot(producer+1, 1, batch.SlotOpen)
+	}
+	l.changeSlot(1, 1, batch.SlotAborted)
+	l.flush()
+	const newcomer = shard.MaxSlots + 1
+	l.changeSlot(newcomer, 1, batch.SlotOpen)
+	l.flush()
+	wantCode(t, l.lastResponse().Err, code.ProducersFull)
+
+	l.now += shard.ProducerIdle.Microseconds() + 1
+	l.changeSlot(newcomer, 1, batch.SlotOpen)
+	l.flush()
+	if err, open := l.lastResponse().Err, l.core.View().Staged.Open; err != nil || open != shard.MaxSlots {
+		t.Errorf("%d slots are open, and the newest got %v", open, err)
+	}
+}
