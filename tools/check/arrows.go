@@ -33,6 +33,7 @@ var arrows = []arrow{
 	{"broker/group", []string{"wire/batch", "wire/code", "router"}},
 	{"controlplane", []string{"wire", "router"}},
 	{"kafka", []string{"wire", "router"}},
+	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/explore"}}, // tests of both sides' cores
 	// level 2
 	{"gateway", []string{"client", "wire", "controlplane/api"}},
 	{"node", []string{"wire", "router", "storage", "client", "broker", "controlplane", "kafka"}},

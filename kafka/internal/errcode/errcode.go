@@ -46,8 +46,13 @@ const (
 	OutOfOrderSequenceNumber           int16 = 45
 	DuplicateSequenceNumber            int16 = 46
 	InvalidProducerEpoch               int16 = 47
+	InvalidTxnState                    int16 = 48
+	InvalidProducerIDMapping           int16 = 49
+	InvalidTransactionTimeout          int16 = 50
+	ConcurrentTransactions             int16 = 51
 	TransactionalIDAuthorizationFailed int16 = 53
 	SecurityDisabled                   int16 = 54
+	OperationNotAttempted              int16 = 55
 	KafkaStorageError                  int16 = 56
 	SaslAuthenticationFailed           int16 = 58
 	UnknownProducerID                  int16 = 59
@@ -62,7 +67,10 @@ const (
 	FencedInstanceID                   int16 = 82
 	GroupSubscribedToTopic             int16 = 86
 	InvalidRecord                      int16 = 87
+	UnstableOffsetCommit               int16 = 88
+	ProducerFenced                     int16 = 90
 	UnknownTopicID                     int16 = 100
+	TransactionalIDNotFound            int16 = 105
 	FencedMemberEpoch                  int16 = 110
 	UnreleasedInstanceID               int16 = 111
 	UnsupportedAssignor                int16 = 112
