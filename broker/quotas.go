@@ -66,7 +66,7 @@ func (m *storageMeter) measure(ctx context.Context) map[string]int64 {
 		sizes[s.Ref] = size
 		g.Go(func() error {
 			if n, err := s.LiveBytes(ctx); err == nil {
-				size.bytes = n
+				size.bytes = n + s.View().Staged.Bytes // their release cannot be refused
 			}
 			return nil
 		})

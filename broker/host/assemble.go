@@ -39,6 +39,7 @@ type shardFactory struct {
 	time        *brokertime.Clock
 	indexing    chan struct{} // bounds the log reads that build indexes
 	openings    atomic.Uint64 // counts shard openings in this process
+	connections atomic.Uint64 // see [Host.NextConnection]
 }
 
 func (h *Host) newShardFactory() *shardFactory {
@@ -87,6 +88,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 		cfg: &s.cfg, opts: &s.writer.opts, log: &s.log, tasks: &s.tasks, memory: f.keyMemory, logger: logger, saveEvery: f.saveKeys,
 	}
 	s.groups = groupReader{log: &s.log, tasks: &s.tasks, logger: logger}
+	s.staging = staging{log: &s.log, tasks: &s.tasks, space: store.space, logger: logger}
 	s.times = timeindex.New(indexedLog{&s.log}, opts)
 
 	s.cfg.Read = s.log.readRecord
@@ -94,6 +96,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 		set := links.lease.replicas()
 		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
 	}
+	s.cfg.Floor = f.connections.Add(1)
 	s.core = shard.New(s.cfg)
 	if store.runner.simulated() {
 		s.inbox.simulated = s.core

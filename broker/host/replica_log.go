@@ -201,9 +201,12 @@ func (l *replicaLog) read(from, until uint64, limit int) ([]batch.Batch, error) 
 	return slices.Collect(logread.Batches(data)), l.check(err)
 }
 
+// holdsRecords reports whether a producer has sent the records of b, which may be staged.
+func holdsRecords(b batch.Batch) bool { return b.HasOffsets() || b.IsStaged() }
+
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	// Control batches are always taken, because they are what frees space.
-	if !l.memory && l.store.space.Exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) &&
+	// Other control batches are always taken, because they are what frees space.
+	if !l.memory && l.store.space.Exhausted() && slices.ContainsFunc(batches, holdsRecords) &&
 		!l.store.space.MayUseReserve(l.ref, diskspace.FollowerFloor) {
 		return storage.ErrFull
 	}

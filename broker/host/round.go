@@ -134,6 +134,7 @@ func (s *Shard) publishView() {
 	v := s.core.View()
 	if was := s.view.Load(); was == nil || *was != v {
 		s.view.Store(&v)
+		s.staging.promise(v.Staged.Bytes)
 		s.placement.observe(v.Placement)
 	}
 }
@@ -193,6 +194,9 @@ func (s *Shard) startReads() {
 			logger: s.logger, metrics: s.metrics, oldest: *s.eff.Reclaim,
 		}
 		c.start()
+	}
+	if s.eff.Staged != nil {
+		s.staging.read(s.eff.Staged, s.View().Start.Sequence)
 	}
 	if s.eff.Expiry != nil {
 		e := &expiryScan{log: &s.log, tasks: &s.tasks, retention: &s.retention, logger: s.logger, scan: s.eff.Expiry, view: s.View()}

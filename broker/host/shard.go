@@ -84,6 +84,7 @@ type loopState struct {
 	retention retention
 	keys      keyState
 	groups    groupReader
+	staging   staging
 	watch     *diskhealth.Watch // shared with the replica, if any
 }
 
@@ -124,6 +125,7 @@ func (s *Shard) release(why *code.Error) {
 	close(s.tasks.quit)
 	s.refuseQueued(why, func(shard.Event) bool { return true })
 	s.publishView()
+	s.staging.promise(0)
 	s.hub.Close(why)
 	s.tasks.running.Wait() // they read the log, which the caller may now close or truncate
 	s.times.Close()

@@ -94,6 +94,7 @@ type Server struct {
 	readAhead cache.Lists
 	surveys   surveys
 	growth    growthWaiters
+	listener  atomic.Pointer[ListenerHandler]
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 

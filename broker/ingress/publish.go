@@ -69,6 +69,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err != nil {
 		return batchError(err)
 	}
+	if err := l.conn.srv.checkConnection(f.Connection); err != nil {
+		return err
+	}
 	if err := l.mayPublishBatch(m, &f, b); err != nil {
 		return err
 	}
@@ -93,6 +96,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	r.Publish.To, r.Publish.KeysMoved = r, moved
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers)
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
+	r.Publish.Connection = f.Connection
 	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {
 		r.Publish.RetryWindow = 5
 	}

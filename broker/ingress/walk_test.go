@@ -134,6 +134,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.ConnectionList{Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionList{Tenant: log.Tenant, Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionClose{Tenant: log.Tenant, ID: "0-1"}, &wire.Done{}, "", false},
+		{&wire.Slot{Log: id, Producer: 9}, &wire.Done{}, "", false},
+		{&wire.ListenerCall{Body: []byte("{}")}, &wire.ListenerReply{}, "", false},
 		{&wire.ReadCopy{Log: id, Kind: wire.CopyCommitted}, &wire.CopyBounds{}, "", false},
 	}
 }
@@ -196,7 +198,9 @@ func TestFrameWalk(t *testing.T) {
 			check("default "+action+":default/default/*", requests, func(x guardedRequest) bool { return strings.Contains(x.actions, action) })
 		}
 		check("default *:default/default/another", requests, func(guardedRequest) bool { return false })
-		check("default *:*", requests, func(guardedRequest) bool { return true })
+		check("default *:*", requests, func(x guardedRequest) bool { // no grant makes a client a broker
+			return x.request.Type() != wire.TypeSlot && x.request.Type() != wire.TypeListenerCall
+		})
 		forDevices := func(x guardedRequest) bool {
 			return strings.Contains(x.actions, "publish") || strings.Contains(x.actions, "subscribe")
 		}

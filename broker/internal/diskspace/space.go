@@ -51,7 +51,9 @@ type Space struct {
 
 	free    atomic.Int64 // bytes free at the last measurement
 	written atomic.Int64 // bytes written since then
-	full    atomic.Bool
+	// promised is the bytes that committing the open Kafka transactions will write.
+	promised atomic.Int64
+	full     atomic.Bool
 	// keepAbove is the free space down to which an outage may keep records, or 0 outside an outage.
 	keepAbove atomic.Int64
 
@@ -80,7 +82,7 @@ func (s *Space) Measure() {
 	s.mu.Unlock()
 	if err == nil {
 		s.free.Store(int64(min(free, math.MaxInt64)))
-		s.setFull(free < s.cfg.Reserve)
+		s.setFull(free < s.cfg.Reserve+uint64(s.promised.Load()))
 	}
 }
 
@@ -88,6 +90,14 @@ func (s *Space) Measure() {
 func (s *Space) Wrote(n int64) {
 	// Measuring after half of the reserve notices a full disk while the other half is left.
 	if s.written.Add(n) >= int64(s.cfg.Reserve/2) {
+		s.Measure()
+	}
+}
+
+// Promise keeps n more bytes free for writes that cannot be refused. A negative n ends a promise.
+func (s *Space) Promise(n int64) {
+	promised := s.promised.Add(n)
+	if n > 0 && s.estimate()-promised < int64(s.cfg.Reserve) && !s.full.Load() {
 		s.Measure()
 	}
 }
@@ -140,7 +150,7 @@ func (s *Space) NearlyFull(margin uint64) bool {
 // Missing returns how many bytes must be freed before n bytes of records fit; zero or less if they
 // do. It queries the disk only if its estimate shows a shortage.
 func (s *Space) Missing(n int64) int64 {
-	want := max(int64(s.cfg.Reserve), int64(s.cfg.Reserve/2)+n)
+	want := max(int64(s.cfg.Reserve), int64(s.cfg.Reserve/2)+n) + s.promised.Load()
 	if s.estimate() >= want && !s.full.Load() {
 		return 0
 	}

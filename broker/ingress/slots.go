@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// brokerCallTimeout limits the wait for a Slot or a ListenerCall. Their senders repeat them.
+const brokerCallTimeout = 5 * time.Second
+
+// ListenerHandler serves the body of a [wire.ListenerCall], and returns that of the reply.
+type ListenerHandler func(ctx context.Context, request []byte) ([]byte, error)
+
+// HandleListenerCalls sets the handler of [wire.ListenerCall]. Until then, the frame is refused.
+func (s *Server) HandleListenerCalls(h ListenerHandler) { s.listener.Store(&h) }
+
+func (c *conn) requireBroker(t wire.Type) error {
+	if !c.fromBroker() {
+		return code.New(code.PermissionDenied, "only brokers may send %s", t)
+	}
+	return nil
+}
+
+// slot serves the coordinator of a Kafka transaction, which has checked its producer's grants.
+func (l *lane) slot(ctx context.Context, f *wire.Slot) (wire.Frame, error) {
+	if err := l.conn.requireBroker(f.Type()); err != nil {
+		return nil, err
+	}
+	cfg := &l.conn.srv.cfg
+	if cfg.Host == nil {
+		return nil, code.New(code.Unsupported, "this broker cannot store transactions")
+	}
+	s, refused := led(cfg.Table.Load(), f.Log, f.Shard)
+	if refused != nil {
+		return nil, refused
+	}
+	change := shard.ChangeSlot{Producer: f.Producer, Name: f.Name, Epoch: f.Epoch, Number: f.Number, Floor: cfg.Host.NextConnection()}
+	switch f.Op {
+	case wire.SlotOpen:
+		change.State = batch.SlotOpen
+	case wire.SlotCommit:
+		change.State = batch.SlotCommitted
+	case wire.SlotAbort:
+		change.State = batch.SlotAborted
+	}
+	ctx, cancel := context.WithTimeout(ctx, brokerCallTimeout)
+	defer cancel()
+	return frameOrNil(&wire.Done{}, s.ChangeSlot(ctx, change))
+}
+
+func (l *lane) listenerCall(ctx context.Context, f *wire.ListenerCall) (wire.Frame, error) {
+	if err := l.conn.requireBroker(f.Type()); err != nil {
+		return nil, err
+	}
+	handle := l.conn.srv.listener.Load()
+	if handle == nil {
+		return nil, code.New(code.Unavailable, "broker %s has no Kafka listener", l.conn.srv.cfg.Node)
+	}
+	ctx, cancel := context.WithTimeout(ctx, brokerCallTimeout)
+	defer cancel()
+	body, err := (*handle)(ctx, f.Body)
+	return frameOrNil(&wire.ListenerReply{Body: body}, err)
+}
+
+// checkConnection refuses a Kafka connection's number that the broker has not given out. It would lock
+// the producer out of its slot.
+func (s *Server) checkConnection(number uint64) error {
+	if number != 0 && (s.cfg.Host == nil || !s.cfg.Host.IsConnection(number)) {
+		return code.New(code.BadRequest, "the broker has no Kafka connection %d", number)
+	}
+	return nil
+}
