@@ -2,7 +2,20 @@
 
 package controlplane
 
-import "context"
+import (
+	"context"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
 
 // CreateKafkaGroups creates the cache that holds Kafka consumer groups, unless it exists.
 func (s *Server) CreateKafkaGroups(ctx context.Context) error { return s.logs.CreateKafkaGroups(ctx) }
+
+// EnableKafkaTransactions permanently allows Kafka transactions. Earlier releases then refuse the catalog.
+func (s *Server) EnableKafkaTransactions(ctx context.Context) error {
+	return s.store.Transact(ctx, (*store.Tx).EnableTransactions)
+}
+
+// ExportHasTransactions reports whether an export is of a cluster that has used Kafka transactions.
+func ExportHasTransactions(e *control.CatalogExport) bool { return store.HasTransactions(e) }

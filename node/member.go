@@ -18,7 +18,6 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/controlplane/identity"
-	"margay.dev/kafka"
 	"margay.dev/node/faults"
 	"margay.dev/node/internal/agent"
 	"margay.dev/storage"
@@ -147,7 +146,7 @@ func (m *member) wildcardHost() string {
 func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) (err error) {
 	n := m.node
 	// The prefix describes this release, so it does not depend on which listeners are on.
-	incarnation, err := host.NewIncarnation(n.dir, kafka.EpochsPrefix+randomHex(8))
+	incarnation, err := host.NewIncarnation(n.dir, control.TransactionsPrefix+randomHex(8))
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,9 @@ import (
 const (
 	manifestName = "MANIFEST"
 	format       = 1
-	headerFormat = "margay-backup %d %x"
+	// transactionsFormat replaces format if the logs may hold the entries of Kafka transactions.
+	transactionsFormat = 2
+	headerFormat       = "margay-backup %d %x"
 )
 
 // ErrDamaged is wrapped by the error for a backup that cannot be trusted.
@@ -65,7 +67,11 @@ func (m *manifest) write(dir string) error {
 		return err
 	}
 	w := &fileWriter{dir: dir}
-	text := fmt.Appendf(nil, headerFormat+"\n%s\n", format, sha256.Sum256(body), body)
+	version := format
+	if controlplane.ExportHasTransactions(&m.Catalog) {
+		version = transactionsFormat
+	}
+	text := fmt.Appendf(nil, headerFormat+"\n%s\n", version, sha256.Sum256(body), body)
 	return errors.Join(w.write(manifestName, text), w.close())
 }
 
@@ -92,10 +98,10 @@ func Open(dir string) (*Backup, error) {
 	var version int
 	var want []byte
 	_, err = fmt.Sscanf(string(header), headerFormat, &version, &want)
-	if version > format {
+	if version > transactionsFormat {
 		return nil, fmt.Errorf("the backup was %w: its format is %d", storage.ErrNewerFormat, version)
 	}
-	if sum := sha256.Sum256(body); err != nil || version != format || !bytes.Equal(sum[:], want) {
+	if sum := sha256.Sum256(body); err != nil || version < format || !bytes.Equal(sum[:], want) {
 		return nil, fmt.Errorf("%w: %s does not match its checksum", ErrDamaged, manifestName)
 	}
 	b := &Backup{dir: dir, id: fmt.Sprintf("%x", want)}

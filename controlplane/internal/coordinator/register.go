@@ -41,6 +41,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		if tx.StreamsGrow && !r.Grows {
 			return code.New(code.PermissionDenied, "shards were added to a stream, and the release of %s cannot serve that: upgrade it", from.node)
 		}
+		if err := checkTransactions(tx.State, from.node, from.incarnation); err != nil {
+			return err
+		}
 		if err := checkKafkaID(tx.State, r.Node); err != nil {
 			return err
 		}

@@ -33,14 +33,15 @@ func (noBackend) Close() error                                                  
 // rig steps a coordinator and obedient fake brokers in virtual time.
 type rig struct {
 	*Coordinator
-	t       *testing.T
-	ctx     context.Context
-	nodes   map[string]*fakeNode
-	elector elector
-	away    []string
-	slow    bool                                    // learners never catch up
-	elects  bool                                    // the brokers support elections among replicas
-	known   map[control.ShardRef]control.Assignment // what those elections have decided
+	t           *testing.T
+	ctx         context.Context
+	nodes       map[string]*fakeNode
+	elector     elector
+	away        []string
+	slow        bool                                    // learners never catch up
+	elects      bool                                    // the brokers support elections among replicas
+	startPrefix string                                  // of the start ids of brokers that register
+	known       map[control.ShardRef]control.Assignment // what those elections have decided
 }
 
 type fakeNode struct {
@@ -108,7 +109,7 @@ func (r *rig) wipe(node string) {
 
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
-	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
+	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: r.startPrefix + rand.Text()}
 	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Elects: r.elects, Grows: r.elects})
 	if err == nil {
 		n.incarnation, n.down = next, false

@@ -16,7 +16,8 @@ import (
 // exported reports whether a backup keeps a row. It keeps every kind that does not describe
 // the current brokers or the catalog's own history, except for the keys that sign tokens.
 func exported(kind, key string) bool {
-	if kind == kindFeature && key == featureGrowth { // an earlier release must not restore a grown stream
+	// An earlier release must not restore a grown stream, or logs with transactions.
+	if kind == kindFeature && (key == featureGrowth || key == featureTransactions) {
 		return true
 	}
 	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindFeature, kindMember, kindInvitation}, kind)

@@ -35,6 +35,8 @@ type State struct {
 	ReplicasElect bool
 	// StreamsGrow is set, permanently, once an addition of shards has been announced.
 	StreamsGrow bool
+	// Transactions is set, permanently, at the first use of Kafka transactions.
+	Transactions bool
 	tenancy
 
 	realNames   *sync.Map // see [Store.RealName]
@@ -171,6 +173,8 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 			return decoded(r, func(featureRow) { st.ReplicasElect = true })
 		case featureGrowth:
 			return decoded(r, func(featureRow) { st.StreamsGrow = true })
+		case featureTransactions:
+			return decoded(r, func(featureRow) { st.Transactions = true })
 		}
 	case KindAPIKey:
 		return decoded(r, func(k catalog.APIKey) { st.putKey(k, d) })

@@ -62,7 +62,8 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 		c.taken = 0
 	}
 	// A start without the control plane serves only the logs and shards that were saved.
-	urgent := change.Full || len(change.Logs) > 0 || !slices.Equal(c.common.Nodes, change.Nodes)
+	urgent := change.Full || len(change.Logs) > 0 || !slices.Equal(c.common.Nodes, change.Nodes) ||
+		c.common.Transactions != change.Transactions
 	for _, id := range change.Forgotten {
 		c.removeShards(id)
 		delete(c.logs, id)

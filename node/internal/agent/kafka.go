@@ -14,3 +14,10 @@ func (a *Agent) CreateKafkaGroups(ctx context.Context) error {
 		return a.call(ctx, in, brokerapi.KafkaGroupsPath, a.catalog.position(), struct{}{}, nil)
 	})
 }
+
+// EnableKafkaTransactions asks the control plane to allow Kafka transactions.
+func (a *Agent) EnableKafkaTransactions(ctx context.Context) error {
+	return a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.KafkaTransactionsPath, a.catalog.position(), struct{}{}, nil)
+	})
+}
