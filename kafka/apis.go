@@ -50,6 +50,7 @@ func newAPIs() map[int16]api {
 	register(m, 0, 4, smallRequest, (*conn).initProducerID)
 
 	registerGroups(m)
+	registerTransactions(m)
 
 	registerAdmin(m)
 	register(m, 0, 2, mediumRequest, (*conn).deleteRecords)
@@ -77,9 +78,4 @@ func (s *Server) apiVersions(version int16) kmsg.Response {
 		out.ApiKeys = append(out.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: a.minVersion, MaxVersion: a.maxVersion})
 	}
 	return out
-}
-
-// errTransactions has a code that clients treat as fatal. They would retry most others forever.
-func errTransactions() *errcode.Error {
-	return errcode.New(errcode.TransactionalIDAuthorizationFailed, "Margay does not support transactions: remove transactional.id")
 }

@@ -26,6 +26,8 @@ type chainKey struct {
 	topic    string
 	shard    uint32
 	producer uint64 // 0 for batches that are not idempotent
+
+	transactional bool
 }
 
 // chain is one producer's series of batches to one partition. A shard stores a batch only after the

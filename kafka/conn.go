@@ -34,6 +34,7 @@ const (
 type conn struct {
 	srv    *Server
 	socket net.Conn
+	number uint64 // rises in the order in which the broker accepts connections
 	in     *bufio.Reader
 	queue  chan pending // from the reader to the responder
 	budget budget
@@ -82,7 +83,7 @@ func newConn(s *Server, socket net.Conn, loggedIn func()) *conn {
 		socket = tls.Server(socket, s.cfg.TLS)
 	}
 	return &conn{
-		srv: s, socket: socket, in: bufio.NewReader(socket), queue: make(chan pending, maxPending),
+		srv: s, socket: socket, number: s.transactions.nextConnection(), in: bufio.NewReader(socket), queue: make(chan pending, maxPending),
 		budget: budget{shared: s.requestBytes}, fetcher: fetcher{wake: make(chan struct{}, 1)},
 		login: loginState{deadline: time.Now().Add(s.cfg.LoginTimeout), succeeded: loggedIn},
 	}

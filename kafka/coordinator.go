@@ -92,16 +92,15 @@ func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorReque
 			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release")
 		}
 	}
+	if r.CoordinatorType == coordinatorOfTransaction && c.user.mayUseTransactions() {
+		unavailable = c.srv.transactions.enable(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()
 	for _, key := range keys {
 		var broker brokerEntry
-		n, refusal := c.user.groupName(key, token.Subscribe, token.Manage)
+		n, refusal := c.user.coordinatedName(r.CoordinatorType, key)
 		switch {
-		case r.CoordinatorType == coordinatorOfTransaction:
-			refusal = errTransactions()
-		case r.CoordinatorType != coordinatorOfGroup:
-			refusal = errcode.New(errcode.InvalidRequest, "Margay does not support share groups")
 		case refusal != nil:
 		case unavailable != nil:
 			refusal = unavailable
@@ -118,6 +117,17 @@ func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorReque
 		out.NodeID, out.Host, out.Port = found.NodeID, found.Host, found.Port
 	}
 	return out
+}
+
+// coordinatedName checks a key of FindCoordinator. Transactional ids are placed like groups.
+func (u *user) coordinatedName(coordinatorType int8, key string) (groupstore.Name, *errcode.Error) {
+	switch coordinatorType {
+	case coordinatorOfGroup:
+		return u.groupName(key, token.Subscribe, token.Manage)
+	case coordinatorOfTransaction:
+		return u.transactionalName(key, token.Manage)
+	}
+	return groupstore.Name{}, errcode.New(errcode.InvalidRequest, "Margay does not support share groups")
 }
 
 // locateGroup returns the leader of a group's shard. If that is missing or seems to be down, it waits

@@ -48,42 +48,57 @@ func (c *conn) offsetsTopic(name string) (topic, int16) {
 	return t, errcode.UnknownTopicOrPartition
 }
 
+// requestedOffsets collects the valid offsets of a request.
+type requestedOffsets struct {
+	byPartition coordinator.Offsets
+	now         time.Time
+}
+
+func newOffsets() requestedOffsets {
+	return requestedOffsets{coordinator.Offsets{}, time.Now().UTC().Truncate(time.Millisecond)}
+}
+
+// add completes what a client has sent for a partition, or returns why it is refused.
+func (r requestedOffsets) add(t topic, partition int32, o groupstore.Offset, leaderEpoch int32) int16 {
+	switch {
+	case partition < 0 || int(partition) >= len(t.routes):
+		return errcode.UnknownTopicOrPartition
+	case len(o.Metadata) > coordinator.MaxOffsetMetadata:
+		return errcode.OffsetMetadataTooLarge
+	}
+	o.Topic, o.Metadata, o.Time = t.name, strings.ToValidUTF8(o.Metadata, "?"), r.now
+	o.Catalog, o.Generation = t.Version, t.routes[partition].Generation
+	if leaderEpoch >= 0 {
+		o.LeaderEpoch = new(leaderEpoch)
+	}
+	r.byPartition[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}] = o
+	return errcode.None
+}
+
 func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) kmsg.Response {
 	out := kmsg.NewPtrOffsetCommitResponse()
 	shard, name, groupCode := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
 	if r.Version == 0 {
 		groupCode = errZooKeeperOffsets
 	}
-	offsets, now := coordinator.Offsets{}, time.Now().UTC().Truncate(time.Millisecond)
+	offsets := newOffsets()
 	for _, asked := range r.Topics {
 		t, topicCode := c.offsetsTopic(asked.Topic)
 		results := kmsg.OffsetCommitResponseTopic{Topic: asked.Topic}
 		for _, p := range asked.Partitions {
-			code, metadata := cmp.Or(groupCode, topicCode), orEmpty(p.Metadata)
-			switch {
-			case code != errcode.None:
-			case p.Partition < 0 || int(p.Partition) >= len(t.routes):
-				code = errcode.UnknownTopicOrPartition
-			case len(metadata) > coordinator.MaxOffsetMetadata:
-				code = errcode.OffsetMetadataTooLarge
-			default:
-				o := groupstore.Offset{
-					Topic: t.name, Offset: p.Offset, Metadata: strings.ToValidUTF8(metadata, "?"), Time: now, Catalog: t.Version,
-					Generation: t.routes[p.Partition].Generation, Retention: offsetRetention(r.RetentionTimeMillis),
-				}
-				if p.LeaderEpoch >= 0 {
-					o.LeaderEpoch = new(p.LeaderEpoch)
-				}
-				offsets[groupstore.Partition{Log: t.ID, Shard: uint32(p.Partition)}] = o
+			code := cmp.Or(groupCode, topicCode)
+			if code == errcode.None {
+				o := groupstore.Offset{Offset: p.Offset, Metadata: orEmpty(p.Metadata), Retention: offsetRetention(r.RetentionTimeMillis)}
+				code = offsets.add(t, p.Partition, o, p.LeaderEpoch)
 			}
 			results.Partitions = append(results.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}
 		out.Topics = append(out.Topics, results)
 	}
-	if len(offsets) == 0 {
+	if len(offsets.byPartition) == 0 {
 		return out
 	}
-	code := shard.Commit(ctx, name, group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation}, offsets)
+	code := shard.Commit(ctx, name, group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation}, offsets.byPartition)
 	if code == errcode.StaleMemberEpoch && r.Version < 9 { // older versions lack that code
 		code = errcode.IllegalGeneration
 	}
@@ -95,8 +110,8 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 	return out
 }
 
-// offsetFetch ignores RequireStable: without transactions, no offset is ever pending. It also ignores
-// the member and its epoch. Anyone may read the offsets, and a stale member can commit nothing.
+// offsetFetch ignores the member and its epoch. Anyone may read the offsets, and a stale member can commit
+// nothing.
 func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -107,7 +122,7 @@ func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg
 			asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 		}
 		var topics []kmsg.OffsetFetchResponseGroupTopic
-		topics, out.ErrorCode = c.committed(ctx, r.Group, asked, r.Topics == nil)
+		topics, out.ErrorCode = c.committed(ctx, r.Group, asked, r.Topics == nil, r.RequireStable)
 		for _, t := range topics {
 			results := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
@@ -131,19 +146,20 @@ func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg
 		for _, t := range g.Topics {
 			asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 		}
-		result.Topics, result.ErrorCode = c.committed(ctx, g.Group, asked, g.Topics == nil)
+		result.Topics, result.ErrorCode = c.committed(ctx, g.Group, asked, g.Topics == nil, r.RequireStable)
 		return result
 	})
 	return out
 }
 
 // committed returns a group's offsets in the asked partitions, or in all. Offset -1 without an error
-// makes a consumer start afresh, so every doubt is an error.
-func (c *conn) committed(ctx context.Context, id string, asked map[string][]int32, all bool) (topics []kmsg.OffsetFetchResponseGroupTopic, code int16) {
+// makes a consumer start afresh, so every doubt is an error. With stable, so is a pending offset.
+func (c *conn) committed(ctx context.Context, id string, asked map[string][]int32, all, stable bool) (topics []kmsg.OffsetFetchResponseGroupTopic, code int16) {
 	var offsets coordinator.Offsets
+	var pending map[groupstore.Partition]bool
 	shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
 	if code == errcode.None {
-		offsets, code = shard.Offsets(ctx, name)
+		offsets, pending, code = shard.Offsets(ctx, name)
 	}
 	if code == errcode.None && !all { // only tools ask for all, and they must not depend on the leaders
 		offsets, code = c.rewind(ctx, shard, name, offsets, asked)
@@ -178,6 +194,9 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 						p.LeaderEpoch = c.srv.committedEpoch(t, partition, *o.LeaderEpoch)
 					}
 				}
+			}
+			if stable && p.ErrorCode == errcode.None && topicCode == errcode.None && pending[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}] {
+				p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(""), errcode.UnstableOffsetCommit
 			}
 			if found || !all {
 				results.Partitions = append(results.Partitions, p)

@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txncoordinator"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -53,9 +55,10 @@ type groupShards struct {
 	changed chan struct{} // closed and replaced when led changes
 }
 
-// ledShard is a coordinator with the term for which it is valid.
+// ledShard holds the coordinators of a shard's groups and transactions, with the term for which they are valid.
 type ledShard struct {
 	*coordinator.Shard
+	transactions *txncoordinator.Shard
 	term
 }
 
@@ -108,10 +111,14 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 		}
 		if old.Shard != nil {
 			old.Close()
+			old.transactions.Close()
 		}
 		if next.term != (term{}) {
-			store := groupstore.Store{Log: batch.LogID(next.log), Call: g.call, Limits: g.srv.cfg.Limits}
-			next.Shard = coordinator.Start(ctx, store, uint32(i), g.topic, g.srv.report)
+			store, t := g.store(next.term), g.srv.transactions
+			next.Shard = coordinator.Start(ctx, store, uint32(i), g.topic, t.nextConnection, g.srv.report)
+			next.transactions = txncoordinator.Start(ctx, txncoordinator.Config{
+				Store: store, Index: uint32(i), Deliver: t.deliver, Floor: t.nextConnection, Warn: g.srv.report,
+			})
 		}
 		g.mu.Lock()
 		close(g.changed)
@@ -120,17 +127,34 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 	}
 }
 
-// coordinator returns the coordinator of a shard. If this broker is about to run it, it waits.
+func (g *groupShards) store(t term) groupstore.Store {
+	return groupstore.Store{Log: batch.LogID(t.log), Call: g.call, Limits: g.srv.cfg.Limits}
+}
+
+// ledShards returns the shards that this broker leads.
+func (g *groupShards) ledShards() []ledShard {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(g.led[:]), func(led ledShard) bool { return led.Shard == nil })
+}
+
+// coordinator returns the coordinator of a shard's groups, as [groupShards.ledShard] does.
 func (g *groupShards) coordinator(ctx context.Context, shard uint32) (*coordinator.Shard, int16) {
+	led, code := g.ledShard(ctx, shard)
+	return led.Shard, code
+}
+
+// ledShard returns the coordinators of a shard. If this broker is about to run them, it waits.
+func (g *groupShards) ledShard(ctx context.Context, shard uint32) (ledShard, int16) {
 	for deadline := time.Now().Add(electionWait); ; {
 		g.mu.Lock()
 		led, changed := g.led[shard], g.changed
 		g.mu.Unlock()
 		if led.Shard != nil {
-			return led.Shard, errcode.None
+			return led, errcode.None
 		}
 		if l := g.cache(); l == nil || l.Shards[shard].Leader != g.srv.cfg.Node {
-			return nil, errcode.NotCoordinator
+			return ledShard{}, errcode.NotCoordinator
 		}
 		select {
 		case <-changed:
@@ -138,7 +162,7 @@ func (g *groupShards) coordinator(ctx context.Context, shard uint32) (*coordinat
 		case <-time.After(time.Until(deadline)):
 		case <-ctx.Done():
 		}
-		return nil, errcode.CoordinatorNotAvailable
+		return ledShard{}, errcode.CoordinatorNotAvailable
 	}
 }
 

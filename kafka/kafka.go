@@ -130,16 +130,17 @@ func (c *Config) Validate() error {
 
 // Server is a broker's Kafka listener.
 type Server struct {
-	cfg        Config
-	log        *slog.Logger
-	apis       map[int16]api
-	catalog    *catalog
-	logins     *logins
-	groups     *groupShards
-	transcoder *records.Transcoder
-	metrics    *metrics
-	abandoned  abandonedLosses
-	admin      *topicAdmin
+	cfg          Config
+	log          *slog.Logger
+	apis         map[int16]api
+	catalog      *catalog
+	logins       *logins
+	groups       *groupShards
+	transactions *transactions
+	transcoder   *records.Transcoder
+	metrics      *metrics
+	abandoned    abandonedLosses
+	admin        *topicAdmin
 
 	requestBytes, transcodeBytes *semaphore.Weighted
 	fetchBytes                   *fetchMemory
@@ -172,17 +173,24 @@ func New(cfg Config) (*Server, error) {
 		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{}, admin: newTopicAdmin(&cfg),
 	}
 	s.groups = newGroupShards(s)
+	s.transactions = newTransactions(s)
 	return s, nil
 }
 
 // Follow applies a change of the catalog. It does not block.
-func (s *Server) Follow(change *control.Change) { s.catalog.follow(change) }
+func (s *Server) Follow(change *control.Change) {
+	s.catalog.follow(change)
+	if change.Transactions {
+		s.transactions.enabled.Store(true)
+	}
+}
 
 func (s *Server) dev() bool { return s.cfg.DevKey != "" }
 
 // Serve accepts connections until ctx ends or l is closed. It then closes l and the connections, and
 // waits for its goroutines. In developer mode, l must have a loopback address.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	defer s.transactions.links.close()
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -196,6 +204,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
 	}
 	running.Go(func() { s.groups.run(ctx) })
+	running.Go(func() { s.transactions.run(ctx) })
 	for {
 		socket, err := l.Accept()
 		switch {

@@ -200,6 +200,8 @@ func partitionError(err error) *errcode.Error {
 		out.Code = errcode.OutOfOrderSequenceNumber
 	case is == code.TakenOver:
 		out.Code = errcode.InvalidProducerEpoch
+	case is == code.Conflict:
+		out.Code = errcode.InvalidTxnState
 	case is == code.StorageFull, is == code.Quarantined:
 		out.Code = errcode.KafkaStorageError
 	case is == code.NotFound, is == code.Deleted:

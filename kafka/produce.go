@@ -113,8 +113,8 @@ func (c *conn) produce(ctx context.Context, raw *request) error {
 // into a request of this size. It returns the number of topics and partitions.
 func decodeProduce(r *kmsg.ProduceRequest, body []byte) (entries int, ok bool) {
 	in := cursor.Cursor{Rest: body, Flexible: r.IsFlexible()}
-	if r.Version >= 3 && in.Text() != nil {
-		r.TransactionID = new("")
+	if r.Version >= 3 {
+		in.Text() // the transactional id; a batch's producer id names its transaction
 	}
 	r.Acks, r.TimeoutMillis = in.Int16(), in.Int32()
 	more := func(left int64) bool {
@@ -141,8 +141,6 @@ func checkProduce(r *kmsg.ProduceRequest) *errcode.Error {
 	switch {
 	case r.Version < 3:
 		return errcode.New(errcode.UnsupportedVersion, "message formats 0 and 1 are not supported: upgrade the client, or raise its protocol version")
-	case r.TransactionID != nil:
-		return errTransactions()
 	case r.Acks < -1 || r.Acks > 1:
 		return errcode.New(errcode.InvalidRequiredAcks, "acks must be 0, 1 or all")
 	}
@@ -166,6 +164,9 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 	p.link.soleRoute = !c.producer.incomplete && c.srv.catalog.brokerCount() <= 1
 	if refusal := c.checkLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
+	}
+	if p.records.Transactional() && c.number == 0 { // the batch would be stored at once
+		return errcode.New(errcode.InvalidTxnState, "this broker cannot store transactions")
 	}
 	if refusal := p.checkSize(); refusal != nil {
 		return refusal
@@ -192,7 +193,7 @@ func (c *conn) submit(ctx context.Context, p *publish, name string, lookup *errc
 }
 
 func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain {
-	key := chainKey{topic: name, shard: shard}
+	key := chainKey{topic: name, shard: shard, transactional: b.Transactional()}
 	if b.ProducerID() >= 0 {
 		key.producer = producerOf(b.ProducerID(), b.ProducerEpoch())
 	}
@@ -205,6 +206,9 @@ func (s *producer) chainOf(name string, shard uint32, b records.Produced) *chain
 		ch = &chain{producer: key.producer, idempotent: key.producer != 0}
 		if !ch.idempotent {
 			ch.producer = max(rand.Uint64(), 1) // zero would turn the shard's deduplication off
+		}
+		if key.transactional { // a slot outlives its epochs
+			ch.producer = slotProducer(b.ProducerID())
 		}
 		s.chains[key] = ch
 	}
@@ -244,6 +248,9 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	if p.chain.idempotent {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
 		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
+	}
+	if p.records.Transactional() {
+		request.Connection = c.number
 	}
 	p.call = p.lane.start(ctx, request)
 	return nil

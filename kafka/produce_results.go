@@ -5,6 +5,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,6 +29,10 @@ const (
 // connection is the only way to report a failure.
 func (c *conn) produced(ctx context.Context, r *kmsg.ProduceRequest, publishes []publish) kmsg.Response {
 	c.awaitAll(ctx, publishes)
+	if slices.ContainsFunc(publishes, func(p publish) bool { return p.failure != nil && p.failure.Code == code.NoLongerOwner }) {
+		c.closeAsReplaced()
+		return nil
+	}
 	out := kmsg.NewPtrProduceResponse()
 	out.Version = r.Version
 	for _, asked := range r.Topics {

@@ -2,6 +2,8 @@
 
 package main
 
+import "slices"
+
 // kafkaRules are the rules by which the Kafka listener keeps producers from losing or repeating records.
 func kafkaRules() []mutation {
 	return append([]mutation{
@@ -113,5 +115,5 @@ func kafkaRules() []mutation {
 
 			caught: by("kafka", "TestSequencesContinueAcrossTheWrap"),
 		},
-	}, append(kafkaGroupRules(), placementRules()...)...)
+	}, slices.Concat(kafkaGroupRules(), kafkaTransactionRules(), placementRules())...)
 }

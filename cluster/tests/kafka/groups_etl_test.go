@@ -16,19 +16,33 @@ import (
 // requires that each arrives once. It covers both group protocols.
 func TestFranzGoGroupETL(t *testing.T) {
 	t.Parallel()
+	runFranzGoETL(t, "TestGroupETL")
+}
+
+// The same chain in transactions, of which some are aborted.
+func TestFranzGoTransactionalETL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes a minute")
+	}
+	t.Parallel()
+	runFranzGoETL(t, "TestTxnEtl")
+}
+
+func runFranzGoETL(t *testing.T, test string) {
+	t.Helper()
 	binary := filepath.Join(t.TempDir(), "kgo.test")
 	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
 		t.Fatalf("build franz-go's tests: %v\n%s", err, out)
 	}
 	s, _ := startGroupCluster(t, local.Embedded)
-	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestGroupETL$", "-test.v", "-test.timeout=10m")
+	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^"+test+"$", "-test.v", "-test.timeout=10m")
 	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS=100000") // instead of 500,000
 	if testing.Short() {
 		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // the last value of a name applies
 	}
 	out, err := cmd.CombinedOutput()
 	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static", "range/848", "sticky/848", "sticky/848/static"} {
-		if err != nil || !strings.Contains(string(out), "--- PASS: TestGroupETL/"+name+" ") {
+		if err != nil || !strings.Contains(string(out), "--- PASS: "+test+"/"+name+" ") {
 			t.Fatalf("%s: %v; the output ends with:\n%s", name, err, out[max(0, len(out)-16<<10):])
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
@@ -66,12 +65,7 @@ func TestUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
-	if err := s.franz(kgo.TransactionalID("txn")).BeginTransaction(); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-		t.Errorf("transaction: %v", err)
-	}
 	c := s.dial()
-	id := c.call(4, &kmsg.InitProducerIDRequest{TransactionalID: new("txn")}).(*kmsg.InitProducerIDResponse)
-	expectCode(t, "InitProducerId", id.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
 	old := c.call(2, produceRequest("t", []byte("old format"))).(*kmsg.ProduceResponse)
 	expectCode(t, "Produce version 2", old.Topics[0].Partitions[0].ErrorCode, kerr.UnsupportedVersion)
 	c.send(4, &kmsg.ApiVersionsRequest{})

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/kafka/internal/consumergroup"
@@ -40,6 +41,9 @@ type actor struct {
 	offsetBytes int
 	idle        time.Duration // see groupstore.Summary
 
+	transactions transactions
+	hasOpenSlots atomic.Bool // for other goroutines
+
 	now       time.Time
 	changed   map[groupstore.Partition]*groupstore.Offset // not stored yet
 	unsaved   *group.Membership                           // not stored yet by a core that was replaced
@@ -72,7 +76,8 @@ func (a *actor) serve(ctx context.Context) error {
 		case <-a.wake:
 		case <-timer.C:
 			// If the summary differs, it is wrong in the store, and the step corrects it first.
-			if !a.inUse() && a.summary() == a.stored.Summary {
+			// Ended slots keep the group in memory, because loading it closes its producers' connections.
+			if !a.inUse() && a.transactions.slots.Len() == 0 && a.summary() == a.stored.Summary {
 				if err := a.retire(); err != nil {
 					return err
 				}
@@ -139,7 +144,7 @@ func (a *actor) load(ctx context.Context) (err error) {
 	}
 	a.core = a.restoreCore(time.Now(), members)
 	a.idle = a.stored.Summary.Idle
-	return nil
+	return a.loadSlots(ctx)
 }
 
 // dropMembersAfterRollback empties a group whose shard was rolled back since its last write. It must be
@@ -171,6 +176,8 @@ func (a *actor) step(ctx context.Context) error {
 	for _, request := range requests {
 		request(a)
 	}
+	a.reviewHeld()
+	a.transactions.slots.Forget(a.now)
 	a.core.Tick(a.now)
 	a.account()
 	if err := a.commit(ctx); err != nil {
@@ -188,7 +195,8 @@ func (a *actor) summary() groupstore.Summary {
 	_, consumer := a.core.(*consumergroup.Group)
 	return groupstore.Summary{
 		State: a.core.State(), Consumer: consumer, ProtocolType: a.core.ProtocolType(), Members: a.core.Len(),
-		Offsets: len(a.offsets), Bytes: bytes + a.offsetBytes, Idle: a.idle,
+		Offsets: len(a.offsets), Bytes: bytes + a.offsetBytes + a.transactions.size(), Idle: a.idle,
+		Transactional: a.transactions.used, Transactions: a.transactions.open,
 	}
 }
 
@@ -197,8 +205,9 @@ func (a *actor) commit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	c := groupstore.Change{Summary: a.summary(), Membership: a.takeUnsaved(), Offsets: a.changed, Delete: !a.exists}
+	c.Slots = a.transactions.slots.Unsaved()
 	wasStored := a.stored.Fence != groupstore.Fence{}
-	changed := c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0
+	changed := c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0 || len(c.Slots) > 0
 	if a.exists != wasStored || a.exists && changed {
 		return a.write(ctx, c)
 	}
@@ -247,7 +256,7 @@ func (a *actor) remove() {
 // age counts one more step of idle time, of which the first may be incomplete. It deletes the offsets
 // whose retention has passed, and the group once it has none to keep.
 func (a *actor) age() {
-	if !a.exists || a.inUse() { // a member may have joined since the listing
+	if !a.exists || a.inUse() || a.transactions.open > 0 { // a member may have joined since the listing
 		return
 	}
 	for p, o := range a.offsets {

@@ -67,7 +67,7 @@ func (a *actor) account() (left usage) {
 	members, bytes := a.core.Size()
 	var own usage
 	if a.exists {
-		own = usage{1, members, bytes + a.offsetBytes}
+		own = usage{1, members, bytes + a.offsetBytes + a.transactions.size()}
 	}
 	l := &a.shard.ledger
 	l.mu.Lock()

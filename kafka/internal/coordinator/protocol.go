@@ -114,7 +114,7 @@ func (a *actor) consumerHeartbeat(h consumergroup.Heartbeat) consumergroup.Resul
 	c.Limits = a.limits()
 	result := c.Heartbeat(a.now, h)
 	a.adopt(c)
-	return result
+	return a.withhold(h.ID, result)
 }
 
 // DescribeConsumers returns the state and members of a group of the consumer protocol. For any other,

@@ -53,7 +53,7 @@ func (s *Shard) Sync(ctx context.Context, n groupstore.Name, r group.SyncRequest
 			return
 		}
 		c.Limits = a.limits()
-		c.Sync(a.now, r, respond)
+		c.Sync(a.now, r, a.holdSync(ctx, r.Identity, respond))
 		if len(r.Assignments) > 0 { // the histories are stored before any member has a position
 			c.Follow(a.now, a.history)
 		}
@@ -106,6 +106,10 @@ func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identit
 		for p, o := range offsets {
 			a.setOffset(p, &o)
 		}
+		if a.transactions.bytes > 0 {
+			a.transactions.slots.Supersede(offsets)
+			a.countSlots()
+		}
 		return errcode.None
 	})
 }
@@ -118,11 +122,6 @@ func (a *actor) admitCommit(who group.Identity, offsets Offsets) int16 {
 		}
 	}
 	return a.core.MayCommit(a.now, who)
-}
-
-// Offsets returns all committed offsets of a group.
-func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, int16) {
-	return call(ctx, s, n, func(a *actor, respond func(Offsets)) { respond(maps.Clone(a.offsets)) })
 }
 
 // Rewind is the result of checking a committed offset against a shard that was rolled back.
@@ -178,7 +177,7 @@ func (s *Shard) Delete(ctx context.Context, n groupstore.Name, allowed func(topi
 				return errcode.GroupAuthorizationFailed
 			}
 		}
-		if a.core.State() != group.Empty {
+		if a.core.State() != group.Empty || a.transactions.open > 0 {
 			return errcode.NonEmptyGroup
 		}
 		a.remove()
@@ -203,7 +202,7 @@ func (s *Shard) DeleteOffsets(ctx context.Context, n groupstore.Name, partitions
 		switch {
 		case !a.exists:
 			respond(result{code: errcode.GroupIDNotFound})
-		case !known:
+		case !known, a.transactions.open > 0:
 			respond(result{code: errcode.NonEmptyGroup})
 		default:
 			for p, o := range a.offsets {

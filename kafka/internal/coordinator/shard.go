@@ -54,6 +54,7 @@ type Shard struct {
 	store   groupstore.Store
 	index   uint32
 	topics  Topics
+	floor   func() uint64
 	warn    func(msg string, args ...any)
 	launch  func(*actor) // runs it until the shard stops
 	stopped <-chan struct{}
@@ -67,9 +68,9 @@ type Shard struct {
 }
 
 // Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
-// The caller must call [Shard.Close].
-func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, warn func(msg string, args ...any)) *Shard {
-	s := &Shard{store: store, index: index, topics: topics, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+// floor returns a number above that of every open connection. The caller must call [Shard.Close].
+func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, floor func() uint64, warn func(msg string, args ...any)) *Shard {
+	s := &Shard{store: store, index: index, topics: topics, floor: floor, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
 	ctx, s.stop = context.WithCancel(ctx)
 	s.stopped = ctx.Done()
 	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
@@ -137,7 +138,7 @@ func (s *Shard) restore(all []groupstore.Listed) {
 	defer s.mu.Unlock()
 	s.ledger.refresh(all, func(n groupstore.Name) bool { return s.groups[n] != nil })
 	for _, l := range all {
-		if l.Summary.Members > 0 && s.groups != nil {
+		if (l.Summary.Members > 0 || l.Summary.Transactions > 0) && s.groups != nil {
 			s.actor(l.Name)
 		}
 	}

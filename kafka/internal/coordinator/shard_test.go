@@ -46,7 +46,7 @@ func withRig(t *testing.T, f func(*rig)) {
 }
 
 func (r *rig) start() *Shard {
-	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.topic, func(string, ...any) {})
+	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.topic, func() uint64 { return 0 }, func(string, ...any) {})
 	r.t.Cleanup(s.Close)
 	synctest.Wait()
 	return s
@@ -91,7 +91,7 @@ func (r *rig) commit(who group.Identity, offset int64) int16 {
 // expectOffset takes 0 for none.
 func (r *rig) expectOffset(want int64) {
 	r.t.Helper()
-	offsets, failure := r.Offsets(r.t.Context(), readers)
+	offsets, _, failure := r.Offsets(r.t.Context(), readers)
 	if failure != errcode.None || offsets[first].Offset != want {
 		r.t.Fatalf("offsets: got %v with code %d, want %d", offsets, failure, want)
 	}
@@ -177,7 +177,7 @@ func TestCoordinatorWithoutLeaseDoesNotRespondFromMemory(t *testing.T) {
 		who := r.member()
 		r.cache.change(func() { r.cache.deposed = true })
 		r.code("heartbeat", r.Heartbeat(r.t.Context(), readers, who), errcode.NotCoordinator)
-		_, failure := r.Offsets(r.t.Context(), readers)
+		_, _, failure := r.Offsets(r.t.Context(), readers)
 		r.code("offsets", failure, errcode.NotCoordinator)
 		r.cache.change(func() { r.cache.deposed = false })
 		r.code("heartbeat with a new lease", r.Heartbeat(r.t.Context(), readers, who), errcode.None)
@@ -387,7 +387,7 @@ func TestEachOffsetExpiresAfterTheRetentionOfItsCommit(t *testing.T) {
 			want int
 		}{{3 * time.Hour, 3}, {6 * time.Hour, 2}, {Retention + 6*time.Hour, 1}, {2 * Retention, 1}, {2*Retention + 12*time.Hour, 0}} {
 			time.Sleep(time.Until(start.Add(step.at + time.Second)))
-			if left, _ := r.Offsets(r.t.Context(), readers); len(left) != step.want {
+			if left, _, _ := r.Offsets(r.t.Context(), readers); len(left) != step.want {
 				r.t.Fatalf("after %v: %v", step.at, left)
 			}
 		}

@@ -6,9 +6,15 @@
 //	f/TENANT/NAMESPACE/GROUP                  the fence key: a [Summary]
 //	m/TENANT/NAMESPACE/GROUP                  the [Membership]
 //	o/TENANT/NAMESPACE/GROUP/LOG/PARTITION    an [Offset]
+//	p/TENANT/NAMESPACE/GROUP/PRODUCER         a [Slot]
 //
 // Every write rewrites the fence key in the same batch, on the condition that the key is unchanged.
 // The key's version therefore identifies the state of the whole group.
+//
+// The cache also holds the transactional ids, which are placed like groups:
+//
+//	t/TENANT/NAMESPACE/ID                     its own fence key: a txn.Record
+//	a/TENANT/NAMESPACE/ID                     exists while its transaction is unfinished
 package groupstore
 
 import (
@@ -59,6 +65,9 @@ type Summary struct {
 	Bytes        int    `json:"bytes,omitempty"` // an estimate, for the tenant's limit
 	// Idle is how long coordinators have seen the group without members and commits.
 	Idle time.Duration `json:"idle,omitempty"`
+	// Transactional is set once the group has had a [Slot]. Transactions counts the open ones.
+	Transactional bool `json:"transactional,omitempty"`
+	Transactions  int  `json:"transactions,omitempty"`
 }
 
 type (

@@ -94,6 +94,9 @@ func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func
 		if err := change(g, &c); err != nil {
 			return err
 		}
+		if g.Summary.Transactions > 0 {
+			return code.New(code.Conflict, "Kafka group %q is part of an open transaction: wait for its end, or abort it", n.Group)
+		}
 		if g.Summary.Members > 0 { // they would overwrite the change with their own positions
 			return code.New(code.Conflict, "Kafka group %q has members: stop its consumers first", n.Group)
 		}

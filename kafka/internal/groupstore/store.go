@@ -116,14 +116,7 @@ type Listed struct {
 
 // List returns a shard's groups in a namespace. An empty namespace or tenant matches all.
 func (s Store) List(ctx context.Context, shard uint32, tenant, namespace string) (all []Listed, err error) {
-	prefix := fencePrefix
-	if tenant != "" {
-		prefix += tenant + "/"
-		if namespace != "" {
-			prefix += namespace + "/"
-		}
-	}
-	err = s.scan(ctx, shard, prefix, func(e *wire.Entry) (err error) {
+	err = s.scan(ctx, shard, fencePrefix+pathPrefix(tenant, namespace), func(e *wire.Entry) (err error) {
 		var l Listed
 		l.Name, err = parseName(strings.TrimPrefix(string(e.Key), fencePrefix))
 		if err == nil {
@@ -140,6 +133,7 @@ type Change struct {
 	Summary    Summary
 	Membership *Membership           // nil if unchanged
 	Offsets    map[Partition]*Offset // nil values delete
+	Slots      []Slot                // those that have changed
 	// Delete removes the fence and membership keys. Offsets must then delete all offsets.
 	Delete bool
 }
@@ -159,6 +153,9 @@ func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, er
 	}
 	for p, o := range c.Offsets {
 		records = append(records, record(offsetPrefix+path+"/"+p.path(), o, o == nil))
+	}
+	for _, slot := range c.Slots { // after the offsets, which are lost once their slot has ended
+		records = append(records, slotRecord(path, slot, now))
 	}
 	if c.Membership != nil || c.Delete {
 		records = append(records, record(membershipPrefix+path, c.Membership, c.Delete))

@@ -58,8 +58,10 @@ func Check(data []byte) (Produced, *errcode.Error) {
 		return nil, errcode.New(errcode.CorruptMessage, "the batch's checksum does not match: check the client and the network")
 	}
 	switch p := Produced(data); {
-	case p.attributes()&(attrTransactional|attrControl) != 0:
-		return nil, errcode.New(errcode.InvalidRecord, "transactions are not supported: remove transactional.id")
+	case p.attributes()&attrControl != 0:
+		return nil, errcode.New(errcode.InvalidRecord, "clients may not write control batches")
+	case p.Transactional() && (p.ProducerID() < 0 || p.ProducerEpoch() < 0):
+		return nil, errcode.New(errcode.InvalidRecord, "the batch is transactional, but has no producer id and epoch")
 	case p.Count() < 1:
 		return nil, errcode.New(errcode.InvalidRecord, "the batch has no records")
 	case p.ProducerID() >= 0 && p.BaseSequence() < 0:
@@ -70,6 +72,9 @@ func Check(data []byte) (Produced, *errcode.Error) {
 }
 
 func (p Produced) attributes() uint16 { return be.Uint16(p[posAttributes:]) }
+
+// Transactional reports whether the batch is part of a transaction.
+func (p Produced) Transactional() bool { return p.attributes()&attrTransactional != 0 }
 
 // ProducerID is negative unless the producer is idempotent.
 func (p Produced) ProducerID() int64 { return int64(be.Uint64(p[posProducerID:])) }

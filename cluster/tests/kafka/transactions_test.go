@@ -1,0 +1,346 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+func TestTransactionIsInvisibleUntilItsCommit(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("in", 1)
+	s.createTopic("out", 1)
+	p, other, g := s.rawProducer("etl"), s.dial(), s.group("g")
+	if p.at.epoch != 0 {
+		t.Errorf("a new id has epoch %d, but Flink probes for 0", p.at.epoch)
+	}
+	expectCode(t, "a batch outside a transaction", p.produce("out", p.batch("stray")).ErrorCode, kerr.InvalidTxnState)
+
+	first, retry := p.write("out", "a", "b"), p.batch("c")
+	if second := p.write("out", "c"); first != 0 || second != 2 {
+		t.Errorf("a sole writer was told the offsets %d and %d", first, second)
+	}
+	expectOffset(t, "another producer", other.produce("out", batchOf(noProducer, "plain")), 0)
+	expectOffset(t, "a retry", p.produce("out", retry), 2)
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "in", 7), nil)
+	s.expectRecords("out", "plain")
+	g.expectOffsets("")
+	if got := stableOffset(t, other, "g", "in"); got != kerr.UnstableOffsetCommit.Message {
+		t.Errorf("a pending offset is fetched as %s", got)
+	}
+	expectCode(t, "delete the group", g.delete(), kerr.NonEmptyGroup)
+
+	p.commit()
+	s.expectRecords("out", "plain", "a", "b", "c")
+	if got := stableOffset(t, other, "g", "in"); got != "7" {
+		t.Errorf("the committed offset is fetched as %s", got)
+	}
+
+	p.write("out", "aborted")
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "in", 8), nil)
+	p.abort(s)
+	p.write("out", "d")
+	p.commit()
+	s.expectRecords("out", "plain", "a", "b", "c", "d")
+	g.expectOffsets("in/0:7")
+	reader := s.franz(kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if last := poll(t, reader, 5)[4]; string(last.Value) != "d" || last.Offset != 4 {
+		t.Errorf("a Kafka consumer reads %q at offset %d", last.Value, last.Offset)
+	}
+}
+
+func TestNewProducerFencesItsPredecessor(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	old, g := s.rawProducer("id"), s.group("g")
+	old.write("t", "zombie")
+	expectCode(t, "TxnOffsetCommit", old.sendOffset(g, "t", 1), nil)
+
+	p := s.rawProducer("id")
+	expectCode(t, "Produce", old.produce("t", old.batch("late")).ErrorCode, kerr.InvalidProducerEpoch)
+	late := old.call(3, old.offsetRequest(g, "t", 2)).(*kmsg.TxnOffsetCommitResponse)
+	expectCode(t, "TxnOffsetCommit", late.Topics[0].Partitions[0].ErrorCode, kerr.InvalidProducerEpoch)
+	expectCode(t, "commit", old.end(true), kerr.ProducerFenced)
+	expectCode(t, "commit, version 1", old.call(1, old.endRequest(true)).(*kmsg.EndTxnResponse).ErrorCode, kerr.InvalidProducerEpoch)
+	expectCode(t, "InitProducerId", old.init(old.at), kerr.ProducerFenced)
+
+	p.write("t", "live")
+	p.commit()
+	s.expectRecords("t", "live")
+	g.expectOffsets("")
+}
+
+func TestTimeoutAbortsATransaction(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	p := s.rawProducer("id")
+	for _, p.timeout = range []time.Duration{0, 25 * time.Hour} {
+		expectCode(t, fmt.Sprint("a timeout of ", p.timeout), p.init(p.at), kerr.InvalidTransactionTimeout)
+	}
+	p.timeout = time.Second
+	expectCode(t, "InitProducerId", p.init(p.at), nil)
+	p.add("t") // on a slow machine, this and the next request are already too late
+	p.produce("t", p.batch("slow"))
+	eventually(t, "the transaction is aborted", func() bool { return p.describe().State == "CompleteAbort" })
+	expectCode(t, "commit", p.end(true), kerr.ProducerFenced)
+
+	p.timeout = time.Hour
+	expectCode(t, "resume after the timeout", p.init(p.at), nil)
+	p.reconnect(s)
+	p.write("t", "quick")
+	p.commit()
+	s.expectRecords("t", "quick")
+}
+
+// Flink commits a checkpoint's transaction from another process, perhaps twice, and finds the ids that it
+// must abort by the partitions' producers.
+func TestAnotherProcessFindsAndCommitsATransactionAfterARestart(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	s.rawProducer("idle")
+	p := s.rawProducer("sink-0")
+	p.write("t", "a", "b")
+	s.node.Stop()
+	s.node.StartAgain()
+
+	var listed []kmsg.ListTransactionsResponseTransactionState
+	p.reconnect(s)
+	list := &kmsg.ListTransactionsRequest{StateFilters: []string{"Ongoing"}, ProducerIDFilters: []int64{p.at.id}, DurationFilterMillis: -1}
+	eventually(t, "the transaction is listed", func() bool {
+		listed = p.call(1, list).(*kmsg.ListTransactionsResponse).TransactionStates
+		return len(listed) > 0
+	})
+	state := p.describe()
+	if len(listed) != 1 || listed[0].TransactionalID != "sink-0" || state.State != "Ongoing" || state.Topics[0].Topic != "t" {
+		t.Errorf("listed as %+v, described as %+v", listed, state)
+	}
+	described := p.call(0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}})
+	active := described.(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers
+	if len(active) != 1 || active[0].ProducerID != p.at.id || active[0].LastSequence != 1 || active[0].CurrentTxnStartOffset != 0 {
+		t.Errorf("the partition's producers are %+v", active)
+	}
+
+	// The coordinator closes a connection that is older than its memory, and a client then opens another.
+	eventually(t, "the transaction is committed", func() bool {
+		p.reconnect(s)
+		p.send(3, p.endRequest(true))
+		_, _ = p.frame() // the state tells the outcome
+		p.reconnect(s)
+		return p.describe().State == "CompleteCommit"
+	})
+	s.expectRecords("t", "a", "b")
+	p.commit()
+	expectCode(t, "abort after the commit", p.end(false), kerr.InvalidTxnState)
+	s.expectRecords("t", "a", "b")
+}
+
+// A client that gets no response sends its request again on a new connection. The original may then arrive
+// during the next transaction (KAFKA-17754).
+func TestLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	p, g := s.rawProducer("id"), s.group("g")
+	expectCode(t, "AddPartitionsToTxn", p.add("t"), nil)
+	p.addGroup("g")
+	for _, late := range []func(*rawProducer){
+		func(old *rawProducer) { old.send(3, old.endRequest(false)) },
+		func(old *rawProducer) { old.send(9, produceRequest("t", old.batch("abandoned"))) },
+		func(old *rawProducer) { old.send(3, old.offsetRequest(g, "t", 99)) },
+	} {
+		old := p.abort(s)
+		expectCode(t, "AddPartitionsToTxn", p.add("t"), nil)
+		p.addGroup("g")
+		late(old)
+		old.expectClosed()
+	}
+	p.write("t", "kept")
+	p.commit()
+	s.expectRecords("t", "kept")
+	g.expectOffsets("")
+}
+
+// Kafka Streams restores a store from its changelog as soon as it has the assignment.
+func TestNewOwnerWaitsForTheFormerOwnersTransaction(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("in", 1)
+	s.createTopic("changelog", 1)
+	for name, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
+		former, p := s.group(name), s.rawProducer(name)
+		former.join("in")
+		p.write("changelog", name)
+		expectCode(t, "TxnOffsetCommit", p.sendOffset(former, "in", 1), nil)
+		ask[*kmsg.LeaveGroupResponse](former, &kmsg.LeaveGroupRequest{Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: former.member}}})
+		stale := p.call(3, p.offsetRequest(former, "in", 2)).(*kmsg.TxnOffsetCommitResponse)
+		expectCode(t, "a commit of the former member", stale.Topics[0].Partitions[0].ErrorCode, kerr.UnknownMemberID)
+
+		assigned := make(chan struct{})
+		s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.OnPartitionsAssigned(whenAssigned(assigned)))...)
+		eventually(t, "the new member has its partition in the coordinator", func() bool { return s.isStable(name) })
+		select {
+		case <-assigned:
+			t.Errorf("%s: the new member has the partition while its predecessor's offset is pending", name)
+		case <-time.After(time.Second):
+		}
+		p.commit()
+		select {
+		case <-assigned:
+		case <-within(t).Done():
+			t.Fatalf("%s: the new member never gets the partition", name)
+		}
+	}
+}
+
+func whenAssigned(assigned chan struct{}) func(context.Context, *kgo.Client, map[string][]int32) {
+	once := sync.OnceFunc(func() { close(assigned) })
+	return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
+		if len(topics["in"]) > 0 {
+			once()
+		}
+	}
+}
+
+func (s *server) isStable(group string) bool {
+	c := s.dial()
+	defer c.Close()
+	listed := c.call(4, &kmsg.ListGroupsRequest{StatesFilter: []string{"Stable"}}).(*kmsg.ListGroupsResponse).Groups
+	return slices.ContainsFunc(listed, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == group })
+}
+
+func TestTransactionEndsAlthoughATopicIsDeleted(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("kept", 1)
+	s.createTopic("gone", 1)
+	p := s.rawProducer("id")
+	p.write("gone", "x")
+	p.at.sequence = 0 // of the next partition
+	p.write("kept", "y")
+	deleted := p.call(4, &kmsg.DeleteTopicsRequest{TopicNames: []string{"gone"}, TimeoutMillis: 30_000}).(*kmsg.DeleteTopicsResponse)
+	expectCode(t, "DeleteTopics", deleted.Topics[0].ErrorCode, nil)
+	s.createTopic("gone", 1)
+	p.commit()
+	s.expectRecords("kept", "y")
+	s.expectRecords("gone")
+}
+
+func TestTransactionsFollowGrants(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaTLS)
+	s.createTopic("mine", 1)
+	s.createTopic("secret", 1)
+	as := func(name string, g token.Grant) *rawProducer {
+		p := &rawProducer{socket: s.dial(), name: "id", timeout: time.Hour}
+		expectCode(t, "login", p.login(defaultUser, s.newKey(name, g)), nil)
+		return p
+	}
+	expectCode(t, "a reader", as("reader", grant("*", token.Subscribe)).init(noProducer), kerr.TransactionalIDAuthorizationFailed)
+
+	p := as("writer", grant("mine", token.Publish))
+	expectCode(t, "InitProducerId", p.init(noProducer), nil)
+	expectCode(t, "another topic", p.add("secret"), kerr.TopicAuthorizationFailed)
+	offsets := p.call(3, &kmsg.AddOffsetsToTxnRequest{TransactionalID: "id", ProducerID: p.at.id, Group: "g"})
+	expectCode(t, "a group", offsets.(*kmsg.AddOffsetsToTxnResponse).ErrorCode, kerr.GroupAuthorizationFailed)
+	p.write("mine", "v")
+	p.commit()
+	s.expectRecords("mine", "v")
+
+	p.name = strings.Repeat("n", 256)
+	expectCode(t, "a long id", p.init(noProducer), kerr.InvalidRequest)
+}
+
+func expectInFile(t *testing.T, path, want string) {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	must(t, err)
+	if !bytes.Contains(content, []byte(want)) {
+		t.Errorf("%s lacks %s:\n%.300s", path, want, content)
+	}
+}
+
+func TestRestoreAbortsOpenTransactionsAndKeepsEarlierReleasesOut(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	before, after := filepath.Join(t.TempDir(), "before"), filepath.Join(t.TempDir(), "after")
+	operator.Run(t, s.context, 0, "backup", before)
+	expectInFile(t, filepath.Join(before, "MANIFEST"), "margay-backup 1 ")
+
+	p, g := s.rawProducer("id"), s.group("g")
+	p.write("t", "committed")
+	p.commit()
+	p.write("t", "open")
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "t", 1), nil)
+	identity := filepath.Join(s.node.Dir(), "identity.json")
+	expectInFile(t, identity, `"format_version": 3`)
+	operator.Run(t, s.context, 0, "backup", after)
+	expectInFile(t, filepath.Join(after, "MANIFEST"), "margay-backup 2 ")
+	p.commit()
+
+	s.node.Stop()
+	must(t, os.RemoveAll(s.node.Dir()))
+	operator.Run(t, s.context, 0, "restore", after, "--data", s.node.Dir())
+	expectInFile(t, identity, `"format_version": 3`)
+	s.node.StartAgain()
+	p.reconnect(s)
+	expectCode(t, "commit after the restore", p.end(true), kerr.InvalidProducerIDMapping)
+	eventually(t, "the offset is no longer pending", func() bool { return stableOffset(t, p.socket, "g", "t") == "-1" })
+
+	next := s.rawProducer("id")
+	if next.at.id == p.at.id {
+		t.Error("the id keeps a producer whose later epochs and transactions the shards may know")
+	}
+	next.write("t", "restored")
+	next.commit()
+	s.expectRecords("t", "committed", "restored")
+}
+
+func TestSlotThatItsCoordinatorHasForgottenIsAborted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a slot is overdue after 20 s")
+	}
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	p := s.rawProducer("id")
+	p.write("t", "open")
+	dir := filepath.Join(t.TempDir(), "backup")
+	operator.Run(t, s.context, 0, "backup", dir, "--exclude", control.KafkaGroupsLog)
+	s.node.Stop()
+	must(t, os.RemoveAll(s.node.Dir()))
+	operator.Run(t, s.context, 0, "restore", dir, "--data", s.node.Dir())
+	s.node.StartAgain()
+
+	p.reconnect(s)
+	r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
+	for _, want := range []int64{0, -1} {
+		eventually(t, fmt.Sprint("the transaction starts at ", want), func() bool {
+			active := p.call(0, r).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers
+			return len(active) == 1 && active[0].CurrentTxnStartOffset == want
+		})
+	}
+	s.expectRecords("t")
+}

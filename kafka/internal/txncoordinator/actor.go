@@ -1,0 +1,275 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package txncoordinator
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire/code"
+)
+
+const (
+	// linger is how long an id without a transaction stays in memory. Flink uses each id only once.
+	linger = 10 * time.Second
+	// pollInterval is how often an ongoing transaction is read, in case an operator has aborted it.
+	pollInterval = 2 * time.Second
+	// maxCalls limits the concurrent attempts of one transaction.
+	maxCalls = 64
+	// The pause between two attempts at a call doubles between these bounds.
+	minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
+	// warnInterval is how long a call may fail before that is logged, and logged again.
+	warnInterval = 30 * time.Second
+)
+
+var (
+	errFenced = errors.New("another writer has changed the transactional id")
+	errUnused = errors.New("the transactional id is not in use")
+)
+
+// event runs on an actor's goroutine.
+type event func(context.Context, *actor)
+
+// actor owns the memory of one transactional id. If it cannot store a change, it ends, which discards
+// the memory.
+type actor struct {
+	shard *Shard
+	name  groupstore.Name
+	queue []event // guarded by shard.mu
+	wake  chan struct{}
+	ended chan struct{}
+	cause error // set before ended is closed
+
+	core   *txn.Coordinator
+	fence  groupstore.Fence // as last read or written
+	leader uint64           // the generation for which the memory is valid
+	calls  calls
+}
+
+// calls are the goroutines that deliver one change to the participants.
+type calls struct {
+	change  txn.Change
+	start   func(txn.Call) // nil before the first
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// post queues an event. The caller holds shard.mu.
+func (a *actor) post(e event) {
+	a.queue = append(a.queue, e)
+	signal(a.wake)
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// await returns a request's response, or why there is none.
+func (a *actor) await(ctx context.Context, from <-chan txn.Response) (txn.Response, error) {
+	select {
+	case r := <-from:
+		return r, nil
+	case <-ctx.Done():
+		return txn.Response{}, ctx.Err()
+	case <-a.ended:
+		if len(from) > 0 {
+			return <-from, nil
+		}
+		return txn.Response{}, a.cause
+	}
+}
+
+func (a *actor) run(shardCtx context.Context) {
+	s := a.shard
+	ctx, cancel := context.WithCancel(shardCtx)
+	a.cause = a.serve(ctx)
+	cancel()
+	s.mu.Lock()
+	if s.ids[a.name] == a {
+		delete(s.ids, a.name)
+	}
+	s.mu.Unlock()
+	close(a.ended)
+	a.calls.running.Wait()
+	if !errors.Is(a.cause, errUnused) {
+		signal(s.failed)
+	}
+	s.report(shardCtx, a.cause, "cannot read or store a Kafka transaction; its producer will retry", a.attributes()...)
+}
+
+func (a *actor) attributes(more ...any) []any {
+	return append([]any{"tenant", a.name.Tenant, "namespace", a.name.Namespace, "transactional_id", a.name.Group}, more...)
+}
+
+func (a *actor) serve(ctx context.Context) error {
+	if err := a.load(ctx); err != nil {
+		return err
+	}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for timedOut := false; ; {
+		if err := a.step(ctx, timedOut); err != nil {
+			return err
+		}
+		record := a.core.Record()
+		unused := record == nil || timedOut && !record.Transaction.Unfinished()
+		if unused && a.retire() {
+			return errUnused
+		}
+		if due := a.core.Due(); due.IsZero() {
+			timer.Reset(linger)
+		} else {
+			timer.Reset(min(time.Until(due), pollInterval))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-a.wake:
+			timedOut = false
+		case <-timer.C:
+			timedOut = len(a.wake) == 0 // otherwise the id is in use, and must stay in memory
+		}
+	}
+}
+
+// retire removes the actor from its shard, unless requests are waiting.
+func (a *actor) retire() bool {
+	a.shard.mu.Lock()
+	defer a.shard.mu.Unlock()
+	if len(a.queue) > 0 {
+		return false
+	}
+	delete(a.shard.ids, a.name)
+	if a.core.Record() != nil {
+		a.shard.floors.put(a.name, keptFloor{a.core.Floor(), a.fence, a.leader})
+	}
+	return true
+}
+
+func (a *actor) load(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	stored, err := a.shard.cfg.Store.Transactional(ctx, a.name)
+	if err != nil {
+		return err
+	}
+	a.fence, a.leader = stored.Fence, stored.Leader
+	a.shard.mu.Lock()
+	kept := a.shard.floors.take(a.name)
+	a.shard.mu.Unlock()
+	floor := kept.floor
+	if kept.fence != a.fence || kept.leader != a.leader { // another coordinator would have written the record
+		floor = a.shard.cfg.Floor()
+	}
+	a.core = txn.Load(time.Now(), txn.Start{Record: stored.Record, RolledBack: stored.RolledBack(), Floor: floor, Seed: rand.Uint64()})
+	return nil
+}
+
+// step applies the waiting events and the timeout, and performs their effects. The events come first,
+// because a commit may have waited for the previous write.
+func (a *actor) step(ctx context.Context, poll bool) error {
+	a.shard.mu.Lock()
+	events := a.queue
+	a.queue = nil
+	a.shard.mu.Unlock()
+	for _, e := range events {
+		e(ctx, a)
+	}
+	timedOut := a.core.Tick(time.Now())
+	effects := a.core.Effects()
+	respond(effects.Early)
+	if effects.Store != nil || len(effects.Responses) > 0 || poll {
+		if err := a.store(ctx, effects.Store); err != nil {
+			return err
+		}
+	}
+	if timedOut {
+		a.shard.cfg.Warn("a Kafka transaction has timed out and is aborted", a.attributes("timeout", effects.Store.Timeout)...)
+	}
+	for _, call := range effects.Calls {
+		a.call(ctx, call)
+	}
+	respond(effects.Responses)
+	return nil
+}
+
+func respond(responses []txn.Response) {
+	for _, r := range responses {
+		r.To.(chan txn.Response) <- r
+	}
+}
+
+// store writes a record. If that is nil, it confirms that the memory is current.
+func (a *actor) store(ctx context.Context, record *txn.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	store := a.shard.cfg.Store
+	if record == nil {
+		current, err := store.Transactional(ctx, a.name)
+		if err == nil && (current.Fence != a.fence || current.Leader != a.leader) {
+			return errFenced
+		}
+		return err
+	}
+	var err error
+	a.fence, err = store.WriteTransactional(ctx, a.name, a.fence, record)
+	// A write in another generation may have been preceded by a rollback, or by another coordinator.
+	if errors.Is(err, code.Conflict) || err == nil && a.fence.Generation != a.leader {
+		return errFenced
+	}
+	return err
+}
+
+// call starts to deliver a change, and stops delivering an earlier one.
+func (a *actor) call(ctx context.Context, call txn.Call) {
+	c := &a.calls
+	if c.start == nil || c.change != call.Change {
+		if c.cancel != nil {
+			c.cancel()
+		}
+		ctx, cancel := context.WithCancel(ctx)
+		attempts := make(chan struct{}, maxCalls)
+		c.change, c.cancel = call.Change, cancel
+		c.start = func(call txn.Call) { c.running.Go(func() { a.deliver(ctx, call, attempts) }) }
+	}
+	c.start(call)
+}
+
+// deliver repeats a call until it succeeds or ctx ends. Giving up would tear a decided transaction.
+func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct{}) {
+	warnAt := time.Now().Add(warnInterval)
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		select {
+		case attempts <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		err := a.shard.cfg.Deliver(ctx, a.name, call)
+		<-attempts
+		if err == nil {
+			a.shard.mu.Lock()
+			a.post(func(_ context.Context, a *actor) { a.core.Done(call) })
+			a.shard.mu.Unlock()
+			return
+		}
+		if ctx.Err() == nil && time.Now().After(warnAt) {
+			p := call.Participant
+			a.shard.cfg.Warn("a Kafka transaction waits for a partition or group",
+				a.attributes("topic", p.Topic, "partition", p.Shard, "group", p.Group, "error", err)...)
+			warnAt = time.Now().Add(warnInterval)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package txncoordinator runs the transactional ids in one shard of the groups' cache. The shard's leader
+// is their coordinator. [txn.Coordinator] makes the decisions; this package stores them, and delivers them
+// to the participants.
+//
+// It keeps two coordinators apart by the four rules of package coordinator. An id's key is its own fence.
+package txncoordinator
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// TenantIDs limits a tenant's transactional ids in each shard.
+const TenantIDs = 100_000
+
+const (
+	// storeTimeout limits each read and write.
+	storeTimeout = 10 * time.Second
+	// patience is how long a request waits for the participants before its client is asked to repeat it.
+	// It is below the clients' shortest request timeouts.
+	patience = 5 * time.Second
+	// maxQueued limits the requests that wait for one id.
+	maxQueued = 256
+	// scanInterval is the pause between two searches for unfinished transactions. scanRetry follows a failure.
+	scanInterval, scanRetry = time.Minute, 250 * time.Millisecond
+	// countInterval is how long a count of a tenant's ids is used.
+	countInterval = time.Minute
+)
+
+// Config configures a [Shard]. All fields are required.
+type Config struct {
+	Store groupstore.Store
+	Index uint32 // of the shard
+	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
+	// or is known to be deleted.
+	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) error
+	// Floor returns a number above that of every open connection.
+	Floor func() uint64
+	// Warn logs failures, which can repeat with each request.
+	Warn func(msg string, args ...any)
+}
+
+// Shard coordinates the transactional ids of one shard during one generation of it. Its methods are safe
+// for concurrent use. They return Kafka's error codes, or [txn.Replaced].
+type Shard struct {
+	cfg     Config
+	launch  func(*actor) // runs it until the shard stops
+	stop    context.CancelFunc
+	failed  chan struct{} // an actor has ended with an error
+	running sync.WaitGroup
+
+	mu     sync.Mutex
+	ids    map[groupstore.Name]*actor // those in memory; nil once closed
+	counts map[string]count           // by tenant
+	floors floors
+}
+
+// count is a tenant's number of ids.
+type count struct {
+	ids int
+	at  time.Time // when it was read
+}
+
+// Start coordinates a shard until ctx ends. The caller must call [Shard.Close].
+func Start(ctx context.Context, cfg Config) *Shard {
+	s := &Shard{cfg: cfg, failed: make(chan struct{}, 1), ids: map[groupstore.Name]*actor{}, counts: map[string]count{}}
+	ctx, s.stop = context.WithCancel(ctx)
+	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
+	s.running.Go(func() { s.resume(ctx) })
+	return s
+}
+
+// Close fails the waiting requests and discards all memory.
+func (s *Shard) Close() {
+	s.stop()
+	s.mu.Lock()
+	s.ids = nil
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// resume loads the ids with an unfinished transaction, which must end even if no client returns.
+func (s *Shard) resume(ctx context.Context) {
+	for {
+		if err := s.loadUnfinished(ctx); err != nil {
+			s.report(ctx, err, "cannot list the Kafka transactions of a shard", "shard", s.cfg.Index)
+		} else {
+			select {
+			case <-s.failed:
+			case <-time.After(scanInterval):
+			case <-ctx.Done():
+			}
+		}
+		select {
+		case <-time.After(scanRetry):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Shard) loadUnfinished(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	names, err := s.cfg.Store.Unfinished(ctx, s.cfg.Index, "", "")
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range names {
+		if s.ids != nil {
+			s.actor(n)
+		}
+	}
+	return nil
+}
+
+// report logs a failure, unless it is part of a normal change of the leader or the id.
+func (s *Shard) report(ctx context.Context, err error, msg string, args ...any) {
+	expected := []error{errUnused, errFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
+	if ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+		s.cfg.Warn(msg, append(args, "error", err)...)
+	}
+}
+
+// actor returns an id's actor, which it starts if necessary. The caller holds mu.
+func (s *Shard) actor(n groupstore.Name) *actor {
+	a := s.ids[n]
+	if a == nil {
+		a = &actor{shard: s, name: n, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+		s.ids[n] = a
+		s.launch(a)
+	}
+	return a
+}
+
+// Init serves InitProducerId; see [txn.Coordinator.Init].
+func (s *Shard) Init(ctx context.Context, n groupstore.Name, current txn.Identity, timeout time.Duration) (txn.Identity, int16) {
+	r := s.request(ctx, n, func(ctx context.Context, a *actor, to chan txn.Response) {
+		if a.core.Record() == nil {
+			if code := s.admitID(ctx, n.Tenant); code != errcode.None {
+				to <- txn.Response{Code: code}
+				return
+			}
+		}
+		a.core.Init(txn.Request{Identity: current, To: to}, timeout)
+	})
+	return r.Identity, r.Code
+}
+
+// admitID counts a new id of a tenant, unless that has reached its limit. Concurrent requests can exceed
+// the limit slightly.
+func (s *Shard) admitID(ctx context.Context, tenant string) int16 {
+	s.mu.Lock()
+	c, known := s.counts[tenant]
+	s.mu.Unlock()
+	stale := !known || time.Since(c.at) >= countInterval
+	if stale {
+		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+		defer cancel()
+		ids, err := s.cfg.Store.CountTransactional(ctx, s.cfg.Index, tenant)
+		if err != nil {
+			return errcode.CoordinatorLoadInProgress
+		}
+		c = count{ids, time.Now()}
+	}
+	s.mu.Lock()
+	if !stale {
+		c = s.counts[tenant]
+	}
+	full := c.ids >= TenantIDs
+	if !full {
+		c.ids++
+	}
+	s.counts[tenant] = c
+	s.mu.Unlock()
+	if full {
+		s.cfg.Warn("a tenant has reached its limit of transactional ids: reuse them, as Flink's POOLING strategy does",
+			"tenant", tenant, "limit_per_shard", TenantIDs)
+		return errcode.TransactionalIDAuthorizationFailed
+	}
+	return errcode.None
+}
+
+// Add adds participants to a transaction, and waits until their slots are open. It sets r.To.
+func (s *Shard) Add(ctx context.Context, n groupstore.Name, r txn.Request, participants []txn.Participant) int16 {
+	return s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
+		a.core.Add(time.Now(), txn.Request{Identity: r.Identity, Connection: r.Connection, To: to}, participants)
+	}).Code
+}
+
+// End commits or aborts a transaction, and waits until all participants have. It sets r.To.
+func (s *Shard) End(ctx context.Context, n groupstore.Name, r txn.Request, commit bool) int16 {
+	return s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
+		a.core.End(txn.Request{Identity: r.Identity, Connection: r.Connection, To: to}, commit)
+	}).Code
+}
+
+// Outcome returns the state that an overdue slot must take; see [txn.Coordinator.Outcome].
+func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, producer int64, number uint64) (batch.SlotState, int16) {
+	r := s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) { a.core.Outcome(producer, number, to) })
+	return r.Outcome, r.Code
+}
+
+// request runs apply on an id's actor and waits for its response. While the outcome is in doubt, the
+// code is one that makes every client repeat the request, never one that reports an outcome.
+func (s *Shard) request(ctx context.Context, n groupstore.Name, apply func(context.Context, *actor, chan txn.Response)) txn.Response {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for reloaded := false; ctx.Err() == nil; {
+		to := make(chan txn.Response, 1)
+		a, failure := s.enqueue(n, func(ctx context.Context, a *actor) { apply(ctx, a, to) })
+		if failure != errcode.None {
+			return txn.Response{Code: failure}
+		}
+		r, err := a.await(ctx, to)
+		switch {
+		case err == nil && r.Code != txn.Again:
+			return r
+		case err == nil, ctx.Err() != nil:
+		case errors.Is(err, errFenced) && !reloaded:
+			reloaded = true
+		default:
+			return txn.Response{Code: errcode.NotCoordinator}
+		}
+	}
+	return txn.Response{Code: errcode.ConcurrentTransactions}
+}
+
+// enqueue passes an event to an id's actor. Events apply in order, so a request whose caller has given
+// up cannot follow its own retry.
+func (s *Shard) enqueue(n groupstore.Name, e event) (*actor, int16) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ids == nil {
+		return nil, errcode.NotCoordinator
+	}
+	a := s.actor(n)
+	if len(a.queue) >= maxQueued+txn.MaxParticipants {
+		return nil, errcode.ConcurrentTransactions
+	}
+	a.post(e)
+	return a, errcode.None
+}

@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package txncoordinator
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+var id = groupstore.Name{Tenant: "acme", Namespace: "prod", Group: "billing"}
+
+// rig is a shard's cache and one participant.
+type rig struct {
+	t *testing.T
+	*Shard
+	producer txn.Request
+
+	mu        sync.Mutex
+	keys      map[string]wire.Entry
+	offset    uint64
+	otherIDs  uint64 // of the tenant
+	loseAck   bool   // the next write is stored, but its response is lost
+	down      bool   // the participant
+	delivered []batch.SlotState
+	floor     uint64
+}
+
+func run(t *testing.T, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{t: t, keys: map[string]wire.Entry{}}
+		r.start()
+		defer func() { r.Close() }()
+		test(r)
+	})
+}
+
+func (r *rig) start() {
+	floor := func() uint64 {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.floor++
+		return r.floor
+	}
+	r.Shard = Start(r.t.Context(), Config{
+		Store: groupstore.Store{Call: r.call}, Index: id.Shard(), Deliver: r.deliver, Floor: floor, Warn: func(string, ...any) {},
+	})
+}
+
+func (r *rig) set(change func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change()
+}
+
+func (r *rig) call(_ context.Context, _ uint32, request, response wire.Frame) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch f := request.(type) {
+	case *wire.Get:
+		*response.(*wire.Got) = wire.Got{Generation: 1, Entries: []wire.Entry{r.keys[string(f.Keys[0])]}}
+	case *wire.Count:
+		response.(*wire.Counted).Count = r.otherIDs
+	case *wire.List:
+		for key, e := range r.keys {
+			if strings.HasPrefix(key, f.Filter.Value) {
+				response.(*wire.Listed).Entries = append(response.(*wire.Listed).Entries, e)
+			}
+		}
+	case *wire.Publish:
+		return r.publish(f, response.(*wire.Published))
+	}
+	return nil
+}
+
+func (r *rig) publish(f *wire.Publish, done *wire.Published) error {
+	done.BaseOffset, done.Generation = r.offset, 1
+	var record batch.Record
+	for records := f.Batch.Records(); ; r.offset++ {
+		if more, _ := records.Next(&record); !more {
+			break
+		}
+		old, exists := r.keys[string(record.Key)]
+		if version := f.Conditions[0].Version; r.offset == done.BaseOffset && (exists && old.Version() != version || !exists && version != 0) {
+			return code.New(code.Conflict, "the key has changed")
+		}
+		r.keys[string(record.Key)] = wire.Entry{Kind: wire.EntryValue, Key: record.Key, Value: record.Value, Offset: r.offset, Generation: 1}
+		if record.Value == nil {
+			delete(r.keys, string(record.Key))
+		}
+	}
+	if r.loseAck {
+		r.loseAck = false
+		return code.New(code.OutcomeUnknown, "the response is lost")
+	}
+	return nil
+}
+
+func (r *rig) deliver(_ context.Context, _ groupstore.Name, call txn.Call) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.down {
+		return code.New(code.Unavailable, "the shard has no leader")
+	}
+	r.delivered = slices.Compact(append(r.delivered, call.Change.State))
+	return nil
+}
+
+func (r *rig) expect(what string, got, want int16) {
+	r.t.Helper()
+	if got != want {
+		r.t.Fatalf("%s: got code %d, want %d", what, got, want)
+	}
+}
+
+// expectDelivered lets a few seconds pass, and compares what the participant has been told.
+func (r *rig) expectDelivered(want ...batch.SlotState) {
+	r.t.Helper()
+	time.Sleep(2*pollInterval + time.Millisecond)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Equal(r.delivered, want) {
+		r.t.Errorf("the participant was told %v, want %v", r.delivered, want)
+	}
+}
+
+func (r *rig) reconnect() { r.producer.Connection = r.cfg.Floor() }
+
+func (r *rig) initialize() {
+	r.t.Helper()
+	r.reconnect()
+	var code int16
+	r.producer.Identity, code = r.Init(r.t.Context(), id, txn.Identity{Producer: -1, Epoch: -1}, time.Minute)
+	r.expect("Init", code, errcode.None)
+}
+
+func (r *rig) begin() {
+	r.t.Helper()
+	r.expect("Add", r.Add(r.t.Context(), id, r.producer, []txn.Participant{{Topic: "t"}}), errcode.None)
+}
+
+func (r *rig) commit() int16 { return r.End(r.t.Context(), id, r.producer, true) }
+
+func TestDecisionInDoubtIsFinishedWithoutItsClient(t *testing.T) {
+	run(t, func(r *rig) {
+		r.initialize()
+		r.begin()
+		r.set(func() { r.loseAck = true })
+		r.expect("a commit in doubt", r.commit(), errcode.NotCoordinator)
+		r.expectDelivered(batch.SlotOpen, batch.SlotCommitted)
+		r.reconnect()
+		r.expect("its retry", r.commit(), errcode.None)
+	})
+}
+
+func TestCommitOutlastsAnUnavailableParticipantAndItsCoordinator(t *testing.T) {
+	run(t, func(r *rig) {
+		r.initialize()
+		r.begin()
+		r.set(func() { r.down = true })
+		r.expect("commit", r.commit(), errcode.ConcurrentTransactions)
+		time.Sleep(time.Hour) // far beyond its timeout
+		r.Close()
+		r.start()
+		r.set(func() { r.down = false })
+		r.expectDelivered(batch.SlotOpen, batch.SlotCommitted)
+	})
+}
+
+func TestSuccessorTimesOutATransaction(t *testing.T) {
+	run(t, func(r *rig) {
+		r.initialize()
+		r.begin()
+		r.Close()
+		r.start()
+		r.expectDelivered(batch.SlotOpen)
+		time.Sleep(time.Minute)
+		r.expectDelivered(batch.SlotOpen, batch.SlotAborted)
+	})
+}
+
+func TestCoordinatorNoticesAnOperatorsAbort(t *testing.T) {
+	run(t, func(r *rig) {
+		r.initialize()
+		r.begin()
+		if err := r.cfg.Store.AbortTransaction(r.t.Context(), id); err != nil {
+			r.t.Fatal(err)
+		}
+		r.expectDelivered(batch.SlotOpen, batch.SlotAborted)
+		r.expect("commit", r.commit(), errcode.ProducerFenced)
+		_, code := r.Init(r.t.Context(), id, r.producer.Identity, time.Minute)
+		r.expect("resume", code, errcode.ProducerFenced)
+	})
+}
+
+func TestIdleIDLeavesTheMemoryAndKeepsItsFloor(t *testing.T) {
+	run(t, func(r *rig) {
+		r.initialize()
+		replaced := r.producer
+		r.reconnect()
+		r.begin()
+		r.expect("commit", r.commit(), errcode.None)
+		time.Sleep(2*linger + time.Millisecond)
+		r.Shard.mu.Lock()
+		if len(r.ids) > 0 {
+			r.t.Error("an idle id stays in memory")
+		}
+		r.Shard.mu.Unlock()
+		r.expect("a late request", r.Add(r.t.Context(), id, replaced, nil), txn.Replaced)
+		r.begin()
+	})
+}
+
+func TestTenantAtItsLimitKeepsUsingItsIDs(t *testing.T) {
+	run(t, func(r *rig) {
+		r.set(func() { r.otherIDs = TenantIDs - 1 })
+		r.initialize()
+		other := id
+		other.Group = "new"
+		_, code := r.Init(r.t.Context(), other, txn.Identity{Producer: -1}, time.Minute)
+		r.expect("a new id", code, errcode.TransactionalIDAuthorizationFailed)
+		r.initialize()
+
+		time.Sleep(countInterval + time.Millisecond) // an id has expired
+		_, code = r.Init(r.t.Context(), other, txn.Identity{Producer: -1}, time.Minute)
+		r.expect("a new id below the limit", code, errcode.None)
+	})
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// This file holds the requests that describe transactions. Flink's POOLING strategy depends on them.
+
+// isTransactionState reports whether Kafka has a state of that name. No id is ever in the last two.
+func isTransactionState(name string) bool {
+	known := []txn.State{txn.Empty, txn.Ongoing, txn.Committing, txn.Aborting, txn.Committed, txn.Aborted, "Dead", "PrepareEpochFence"}
+	return slices.Contains(known, txn.State(name))
+}
+
+// listTransactions lists the ids that this broker coordinates. Clients ask every broker.
+func (c *conn) listTransactions(ctx context.Context, r *kmsg.ListTransactionsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrListTransactionsResponse()
+	states := distinct(r.StateFilters)
+	out.UnknownStateFilters = slices.DeleteFunc(slices.Clone(states), isTransactionState)
+	if !c.user.mayUseTransactions(token.Manage) {
+		return out
+	}
+	slices.Sort(states)
+	slices.Sort(r.ProducerIDFilters)
+	visit := func(t groupstore.Transactional) {
+		state, transaction := string(t.Record.State()), &t.Record.Transaction
+		_, hasState := slices.BinarySearch(states, state)
+		_, hasProducer := slices.BinarySearch(r.ProducerIDFilters, t.Record.Producer)
+		isOlder := transaction.Unfinished() && time.Since(transaction.Started).Milliseconds() > r.DurationFilterMillis
+		if (hasState || len(states) == 0) && (hasProducer || len(r.ProducerIDFilters) == 0) && (isOlder || r.DurationFilterMillis < 0) {
+			out.TransactionStates = append(out.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+				TransactionalID: t.Name.Group, ProducerID: t.Record.Producer, TransactionState: state,
+			})
+		}
+	}
+	for i := range uint32(control.KafkaGroupsShards) {
+		led, code := c.srv.groups.ledShard(ctx, i)
+		if code == errcode.None && c.srv.groups.store(led.term).EachTransactional(ctx, i, c.user.tenant, c.user.namespace, visit) != nil {
+			code = errcode.CoordinatorLoadInProgress
+		}
+		if code != errcode.None && code != errcode.NotCoordinator {
+			out.ErrorCode, out.TransactionStates = code, nil
+			break
+		}
+	}
+	return out
+}
+
+func (c *conn) describeTransactions(ctx context.Context, r *kmsg.DescribeTransactionsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrDescribeTransactionsResponse()
+	for _, id := range distinct(r.TransactionalIDs) {
+		state := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, StartTimestamp: -1, ProducerID: -1, ProducerEpoch: -1}
+		var record *txn.Record
+		record, state.ErrorCode = c.readTransactional(ctx, id)
+		if record != nil {
+			state.State, state.TimeoutMillis = string(record.State()), int32(record.Timeout.Milliseconds())
+			state.ProducerID, state.ProducerEpoch = record.Producer, record.Epoch
+			state.Topics = c.transactionTopics(record.Transaction.Participants)
+			if record.State() != txn.Empty {
+				state.StartTimestamp = record.Transaction.Started.UnixMilli()
+			}
+		}
+		out.TransactionStates = append(out.TransactionStates, state)
+	}
+	return out
+}
+
+func (c *conn) readTransactional(ctx context.Context, id string) (*txn.Record, int16) {
+	n, refusal := c.user.transactionalName(id, token.Manage)
+	if refusal != nil {
+		return nil, refusal.Code
+	}
+	led, code := c.srv.groups.ledShard(ctx, n.Shard())
+	if code != errcode.None {
+		return nil, code
+	}
+	stored, err := c.srv.groups.store(led.term).Transactional(ctx, n)
+	switch {
+	case err != nil:
+		return nil, errcode.CoordinatorLoadInProgress
+	case stored.Record == nil:
+		return nil, errcode.TransactionalIDNotFound
+	}
+	return stored.Record, errcode.None
+}
+
+// transactionTopics lists the partitions of a transaction in the topics that the user can see.
+func (c *conn) transactionTopics(participants []txn.Participant) (topics []kmsg.DescribeTransactionsResponseTransactionStateTopic) {
+	index := map[string]int{}
+	for _, p := range participants {
+		if p.Group != "" || c.user.authorize(p.Topic, topicActions()...) != nil {
+			continue
+		}
+		i, listed := index[p.Topic]
+		if !listed {
+			i, index[p.Topic] = len(topics), len(topics)
+			topics = append(topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: p.Topic})
+		}
+		topics[i].Partitions = append(topics[i].Partitions, int32(p.Shard))
+	}
+	return topics
+}
+
+// maxDescribedProducers bounds the producers in one response. A short request could otherwise ask for
+// gigabytes.
+const maxDescribedProducers = 1 << 20
+
+func (c *conn) describeProducers(ctx context.Context, r *kmsg.DescribeProducersRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrDescribeProducersResponse()
+	described := 0
+	for _, asked := range r.Topics {
+		t, lookup := c.topic(asked.Topic, token.Subscribe, token.Manage)
+		results := kmsg.DescribeProducersResponseTopic{Topic: asked.Topic}
+		for _, partition := range distinct(asked.Partitions) {
+			result := kmsg.DescribeProducersResponseTopicPartition{Partition: partition}
+			refusal := c.checkLeader(t, lookup, partition)
+			if refusal == nil && described >= maxDescribedProducers {
+				refusal = errcode.New(errcode.PolicyViolation, "the response is too large: ask for fewer partitions")
+			}
+			if refusal == nil {
+				result.ActiveProducers, refusal = c.activeProducers(ctx, control.ShardRef{Log: t.ID, Shard: uint32(partition)})
+			}
+			described += len(result.ActiveProducers)
+			result.ErrorCode, result.ErrorMessage = refusal.Fields()
+			results.Partitions = append(results.Partitions, result)
+		}
+		out.Topics = append(out.Topics, results)
+	}
+	return out
+}
+
+func (c *conn) activeProducers(ctx context.Context, shard control.ShardRef) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, _ *errcode.Error) {
+	broker := c.srv.transactions.broker
+	if broker == nil {
+		return nil, errcode.New(errcode.UnsupportedVersion, "this broker cannot describe producers")
+	}
+	producers, err := broker.KafkaProducers(ctx, shard)
+	var bounds wire.OffsetsOk
+	if err == nil {
+		err = c.native.control.call(ctx, &wire.Offsets{Log: shard.Log, Shard: shard.Shard}, &bounds)
+	}
+	if err != nil {
+		return nil, partitionError(err)
+	}
+	for _, p := range producers {
+		active := kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+			ProducerID: p.ID, ProducerEpoch: int32(p.Epoch), LastSequence: -1, LastTimestamp: p.LastActive.UnixMilli(),
+			CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
+		}
+		if p.Records > 0 {
+			active.LastSequence = int32((p.Records - 1) % sequenceSpace)
+		}
+		if p.StagedRecords > 0 { // they have no offsets yet, and will get none below this
+			active.CurrentTxnStartOffset = int64(bounds.Latest)
+		}
+		all = append(all, active)
+	}
+	return all, nil
+}

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+
+	"margay.dev/kafka"
+	"margay.dev/wire/control"
+)
+
+var _ kafka.TransactionBroker = kafkaBroker{}
+
+func (b kafkaBroker) NextConnection() uint64 { return b.node.broker.NextConnection() }
+
+func (b kafkaBroker) RelayToken(node string) string { return b.node.broker.RelayToken(node) }
+
+func (b kafkaBroker) HandleListenerCalls(handle func(context.Context, []byte) ([]byte, error)) {
+	b.node.broker.HandleListenerCalls(handle)
+}
+
+func (b kafkaBroker) KafkaProducers(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error) {
+	return b.node.broker.KafkaProducers(ctx, shard)
+}
+
+func (b kafkaBroker) UnfinishedTransactions(ctx context.Context) []control.KafkaProducer {
+	return b.node.broker.UnfinishedTransactions(ctx)
+}
+
+func (b kafkaBroker) EnableTransactions(ctx context.Context) error {
+	if m, ok := b.node.member(); ok {
+		return m.agent.EnableKafkaTransactions(ctx)
+	}
+	return b.node.role.(*standalone).control.EnableKafkaTransactions(ctx)
+}
