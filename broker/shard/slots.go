@@ -67,6 +67,7 @@ type slots struct {
 
 	totals   StagedTotals
 	releases releases
+	newKeys  stagedKeys
 	// floors holds the lowest Kafka connection from which each producer may stage. A client retries on
 	// a new connection, so a request on an older one may belong to an aborted transaction. A slot that
 	// is missing here has [Config.Floor].
@@ -78,7 +79,7 @@ type slots struct {
 // reset empties the state that a checkpoint replaces.
 func (t *slots) reset() {
 	t.table, t.floors = newTable[uint64, batch.Slot](), map[uint64]uint64{}
-	t.totals, t.releases = StagedTotals{}, releases{}
+	t.totals, t.releases, t.newKeys = StagedTotals{}, releases{}, stagedKeys{}
 }
 
 // releasing reports whether a slot has committed batches that are not released yet.
@@ -92,6 +93,9 @@ func (t *slots) set(sequence uint64, s batch.Slot) {
 	t.count(&s, 1)
 	t.put(sequence, s.Producer, s)
 	t.releases.track(s.Producer, releasing(&s))
+	if len(s.Staged) == 0 {
+		t.newKeys.forget(s.Producer)
+	}
 }
 
 func (t *slots) count(s *batch.Slot, sign int) {
@@ -266,7 +270,7 @@ func (t *slots) admitBatch(p *Publish) *code.Error {
 		return code.New(code.TooMany, "the shard's open transactions have reached the limit of %d batches: commit more often", MaxStaged).
 			With(code.DetailLimit, MaxStaged).WithClass(code.ClassFatal)
 	}
-	return t.keys.admit(p.Batch)
+	return t.newKeys.admit(t.keys, p.Batch)
 }
 
 // staged adds an appended control batch to the slot of the batch inside it, and returns what its producer

@@ -4,6 +4,7 @@ package shard_test
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"testing"
 
@@ -138,6 +139,33 @@ func TestLimitsApplyAtStagingAndNotAtTheRelease(t *testing.T) {
 	l.commitSlot(7, 1)
 	if len(l.seen) != 1 {
 		t.Errorf("readers see the batches %v", l.seen)
+	}
+}
+
+func TestStagedKeysCountTowardsMaxKeys(t *testing.T) {
+	l := newLog(t, shard.Config{KeepNewest: true, MaxKeys: 2})
+	l.step(shard.Time{}) // builds the index
+	stage := func(sequence uint64, key string) error {
+		b := batch.NewBuilder(batch.Limits{})
+		_ = b.Add(batch.Record{Key: []byte(key), Value: []byte("v")})
+		built, _ := b.Build(7, sequence, batch.None)
+		l.step(&shard.Publish{Batch: built, Previous: sequence - 1, Connection: 1, To: "stage"})
+		l.flush()
+		if err := l.lastResponse().Err; err != nil {
+			return err
+		}
+		return nil
+	}
+	l.publish(0, 0, 0, 1) // the key "k"
+	l.changeSlot(7, 1, batch.SlotOpen)
+	if err := errors.Join(stage(1, "a"), stage(2, "k")); err != nil {
+		t.Fatal(err)
+	}
+	wantCode(t, stage(3, "b"), code.TooMany)
+	l.changeSlot(7, 1, batch.SlotAborted)
+	l.changeSlot(7, 2, batch.SlotOpen)
+	if err := stage(3, "b"); err != nil {
+		t.Errorf("after the abort: %v", err)
 	}
 }
 
