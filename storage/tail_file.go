@@ -74,31 +74,46 @@ func (f *tailFile) hold(pos int64, batches []batch.Batch) error {
 
 // writeHeld writes the held bytes. If it fails, they all stay.
 func (f *tailFile) writeHeld() error {
+	buf, pos, data := f.beginWrite()
+	if buf == nil {
+		return nil
+	}
+	end, err := writeAt(f.File, data, pos)
+	if err != nil {
+		end = pos
+	}
+	f.endWrite(buf, end)
+	return err
+}
+
+// beginWrite returns the held bytes and their buffer, which is nil if there are none.
+func (f *tailFile) beginWrite() (buf *[]byte, pos int64, data []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	pos, data := f.held()
-	if len(data) == 0 {
-		return nil
+	if f.buf != nil {
+		f.writers++
 	}
-	buf := f.buf
-	f.writers++
-	f.mu.Unlock()
-	end, err := writeAt(f.File, data, pos)
+	pos, data = f.held()
+	return f.buf, pos, data
+}
+
+// endWrite records that the file has buf's bytes before end.
+func (f *tailFile) endWrite(buf *[]byte, end int64) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.writers--
-	if err != nil || f.buf != buf { // or another caller has written all of it
-		return err
+	if f.buf != buf { // another caller has written all of it
+		return
 	}
 	f.written = max(f.written, int(end-f.from))
-	if f.written < len(*buf) { // more was added meanwhile
-		return nil
+	if f.written < len(*buf) { // the write failed, or more was added meanwhile
+		return
 	}
 	f.buf = nil
 	if f.writers == 0 {
 		*buf = (*buf)[:0]
 		tailBuffers.Put(buf)
 	}
-	return nil
 }
 
 func (f *tailFile) ReadAt(p []byte, pos int64) (int, error) {
