@@ -76,6 +76,7 @@ func kafkaRules() []mutation {
 			file: "broker/ingress/publish.go",
 			old:  "r.Publish.RetryWindow = 5",
 			new:  "r.Publish.RetryWindow = 0",
+			also: []edit{{"broker/shard/epochs.go", "kafkaWindow = 5", "kafkaWindow = 50"}},
 
 			caught: by("cluster/tests/kafka", "TestOnlyTheLastFiveBatchesCanBeRetried"),
 		},
