@@ -151,7 +151,7 @@ func (s *Shard) Forgotten() (int64, *code.Error) {
 	case v.Start.Sequence >= v.Mark:
 		return v.LastAppend, nil
 	}
-	oldest, err := s.Batch(nil, v.Start.Sequence)
+	oldest, err := s.batchAtStart(v.Start)
 	if _, repaired := errors.AsType[*storage.GapError](err); repaired {
 		return v.LastAppend, nil
 	}
@@ -162,4 +162,18 @@ func (s *Shard) Forgotten() (int64, *code.Error) {
 		return 0, ReadError(err)
 	}
 	return oldest.AppendTime(), nil
+}
+
+// batchAtStart returns a batch that was appended no earlier than any record below the log's start.
+func (s *Shard) batchAtStart(start shard.LogStart) (batch.Batch, error) {
+	first, err := s.Batch(nil, start.Sequence)
+	if err != nil || first.NextOffset() >= start.Offset {
+		return first, err
+	}
+	// A trim has left trimmed records in the log, because they follow a transaction's staged batch.
+	sequence, err := s.Find(start.Offset - 1)
+	if err != nil {
+		return nil, err
+	}
+	return s.Batch(nil, sequence)
 }
