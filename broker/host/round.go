@@ -54,6 +54,7 @@ func (s *Shard) step(r *round) {
 		}
 		s.core.Step(r.now, p, &s.eff)
 	}
+	s.postponeReleaseIfHeld(r)
 	s.stepEvents(r.now, r.events)
 	if tick, due := s.retention.tick(); due {
 		s.core.Step(r.now, tick, &s.eff)

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"slices"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -27,6 +28,20 @@ func (s *Shard) refuseIfHeld(held bool, b batch.Batch) *code.Error {
 	}
 	return code.New(code.Unavailable, "shard %d cannot store records that expire or are delayed, because no other clock confirms "+
 		"the broker's: start the control plane or another broker", s.Ref.Shard).Retry(time.Second)
+}
+
+// postponeReleaseIfHeld empties a round's [shard.Release] if [Shard.refuseIfHeld] would refuse one of its
+// batches. A committed transaction cannot be refused, so the core reads them again later.
+func (s *Shard) postponeReleaseIfHeld(r *round) {
+	if !r.held {
+		return
+	}
+	expires := func(b shard.StagedBatch) bool { return b.Batch != nil && s.refuseIfHeld(true, b.Batch) != nil }
+	for _, p := range r.events {
+		if release, ok := p.event.(*shard.Release); ok && slices.ContainsFunc(release.Batches, expires) {
+			release.Batches = nil
+		}
+	}
 }
 
 // refuseJoinIfHeld returns an error if the event adds a consumer while the shard's time is held. A hold

@@ -11,6 +11,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -27,8 +28,8 @@ func (x *trio) assignAlone(generation uint64) {
 }
 
 // restartAloneAndAhead returns a trio in which a has written 100 records, and has then restarted with
-// its clock two minutes ahead and no other clock to compare it with.
-func restartAloneAndAhead(t *testing.T, maxAge time.Duration) *trio {
+// its clock two minutes ahead and no other clock to compare it with. The functions run before the restart.
+func restartAloneAndAhead(t *testing.T, maxAge time.Duration, before ...func(*trio)) *trio {
 	t.Helper()
 	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
 	x.catalog.Logs = []control.Log{hosttest.Log(func(l *control.Log) { l.MaxAge, l.SegmentBytes = maxAge, 4<<10 })}
@@ -37,6 +38,9 @@ func restartAloneAndAhead(t *testing.T, maxAge time.Duration) *trio {
 	x.run(2 * time.Second)
 	for range 100 {
 		x.want(x.acked(x.publish(x.a)), "the publish was not acknowledged")
+	}
+	for _, f := range before {
+		f(x)
 	}
 	x.b.cutOff, x.c.cutOff = true, true
 	x.restart(&x.a, nil)
@@ -58,6 +62,27 @@ func TestBrokerThatStartsAloneExpiresNothingByItsClock(t *testing.T) {
 	x.wantTrueTime(x.a)
 	x.run(time.Minute)
 	x.want(x.shard(x.a).View().Start.Offset > 0, "retention has not resumed")
+}
+
+func TestBrokerThatStartsAlonePostponesACommitWhoseRecordsWouldExpireEarly(t *testing.T) {
+	changeSlot := func(x *trio, state batch.SlotState) {
+		to := host.Func(func(shard.Answer) {})
+		err := x.shard(x.a).Post(&shard.ChangeSlot{Producer: 7, Name: "id", Number: 1, State: state, To: to}, to)
+		x.want(err == nil, "change the slot: %v", err)
+		x.run(time.Second)
+	}
+	x := restartAloneAndAhead(t, time.Minute, func(x *trio) {
+		changeSlot(x, batch.SlotOpen)
+		x.sent++
+		x.want(x.shard(x.a).Submit(stagedRequest(t, x.answers, x.sent, 7)) == nil, "the batch was refused")
+		x.settle()
+		x.want(x.acked(x.sent), "the batch was not staged")
+	})
+	changeSlot(x, batch.SlotCommitted)
+	x.want(x.shard(x.a).View().Ceiling == 100, "the record was stamped with an unconfirmed time")
+	x.b.cutOff, x.c.cutOff = false, false
+	x.run(5 * time.Second)
+	x.want(x.shard(x.a).View().Ceiling == 101, "the release has not resumed")
 }
 
 func TestBrokerThatStartsAloneStoresRecordsThatCannotExpire(t *testing.T) {
