@@ -23,7 +23,14 @@ type GroupSlot[P comparable, O any] struct {
 	// client that does not say.
 	Offsets map[P]O `json:"offsets,omitempty"`
 	Member  string  `json:"member,omitempty"`
+	// Ranks orders the offsets that several transactions have pending in one partition. One that was sent
+	// later has a higher rank. Most partitions have no entry.
+	Ranks map[P]int `json:"ranks,omitempty"`
 }
+
+// overtaken is the rank of a pending offset after a later one has been committed. It stays pending, so that
+// the partition's next owner still waits for its transaction's records.
+const overtaken = -1
 
 type groupSlot[P comparable, O any] struct {
 	GroupSlot[P, O]
@@ -42,6 +49,7 @@ type GroupSlots[P comparable, O any] struct {
 func LoadGroupSlots[P comparable, O any](now time.Time, stored []GroupSlot[P, O], floor uint64) *GroupSlots[P, O] {
 	g := &GroupSlots[P, O]{slots: map[int64]*groupSlot[P, O]{}, unsaved: map[int64]bool{}}
 	for _, s := range stored {
+		s.Ranks = maps.Clone(s.Ranks)
 		g.slots[s.Producer] = &groupSlot[P, O]{s, now, floor}
 	}
 	return g
@@ -60,7 +68,7 @@ func (g *GroupSlots[P, O]) Change(now time.Time, name string, c Change, floor ui
 		return nil
 	}
 	if decides && c.State == batch.SlotCommitted {
-		committed = s.Offsets
+		committed = g.commit(s)
 	}
 	switch {
 	case !known || c.Epoch > s.Epoch: // no request of this epoch can be late yet
@@ -72,6 +80,32 @@ func (g *GroupSlots[P, O]) Change(now time.Time, name string, c Change, floor ui
 	s.GroupSlot, s.since = GroupSlot[P, O]{Name: name, Change: c}, now
 	g.unsaved[c.Producer] = true
 	return committed
+}
+
+// commit returns the offsets of a slot that are not overtaken, and overtakes those that were sent before
+// them. A slow transaction would otherwise move the group back.
+func (g *GroupSlots[P, O]) commit(s *groupSlot[P, O]) map[P]O {
+	committed := maps.Clone(s.Offsets)
+	for p, rank := range s.Ranks {
+		if rank == overtaken {
+			delete(committed, p)
+			continue
+		}
+		for producer, other := range g.slots {
+			if _, pending := other.Offsets[p]; pending && other.Ranks[p] < rank {
+				other.setRank(p, overtaken)
+				g.unsaved[producer] = true
+			}
+		}
+	}
+	return committed
+}
+
+func (s *groupSlot[P, O]) setRank(p P, rank int) {
+	if s.Ranks == nil {
+		s.Ranks = map[P]int{}
+	}
+	s.Ranks[p] = rank
 }
 
 // Admit checks that a request may add offsets to its producer's transaction.
@@ -98,6 +132,16 @@ func (g *GroupSlots[P, O]) Add(producer int64, member string, offsets map[P]O) {
 			all[p] = o
 		}
 	}
+	for p := range offsets {
+		delete(s.Ranks, p)
+	}
+	for _, other := range g.slots {
+		for p := range other.Offsets {
+			if _, sent := offsets[p]; sent && other != s {
+				s.setRank(p, max(s.Ranks[p], other.Ranks[p]+1))
+			}
+		}
+	}
 	s.Offsets, s.Member = all, member
 	g.unsaved[producer] = true
 }
@@ -121,6 +165,9 @@ func (g *GroupSlots[P, O]) Supersede(committed map[P]O) {
 		})
 		if len(kept) < len(s.Offsets) {
 			s.Offsets, g.unsaved[producer] = kept, true
+			for p := range committed {
+				delete(s.Ranks, p)
+			}
 		}
 	}
 }
@@ -128,7 +175,9 @@ func (g *GroupSlots[P, O]) Supersede(committed map[P]O) {
 // Unsaved returns the slots that have changed since the last call.
 func (g *GroupSlots[P, O]) Unsaved() (changed []GroupSlot[P, O]) {
 	for _, producer := range slices.Sorted(maps.Keys(g.unsaved)) {
-		changed = append(changed, g.slots[producer].GroupSlot)
+		s := g.slots[producer].GroupSlot
+		s.Ranks = maps.Clone(s.Ranks) // unlike Offsets, it changes in place
+		changed = append(changed, s)
 	}
 	clear(g.unsaved)
 	return changed

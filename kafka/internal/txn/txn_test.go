@@ -3,6 +3,8 @@
 package txn
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -136,5 +138,43 @@ func TestHandoverIgnoresTheMembersOwnOffsetsAndOtherPartitions(t *testing.T) {
 	open.State = batch.SlotCommitted
 	if committed := g.Change(now, "id", open, 0); len(committed) != 1 || committed[0] != 10 {
 		t.Errorf("the transaction commits %v after a later commit in partition 1", committed)
+	}
+}
+
+func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
+	const commit, abort = batch.SlotCommitted, batch.SlotAborted
+	type end struct {
+		producer int64
+		state    batch.SlotState
+	}
+	for name, c := range map[string]struct {
+		ends []end
+		want map[int]int
+	}{
+		"in order":         {[]end{{1, commit}, {2, commit}}, map[int]int{0: 20, 1: 31, 2: 12}},
+		"overtaken":        {[]end{{2, commit}, {1, commit}}, map[int]int{0: 20, 1: 31, 2: 12}},
+		"the later aborts": {[]end{{2, abort}, {1, commit}}, map[int]int{0: 10, 1: 31, 2: 12}},
+	} {
+		g := LoadGroupSlots[int, int](now, nil, 0)
+		for _, producer := range []int64{1, 2} {
+			g.Change(now, "id", Change{Identity: Identity{Producer: producer}, Number: 1}, 0)
+		}
+		g.Add(1, "a", map[int]int{0: 10, 1: 11, 2: 12})
+		g.Add(2, "a", map[int]int{0: 20, 1: 21})
+		g.Add(1, "a", map[int]int{1: 31})
+		got, stored := map[int]int{}, map[int64]GroupSlot[int, int]{}
+		for _, e := range c.ends {
+			for _, s := range g.Unsaved() {
+				stored[s.Producer] = s
+			}
+			g = LoadGroupSlots(now, slices.Collect(maps.Values(stored)), 0) // the coordinator fails over
+			if _, pending := g.Pending(1)[0]; e.producer == 1 && !pending {
+				t.Errorf("%s: a new owner of partition 0 would not wait for the first transaction", name)
+			}
+			maps.Copy(got, g.Change(now, "id", Change{Identity{Producer: e.producer}, 1, e.state}, 0))
+		}
+		if !maps.Equal(got, c.want) {
+			t.Errorf("%s: the group has the offsets %v, want %v", name, got, c.want)
+		}
 	}
 }
