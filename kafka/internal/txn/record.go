@@ -48,6 +48,14 @@ func (p Participant) key() Participant {
 	return Participant{Group: p.Group, Log: p.Log, Shard: p.Shard}
 }
 
+// storedSize is an upper bound for the JSON of participants. Topic names need no escaping.
+func storedSize(participants []Participant) (bytes int) {
+	for _, p := range participants {
+		bytes += 128 + len(p.Topic) + len(`\u0000`)*len(p.Group)
+	}
+	return bytes
+}
+
 // Transaction is the latest transaction of an id.
 type Transaction struct {
 	Identity        // of the producer that began it

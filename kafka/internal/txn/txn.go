@@ -99,6 +99,9 @@ type Start struct {
 	Floor uint64
 	// Seed is random. New producer ids are derived from it.
 	Seed uint64
+	// MaxBytes limits the stored size of a transaction's participants, unless it is 0. A transaction could
+	// never end if the record of its decision were too large to store.
+	MaxBytes int
 }
 
 // Coordinator is the state of one transactional id. It is not safe for concurrent use.
@@ -108,6 +111,8 @@ type Coordinator struct {
 	unsaved bool
 	floor   uint64 // the lowest connection that the producer may use
 	seed    uint64
+
+	maxBytes int // see Start.MaxBytes
 
 	deadline time.Time            // of an ongoing transaction
 	calls    map[Participant]bool // made for the transaction's current state, by key; true once done
@@ -124,7 +129,7 @@ type waiter struct {
 
 // Load returns the coordinator of an id. A transaction's timeout starts again.
 func Load(now time.Time, s Start) *Coordinator {
-	c := &Coordinator{floor: s.Floor, seed: s.Seed, calls: map[Participant]bool{}}
+	c := &Coordinator{floor: s.Floor, seed: s.Seed, maxBytes: s.MaxBytes, calls: map[Participant]bool{}}
 	if s.Record == nil {
 		return c
 	}
@@ -270,7 +275,7 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 			added, seen[p.key()] = append(added, p), true
 		}
 	}
-	if len(t.Participants)+len(added) > MaxParticipants {
+	if !c.fits(added) {
 		c.respond(r.To, errcode.PolicyViolation)
 		return
 	}
@@ -283,6 +288,15 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 		c.call(added)
 	}
 	c.wait(r.To, errcode.None)
+}
+
+// fits reports whether the transaction stays within its limits with more participants.
+func (c *Coordinator) fits(added []Participant) bool {
+	present := c.record.Transaction.Participants
+	if len(present)+len(added) > MaxParticipants {
+		return false
+	}
+	return c.maxBytes == 0 || len(added) == 0 || storedSize(present)+storedSize(added) <= c.maxBytes
 }
 
 // End commits or aborts the ongoing transaction: step 3. If there is none, it reports whether the last

@@ -169,7 +169,11 @@ func (a *actor) load(ctx context.Context) error {
 	if kept.fence != a.fence || kept.leader != a.leader { // another coordinator would have written the record
 		floor = a.shard.cfg.Floor()
 	}
-	a.core = txn.Load(time.Now(), txn.Start{Record: stored.Record, RolledBack: stored.RolledBack(), Floor: floor, Seed: rand.Uint64()})
+	limits := a.shard.cfg.Store.Limits.Effective()
+	a.core = txn.Load(time.Now(), txn.Start{
+		Record: stored.Record, RolledBack: stored.RolledBack(), Floor: floor, Seed: rand.Uint64(),
+		MaxBytes: min(limits.Record, limits.Batch) / 2, // the rest is for the keys and the other fields
+	})
 	return nil
 }
 

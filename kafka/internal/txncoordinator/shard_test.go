@@ -26,6 +26,7 @@ type rig struct {
 	t *testing.T
 	*Shard
 	producer txn.Request
+	limits   batch.Limits
 
 	mu        sync.Mutex
 	keys      map[string]wire.Entry
@@ -54,7 +55,8 @@ func (r *rig) start() {
 		return r.floor
 	}
 	r.Shard = Start(r.t.Context(), Config{
-		Store: groupstore.Store{Call: r.call}, Index: id.Shard(), Deliver: r.deliver, Floor: floor, Warn: func(string, ...any) {},
+		Store: groupstore.Store{Call: r.call, Limits: r.limits}, Index: id.Shard(),
+		Deliver: r.deliver, Floor: floor, Warn: func(string, ...any) {},
 	})
 }
 
@@ -235,5 +237,23 @@ func TestTenantAtItsLimitKeepsUsingItsIDs(t *testing.T) {
 		time.Sleep(countInterval + time.Millisecond) // an id has expired
 		_, code = r.Init(r.t.Context(), other, txn.Identity{Producer: -1}, time.Minute)
 		r.expect("a new id below the limit", code, errcode.None)
+	})
+}
+
+func TestTransactionCannotOutgrowTheBrokersRecordLimit(t *testing.T) {
+	run(t, func(r *rig) {
+		r.Close()
+		r.limits.Record = 16 << 10
+		r.start()
+		r.initialize()
+		code, added := errcode.None, uint32(0)
+		for ; code == errcode.None; added++ {
+			code = r.Add(r.t.Context(), id, r.producer, []txn.Participant{{Topic: "orders", Log: batch.LogID{1}, Shard: added}})
+		}
+		if code != errcode.PolicyViolation || added < 10 {
+			r.t.Errorf("partition %d got code %d", added, code)
+		}
+		time.Sleep(time.Minute) // an abort after a timeout makes the record longest
+		r.expectDelivered(batch.SlotOpen, batch.SlotAborted)
 	})
 }
