@@ -64,6 +64,9 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 		if err := l.startKafka(ctx, c, cfg.Seed); err != nil {
 			return err
 		}
+		if err := l.startTransactions(ctx, c, cfg.Seed); err != nil {
+			return err
+		}
 	}
 	if len(cfg.Program) == 0 {
 		return nil

@@ -69,15 +69,19 @@ func StartKafka(ctx context.Context, cfg Config, kind string, brokers []string) 
 	return k, nil
 }
 
-// connect returns a client that notices a fault within seconds, and never stops retrying.
 func (k *Kafka) connect(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{
+	return kgo.NewClient(append(k.options(), opts...)...)
+}
+
+// options configure a client that notices a fault within seconds, and never stops retrying.
+func (k *Kafka) options() []kgo.Opt {
+	return []kgo.Opt{
 		kgo.WithContext(k.ctx), kgo.SeedBrokers(k.brokers...), kgo.MetadataMinAge(kafkaBackoff),
 		kgo.RetryBackoffFn(func(int) time.Duration { return kafkaBackoff }), kgo.RetryTimeout(10 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.DialTimeout(2 * time.Second), kgo.FetchMaxWait(time.Second),
 		kgo.MetadataMaxAge(k.metadataAge()),
 		kgo.AlwaysRetryEOF(), // or a broker that dies during the first request counts as a missing login
-	}, opts...)...)
+	}
 }
 
 // retry calls do with a new client until it succeeds or ctx ends.
