@@ -4,12 +4,15 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
+
+var errNoSum = errors.New("the increment was applied, but the broker did not return the sum")
 
 // Add atomically adds delta, which may be negative, to the number stored at key, and returns the
 // sum and its version. A missing key counts as 0. A retried increment counts once. If the value is
@@ -28,7 +31,10 @@ func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOpt
 	}
 	o.derive = wire.OpAdd
 	ack, sum, err := k.derive(ctx, &Record{Key: []byte(key), Value: strconv.AppendInt(nil, delta, 10), options: o.recordOptions}, &o)
-	if err != nil {
+	switch {
+	case errors.Is(err, errNoSum):
+		return 0, ack.Version(), err
+	case err != nil:
 		return 0, 0, err
 	}
 	return sum, ack.Version(), nil
@@ -76,7 +82,7 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	}
 	sum, ok := f.f.sum(f.index)
 	if !ok {
-		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: the increment was applied, but the broker did not return the sum", rec.Key)
+		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: %w", rec.Key, errNoSum)
 	}
 	return ack, sum, nil
 }

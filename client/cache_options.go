@@ -153,7 +153,7 @@ func (id dedupOption) applyDelete(o *recordOptions) {
 // longer holds. Use each id for one operation on one key.
 //
 // If compaction has since removed an increment's record, a repeat still adds nothing, but returns
-// an error of class [Unknown] instead of the sum.
+// its version with an error of class [Unknown] instead of the sum.
 func DedupID(id string) WriteOption { return dedupOption(id) }
 
 type putOption func(o *putOptions)

@@ -29,6 +29,11 @@ func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 		return
 	}
 	sums, err := s.sumsAt(a.Ack.BaseOffset, &r.Publish)
+	if err != nil && r.Publish.Batch.DedupID() != nil {
+		// A dedup id often outlives its record. After an error, the client would resend the batch
+		// until its timeout, ahead of its other writes. It reports an ack without sums at once.
+		return
+	}
 	if err != nil {
 		a.Err = code.New(code.OutcomeUnknown, "the increment was already stored at offset %d, but its result can no longer be read: %w", a.Ack.BaseOffset, err)
 		return

@@ -61,6 +61,10 @@ func increment(ctx context.Context, c *call, in *incrementInput) error {
 		result.Value, result.Version, err = k.Add(ctx, in.Key, in.Delta, opts...)
 		return result.Version, err
 	})
+	if err != nil && result.Version != 0 {
+		// The increment was applied, but its sum is lost. A 5xx status would invite more repeats.
+		return withStatus(http.StatusGone, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,9 @@
 package httpapi
 
 import (
+	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -45,5 +47,28 @@ func TestRepeatedPutAndDeleteChangeNothing(t *testing.T) {
 	f.want(412, put, "other", "If-None-Match", "*", "Idempotency-Key", "b")
 	if r := f.want(200, get, ""); r.body != "later" {
 		t.Errorf("the value is %s", r.body)
+	}
+}
+
+func TestRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
+	f := start(t, Config{})
+	f.operator().want(201, "POST /caches", `{"name":"small","shards":1,"segment_bytes":4096,"dedup_window":"1h"}`, "Content-Type", jsonType)
+	const add = "POST /caches/small/increment?key=n"
+	f.want(200, add, "", "Idempotency-Key", "a")
+	f.want(200, add, "")
+	eventually(t, "the first record to be removed", func() bool {
+		f.want(204, "PUT /caches/small/keys/other", strings.Repeat("x", 64<<10))
+		return parse[offsetList](f.want(200, "GET /streams/small/offsets", "").body).Items[0].Earliest > 0
+	})
+	var r reply
+	eventually(t, "its segment to be deleted", func() bool {
+		r = f.try(add, "", "Idempotency-Key", "a")
+		return r.status != http.StatusOK
+	})
+	if r.status != http.StatusGone || !strings.Contains(r.body, "was applied") {
+		t.Errorf("the repeat: %+v", r)
+	}
+	if r := f.want(200, "GET /caches/small/keys/n", ""); r.body != "2" {
+		t.Errorf("the counter is %s", r.body)
 	}
 }
