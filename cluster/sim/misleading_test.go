@@ -47,7 +47,8 @@ func TestMissingSegmentsDeleteNothing(t *testing.T) {
 	runSeedsWith(t, 30, removeSegments, truncateSegment)
 }
 
-func TestDirectoryOfAnEarlierRunIsNoticed(t *testing.T) { runSeedsWith(t, 30, earlierRun) }
+// Only about one seed in forty needs the lineage, because a start count or a peer notices first.
+func TestDirectoryOfAnEarlierRunIsNoticed(t *testing.T) { runSeedsWith(t, 80, earlierRun) }
 
 func TestSilentRollbackKeepsCommittedBatches(t *testing.T) { runSeedsWith(t, 30, earlierMoment) }
 
