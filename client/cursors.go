@@ -128,7 +128,8 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 		return code.New(code.BadRequest, "commit %s: %w", stream, err)
 	}
 	// Starting at the position makes the brokers report whether its records were truncated since.
-	opts := append([]SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart()}, filters...)
+	opts := []SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart(), givenShardsOnly()}
+	opts = append(opts, filters...)
 	sent := false
 	for wait := c.backoff(); ; {
 		s, err := c.Subscribe(ctx, stream, opts...)

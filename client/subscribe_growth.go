@@ -20,12 +20,20 @@ func WithAddedShards() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.addedShards = true })
 }
 
+// givenShardsOnly keeps a subscription to the shards of its position. Opening a durable name in others
+// would end the subscriptions that hold it there.
+func givenShardsOnly() SubscribeOption {
+	return subscribeOption(func(s *subscribeConfig) { s.givenShardsOnly = true })
+}
+
 // widen extends a start that covers all the shards that a log once had to those added since. It
 // reports whether the subscription is to read shards that are added later too.
 func (s *subscribeConfig) widen(info *wire.LogInfo) (follows bool) {
 	follows = len(s.shards) == 0 && !s.untilMark
 	coversAll := func(n int, last uint32) bool { return n >= originalShards(info) && int(last) == n-1 }
 	switch {
+	case s.givenShardsOnly:
+		return false
 	case s.position != nil:
 		given := s.position.shards
 		if !coversAll(len(given), given[len(given)-1].shard) {
@@ -84,10 +92,11 @@ func (s *Subscription) currentShards() []*shardState {
 }
 
 // openingOrder divides the shards of a new subscription. The start of those in later depends on
-// whether its durable name is older than they are, which opening the others reveals.
+// whether its durable name is older than they are, which opening the others reveals. Only a token of
+// the reader's own progress, as in [ResumeAt], also applies to a name that exists.
 func (s *Subscription) openingOrder(info *wire.LogInfo) (first, later []*shardState) {
 	i := slices.IndexFunc(s.shards, func(sh *shardState) bool { return isAdded(info, sh.id) })
-	if i < 0 || s.cfg.durable == "" || s.cfg.kind == wire.StartOffset {
+	if i < 0 || s.cfg.durable == "" || s.cfg.keepStart {
 		return s.shards, nil
 	}
 	return s.shards[:i:i], s.shards[i:]

@@ -63,6 +63,8 @@ type subscribeConfig struct {
 	receiveBuffer int64
 	onStatus      func(Status)
 	problems      []error
+
+	givenShardsOnly bool // a position does not extend to added shards
 }
 
 type subscribeOption func(s *subscribeConfig)

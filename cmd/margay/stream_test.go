@@ -305,6 +305,23 @@ func TestSubSurvivesARestart(t *testing.T) {
 	}
 }
 
+func TestSubFromAnOffsetReadsAddedShards(t *testing.T) {
+	t.Parallel() // it mostly waits
+	h := newHome(t)
+	h.serve()
+	h.ok("stream", "create", "orders")
+	h.ok("pub", "orders", "before")
+	sub := h.start("sub", "orders", "--from", "0", "-o", "raw")
+	sub.await(sub.out, "before\n")
+	h.ok("stream", "update", "orders", "--shards", "2", "--move-keys")
+	for key := "k"; ; key += "k" {
+		if objects[ackLine](t, h.ok("pub", "orders", key, "--key", key, "-o", "json"))[0].Shard == 1 {
+			sub.await(sub.out, "\n"+key+"\n")
+			return
+		}
+	}
+}
+
 // A subscription must stop on a signal, even while its broker is down.
 func TestSubEndsWhileTheBrokerIsDown(t *testing.T) {
 	t.Parallel() // it mostly waits

@@ -126,6 +126,40 @@ func TestSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 	expectValues(t, "a token of one shard", resumed, []string{"new0", "later0"})
 }
 
+// The gateway turns its parameters "last" and "from" into such starts.
+func TestOlderDurableNameIgnoresItsStartInAddedShards(t *testing.T) {
+	t.Parallel()
+	g := startGrowing(t, 1)
+	c := g.Connect()
+	subscribe(t, c, "s", client.Durable("offsets")).Close()
+	subscribe(t, c, "s", client.Durable("token")).Close()
+
+	g.grow(2)
+	values := g.oneInEach(2, "v")
+	atEnd := map[string]client.SubscribeOption{
+		"offsets": client.FromOffsets(map[uint32]uint64{0: 1, 1: 1}),
+		"token":   client.FromPosition(subscribe(t, c, "s").Position()),
+	}
+	for name, start := range atEnd {
+		if s := subscribe(t, c, "s", client.Durable(name+"-new"), start); s.Lag() != 0 {
+			t.Errorf("a new name starts %d records before its %s", s.Lag(), name)
+		}
+		s := subscribe(t, c, "s", client.Durable(name), start, client.UntilMark())
+		expectValues(t, "an older name with "+name, s, values)
+	}
+}
+
+func TestCommitCursorLeavesTheReadersOfAddedShardsAlone(t *testing.T) {
+	t.Parallel()
+	g := startGrowing(t, 1)
+	g.grow(2)
+	c := g.Connect()
+	other := subscribe(t, c, "s", client.Durable("split"), client.Shards(1))
+	token := subscribe(t, c, "s", client.Shards(0)).Position()
+	g.must(c.CommitCursor(within(t), "s", "split", token))
+	expectValues(t, "the reader of the added shard", other, g.oneInEach(2, "v")[1:])
+}
+
 func TestPublisherMovesKeysInOrderAndStoresEachRecordOnce(t *testing.T) {
 	t.Parallel()
 	g := startGrowing(t, 1)

@@ -194,6 +194,9 @@ func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]cl
 			return nil, exit.Misuse("--from %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
 		}
 		options = append(options, client.FromOffset(f.shard, start.Offset))
+		if !oneShard { // the offset would otherwise choose the shard
+			options = append(options, client.WithAddedShards())
+		}
 	}
 	return options, nil
 }
