@@ -77,6 +77,7 @@ func (a *API) registerDataPlane() {
 	if plane, ok := a.cfg.DataPlane.(KafkaPlane); ok {
 		a.kafka = kafkaRoutes{d, plane}
 		a.kafka.register()
+		a.kafka.registerTransactions()
 	}
 }
 

@@ -90,7 +90,7 @@ func (k kafkaRoutes) register() {
 		})
 }
 
-// inUse reports whether any Kafka client has used a group. Otherwise there is nothing to ask brokers.
+// inUse reports whether any Kafka client has used a group or a transaction. Otherwise there is nothing to ask brokers.
 func (k kafkaRoutes) inUse(ctx context.Context) bool {
 	tenant, namespace, name, err := control.SplitName(control.KafkaGroupsLog, "", "")
 	if err != nil || k.plane == nil {

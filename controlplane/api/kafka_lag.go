@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -69,9 +70,9 @@ func (k kafkaRoutes) consumers(ctx context.Context, match func(log string) bool)
 	return all, incomplete
 }
 
-// KafkaMetrics returns a collector that asks the brokers for the Kafka groups on each scrape. It has
-// no metrics until a Kafka client has used a group. A group's lag needs the leaders of its offsets and
-// of its topics, so no single broker could report it.
+// KafkaMetrics returns a collector that asks the brokers for the Kafka groups and transactions on each
+// scrape. It has no metrics until a Kafka client has used either. A group's lag needs the leaders of its
+// offsets and of its topics, so no single broker could report it.
 func (a *API) KafkaMetrics() prometheus.Collector { return kafkaMetrics{a.kafka} }
 
 type kafkaMetrics struct{ kafkaRoutes }
@@ -80,6 +81,9 @@ func (kafkaMetrics) Describe(chan<- *prometheus.Desc) {}
 
 func (m kafkaMetrics) Collect(to chan<- prometheus.Metric) {
 	if ctx := context.Background(); m.inUse(ctx) {
+		var asking sync.WaitGroup // both may wait for a broker, and a scrape's timeout allows only one wait
+		defer asking.Wait()
+		asking.Go(func() { m.collectTransactions(ctx, to) })
 		groups, complete := m.groups(ctx, func(_, _ string) bool { return true }, func(string) bool { return true })
 		collectKafkaGroups(to, groups, complete)
 	}

@@ -12,6 +12,8 @@ import (
 	"margay.dev/wire/session"
 )
 
+var _ api.KafkaTransactions = (*kafka.Operator)(nil)
+
 // OpenKafkaGroups implements [api.KafkaPlane].
 func (d *Dialer) OpenKafkaGroups(b api.Brokers) api.KafkaGroups {
 	var up, down []string

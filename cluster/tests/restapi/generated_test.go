@@ -216,6 +216,9 @@ func (d *driver) driveReaders() {
 		200 list-cursors %[1]s
 		204 delete-cursor %[1]s reports`, "default default jobs")
 	d.run(`
+		200 find-kafka-transactions
+		200 list-kafka-transactions default default
+		404 abort-kafka-transaction default default {"id":"t"}
 		200 list-kafka-groups default default
 		404 get-kafka-group default default g
 		404 reset-kafka-group default default g {"to":"latest"}

@@ -19,23 +19,27 @@ import (
 	"margay.dev/wire/control"
 )
 
-// kafkaGroups holds what the kafka-group commands share. A group's name may contain slashes, so the
-// namespace is a flag.
-type kafkaGroups struct {
+// kafkaScope holds what the kafka-group and kafka-transaction commands share. Their names and ids may
+// contain slashes, so the namespace is a flag.
+type kafkaScope struct {
 	*app
 	scope string
 }
 
 func (a *app) kafkaGroupCommand() *cobra.Command {
-	k := &kafkaGroups{app: a}
-	children := []*cobra.Command{k.listCommand(), k.infoCommand(), k.resetCommand(), k.deleteCommand()}
+	k := &kafkaScope{app: a}
+	return k.parent("kafka-group", "Inspect, reset and delete the consumer groups of Kafka clients",
+		k.listCommand(), k.infoCommand(), k.resetCommand(), k.deleteCommand())
+}
+
+func (k *kafkaScope) parent(name, short string, children ...*cobra.Command) *cobra.Command {
 	for _, cmd := range children {
 		cmd.Flags().StringVar(&k.scope, "namespace", "", "NAMESPACE or TENANT/NAMESPACE that the Kafka clients log in to (default: the context's)")
 	}
-	return parentCommand("kafka-group", "Inspect, reset and delete the consumer groups of Kafka clients", children...)
+	return parentCommand(name, short, children...)
 }
 
-func (k *kafkaGroups) run(cmd *cobra.Command, do func(c *control.Client, tenant, namespace string) error) error {
+func (k *kafkaScope) run(cmd *cobra.Command, do func(c *control.Client, tenant, namespace string) error) error {
 	if cmd.Flags().Changed("namespace") && k.scope == "" {
 		return exit.Misuse("--namespace is empty: omit it to use the context's")
 	}
@@ -70,7 +74,7 @@ func kafkaLag(g *control.KafkaGroup) string {
 	return fmt.Sprint(g.Lag)
 }
 
-func (k *kafkaGroups) listCommand() *cobra.Command {
+func (k *kafkaScope) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -97,7 +101,7 @@ func (k *kafkaGroups) listCommand() *cobra.Command {
 	}
 }
 
-func (k *kafkaGroups) infoCommand() *cobra.Command {
+func (k *kafkaScope) infoCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "info GROUP",
 		Short:   "Show a Kafka group's members, and its offset and lag in each shard",
@@ -125,7 +129,7 @@ func kafkaGroupArgs(n int) cobra.PositionalArgs {
 	})
 }
 
-func (k *kafkaGroups) print(g *control.KafkaGroup) error {
+func (k *kafkaScope) print(g *control.KafkaGroup) error {
 	if k.Format() == output.JSON {
 		return k.JSON(g)
 	}
@@ -161,7 +165,7 @@ func (k *kafkaGroups) print(g *control.KafkaGroup) error {
 	})
 }
 
-func (k *kafkaGroups) resetCommand() *cobra.Command {
+func (k *kafkaScope) resetCommand() *cobra.Command {
 	var r control.KafkaReset
 	var shard uint32
 	cmd := &cobra.Command{
@@ -205,7 +209,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 	return cmd
 }
 
-func (k *kafkaGroups) deleteCommand() *cobra.Command {
+func (k *kafkaScope) deleteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "delete GROUP",
 		Aliases:     []string{"rm"},

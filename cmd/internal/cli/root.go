@@ -107,6 +107,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.catalogCommand(),
 		a.connectionCommand(),
 		a.kafkaGroupCommand(),
+		a.kafkaTransactionCommand(),
 		a.streamCommand(),
 		a.cacheCommand(),
 		a.queueCommand(),

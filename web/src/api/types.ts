@@ -141,6 +141,15 @@ export interface KafkaGroup {
   unassigned?: KafkaOffset[];
 }
 
+export interface KafkaTransaction {
+  tenant: string;
+  namespace: string;
+  id: string;
+  state: string;
+  started: string;
+  topics: { topic: string }[];
+}
+
 export interface Connection {
   id: string;
   node: string;

@@ -15,6 +15,7 @@ import { Card, PageHeader } from "../../ui/layout";
 import { Table } from "../../ui/table";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
 import { kafkaGroupAddress, Lag } from "./lag";
+import { KafkaTransactions } from "./transactions";
 
 const kinds: Record<string, string> = {
   "": "All kinds",
@@ -161,6 +162,7 @@ export function ConsumersPage() {
           ]}
         />
       </Card>
+      <KafkaTransactions />
     </>
   );
 }
