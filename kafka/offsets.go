@@ -35,8 +35,8 @@ func (c *conn) offsets(ctx context.Context, t topic, shard uint32) (bounds wire.
 	return bounds, err
 }
 
-// listOffsets ignores the isolation level, because there are no transactions, and the replica id,
-// because every caller is a client.
+// listOffsets ignores the isolation level, because every record with an offset is committed, and the
+// replica id, because every caller is a client.
 func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -223,6 +223,24 @@ test("shows a Kafka group's members and lag, and resets its offsets", async (t) 
   ui.expectClean(/status of 404/);
 });
 
+test("shows an open Kafka transaction, and aborts it", async (t) => {
+  const id = "../billing <b>0</b>";
+  const options = ["-X", `transactional.id=${id}`, "-X", "transaction.timeout.ms=600000"];
+  const kcat = spawn("kcat", ["-b", kafka, ...options, "-P", "-t", orders], {
+    stdio: ["pipe", "ignore", "ignore"],
+  });
+  t.after(() => kcat.kill("SIGKILL"));
+  // kcat reads its input in blocks, and commits only at the end.
+  kcat.stdin.write("never committed\n".repeat(1000));
+  await ui.go("consumers");
+  const row = ui.rows("Open Kafka transactions").filter({ hasText: id });
+  await ui.cell(row, "open");
+  await ui.audit("kafka-transactions");
+  await ui.act("Abort");
+  await row.waitFor({ state: "detached" });
+  ui.expectClean();
+});
+
 test("shows a topic by its real name, with its Kafka groups and their lowest lag", async () => {
   const topic = "Payments.EU";
   const kcat = (input: string, ...args: string[]) =>

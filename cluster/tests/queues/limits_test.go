@@ -89,13 +89,18 @@ var limitsTestedElsewhere = map[string]string{
 
 	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
 	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
+
+	"cluster/tests/kafka TestTransactionalIDAndTimeoutLimits":            "MaxSlotName MinTimeout MaxTimeout",
+	"kafka/internal/txn TestParticipantsAndWaitingRequestsAreBounded":    "MaxParticipants",
+	"kafka/internal/txncoordinator TestTenantAtItsLimitKeepsUsingItsIDs": "TenantIDs",
+	"broker/shard TestOnlyIdleEndedSlotsMakeSpaceForNewOnes":             "MaxSlots",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of pages.
 const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes searchTime idleLife
 	defaultKeepAlive maxLag maxSkew maxEvents DefaultSegmentBytes ReclaimedSegmentBytes
 	DefaultFsyncInterval keysIdle ProgressEvery DefaultReceiveBuffer storeEvery
-	MaxGroupReason namedGroups DefaultMaxInFlight batchBytes namedSeries maxReported`
+	MaxGroupReason namedGroups DefaultMaxInFlight batchBytes namedSeries maxReported IDRetention`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"margay.dev/cluster/local"
+)
+
+func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	longest := strings.Repeat("x", 255)
+	p := s.rawProducer(longest)
+	for _, c := range []struct {
+		id      string
+		timeout time.Duration
+		want    *kerr.Error
+	}{
+		{longest + "x", time.Hour, kerr.InvalidRequest},
+		{longest, time.Second - time.Millisecond, kerr.InvalidTransactionTimeout},
+		{longest, time.Second, nil},
+		{longest, 24*time.Hour + time.Millisecond, kerr.InvalidTransactionTimeout},
+		{longest, 24 * time.Hour, nil},
+	} {
+		p.name, p.timeout = c.id, c.timeout
+		expectCode(t, fmt.Sprintf("an id of %d bytes with a timeout of %v", len(c.id), c.timeout), p.init(p.at), c.want)
+	}
+	p.write("t", "committed")
+	p.commit()
+	s.expectRecords("t", "committed")
+}
