@@ -31,7 +31,7 @@ func TestOneBadBrokerDeletesNothing(t *testing.T) {
 	}
 }
 
-// With release c1645427 as MARGAY_TEST_BINARY, the consumers of the recreated topic skip records.
+// In release c1645427, the consumers of the recreated topic skipped records.
 func TestKafkaClientsGetNoWrongResult(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")

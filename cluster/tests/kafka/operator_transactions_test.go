@@ -3,7 +3,9 @@
 package kafka
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -22,6 +24,27 @@ func awaitTransactions(tb testing.TB, c *control.Client, n int) (all []control.K
 		return err == nil && !incomplete && len(all) == n
 	})
 	return all
+}
+
+// findTransactions counts the transactions that a client sees in all namespaces, as the console does.
+func (s *server) findTransactions(c *control.Client) int {
+	s.tb.Helper()
+	login, err := c.Token(within(s.tb))
+	must(s.tb, err)
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true}}
+	var page control.KafkaTransactionPage
+	eventually(s.tb, "every coordinator responds", func() bool {
+		r, err := http.NewRequestWithContext(within(s.tb), http.MethodGet, s.context.HTTP+"/v1/kafka-transactions", http.NoBody)
+		must(s.tb, err)
+		r.Header.Set("Authorization", "Bearer "+login.Token)
+		response, err := web.Do(r)
+		must(s.tb, err)
+		defer response.Body.Close()
+		page = control.KafkaTransactionPage{}
+		must(s.tb, json.NewDecoder(response.Body).Decode(&page))
+		return response.StatusCode == http.StatusOK && !page.Incomplete
+	})
+	return len(page.Items)
 }
 
 func TestOperatorSeesAndAbortsTransaction(t *testing.T) {
@@ -69,6 +92,9 @@ func TestOperatorSeesAndAbortsTransaction(t *testing.T) {
 	_, _, err := reader.KafkaTransactions(within(t), "default", "default")
 	expectError(t, "list as a reader", err, code.PermissionDenied)
 	expectError(t, "abort as a reader", abort(reader, id), code.PermissionDenied)
+	if all, hidden := s.findTransactions(s.control), s.findTransactions(reader); all != 2 || hidden != 0 {
+		t.Errorf("in all namespaces, an operator sees %d transactions and a reader %d", all, hidden)
+	}
 
 	run := func(args ...string) string {
 		out := operator.Run(t, s.context, 0, append([]string{"kafka-transaction"}, args...)...)

@@ -56,6 +56,9 @@ func (s *site) walkRoutes() {
 		if id == "list-seeds" { // the same for every token
 			continue
 		}
+		if id == "find-kafka-transactions" { // open to any token; the Kafka tests check what each one sees
+			continue
+		}
 		if id == "get-caller" || id == "find-logs" || id == "find-consumers" { // open to any token
 			own, other := call("", owner), call("", neighbor)
 			if !strings.Contains(own.body, "present") || other.status != http.StatusOK || strings.Contains(other.body, "present") {
