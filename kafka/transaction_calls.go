@@ -25,6 +25,10 @@ import (
 // callTimeout limits one attempt. It exceeds the time after which the receiving broker gives up.
 const callTimeout = 6 * time.Second
 
+// maxTenantCalls limits one tenant's concurrent calls to one broker. All tenants share the connection, on
+// which the broker serves 32 times as many.
+const maxTenantCalls = 1024
+
 // listenerCall is the body of a [wire.ListenerCall], in JSON. It changes a group's slot, or else asks a
 // transaction's coordinator for the outcome of Change.
 type listenerCall struct {
@@ -71,7 +75,7 @@ func (t *transactions) deliver(ctx context.Context, id groupstore.Name, call txn
 	case batch.SlotAborted:
 		request.Op = wire.SlotAbort
 	}
-	return t.callLeader(ctx, router.LogID(p.Log), p.Shard, request, &wire.Done{})
+	return t.callLeader(ctx, id.Tenant, router.LogID(p.Log), p.Shard, request, &wire.Done{})
 }
 
 // slotProducer returns the producer id of a transactional producer's batches and slots. Kafka's 0 is a
@@ -85,7 +89,8 @@ func (t *transactions) callListener(ctx context.Context, call listenerCall) (rep
 	}
 	body, _ := json.Marshal(call) // never fails for this type
 	var response wire.ListenerReply
-	if err := t.callLeader(ctx, cache.ID, call.receiver().Shard(), &wire.ListenerCall{Body: body}, &response); err != nil {
+	err = t.callLeader(ctx, call.ID.Tenant, cache.ID, call.receiver().Shard(), &wire.ListenerCall{Body: body}, &response)
+	if err != nil {
 		return reply, err
 	}
 	return reply, json.Unmarshal(response.Body, &reply)
@@ -110,17 +115,22 @@ func (t *transactions) serveListener(ctx context.Context, body []byte) ([]byte, 
 	case errcode.None:
 		return json.Marshal(reply)
 	case errcode.InvalidCommitOffsetSize:
-		return nil, code.New(code.TooMany, "the group or its tenant has reached a limit of Kafka groups")
+		return nil, code.New(code.ProducersFull, "the group or its tenant has reached a limit of Kafka groups")
 	}
 	return nil, code.New(code.Unavailable, "the coordinator has changed or is busy (Kafka error %d)", failure)
 }
 
 // callLeader sends a request to a shard's leader, which may be this broker.
-func (t *transactions) callLeader(ctx context.Context, log router.LogID, shard uint32, request, response wire.Frame) error {
+func (t *transactions) callLeader(ctx context.Context, tenant string, log router.LogID, shard uint32, request, response wire.Frame) error {
 	route := t.route(log, shard)
 	if route.Leader == "" {
 		return code.New(code.Unavailable, "shard %d has no known leader", shard)
 	}
+	share := linkShare{route.Leader, tenant}
+	if err := t.links.beginCall(share); err != nil {
+		return err
+	}
+	defer t.links.endCall(share)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -179,7 +189,34 @@ type brokerLinks struct {
 	dial   func(context.Context, router.Shard) (*native, error)
 	mu     sync.Mutex
 	byNode map[string]*brokerLink
+	calls  map[linkShare]int // in flight
 	closed bool
+}
+
+// linkShare identifies one tenant's calls to one broker.
+type linkShare struct{ node, tenant string }
+
+// beginCall counts a call, unless its tenant has too many in flight. After nil, the caller must call endCall.
+func (l *brokerLinks) beginCall(s linkShare) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls[s] >= maxTenantCalls {
+		return code.New(code.TooMany, "the tenant's transactions have %d calls to broker %s in flight", maxTenantCalls, s.node)
+	}
+	if l.calls == nil {
+		l.calls = map[linkShare]int{}
+	}
+	l.calls[s]++
+	return nil
+}
+
+func (l *brokerLinks) endCall(s linkShare) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.calls[s]--
+	if l.calls[s] == 0 {
+		delete(l.calls, s)
+	}
 }
 
 type brokerLink struct {

@@ -233,7 +233,7 @@ func replyAsync[F wire.Frame](l *lane, h wire.Header, body []byte, f F, respond 
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	return l.async(h.Corr, func() {
+	return l.asyncUpTo(l.conn.asyncLimit(h.Type), h.Corr, func() {
 		a, err := respond(f)
 		if err != nil {
 			l.sendError(h.Corr, code.From(err))

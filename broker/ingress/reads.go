@@ -185,11 +185,14 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 }
 
 // async serves a request on its own goroutine, so that later requests do not wait for it.
-func (l *lane) async(corr uint64, work func()) error {
+func (l *lane) async(corr uint64, work func()) error { return l.asyncUpTo(maxAsync, corr, work) }
+
+// asyncUpTo is like async, with another limit on the connection's asynchronous requests.
+func (l *lane) asyncUpTo(limit int, corr uint64, work func()) error {
 	c := l.conn
-	if c.async.Add(1) > maxAsync {
+	if int(c.async.Add(1)) > limit {
 		c.async.Add(-1)
-		return l.lane.Send(l.frameError(corr, code.New(code.TooMany, "the connection has reached its limit of %d concurrent requests", maxAsync).
+		return l.lane.Send(l.frameError(corr, code.New(code.TooMany, "the connection has reached its limit of %d concurrent requests", limit).
 			Retry(retryOpening))) // without DetailLimit, so that clients keep retrying
 	}
 	c.lanes.Go(func() {

@@ -15,6 +15,19 @@ import (
 // brokerCallTimeout limits the wait for a Slot or a ListenerCall. Their senders repeat them.
 const brokerCallTimeout = 5 * time.Second
 
+// maxBrokerCalls limits the concurrent Slot and ListenerCall requests of a broker's connection. That
+// carries the transactions of all tenants, and a commit occupies one request per partition during its
+// release. The sender limits each tenant's share.
+const maxBrokerCalls = 32 << 10
+
+// asyncLimit returns the number of asynchronous requests above which one of a type is refused.
+func (c *conn) asyncLimit(t wire.Type) int {
+	if (t == wire.TypeSlot || t == wire.TypeListenerCall) && c.fromBroker() {
+		return maxBrokerCalls
+	}
+	return maxAsync
+}
+
 // ListenerHandler serves the body of a [wire.ListenerCall], and returns that of the reply.
 type ListenerHandler func(ctx context.Context, request []byte) ([]byte, error)
 

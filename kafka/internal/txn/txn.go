@@ -72,7 +72,8 @@ type Change struct {
 }
 
 // Call is a change that the shell must deliver, however long that takes, and then pass to
-// [Coordinator.Done]. A call with another Change makes the earlier ones unnecessary.
+// [Coordinator.Done]. An opening may go to [Coordinator.Refused] instead. A call with another Change makes
+// the earlier ones unnecessary.
 type Call struct {
 	Participant Participant
 	Change      Change
@@ -117,6 +118,7 @@ type Coordinator struct {
 	deadline time.Time            // of an ongoing transaction
 	calls    map[Participant]bool // made for the transaction's current state, by key; true once done
 	undone   int                  // calls that are not done
+	refused  []Participant        // keys of the done calls that have not opened their slots
 	waiting  []waiter
 	effects  Effects
 }
@@ -287,7 +289,19 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 		t.Participants, c.unsaved = slices.Concat(t.Participants, added), true
 		c.call(added)
 	}
+	c.retryRefused(participants)
 	c.wait(r.To, errcode.None)
+}
+
+// retryRefused asks those of the participants again that have refused to open a slot.
+func (c *Coordinator) retryRefused(participants []Participant) {
+	for _, p := range participants {
+		if i := slices.Index(c.refused, p.key()); i >= 0 {
+			c.refused = slices.Delete(c.refused, i, i+1)
+			delete(c.calls, p.key())
+			c.call([]Participant{p})
+		}
+	}
 }
 
 // fits reports whether the transaction stays within its limits with more participants.
@@ -356,7 +370,7 @@ func (c *Coordinator) decided() {
 		c.respond(w.to, errcode.ConcurrentTransactions)
 	}
 	clear(c.calls)
-	c.waiting, c.undone, c.unsaved = nil, 0, true
+	c.waiting, c.refused, c.undone, c.unsaved = nil, nil, 0, true
 	c.advance()
 }
 
@@ -403,13 +417,39 @@ func (c *Coordinator) advance() {
 	clear(c.calls)
 }
 
-// Done reports that a participant has committed a change, or no longer exists.
-func (c *Coordinator) Done(call Call) {
-	key := call.Participant.key()
-	if done, made := c.calls[key]; done || !made || call.Change != c.change() {
+// awaits reports whether a call belongs to the transaction's current state and has no result yet.
+func (c *Coordinator) awaits(call Call) bool {
+	done, made := c.calls[call.Participant.key()]
+	return made && !done && call.Change == c.change()
+}
+
+// Refused reports that a participant has reached a limit and does not open a slot. The waiting requests
+// fail, and the transaction stays ongoing. The participant still learns the outcome, because an earlier
+// attempt may open the slot late.
+func (c *Coordinator) Refused(call Call) {
+	if !c.awaits(call) || call.Change.State != batch.SlotOpen {
 		return
 	}
+	key := call.Participant.key()
 	c.calls[key] = true
+	c.undone--
+	c.refused = append(c.refused, key)
+	code := errcode.PolicyViolation
+	if key.Group != "" { // Java's producer could not abort after the other code
+		code = errcode.GroupAuthorizationFailed
+	}
+	for _, w := range c.waiting {
+		c.respond(w.to, code)
+	}
+	c.waiting = nil
+}
+
+// Done reports that a participant has committed a change, or no longer exists.
+func (c *Coordinator) Done(call Call) {
+	if !c.awaits(call) {
+		return
+	}
+	c.calls[call.Participant.key()] = true
 	c.undone--
 	if c.undone > 0 {
 		return

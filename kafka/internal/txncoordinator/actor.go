@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -247,7 +248,8 @@ func (a *actor) call(ctx context.Context, call txn.Call) {
 	c.start(call)
 }
 
-// deliver repeats a call until it succeeds or ctx ends. Giving up would tear a decided transaction.
+// deliver repeats a call until it succeeds or ctx ends. Giving up would tear a decided transaction,
+// so only an opening can be refused.
 func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct{}) {
 	warnAt := time.Now().Add(warnInterval)
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
@@ -258,16 +260,17 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 		}
 		err := a.shard.cfg.Deliver(ctx, a.name, call)
 		<-attempts
-		if err == nil {
-			a.shard.mu.Lock()
-			a.post(func(_ context.Context, a *actor) { a.core.Done(call) })
-			a.shard.mu.Unlock()
+		switch {
+		case err == nil:
+			a.finishCall(call, (*txn.Coordinator).Done)
 			return
-		}
-		if ctx.Err() == nil && time.Now().After(warnAt) {
-			p := call.Participant
-			a.shard.cfg.Warn("a Kafka transaction waits for a partition or group",
-				a.attributes("topic", p.Topic, "partition", p.Shard, "group", p.Group, "error", err)...)
+		case call.Change.State == batch.SlotOpen && errors.Is(err, code.ProducersFull):
+			// Kafka's responses have no field for the reason.
+			a.warnOfCall("a partition or group has reached a limit and refuses a Kafka transaction", call, err)
+			a.finishCall(call, (*txn.Coordinator).Refused)
+			return
+		case ctx.Err() == nil && time.Now().After(warnAt):
+			a.warnOfCall("a Kafka transaction waits for a partition or group", call, err)
 			warnAt = time.Now().Add(warnInterval)
 		}
 		select {
@@ -276,4 +279,16 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 			return
 		}
 	}
+}
+
+// finishCall passes a call's result to the core, on the actor's goroutine.
+func (a *actor) finishCall(call txn.Call, result func(*txn.Coordinator, txn.Call)) {
+	a.shard.mu.Lock()
+	defer a.shard.mu.Unlock()
+	a.post(func(_ context.Context, a *actor) { result(a.core, call) })
+}
+
+func (a *actor) warnOfCall(msg string, call txn.Call, err error) {
+	p := call.Participant
+	a.shard.cfg.Warn(msg, a.attributes("topic", p.Topic, "partition", p.Shard, "group", p.Group, "error", err)...)
 }

@@ -43,7 +43,7 @@ type Config struct {
 	Store groupstore.Store
 	Index uint32 // of the shard
 	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
-	// or is known to be deleted.
+	// or is known to be deleted. If a limit keeps it from opening a slot, the error is [code.ProducersFull].
 	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) error
 	// Floor returns a number above that of every open connection.
 	Floor func() uint64

@@ -34,6 +34,7 @@ type rig struct {
 	otherIDs  uint64 // of the tenant
 	loseAck   bool   // the next write is stored, but its response is lost
 	down      bool   // the participant
+	full      bool   // the participant opens no slot
 	delivered []batch.SlotState
 	floor     uint64
 }
@@ -114,6 +115,9 @@ func (r *rig) deliver(_ context.Context, _ groupstore.Name, call txn.Call) error
 	defer r.mu.Unlock()
 	if r.down {
 		return code.New(code.Unavailable, "the shard has no leader")
+	}
+	if r.full && call.Change.State == batch.SlotOpen {
+		return code.New(code.ProducersFull, "the shard has reached its limit")
 	}
 	r.delivered = slices.Compact(append(r.delivered, call.Change.State))
 	return nil
@@ -256,4 +260,24 @@ func TestTransactionCannotOutgrowTheBrokersRecordLimit(t *testing.T) {
 		time.Sleep(time.Minute) // an abort after a timeout makes the record longest
 		r.expectDelivered(batch.SlotOpen, batch.SlotAborted)
 	})
+}
+
+func TestOpeningAtALimitFailsAtOnce(t *testing.T) {
+	for want, p := range map[int16]txn.Participant{errcode.PolicyViolation: {Topic: "t"}, errcode.GroupAuthorizationFailed: {Group: "g"}} {
+		run(t, func(r *rig) {
+			add := func() int16 { return r.Add(r.t.Context(), id, r.producer, []txn.Participant{p}) }
+			r.initialize()
+			r.set(func() { r.full = true })
+			r.expect("Add", add(), want)
+			r.expect("its retry", add(), want)
+			r.expect("abort", r.End(r.t.Context(), id, r.producer, false), errcode.None)
+			r.expectDelivered(batch.SlotAborted)
+
+			r.expect("Add in the next transaction", add(), want)
+			r.set(func() { r.full = false })
+			r.expect("Add below the limit", add(), errcode.None)
+			r.expect("commit", r.commit(), errcode.None)
+			r.expectDelivered(batch.SlotAborted, batch.SlotOpen, batch.SlotCommitted)
+		})
+	}
 }
