@@ -92,8 +92,9 @@ func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorReque
 			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release")
 		}
 	}
-	if r.CoordinatorType == coordinatorOfTransaction && c.user.mayUseTransactions() {
-		unavailable = c.srv.transactions.enable(ctx)
+	if r.CoordinatorType == coordinatorOfTransaction && c.user.mayUseTransactions(token.Manage) {
+		// The client may only want to describe an id. Enabling transactions would rule out a downgrade.
+		unavailable = c.srv.transactions.createCache(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()

@@ -51,6 +51,17 @@ func (b *budget) reserve(ctx context.Context, to *charge, size int) error {
 	return nil
 }
 
+// borrow adds size bytes of the shared budget to a charge, if they are available now.
+func (b *budget) borrow(to *charge, size int) bool {
+	n := int64(size)
+	if !b.shared.TryAcquire(n) {
+		return false
+	}
+	b.borrowed.Add(n)
+	to.borrowed += n
+	return true
+}
+
 func (b *budget) release(c *charge) {
 	b.own.Add(-c.own)
 	if c.borrowed > 0 {

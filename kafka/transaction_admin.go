@@ -37,15 +37,19 @@ func (c *conn) listTransactions(ctx context.Context, r *kmsg.ListTransactionsReq
 	}
 	slices.Sort(states)
 	slices.Sort(r.ProducerIDFilters)
+	list := transactionList{budget: &c.budget, charge: c.current}
 	visit := func(t groupstore.Transactional) {
 		state, transaction := string(t.Record.State()), &t.Record.Transaction
 		_, hasState := slices.BinarySearch(states, state)
 		_, hasProducer := slices.BinarySearch(r.ProducerIDFilters, t.Record.Producer)
 		isOlder := transaction.Unfinished() && time.Since(transaction.Started).Milliseconds() > r.DurationFilterMillis
 		if (hasState || len(states) == 0) && (hasProducer || len(r.ProducerIDFilters) == 0) && (isOlder || r.DurationFilterMillis < 0) {
-			out.TransactionStates = append(out.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+			list.add(kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: t.Name.Group, ProducerID: t.Record.Producer, TransactionState: state,
 			})
+		}
+		if list.refusal != nil {
+			cancel() // ends the scan
 		}
 	}
 	for i := range uint32(control.KafkaGroupsShards) {
@@ -53,12 +57,49 @@ func (c *conn) listTransactions(ctx context.Context, r *kmsg.ListTransactionsReq
 		if code == errcode.None && c.srv.groups.store(led.term).EachTransactional(ctx, i, c.user.tenant, c.user.namespace, visit) != nil {
 			code = errcode.CoordinatorLoadInProgress
 		}
+		if list.refusal != nil { // the response has no field for the reason
+			c.srv.report("ListTransactions was refused", "client", c.user.clientID, "cause", list.refusal)
+			code = list.refusal.Code
+		}
 		if code != errcode.None && code != errcode.NotCoordinator {
-			out.ErrorCode, out.TransactionStates = code, nil
-			break
+			out.ErrorCode = code
+			return out
 		}
 	}
+	out.TransactionStates = list.states
 	return out
+}
+
+const (
+	// maxListBytes limits the memory of one ListTransactions, which holds about 140,000 ids of 40 bytes.
+	maxListBytes = 32 << 20
+	// smallListBytes is the part that needs no budget, so that short lists never fail.
+	smallListBytes = 64 << 10
+	// listedIDBytes is the memory of an entry and its encoding, apart from the id.
+	listedIDBytes = 160
+)
+
+// transactionList collects the ids of a response, and charges their memory to its request.
+type transactionList struct {
+	budget  *budget
+	charge  *charge
+	states  []kmsg.ListTransactionsResponseTransactionState
+	bytes   int
+	refusal *errcode.Error // why the list is incomplete
+}
+
+func (l *transactionList) add(s kmsg.ListTransactionsResponseTransactionState) {
+	size := listedIDBytes + 2*len(s.TransactionalID)
+	l.bytes += size
+	switch {
+	case l.refusal != nil:
+	case l.bytes > maxListBytes:
+		l.refusal = errcode.New(errcode.PolicyViolation, "the response is too large: filter by state, producer id or duration")
+	case l.bytes > smallListBytes && !l.budget.borrow(l.charge, size):
+		l.refusal = errcode.New(errcode.CoordinatorLoadInProgress, "the memory for pending Kafka requests is exhausted")
+	default:
+		l.states = append(l.states, s)
+	}
 }
 
 func (c *conn) describeTransactions(ctx context.Context, r *kmsg.DescribeTransactionsRequest) kmsg.Response {

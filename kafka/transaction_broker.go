@@ -69,15 +69,26 @@ func (t *transactions) nextConnection() uint64 {
 
 // enable returns nil once the cluster may store transactions. Only the first use needs the control plane.
 func (t *transactions) enable(ctx context.Context) *errcode.Error {
+	if t.broker != nil {
+		if err := t.askControlPlane(ctx); err != nil {
+			return setupError(err)
+		}
+	}
+	return t.createCache(ctx)
+}
+
+// createCache returns nil once the cache exists whose leaders coordinate transactions and groups.
+func (t *transactions) createCache(ctx context.Context) *errcode.Error {
+	if t.broker == nil {
+		return setupError(code.New(code.Unsupported, "this broker cannot store transactions: remove transactional.id"))
+	}
+	return setupError(t.srv.groups.create(ctx))
+}
+
+// setupError converts the result of preparing the cluster for transactions.
+func setupError(err error) *errcode.Error {
 	// Clients treat this code as fatal. They would retry most others forever.
 	const refused = errcode.TransactionalIDAuthorizationFailed
-	if t.broker == nil {
-		return errcode.New(refused, "this broker cannot store transactions: remove transactional.id")
-	}
-	err := t.askControlPlane(ctx)
-	if err == nil {
-		err = t.srv.groups.create(ctx)
-	}
 	switch {
 	case err == nil:
 		return nil

@@ -23,6 +23,9 @@ const (
 	slotBytes = 256
 	// maxPendingBytes limits the offsets of one transaction in one group, which are stored as one record.
 	maxPendingBytes = 1 << 20
+	// pendingCopies is how many pending copies of its committed offsets a group may hold over its tenant's
+	// limit: one of each partition's owner, and one of its predecessor.
+	pendingCopies = 2
 )
 
 // transactions is the state of a group that concerns transactional producers.
@@ -112,20 +115,32 @@ func (s *Shard) CommitInTransaction(ctx context.Context, n groupstore.Name, r tx
 		pending := maps.Clone(offsets)
 		maps.Insert(pending, maps.All(t.slots.Pending(r.Producer)))
 		maps.Copy(pending, offsets)
-		growth := 0
-		for p, o := range pending {
-			if _, replaces := a.offsets[p]; !replaces { // those succeed even over the limit, as in Commit
-				growth += o.Size()
-			}
-		}
 		limit := min(maxPendingBytes, s.store.Limits.Effective().Record/8) // JSON may escape every byte
-		if offsetsSize(pending) > limit || growth > max(a.account().bytes, 0) {
+		if offsetsSize(pending) > limit || !a.mayHoldPending(t.slots.Pending(r.Producer), pending) {
 			return errcode.InvalidCommitOffsetSize
 		}
 		t.slots.Add(r.Producer, who.ID, offsets)
 		a.countSlots()
 		return errcode.None
 	})
+}
+
+// mayHoldPending reports whether the tenant's limit lets a transaction's pending offsets change.
+func (a *actor) mayHoldPending(before, after Offsets) bool {
+	left := max(a.account().bytes, 0)
+	added := offsetsSize(after) - offsetsSize(before)
+	if added <= left {
+		return true
+	}
+	// As in Commit, offsets that replace committed ones succeed even over the limit, so that consumers
+	// advance. Each producer has its own copy, so the group's total needs a bound.
+	growth := offsetsSize(after)
+	for p := range after {
+		if committed, ok := a.offsets[p]; ok {
+			growth -= committed.Size()
+		}
+	}
+	return growth <= left && a.transactions.bytes+added <= pendingCopies*a.offsetBytes
 }
 
 // admitMember checks the consumer in whose name a producer commits, if it names one.
