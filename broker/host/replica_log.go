@@ -52,6 +52,8 @@ type replicaLog struct {
 	// Either a file is missing, or a rebuild has not yet copied the entry that moved the start.
 	startsLate bool
 	recent     []batch.Batch // just written by the leader, and shipped without reading them back
+	// staged keeps disk space for the release of Kafka transactions, whatever the replica's role.
+	staged diskspace.Staged
 
 	appended int64       // bytes written as a leader
 	flushing atomic.Bool // the log is part of a cycle's flush
@@ -80,7 +82,11 @@ func (l *replicaLog) open() error {
 	}
 	opts.CutTo = l.retry.cut
 	var found storage.StartFinder
-	disk, made, err := l.store.open(opts, found.Visit)
+	l.staged.Reset()
+	disk, made, err := l.store.open(opts, func(b batch.Batch) error {
+		l.staged.Add(b)
+		return found.Visit(b)
+	})
 	if err == nil && disk == nil {
 		disk, err = l.store.create(l.opts)
 	}
@@ -92,7 +98,36 @@ func (l *replicaLog) open() error {
 		l.close()
 		return err
 	}
+	l.staged.Promise(l.store.space)
 	return nil
+}
+
+// countStaged follows the batches of an append that are in the log, even if the append has failed.
+func (l *replicaLog) countStaged(batches []batch.Batch) {
+	if l.memory || len(batches) == 0 {
+		return
+	}
+	written := l.State().End.Length
+	for _, b := range batches {
+		if b.Sequence() < written {
+			l.staged.Add(b)
+		}
+	}
+	l.staged.Promise(l.store.space)
+}
+
+// recountStaged reads the newest segment again after a truncation, if the log has had a transaction.
+func (l *replicaLog) recountStaged() error {
+	if !l.staged.Used() {
+		return nil
+	}
+	defer l.watch.BeginRecovery()()
+	defer l.staged.Promise(l.store.space)
+	l.staged.Reset()
+	return l.disk.Replay(l.store.disk.WithProgress(func(b batch.Batch) error {
+		l.staged.Add(b)
+		return nil
+	}))
 }
 
 // recheckStart settles startsLate. Call it only once the log holds every committed batch.
@@ -149,6 +184,8 @@ func (l *replicaLog) close() {
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
 	l.disk = nil
+	l.staged.Reset()
+	l.staged.Promise(l.store.space)
 	if !l.memory {
 		l.store.descriptors.Release()
 	}
@@ -227,6 +264,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 	if l.memory {
 		return err
 	}
+	l.countStaged(batches)
 	l.store.disk.NoteWrite(l.ref, err)
 	if err != nil {
 		return l.check(err)
@@ -262,6 +300,7 @@ func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64)
 			bytes += int64(len(b))
 		}
 	}
+	l.countStaged(batches)
 	l.lazy, l.appended = lazy, l.appended+bytes
 	return bytes
 }
@@ -299,7 +338,10 @@ func (st *logStore) flushReplica(disk storage.Log) error {
 
 func (l *replicaLog) Truncate(length uint64) error {
 	l.store.metrics.truncations.Inc()
-	return l.check(l.disk.Truncate(length))
+	if err := l.disk.Truncate(length); err != nil {
+		return l.check(err)
+	}
+	return l.check(l.recountStaged())
 }
 
 func (l *replicaLog) Erase() error {

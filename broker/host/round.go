@@ -135,7 +135,9 @@ func (s *Shard) publishView() {
 	v := s.core.View()
 	if was := s.view.Load(); was == nil || *was != v {
 		s.view.Store(&v)
-		s.staging.promise(v.Staged.Bytes)
+		if s.lease == nil { // a replica's log keeps the space, because that must outlast its leadership
+			s.staging.promise(v.Staged.Bytes)
+		}
 		s.placement.observe(v.Placement)
 	}
 }

@@ -65,20 +65,14 @@ func TestBrokerThatStartsAloneExpiresNothingByItsClock(t *testing.T) {
 }
 
 func TestBrokerThatStartsAlonePostponesACommitWhoseRecordsWouldExpireEarly(t *testing.T) {
-	changeSlot := func(x *trio, state batch.SlotState) {
-		to := host.Func(func(shard.Answer) {})
-		err := x.shard(x.a).Post(&shard.ChangeSlot{Producer: 7, Name: "id", Number: 1, State: state, To: to}, to)
-		x.want(err == nil, "change the slot: %v", err)
-		x.run(time.Second)
-	}
 	x := restartAloneAndAhead(t, time.Minute, func(x *trio) {
-		changeSlot(x, batch.SlotOpen)
+		x.changeSlot(batch.SlotOpen)
 		x.sent++
 		x.want(x.shard(x.a).Submit(stagedRequest(t, x.answers, x.sent, 7)) == nil, "the batch was refused")
 		x.settle()
 		x.want(x.acked(x.sent), "the batch was not staged")
 	})
-	changeSlot(x, batch.SlotCommitted)
+	x.changeSlot(batch.SlotCommitted)
 	x.want(x.shard(x.a).View().Ceiling == 100, "the record was stamped with an unconfirmed time")
 	x.b.cutOff, x.c.cutOff = false, false
 	x.run(5 * time.Second)
