@@ -56,7 +56,7 @@ func (p *Publisher) outgrow(r *route) {
 	}
 }
 
-// awaitOutgrown is step 2, if info has more shards than the last route.
+// awaitOutgrown is step 2, if the log has more shards than the last route.
 func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Error {
 	p.mu.Lock()
 	routes := p.routes
@@ -65,7 +65,9 @@ func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Erro
 		return nil
 	}
 	old := routes[len(routes)-1]
-	if old.info.Log != info.Log || len(old.lanes) >= len(info.Shards) {
+	// A broker that lags may still report the old count. The new lanes must not overtake the old ones then.
+	grown := len(info.Shards) > len(old.lanes) || old.outgrown.Load()
+	if old.info.Log != info.Log || !grown {
 		return nil
 	}
 	p.outgrow(old)
