@@ -25,8 +25,8 @@ func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
 		want    *kerr.Error
 	}{
 		{longest + "x", time.Hour, kerr.InvalidRequest},
-		{longest, time.Second - time.Millisecond, kerr.InvalidTransactionTimeout},
-		{longest, time.Second, nil},
+		{longest, 0, kerr.InvalidTransactionTimeout},
+		{longest, time.Millisecond, nil}, // as in Java's Admin.fenceProducers
 		{longest, 24*time.Hour + time.Millisecond, kerr.InvalidTransactionTimeout},
 		{longest, 24 * time.Hour, nil},
 	} {

@@ -34,7 +34,8 @@ import (
 
 // Limits of a transaction.
 const (
-	MinTimeout, MaxTimeout = time.Second, 24 * time.Hour
+	// Java's Admin.fenceProducers initializes an id with a timeout of one millisecond.
+	MinTimeout, MaxTimeout = time.Millisecond, 24 * time.Hour
 	MaxParticipants        = 10_000
 
 	maxWaiting = 64 // requests of one id
