@@ -260,7 +260,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	err := l.store.disk.CountWrite(repair.AppendCopied(l.disk, state, batches))
+	err := l.store.disk.CountWrite(l.appendBySegment(batches))
 	if l.memory {
 		return err
 	}
@@ -271,6 +271,27 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 	}
 	l.store.wrote(size, len(batches))
 	return nil
+}
+
+// appendBySegment appends batches, and reports progress after each segment. Each takes several flushes,
+// so a copy that catches up on many small ones would otherwise seem to hang.
+func (l *replicaLog) appendBySegment(batches []batch.Batch) error {
+	for {
+		n := 1 + slices.IndexFunc(batches[1:], batch.Batch.IsCheckpointStart)
+		if n == 0 {
+			n = len(batches)
+		}
+		if err := repair.AppendCopied(l.disk, l.disk.State(), batches[:n]); err != nil {
+			return err
+		}
+		if batches[0].IsCheckpointStart() {
+			l.watch.Progress()
+		}
+		batches = batches[n:]
+		if len(batches) == 0 {
+			return nil
+		}
+	}
 }
 
 func (l *replicaLog) Flush() error {
