@@ -61,6 +61,7 @@ func describeTransaction(n groupstore.Name, r *txn.Record) control.KafkaTransact
 		doc.State = control.KafkaTransactionCommitting
 	case txn.Aborting:
 		doc.State = control.KafkaTransactionAborting
+	default:
 	}
 	shards := map[string]int{}
 	for _, p := range r.Transaction.Participants {

@@ -124,7 +124,8 @@ func TestIteratorFailsIfTheStartHasNotMoved(t *testing.T) {
 	l := newLog(t, 5)
 	l.start = 3
 	it := logread.New(logread.Source{Read: l.read, Start: func() uint64 { return 0 }}, 0, 5)
-	if it.Fill() || it.Fill() || !errors.Is(it.Err(), storage.ErrDropped) || l.reads != 1 {
+	first, again := it.Fill(), it.Fill()
+	if first || again || !errors.Is(it.Err(), storage.ErrDropped) || l.reads != 1 {
 		t.Errorf("error %v after %d reads, want ErrDropped after one", it.Err(), l.reads)
 	}
 }

@@ -62,7 +62,7 @@ func (p *processor) runClient() error {
 	// This fences the predecessor. Its pending offsets would otherwise stall the group until they time out.
 	if _, _, err := session.Client().ProducerID(p.ctx); err != nil {
 		time.Sleep(kafkaBackoff)
-		return nil //nolint:nilerr // the successor tries again
+		return nil // the successor tries again
 	}
 	for p.ctx.Err() == nil {
 		time.Sleep(p.Pause)
@@ -74,7 +74,7 @@ func (p *processor) runClient() error {
 		err := p.transact(session, inputs)
 		p.ended(began, err)
 		if err != nil {
-			return nil //nolint:nilerr // the successor starts at the group's offsets
+			return nil // the successor starts at the group's offsets
 		}
 	}
 	return nil

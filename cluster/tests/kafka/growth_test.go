@@ -117,7 +117,7 @@ func (s *sightings) snapshot() map[string]int {
 // growthReaders are the readers of the stream t, by name.
 type growthReaders struct {
 	t       *testing.T
-	ctx     context.Context //nolint:containedctx // their lifetime
+	ctx     context.Context // the readers' lifetime
 	running sync.WaitGroup
 	seen    map[string]*sightings
 }
@@ -178,7 +178,7 @@ func (r *growthReaders) tail(name string, c *cluster.Cluster, query string) {
 	must(r.t, err)
 	request.Close = true
 	request.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + c.Context().APIKey}}
-	response, err := http.DefaultClient.Do(request) //nolint:bodyclose // the reader does
+	response, err := http.DefaultClient.Do(request) // the reader closes the body
 	must(r.t, err)
 	value := regexp.MustCompile(`"value":"([^"]*)"`)
 	r.start(name, func(seen *sightings) error {

@@ -74,7 +74,9 @@ func BenchmarkTransactionLatency(b *testing.B) {
 		produceFor(b, p, true, 1, time.Hour)
 		publishes, transactions = append(publishes, published.Sub(began)), append(transactions, time.Since(published))
 	}
-	median := func(all []time.Duration) float64 { return slices.Sorted(slices.Values(all))[len(all)/2].Seconds() * 1000 }
+	median := func(all []time.Duration) float64 {
+		return slices.Sorted(slices.Values(all))[len(all)/2].Seconds() * 1000
+	}
 	b.ReportMetric(median(publishes), "publish-ms")
 	b.ReportMetric(median(transactions), "transaction-ms")
 	b.ReportMetric(median(transactions)/median(publishes), "ratio")

@@ -263,7 +263,7 @@ func (a *actor) withhold(member string, result consumergroup.Result) consumergro
 	}
 	handover := t.slots.Handover(member, func(p groupstore.Partition, _ groupstore.Offset) bool {
 		return slices.ContainsFunc(result.Assignment, func(t consumergroup.TopicPartitions) bool {
-			return batch.LogID(t.Log) == p.Log && slices.Contains(t.Partitions, int32(p.Shard))
+			return t.Log == p.Log && slices.Contains(t.Partitions, int32(p.Shard))
 		})
 	})
 	if len(handover) == 0 {

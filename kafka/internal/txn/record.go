@@ -98,7 +98,8 @@ type Record struct {
 // State returns the state that Kafka would report for the id.
 func (r *Record) State() State {
 	t := &r.Transaction
-	if t.State == "" || !t.Unfinished() && t.Identity != r.Identity && !(t.Fenced && r.Epoch == t.Epoch+1) {
+	justFenced := t.Fenced && r.Epoch == t.Epoch+1
+	if t.State == "" || !t.Unfinished() && t.Identity != r.Identity && !justFenced {
 		return Empty
 	}
 	return t.State
