@@ -35,7 +35,7 @@ func TestNewerFilesAreLeftAlone(t *testing.T) {
 		restore := change(t, name, func(b []byte) []byte {
 			return []byte(strings.Replace(string(b), `"format_version": 1`, `"format_version": 7`, 1))
 		})
-		wantRefusal(t, p, p.Data(), "version 7", "up to 2")
+		wantRefusal(t, p, p.Data(), "version 7", "up to 3")
 		restore()
 	})
 	t.Run("the catalog", func(t *testing.T) {
