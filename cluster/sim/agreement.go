@@ -95,14 +95,17 @@ func (w *world) auditReplicas() bool {
 			}
 			if !w.await(fmt.Sprintf("%s to catch up on %s", n.name, l.ledger.plan.Name), func() bool {
 				log, _ := l.replica.Inspect()
-				if l.ended || l.running || log == nil {
-					return l.ended
+				if gone := l.ended || l.p.dead; gone || l.running || log == nil {
+					return gone
 				}
 				// A copy that lost its oldest segment is replaced only once the others have caught up.
 				incomplete := n.damaged && w.loss == nil && log.State().StartSequence > l.ledger.decided
 				return log.State().Length >= mark && log.State().Generation >= l.ledger.gen && !incomplete
 			}) {
 				return false
+			}
+			if l.p.dead { // a peer has just proved that its directory was rolled back
+				return w.settle(quiet) && w.auditReplicas()
 			}
 			if !l.ledger.plan.durable() { // the last power cut may still replace the rest
 				_, mark = l.replica.Inspect()

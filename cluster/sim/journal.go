@@ -95,13 +95,15 @@ func (l *loop) checkVoided(log storage.Log) {
 func restoresOnly(log storage.Log, name string, file, replayed []byte) bool {
 	base, _, _ := segment.ParseName(path.Base(name))
 	own := make([]byte, segment.HeaderSize)
-	// If a read fails, own is too short, and the result is false.
-	_ = storage.Walk(log, base, log.State().Length, func(of uint64, run []byte) error {
+	err := storage.Walk(log, base, log.State().Length, func(of uint64, run []byte) error {
 		if of == base {
 			own = append(own, run...)
 		}
 		return nil
 	})
+	if err != nil { // an injected fault, so nothing is known; the audit still compares the copies
+		return true
+	}
 	for i, b := range replayed {
 		unchanged := i < len(file) && file[i] == b
 		if !unchanged && (i >= len(own) || own[i] != b) {
