@@ -276,10 +276,10 @@ func TestTruncatedConnectionIsAnError(t *testing.T) {
 func TestDeadPeer(t *testing.T) {
 	b := overTLS.listen(t, Config{KeepAlive: 100 * time.Millisecond, Idle: time.Second}, echo)
 	c := b.bare(t)
+	began := time.Now() // before the last message that the broker receives
 	if m := greet(t, c, preface{kind: prefaceNew, id: sessionID{1}}); m.kind != msgAccepted {
 		t.Fatal(m)
 	}
-	began := time.Now()
 	asked := 0
 	for {
 		m, err := readMessage(c)
