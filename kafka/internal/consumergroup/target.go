@@ -81,7 +81,7 @@ func (g *Group) releaseOutsideTarget(m *member) {
 
 // fenceEndedHistories fences the members with positions in a topic that was replaced or rolled back.
 // Revoking its partitions would not do: a client commits when it releases them, and a commit names its
-// topic without a history. A topic that is only deleted fences nobody, because commits in it fail.
+// topic without a history. A topic that is only deleted fences no member, because commits in it fail.
 func (g *Group) fenceEndedHistories() {
 	for _, m := range g.members {
 		if m.Status == Active && g.holdsEndedHistory(m) {

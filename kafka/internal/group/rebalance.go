@@ -128,7 +128,7 @@ func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
 	return m, errcode.None
 }
 
-// exceedsBytes never refuses a change that does not enlarge the group, so a lower limit stops nobody.
+// exceedsBytes never refuses a change that does not enlarge the group, so a lower limit stops no member.
 func (g *Group) exceedsBytes(growth int) bool { return growth > 0 && g.bytes+growth > g.Limits.Bytes }
 
 // acceptsProtocols reports whether the group can work with a client. replaced may be nil.

@@ -166,7 +166,7 @@ func (c *Coordinator) Record() *Record {
 }
 
 // Floor returns the lowest connection that the producer may use. It may serve as [Start.Floor] as long as
-// nobody else has loaded the id.
+// no other coordinator has loaded the id.
 func (c *Coordinator) Floor() uint64 { return c.floor }
 
 // Effects returns the effects of the events since the last call.

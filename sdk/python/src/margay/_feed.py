@@ -152,7 +152,7 @@ class Feed(Generic[T]):
         self._partial.clear()
         self._events.clear()
         if isinstance(failure, MargayError) and failure.code == "no_longer_owner":
-            failure.retryable = True  # the tail ended before its commit, and nobody took it over
+            failure.retryable = True  # the tail ended before its commit, and was not taken over
         try:
             pause = self._attempts.pause(failure, 0)
         except MargayError:
