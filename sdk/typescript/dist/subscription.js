@@ -177,7 +177,7 @@ export class Subscription {
         this.#disconnect();
         this.#commitAt = 0;
         if (failure instanceof MargayError && failure.code === "no_longer_owner") {
-            failure.retryable = true; // the tail ended before its commit, and nobody took it over
+            failure.retryable = true; // the tail ended before its commit, and was not taken over
         }
         try {
             const pause = this.#attempts.pauseMs(failure);
