@@ -200,7 +200,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		s.admin.stop()
 		_ = l.Close() // its owner may have closed it
 	})
-	if s.dev() && !isLoopback(l.Addr()) { // whoever connects gets every grant
+	if s.dev() && !isLoopback(l.Addr()) { // every client gets every grant
 		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
 	}
 	running.Go(func() { s.groups.run(ctx) })

@@ -44,7 +44,7 @@ func TestCheckFindsEachInjectedFault(t *testing.T) {
 		{"records were committed without their offsets", sound + " d1 d2", "", []Kind{Repeated}},
 		{"half of a committed transaction", "b1 c1 c2", "", []Kind{Torn}},
 		{"half of a doubtful transaction", "b1 b2 c2", "", []Kind{Torn}},
-		{"a record that nobody wrote", sound + " z", "z", []Kind{Foreign}},
+		{"a record that no producer wrote", sound + " z", "z", []Kind{Foreign}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := sample()
