@@ -24,10 +24,14 @@ func (m *mutation) edits() []edit { return append([]edit{{m.file, m.old, m.new}}
 type catcher struct {
 	folder, test string
 	seeds        int
+	long         bool // the test runs without -short
 }
 
 // by names a test.
 func by(folder, test string) catcher { return catcher{folder: folder, test: test} }
+
+// byLong names a test that -short would skip or shorten.
+func byLong(folder, test string) catcher { return catcher{folder: folder, test: test, long: true} }
 
 // bySimulation expects a violation within the given number of seeds.
 func bySimulation(seeds int) catcher { return catcher{seeds: seeds} }

@@ -9,8 +9,8 @@ func kafkaTransactionRules() []mutation {
 		slots, start            = "broker/shard/slots.go", "broker/shard/start.go"
 		coordinator, groupSlots = "kafka/internal/txn/txn.go", "kafka/internal/txn/group_slots.go"
 	)
-	explorer := by("kafka/internal/explore", "TestEveryFaultAtEveryStep")
-	walks := by("kafka/internal/explore", "TestManyFaultsAtRandom")
+	explorer := byLong("kafka/internal/explore", "TestEveryFaultAtEveryStep")
+	walks := byLong("kafka/internal/explore", "TestManyFaultsAtRandom")
 	return []mutation{
 		{
 			name: "kafka-transaction-retention-passes-staged-batches",

@@ -172,7 +172,10 @@ func (s *scratch) buildCatcher(ctx context.Context, c catcher) (string, error) {
 // runCatcher runs a catcher that has been built. active names a switched mutation, or is empty. If the
 // program ignores its own timeout, it is killed a little later.
 func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, timeout time.Duration) (string, error) {
-	args := []string{"-test.run", "^" + c.test + "$", "-test.v", "-test.short", "-test.count=1", "-test.timeout", timeout.String()}
+	args := []string{"-test.run", "^" + c.test + "$", "-test.v", "-test.count=1", "-test.timeout", timeout.String()}
+	if !c.long {
+		args = append(args, "-test.short")
+	}
 	if c.seeds > 0 {
 		args, timeout = []string{"sim", "--seeds", fmt.Sprint(c.seeds)}, 5*timeout
 	}
