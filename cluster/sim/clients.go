@@ -38,6 +38,9 @@ func (w *world) populate() {
 		for n := range l.cachers {
 			w.actors = append(w.actors, newCacher(w, l, n))
 		}
+		if w.hasTransactors(l) {
+			w.actors = append(w.actors, newTransactor(w, l, 0), newTransactor(w, l, 1))
+		}
 		if l.trims {
 			w.actors = append(w.actors, &trimmer{caller{w: w, plan: l}})
 		}
