@@ -12,6 +12,11 @@ func joinRules() []mutation {
 			caught: by(raftdb, "TestWipedHostVotesOnlyAsANewMemberWithTheSnapshot"),
 		},
 		{
+			name: "confirm-a-read-by-an-earlier-heartbeat", why: "A leader that was frozen and deposed would serve an old catalog.",
+			file: raftdb + "/followers.go", old: " && latest.number > since.number", new: "",
+			caught: by(raftdb, "TestOnlyLaterRequestsOfTheTermConfirmARead"),
+		},
+		{
 			name: "call-a-repeated-commit-stale", why: "The store would apply the change a second time.",
 			file: raftdb + "/forward.go", old: "if err != nil || done {", new: "if err != nil {",
 			caught: by(raftdb, "TestRepeatedCommitAppliesOnce"),

@@ -260,11 +260,8 @@ func (db *DB) confirm(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := await(ctx, db.raft.VerifyLeader()); err != nil {
+	if err := db.verifyLeader(ctx, term); err != nil {
 		return err
-	}
-	if db.raft.CurrentTerm() != term {
-		return errNotSent
 	}
 	return db.machine.awaitCommand(ctx, entry.Index)
 }

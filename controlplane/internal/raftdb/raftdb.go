@@ -61,13 +61,14 @@ type Options struct {
 
 // DB is one member's part of the replicated catalog. It implements store.Backend.
 type DB struct {
-	o       Options
-	files   *files
-	machine *machine
-	streams *streams
-	raft    *raft.Raft
-	http    *http.Client
-	roster  roster
+	o         Options
+	files     *files
+	machine   *machine
+	streams   *streams
+	followers *followers
+	raft      *raft.Raft
+	http      *http.Client
+	roster    roster
 
 	failingSince atomic.Pointer[time.Time] // nil if the latest request reached a leader
 	close        func() error
@@ -92,12 +93,13 @@ func Open(o Options) (*DB, error) {
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 2*electionTimeout, 2*electionTimeout, electionTimeout
 	cfg.SnapshotThreshold, cfg.TrailingLogs, cfg.SnapshotInterval = snapshotEntries, snapshotEntries, 15*time.Second
 	cfg.ShutdownOnRemove = false
-	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: db.streams, Logger: cfg.Logger, MaxPool: 2, Timeout: leaderWait, MaxRPCsInFlight: 1,
-	})
+	db.followers = newFollowers(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: db.streams, Logger: cfg.Logger, MaxPool: 2, Timeout: leaderWait,
+		MaxRPCsInFlight: 1, // turns pipelining off, as followers requires
+	}))
 	stable := patientStore{StableStore: f.bolt, closed: db.streams.closed, log: o.Logger}
-	if db.raft, err = raft.NewRaft(cfg, db.machine, f.bolt, stable, f.snapshots, transport); err != nil {
-		return nil, errors.Join(damaged(o.Dir, err), transport.Close(), f.bolt.Close())
+	if db.raft, err = raft.NewRaft(cfg, db.machine, f.bolt, stable, f.snapshots, db.followers); err != nil {
+		return nil, errors.Join(damaged(o.Dir, err), db.followers.Close(), f.bolt.Close())
 	}
 	repairing, cancel := context.WithCancel(context.Background())
 	var repairs sync.WaitGroup

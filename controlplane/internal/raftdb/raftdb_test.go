@@ -151,6 +151,16 @@ func (l *lab) store(h *host) (s *store.Store) {
 	return s
 }
 
+// leader returns a member that believes that it leads, or nil.
+func (l *lab) leader() *host {
+	for _, h := range l.hosts {
+		if db := h.db.Load(); db != nil && db.raft.State() == raft.Leader {
+			return h
+		}
+	}
+	return nil
+}
+
 func (l *lab) write(h *host, name string) {
 	s := l.store(h)
 	l.await("a write", func() bool { return s.SetNode(l.t.Context(), control.Node{ID: name}) == nil })
@@ -217,6 +227,47 @@ func TestAnyMemberMayFailAndIdleMembersWriteNothing(t *testing.T) {
 	if err := s.Refresh(t.Context()); !errors.Is(err, catalog.ErrUnavailable) {
 		t.Fatalf("a read without a majority: %v", err)
 	}
+}
+
+// Of four members, one has no vote. It goes on responding to a leader that has lost its majority.
+func TestMemberWithoutAVoteConfirmsNoRead(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 4)
+	var leader *host
+	l.await("a leader with three voters", func() bool {
+		leader = l.leader()
+		return leader != nil && len(leader.db.Load().Voters()) == 3
+	})
+	s, voters := l.store(leader), leader.db.Load().Voters()
+	for _, h := range l.hosts {
+		if h != leader && slices.Contains(voters, h.self.ID) {
+			h.stop()
+		}
+	}
+	if err := s.Refresh(t.Context()); !errors.Is(err, catalog.ErrUnavailable) {
+		t.Fatalf("a read without a majority: %v", err)
+	}
+}
+
+func TestOnlyLaterRequestsOfTheTermConfirmARead(t *testing.T) {
+	t.Parallel()
+	f := newFollowers(nil)
+	earlier := f.next(2)
+	since := f.next(2)
+	expect := func(want bool, after string) {
+		t.Helper()
+		if got, _ := f.confirmedSince(since, "a", []string{"a", "b", "c"}); got != want {
+			t.Fatalf("after %s, confirmed is %t", after, got)
+		}
+	}
+	f.accept("b", earlier)
+	expect(false, "a late response to an earlier request")
+	f.accept("c", f.next(3))
+	expect(false, "a request of another term")
+	f.accept("b", f.next(2))
+	expect(true, "a later request")
+	f.accept("b", earlier)
+	expect(true, "responses out of order")
 }
 
 func TestRepeatedCommitAppliesOnce(t *testing.T) {
