@@ -33,7 +33,7 @@ const (
 type assignments struct {
 	known      map[Ref]control.Assignment
 	unmerged   map[Ref]bool               // changed since the loop last looked
-	unreported map[Ref]control.Assignment // of shards that this broker has a record of
+	unreported map[Ref]control.Assignment // of shards whose copy this broker holds or has lost
 	reported   int                        // index of the next of those to report
 }
 
@@ -160,7 +160,7 @@ func (h *Host) mergeAssignments() {
 		merged, ahead := listed.Merge(c.known[ref])
 		l.assignments[ref.Shard], h.catalog.dirty[ref.Log] = merged, true
 		c.learn(listed)
-		if ahead && c.promises.Get(ref).Assignment.Elects() {
+		if ahead && c.holdsOrLost(merged) {
 			c.unreported[ref] = c.known[ref]
 			signal(c.changed)
 			continue
@@ -171,6 +171,12 @@ func (h *Host) mergeAssignments() {
 			signal(c.changed)
 		}
 	}
+}
+
+// holdsOrLost reports whether this broker has a record of a shard, or is listed as having lost its copy.
+// A wiped broker has no record, but may be the only one that knows of its loss.
+func (c *Cluster) holdsOrLost(a control.Assignment) bool {
+	return c.promises.Get(a.Ref()).Assignment.Elects() || slices.Contains(a.Expand().Replication.Lost, c.node)
 }
 
 // forgetAssignments drops what is known about the shards of a log that is not in the catalog.

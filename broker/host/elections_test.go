@@ -148,6 +148,19 @@ func TestFailoverNeedsNoControlPlane(t *testing.T) {
 	}
 }
 
+func TestWipedBrokerReportsALossThatTheCatalogHasForgotten(t *testing.T) {
+	x := newElectingTrio(t, nil, "a", "b", "c")
+	intact := x.catalog.Assignments[0]
+	x.c.cutOff = true
+	x.plan(func(r *control.Replication) { r.Lost = []string{"c"} })
+	x.restart(&x.c, memfs.New(rand.New(rand.NewPCG(1, 1))))
+	x.run(time.Second)
+	x.list(intact)
+	x.run(time.Second)
+	reported := x.c.Host().Heartbeat().Assignments
+	x.want(len(reported) == 1 && slices.Contains(reported[0].Replication.Lost, "c"), "c reports %+v", reported)
+}
+
 func TestBrokerWithoutACopyLearnsTheLeader(t *testing.T) {
 	x := newElectingTrio(t, nil, "a", "b")
 	x.restart(&x.a, nil)
