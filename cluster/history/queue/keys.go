@@ -68,6 +68,10 @@ func (c *checker) checkKeyPair(a, b *claim) {
 	if l.MaxAttempts > 0 && a.Attempt >= l.MaxAttempts {
 		ended |= byNack | byTime
 	}
+	// If the failed attempt could not be stored, the message is ready again, after the earlier ones of its key.
+	if l.WritesFail && b.Offset < a.Offset {
+		back |= byNack
+	}
 	if s := a.accepted(Nack); s != nil && s.ended < b.moment {
 		back = 0 // it waits, even if the consumer or leader fails
 	}

@@ -306,6 +306,17 @@ func TestKeys(t *testing.T) {
 			}
 			gets(s, 1, 4, 1)
 		}, nil},
+		"earlier message delivered after a nack whose write failed": {func(s *story) {
+			s.push(0, queue.Push{Key: "k", Delay: time.Second})
+			push(s, 1)
+			s.failedNack(gets(s, 1, 1, 1))
+			gets(s, 0, 2, 1)
+		}, nil},
+		"later message delivered after a nack whose write failed": {func(s *story) {
+			push(s, 0, 1)
+			s.failedNack(gets(s, 0, 1, 1))
+			gets(s, 1, 2, 1)
+		}, broken(queue.KeyOrder)},
 		"released": {func(s *story) {
 			push(s, 0, 1)
 			s.settles(gets(s, 0, 1, 1), queue.Release)

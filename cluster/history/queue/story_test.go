@@ -89,6 +89,12 @@ func (s *story) refused(id queue.ClaimID, op queue.Op) {
 	s.confirmed(queue.Settlement{Claim: id, Op: op}, queue.SettleAnswer{Outcome: history.Refused, Ended: true})
 }
 
+// failedNack is a nack that a full disk refuses.
+func (s *story) failedNack(id queue.ClaimID) {
+	s.Group("g", queue.Group{AckWait: time.Hour, MaxAttempts: 3, ByKey: true, WritesFail: true})
+	s.confirmed(queue.Settlement{Claim: id, Op: queue.Nack}, queue.SettleAnswer{Outcome: history.Refused})
+}
+
 func (s *story) orders(o queue.Order, offsets ...uint64) {
 	x := queue.Command{Group: "g", Order: o}
 	for _, offset := range offsets {
