@@ -76,7 +76,7 @@ func kafkaTransactionRules() []mutation {
 			name: "kafka-transaction-new-leader-trusts-old-connections",
 			why:  "A batch of an aborted transaction would be committed with the next after a failover.",
 			file: slots, old: "return t.cfg.Floor", new: "return 0",
-			caught: walks,
+			caught: by("kafka/internal/explore", "TestAbortedBatchArrivesAtANewLeaderDuringTheNextTransaction"),
 		},
 		{
 			name: "kafka-transaction-group-takes-late-offsets",

@@ -41,3 +41,29 @@ func TestManyFaultsAtRandom(t *testing.T) {
 		report(t, explore.Walk(start, rand.New(rand.NewPCG(*seed, 0)), explore.Options{States: *states / 2, Depth: 400, Finish: 1}))
 	}
 }
+
+// The walks seldom reach this path: two faults and a late arrival, each within a few steps.
+func TestAbortedBatchArrivesAtANewLeaderDuringTheNextTransaction(t *testing.T) {
+	w := newWorld(2, 1)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	proceedToProduce := func() {
+		for w.queue[0].kind != produce {
+			must(w.Apply(action{what: proceed}))
+		}
+	}
+	proceedToProduce()
+	shard := w.queue[0].shard
+	must(w.Apply(action{what: abandon}))
+	proceedToProduce()
+	must(w.Apply(action{crashLosing, shard}))
+	must(w.Apply(action{what: arrive}))
+	must(w.Finish())
+	if !w.producer.finished {
+		t.Fatal("the producer has not finished")
+	}
+}
