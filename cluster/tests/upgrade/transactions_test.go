@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/local"
+)
+
+// A released client knows nothing of transactions, so it cannot filter their records.
+func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
+	needReleasedCluster(t)
+	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev})
+	k := kafkaClient(t, c, kgo.TransactionalID("writer"), kgo.DefaultProduceTopic("orders"))
+	createTopic(t, k, "orders", 1, nil)
+	stage := func(value string) {
+		must(t, k.BeginTransaction())
+		must(t, k.ProduceSync(within(t), kgo.KeyStringRecord("key", value)).FirstErr())
+	}
+	run := func(steps ...step) {
+		for _, s := range steps {
+			s.run(t, *released, c.ContextFile(), "")
+		}
+	}
+	const read = "sub orders --from earliest --end"
+
+	stage("first")
+	must(t, k.EndTransaction(within(t), kgo.TryCommit))
+	stage("aborted")
+	must(t, k.EndTransaction(within(t), kgo.TryAbort))
+	stage("second")
+	run(step{command: "pub orders native"}, step{command: read, want: "first native"}, step{command: "get orders key", want: "first"})
+	must(t, k.EndTransaction(within(t), kgo.TryCommit))
+	run(step{command: read, want: "first native second"}, step{command: "get orders key", want: "second"})
+}
