@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// snapshot returns the state that a checkpoint holds in addition to the journal's.
+// snapshot returns the state that a checkpoint holds in addition to the sequencer's.
 func (c *Core) snapshot() []batch.Entry {
 	producers := c.producers.entries()
 	entries := make([]batch.Entry, 0, len(producers))

@@ -101,48 +101,48 @@ func (g generations) at(sequence uint64) uint64 {
 func (g generations) forgot(gen uint64) bool { return len(g) == MaxGenerations && gen < g[0].id }
 
 // addGeneration records an opening.
-func (j *journal) addGeneration(g generation) {
-	j.gens.add(g)
+func (seq *sequencer) addGeneration(g generation) {
+	seq.gens.add(g)
 	if g.lossy {
-		j.lastLossy = max(j.lastLossy, g.id)
+		seq.lastLossy = max(seq.lastLossy, g.id)
 	}
 }
 
 // lastLoss returns the latest generation that may have begun without some committed records, or 0.
 // Under weak settings, that is true of every generation.
-func (j *journal) lastLoss() uint64 {
-	if cfg := j.cfg; cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum {
+func (seq *sequencer) lastLoss() uint64 {
+	if cfg := seq.cfg; cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum {
 		return cfg.Generation
 	}
-	return j.lastLossy
+	return seq.lastLossy
 }
 
 // cutOf returns the offset below which this log is known to match what clients saw in generation
 // gen. There is no such limit for the current generation, or for 0, which means unknown.
-func (j *journal) cutOf(gen uint64) uint64 {
-	if gen == 0 || gen >= j.cfg.Generation {
+func (seq *sequencer) cutOf(gen uint64) uint64 {
+	if gen == 0 || gen >= seq.cfg.Generation {
 		return math.MaxUint64
 	}
-	i, held := slices.BinarySearchFunc(j.gens, gen, func(g generation, id uint64) int { return cmp.Compare(g.id, id) })
+	i, held := slices.BinarySearchFunc(seq.gens, gen, func(g generation, id uint64) int { return cmp.Compare(g.id, id) })
 	if held {
 		i++
 	}
 	switch {
-	case i == len(j.gens):
-		return j.nextOffset
-	case !held && j.gens[i].lossy, j.gens.forgot(gen) && j.lastLoss() > 0:
+	case i == len(seq.gens):
+		return seq.nextOffset
+	case !held && seq.gens[i].lossy, seq.gens.forgot(gen) && seq.lastLoss() > 0:
 		// A forced leader never followed gen, or the table no longer covers it. The two histories
 		// may differ anywhere.
-		return min(j.start.Offset, j.gens[i].offset)
+		return min(seq.start.Offset, seq.gens[i].offset)
 	}
-	return j.gens[i].offset
+	return seq.gens[i].offset
 }
 
 // lostVersion reports whether the record that a condition expects was lost. A generation that the
 // table has forgotten gets the benefit of the doubt, or old keys could never be updated.
-func (j *journal) lostVersion(want Condition) bool {
-	if want.Generation != 0 && j.gens.forgot(want.Generation) {
-		return want.Version > j.gens[0].offset
+func (seq *sequencer) lostVersion(want Condition) bool {
+	if want.Generation != 0 && seq.gens.forgot(want.Generation) {
+		return want.Version > seq.gens[0].offset
 	}
-	return want.Version > j.cutOf(want.Generation)
+	return want.Version > seq.cutOf(want.Generation)
 }

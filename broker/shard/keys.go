@@ -165,7 +165,7 @@ func (k *keys) drop(refusal *code.Error, again int64) {
 	k.refusal, k.again = refusal, again
 }
 
-// cut follows the journal's rollback to sequence at.
+// cut follows the sequencer's rollback to sequence at.
 func (k *keys) cut(at uint64) {
 	k.pending.cut(at)
 	k.sums.cut(k.log.nextOffset)

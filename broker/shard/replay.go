@@ -18,43 +18,43 @@ type horizon struct {
 
 // startEntries encodes a start, its horizon and the passes. Those two are log start entries, which the
 // last one overrides. Earlier releases therefore ignore them, whereas they would refuse a new type.
-func (j *journal) startEntries(start LogStart, h horizon) []batch.Entry {
-	if h.offset == j.assumedHorizon(start) && len(j.passes) == 0 {
+func (seq *sequencer) startEntries(start LogStart, h horizon) []batch.Entry {
+	if h.offset == seq.assumedHorizon(start) && len(seq.passes) == 0 {
 		return []batch.Entry{batch.LogStart(start)}
 	}
-	entries := appendPasses([]batch.Entry{batch.LogStart{Offset: h.offset}}, j.passes)
+	entries := appendPasses([]batch.Entry{batch.LogStart{Offset: h.offset}}, seq.passes)
 	return append(entries, batch.LogStart(start))
 }
 
 // assumedHorizon returns the horizon of a start that has none. It errs towards reporting a gap in a
 // cache, and towards keeping messages in a queue.
-func (j *journal) assumedHorizon(start LogStart) uint64 {
-	if j.cfg.KeepNewest {
+func (seq *sequencer) assumedHorizon(start LogStart) uint64 {
+	if seq.cfg.KeepNewest {
 		return start.Offset
 	}
 	return 0
 }
 
 // replayStart applies the log start entries of one stored batch.
-func (j *journal) replayStart(entries []batch.LogStart) {
+func (seq *sequencer) replayStart(entries []batch.LogStart) {
 	if len(entries) == 0 {
 		return
 	}
-	j.start = LogStart(entries[len(entries)-1])
-	j.horizon = horizon{j.assumedHorizon(j.start), j.start}
-	j.passes = nil
+	seq.start = LogStart(entries[len(entries)-1])
+	seq.horizon = horizon{seq.assumedHorizon(seq.start), seq.start}
+	seq.passes = nil
 	if len(entries) > 1 {
-		j.horizon.offset = entries[0].Offset
-		j.passes = parsePasses(entries[1 : len(entries)-1])
+		seq.horizon.offset = entries[0].Offset
+		seq.passes = parsePasses(entries[1 : len(entries)-1])
 	}
 }
 
 // pendingHorizon returns the horizon once all pending batches commit.
-func (j *journal) pendingHorizon() horizon {
-	if n := len(j.moves); n > 0 {
-		return j.moves[n-1].horizon
+func (seq *sequencer) pendingHorizon() horizon {
+	if n := len(seq.moves); n > 0 {
+		return seq.moves[n-1].horizon
 	}
-	return j.horizon
+	return seq.horizon
 }
 
 // RelocatedPage lists part of the records that a compacted log holds below its start.

@@ -6,7 +6,7 @@ import "margay.dev/wire/code"
 
 // responder holds back responses until the batches that they depend on commit.
 type responder struct {
-	log          *journal
+	log          *sequencer
 	retries      []retry
 	waiters      []waiter
 	nextDeadline int64 // earliest deadline of a pending publish (us), or 0

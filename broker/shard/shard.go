@@ -204,7 +204,7 @@ func (Tick) shardEvent()        {}
 //
 //  1. Decide. The core checks for retries, conditions and limits against the newest state,
 //     including pending batches. A refused request appends nothing.
-//  2. Append. The journal assigns the sequence, offsets and time, and adds the batch to
+//  2. Append. The sequencer assigns the sequence, offsets and time, and adds the batch to
 //     [Effects.Append]. Each part of the core records the batch's effect as pending.
 //  3. Store. The host writes, flushes and replicates the batch. It reports progress with
 //     [Written], [Flushed] and [Quorum].
@@ -238,7 +238,7 @@ type Core struct {
 	// The explorer deep-copies cores, so parts refer to each other only by pointers to whole
 	// allocations, never by closures.
 	cfg     *Config
-	log     *journal
+	log     *sequencer
 	replies *responder
 
 	producers producers
@@ -256,7 +256,7 @@ type Core struct {
 // env is what a part of the core needs to append and to respond.
 type env struct {
 	cfg     *Config
-	log     *journal
+	log     *sequencer
 	replies *responder
 }
 
@@ -266,7 +266,7 @@ func (c *Core) env() env { return env{c.cfg, c.log, c.replies} }
 func New(cfg Config) *Core {
 	cfg.setDefaults()
 	c := &Core{cfg: &cfg}
-	c.log = &journal{
+	c.log = &sequencer{
 		cfg: c.cfg, tables: c, needsCheckpoint: true,
 		durable: durability{cfg: c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}},
 	}

@@ -28,26 +28,26 @@ type pass struct {
 }
 
 // notePass records where the committed start is now. No rollback can make that false.
-func (j *journal) notePass(now int64) {
-	at, kept := j.at(now), j.cfg.TombstoneRetention.Microseconds()
-	n := len(j.passes)
-	if kept == 0 || j.start.Offset == 0 || n > 0 && j.passes[n-1].offset >= j.start.Offset {
+func (seq *sequencer) notePass(now int64) {
+	at, kept := seq.at(now), seq.cfg.TombstoneRetention.Microseconds()
+	n := len(seq.passes)
+	if kept == 0 || seq.start.Offset == 0 || n > 0 && seq.passes[n-1].offset >= seq.start.Offset {
 		return
 	}
 	// Forgetting a pass is safe, because a later one covers its offsets.
-	if n >= 2 && at-j.passes[n-2].time < kept/passesPerRetention {
-		j.passes = j.passes[:n-1]
+	if n >= 2 && at-seq.passes[n-2].time < kept/passesPerRetention {
+		seq.passes = seq.passes[:n-1]
 	}
-	j.passes = append(j.passes, pass{j.start.Offset, at})
-	for len(j.passes) > maxPasses || len(j.passes) > 1 && at-j.passes[1].time >= kept {
-		j.passes = slices.Delete(j.passes, 0, 1)
+	seq.passes = append(seq.passes, pass{seq.start.Offset, at})
+	for len(seq.passes) > maxPasses || len(seq.passes) > 1 && at-seq.passes[1].time >= kept {
+		seq.passes = slices.Delete(seq.passes, 0, 1)
 	}
 }
 
 // retainedFrom returns the offset from which tombstones are still within their retention.
-func (j *journal) retainedFrom(at int64) uint64 {
-	kept := j.cfg.TombstoneRetention.Microseconds()
-	for _, p := range slices.Backward(j.passes) {
+func (seq *sequencer) retainedFrom(at int64) uint64 {
+	kept := seq.cfg.TombstoneRetention.Microseconds()
+	for _, p := range slices.Backward(seq.passes) {
 		if at-p.time >= kept {
 			return p.offset
 		}

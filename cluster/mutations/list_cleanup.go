@@ -68,7 +68,7 @@ func cleanupRules() []mutation {
 		{
 			name: "compact-without-the-stored-passes",
 			why:  "Restarts would keep tombstones forever.",
-			file: "broker/shard/replay.go", old: "j.passes = parsePasses(entries[1 : len(entries)-1])", new: "j.passes = parsePasses(nil)",
+			file: "broker/shard/replay.go", old: "seq.passes = parsePasses(entries[1 : len(entries)-1])", new: "seq.passes = parsePasses(nil)",
 			caught: by("broker/stream", "TestTombstoneRetentionCountsFromTheFirstCompaction"),
 		},
 	}

@@ -21,7 +21,7 @@ func logRules() []mutation {
 			old:  "		eff.Committed = append(eff.Committed, Committed{Batch: e.batch, To: e.to})\n",
 			new:  "",
 			also: []edit{{
-				"broker/shard/journal.go",
+				"broker/shard/sequencer.go",
 				"	eff.Append = append(eff.Append, b)\n",
 				"	eff.Append = append(eff.Append, b)\n	eff.Committed = append(eff.Committed, Committed{Batch: b, To: e.to})\n",
 			}},
@@ -144,9 +144,9 @@ func logRules() []mutation {
 		{
 			name: "leave-a-hole-where-a-write-failed",
 			why:  "S3, S5: the next append takes the offsets of the one that failed.",
-			file: "broker/shard/journal.go",
-			old:  "	j.length, j.nextOffset, j.segment = first.batch.Sequence(), first.batch.BaseOffset(), first.before\n",
-			new:  "	j.length, j.segment = first.batch.Sequence(), first.before\n",
+			file: "broker/shard/sequencer.go",
+			old:  "	seq.length, seq.nextOffset, seq.segment = first.batch.Sequence(), first.batch.BaseOffset(), first.before\n",
+			new:  "	seq.length, seq.segment = first.batch.Sequence(), first.before\n",
 
 			caught: by("broker/shard", "TestFailedWriteLeavesNoTrace"),
 		},
@@ -189,9 +189,9 @@ func logRules() []mutation {
 		{
 			name: "let-time-go-backwards",
 			why:  "R12, R17: expiry and windows are measured by append times, which never decrease.",
-			file: "broker/shard/journal.go",
-			old:  "	j.lastAppend = j.at(now)\n",
-			new:  "	j.lastAppend = now\n",
+			file: "broker/shard/sequencer.go",
+			old:  "	seq.lastAppend = seq.at(now)\n",
+			new:  "	seq.lastAppend = now\n",
 
 			caught: by("broker/shard", "TestAppendTimesNeverDecrease"),
 		},

@@ -95,8 +95,8 @@ func memoryRules() []mutation {
 		{
 			name: "leave-the-generations-out-of-a-checkpoint",
 			why:  "R1: a resuming reader could not learn that records it had read were lost.",
-			file: "broker/shard/journal.go",
-			old:  "[]batch.Entry{j.gens.entry()}",
+			file: "broker/shard/sequencer.go",
+			old:  "[]batch.Entry{seq.gens.entry()}",
 			new:  "[]batch.Entry{}",
 
 			caught: by("broker/shard", "TestCheckpointIncludesGenerations"),

@@ -45,7 +45,7 @@ func replayRules() []mutation {
 			name: "replay-without-the-stored-horizon",
 			why:  "After a restart, holes would be reported as losses.",
 			file: "broker/shard/replay.go",
-			old:  "j.horizon.offset = entries[0].Offset",
+			old:  "seq.horizon.offset = entries[0].Offset",
 			new:  "_ = entries",
 
 			caught: by("broker/stream", "TestRemovedTombstoneIsReportedAsAGap"),
