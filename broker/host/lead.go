@@ -20,6 +20,9 @@ import (
 //  3. In a later turn, [Replica.commit] reports to the core how much a majority has flushed.
 //  4. [Replica.deliver] checks the lease, and the shard responds.
 //
+// [Replica.endTurn] reaches them through [Replica.lead] and [Replica.turnLeader]. Each turn commits earlier
+// batches (steps 3 and 4) before it takes new requests (steps 1 and 2).
+//
 // Invariants:
 //
 //   - A batch is shipped only after the local append has succeeded.

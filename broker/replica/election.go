@@ -20,7 +20,7 @@ import (
 //     waits out its lease, flushes its log, and stores a promise before it votes.
 //  4. Win (win.go). With a majority, the candidate stores the generation's assignment and announces it.
 //  5. Open (win.go). It appends the opening batch, and is the leader. It then probes its followers
-//     (leader.go), which truncate what it lacks (follower.go).
+//     (leader.go), which truncate what it lacks (discard.go).
 //
 // Safety depends on steps 3 to 5, and on the lease. All other times decide only who campaigns and when.
 type election struct {

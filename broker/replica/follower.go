@@ -4,7 +4,7 @@ package replica
 
 import "margay.dev/wire/control"
 
-// following is a follower's state within one round of one leader.
+// following is a follower's state within one round of one leader. A round begins with a probe.
 type following struct {
 	session    Session
 	generation uint64

@@ -52,7 +52,7 @@ const (
 type follower struct {
 	node      string
 	session   Session
-	round     uint32
+	round     uint32 // counts the probes; unrelated to a shard's round of requests
 	phase     phase
 	confirmed uint64 // flushed length that it acknowledged in this generation
 	written   uint64 // length that it acknowledged in this round, flushed or not
