@@ -60,7 +60,7 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.IntVar(&o.procs, "procs", 0, "GOMAXPROCS of every Go process; 0 keeps Go's default")
 	fs.DurationVar(&o.duration, "duration", 1500*time.Millisecond, "how long a cell is measured")
 	fs.IntVar(&o.kills, "kills", 20, "how many leaders the failover rows kill")
-	fs.StringVar(&o.baseline, "baseline", "", "compare the single-node and Kafka rates with this margay `binary` instead of with the peers")
+	fs.StringVar(&o.baseline, "baseline", "", "compare Margay's rates with this margay `binary` instead of with the peers")
 	fs.StringVar(&o.kafka, "kafka", "", "also run the Kafka rows against the cluster at these comma-separated `addresses` (no TLS, no login)")
 	if err := fs.Parse(args); err != nil {
 		return o, err

@@ -73,7 +73,9 @@ func (p planner) margayCluster(l systems.Load) []cell {
 	l.Duration, l.Warmup = p.duration, p.warmup
 	var cells []cell
 	for _, l.Transport = range []string{"quic", "tls"} {
-		cells = append(cells, rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport), p.MargayCluster(l), ""))
+		c := rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport), p.MargayCluster(l), "")
+		c.hasBaseline = true
+		cells = append(cells, c)
 	}
 	return cells
 }
@@ -203,7 +205,7 @@ func bounded(id, what string, j systems.Job, bounds ...bound) row {
 	return named(r, numberCell("margay", bounds[0].what, bounds[0].number, bounds[0].unit, j, ""))
 }
 
-// againstBaseline keeps the throughput cells of single nodes and of the Kafka listener, and pairs each
+// againstBaseline keeps the throughput cells of single nodes, clusters and the Kafka listener, and pairs each
 // with another margay binary. The cells of a Kafka cluster stay too.
 func (p planner) againstBaseline(rows []row, binary string) []row {
 	var paired []row
