@@ -22,8 +22,9 @@ import (
 	"time"
 )
 
-// Patience is how long a step may run before its worker is replaced.
-const Patience = 2 * time.Millisecond
+// Patience is how long a step may run before its worker is replaced. It is also the watchdog's period,
+// and each tick wakes a thread, so a shorter time costs throughput.
+const Patience = 10 * time.Millisecond
 
 // spareWorkers is how many idle goroutines are kept in addition to the pool's size. Their stacks have
 // already grown.
