@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // hostileGrowth is the most memory that all hostile connections together may add.
@@ -65,7 +65,7 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 		}
 		what := fmt.Sprintf("the close of a connection that announced %#x bytes with a limit of %#x", x.size, x.most)
 		await.True(t, what, func() bool { return x.conn.Err() != nil })
-		if !errors.Is(x.conn.Err(), code.Protocol) {
+		if !sessiontest.ClosedWith(x.conn, code.Protocol) {
 			t.Errorf("%#x bytes: the connection ended with %v", x.size, x.conn.Err())
 		}
 	}

@@ -4,7 +4,6 @@ package streams_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"strconv"
@@ -20,6 +19,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -113,7 +113,7 @@ func TestLanesBeforeAuthentication(t *testing.T) {
 		_ = l.Write([]byte{1}) // it may have been refused already
 	}
 	await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
-	if !errors.Is(r.conn.Err(), code.Unauthenticated) {
+	if !sessiontest.ClosedWith(r.conn, code.Unauthenticated) {
 		t.Errorf("the connection ended with %v", r.conn.Err())
 	}
 	await.True(t, "the lanes to be released", func() bool {

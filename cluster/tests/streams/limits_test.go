@@ -114,8 +114,8 @@ func TestAuthTimeout(t *testing.T) {
 	case <-within(t).Done():
 		t.Fatal("a connection without a token was not closed")
 	}
-	if err := r.conn.Err(); !errors.Is(err, code.Unauthenticated) {
-		t.Errorf("the connection ended with %v, want Unauthenticated", err)
+	if !sessiontest.ClosedWith(r.conn, code.Unauthenticated) {
+		t.Errorf("the connection ended with %v, want Unauthenticated", r.conn.Err())
 	}
 	await.True(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
 }

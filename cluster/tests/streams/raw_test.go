@@ -199,7 +199,7 @@ func TestBeforeAuthentication(t *testing.T) {
 		t.Fatal(err)
 	}
 	await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
-	if !errors.Is(r.conn.Err(), code.Protocol) {
+	if !sessiontest.ClosedWith(r.conn, code.Protocol) {
 		t.Errorf("the connection ended with %v", r.conn.Err())
 	}
 }
@@ -217,7 +217,7 @@ func TestHostileSizes(t *testing.T) {
 			t.Fatal(err)
 		}
 		await.True(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
-		if !errors.Is(r.conn.Err(), code.Protocol) {
+		if !sessiontest.ClosedWith(r.conn, code.Protocol) {
 			t.Errorf("size %#x: the connection ended with %v", size, r.conn.Err())
 		}
 	}

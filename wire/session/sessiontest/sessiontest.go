@@ -7,8 +7,12 @@ package sessiontest
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"os"
 
+	"github.com/quic-go/quic-go"
+
+	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
 
@@ -42,4 +46,12 @@ func Dial(ctx context.Context, hostPort string, t *tls.Config, cfg session.Confi
 		return session.DialTLS(ctx, nil, hostPort, t, cfg)
 	}
 	return session.DialQUIC(ctx, nil, hostPort, t, cfg)
+}
+
+// ClosedWith reports whether the server has closed a connection with a code, as far as the client can
+// tell. A QUIC server answers late packets with a stateless reset once it has been closed for three
+// probe timeouts. If the client was paused for that long, the reset can overtake the code.
+func ClosedWith(c session.Conn, why code.Code) bool {
+	_, reset := errors.AsType[*quic.StatelessResetError](c.Err())
+	return reset || errors.Is(c.Err(), why)
 }
