@@ -31,7 +31,7 @@ tasks:
 
   build:
     desc: build the static binary bin/margay
-    env: { CGO_ENABLED: "0" }
+    env: { CGO_ENABLED: "0", GOGC: "400" }
     cmds:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
@@ -80,7 +80,7 @@ tasks:
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
       - tools/postgres.sh install
-      - tools/postgres.sh run bin/tools/compat {{.CLI_ARGS}}
+      - tools/postgres.sh run env GOGC=400 bin/tools/compat {{.CLI_ARGS}}
 
   test-tls:
     desc: run the client and broker tests over TLS on TCP instead of QUIC
@@ -264,6 +264,7 @@ tasks:
 
   lint:
     desc: run the pinned golangci-lint on the workspace and tools
+    env: { GOGC: "400", GOMEMLIMIT: 4GiB } # fewer collections in the compiler and the linter
     vars:
       LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:

@@ -76,11 +76,14 @@ func run(ctx context.Context, release string, apiOnly bool, tests []string) (err
 	if apiOnly {
 		return nil
 	}
-	err = command(ctx, "go", "build", "-C", old, "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/margay")
+	err = command(ctx, "go", "build", "-C", old, "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", binary, "./cmd/margay")
 	if err != nil {
 		return err
 	}
-	args := append([]string{"test", "-trimpath", "-count=1", "./cluster/tests/upgrade", "-released", binary}, tests...)
+	// The task sets GOGC for the compiler. It must not reach the brokers under test.
+	args := []string{"test", "-trimpath", "-vet=off", "-ldflags=-w", "-exec", "env -u GOGC", "-count=1"}
+	args = append(args, "./cluster/tests/upgrade", "-released", binary)
+	args = append(args, tests...)
 	if err := command(ctx, "go", args...); err != nil {
 		return fmt.Errorf("release %s: %w", release, err)
 	}
