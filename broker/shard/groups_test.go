@@ -329,7 +329,8 @@ func TestCompactionDoesNotUndoAPendingTrim(t *testing.T) {
 	second, last := r.segments()[1], r.log[len(r.log)-1]
 	r.c.Step(r.now, &Trim{Offset: last.BaseOffset(), Sequence: last.Sequence(), To: "trim"}, &r.eff)
 	r.step(Carried{Head: ReclaimHead{To: LogStart{second.BaseSequence, second.BaseOffset}}})
-	if start := r.c.View().Start; start.Offset != last.BaseOffset() {
-		t.Errorf("the log starts at offset %d, but was trimmed to %d", start.Offset, last.BaseOffset())
+	want := LogStart{last.Sequence(), last.BaseOffset()}
+	if start := r.c.View().Start; start != want {
+		t.Errorf("the log starts at %+v, but was trimmed to %+v", start, want)
 	}
 }
