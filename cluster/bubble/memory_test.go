@@ -123,10 +123,14 @@ func TestIdleProducersResume(t *testing.T) {
 // The node renews its certificate before it expires, without a restart, so clients can still verify
 // it years later.
 func TestCertificatesOverYears(t *testing.T) {
+	lifetimes := 8
+	if testing.Short() {
+		lifetimes = 2 // even an idle node has timers, so virtual time is not free
+	}
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})
-		for range 8 {
+		for range lifetimes {
 			time.Sleep(90 * day)
 			c := n.Connect()
 			publish(t, c.Publisher("s"), client.Record{Value: []byte("v")})
