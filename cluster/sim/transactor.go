@@ -101,7 +101,7 @@ func (t *transactor) send() {
 	if t.done() || !t.ready(t) {
 		return
 	}
-	if len(t.steps) == 1 && t.commits && t.attempts == nil { // an earlier read is of a record that nobody has sent
+	if len(t.steps) == 1 && t.commits && t.attempts == nil { // an earlier read is of a record that was never sent
 		for _, r := range t.records {
 			t.attempts = append(t.attempts, t.w.history.Begin(r))
 		}
