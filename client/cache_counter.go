@@ -19,6 +19,9 @@ var errNoSum = errors.New("the increment was applied, but the broker did not ret
 // not a decimal integer or the sum overflows int64, Add returns [ErrNotANumber] and changes
 // nothing.
 //
+// If the response is lost and compaction removes the record before the retry arrives, the increment
+// counts, but Add returns its version with an error of class [Unknown] instead of the sum.
+//
 //	n, _, err := calls.Add(ctx, fmt.Sprintf("%s/%d", user, time.Now().Unix()/60), 1, client.TTL(2*time.Minute))
 //	if n > 100 { ... }
 //

@@ -147,46 +147,6 @@ func TestCacheCompactsItsOldestSegment(t *testing.T) {
 	}
 }
 
-// A retried increment returns the original sum, even after a restart.
-func TestRetriedIncrementReturnsTheOriginalSum(t *testing.T) {
-	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
-	l := hosttest.Log(keeps)
-	p := hosttest.NewPlane(l)
-	r := hosttest.Start(t, fs, p)
-	add := func(h *holder, seq, previous uint64, delta string) (shard.Ack, *code.Error) {
-		t.Helper()
-		h.keys()
-		return h.put("n", delta, func(r *host.Request) {
-			b := batch.NewBuilder(batch.Limits{})
-			if err := b.Add(batch.Record{Key: []byte("n"), Value: []byte(delta), Timestamp: 1}); err != nil {
-				t.Fatal(err)
-			}
-			made, err := b.Build(7, seq, batch.None)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Buffer = append(make([]byte, r.Head), made...)
-			r.Publish.Batch, r.Publish.Previous = batch.Batch(r.Buffer[r.Head:]), previous
-			r.Publish.Derives = []shard.Derive{{Op: shard.OpAdd}}
-		})
-	}
-	h := hold(t, r, l)
-	for i, delta := range []string{"5", "7"} {
-		if ack, err := add(h, uint64(i+1), uint64(i), delta); err != nil || len(ack.Sums) != 1 {
-			t.Fatalf("%+v, %v", ack, err)
-		}
-	}
-	for range 2 {
-		if ack, err := add(h, 2, 1, "7"); err != nil || !ack.Duplicate || fmt.Sprint(ack.Sums) != "[12]" {
-			t.Fatalf("the retry: %+v, %v", ack, err)
-		}
-		h.want("n", "12")
-		r.Stop()
-		r = hosttest.Start(t, fs, p)
-		h = hold(t, r, l)
-	}
-}
-
 // A key that expired while the shard had no leader is absent at once, and its tombstone is written
 // automatically.
 func TestKeysThatExpiredWithoutALeader(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
 )
 
 var errNoRecord = errors.New("record not found")
@@ -22,40 +21,40 @@ func (l *shardLog) readRecord(sequence, offset uint64) (batch.Record, error) {
 	return shard.FindRecord(b, offset)
 }
 
-// recoverSums fills in the counter values for a retried increment by reading the stored batch. If that
-// batch has been deleted, the increment still counts, but its result is unknown.
+// recoverSums fills in the counter values for a retried increment by reading the stored batch.
+//
+// If that batch cannot be read, as after compaction, the retry is acknowledged without sums, which the
+// client reports at once. It must not fail: the client would resend it until its timeout, ahead of its
+// other writes.
 func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
 		return
 	}
-	sums, err := s.sumsAt(a.Ack.BaseOffset, &r.Publish)
-	if err != nil && r.Publish.Batch.DedupID() != nil {
-		// A dedup id often outlives its record. After an error, the client would resend the batch
-		// until its timeout, ahead of its other writes. It reports an ack without sums at once.
-		return
-	}
+	sums, err := s.log.sumsAt(a.Ack.BaseOffset, &r.Publish)
 	if err != nil {
-		a.Err = code.New(code.OutcomeUnknown, "the increment was already stored at offset %d, but its result can no longer be read: %w", a.Ack.BaseOffset, err)
+		s.logger.Debug("the sum of a retried increment cannot be read", "offset", a.Ack.BaseOffset, "error", err)
 		return
 	}
 	a.Ack.Sums = sums
 }
 
-func (s *Shard) sumsAt(offset uint64, retry *shard.Publish) ([]int64, error) {
-	seq, err := s.Find(offset)
+// sumsAt returns the results of the increments in the committed batch at offset.
+func (l *shardLog) sumsAt(offset uint64, retry *shard.Publish) ([]int64, error) {
+	seq, err := l.find(offset)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := s.Read(nil, seq, 1)
+	// The batch may have committed in this round. [Shard.Read] sees it only after the fan-out.
+	stored, err := l.batch(nil, seq)
 	if err != nil {
 		return nil, err
 	}
-	if len(stored) == 0 || batch.Batch(stored).BaseOffset() != offset {
+	if stored.BaseOffset() != offset {
 		return nil, errNoRecord
 	}
 	var all []batch.Record
 	var sent batch.Meta
-	records, metas := batch.Batch(stored).Records(), retry.Batch.Metas()
+	records, metas := stored.Records(), retry.Batch.Metas()
 	for {
 		var r batch.Record
 		ok, err := records.Next(&r)

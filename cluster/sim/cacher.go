@@ -154,11 +154,13 @@ func (x *change) done(f *wire.Published, err *code.Error) {
 		switch {
 		case err == nil && f == nil:
 			a.Outcome = history.Unknown
+		case err == nil && op.Op == historycache.Add && len(f.Sums) == 0 && f.Reached.Has(wire.ReachedDuplicate):
+			a.Outcome = history.Unknown // the original was compacted away, as the client reports it
 		case err == nil:
 			a.Version, a.AppendTime = f.BaseOffset+uint64(i)+1, f.AppendTime
 			if op.Op == historycache.Add {
 				if len(sums) == 0 {
-					x.c.w.violate("%s: a sum without a sum", x.c.name)
+					x.c.w.violate("%s: an increment was acknowledged without a sum", x.c.name)
 					return
 				}
 				a.Sum, sums = sums[0], sums[1:]
