@@ -25,7 +25,7 @@ type Outcome uint8
 const (
 	Refused Outcome = iota
 	Local           // this broker leads the shard and has opened it
-	Forward         // Route.Address leads it
+	Forward         // Route.Address leads it; ingress redirects the client, or forwards its publish
 )
 
 // Reason is why a route is refused.

@@ -85,7 +85,8 @@ func (c *Cluster) reviewFitness() {
 	}
 }
 
-// wakeElectors wakes the replicas that elect their leader. The caller holds mu.
+// wakeElectors wakes the replicas that elect their leader. Package peersession also calls it, through
+// [localBroker], if a peer's liveness changes. The caller holds mu.
 func (c *Cluster) wakeElectors() {
 	for _, r := range c.replicas {
 		if r.watch.elects {

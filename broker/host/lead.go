@@ -183,7 +183,7 @@ func (r *Replica) commit(s *Shard, now int64, clock time.Time) {
 	s.core.Step(now, shard.Quorum{Length: r.core.Mark(), Written: r.core.Written(), Copies: s.lease.replicas().Majority()}, &s.eff)
 	r.deliver(s)
 	if !l.serving {
-		l.serving = true
+		l.serving = true // Replica.report then has the host route requests to the shard
 		r.sessions.greet(s)
 	}
 	stalled := clock.Sub(l.progress) >= commitTimeout

@@ -21,7 +21,7 @@ import (
 // the learner, and owns the log. While it leads, it also runs a [Shard], which is discarded when the
 // generation ends. Each turn, from [Replica.beginTurn] to [Replica.endTurn], runs these steps:
 //
-//  1. Adopt the catalog's latest assignment, and open the log if it is closed.
+//  1. Adopt the newest assignment from the catalog or a peer, and open the log if it is closed.
 //  2. Pass the peers' messages to the core, and then let it advance. The core stores, flushes, sends
 //     and changes role through [replicaEnv].
 //  3. As the leader, commit and take new requests; see [Replica.turnLeader]. As a follower of a cache,
@@ -42,7 +42,7 @@ type Replica struct {
 	shown Copy
 
 	mu     sync.Mutex
-	next   *assignment // the latest from the catalog
+	next   *assignment // the newest from the catalog or a peer
 	inbox  []received  // bounded by the transport
 	closed *code.Error
 
@@ -74,7 +74,7 @@ type replicaResources struct {
 	roles     *roleLog
 }
 
-// assignment is the catalog's view of a replicated shard.
+// assignment is a replicated shard's settings, leader and members, from the catalog or a peer.
 type assignment struct {
 	settings *control.Log
 	assigned control.Assignment

@@ -143,6 +143,8 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 
 // Advance does the work that is due: it confirms, votes, takes the lead, ships and commits. It
 // returns the time at which it must be called again, or zero if it waits only for events.
+//
+// Elections begin in [elected.advance].
 func (c *Core) Advance(now time.Duration, env Env) time.Duration {
 	return c.mode.advance(c, now, env)
 }
