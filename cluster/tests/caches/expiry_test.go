@@ -113,14 +113,19 @@ func TestExpiryIsReported(t *testing.T) {
 
 // Keys expire even if the cache gets no writes.
 func TestQuietCacheExpires(t *testing.T) {
-	n := margaytest.Start(t)
+	const ttl = 50 * time.Millisecond
+	clk := newClock()
+	n := margaytest.Start(t, clk.node())
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")
-	b := newBook(t, 1, nil)
+	b := newBook(t, 1, clk)
 	w := b.watch("w", k, all, false)
-	if _, err := b.put(within(t), "w", k, "only", 50*time.Millisecond, nil); err != nil {
+	if _, err := b.put(within(t), "w", k, "only", ttl, nil); err != nil {
 		t.Fatal(err)
 	}
+	// R12: the value would not be sent once it has expired.
+	w.has("its value", func(ch client.Change) bool { return ch.Kind == client.Put })
+	clk.advance(ttl) // without a tick, so only the shard's timer can notice
 	w.has("its expiry", isExpiry("only"))
 	wantGone(t, b, k, "only")
 	b.check()
