@@ -87,7 +87,7 @@ func (d *Dir) start(id Identity) error {
 	if err := s.write(d.fs, d.path); err != nil {
 		return err
 	}
-	d.stamp, d.saved = *s, &savedStamp{mu: newIOLock(), stamp: *s, random: id.Random}
+	d.stamp, d.saved = *s, newSavedStamp(*s, id.Random)
 	d.journal = newJournal(d)
 	d.journal.lastRun = s.Starts - 1
 	if err := d.flushNames(); err != nil {

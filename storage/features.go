@@ -5,6 +5,7 @@ package storage
 import (
 	"fmt"
 	"io"
+	"sync/atomic"
 )
 
 const (
@@ -12,6 +13,9 @@ const (
 	featureFormat = 2
 	// transactionsFormat replaces it once the logs may hold the entries of Kafka transactions.
 	transactionsFormat = 3
+	// newestFormat is the highest version that this release reads. Above transactionsFormat, a directory's
+	// version is that of its cluster, and no longer follows from its features.
+	newestFormat = 4
 )
 
 // features are the parts of the identity file that a release which reads only [DirFormat] would
@@ -31,6 +35,14 @@ type savedStamp struct {
 	stamp   stamp
 	unknown bool      // a write failed, so the file may hold another version
 	random  io.Reader // see [Identity.Random]
+	// format is stamp.clusterFormat, for readers that must not wait for a slow disk.
+	format atomic.Int64
+}
+
+func newSavedStamp(s stamp, random io.Reader) *savedStamp {
+	saved := &savedStamp{mu: newIOLock(), stamp: s, random: random}
+	saved.format.Store(int64(s.clusterFormat()))
+	return saved
 }
 
 func (d *Dir) features() features {
@@ -39,18 +51,35 @@ func (d *Dir) features() features {
 	return d.saved.stamp.features
 }
 
+// formatVersion returns the lowest version whose releases can serve the directory.
+func (s *stamp) formatVersion() int {
+	switch {
+	case s.FormatVersion > transactionsFormat:
+		return s.FormatVersion
+	case s.Transactions:
+		return transactionsFormat
+	case s.features != (features{}):
+		return featureFormat
+	}
+	return DirFormat
+}
+
+// clusterFormat returns the cluster's format version as the stamp records it. It differs from
+// formatVersion while a journal, which ends with a clean stop, is the only feature.
+func (s *stamp) clusterFormat() int {
+	if s.FormatVersion == featureFormat && !s.Elections {
+		return DirFormat
+	}
+	return s.FormatVersion
+}
+
 // changeStamp durably changes the identity file. It writes nothing if the file is up to date.
 func (d *Dir) changeStamp(change func(*stamp)) error {
 	d.saved.mu.Lock()
 	defer d.saved.mu.Unlock()
 	s := d.saved.stamp
 	change(&s)
-	if s.FormatVersion = DirFormat; s.features != (features{}) {
-		s.FormatVersion = featureFormat
-	}
-	if s.Transactions {
-		s.FormatVersion = transactionsFormat
-	}
+	s.FormatVersion = s.formatVersion()
 	if s == d.saved.stamp && !d.saved.unknown {
 		return nil
 	}
@@ -59,19 +88,41 @@ func (d *Dir) changeStamp(change func(*stamp)) error {
 		return fmt.Errorf("update %s: %w", identityName, err)
 	}
 	d.saved.stamp = s
+	d.saved.format.Store(int64(s.clusterFormat()))
 	return nil
+}
+
+// Format returns the highest format version of its cluster that the directory has durably recorded. It
+// is safe for concurrent use, and does not block.
+func (d *Dir) Format() int { return int(d.saved.format.Load()) }
+
+// RaiseFormat durably and permanently records a format version of the cluster, unless a higher one is
+// recorded. Releases that do not support it then refuse the directory. It is safe for concurrent use.
+func (d *Dir) RaiseFormat(version int) error {
+	if version <= d.Format() {
+		return nil
+	}
+	if version > newestFormat {
+		return fmt.Errorf("record format version %d: this release supports up to %d", version, newestFormat)
+	}
+	return d.changeStamp(func(s *stamp) {
+		// Releases without format versions derive the number from these two whenever they write the file.
+		s.Elections = s.Elections || version >= featureFormat
+		s.Transactions = s.Transactions || version >= transactionsFormat
+		s.FormatVersion = max(s.FormatVersion, version)
+	})
 }
 
 // RequireElections durably and permanently makes releases in which brokers hold no elections refuse
 // the directory. It is idempotent and safe for concurrent use.
 func (d *Dir) RequireElections() error {
-	return d.changeStamp(func(s *stamp) { s.Elections = true })
+	return d.RaiseFormat(featureFormat)
 }
 
 // RequireTransactions durably and permanently makes releases without Kafka transactions refuse the
 // directory. It is idempotent and safe for concurrent use.
 func (d *Dir) RequireTransactions() error {
-	return d.changeStamp(func(s *stamp) { s.Transactions = true })
+	return d.RaiseFormat(transactionsFormat)
 }
 
 // RenewDisk durably gives the directory a new disk id from the next start onwards. [Dir.Disk] does

@@ -16,8 +16,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// DirFormat is the version of a new data directory's layout. A directory has the next version while
-// it uses a feature that earlier releases lack.
+// DirFormat is the version of a new data directory's layout. A directory has a higher version while
+// it uses a feature that earlier releases lack; see [Dir.RaiseFormat].
 const DirFormat = 1
 
 // maxStamp limits the bytes read from an identity file.
@@ -165,9 +165,9 @@ func parseStamp(data []byte) (*stamp, error) {
 	if err := json.Unmarshal(data, &version); err != nil {
 		return nil, fmt.Errorf("%s: %w; restore the file from a backup", identityName, err)
 	}
-	if version.FormatVersion > transactionsFormat {
+	if version.FormatVersion > newestFormat {
 		return nil, fmt.Errorf("%w: it has format version %d, this release reads up to %d; use a newer release",
-			ErrNewerFormat, version.FormatVersion, transactionsFormat)
+			ErrNewerFormat, version.FormatVersion, newestFormat)
 	}
 	var s stamp
 	dec := json.NewDecoder(bytes.NewReader(data))

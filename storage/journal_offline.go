@@ -36,7 +36,7 @@ func dirAbove(fsys vfs.FS, shardDir string) (*Dir, error) {
 	if s.Journal == 0 {
 		return nil, nil
 	}
-	d := &Dir{fs: fsys, path: root, stamp: *s, saved: &savedStamp{mu: newIOLock(), stamp: *s}}
+	d := &Dir{fs: fsys, path: root, stamp: *s, saved: newSavedStamp(*s, nil)}
 	d.journal = newJournal(d)
 	return d, nil
 }

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -119,6 +120,7 @@ type Host struct {
 	woken   chan struct{} // by the cluster, which must not wait for the loop
 	workers sync.WaitGroup
 	health  health
+	format  atomic.Int64 // see [Host.Format]
 	loop
 }
 

@@ -98,7 +98,7 @@ func (h *Host) untilRetry() time.Duration {
 
 func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.catalog.merge(change)
-	h.noteTransactions(change)
+	h.noteFormat(change)
 	if c := h.cfg.Cluster; c != nil {
 		defer c.catalogVersion.Store(change.Version) // once the shards have been sent their settings
 	}

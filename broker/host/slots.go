@@ -15,7 +15,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -35,17 +34,6 @@ func (h *Host) NextConnection() uint64 { return h.shards.connections.Add(1) }
 
 // IsConnection reports whether [Host.NextConnection] has returned a number.
 func (h *Host) IsConnection(number uint64) bool { return number <= h.shards.connections.Load() }
-
-// noteTransactions marks the data directory once the cluster uses Kafka transactions. An earlier release
-// would take their entries for damage. The next change of the catalog repeats a failed attempt.
-func (h *Host) noteTransactions(change *control.Change) {
-	if !change.Transactions {
-		return
-	}
-	if err := h.cfg.Dir.RequireTransactions(); err != nil {
-		h.log.Error("cannot mark the data directory for Kafka transactions; do not start an earlier release on it", "error", err)
-	}
-}
 
 // ChangeSlot opens or ends a Kafka transaction, and waits until that is committed. It sets the change's
 // To. After an error the outcome may be unknown, and the change may be repeated.

@@ -70,13 +70,14 @@ const (
 	EventRemoved    = "removed"    // a broker was removed from the cluster
 	EventForced     = "forced"     // a promotion was forced, which may have lost records
 	EventKept       = "kept"       // a broker moved batches that may have been acknowledged to lost/
+	EventFormat     = "format"     // the format version rose
 )
 
 // Event is an entry in the cluster's timeline.
 type Event struct {
 	ID         uint64    `json:"id" doc:"Rises with every event"`
 	Time       time.Time `json:"time"`
-	Kind       string    `json:"kind" doc:"registered, election, elected, lost, restored, move, drain, removed, forced or kept"`
+	Kind       string    `json:"kind" doc:"registered, election, elected, lost, restored, move, drain, removed, forced, kept or format"`
 	Node       string    `json:"node,omitempty"`
 	Log        string    `json:"log,omitempty"`
 	Shard      *uint32   `json:"shard,omitempty"`

@@ -24,6 +24,7 @@ type CatalogExport struct {
 	Cluster    string       `json:"cluster"`
 	Version    uint64       `json:"version"`
 	Generation uint64       `json:"generation" doc:"Highest generation of any shard"`
+	Format     Format       `json:"format,omitempty" doc:"Format version that a release must support to restore the logs"`
 	Authority  string       `json:"authority,omitempty" doc:"A single node's CA and its private key, in PEM"`
 	Rows       []CatalogRow `json:"rows"`
 }

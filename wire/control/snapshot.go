@@ -68,6 +68,12 @@ type Snapshot struct {
 	Access *Access `json:",omitempty"`
 	// Transactions is set, permanently, once the cluster has been asked for a Kafka transaction.
 	Transactions bool `json:",omitempty"`
+	// Format is the version that may be written. It is zero if the control plane is of a release without
+	// format versions; see [Snapshot.ServesFormat].
+	Format Format `json:",omitempty"`
+	// NextFormat is the version that the cluster is moving to, or zero. It becomes Format once every
+	// broker has recorded it in its data directory.
+	NextFormat Format `json:",omitempty"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.

@@ -24,6 +24,8 @@ type Status struct {
 	StartedAt time.Time `json:"started_at"`
 	Time      time.Time `json:"time" doc:"The server's clock at the time of the response"`
 
+	Format StatusFormat `json:"format,omitzero" doc:"The format version; absent in releases without one"`
+
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 

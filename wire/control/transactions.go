@@ -2,20 +2,7 @@
 
 package control
 
-import (
-	"strings"
-	"time"
-)
-
-// TransactionsPrefix begins the [Incarnation.StartID] of a broker that can store Kafka transactions.
-// The start id carries this because control planes of every release store it. It begins with
-// the prefix that announces leader epochs.
-const TransactionsPrefix = "e-t"
-
-// KnowsTransactions reports whether the process can store Kafka transactions.
-func (i Incarnation) KnowsTransactions() bool {
-	return strings.HasPrefix(i.StartID, TransactionsPrefix)
-}
+import "time"
 
 // KafkaProducer is what one shard knows about an idempotent or transactional Kafka producer.
 type KafkaProducer struct {

@@ -86,6 +86,9 @@ type Registration struct {
 	Elects bool `json:"elects,omitempty"`
 	// Grows announces that the broker can serve streams with added shards.
 	Grows bool `json:"grows,omitempty"`
+	// Formats is the broker's range of format versions. If it is set, Elects and Grows only repeat it for
+	// instances of earlier releases.
+	Formats control.FormatRange `json:"formats,omitzero"`
 }
 
 // Registered is the response to a [Registration].
@@ -111,6 +114,22 @@ type Report struct {
 	Grows bool `json:"grows,omitempty"`
 	// Saved is the version of the catalog that the broker would start from without a control plane.
 	Saved uint64 `json:"saved,omitempty"`
+	// Formats repeats [Registration.Formats], which an instance of an earlier release does not store.
+	Formats control.FormatRange `json:"formats,omitzero"`
+	// RecordedFormat is the format version that the broker's data directory has durably recorded.
+	RecordedFormat control.Format `json:"recorded_format,omitempty"`
+	// Instances lists the control plane instances that the broker reports to. They have no rows in the
+	// catalog, and learn each other's ranges this way.
+	Instances []Instance `json:"instances,omitempty"`
+}
+
+// Instance is what a broker has last heard from a control plane instance.
+type Instance struct {
+	URL string `json:"url"`
+	// Responded is set once the instance has accepted a heartbeat of this broker process.
+	Responded bool `json:"responded,omitempty"`
+	// Formats is the latest [Receipt.Formats].
+	Formats control.FormatRange `json:"formats,omitzero"`
 }
 
 // Receipt is the response to a [Report].
@@ -119,6 +138,8 @@ type Receipt struct {
 	Time    time.Time `json:"time"`
 	// Usage is the quota usage of the other brokers.
 	Usage []Usage `json:"usage,omitempty"`
+	// Formats is the instance's range of format versions.
+	Formats control.FormatRange `json:"formats,omitzero"`
 }
 
 // Changes is the response to a request for changes or to a [Recovery].

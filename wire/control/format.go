@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Format is a version of what the processes of a cluster, or a single node, may store and send to each
+// other. A process reads every version that it supports, and writes only the cluster's. The catalog
+// raises the version once every process supports a higher one, and never lowers it.
+type Format int
+
+// The format versions. Each permits what the earlier ones do. Their numbers are stored.
+const (
+	// FormatBase is served by every release.
+	FormatBase Format = 1
+	// FormatElections permits elections among replicas. Releases from c1645427 serve it.
+	FormatElections Format = 2
+	// FormatTransactions permits Kafka's transactions, leader epochs and consumer protocol, and adding
+	// shards to a stream. Releases from 6567854b serve it.
+	FormatTransactions Format = 3
+	// FormatFields permits the fields and entries that store a record's origin, a shard's placement of
+	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol.
+	FormatFields Format = 4
+)
+
+// NewestFormat returns the highest version that this release supports.
+func NewestFormat() Format { return FormatFields }
+
+// FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
+// cluster back. The zero value stands for a release that announces none.
+type FormatRange struct {
+	Min Format `json:"min"`
+	Max Format `json:"max"`
+	// Held is set if Max is an operator's setting, and not the limit of the release.
+	Held bool `json:"held,omitempty"`
+}
+
+// SupportedFormats returns this release's range, up to limit. A limit of zero means [NewestFormat].
+func SupportedFormats(limit Format) FormatRange {
+	if limit == 0 || limit >= NewestFormat() {
+		return FormatRange{Min: FormatBase, Max: NewestFormat()}
+	}
+	return FormatRange{Min: FormatBase, Max: limit, Held: true}
+}
+
+// Check returns an error unless a process with this range can serve a version. The error's text
+// continues a sentence about the holder of the version, such as "the cluster ".
+func (r FormatRange) Check(have Format) error {
+	switch {
+	case have > r.Max && r.Held:
+		return fmt.Errorf("has format version %d, which cannot be lowered, and max_format is %d: remove that setting", have, r.Max)
+	case have > r.Max:
+		return fmt.Errorf("has format version %d, and this release supports up to %d: upgrade it", have, r.Max)
+	case have < r.Min:
+		return fmt.Errorf("has format version %d, and this release needs at least %d: upgrade to an earlier release first", have, r.Min)
+	}
+	return nil
+}
+
+// StatusFormat reports the format version of a node or cluster.
+type StatusFormat struct {
+	Version Format         `json:"version" doc:"The version that is written"`
+	Newest  Format         `json:"newest" doc:"The highest version that the responding release supports"`
+	HeldBy  []FormatHolder `json:"held_by,omitempty" doc:"The processes that keep the version below the newest"`
+}
+
+// FormatHolder is a process that keeps the format version from rising.
+type FormatHolder struct {
+	Name   string `json:"name" doc:"A broker's name, or the URL of a control plane instance"`
+	Reason string `json:"reason"`
+}
+
+// Release 6567854b has no ranges. Its brokers announce [FormatTransactions] by [TransactionsPrefix], and
+// its control plane announces no version. The functions below are all that reads or writes that prefix.
+
+// TransactionsPrefix begins the [Incarnation.StartID] of a broker that tells release 6567854b that it
+// supports [FormatTransactions].
+const TransactionsPrefix = "e-t"
+
+// StartIDPrefix returns the text that must begin the start id of a broker with this range, whose data
+// directory has recorded a version. It is empty once 6567854b can no longer be part of the cluster.
+func (r FormatRange) StartIDPrefix(recorded Format) string {
+	if r.Max < FormatTransactions || recorded > FormatTransactions {
+		return ""
+	}
+	return TransactionsPrefix
+}
+
+// KnowsTransactions reports whether the start id announces [FormatTransactions]. From [FormatFields] on,
+// brokers announce only their [FormatRange].
+func (i Incarnation) KnowsTransactions() bool {
+	return strings.HasPrefix(i.StartID, TransactionsPrefix)
+}
+
+// ServesFormat reports whether the brokers may use what a version permits. If the control plane is of an
+// earlier release, it knows that only of [FormatTransactions] and later versions.
+func (s *Snapshot) ServesFormat(f Format) bool {
+	if s.Format >= f || f > FormatTransactions {
+		return s.Format >= f
+	}
+	// A control plane of this release may have yet to raise the version of a cluster of 6567854b. Leader
+	// epochs must not fall back to -1 meanwhile. A restored broker has no start id until it registers.
+	announced := false
+	for _, n := range s.Nodes {
+		if run := n.Incarnation; run.StartID != "" && !run.KnowsTransactions() {
+			return false
+		}
+		announced = announced || n.Incarnation.StartID != ""
+	}
+	return announced || s.Format == 0
+}
