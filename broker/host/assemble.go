@@ -37,6 +37,7 @@ type shardFactory struct {
 	store       *logStore
 	guard       *limitGuard
 	time        *brokertime.Clock
+	format      func() control.Format
 	indexing    chan struct{} // bounds the log reads that build indexes
 	openings    atomic.Uint64 // counts shard openings in this process
 	connections atomic.Uint64 // see [Host.NextConnection]
@@ -48,7 +49,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
-		time: h.time, indexing: make(chan struct{}, keysParallel),
+		time: h.time, format: h.Format, indexing: make(chan struct{}, keysParallel),
 	}
 }
 
@@ -92,6 +93,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.times = timeindex.New(indexedLog{&s.log}, opts)
 
 	s.cfg.Read = s.log.readRecord
+	s.cfg.Fields = func() bool { return f.format() >= control.FormatFields }
 	if links.lease != nil {
 		set := links.lease.replicas()
 		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced

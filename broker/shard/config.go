@@ -53,7 +53,14 @@ type Config struct {
 	KeepUnsettled bool
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
 	Read func(sequence, offset uint64) (batch.Record, error)
+	// Fields reports whether the cluster has reached format version 4, which permits real fields and entries
+	// for what earlier versions disguise. It may become true while the shard is open, and then stays true.
+	// Nil means false.
+	Fields func() bool
 }
+
+// writesFields reports whether the shard may store what only format version 4 can read.
+func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 
