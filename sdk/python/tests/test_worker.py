@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from conftest import Connect
@@ -22,7 +22,7 @@ from margay import MargayError, Message, NewRecord
 def create(client: margay.Client, name: str, **settings: Any) -> margay.Queue:
     queue = client.queue(name)
     queue.create(shards=1)
-    queue.create_group("g", **{"ack_wait": "1h", "backoff": [0.001], **settings})
+    queue.create_group("g", **cast(Any, {"ack_wait": "1h", "backoff": 0.001, **settings}))
     return queue
 
 

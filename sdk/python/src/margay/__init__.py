@@ -8,6 +8,7 @@ from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
 from ._errors import ConfigError, MargayError, Reject, Retry
+from ._options import GroupSettings, LogSettings
 from ._types import Ack, Change, DeadLetter, Entry, Message, NewRecord, Record
 
 __all__ = [
@@ -18,6 +19,8 @@ __all__ = [
     "ConfigError",
     "DeadLetter",
     "Entry",
+    "GroupSettings",
+    "LogSettings",
     "MargayError",
     "Message",
     "NewRecord",

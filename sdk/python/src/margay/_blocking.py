@@ -13,11 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from queue import Empty, SimpleQueue
 from typing import Concatenate, Generic, ParamSpec
 
-import httpx
 from typing_extensions import Self, Unpack
 
 from . import _calls, _config, _feed, _work
 from ._errors import MargayError, Seconds, seconds
+from ._options import checked
+from ._pool import Connection, Pool
 from ._session import FAILURES, Attempts, Call, Session, T
 from ._types import Message
 
@@ -30,15 +31,14 @@ def connect(**options: Unpack[_config.Options]) -> Client:
 
 
 class Client:
-    """A pool of connections to a gateway. It is safe for concurrent use. See `connect`."""
+    """A pool of connections to a gateway. See `connect`.
+
+    It is safe for concurrent use. After a fork, the child opens connections of its own.
+    """
 
     def __init__(self, config: _config.Config) -> None:
         self._session = Session(config)
-        self._http = httpx.Client(
-            verify=config.verify,
-            trust_env=not config.local,  # a proxy must not get requests for this host
-            limits=httpx.Limits(max_connections=None),  # each feed keeps one
-        )
+        self._http = Pool(config.verify, config.timeout)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -76,8 +76,7 @@ class Subscription(Generic[T]):
     def __init__(self, client: Client, feed: _feed.Feed[T]) -> None:
         self._client = client
         self._feed = feed
-        self._response: httpx.Response | None = None
-        self._chunks: Iterator[bytes] = iter(())
+        self._connection: Connection | None = None
 
     @property
     def position(self) -> str | None:
@@ -109,6 +108,7 @@ class Subscription(Generic[T]):
 
     def close(self) -> None:
         """Commits the records that count as processed, and disconnects."""
+        self._leave_inherited()
         try:
             if call := self._feed.close():
                 self._client._send(call)
@@ -119,25 +119,36 @@ class Subscription(Generic[T]):
 
     def _step(self) -> None:
         feed = self._feed
+        self._leave_inherited()
         try:
-            if self._response is None:
-                self._response = self._client._http.send(feed.opening(), stream=True)
-                if not self._response.is_success:
-                    self._response.read()
-                feed.opened(self._response)
-                self._chunks = self._response.iter_bytes()
+            if self._connection is None:
+                self._connect()
             elif call := feed.due_commit(time.monotonic()):
                 self._client._send(call)
             elif not feed.advance():
-                feed.receive(next(self._chunks, None))
+                feed.receive(self._connection.read())
         except FAILURES as failure:
             self._disconnect()
-            time.sleep(feed.pause(failure))
+            if not feed.closed:
+                time.sleep(feed.pause(failure))
+
+    def _connect(self) -> None:
+        response, connection = self._client._http.open(self._feed.opening())
+        self._connection = connection
+        if not response.is_success:
+            response.content = b"".join(iter(connection.read, None))
+        self._feed.opened(response)
+
+    def _leave_inherited(self) -> None:
+        """Forgets a connection from before a fork. Reading it would take the parent's events."""
+        if self._connection is not None and not self._client._http.owns(self._connection):
+            self._connection = None
+            self._feed.disconnected()
 
     def _disconnect(self) -> None:
-        response, self._response = self._response, None
-        if response is not None:
-            response.close()
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            self._client._http.discard(connection)
 
 
 class Worker:
@@ -217,19 +228,18 @@ class Worker:
                     if self._work.stopping:
                         return
                     self._available.wait()
-            failure = self._attempt(claim.message)
+            outcome = self._attempt(claim.message)
             with self._available:
-                if self._work.finish(claim, failure):
+                if self._work.finish(claim, outcome):
                     self._wake.put(None)
 
-    def _attempt(self, message: Message) -> BaseException | None:
+    def _attempt(self, message: Message) -> _work.Outcome:
         try:
             if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
                 raise TypeError(_ASYNC_HANDLER)
         except BaseException as failure:  # even sys.exit must not end the thread with its claim
-            _work.report(message, failure)
-            return failure
-        return None
+            return _work.failed(message, failure)
+        return _work.ACK
 
 
 _ASYNC_HANDLER = "the handler is asynchronous: use margay.aio"
@@ -244,6 +254,8 @@ class _Handle:
 def _once(
     build: Callable[Concatenate[_calls.Log, P], Call[T]],
 ) -> Callable[Concatenate[_Handle, P], T]:
+    build = checked(build)
+
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._client._send(build(self._log, *args, **kwargs))
 
@@ -254,6 +266,8 @@ def _once(
 def _paged(
     build: Callable[Concatenate[_calls.Log, P], Call[_calls.Page[T]]],
 ) -> Callable[Concatenate[_Handle, P], Iterator[T]]:
+    build = checked(build)
+
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
         call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
         while call:
@@ -268,6 +282,8 @@ def _paged(
 def _live(
     build: Callable[Concatenate[_calls.Log, P], _feed.Feed[T]],
 ) -> Callable[Concatenate[_Handle, P], Subscription[T]]:
+    build = checked(build)
+
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Subscription[T]:
         return Subscription(self._client, build(self._log, *args, **kwargs))
 
@@ -306,6 +322,7 @@ class Queue(_Handle):
     push_batch = _once(_calls.publish_batch)
     dead_letters = _paged(_calls.dead_letters)
 
+    @checked
     def worker(
         self,
         group: str,
@@ -322,5 +339,6 @@ class Queue(_Handle):
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError(_ASYNC_HANDLER)
+        _work.check_handler(handler)
         work = _work.Work(self._log, group, concurrency, create_group)
         return Worker(self._client, work, handler)

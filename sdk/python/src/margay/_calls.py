@@ -6,11 +6,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, Literal
+from typing import Generic, Literal
 
-import httpx
+from typing_extensions import Unpack
 
-from ._errors import Seconds, duration, seconds
+from ._errors import Seconds, duration
+from ._http import Response
+from ._options import GroupSettings, LogSettings, encode_settings
 from ._session import Call, Query, Session, T, check, segment
 from ._types import Ack, Data, DeadLetter, Entry, Json, NewRecord, encode_line, entry_of, to_bytes
 
@@ -46,11 +48,11 @@ class Page(Generic[T]):
     next: Call[Page[T]] | None
 
 
-def nothing(response: httpx.Response) -> None:
+def nothing(response: Response) -> None:
     check(response)
 
 
-def post_json(path: str, body: Json, read: Callable[[httpx.Response], T]) -> Call[T]:
+def post_json(path: str, body: Json, read: Callable[[Response], T]) -> Call[T]:
     headers = {"Content-Type": "application/json"}
     return Call("POST", path, read, body=json.dumps(body).encode(), headers=headers)
 
@@ -58,7 +60,7 @@ def post_json(path: str, body: Json, read: Callable[[httpx.Response], T]) -> Cal
 def _pages(
     path: str, query: Query, item: Callable[[Json], T], cursor: str | None = None
 ) -> Call[Page[T]]:
-    def read(response: httpx.Response) -> Page[T]:
+    def read(response: Response) -> Page[T]:
         page = check(response).json()
         following = _pages(path, query, item, page["next"]) if page.get("next") else None
         return Page([item(data) for data in page["items"]], following)
@@ -78,23 +80,10 @@ def optional_bytes(data: Data | None) -> bytes | None:
     return None if data is None else to_bytes(data)
 
 
-def _settings(settings: Mapping[str, Any]) -> Json:
-    """Formats timedeltas, and numbers that are durations, as the REST API wants them."""
-
-    def convert(name: str, value: Any) -> Any:
-        if isinstance(value, list | tuple):
-            return [convert(name, item) for item in value]
-        timed = name.endswith(("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag"))
-        if (timed or name.endswith("_retention")) and not isinstance(value, str):
-            return f"{seconds(value):.6f}s"
-        return value
-
-    return {name: convert(name, value) for name, value in settings.items()}
-
-
-def create(log: Log, /, **settings: Any) -> Call[None]:
+def create(log: Log, /, **settings: Unpack[LogSettings]) -> Call[None]:
     """Creates the log, unless it exists with the same settings, such as `shards=4`."""
-    return post_json(log.collection, {"name": log.name, **_settings(settings)}, nothing)
+    spec = encode_settings("create", settings, LogSettings)
+    return post_json(log.collection, {**spec, "name": log.name}, nothing)
 
 
 def publish(
@@ -127,7 +116,7 @@ def publish(
             raise ValueError(f"header {name!r}: only a batch can have a name with a colon")
         query.append(("header", name.encode() + b":" + to_bytes(data)))
 
-    def read(response: httpx.Response) -> Ack:
+    def read(response: Response) -> Ack:
         ack = check(response).json()
         return Ack(ack["shard"], ack["offset"], ack["duplicate"])
 
@@ -146,7 +135,7 @@ def publish_batch(
         raise TypeError("want a list of records, not one value")
     body = b"\n".join(map(encode_line, records))
 
-    def read(response: httpx.Response) -> None:
+    def read(response: Response) -> None:
         if body or response.status_code != 400:  # the gateway refuses an empty batch
             check(response)
 
@@ -156,14 +145,15 @@ def publish_batch(
 
 
 def create_group(
-    log: Log, /, group: str, *, start: str = "earliest", **settings: Any
+    log: Log, /, group: str, *, start: str = "earliest", **settings: Unpack[GroupSettings]
 ) -> Call[None]:
-    """Creates a group, unless it exists with the same settings, such as `max_attempts=3`.
+    """Creates a group, unless it exists with the same settings, which `GroupSettings` lists.
 
     `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
     group has settled it.
     """
-    spec = {"name": group, "from": start, "settings": _settings(settings)}
+    encoded = encode_settings("create_group", settings, GroupSettings)
+    spec = {"name": group, "from": start, "settings": encoded}
     return post_json(log.path + "/groups", spec, nothing)
 
 
@@ -175,7 +165,7 @@ def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
 def get(log: Log, /, key: Data) -> Call[Entry | None]:
     """Returns the key's entry, without its headers, or None if the key is missing."""
 
-    def read(response: httpx.Response) -> Entry | None:
+    def read(response: Response) -> Entry | None:
         if response.status_code == 404 and "Margay-Version" in response.headers:
             return None  # otherwise the cache is missing
         expires = response.headers.get("Margay-Expires")
@@ -184,7 +174,7 @@ def get(log: Log, /, key: Data) -> Call[Entry | None]:
     return Call("GET", log.path + "/key", read, [("key", to_bytes(key))])
 
 
-def _version(response: httpx.Response) -> int:
+def _version(response: Response) -> int:
     return int(check(response).headers["Margay-Version"])
 
 
@@ -216,7 +206,7 @@ def compare_and_set(
     Returns the new version, or None if the key has another.
     """
 
-    def read(response: httpx.Response) -> int | None:
+    def read(response: Response) -> int | None:
         return None if response.status_code == 412 else _version(response)
 
     query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
@@ -229,7 +219,7 @@ def delete(
 ) -> Call[bool]:
     """Deletes a key, which need not exist. Returns false only if it does not have `version`."""
 
-    def read(response: httpx.Response) -> bool:
+    def read(response: Response) -> bool:
         return response.status_code != 412 and check(response).is_success
 
     headers = {} if version is None else _condition(version)
@@ -242,7 +232,7 @@ def increment(
 ) -> Call[int]:
     """Adds to a key's number, once despite retries, and returns the sum. A missing key is 0."""
 
-    def read(response: httpx.Response) -> int:
+    def read(response: Response) -> int:
         return int(check(response).json()["value"])
 
     query: Query = [("key", to_bytes(key)), ("delta", by), ("ttl", _lifetime(ttl))]

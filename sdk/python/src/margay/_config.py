@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import codecs
-import ipaddress
 import os
 import re
 import ssl
@@ -17,6 +16,9 @@ import httpx
 import yaml
 
 from ._errors import ConfigError, Seconds, seconds
+from ._http import Address
+from ._options import refuse_unknown
+from ._proxy import is_loopback, proxy_for
 
 _FIELDS = ("addresses", "api_key", "ca", "http", "name", "namespace", "tenant")
 _MAX_FILE = 1 << 20
@@ -30,7 +32,7 @@ class Options(TypedDict, total=False):
         url: The gateway, or several separated by commas. The default is MARGAY_ADDRESS.
         token: An API key, a token, or a function that returns a current token for each request.
             The default is MARGAY_TOKEN.
-        ca: A file of the certificates to trust. The default is MARGAY_CA.
+        ca: A file of the only certificates to trust. The default is MARGAY_CA.
         tenant: Completes the names of logs.
         namespace: Completes the names of logs.
         allow_plain: Allows http:// to other hosts than this one, which exposes the credential.
@@ -55,20 +57,23 @@ class Options(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Config:
-    urls: list[str]
+    addresses: list[Address]
+    spare: list[Address]  # for the case that none of those is a gateway
     token: str | Callable[[], str] = field(repr=False)
     verify: ssl.SSLContext
-    local: bool  # all gateways are on this host
     tenant: str
     namespace: str
     timeout: float
     retry_for: float
     deduplicate: bool
 
+    @property
+    def urls(self) -> list[str]:
+        return [address.url for address in self.addresses]
+
 
 def resolve(options: Options) -> Config:
-    if unknown := options.keys() - Options.__annotations__.keys():
-        raise TypeError(f"connect: unknown argument {min(unknown)!r}")
+    refuse_unknown("connect", options, Options.__annotations__.keys())
     env = os.environ
     complete = "url" in options and "token" in options and "context" not in options
     context = {} if complete else _find_context(options.get("context") or env.get("MARGAY_CONTEXT"))
@@ -83,11 +88,17 @@ def resolve(options: Options) -> Config:
     ca = _read_text(Path(ca_file)) if ca_file else context.get("ca", "")
     # A context's CA signs the cluster's certificates, but another gateway may have a public one.
     public = not ca or (bool(address) and not ca_file)
+    addresses = [_address(url) for url in urls]
+    spare = []
+    if not address and any(a.tls for a in addresses):
+        # A joined node's context begins with its loopback port. The file may have been copied to
+        # this host, where any program can listen on that port, and would receive the key.
+        spare = [a for a in addresses if not a.tls and is_loopback(a.host)]
     return Config(
-        urls=[str(url).rstrip("/") for url in urls],
+        addresses=[a for a in addresses if a not in spare],
+        spare=spare,
         token=token,
         verify=_trust(ca, public and any(url.scheme == "https" for url in urls)),
-        local=all(_is_loopback(url.host) for url in urls),
         tenant=options.get("tenant") or context.get("tenant") or "default",
         namespace=options.get("namespace") or context.get("namespace") or "default",
         timeout=seconds(options.get("timeout", 40)),
@@ -97,7 +108,7 @@ def resolve(options: Options) -> Config:
 
 
 def check_token(token: str) -> str:
-    """Refuses what cannot be a header's value, since httpx would quote it in its error."""
+    """Refuses what cannot be a header's value, without quoting it."""
     if not re.fullmatch(r"[!-~]+", token.strip()):
         raise ConfigError("the credential has spaces or characters that no API key or token has")
     return token.strip()
@@ -113,11 +124,12 @@ def _trust(ca: str, public: bool) -> ssl.SSLContext:
     return trust
 
 
-def _is_loopback(host: str) -> bool:
-    try:
-        return host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
+def _address(url: httpx.URL) -> Address:
+    host, tls = url.raw_host.decode(), url.scheme == "https"
+    port = url.port or (443 if tls else 80)
+    prefix = url.raw_path.decode().rstrip("/")
+    proxy = proxy_for(url.scheme, host, port)
+    return Address(str(url).rstrip("/"), host, port, tls, url.netloc.decode(), prefix, proxy)
 
 
 def _parse_urls(address: str, allow_plain: bool) -> list[httpx.URL]:
@@ -134,9 +146,9 @@ def _parse_urls(address: str, allow_plain: bool) -> list[httpx.URL]:
     except httpx.InvalidURL as e:
         raise ConfigError(f"gateway {address!r}: {e}") from e
     for url in urls:
-        if not url.host or url.userinfo or url.query or url.fragment:
+        if not url.host or url.userinfo or url.query or url.fragment or (url.port or 0) > 65535:
             raise ConfigError("a gateway's address must have the form http(s)://HOST:PORT")
-        if url.scheme == "http" and not allow_plain and not _is_loopback(url.host):
+        if url.scheme == "http" and not allow_plain and not is_loopback(url.host):
             raise ConfigError(f"{url} would expose the credential: use https, or allow_plain=True")
     return urls
 

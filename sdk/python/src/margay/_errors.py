@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The exceptions, and their translation from problem documents and httpx."""
+"""The exceptions, and their translation from problem documents and network failures."""
 
 from __future__ import annotations
 
 import json
-import ssl
 from datetime import timedelta
 from typing import Any
 
-import httpx
+from ._http import NetworkError, Response
 
 Seconds = float | timedelta
 
@@ -38,6 +37,8 @@ class MargayError(Exception):
         self.idempotency_key: str | None = None
         self.details: dict[str, str] = {}
         self.retry_after = 0.0
+        self._local = False  # the cause may lie with this gateway, so that another may succeed
+        self._misfit = False  # the address is not that of a usable gateway
 
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
@@ -65,11 +66,11 @@ def seconds(value: Seconds) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else value
 
 
-def duration(value: Seconds) -> str:
+def duration(value: Seconds, name: str = "duration") -> str:
     """Formats a duration for the gateway."""
     # The gateway refuses a whole batch of settlements for one delay out of range.
     if not 0 <= seconds(value) <= _MAX_SECONDS:
-        raise ValueError(f"duration {value!r}: want 0 to {_MAX_SECONDS:.0f} seconds")
+        raise ValueError(f"{name} {value!r}: want 0 to {_MAX_SECONDS:.0f} seconds")
     return f"{seconds(value):.6f}s"
 
 
@@ -80,34 +81,37 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
     retryable = problem["class"] == "refused" or (unknown and transient)
     error = MargayError(problem["code"], problem["detail"], unknown, retryable)
     error.details = {e["path"]: e["message"] for e in problem.get("errors", ())}
+    error._local = problem["status"] >= 502
+    if error.message == "validation failed" and error.details:
+        faults = (f"{path.rpartition('.')[2]}: {text}" for path, text in error.details.items())
+        error.message += ": " + "; ".join(faults)
     if error.message.startswith("no such path"):
+        error._misfit = True
         error.message += "; the address may be a control plane's rather than a gateway's"
     return error
 
 
-def from_response(response: httpx.Response) -> MargayError:
+def from_response(response: Response) -> MargayError:
     status = response.status_code
     try:
         error = from_problem(json.loads(response.content))
     except (ValueError, KeyError, TypeError):
         # A proxy responded. It may have passed the request on before it failed.
-        message = f"status {status} from {response.url.netloc.decode()}: {response.text[:200]!r}"
+        text = response.content[:200].decode(errors="replace")
+        message = f"status {status} from {response.address.authority}: {text!r}"
         retryable = status >= 500 or status in (408, 429)
         code = "unavailable" if retryable else "protocol"
         error = MargayError(code, message, status >= 500, retryable)
+        error._local = status >= 500
     if (wait := response.headers.get("Retry-After", "")).isdecimal():
         error.retry_after = int(wait)
     return error
 
 
-def from_httpx(failure: httpx.RequestError, url: str) -> MargayError:
-    unsent = isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
-    message = f"request to {url}: {str(failure) or type(failure).__name__}"
-    error = MargayError("unavailable" if unsent else "outcome_unknown", message, not unsent, True)
-    error.__cause__ = failure
-    cause: BaseException | None = failure
-    while cause is not None:
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            error.retryable = False
-        cause = cause.__cause__ or cause.__context__
+def from_network(failure: NetworkError, url: str) -> MargayError:
+    code = "outcome_unknown" if failure.sent else "unavailable"
+    error = MargayError(code, f"request to {url}: {failure}", failure.sent, not failure.lasting)
+    error.__cause__ = failure.__cause__
+    error._local = True
+    error._misfit = failure.lasting
     return error

@@ -10,10 +10,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Generic
 
-import httpx
-
 from ._calls import Log, nothing, optional_bytes
 from ._errors import MargayError, from_problem
+from ._http import Address, NetworkError, Request, Response
 from ._session import Attempts, Call, Query, T, segment
 from ._types import Change, Data, Json, Record
 
@@ -47,6 +46,7 @@ class Feed(Generic[T]):
         self._events: deque[bytes] = deque()
         self._next: tuple[T, str] | None = None  # an item and the position after it
         self._holder: str | None = None
+        self._address: Address | None = None  # the gateway that knows the holder
         self._processed: str | None = None  # the position before the item that the user has
         self._committed: str | None = None
         self._commit_at = 0.0
@@ -54,24 +54,25 @@ class Feed(Generic[T]):
         self.ready = False  # the current connection delivers every later write
         self.closed = False
 
-    def opening(self) -> httpx.Request:
+    def opening(self) -> Request:
         self._call.headers = {"Accept": "text/event-stream"}
         if self.position:
             self._call.headers["Last-Event-ID"] = self.position
         self._call.token = self._session.token()  # a holder's commits need the same one
         return self._attempts.request(self._call)
 
-    def opened(self, response: httpx.Response) -> None:
+    def opened(self, response: Response) -> None:
         """Checks the response. If it is not a success, its body must have been read."""
         self._attempts.read(self._call, response)
+        self._address = response.address
         if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
-            raise MargayError("protocol", f"{self._session.url} did not respond as a gateway")
+            raise MargayError("protocol", f"{response.address.url} did not respond as a gateway")
 
     def receive(self, chunk: bytes | None) -> None:
         """Takes bytes of the response, or None at its end."""
         if chunk is None:
             raise MargayError("unavailable", "the gateway ended the response", retryable=True)
-        # httpx's iter_lines would also split at characters that JSON leaves raw, such as U+0085.
+        # str.splitlines would also split at characters that JSON leaves raw, such as U+0085.
         searched = max(len(self._partial) - 1, 0)
         self._partial += chunk
         if (end := self._partial.rfind(b"\n\n", searched)) >= 0:
@@ -94,7 +95,7 @@ class Feed(Generic[T]):
         if name == b"ready":
             self.ready = True
             self._holder = json.loads(fields[b"data"]).get("holder")
-            self._attempts = Attempts(self._session, 0, math.inf)
+            self._attempts = Attempts(self._session, 0, math.inf, self._address)
             if self.position is None:
                 self._committed = position
         # A keepalive's position passes the records that the filters skipped.
@@ -136,21 +137,27 @@ class Feed(Generic[T]):
         if not self._commit_path or not self._holder or position == self._committed:
             return None
 
-        def read(response: httpx.Response) -> None:
+        def read(response: Response) -> None:
             nothing(response)
             self._committed = position
 
         query = [("position", position), ("holder", self._holder)]
         token = self._call.token
-        return Call("POST", self._commit_path, read, query, retry_for=retry_for, token=token)
+        call = Call("POST", self._commit_path, read, query, retry_for=retry_for, token=token)
+        call.address = self._address
+        return call
 
-    def pause(self, failure: MargayError | httpx.RequestError) -> float:
-        """Returns the time to wait before reconnecting, or raises the error that ends the feed."""
+    def disconnected(self) -> None:
+        """Forgets the connection. The next one resumes after the last event that was applied."""
         self.ready = False
         self._holder = None
         self._commit_at = 0
         self._partial.clear()
         self._events.clear()
+
+    def pause(self, failure: MargayError | NetworkError) -> float:
+        """Returns the time to wait before reconnecting, or raises the error that ends the feed."""
+        self.disconnected()
         if isinstance(failure, MargayError) and failure.code == "no_longer_owner":
             failure.retryable = True  # the tail ended before its commit, and was not taken over
         try:

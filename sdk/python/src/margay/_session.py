@@ -9,22 +9,23 @@ import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
-from urllib.parse import quote, urlencode
-
-import httpx
+from urllib.parse import quote
 
 from ._config import Config, check_token
-from ._errors import MargayError, from_httpx, from_response
+from ._errors import MargayError, from_network, from_response
+from ._http import Address, NetworkError, Request, Response
 
 T = TypeVar("T")
 
 Query = Sequence[tuple[str, str | bytes | int | None]]
 
-FAILURES = (MargayError, httpx.RequestError)
+FAILURES = (MargayError, NetworkError)
 """What an attempt may raise."""
 
+_MAX_TARGET = 96 << 10  # bytes; the largest valid key, shard key and headers take 72 KiB
 
-def check(response: httpx.Response) -> httpx.Response:
+
+def check(response: Response) -> Response:
     if not response.is_success:
         raise from_response(response)
     return response
@@ -36,18 +37,20 @@ class Call(Generic[T]):
 
     method: str
     path: str
-    read: Callable[[httpx.Response], T]
+    read: Callable[[Response], T]
     query: Query = ()  # parameters that are None are left out
     body: bytes | None = None
     headers: dict[str, str] = field(default_factory=dict)
     repeatable: bool = True  # even after an unknown outcome
     retry_for: float | None = None  # instead of the client's
     token: str | None = None  # instead of the client's
+    # The gateway that issued the receipts or the holder in the call. It is used while it is up.
+    address: Address | None = None
 
 
 def segment(name: str) -> str:
     """Returns a name as one segment of a path."""
-    if name in ("", ".", ".."):  # httpx would resolve these to another route
+    if name in ("", ".", ".."):  # a server would resolve these to another route
         raise ValueError(f"{name!r} is not a name")
     return quote(name, safe="")
 
@@ -57,7 +60,8 @@ class Session:
 
     def __init__(self, config: Config) -> None:
         self.config = config
-        self.url = config.urls[0]
+        self.addresses = config.addresses
+        self.address = config.addresses[0]  # the one in use
         self.reached = False  # a gateway has responded
 
     def token(self) -> str:
@@ -72,76 +76,110 @@ class Session:
             raise ValueError(f"idempotency key {key!r}: want 1 to 255 printable ASCII characters")
         return {"Idempotency-Key": key}
 
-    def leave(self, url: str) -> None:
-        """Moves on from a gateway that failed. Receipts are local, so all requests use one."""
-        if url == self.url:
-            urls = self.config.urls
-            self.url = urls[(urls.index(url) + 1) % len(urls)]
+    def leave(self, address: Address) -> None:
+        """Moves on from a gateway that failed, unless another request has done so."""
+        if address is self.address:
+            addresses = self.addresses
+            self.address = addresses[(addresses.index(address) + 1) % len(addresses)]
+
+    def add_spare(self) -> None:
+        """Adds the loopback address of a joined node whose release has a gateway only there."""
+        self.addresses = self.config.addresses + self.config.spare
 
 
 class Attempts:
     """The attempts of one call, or of one connection of a feed."""
 
-    def __init__(self, session: Session, now: float, retry_for: float | None = None) -> None:
+    def __init__(
+        self,
+        session: Session,
+        now: float,
+        retry_for: float | None = None,
+        connected_to: Address | None = None,
+    ) -> None:
         self._session = session
         self._end = now + (session.config.retry_for if retry_for is None else retry_for)
         self._failures = 0
         self._in_doubt = False
         self._renewed = False
-        self._url = session.url
+        self._address = connected_to or session.address
+        self._failed: set[Address] = set()
+        self._misfits: set[Address] = set()
+        self._pin: Address | None = None  # the call's own address, until that is found down
         self._key: str | None = None
         self._writes = False
         self._repeatable = True
 
-    def request(self, call: Call[T]) -> httpx.Request:
+    def request(self, call: Call[T]) -> Request:
         """Begins an attempt."""
-        self._url = self._session.url
+        if not self._failures:
+            self._pin = call.address
+        self._address = self._pin or self._session.address
         self._key = call.headers.get("Idempotency-Key")
         self._writes = call.method != "GET"
         self._repeatable = call.repeatable
-        query = urlencode([p for p in call.query if p[1] is not None], quote_via=quote)
-        timeout = self._session.config.timeout
-        return httpx.Request(
-            call.method,
-            self._url + call.path + (query and "?" + query),
-            content=call.body,
-            headers={"Authorization": f"Bearer {call.token or self._session.token()}"}
-            | call.headers,
-            extensions={"timeout": httpx.Timeout(timeout, connect=min(timeout, 5)).as_dict()},
-        )
+        query = "&".join([f"{n}={_escape(value)}" for n, value in call.query if value is not None])
+        if len(query) > _MAX_TARGET:  # a server would close the connection without a reason
+            raise MargayError("too_large", "the key or the headers exceed a record's limits")
+        headers = {"Authorization": f"Bearer {call.token or self._session.token()}", **call.headers}
+        target = call.path + (query and "?" + query)
+        return Request(self._address, call.method, target, headers, call.body or b"")
 
-    def read(self, call: Call[T], response: httpx.Response) -> T:
+    def read(self, call: Call[T], response: Response) -> T:
         self._session.reached = True
         return call.read(response)
 
-    def pause(self, failure: MargayError | httpx.RequestError, now: float) -> float:
+    def pause(self, failure: MargayError | NetworkError, now: float) -> float:
         """Returns the time to wait before the next attempt, or raises the call's error."""
         self._failures += 1
         if isinstance(failure, MargayError):
             error = failure
         else:
-            error = from_httpx(failure, self._url)
-            self._session.leave(self._url)
+            error = from_network(failure, self._address.url)
         # A later refusal does not undo an earlier attempt.
-        self._in_doubt = self._writes and (self._in_doubt or error.may_have_happened)
+        refused = not error.may_have_happened
+        self._in_doubt = self._writes and (self._in_doubt or not refused)
         error.may_have_happened = self._in_doubt
         error.idempotency_key = self._key
-        pause = max(error.retry_after, backoff(self._failures))
+        untried = self._move_on(error, isinstance(failure, NetworkError) and refused)
+        if self._in_doubt and not self._repeatable:
+            raise error
+        if untried and refused and error.retryable:
+            return 0  # however short the call's time is, one dead address must not fail it
+        pause = max(0 if untried else error.retry_after, backoff(self._failures))
         if not self._may_retry(error) or now + pause > self._end:
             raise error
         return pause
 
-    def _may_retry(self, error: MargayError) -> bool:
-        config = self._session.config
-        if self._in_doubt and not self._repeatable:
+    def _move_on(self, error: MargayError, unreachable: bool) -> bool:
+        """Leaves a gateway that may be at fault. Reports whether the next is new to this call."""
+        if not error._local and not error._misfit:
             return False
-        if error.code == "unauthenticated" and callable(config.token) and not self._renewed:
+        session = self._session
+        self._failed.add(self._address)
+        if error._misfit:
+            self._misfits.add(self._address)
+            if not unreachable:  # a member has responded, and has no gateway at this port
+                session.add_spare()
+            error.retryable = not self._misfits.issuperset(session.addresses)
+        if unreachable or error.code == "shutting_down":
+            self._pin = None
+        session.leave(self._address)
+        return (self._pin or session.address) not in self._failed
+
+    def _may_retry(self, error: MargayError) -> bool:
+        session = self._session
+        if error.code == "unauthenticated" and callable(session.config.token) and not self._renewed:
             self._renewed = True  # the token may have expired in flight
             return True
-        if error.code == "unavailable" and not self._session.reached:
+        if error.code == "unavailable" and not session.reached:
             # A wrong address must not take a minute to show.
-            return error.retryable and self._failures < len(config.urls)
+            return not self._failed.issuperset(session.addresses)
         return error.retryable
+
+
+def _escape(value: str | bytes | int) -> str:
+    return quote(value if isinstance(value, bytes) else str(value), safe="")
 
 
 def backoff(failures: int) -> float:

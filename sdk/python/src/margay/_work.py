@@ -3,17 +3,19 @@
 
 from __future__ import annotations
 
+import contextlib
+import inspect
 import logging
 import math
+import re
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
-
 from ._calls import Log, post_json
 from ._errors import MargayError, Reject, Retry, from_response
+from ._http import Address, Response
 from ._session import Call, Query, backoff, check
 from ._types import Json, Message
 
@@ -29,15 +31,24 @@ _PREFETCH = 0.25  # of work that is fetched ahead, at the recent pace
 _MAX_IDLE = 1.0  # that a message waits for a handler before other workers get it
 _SETTLE_LINGER = 0.05  # that results wait for a settlement in flight
 _SETTLE_FOR = 10.0  # of retries; after that the messages are redelivered
+_SUSPECT_POLL = 1.0  # after which a busy worker checks whether another has taken a waiting suspect
+_OLD_GATEWAY_FOR = 60.0  # for which a worker omits the parameter that a gateway did not know
 # A stopping worker waits for its receive. If it aborted that, the messages in the response would
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
+
+Outcome = Mapping[str, str]
+"""The fields of a settlement, other than its receipt."""
+
+ACK: Outcome = {"action": "ack"}
+_RELEASE: Outcome = {"action": "release"}
 
 
 @dataclass(slots=True)
 class Claim:
     message: Message
     receipt: str
+    gateway: Address  # the only one that knows the receipt
     received: float
     extend_at: float
     extend_every: float
@@ -57,6 +68,12 @@ class Work:
     Runners loop over `take` and `finish`. A dispatcher sends the jobs from `due` concurrently,
     until `finished`. It calls `due` again at `wake_at`, after a job is done, after `stop`, and
     if `finish` returns true.
+
+    A suspect, a message that may be crashing its workers, runs alone:
+
+    1. A receive says whether the worker is busy, and the gateway then withholds suspects.
+    2. If one is waiting, the worker stops receiving until it is idle, or for _SUSPECT_POLL.
+    3. An idle worker gets the suspect as the only message, and receives no more until it is idle.
     """
 
     def __init__(self, log: Log, group: str, concurrency: int, create_group: bool) -> None:
@@ -71,7 +88,9 @@ class Work:
         self._claims: dict[str, Claim] = {}  # waiting or running, by receipt
         self._waiting: deque[Claim] = deque()
         self._running = 0
-        self._results: list[Json] = []
+        self._results: list[tuple[Address, Json]] = []
+        self._paused_until = 0.0  # for a suspect; being idle ends the pause
+        self._omit_busy_until = 0.0
         self._settled_at = self._receive_at = self._paced_at = 0.0
         self._extend_at = self._abandon_at = math.inf
         self._settling = self._extending = self._failures = 0
@@ -86,6 +105,11 @@ class Work:
     def finished(self) -> bool:
         busy = self._claims or self._results or self._receiving or self._settling
         return self.stopping and not busy and not self._extending
+
+    @property
+    def _busy(self) -> bool:
+        """Whether a crash would cost a message an attempt, or a handler could still cause one."""
+        return bool(self._claims or self._running or self._results or self._settling)
 
     def start(self) -> None:
         if self._started:
@@ -105,27 +129,20 @@ class Work:
                 return claim
         return None
 
-    def finish(self, claim: Claim, failure: BaseException | None) -> bool:
+    def finish(self, claim: Claim, outcome: Outcome) -> bool:
         """Records a handler's outcome, and reports whether to wake the dispatcher."""
         self._running -= 1
         self._pace += 1
-        if failure is None:
-            self._settle(claim, "ack")
-        elif isinstance(failure, Reject):
-            self._settle(claim, "reject", reason=_reason(str(failure)))
-        elif isinstance(failure, Retry):
-            self._settle(claim, "nack", delay=failure.delay, reason=_reason(failure.reason))
-        else:
-            self._settle(claim, "nack", reason=_reason(f"{type(failure).__name__}: {failure}"))
+        self._settle(claim, outcome)
         wake = self.stopping or len(self._results) in (1, _MAX_BATCH) or self._wanted() > 0
         if not wake or self._woken:
             return False
         self._woken = True
         return True
 
-    def _settle(self, claim: Claim, action: str, **fields: str) -> None:
+    def _settle(self, claim: Claim, outcome: Outcome) -> None:
         if self._claims.pop(claim.receipt, None):
-            self._results.append({"receipt": claim.receipt, "action": action, **fields})
+            self._results.append((claim.gateway, {"receipt": claim.receipt, **outcome}))
 
     def due(self, now: float) -> list[Job]:
         self._woken = False
@@ -133,6 +150,8 @@ class Work:
         self._pace *= math.exp((self._paced_at - now) / _PREFETCH)
         self._paced_at = now
         self._release(now)
+        if self._paused_until and self._reached(self._paused_until, now):
+            self._paused_until = 0
         return self._extensions(now) + self._settlements(now) + self._receives(now)
 
     def _reached(self, at: float, now: float) -> bool:
@@ -146,16 +165,18 @@ class Work:
             idle = self._reached(self._waiting[0].received + _MAX_IDLE, now)
             if not idle and not self.stopping:
                 break
-            self._settle(self._waiting.popleft(), "release")
+            self._settle(self._waiting.popleft(), _RELEASE)
         if self._reached(self._abandon_at, now):
             for claim in list(self._claims.values()):
                 logger.warning("stopping without the handler of message %s", claim.message.id)
                 claim.message.claim_lost = True
-                self._settle(claim, "release")
+                self._settle(claim, _RELEASE)
 
     def _wanted(self) -> int:
         """Returns the number of messages to receive now."""
         if self._receiving or self.stopping or len(self._results) >= 2 * _MAX_BATCH:
+            return 0
+        if self._paused_until and self._busy:
             return 0
         ahead = min(int(self._pace), 2 * _MAX_BATCH)
         if len(self._waiting) > ahead // 2:  # few large receives cost less than many small ones
@@ -168,29 +189,41 @@ class Work:
             return []
         self._receiving = True
         create = "true" if self._create else "false"
-        query: Query = [("max", wanted), ("wait", _RECEIVE_WAIT), ("create", create)]
+        busy = "true" if self._busy and now >= self._omit_busy_until else None
+        query: Query = [
+            ("max", wanted),
+            ("wait", _RECEIVE_WAIT),
+            ("create", create),
+            ("busy", busy),
+        ]
         # The worker does the later retries, so that a stop need not wait for them.
-        call = Call("POST", self._path + "/receive", lambda r: check(r).json(), query, retry_for=1)
+        call = Call("POST", self._path + "/receive", _read_messages, query, retry_for=1)
         return [Job(call, self._received)]
 
-    def _received(self, result: Json | Exception, now: float) -> None:
+    def _received(self, outcome: tuple[Address, Json] | Exception, now: float) -> None:
         self._receiving = False
-        if isinstance(result, Exception):
-            self._receive_failed(result, now)
+        if isinstance(outcome, Exception):
+            self._receive_failed(outcome, now)
             return
+        gateway, result = outcome
+        pauses = {"waiting": now + _SUSPECT_POLL, "delivered": math.inf}
+        self._paused_until = pauses.get(result.get("suspect", ""), 0)
         self._failures = 0
         self._create = False  # a group that is deleted later must stay deleted
         extend_at = now + result["expires_in_ms"] / 3000
         every = result["ack_wait_ms"] / 3000
         self._extend_at = min(self._extend_at, extend_at)
         for data in result["items"]:
-            claim = Claim(Message(data), data["receipt"], now, extend_at, every)
+            claim = Claim(Message(data), data["receipt"], gateway, now, extend_at, every)
             self._claims[claim.receipt] = claim
             self._waiting.append(claim)
 
     def _receive_failed(self, error: Exception, now: float) -> None:
         if isinstance(error, MargayError):
             error.may_have_happened = False  # nothing was written
+            if "query.busy" in error.details:  # the gateway is of an earlier release
+                self._omit_busy_until = now + _OLD_GATEWAY_FOR
+                return
             if error.retryable and self._session.reached:
                 logger.warning("receive from %s failed; retrying: %s", self._path, error)
                 self._failures += 1
@@ -204,7 +237,7 @@ class Work:
         while self._extending < _MAX_IN_FLIGHT and self._reached(self._extend_at, now):
             # Claims that are due soon join in, or each would get a request of its own.
             due = [c for c in self._claims.values() if c.extend_at <= now + c.extend_every / 4]
-            del due[_MAX_BATCH:]
+            due = [c for c in due if c.gateway is due[0].gateway][:_MAX_BATCH]
             for claim in due:
                 claim.extend_at = now + claim.extend_every
             self._extend_at = min((c.extend_at for c in self._claims.values()), default=math.inf)
@@ -225,7 +258,8 @@ class Work:
 
         self._extending += 1
         items = [{"receipt": claim.receipt, "action": "extend"} for claim in claims]
-        return Job(self._settle_call(items, min(claims[0].extend_every, _SETTLE_FOR)), done)
+        retry_for = min(claims[0].extend_every, _SETTLE_FOR)
+        return Job(self._settle_call(claims[0].gateway, items, retry_for), done)
 
     def _settlements(self, now: float) -> list[Job]:
         jobs = []
@@ -234,10 +268,13 @@ class Work:
             gathering = self._settling > 0 and len(self._results) < _MAX_BATCH
             if gathering and not self._reached(self._settled_at + _SETTLE_LINGER, now):
                 break
-            items, self._results = self._results[:_MAX_BATCH], self._results[_MAX_BATCH:]
+            batch, rest = self._results[:_MAX_BATCH], self._results[_MAX_BATCH:]
+            gateway = batch[0][0]
+            items = [item for at, item in batch if at is gateway]
+            self._results = [result for result in batch if result[0] is not gateway] + rest
             self._settling += 1
             self._settled_at = now
-            jobs.append(Job(self._settle_call(items, _SETTLE_FOR), self._settled))
+            jobs.append(Job(self._settle_call(gateway, items, _SETTLE_FOR), self._settled))
         return jobs
 
     def _settled(self, result: dict[int, str] | Exception, _: float) -> None:
@@ -247,13 +284,20 @@ class Work:
         elif result:
             logger.warning("unconfirmed settlements: %d; expect redeliveries", len(result))
 
-    def _settle_call(self, items: list[Json], retry_for: float) -> Call[dict[int, str]]:
+    def _settle_call(
+        self, gateway: Address, items: list[Json], retry_for: float
+    ) -> Call[dict[int, str]]:
         call = post_json(self._path + "/settle", {"items": items}, _failed_items)
         call.retry_for = retry_for
+        call.address = gateway
         return call
 
 
-def _failed_items(response: httpx.Response) -> dict[int, str]:
+def _read_messages(response: Response) -> tuple[Address, Json]:
+    return response.address, check(response).json()
+
+
+def _failed_items(response: Response) -> dict[int, str]:
     """Returns the codes of a settlement's failed items by index. All others took effect."""
     if response.is_success:
         return {}
@@ -264,11 +308,31 @@ def _failed_items(response: httpx.Response) -> dict[int, str]:
     return {int(path[len("items[") : -1]): code for path, code in items.items()}
 
 
-def _reason(text: str) -> str:
-    return text[:256]  # the broker keeps no more, and a batch must fit in a request
+def check_handler(handler: object) -> None:
+    """Refuses a handler whose call would not do the work, or could never succeed."""
+    if not callable(handler):
+        raise TypeError("the handler must be a function")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError("the handler must not yield: its messages would be acked unprocessed")
 
 
-def report(message: Message, failure: BaseException) -> None:
-    """Logs a handler's exception, unless it was deliberate or no longer counts."""
+def failed(message: Message, failure: BaseException) -> Outcome:
+    """Logs a handler's exception and returns its settlement. It never raises.
+
+    An exception's methods and the logger's handlers are the user's code, so call it without a lock.
+    """
     if not isinstance(failure, Retry | Reject) and not message.claim_lost:
-        logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
+        with contextlib.suppress(BaseException):
+            logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
+    name = type(failure).__name__
+    outcome = {"action": "reject" if isinstance(failure, Reject) else "nack", "reason": name}
+    with contextlib.suppress(BaseException):
+        if isinstance(failure, Retry):
+            # The gateway refuses a whole batch for one malformed item.
+            if re.fullmatch(r"[\d.]+s", failure.delay):
+                outcome["delay"] = failure.delay
+            reason = str(failure.reason)
+        else:
+            reason = str(failure) if isinstance(failure, Reject) else f"{name}: {failure}"
+        outcome["reason"] = reason[:256]  # the broker keeps no more; a batch must fit in a request
+    return outcome

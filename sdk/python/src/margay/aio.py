@@ -10,21 +10,18 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Any, Concatenate, Generic, ParamSpec
 
-import httpx
 from typing_extensions import Self, Unpack
 
 from . import _calls, _config, _feed, _work
+from ._aio_pool import Connection, Pool
 from ._errors import MargayError, Seconds, seconds
+from ._options import checked
 from ._session import FAILURES, Attempts, Call, Session, T
 from ._types import Message
 
 __all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
 
 P = ParamSpec("P")
-
-# The user's calls in flight, so that a large `gather` does not open a connection for each. Workers
-# and commits are exempt, because claims would expire while they wait.
-_MAX_CALLS = 64
 
 
 def connect(**options: Unpack[_config.Options]) -> Client:
@@ -33,16 +30,11 @@ def connect(**options: Unpack[_config.Options]) -> Client:
 
 
 class Client:
-    """A pool of connections to a gateway, for one event loop. See `connect`."""
+    """A pool of connections to a gateway. Each event loop and process gets its own."""
 
     def __init__(self, config: _config.Config) -> None:
         self._session = Session(config)
-        self._http = httpx.AsyncClient(
-            verify=config.verify,
-            trust_env=not config.local,  # a proxy must not get requests for this host
-            limits=httpx.Limits(max_connections=None),  # each feed keeps one
-        )
-        self._slots = asyncio.Semaphore(_MAX_CALLS)
+        self._http = Pool(config.verify, config.timeout)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -81,8 +73,7 @@ class Subscription(Generic[T]):
     def __init__(self, client: Client, feed: _feed.Feed[T]) -> None:
         self._client = client
         self._feed = feed
-        self._response: httpx.Response | None = None
-        self._chunks: AsyncIterator[bytes] | None = None
+        self._connection: Connection | None = None
         self._read: asyncio.Future[bytes | None] | None = None
 
     @property
@@ -119,6 +110,7 @@ class Subscription(Generic[T]):
 
     async def aclose(self) -> None:
         """Commits the records that count as processed, and disconnects."""
+        self._leave_inherited()
         try:
             if call := self._feed.close():
                 await self._client._send(call)
@@ -129,19 +121,15 @@ class Subscription(Generic[T]):
 
     async def _step(self) -> None:
         feed = self._feed
+        self._leave_inherited()
         try:
-            if self._chunks is None:
-                await self._disconnect()  # an earlier attempt may have been cancelled
-                self._response = await self._client._http.send(feed.opening(), stream=True)
-                if not self._response.is_success:
-                    await self._response.aread()
-                feed.opened(self._response)
-                self._chunks = self._response.aiter_bytes()
+            if self._connection is None:
+                await self._connect()
             elif call := feed.due_commit(time.monotonic()):
                 await self._client._send(call)
             elif not feed.advance():
-                # Cancelling the read would close the connection, which the last commit needs.
-                read = self._read = self._read or asyncio.ensure_future(anext(self._chunks, None))
+                # Cancelling the read could close the connection, which the last commit needs.
+                read = self._read = self._read or asyncio.ensure_future(self._connection.read())
                 await asyncio.wait([read])
                 self._read = None
                 if not feed.closed:
@@ -150,14 +138,32 @@ class Subscription(Generic[T]):
             await self._disconnect()
             await asyncio.sleep(feed.pause(failure))
 
+    async def _connect(self) -> None:
+        response, connection = await self._client._http.open(self._feed.opening())
+        try:
+            while not response.is_success and (part := await connection.read()) is not None:
+                response.content += part
+            self._feed.opened(response)
+        except BaseException:  # the iteration may be cancelled, and then continued
+            self._client._http.discard(connection)
+            raise
+        self._connection = connection
+
+    def _leave_inherited(self) -> None:
+        """Forgets the connection of another event loop, or from before a fork."""
+        if self._connection is not None and not self._client._http.owns(self._connection):
+            self._connection = self._read = None
+            self._feed.disconnected()
+
     async def _disconnect(self) -> None:
-        read, response = self._read, self._response
-        self._read = self._response = self._chunks = None
+        read, connection = self._read, self._connection
+        self._read = self._connection = None
         if read is not None:
             read.cancel()
+        if connection is not None:
+            self._client._http.discard(connection)
+        if read is not None:
             await asyncio.gather(read, return_exceptions=True)
-        if response is not None:
-            await response.aclose()
 
 
 class Worker:
@@ -241,15 +247,17 @@ class Worker:
                 self._available.clear()
                 await self._available.wait()
                 continue
-            failure: BaseException | None = None
+            outcome = _work.ACK
             try:
                 if inspect.isawaitable(result := self._handler(claim.message)):
                     await result
-            except (Exception, asyncio.CancelledError) as error:  # as from a task that it awaits
-                _work.report(claim.message, error)
-                failure = error
-            if self._work.finish(claim, failure):
-                self._wake.set()
+            except BaseException as failure:  # even a CancelledError, as from a task that it awaits
+                outcome = _work.failed(claim.message, failure)
+                if isinstance(failure, KeyboardInterrupt | SystemExit | GeneratorExit):
+                    raise  # these end the event loop
+            finally:
+                if self._work.finish(claim, outcome):
+                    self._wake.set()
             await asyncio.sleep(0)  # a handler that never waits must not block the requests
 
 
@@ -262,9 +270,11 @@ class _Handle:
 def _once(
     build: Callable[Concatenate[_calls.Log, P], Call[T]],
 ) -> Callable[Concatenate[_Handle, P], Coroutine[Any, Any, T]]:
+    build = checked(build)
+
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
         call = build(self._log, *args, **kwargs)
-        async with self._client._slots:
+        async with self._client._http.calls:
             return await self._client._send(call)
 
     functools.update_wrapper(method, build)
@@ -274,6 +284,8 @@ def _once(
 def _paged(
     build: Callable[Concatenate[_calls.Log, P], Call[_calls.Page[T]]],
 ) -> Callable[Concatenate[_Handle, P], AsyncIterator[T]]:
+    build = checked(build)
+
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
         call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
         while call:
@@ -289,6 +301,8 @@ def _paged(
 def _live(
     build: Callable[Concatenate[_calls.Log, P], _feed.Feed[T]],
 ) -> Callable[Concatenate[_Handle, P], Subscription[T]]:
+    build = checked(build)
+
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Subscription[T]:
         return Subscription(self._client, build(self._log, *args, **kwargs))
 
@@ -327,6 +341,7 @@ class Queue(_Handle):
     push_batch = _once(_calls.publish_batch)
     dead_letters = _paged(_calls.dead_letters)
 
+    @checked
     def worker(
         self,
         group: str,
@@ -339,5 +354,6 @@ class Queue(_Handle):
 
         A handler that blocks the event loop also blocks the extension of claims.
         """
+        _work.check_handler(handler)
         work = _work.Work(self._log, group, concurrency, create_group)
         return Worker(self._client, work, handler)

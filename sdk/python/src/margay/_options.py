@@ -1,0 +1,144 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The settings of logs and groups, and the errors for misspelt arguments."""
+
+from __future__ import annotations
+
+import difflib
+import functools
+import inspect
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from datetime import timedelta
+from typing import Any, Literal, ParamSpec, TypedDict, TypeVar
+
+from ._errors import Seconds, duration
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+Span = Seconds | str
+"""Seconds, a timedelta, or a text such as "2m"."""
+
+
+class LogSettings(TypedDict, total=False):
+    """The arguments of `create`. docs/reference/logs.md has their meanings and defaults."""
+
+    shards: int
+    replicas: int
+    ack: Literal["leader", "quorum"] | str
+    min_ack: Literal["none", "leader", "quorum"] | str
+    fsync: Literal["always", "interval", "never"] | str
+    fsync_interval: Span
+    storage: Literal["disk", "memory"] | str
+    keep: Literal["all", "newest", "unsettled"] | str
+    max_keys: int
+    ttl: Span
+    max_age: Span
+    max_bytes: int
+    on_full: Literal["refuse", "drop-oldest"] | str
+    dedup_window: Span
+    segment_bytes: int
+    segment_age: Span
+    partitioner: Literal["xxh64", "murmur2"] | str
+    kafka_name: str
+    tombstone_retention: Span
+    compaction_lag: Span
+
+
+class GroupSettings(TypedDict, total=False):
+    """The arguments of `create_group`.
+
+    Attributes:
+        ack_wait: The time to settle a message or extend its claim. The default is 30 s.
+        max_attempts: The failed attempts that make a dead letter. The default is 10; 0 is no limit.
+        backoff: The delay before a redelivery, or one for each. The last repeats.
+        order: With "key", the messages of a key are delivered one at a time.
+        fair_keys: Serves keys round-robin.
+        priority_age: The longest wait for higher priorities. The default is a minute.
+        dead_letter_expired: Turns expired messages into dead letters.
+        max_dead_letters: The dead letters at which a shard stops delivering. The default is 10,000.
+    """
+
+    ack_wait: Span
+    max_attempts: int
+    backoff: Span | Sequence[Span]
+    order: Literal["none", "key"] | str
+    fair_keys: bool
+    priority_age: Span
+    dead_letter_expired: bool
+    max_dead_letters: int
+
+
+_TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_retention")
+
+# The names that other queue libraries have for an argument.
+_SYNONYMS = {
+    "attempts": "max_attempts",
+    "countdown": "delay",
+    "ex": "ttl",
+    "expires": "ttl",
+    "job_id": "idempotency_key",
+    "max_retries": "max_attempts",
+    "partitions": "shards",
+    "api_key": "token",
+}
+
+
+def encode_settings(what: str, settings: Mapping[str, Any], kind: type) -> dict[str, Any]:
+    """Returns settings as the REST API wants them."""
+    known = kind.__annotations__.keys()
+    encoded = {}
+    for name, value in settings.items():
+        # A newer server may have more settings, so it decides on a name that resembles none.
+        if name not in known and _intended(name, known, 0.9):
+            refuse_unknown(what, [name], known)
+        if value is None:
+            continue
+        if name == "backoff":
+            many = isinstance(value, Iterable) and not isinstance(value, str)
+            value = [_span(name, delay) for delay in (value if many else [value])]
+        elif name.endswith(_TIMED):
+            value = _span(name, value)
+        encoded[name] = value
+    return encoded
+
+
+def _span(name: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    if isinstance(value, bool) or not isinstance(value, int | float | timedelta):
+        raise TypeError(f'{name}: want seconds, a timedelta or a text such as "2m", not {value!r}')
+    return duration(value, name)
+
+
+def _intended(name: str, known: Collection[str], likeness: float) -> str | None:
+    name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
+    name = re.sub(r"_(ms|s|secs?|seconds)$", "", name)
+    close = difflib.get_close_matches(_SYNONYMS.get(name, name), known, 1, likeness)
+    return close[0] if close else None
+
+
+def refuse_unknown(what: str, given: Iterable[str], known: Collection[str]) -> None:
+    """Raises a TypeError that names the right argument, if one of those given is unknown."""
+    for name in given:
+        if name not in known:
+            right = _intended(name, known, 0.7)
+            unit = ", in seconds" if name.endswith(("_ms", "Ms")) else ""
+            hint = f"use {right!r}{unit}" if right else f"want one of {', '.join(known)}"
+            raise TypeError(f"{what}: unknown argument {name!r}: {hint}")
+
+
+def checked(function: Callable[P, T]) -> Callable[P, T]:
+    """Makes a function's error for an unknown keyword name the right one."""
+    parameters = inspect.signature(function).parameters.values()
+    if any(p.kind is p.VAR_KEYWORD for p in parameters):
+        return function
+    known = [p.name for p in parameters if p.kind is not p.POSITIONAL_ONLY and p.name != "self"]
+
+    @functools.wraps(function)
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
+        if kwargs:
+            refuse_unknown(function.__name__, kwargs, known)
+        return function(*args, **kwargs)
+
+    return wrapper
