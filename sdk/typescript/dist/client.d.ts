@@ -1,5 +1,6 @@
 import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type RecordOptions, StreamRecord } from "./records.js";
 import { type ClientOptions, type Query, Session } from "./session.js";
+import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 export interface WriteOptions {
@@ -35,8 +36,6 @@ export interface WatchOptions extends Selector {
     /** Resumes after the `position` of an earlier watch instead. */
     start?: string;
 }
-/** Settings as the REST API names them, such as `{ shards: 4 }` or `{ ack_wait: "2m" }`. */
-export type Settings = Record<string, unknown>;
 /** A client of a gateway. It sends nothing until it is used, and need not be closed. */
 export declare class Client {
     #private;
@@ -53,7 +52,10 @@ declare class Log {
     protected readonly path: string;
     constructor(session: Session, kind: string, name: string);
     /** Creates the log, unless it exists with the same settings. */
-    create(settings?: Settings): Promise<void>;
+    create<S extends Settings>(settings: Untyped<S>): Promise<void>;
+    create(settings?: LogSettings | (LogSettings & RestSpelling & {
+        ttl?: string;
+    })): Promise<void>;
     protected postJson(path: string, body: unknown): Promise<import("./session.js").Reply>;
     protected append(route: string, value: Data, options: RecordOptions & WriteOptions): Promise<Ack>;
     protected appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions): Promise<void>;
@@ -78,12 +80,13 @@ export declare class Queue extends Log {
     /** Like {@link Stream.publishBatch}. */
     pushBatch(messages: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
     /**
-     * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
-     * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
+     * Creates a group, unless it exists with the same settings. A queue keeps each message until every
+     * group has settled it.
      */
-    createGroup(group: string, options?: Settings & {
-        start?: string;
-    }): Promise<void>;
+    createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
+    createGroup(group: string, options?: GroupSettings | (GroupSettings & RestSpelling & {
+        backoff?: readonly string[];
+    })): Promise<void>;
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
      * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`

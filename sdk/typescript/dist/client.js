@@ -1,9 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import { duration, MargayError } from "./errors.js";
-import { Change, DeadLetter, Entry, encodeLine, StreamRecord, toBytes, toText, } from "./records.js";
+import { checkOptions } from "./options.js";
+import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toText, } from "./records.js";
 import { Session, segment } from "./session.js";
+import { encodeSettings, groupNames, logNames, } from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { Worker } from "./worker.js";
+const writeNames = { idempotencyKey: true };
+const appendNames = { ...recordNames, ...writeNames };
+const putNames = { ttlMs: true, ...writeNames };
+const selectorNames = { key: true, prefix: true, pattern: true };
+const subscribeNames = { durable: true, start: true, ...selectorNames };
+const watchNames = { snapshot: true, start: true, ...selectorNames };
 const selection = ({ key, prefix, pattern }) => [
     ["key", key],
     ["prefix", prefix],
@@ -36,9 +44,9 @@ class Log {
         [this.#collection, this.name] = session.locate(kind, name);
         this.path = `${this.#collection}/${segment(this.name)}`;
     }
-    /** Creates the log, unless it exists with the same settings. */
     async create(settings = {}) {
-        await this.postJson(this.#collection, { ...settings, name: this.name });
+        const spec = encodeSettings("create", settings, logNames);
+        await this.postJson(this.#collection, { ...spec, name: this.name });
     }
     postJson(path, body) {
         const headers = { "Content-Type": "application/json" };
@@ -48,11 +56,11 @@ class Log {
         const query = [
             ["key", options.key],
             ["shard_key", options.shardKey],
-            ["delay", duration(options.delayMs)],
-            ["ttl", duration(options.ttlMs)],
+            ["delay", duration(options.delayMs, "delayMs")],
+            ["ttl", duration(options.ttlMs, "ttlMs")],
             ["priority", options.priority],
         ];
-        for (const [name, data] of Object.entries(options.headers ?? {})) {
+        for (const [name, data] of headersOf(options)) {
             if (name.includes(":")) {
                 throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
             }
@@ -85,18 +93,21 @@ class Log {
 /** A log that is read in order. */
 export class Stream extends Log {
     /** Stores a record durably, and once despite retries. */
-    publish(value, options = {}) {
+    async publish(value, options = {}) {
+        checkOptions("publish", options, appendNames);
         return this.append("/records", value, options);
     }
     /**
      * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
      * atomic. A retry stores the missing records after those already stored.
      */
-    publishBatch(records, options = {}) {
+    async publishBatch(records, options = {}) {
+        checkOptions("publishBatch", options, writeNames);
         return this.appendBatch("/records", records, options);
     }
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */
     async subscribe(options = {}) {
+        checkOptions("subscribe", options, subscribeNames);
         const { durable } = options;
         const query = [...selection(options), ["from", options.start]];
         let commits;
@@ -111,19 +122,17 @@ export class Stream extends Log {
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
     /** Stores a message durably, and once despite retries. */
-    push(value, options = {}) {
+    async push(value, options = {}) {
+        checkOptions("push", options, appendNames);
         return this.append("/messages", value, options);
     }
     /** Like {@link Stream.publishBatch}. */
-    pushBatch(messages, options = {}) {
+    async pushBatch(messages, options = {}) {
+        checkOptions("pushBatch", options, writeNames);
         return this.appendBatch("/messages", messages, options);
     }
-    /**
-     * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
-     * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
-     */
     async createGroup(group, options = {}) {
-        const { start, ...settings } = options;
+        const { start, ...settings } = encodeSettings("createGroup", options, groupNames);
         await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
     }
     /**
@@ -148,7 +157,7 @@ function condition(version) {
 }
 const keyQuery = (key, { ttlMs } = {}) => [
     ["key", toBytes(key)],
-    ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs)],
+    ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
 ];
 const versionOf = ({ headers }) => Number(headers.get("Margay-Version"));
 const conditionFailed = ({ status }) => status === 412;
@@ -170,6 +179,7 @@ export class Cache extends Log {
     }
     /** Sets a key and returns its version. */
     async put(key, value, options = {}) {
+        checkOptions("put", options, putNames);
         return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
     }
     /**
@@ -177,12 +187,14 @@ export class Cache extends Log {
      * undefined if the key has another.
      */
     async compareAndSet(key, value, options) {
+        checkOptions("compareAndSet", options, { version: true, ...putNames });
         const headers = condition(options.version);
         const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
         return conditionFailed(reply) ? undefined : versionOf(reply);
     }
     /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
     async delete(key, options = {}) {
+        checkOptions("delete", options, { version: true, ...writeNames });
         const headers = options.version === undefined ? {} : condition(options.version);
         return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
     }
@@ -192,6 +204,7 @@ export class Cache extends Log {
         return this.session.write({ ...call, ...target, accepts }, options.idempotencyKey);
     }
     async increment(key, by = 1, options = {}) {
+        checkOptions("increment", options, putNames);
         const query = [...keyQuery(key, options), ["delta", by]];
         const call = { method: "POST", path: `${this.path}/increment`, query };
         const reply = await this.session.write(call, options.idempotencyKey);
@@ -205,10 +218,12 @@ export class Cache extends Log {
     }
     /** Iterates over the entries in the byte order of their keys. */
     list(selector = {}) {
+        checkOptions("list", selector, selectorNames);
         return this.pages(`${this.path}/keys`, selection(selector), (data) => new Entry(data));
     }
     /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
     async watch(options = {}) {
+        checkOptions("watch", options, watchNames);
         const snapshot = String(options.snapshot ?? true);
         const query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
         const call = { method: "GET", path: `${this.path}/keys`, query };

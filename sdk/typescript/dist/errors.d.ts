@@ -16,6 +16,15 @@ export declare class MargayError extends Error {
     /** The stable name of the error, such as "not_found" or "conflict". */
     code: string, message: string, fields?: Partial<Pick<MargayError, "mayHaveHappened" | "retryable" | "cause">>);
 }
+/**
+ * What an error shows about the gateway that was asked:
+ *
+ * - "failing": it may be at fault, so that another may succeed.
+ * - "down": it cannot be reached or is stopping, so its receipts are lost.
+ * - "untrusted", "no gateway": the address is of no use.
+ */
+export type Blame = "failing" | "down" | "untrusted" | "no gateway";
+export declare const blameOf: (error: MargayError) => Blame | undefined;
 /** The context file, the environment or an option does not describe a usable connection. */
 export declare class ConfigError extends Error {
     readonly name = "ConfigError";
@@ -31,7 +40,7 @@ export declare class Reject extends Error {
     readonly name = "Reject";
 }
 /** Formats a duration for the gateway. */
-export declare function duration(ms: number | undefined): string | undefined;
+export declare function duration(ms: number | undefined, name?: string): string | undefined;
 /** A problem document. */
 export interface Problem {
     status: number;
@@ -46,4 +55,4 @@ export interface Problem {
 export declare function fromProblem(problem: Problem): MargayError;
 export declare function fromResponse(status: number, headers: Headers, body: string): MargayError;
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */
-export declare function fromNetwork(failure: unknown, url: string): MargayError;
+export declare function fromNetwork(failure: unknown, url: string, hint?: string): MargayError;

@@ -20,6 +20,8 @@ export class MargayError extends Error {
         Object.assign(this, fields);
     }
 }
+const blames = new WeakMap();
+export const blameOf = (error) => blames.get(error);
 /** The context file, the environment or an option does not describe a usable connection. */
 export class ConfigError extends Error {
     name = "ConfigError";
@@ -40,11 +42,12 @@ export class Reject extends Error {
 }
 const maxDurationMs = 9e12; // the gateway's limit, about 285 years
 /** Formats a duration for the gateway. */
-export function duration(ms) {
+export function duration(ms, name) {
     if (ms === undefined)
         return undefined;
     if (typeof ms !== "number" || !(ms >= 0 && ms <= maxDurationMs)) {
-        throw new RangeError(`duration ${ms}: want 0 to ${maxDurationMs} milliseconds`);
+        const prefix = name ? `${name}: ` : "";
+        throw new RangeError(`${prefix}duration ${ms}: want 0 to ${maxDurationMs} milliseconds`);
     }
     return `${ms.toFixed(3)}ms`;
 }
@@ -52,14 +55,22 @@ export function fromProblem(problem) {
     const unknown = problem.class === "unknown";
     // A batch that was partly stored is unknown, even if the rest can never succeed.
     const transient = problem.status >= 500 || problem.status === 429;
-    const hint = problem.detail.startsWith("no such path")
-        ? "; the address may be a control plane's rather than a gateway's"
-        : "";
+    const noGateway = problem.detail.startsWith("no such path");
+    let hint = noGateway ? "; the address may be a control plane's rather than a gateway's" : "";
+    if (problem.detail === "validation failed" && problem.errors) {
+        hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
+    }
     const error = new MargayError(problem.code, problem.detail + hint, {
         mayHaveHappened: unknown,
         retryable: problem.class === "refused" || (unknown && transient),
     });
     error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
+    if (noGateway)
+        blames.set(error, "no gateway");
+    else if (problem.code === "shutting_down")
+        blames.set(error, "down");
+    else if (problem.status >= 502)
+        blames.set(error, "failing");
     return error;
 }
 export function fromResponse(status, headers, body) {
@@ -73,21 +84,28 @@ export function fromResponse(status, headers, body) {
         const message = `status ${status}: ${JSON.stringify(body.slice(0, 200))}`;
         const fields = { mayHaveHappened: status >= 500, retryable };
         error = new MargayError(retryable ? "unavailable" : "protocol", message, fields);
+        if (status >= 500)
+            blames.set(error, "failing");
     }
     error.retryAfterMs = Number(headers.get("Retry-After")) * 1000 || 0;
     return error;
 }
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */
-export function fromNetwork(failure, url) {
+export function fromNetwork(failure, url, hint = "") {
     const cause = failure.cause;
     const code = String(cause?.code);
     const untrusted = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(code);
     const unsent = untrusted ||
         /^(ECONNREFUSED|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/.test(code) ||
         /^(connect|getaddrinfo)$/.test(String(cause?.syscall));
-    const message = `request to ${url}: ${cause?.code ?? cause ?? failure}`;
+    const message = `request to ${url}: ${cause?.code ?? cause ?? failure}${hint}`;
     const fields = { mayHaveHappened: !unsent, retryable: !untrusted, cause: failure };
     // A browser reports a wrong address or a refused origin as it does a lost response.
     const reachable = !unsent && cause?.code !== undefined;
-    return new MargayError(reachable ? "outcome_unknown" : "unavailable", message, fields);
+    const error = new MargayError(reachable ? "outcome_unknown" : "unavailable", message, fields);
+    if (untrusted)
+        blames.set(error, "untrusted");
+    else
+        blames.set(error, reachable ? "failing" : "down");
+    return error;
 }

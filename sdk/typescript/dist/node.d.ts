@@ -1,11 +1,14 @@
 import { Client } from "./client.js";
-import type { ClientOptions } from "./session.js";
+import { type ClientOptions } from "./session.js";
 export * from "./index.js";
 /** They override the environment, which overrides the context. */
 export interface ConnectOptions extends Partial<ClientOptions> {
     /** A context's name or file. The default is MARGAY_CONTEXT, or the current context. */
     context?: string;
-    /** A file of the certificates to trust. The default is MARGAY_CA. */
+    /**
+     * A file of the only certificates to trust. The default is MARGAY_CA. Without it, the context's CA
+     * and NODE_EXTRA_CA_CERTS are both trusted.
+     */
     ca?: string;
 }
 /**

@@ -1,14 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
+import { readFileSync } from "node:fs";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { ConfigError } from "./errors.js";
+import { fromContext } from "./gateways.js";
+import { checkOptions } from "./options.js";
+import { clientNames } from "./session.js";
 export * from "./index.js";
 /**
  * Returns a client for the current context. MARGAY_ADDRESS and MARGAY_TOKEN stand in for `url` and
  * `token`. It sends nothing yet.
  */
 export async function connect(options = {}) {
+    checkOptions("connect", options, { context: true, ca: true, ...clientNames });
     const { env } = process;
     const complete = options.url && options.token && !options.context;
     const context = complete ? {} : findContext(options.context || env.MARGAY_CONTEXT);
@@ -29,11 +34,24 @@ export async function connect(options = {}) {
     let { fetch } = options;
     if (ca && !fetch && /https:/i.test(url)) {
         // A context's CA signs the cluster's certificates, but a gateway elsewhere may have a public one.
-        fetch = await trusting(address && !caFile ? [ca, ...rootCertificates] : [ca]);
+        const others = caFile ? [] : [...extraCertificates(), ...(address ? rootCertificates : [])];
+        fetch = await trusting([ca, ...others]);
     }
     const tenant = options.tenant || context.tenant;
     const namespace = options.namespace || context.namespace;
-    return new Client({ ...options, url, token, tenant, namespace, fetch });
+    const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
+    const { context: _context, ca: _ca, ...others } = options;
+    return new Client({ ...others, ...resolved });
+}
+/** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */
+function extraCertificates() {
+    const file = process.env.NODE_EXTRA_CA_CERTS;
+    try {
+        return file ? [readFileSync(file, "utf8")] : [];
+    }
+    catch {
+        return []; // Node has warned of that file at its start, and ignores it too
+    }
 }
 /** Returns a fetch that trusts the certificates. Node's own has no option for that. */
 async function trusting(ca) {

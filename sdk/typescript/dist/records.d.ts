@@ -1,3 +1,4 @@
+import { type Names } from "./options.js";
 /** A key, a value or a header's value. Text is stored as UTF-8. */
 export type Data = string | Uint8Array;
 export declare const toText: (bytes: Uint8Array) => string;
@@ -8,7 +9,7 @@ export declare const wellFormed: (text: string) => string;
 export interface RecordOptions {
     /** Selects the shard. Records with one key keep their order. */
     key?: Data;
-    headers?: Record<string, Data>;
+    headers?: Record<string, Data> | Map<string, Data>;
     /** The time before groups receive the record. */
     delayMs?: number;
     /** The record's lifetime. */
@@ -22,6 +23,9 @@ export interface RecordOptions {
 export interface NewRecord extends RecordOptions {
     value: Data;
 }
+export declare const recordNames: Names<RecordOptions>;
+/** Lists a record's headers. Those of a record that was read are a Map. */
+export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];
 /** Returns a record as a line of NDJSON. */
 export declare function encodeLine(given: NewRecord | Data): string;
 /** Where a record is stored. */

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { duration } from "./errors.js";
+import { checkOptions } from "./options.js";
 const encoder = new TextEncoder();
 // A value may begin with a byte order mark, which a decoder drops by default.
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -30,12 +31,27 @@ function decode(text, encoding) {
 function decodeText(text, encoding) {
     return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
 }
+export const recordNames = {
+    key: true,
+    headers: true,
+    delayMs: true,
+    ttlMs: true,
+    priority: true,
+    shardKey: true,
+};
+const lineNames = { value: true, ...recordNames };
+/** Lists a record's headers. Those of a record that was read are a Map. */
+export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 /** Returns a record as a line of NDJSON. */
 export function encodeLine(given) {
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
+    // A record that was read may be written again, although it has further fields.
+    const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
+    if (!wasRead)
+        checkOptions("a record of a batch", record, lineNames);
     const [value, encoding] = encode(record.value);
     const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-    const headers = Object.entries(record.headers ?? {}).map(([key, data]) => {
+    const headers = headersOf(record).map(([key, data]) => {
         const [value, encoding] = encode(data);
         return { key, value, encoding };
     });
@@ -45,8 +61,8 @@ export function encodeLine(given) {
         key,
         key_encoding,
         headers: headers.length > 0 ? headers : undefined,
-        delay: duration(record.delayMs),
-        ttl: duration(record.ttlMs),
+        delay: duration(record.delayMs, "delayMs"),
+        ttl: duration(record.ttlMs, "ttlMs"),
         priority: record.priority,
         shard_key: record.shardKey,
     });

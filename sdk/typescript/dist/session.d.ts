@@ -1,4 +1,6 @@
 import { MargayError } from "./errors.js";
+import { Gateways } from "./gateways.js";
+import { type Names } from "./options.js";
 import { type Data } from "./records.js";
 export interface ClientOptions {
     /** The gateway, or several separated by commas. */
@@ -30,6 +32,7 @@ export interface ClientOptions {
     onWarning?: (message: string, cause?: unknown) => void;
     fetch?: typeof fetch;
 }
+export declare const clientNames: Names<ClientOptions>;
 /** Parameters that are undefined are left out. */
 export type Query = [name: string, value: Data | number | bigint | undefined][];
 export interface Call {
@@ -44,6 +47,8 @@ export interface Call {
     retryForMs?: number;
     /** Instead of the client's. */
     token?: string;
+    /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
+    gateway?: string;
     /** Selects the error responses that are results. */
     accepts?: (reply: Reply) => boolean;
 }
@@ -51,52 +56,44 @@ export declare class Reply {
     readonly status: number;
     readonly headers: Headers;
     readonly body: Uint8Array;
-    constructor(status: number, headers: Headers, body: Uint8Array);
+    readonly gateway: string;
+    constructor(status: number, headers: Headers, body: Uint8Array, gateway: string);
     json<T>(): T;
     error(): MargayError;
 }
 /** Returns a name as one segment of a path. */
 export declare function segment(name: string): string;
-export declare const backoffMs: (failures: number) => number;
 /** Waits, but no longer than until the signal aborts. */
 export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 /** What a client's requests share. */
 export declare class Session {
     #private;
-    readonly urls: string[];
-    url: string;
-    /** Whether a gateway has responded. */
-    reached: boolean;
+    readonly gateways: Gateways;
     constructor(options: ClientOptions);
     get renewsToken(): boolean;
     token(): Promise<string>;
+    /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
     warn(message: string, cause?: unknown): void;
     /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
     locate(kind: string, name: string): [collection: string, name: string];
     /** Sends a write, with the header that makes it safe to repeat. */
     write(call: Call, idempotencyKey: string | undefined): Promise<Reply>;
     send(call: Call): Promise<Reply>;
-    exchange(): Exchange;
+    exchange(url: string): Exchange;
 }
 /** One request and its response. */
 export declare class Exchange {
     #private;
     private readonly session;
+    readonly url: string;
     private readonly fetcher;
     private readonly timeoutMs;
-    constructor(session: Session, fetcher: typeof fetch, timeoutMs: number);
+    constructor(session: Session, url: string, fetcher: typeof fetch, timeoutMs: number);
     open({ method, path, query, body, headers, token }: Call): Promise<Response>;
+    /** Notes that the response lasts until {@link close}. */
+    hold(): void;
     reply(response: Response): Promise<Reply>;
     /** Waits for the network within the timeout, and translates its failures. */
     wait<T>(operation: Promise<T>): Promise<T>;
     close(): void;
-}
-/** The attempts of one call, or of one connection of a subscription. */
-export declare class Attempts {
-    #private;
-    private readonly session;
-    private readonly call;
-    constructor(session: Session, call: Call, retryForMs: number);
-    /** Returns the time to wait before the next attempt, or throws the call's error. */
-    pauseMs(error: unknown): number;
 }

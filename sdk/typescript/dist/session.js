@@ -1,14 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Attempts } from "./attempts.js";
+import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
 import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
+import { Gateways } from "./gateways.js";
+import { checkMs, checkOptions } from "./options.js";
 import { toBytes, toText } from "./records.js";
+export const clientNames = {
+    url: true,
+    token: true,
+    tenant: true,
+    namespace: true,
+    allowPlain: true,
+    timeoutMs: true,
+    retryForMs: true,
+    deduplicate: true,
+    onWarning: true,
+    fetch: true,
+};
+const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
+const echoHeader = "Margay-Echo";
 export class Reply {
     status;
     headers;
     body;
-    constructor(status, headers, body) {
+    gateway;
+    constructor(status, headers, body, gateway) {
         this.status = status;
         this.headers = headers;
         this.body = body;
+        this.gateway = gateway;
     }
     json() {
         return JSON.parse(toText(this.body));
@@ -34,27 +54,12 @@ function encodeQuery(query = []) {
         const bytes = toBytes(typeof value === "object" ? value : String(value));
         return `${name}=${Array.from(bytes, encodeByte).join("")}`;
     });
-    return parts.length > 0 ? `?${parts.join("&")}` : "";
-}
-function parseUrls(address, allowPlain = false) {
-    // MARGAY_ADDRESS may also list brokers, for the margay command.
-    const texts = String(address)
-        .split(",")
-        .filter((text) => /^\s*https?:\/\//i.test(text));
-    if (texts.length === 0) {
-        throw new ConfigError(`no gateway in "${address}": want http(s)://HOST:PORT`);
+    const text = parts.join("&");
+    if (text.length > maxQuery) {
+        // A server would close the connection without a reason.
+        throw new MargayError("too_large", "the key or the headers exceed a record's limits");
     }
-    return texts.map((text) => {
-        const url = URL.canParse(text) ? new URL(text) : undefined;
-        if (!url || url.username || url.password || url.search || url.hash) {
-            throw new ConfigError("a gateway's address must have the form http(s)://HOST:PORT");
-        }
-        const local = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
-        if (url.protocol === "http:" && !local && !allowPlain) {
-            throw new ConfigError(`${url.origin} would expose the credential: use https, or allowPlain`);
-        }
-        return url.href.replace(/\/+$/, "");
-    });
+    return text && `?${text}`;
 }
 /** Refuses what cannot be a header's value, since fetch would quote it in its error. */
 function checkToken(token) {
@@ -63,7 +68,6 @@ function checkToken(token) {
     }
     return token.trim();
 }
-export const backoffMs = (failures) => Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
 /** Waits, but no longer than until the signal aborts. */
 export function sleep(ms, signal) {
     return new Promise((resolve) => {
@@ -78,15 +82,14 @@ export function sleep(ms, signal) {
 }
 /** What a client's requests share. */
 export class Session {
-    urls;
-    url;
-    /** Whether a gateway has responded. */
-    reached = false;
+    gateways;
     #options; // private, so that logging a client does not show the token
     constructor(options) {
+        checkOptions("new Client", options, clientNames);
+        checkMs("timeoutMs", options.timeoutMs);
+        checkMs("retryForMs", options.retryForMs);
         this.#options = options;
-        this.urls = parseUrls(options.url, options.allowPlain);
-        this.url = this.urls[0];
+        this.gateways = new Gateways(options);
         if (typeof options.token !== "function")
             checkToken(options.token);
     }
@@ -97,11 +100,19 @@ export class Session {
         const { token } = this.#options;
         return checkToken(typeof token === "function" ? await token() : token);
     }
+    /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
     warn(message, cause) {
-        if (this.#options.onWarning)
-            this.#options.onWarning(message, cause);
-        else
-            console.warn(`margay: ${message}`, cause ?? "");
+        const plainly = () => console.warn(`margay: ${message}`);
+        try {
+            const { onWarning } = this.#options;
+            if (onWarning)
+                Promise.resolve(onWarning.call(this.#options, message, cause)).catch(plainly);
+            else
+                console.warn(`margay: ${message}`, cause ?? "");
+        }
+        catch {
+            plainly();
+        }
     }
     /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
     locate(kind, name) {
@@ -128,7 +139,7 @@ export class Session {
         const attempts = new Attempts(this, call, call.retryForMs ?? this.#options.retryForMs ?? 60_000);
         for (;;) {
             try {
-                const exchange = this.exchange();
+                const exchange = this.exchange(attempts.begin());
                 const response = await exchange.open(call);
                 const reply = await exchange.reply(response);
                 if (response.ok || call.accepts?.(reply))
@@ -140,40 +151,62 @@ export class Session {
             }
         }
     }
-    exchange() {
-        return new Exchange(this, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
+    exchange(url) {
+        return new Exchange(this, url, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
     }
 }
 /** One request and its response. */
 export class Exchange {
     session;
+    url;
     fetcher;
     timeoutMs;
     // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
     #controller = new AbortController();
-    #url;
-    constructor(session, fetcher, timeoutMs) {
+    #release; // set while a browser's connection is held
+    constructor(session, url, fetcher, timeoutMs) {
         this.session = session;
+        this.url = url;
         this.fetcher = fetcher;
         this.timeoutMs = timeoutMs;
-        this.#url = session.url;
     }
     async open({ method, path, query, body, headers, token }) {
         const { fetcher } = this; // a browser's fetch must not be called as a method
+        const target = this.url + path + encodeQuery(query);
+        const sent = {
+            Authorization: `Bearer ${token ?? (await this.session.token())}`,
+            ...headers,
+        };
+        // An older gateway would refuse a page's preflight request for this header.
+        if (inBrowser)
+            checkConnections(this.url);
+        else
+            sent[echoHeader] = Math.random().toString(36).slice(2);
         const init = {
             method,
             body,
-            headers: { Authorization: `Bearer ${token ?? (await this.session.token())}`, ...headers },
+            headers: sent,
             redirect: "manual", // following one would turn a write into a GET
             signal: this.#controller.signal,
         };
-        const response = await this.wait(fetcher(this.#url + path + encodeQuery(query), init));
-        this.session.reached = true;
+        const response = await this.wait(fetcher(target, init));
+        this.session.gateways.reached = true;
+        const echo = response.headers.get(echoHeader); // proxies and older gateways echo nothing
+        if (echo !== null && echo !== sent[echoHeader] && !inBrowser) {
+            this.close();
+            const cause = { code: "the response belongs to another request" };
+            throw fromNetwork(new Error("", { cause }), this.url);
+        }
         return response;
+    }
+    /** Notes that the response lasts until {@link close}. */
+    hold() {
+        if (inBrowser && !this.#controller.signal.aborted)
+            this.#release ??= holdConnection(this.url);
     }
     async reply(response) {
         const body = new Uint8Array(await this.wait(response.arrayBuffer()));
-        return new Reply(response.status, response.headers, body);
+        return new Reply(response.status, response.headers, body, this.url);
     }
     /** Waits for the network within the timeout, and translates its failures. */
     async wait(operation) {
@@ -183,61 +216,16 @@ export class Exchange {
             return await operation;
         }
         catch (failure) {
-            // Receipts are local to a gateway, so all requests move to the next one together.
-            const { session } = this;
-            if (session.url === this.#url && this.#controller.signal.reason !== closed) {
-                session.url = session.urls[session.urls.indexOf(this.#url) + 1] ?? session.urls[0] ?? "";
-            }
-            throw fromNetwork(failure, this.#url);
+            const timedOut = this.#controller.signal.aborted;
+            throw fromNetwork(failure, this.url, inBrowser && timedOut ? timeoutHint(this.url) : "");
         }
         finally {
             clearTimeout(timer);
         }
     }
     close() {
-        this.#controller.abort(closed);
-    }
-}
-const closed = new Error("the response was closed");
-/** The attempts of one call, or of one connection of a subscription. */
-export class Attempts {
-    session;
-    call;
-    #end;
-    #failures = 0;
-    #inDoubt = false;
-    #renewed = false;
-    constructor(session, call, retryForMs) {
-        this.session = session;
-        this.call = call;
-        this.#end = performance.now() + retryForMs;
-    }
-    /** Returns the time to wait before the next attempt, or throws the call's error. */
-    pauseMs(error) {
-        if (!(error instanceof MargayError))
-            throw error;
-        this.#failures++;
-        // A later refusal does not undo an earlier attempt.
-        this.#inDoubt ||= error.mayHaveHappened && this.call.method !== "GET";
-        error.mayHaveHappened = this.#inDoubt;
-        error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
-        const pause = Math.max(error.retryAfterMs, backoffMs(this.#failures));
-        if (!this.#mayRetry(error) || performance.now() + pause > this.#end)
-            throw error;
-        return pause;
-    }
-    #mayRetry(error) {
-        const { session } = this;
-        if (this.#inDoubt && this.call.once)
-            return false;
-        if (error.code === "unauthenticated" && session.renewsToken && !this.#renewed) {
-            this.#renewed = true; // the token may have expired in flight
-            return true;
-        }
-        if (error.code === "unavailable" && !session.reached) {
-            // A wrong address must not take a minute to show.
-            return error.retryable && this.#failures < session.urls.length;
-        }
-        return error.retryable;
+        this.#controller.abort();
+        this.#release?.();
+        this.#release = undefined;
     }
 }

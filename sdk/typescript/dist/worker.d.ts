@@ -18,7 +18,7 @@ export declare class Worker {
      * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default. A
      * handler that calls it must not wait for it.
      */
-    stop({ graceMs }?: {
+    stop(options?: {
         graceMs?: number;
     }): Promise<void>;
 }

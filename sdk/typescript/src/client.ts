@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { duration, MargayError } from "./errors.js";
+import { checkOptions, type Names } from "./options.js";
 import {
   type Ack,
   Change,
@@ -8,13 +9,25 @@ import {
   DeadLetter,
   Entry,
   encodeLine,
+  headersOf,
   type NewRecord,
   type RecordOptions,
+  recordNames,
   StreamRecord,
   toBytes,
   toText,
 } from "./records.js";
 import { type Call, type ClientOptions, type Query, Session, segment } from "./session.js";
+import {
+  encodeSettings,
+  type GroupSettings,
+  groupNames,
+  type LogSettings,
+  logNames,
+  type RestSpelling,
+  type Settings,
+  type Untyped,
+} from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
@@ -56,8 +69,12 @@ export interface WatchOptions extends Selector {
   start?: string;
 }
 
-/** Settings as the REST API names them, such as `{ shards: 4 }` or `{ ack_wait: "2m" }`. */
-export type Settings = Record<string, unknown>;
+const writeNames: Names<WriteOptions> = { idempotencyKey: true };
+const appendNames = { ...recordNames, ...writeNames };
+const putNames: Names<PutOptions> = { ttlMs: true, ...writeNames };
+const selectorNames: Names<Selector> = { key: true, prefix: true, pattern: true };
+const subscribeNames: Names<SubscribeOptions> = { durable: true, start: true, ...selectorNames };
+const watchNames: Names<WatchOptions> = { snapshot: true, start: true, ...selectorNames };
 
 const selection = ({ key, prefix, pattern }: Selector): Query => [
   ["key", key],
@@ -102,8 +119,11 @@ class Log {
   }
 
   /** Creates the log, unless it exists with the same settings. */
-  async create(settings: Settings = {}): Promise<void> {
-    await this.postJson(this.#collection, { ...settings, name: this.name });
+  create<S extends Settings>(settings: Untyped<S>): Promise<void>;
+  create(settings?: LogSettings | (LogSettings & RestSpelling & { ttl?: string })): Promise<void>;
+  async create(settings: object = {}) {
+    const spec = encodeSettings("create", settings, logNames);
+    await this.postJson(this.#collection, { ...spec, name: this.name });
   }
 
   protected postJson(path: string, body: unknown) {
@@ -115,11 +135,11 @@ class Log {
     const query: Query = [
       ["key", options.key],
       ["shard_key", options.shardKey],
-      ["delay", duration(options.delayMs)],
-      ["ttl", duration(options.ttlMs)],
+      ["delay", duration(options.delayMs, "delayMs")],
+      ["ttl", duration(options.ttlMs, "ttlMs")],
       ["priority", options.priority],
     ];
-    for (const [name, data] of Object.entries(options.headers ?? {})) {
+    for (const [name, data] of headersOf(options)) {
       if (name.includes(":")) {
         throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
       }
@@ -153,7 +173,8 @@ class Log {
 /** A log that is read in order. */
 export class Stream extends Log {
   /** Stores a record durably, and once despite retries. */
-  publish(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+  async publish(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+    checkOptions("publish", options, appendNames);
     return this.append("/records", value, options);
   }
 
@@ -161,12 +182,14 @@ export class Stream extends Log {
    * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
    * atomic. A retry stores the missing records after those already stored.
    */
-  publishBatch(records: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+  async publishBatch(records: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+    checkOptions("publishBatch", options, writeNames);
     return this.appendBatch("/records", records, options);
   }
 
   /** Returns an iterator over the records, which reconnects without gaps or repeats. */
   async subscribe(options: SubscribeOptions = {}): Promise<Subscription<StreamRecord>> {
+    checkOptions("subscribe", options, subscribeNames);
     const { durable } = options;
     const query: Query = [...selection(options), ["from", options.start]];
     let commits: string | undefined;
@@ -182,21 +205,28 @@ export class Stream extends Log {
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
   /** Stores a message durably, and once despite retries. */
-  push(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+  async push(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+    checkOptions("push", options, appendNames);
     return this.append("/messages", value, options);
   }
 
   /** Like {@link Stream.publishBatch}. */
-  pushBatch(messages: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+  async pushBatch(messages: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+    checkOptions("pushBatch", options, writeNames);
     return this.appendBatch("/messages", messages, options);
   }
 
   /**
-   * Creates a group, unless it exists with the same settings. `start` is "earliest" (the default),
-   * "latest" or an RFC 3339 time. A queue keeps each message until every group has settled it.
+   * Creates a group, unless it exists with the same settings. A queue keeps each message until every
+   * group has settled it.
    */
-  async createGroup(group: string, options: Settings & { start?: string } = {}): Promise<void> {
-    const { start, ...settings } = options;
+  createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
+  createGroup(
+    group: string,
+    options?: GroupSettings | (GroupSettings & RestSpelling & { backoff?: readonly string[] }),
+  ): Promise<void>;
+  async createGroup(group: string, options: object = {}) {
+    const { start, ...settings } = encodeSettings("createGroup", options, groupNames);
     await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
   }
 
@@ -224,7 +254,7 @@ function condition(version: number): Record<string, string> {
 
 const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
   ["key", toBytes(key)],
-  ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs)],
+  ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
 ];
 
 const versionOf = ({ headers }: { headers: Headers }) => Number(headers.get("Margay-Version"));
@@ -248,6 +278,7 @@ export class Cache extends Log {
 
   /** Sets a key and returns its version. */
   async put(key: Data, value: Data, options: PutOptions = {}): Promise<number> {
+    checkOptions("put", options, putNames);
     return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
   }
 
@@ -260,6 +291,7 @@ export class Cache extends Log {
     value: Data,
     options: PutOptions & { version: number },
   ): Promise<number | undefined> {
+    checkOptions("compareAndSet", options, { version: true, ...putNames });
     const headers = condition(options.version);
     const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
     return conditionFailed(reply) ? undefined : versionOf(reply);
@@ -267,6 +299,7 @@ export class Cache extends Log {
 
   /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
   async delete(key: Data, options: WriteOptions & { version?: number } = {}): Promise<boolean> {
+    checkOptions("delete", options, { version: true, ...writeNames });
     const headers = options.version === undefined ? {} : condition(options.version);
     return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
   }
@@ -284,6 +317,7 @@ export class Cache extends Log {
   increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
   increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
   async increment(key: Data, by: number | bigint = 1, options: PutOptions = {}) {
+    checkOptions("increment", options, putNames);
     const query: Query = [...keyQuery(key, options), ["delta", by]];
     const call: Call = { method: "POST", path: `${this.path}/increment`, query };
     const reply = await this.session.write(call, options.idempotencyKey);
@@ -296,11 +330,13 @@ export class Cache extends Log {
 
   /** Iterates over the entries in the byte order of their keys. */
   list(selector: Selector = {}): AsyncGenerator<Entry, void> {
+    checkOptions("list", selector, selectorNames);
     return this.pages(`${this.path}/keys`, selection(selector), (data) => new Entry(data));
   }
 
   /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
   async watch(options: WatchOptions = {}): Promise<Subscription<Change>> {
+    checkOptions("watch", options, watchNames);
     const snapshot = String(options.snapshot ?? true);
     const query: Query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
     const call: Call = { method: "GET", path: `${this.path}/keys`, query };

@@ -5,7 +5,6 @@ export type {
   PutOptions,
   Queue,
   Selector,
-  Settings,
   Stream,
   SubscribeOptions,
   WatchOptions,
@@ -25,5 +24,6 @@ export type {
   StreamRecord,
 } from "./records.js";
 export type { ClientOptions } from "./session.js";
+export type { GroupSettings, LogSettings, Settings } from "./settings.js";
 export type { Subscription } from "./subscription.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

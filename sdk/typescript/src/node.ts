@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { readFileSync } from "node:fs";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { ConfigError } from "./errors.js";
-import type { ClientOptions } from "./session.js";
+import { fromContext } from "./gateways.js";
+import { checkOptions } from "./options.js";
+import { type ClientOptions, clientNames } from "./session.js";
 
 export * from "./index.js";
 
@@ -12,7 +15,10 @@ export * from "./index.js";
 export interface ConnectOptions extends Partial<ClientOptions> {
   /** A context's name or file. The default is MARGAY_CONTEXT, or the current context. */
   context?: string;
-  /** A file of the certificates to trust. The default is MARGAY_CA. */
+  /**
+   * A file of the only certificates to trust. The default is MARGAY_CA. Without it, the context's CA
+   * and NODE_EXTRA_CA_CERTS are both trusted.
+   */
   ca?: string;
 }
 
@@ -21,6 +27,7 @@ export interface ConnectOptions extends Partial<ClientOptions> {
  * `token`. It sends nothing yet.
  */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  checkOptions("connect", options, { context: true, ca: true, ...clientNames });
   const { env } = process;
   const complete = options.url && options.token && !options.context;
   const context = complete ? {} : findContext(options.context || env.MARGAY_CONTEXT);
@@ -45,11 +52,24 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   let { fetch } = options;
   if (ca && !fetch && /https:/i.test(url)) {
     // A context's CA signs the cluster's certificates, but a gateway elsewhere may have a public one.
-    fetch = await trusting(address && !caFile ? [ca, ...rootCertificates] : [ca]);
+    const others = caFile ? [] : [...extraCertificates(), ...(address ? rootCertificates : [])];
+    fetch = await trusting([ca, ...others]);
   }
   const tenant = options.tenant || context.tenant;
   const namespace = options.namespace || context.namespace;
-  return new Client({ ...options, url, token, tenant, namespace, fetch });
+  const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
+  const { context: _context, ca: _ca, ...others } = options;
+  return new Client({ ...others, ...resolved });
+}
+
+/** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */
+function extraCertificates(): string[] {
+  const file = process.env.NODE_EXTRA_CA_CERTS;
+  try {
+    return file ? [readFileSync(file, "utf8")] : [];
+  } catch {
+    return []; // Node has warned of that file at its start, and ignores it too
+  }
 }
 
 /** Returns a fetch that trusts the certificates. Node's own has no option for that. */

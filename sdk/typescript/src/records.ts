@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { duration } from "./errors.js";
+import { checkOptions, type Names } from "./options.js";
 
 /** A key, a value or a header's value. Text is stored as UTF-8. */
 export type Data = string | Uint8Array;
@@ -41,7 +42,7 @@ function decodeText(text: Stored["value"], encoding: string | undefined): string
 export interface RecordOptions {
   /** Selects the shard. Records with one key keep their order. */
   key?: Data;
-  headers?: Record<string, Data>;
+  headers?: Record<string, Data> | Map<string, Data>;
   /** The time before groups receive the record. */
   delayMs?: number;
   /** The record's lifetime. */
@@ -57,12 +58,30 @@ export interface NewRecord extends RecordOptions {
   value: Data;
 }
 
+export const recordNames: Names<RecordOptions> = {
+  key: true,
+  headers: true,
+  delayMs: true,
+  ttlMs: true,
+  priority: true,
+  shardKey: true,
+};
+
+const lineNames: Names<NewRecord> = { value: true, ...recordNames };
+
+/** Lists a record's headers. Those of a record that was read are a Map. */
+export const headersOf = ({ headers }: RecordOptions): [string, Data][] =>
+  headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
+
 /** Returns a record as a line of NDJSON. */
 export function encodeLine(given: NewRecord | Data): string {
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
+  // A record that was read may be written again, although it has further fields.
+  const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
+  if (!wasRead) checkOptions("a record of a batch", record, lineNames);
   const [value, encoding] = encode(record.value);
   const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-  const headers = Object.entries(record.headers ?? {}).map(([key, data]) => {
+  const headers = headersOf(record).map(([key, data]) => {
     const [value, encoding] = encode(data);
     return { key, value, encoding };
   });
@@ -72,8 +91,8 @@ export function encodeLine(given: NewRecord | Data): string {
     key,
     key_encoding,
     headers: headers.length > 0 ? headers : undefined,
-    delay: duration(record.delayMs),
-    ttl: duration(record.ttlMs),
+    delay: duration(record.delayMs, "delayMs"),
+    ttl: duration(record.ttlMs, "ttlMs"),
     priority: record.priority,
     shard_key: record.shardKey,
   });

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Attempts } from "./attempts.js";
+import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
 import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
+import { Gateways } from "./gateways.js";
+import { checkMs, checkOptions, type Names } from "./options.js";
 import { type Data, toBytes, toText } from "./records.js";
 
 export interface ClientOptions {
@@ -34,6 +38,22 @@ export interface ClientOptions {
   fetch?: typeof fetch;
 }
 
+export const clientNames: Names<ClientOptions> = {
+  url: true,
+  token: true,
+  tenant: true,
+  namespace: true,
+  allowPlain: true,
+  timeoutMs: true,
+  retryForMs: true,
+  deduplicate: true,
+  onWarning: true,
+  fetch: true,
+};
+
+const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
+const echoHeader = "Margay-Echo";
+
 /** Parameters that are undefined are left out. */
 export type Query = [name: string, value: Data | number | bigint | undefined][];
 
@@ -49,6 +69,8 @@ export interface Call {
   retryForMs?: number;
   /** Instead of the client's. */
   token?: string;
+  /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
+  gateway?: string;
   /** Selects the error responses that are results. */
   accepts?: (reply: Reply) => boolean;
 }
@@ -58,6 +80,7 @@ export class Reply {
     readonly status: number,
     readonly headers: Headers,
     readonly body: Uint8Array,
+    readonly gateway: string,
   ) {}
 
   json<T>(): T {
@@ -86,28 +109,12 @@ function encodeQuery(query: Query = []): string {
     const bytes = toBytes(typeof value === "object" ? value : String(value));
     return `${name}=${Array.from(bytes, encodeByte).join("")}`;
   });
-  return parts.length > 0 ? `?${parts.join("&")}` : "";
-}
-
-function parseUrls(address: string, allowPlain = false): string[] {
-  // MARGAY_ADDRESS may also list brokers, for the margay command.
-  const texts = String(address)
-    .split(",")
-    .filter((text) => /^\s*https?:\/\//i.test(text));
-  if (texts.length === 0) {
-    throw new ConfigError(`no gateway in "${address}": want http(s)://HOST:PORT`);
+  const text = parts.join("&");
+  if (text.length > maxQuery) {
+    // A server would close the connection without a reason.
+    throw new MargayError("too_large", "the key or the headers exceed a record's limits");
   }
-  return texts.map((text) => {
-    const url = URL.canParse(text) ? new URL(text) : undefined;
-    if (!url || url.username || url.password || url.search || url.hash) {
-      throw new ConfigError("a gateway's address must have the form http(s)://HOST:PORT");
-    }
-    const local = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
-    if (url.protocol === "http:" && !local && !allowPlain) {
-      throw new ConfigError(`${url.origin} would expose the credential: use https, or allowPlain`);
-    }
-    return url.href.replace(/\/+$/, "");
-  });
+  return text && `?${text}`;
 }
 
 /** Refuses what cannot be a header's value, since fetch would quote it in its error. */
@@ -117,9 +124,6 @@ function checkToken(token: string): string {
   }
   return token.trim();
 }
-
-export const backoffMs = (failures: number) =>
-  Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
 
 /** Waits, but no longer than until the signal aborts. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -136,16 +140,15 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 
 /** What a client's requests share. */
 export class Session {
-  readonly urls: string[];
-  url: string;
-  /** Whether a gateway has responded. */
-  reached = false;
+  readonly gateways: Gateways;
   readonly #options: ClientOptions; // private, so that logging a client does not show the token
 
   constructor(options: ClientOptions) {
+    checkOptions("new Client", options, clientNames);
+    checkMs("timeoutMs", options.timeoutMs);
+    checkMs("retryForMs", options.retryForMs);
     this.#options = options;
-    this.urls = parseUrls(options.url, options.allowPlain);
-    this.url = this.urls[0] as string;
+    this.gateways = new Gateways(options);
     if (typeof options.token !== "function") checkToken(options.token);
   }
 
@@ -158,9 +161,16 @@ export class Session {
     return checkToken(typeof token === "function" ? await token() : token);
   }
 
+  /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
   warn(message: string, cause?: unknown) {
-    if (this.#options.onWarning) this.#options.onWarning(message, cause);
-    else console.warn(`margay: ${message}`, cause ?? "");
+    const plainly = () => console.warn(`margay: ${message}`);
+    try {
+      const { onWarning } = this.#options;
+      if (onWarning) Promise.resolve(onWarning.call(this.#options, message, cause)).catch(plainly);
+      else console.warn(`margay: ${message}`, cause ?? "");
+    } catch {
+      plainly();
+    }
   }
 
   /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
@@ -194,7 +204,7 @@ export class Session {
     );
     for (;;) {
       try {
-        const exchange = this.exchange();
+        const exchange = this.exchange(attempts.begin());
         const response = await exchange.open(call);
         const reply = await exchange.reply(response);
         if (response.ok || call.accepts?.(reply)) return reply;
@@ -205,8 +215,8 @@ export class Session {
     }
   }
 
-  exchange(): Exchange {
-    return new Exchange(this, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
+  exchange(url: string): Exchange {
+    return new Exchange(this, url, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
   }
 }
 
@@ -214,33 +224,51 @@ export class Session {
 export class Exchange {
   // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
   readonly #controller = new AbortController();
-  readonly #url: string;
+  #release?: () => void; // set while a browser's connection is held
 
   constructor(
     private readonly session: Session,
+    readonly url: string,
     private readonly fetcher: typeof fetch,
     private readonly timeoutMs: number,
-  ) {
-    this.#url = session.url;
-  }
+  ) {}
 
   async open({ method, path, query, body, headers, token }: Call): Promise<Response> {
     const { fetcher } = this; // a browser's fetch must not be called as a method
+    const target = this.url + path + encodeQuery(query);
+    const sent: Record<string, string> = {
+      Authorization: `Bearer ${token ?? (await this.session.token())}`,
+      ...headers,
+    };
+    // An older gateway would refuse a page's preflight request for this header.
+    if (inBrowser) checkConnections(this.url);
+    else sent[echoHeader] = Math.random().toString(36).slice(2);
     const init: RequestInit = {
       method,
       body,
-      headers: { Authorization: `Bearer ${token ?? (await this.session.token())}`, ...headers },
+      headers: sent,
       redirect: "manual", // following one would turn a write into a GET
       signal: this.#controller.signal,
     };
-    const response = await this.wait(fetcher(this.#url + path + encodeQuery(query), init));
-    this.session.reached = true;
+    const response = await this.wait(fetcher(target, init));
+    this.session.gateways.reached = true;
+    const echo = response.headers.get(echoHeader); // proxies and older gateways echo nothing
+    if (echo !== null && echo !== sent[echoHeader] && !inBrowser) {
+      this.close();
+      const cause = { code: "the response belongs to another request" };
+      throw fromNetwork(new Error("", { cause }), this.url);
+    }
     return response;
+  }
+
+  /** Notes that the response lasts until {@link close}. */
+  hold() {
+    if (inBrowser && !this.#controller.signal.aborted) this.#release ??= holdConnection(this.url);
   }
 
   async reply(response: Response): Promise<Reply> {
     const body = new Uint8Array(await this.wait(response.arrayBuffer()));
-    return new Reply(response.status, response.headers, body);
+    return new Reply(response.status, response.headers, body, this.url);
   }
 
   /** Waits for the network within the timeout, and translates its failures. */
@@ -250,63 +278,16 @@ export class Exchange {
     try {
       return await operation;
     } catch (failure) {
-      // Receipts are local to a gateway, so all requests move to the next one together.
-      const { session } = this;
-      if (session.url === this.#url && this.#controller.signal.reason !== closed) {
-        session.url = session.urls[session.urls.indexOf(this.#url) + 1] ?? session.urls[0] ?? "";
-      }
-      throw fromNetwork(failure, this.#url);
+      const timedOut = this.#controller.signal.aborted;
+      throw fromNetwork(failure, this.url, inBrowser && timedOut ? timeoutHint(this.url) : "");
     } finally {
       clearTimeout(timer);
     }
   }
 
   close() {
-    this.#controller.abort(closed);
-  }
-}
-
-const closed = new Error("the response was closed");
-
-/** The attempts of one call, or of one connection of a subscription. */
-export class Attempts {
-  readonly #end: number;
-  #failures = 0;
-  #inDoubt = false;
-  #renewed = false;
-
-  constructor(
-    private readonly session: Session,
-    private readonly call: Call,
-    retryForMs: number,
-  ) {
-    this.#end = performance.now() + retryForMs;
-  }
-
-  /** Returns the time to wait before the next attempt, or throws the call's error. */
-  pauseMs(error: unknown): number {
-    if (!(error instanceof MargayError)) throw error;
-    this.#failures++;
-    // A later refusal does not undo an earlier attempt.
-    this.#inDoubt ||= error.mayHaveHappened && this.call.method !== "GET";
-    error.mayHaveHappened = this.#inDoubt;
-    error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
-    const pause = Math.max(error.retryAfterMs, backoffMs(this.#failures));
-    if (!this.#mayRetry(error) || performance.now() + pause > this.#end) throw error;
-    return pause;
-  }
-
-  #mayRetry(error: MargayError): boolean {
-    const { session } = this;
-    if (this.#inDoubt && this.call.once) return false;
-    if (error.code === "unauthenticated" && session.renewsToken && !this.#renewed) {
-      this.#renewed = true; // the token may have expired in flight
-      return true;
-    }
-    if (error.code === "unavailable" && !session.reached) {
-      // A wrong address must not take a minute to show.
-      return error.retryable && this.#failures < session.urls.length;
-    }
-    return error.retryable;
+    this.#controller.abort();
+    this.#release?.();
+    this.#release = undefined;
   }
 }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Attempts } from "./attempts.js";
 import { fromProblem, MargayError } from "./errors.js";
-import { Attempts, type Call, type Exchange, type Session, sleep } from "./session.js";
+import { type Call, type Exchange, type Session, sleep } from "./session.js";
 
 const commitEveryMs = 1000; // each commit waits for a flush in every shard
 const lastCommitForMs = 2000; // of retries when a subscription is closed
@@ -135,14 +136,15 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
   async #connect() {
     const headers: Record<string, string> = { Accept: "text/event-stream" };
     if (this.#position) headers["Last-Event-ID"] = this.#position;
-    const exchange = this.#session.exchange();
+    const exchange = this.#session.exchange(this.#attempts.begin());
     this.#exchange = exchange;
     const token = await this.#session.token(); // a holder's commits need the same one
     const response = await exchange.open({ ...this.#call, headers, token });
     if (!response.ok) throw (await exchange.reply(response)).error();
     if (!response.body || !response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
-      throw new MargayError("protocol", `${this.#session.url} did not respond as a gateway`);
+      throw new MargayError("protocol", `${exchange.url} did not respond as a gateway`);
     }
+    exchange.hold();
     const reader = response.body.getReader();
     this.#connection = { reader, decoder: new TextDecoder(), events: [], partial: "", token };
   }
@@ -163,7 +165,7 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
         throw fromProblem(data);
       case "ready":
         connection.ready = data;
-        this.#attempts = new Attempts(this.#session, this.#call, Infinity);
+        this.#attempts = new Attempts(this.#session, this.#call, Infinity, this.#exchange?.url);
         this.#committed ??= position;
     }
     // A keepalive's position passes the records that the filters skipped.
@@ -186,6 +188,7 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
         ["holder", this.#connection?.ready?.holder],
       ],
       token: this.#connection?.token,
+      gateway: this.#exchange?.url,
       retryForMs,
     });
     this.#committed = position;

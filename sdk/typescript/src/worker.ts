@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { backoffMs } from "./attempts.js";
 import { duration, MargayError, Reject, Retry } from "./errors.js";
+import { checkMs, checkOptions, type Names } from "./options.js";
 import { Message, type StoredMessage, wellFormed } from "./records.js";
-import { backoffMs, type Reply, type Session, sleep } from "./session.js";
+import { type Reply, type Session, sleep } from "./session.js";
 
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
@@ -12,6 +14,8 @@ const maxIdleMs = 1000; // that a message waits for a handler before other worke
 const settleLingerMs = 50; // that results wait for a settlement in flight
 const settleForMs = 10_000; // of retries; after that the messages are redelivered
 const yieldEveryMs = 10; // handlers that never wait must not block the requests
+const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
+const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -25,9 +29,19 @@ export interface WorkerOptions {
   createGroup?: boolean;
 }
 
+const workerNames: Names<WorkerOptions> = { concurrency: true, createGroup: true };
+
+interface MessageList {
+  items: StoredMessage[];
+  expires_in_ms: number;
+  ack_wait_ms: number;
+  suspect?: "waiting" | "delivered";
+}
+
 interface Claim {
   message: Message;
   receipt: string;
+  gateway: string; // the only one that knows the receipt
   lost: AbortController;
   received: number;
   extendAt: number;
@@ -42,15 +56,29 @@ interface Outcome {
 
 type Item = Outcome & { receipt: string };
 
+/** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 function outcomeOf(failure: unknown): Outcome {
-  // The broker keeps no more of a reason, and a batch must fit in a request.
-  const brief = (text: string) => wellFormed(text.slice(0, 256));
-  if (failure instanceof Reject) return { action: "reject", reason: brief(failure.message) };
-  if (failure instanceof Retry) {
-    return { action: "nack", delay: duration(failure.delayMs), reason: brief(failure.message) };
+  const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
+  try {
+    if (failure instanceof Reject) outcome.action = "reject";
+    if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
+    if (failure instanceof Error || typeof failure !== "object") {
+      const text = String(isDeliberate(failure) ? failure.message : failure);
+      // The broker keeps no more of a reason, and a batch must fit in a request.
+      outcome.reason = wellFormed(text.slice(0, 256));
+    }
+  } catch {
+    // The attempt has failed all the same.
   }
-  const printable = failure instanceof Error || typeof failure !== "object";
-  return { action: "nack", reason: brief(printable ? String(failure) : "an object was thrown") };
+  return outcome;
+}
+
+function isDeliberate(failure: unknown): failure is Retry | Reject {
+  try {
+    return failure instanceof Retry || failure instanceof Reject;
+  } catch {
+    return false; // a revoked proxy
+  }
 }
 
 /** Returns the codes of a settlement's failed items by index. All others took effect. */
@@ -59,6 +87,12 @@ function failedItems(reply: Reply): Map<number, string> {
   const items = details.filter(([path]) => path.startsWith("items["));
   return new Map(items.map(([path, code]) => [Number(path.slice("items[".length, -1)), code]));
 }
+
+// A suspect, a message that may be crashing its workers, runs alone:
+//
+// 1. A receive says whether the worker is busy, and the gateway then withholds suspects.
+// 2. If one is waiting, the worker stops receiving until it is idle, or for suspectPollMs.
+// 3. An idle worker gets the suspect as the only message, and receives no more until it is idle.
 
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export class Worker {
@@ -70,9 +104,11 @@ export class Worker {
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
   readonly #waiting: Claim[] = [];
-  readonly #results: Item[] = [];
+  #results: { gateway: string; item: Item }[] = [];
   readonly #active = { runners: 0, handlers: 0, receives: 0, settlements: 0, extensions: 0 };
   readonly #at = { receive: 0, settled: 0, paced: 0, extend: Infinity, wake: Infinity };
+  #pausedUntil = 0; // for a suspect; being idle ends the pause
+  #omitBusyUntil = 0;
   #pace = 0; // messages finished in about the last prefetchMs
   #failures = 0; // consecutive, of receives
   #abandonAt?: number; // set once the worker is stopping
@@ -81,6 +117,7 @@ export class Worker {
   #wake = () => {};
 
   constructor(session: Session, path: string, handler: Handler, options: WorkerOptions) {
+    checkOptions("worker", options, workerNames);
     this.#session = session;
     this.#path = path;
     this.#handler = handler;
@@ -90,6 +127,9 @@ export class Worker {
       throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
     }
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+    if (/GeneratorFunction/.test(Object.prototype.toString.call(handler))) {
+      throw new TypeError("the handler must not yield: its messages would be acked unprocessed");
+    }
   }
 
   /** Works until {@link stop} or a lasting error, and then stops cleanly. */
@@ -103,7 +143,11 @@ export class Worker {
    * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default. A
    * handler that calls it must not wait for it.
    */
-  async stop({ graceMs = defaultGraceMs }: { graceMs?: number } = {}): Promise<void> {
+  async stop(options: { graceMs?: number } = {}): Promise<void> {
+    // As a listener, it is given a signal's name or an event instead.
+    if (options?.constructor === Object) checkOptions("stop", options, { graceMs: true });
+    const graceMs = options?.graceMs ?? defaultGraceMs;
+    checkMs("graceMs", graceMs);
     this.#abandonAt = Math.min(this.#abandonAt ?? Infinity, performance.now() + graceMs);
     this.#wake();
     await this.#running?.catch(() => {}); // run reports it
@@ -111,6 +155,12 @@ export class Worker {
 
   get #stopping() {
     return this.#abandonAt !== undefined;
+  }
+
+  /** Whether a crash would cost a message an attempt, or a handler could still cause one. */
+  get #busy() {
+    const { handlers, settlements } = this.#active;
+    return this.#claims.size + this.#results.length + handlers + settlements > 0;
   }
 
   async #dispatch() {
@@ -124,6 +174,7 @@ export class Worker {
       this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
       this.#at.paced = now;
       this.#release(now);
+      if (this.#pausedUntil > 0 && this.#reached(this.#pausedUntil, now)) this.#pausedUntil = 0;
       this.#extendDue(now);
       this.#settleDue(now);
       const wanted = this.#wanted();
@@ -145,7 +196,7 @@ export class Worker {
 
   #record(claim: Claim, outcome: Outcome) {
     if (!this.#claims.delete(claim.receipt)) return; // the claim was lost
-    this.#results.push({ receipt: claim.receipt, ...outcome });
+    this.#results.push({ gateway: claim.gateway, item: { receipt: claim.receipt, ...outcome } });
   }
 
   #release(now: number) {
@@ -167,6 +218,7 @@ export class Worker {
     if (this.#active.receives > 0 || this.#stopping || this.#results.length >= 2 * maxBatch) {
       return 0;
     }
+    if (this.#pausedUntil > 0 && this.#busy) return 0;
     const ahead = Math.min(Math.floor(this.#pace), 2 * maxBatch);
     if (this.#waiting.length > ahead / 2) return 0; // few large receives cost less than many small
     const held = this.#active.handlers + this.#waiting.length;
@@ -175,6 +227,7 @@ export class Worker {
 
   async #receive(max: number) {
     this.#active.receives++;
+    const busy = this.#busy && performance.now() >= this.#omitBusyUntil;
     try {
       const reply = await this.#session.send({
         method: "POST",
@@ -183,10 +236,11 @@ export class Worker {
           ["max", max],
           ["wait", receiveWait],
           ["create", String(this.#create)],
+          ["busy", busy ? "true" : undefined],
         ],
         retryForMs: 1000, // the worker does the later retries, so that a stop need not wait
       });
-      this.#hold(reply.json());
+      this.#hold(reply.json(), reply.gateway);
       this.#failures = 0;
       this.#create = false; // a group that is deleted later must stay deleted
     } catch (error) {
@@ -199,7 +253,11 @@ export class Worker {
   #receiveFailed(error: unknown) {
     if (error instanceof MargayError) {
       error.mayHaveHappened = false; // nothing was written
-      if (error.retryable && this.#session.reached) {
+      if ("query.busy" in error.details) {
+        this.#omitBusyUntil = performance.now() + oldGatewayForMs; // it is of an earlier release
+        return;
+      }
+      if (error.retryable && this.#session.gateways.reached) {
         this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
         const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
         this.#at.receive = performance.now() + pause;
@@ -210,15 +268,18 @@ export class Worker {
     void this.stop();
   }
 
-  #hold(list: { items: StoredMessage[]; expires_in_ms: number; ack_wait_ms: number }) {
+  #hold(list: MessageList, gateway: string) {
     const received = performance.now();
+    const pauses = { waiting: received + suspectPollMs, delivered: Infinity };
+    this.#pausedUntil = list.suspect ? pauses[list.suspect] : 0;
     const extendAt = received + list.expires_in_ms / 3;
     const extendEveryMs = list.ack_wait_ms / 3;
     this.#at.extend = Math.min(this.#at.extend, extendAt);
     for (const data of list.items) {
       const lost = new AbortController();
       const message = new Message(data, lost);
-      const claim = { message, receipt: data.receipt, lost, received, extendAt, extendEveryMs };
+      const { receipt } = data;
+      const claim = { message, receipt, gateway, lost, received, extendAt, extendEveryMs };
       this.#claims.set(claim.receipt, claim);
       this.#waiting.push(claim);
     }
@@ -249,8 +310,7 @@ export class Worker {
       await this.#handler(message);
       this.#record(claim, { action: "ack" });
     } catch (failure) {
-      const expected = failure instanceof Retry || failure instanceof Reject;
-      if (!expected && !message.signal.aborted) {
+      if (!isDeliberate(failure) && !message.signal.aborted) {
         this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
       }
       this.#record(claim, outcomeOf(failure));
@@ -265,18 +325,20 @@ export class Worker {
     while (this.#active.extensions < maxInFlight && this.#reached(this.#at.extend, now)) {
       const claims = [...this.#claims.values()];
       // Claims that are due soon join in, or each would get a request of its own.
-      const due = claims.filter((c) => c.extendAt <= now + c.extendEveryMs / 4).slice(0, maxBatch);
+      const soon = claims.filter((c) => c.extendAt <= now + c.extendEveryMs / 4);
+      const due = soon.filter((c) => c.gateway === soon[0]?.gateway).slice(0, maxBatch);
       for (const claim of due) claim.extendAt = now + claim.extendEveryMs;
       this.#at.extend = claims.reduce((at, claim) => Math.min(at, claim.extendAt), Infinity);
-      if (due[0]) void this.#extend(due, Math.min(due[0].extendEveryMs, settleForMs));
+      if (due[0])
+        void this.#extend(due[0].gateway, due, Math.min(due[0].extendEveryMs, settleForMs));
     }
   }
 
-  async #extend(claims: Claim[], retryForMs: number) {
+  async #extend(gateway: string, claims: Claim[], retryForMs: number) {
     this.#active.extensions++;
     try {
       const items = claims.map(({ receipt }): Item => ({ receipt, action: "extend" }));
-      for (const [index, code] of await this.#send(items, retryForMs)) {
+      for (const [index, code] of await this.#send(gateway, items, retryForMs)) {
         const claim = claims[index];
         // A claim that is no longer held was settled meanwhile.
         if (code !== "no_longer_owner" || !claim || !this.#claims.delete(claim.receipt)) continue;
@@ -296,14 +358,18 @@ export class Worker {
       const gathering = this.#active.settlements > 0 && this.#results.length < maxBatch;
       if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now)) break;
       this.#at.settled = now;
-      void this.#settle(this.#results.splice(0, maxBatch));
+      const batch = this.#results.splice(0, maxBatch);
+      const gateway = batch[0]?.gateway as string;
+      this.#results = batch.filter((result) => result.gateway !== gateway).concat(this.#results);
+      const items = batch.filter((result) => result.gateway === gateway).map(({ item }) => item);
+      void this.#settle(gateway, items);
     }
   }
 
-  async #settle(items: Item[]) {
+  async #settle(gateway: string, items: Item[]) {
     this.#active.settlements++;
     try {
-      const { size } = await this.#send(items, settleForMs);
+      const { size } = await this.#send(gateway, items, settleForMs);
       if (size > 0) this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
     } catch (error) {
       this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
@@ -312,13 +378,14 @@ export class Worker {
     this.#wake();
   }
 
-  async #send(items: Item[], retryForMs: number) {
+  async #send(gateway: string, items: Item[], retryForMs: number) {
     const reply = await this.#session.send({
       method: "POST",
       path: `${this.#path}/settle`,
       body: JSON.stringify({ items }),
       headers: { "Content-Type": "application/json" },
       retryForMs,
+      gateway,
       accepts: (reply) => failedItems(reply).size > 0,
     });
     return failedItems(reply);

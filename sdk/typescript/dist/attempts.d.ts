@@ -1,0 +1,13 @@
+import type { Call, Session } from "./session.js";
+export declare const backoffMs: (failures: number) => number;
+/** The attempts of one call, or of one connection of a subscription. */
+export declare class Attempts {
+    #private;
+    private readonly session;
+    private readonly call;
+    constructor(session: Session, call: Call, retryForMs: number, connectedTo?: string);
+    /** Begins an attempt, and returns its gateway. */
+    begin(): string;
+    /** Returns the time to wait before the next attempt, or throws the call's error. */
+    pauseMs(error: unknown): number;
+}

@@ -1,0 +1,60 @@
+import { type Names } from "./options.js";
+/** Settings as the REST API names them, such as `{ max_keys: 1000 }` or `{ ack_wait: "2m" }`. */
+export type Settings = Record<string, unknown>;
+/** Admits settings whose names the compiler does not know, such as a {@link Settings} variable. */
+export type Untyped<S> = S & (string extends keyof S ? unknown : never);
+/** The settings of a log. docs/reference/logs.md has their meanings and defaults. */
+export interface LogSettings {
+    shards?: number;
+    replicas?: number;
+    ack?: OneOf<"leader" | "quorum">;
+    minAck?: OneOf<"none" | "leader" | "quorum">;
+    fsync?: OneOf<"always" | "interval" | "never">;
+    fsyncIntervalMs?: number;
+    storage?: OneOf<"disk" | "memory">;
+    keep?: OneOf<"all" | "newest" | "unsettled">;
+    maxKeys?: number;
+    ttlMs?: number;
+    maxAgeMs?: number;
+    maxBytes?: number;
+    onFull?: OneOf<"refuse" | "drop-oldest">;
+    dedupWindowMs?: number;
+    segmentBytes?: number;
+    segmentAgeMs?: number;
+    partitioner?: OneOf<"xxh64" | "murmur2">;
+    kafkaName?: string;
+    tombstoneRetentionMs?: number;
+    compactionLagMs?: number;
+}
+export interface GroupSettings {
+    /** "earliest" (the default), "latest" or an RFC 3339 time. */
+    start?: string;
+    /** The time to settle a message or extend its claim. The default is 30 s. */
+    ackWaitMs?: number;
+    /** The failed attempts that make a dead letter. The default is 10, and 0 is no limit. */
+    maxAttempts?: number;
+    /** The delay before a redelivery, or one for each. The last repeats. */
+    backoffMs?: number | readonly number[];
+    /** With "key", the messages of a key are delivered one at a time. */
+    order?: OneOf<"none" | "key">;
+    /** Serves keys round-robin. */
+    fairKeys?: boolean;
+    /** The longest wait for higher priorities. The default is a minute. */
+    priorityAgeMs?: number;
+    /** Turns expired messages into dead letters. */
+    deadLetterExpired?: boolean;
+    /** The dead letters at which a shard stops delivering. The default is 10,000. */
+    maxDeadLetters?: number;
+}
+/** Editors offer the listed values. A variable of type string is accepted too. */
+type OneOf<T> = T | (string & {});
+/** The REST API's spelling, in which durations are texts such as "2m". */
+export type RestSpelling = {
+    [name: `${string}_${string}`]: unknown;
+};
+export declare const logNames: Names<LogSettings>;
+export declare const groupNames: Names<GroupSettings>;
+export declare const restName: (name: string) => string;
+/** Returns settings of either spelling as the REST API wants them. */
+export declare function encodeSettings(what: string, settings: object, names: Record<string, true>): Settings;
+export {};

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { blameOf, MargayError } from "./errors.js";
+import type { Call, Session } from "./session.js";
+
+export const backoffMs = (failures: number) =>
+  Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
+
+/** The attempts of one call, or of one connection of a subscription. */
+export class Attempts {
+  readonly #end: number;
+  #failures = 0;
+  #inDoubt = false;
+  #renewed = false;
+  #url: string; // of the current attempt
+  #pin?: string; // the call's own gateway, until that is found down
+  #failed?: Set<string>;
+  #misfits?: Set<string>;
+
+  constructor(
+    private readonly session: Session,
+    private readonly call: Call,
+    retryForMs: number,
+    connectedTo = "",
+  ) {
+    this.#url = connectedTo;
+    this.#end = performance.now() + retryForMs;
+    this.#pin = call.gateway;
+  }
+
+  /** Begins an attempt, and returns its gateway. */
+  begin(): string {
+    this.#url = this.#pin ?? this.session.gateways.url;
+    return this.#url;
+  }
+
+  /** Returns the time to wait before the next attempt, or throws the call's error. */
+  pauseMs(error: unknown): number {
+    if (!(error instanceof MargayError)) throw error;
+    this.#failures++;
+    // A later refusal does not undo an earlier attempt.
+    const refused = !error.mayHaveHappened;
+    this.#inDoubt ||= !refused && this.call.method !== "GET";
+    error.mayHaveHappened = this.#inDoubt;
+    error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
+    const untried = this.#moveOn(error);
+    if (this.#inDoubt && this.call.once) throw error;
+    // However short the call's time is, one dead address must not fail it.
+    if (untried && refused && error.retryable) return 0;
+    const pause = Math.max(untried ? 0 : error.retryAfterMs, backoffMs(this.#failures));
+    if (!this.#mayRetry(error) || performance.now() + pause > this.#end) throw error;
+    return pause;
+  }
+
+  /** Leaves a gateway that may be at fault. Reports whether the next is new to this call. */
+  #moveOn(error: MargayError): boolean {
+    const blame = blameOf(error);
+    if (!blame) return false;
+    const { gateways } = this.session;
+    this.#failed = (this.#failed ?? new Set<string>()).add(this.#url);
+    if (blame === "no gateway") gateways.addSpare();
+    if (blame === "no gateway" || blame === "untrusted") {
+      this.#misfits = (this.#misfits ?? new Set<string>()).add(this.#url);
+      error.retryable = this.#misfits.size < gateways.urls.length;
+    }
+    if (blame !== "failing") this.#pin = undefined;
+    gateways.leave(this.#url);
+    return !this.#failed.has(this.#pin ?? gateways.url);
+  }
+
+  #mayRetry(error: MargayError): boolean {
+    const { session } = this;
+    if (error.code === "unauthenticated" && session.renewsToken && !this.#renewed) {
+      this.#renewed = true; // the token may have expired in flight
+      return true;
+    }
+    if (error.code === "unavailable" && !session.gateways.reached) {
+      // A wrong address must not take a minute to show.
+      return error.retryable && (this.#failed?.size ?? Infinity) < session.gateways.urls.length;
+    }
+    return error.retryable;
+  }
+}

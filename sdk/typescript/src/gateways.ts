@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { ConfigError } from "./errors.js";
+
+const isLoopback = (url: URL) => /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
+
+function parseUrls(address: string, allowPlain = false): string[] {
+  // MARGAY_ADDRESS may also list brokers, for the margay command.
+  const texts = String(address)
+    .split(",")
+    .filter((text) => /^\s*https?:\/\//i.test(text));
+  if (texts.length === 0) {
+    throw new ConfigError(`no gateway in "${address}": want http(s)://HOST:PORT`);
+  }
+  return texts.map((text) => {
+    const url = URL.canParse(text) ? new URL(text) : undefined;
+    if (!url || url.username || url.password || url.search || url.hash) {
+      throw new ConfigError("a gateway's address must have the form http(s)://HOST:PORT");
+    }
+    if (url.protocol === "http:" && !isLoopback(url) && !allowPlain) {
+      throw new ConfigError(`${url.origin} would expose the credential: use https, or allowPlain`);
+    }
+    return url.href.replace(/\/+$/, "");
+  });
+}
+
+/** Marks the options of a client whose `url` is a context's, rather than one that the user named. */
+export const fromContext = Symbol("fromContext");
+
+/** A client's gateways, and the one in use. */
+export class Gateways {
+  urls: string[];
+  url: string;
+  /** Whether one has responded. */
+  reached = false;
+  /** For the case that none of the others is a gateway. */
+  #spare: string[] = [];
+
+  constructor(options: { url: string; allowPlain?: boolean; [fromContext]?: boolean }) {
+    const urls = [...new Set(parseUrls(options.url, options.allowPlain))];
+    if (options[fromContext] && urls.some((url) => url.startsWith("https:"))) {
+      // A joined node's context begins with its loopback port. The file may have been copied to this
+      // host, where any program can listen on that port, and would receive the key.
+      this.#spare = urls.filter((url) => url.startsWith("http:") && isLoopback(new URL(url)));
+    }
+    this.urls = urls.filter((url) => !this.#spare.includes(url));
+    this.url = this.urls[0] as string;
+  }
+
+  /** Moves on from a gateway that failed, unless another request has done so. */
+  leave(url: string) {
+    if (url !== this.url) return;
+    this.url = this.urls[(this.urls.indexOf(url) + 1) % this.urls.length] as string;
+  }
+
+  /** Adds the loopback address of a joined node whose release has a gateway only there. */
+  addSpare() {
+    this.urls.push(...this.#spare.splice(0));
+  }
+}

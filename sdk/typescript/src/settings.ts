@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration } from "./errors.js";
+import { checkObject, intended, type Names, unknownOption } from "./options.js";
+
+/** Settings as the REST API names them, such as `{ max_keys: 1000 }` or `{ ack_wait: "2m" }`. */
+export type Settings = Record<string, unknown>;
+
+/** Admits settings whose names the compiler does not know, such as a {@link Settings} variable. */
+export type Untyped<S> = S & (string extends keyof S ? unknown : never);
+
+/** The settings of a log. docs/reference/logs.md has their meanings and defaults. */
+export interface LogSettings {
+  shards?: number;
+  replicas?: number;
+  ack?: OneOf<"leader" | "quorum">;
+  minAck?: OneOf<"none" | "leader" | "quorum">;
+  fsync?: OneOf<"always" | "interval" | "never">;
+  fsyncIntervalMs?: number;
+  storage?: OneOf<"disk" | "memory">;
+  keep?: OneOf<"all" | "newest" | "unsettled">;
+  maxKeys?: number;
+  ttlMs?: number;
+  maxAgeMs?: number;
+  maxBytes?: number;
+  onFull?: OneOf<"refuse" | "drop-oldest">;
+  dedupWindowMs?: number;
+  segmentBytes?: number;
+  segmentAgeMs?: number;
+  partitioner?: OneOf<"xxh64" | "murmur2">;
+  kafkaName?: string;
+  tombstoneRetentionMs?: number;
+  compactionLagMs?: number;
+}
+
+export interface GroupSettings {
+  /** "earliest" (the default), "latest" or an RFC 3339 time. */
+  start?: string;
+  /** The time to settle a message or extend its claim. The default is 30 s. */
+  ackWaitMs?: number;
+  /** The failed attempts that make a dead letter. The default is 10, and 0 is no limit. */
+  maxAttempts?: number;
+  /** The delay before a redelivery, or one for each. The last repeats. */
+  backoffMs?: number | readonly number[];
+  /** With "key", the messages of a key are delivered one at a time. */
+  order?: OneOf<"none" | "key">;
+  /** Serves keys round-robin. */
+  fairKeys?: boolean;
+  /** The longest wait for higher priorities. The default is a minute. */
+  priorityAgeMs?: number;
+  /** Turns expired messages into dead letters. */
+  deadLetterExpired?: boolean;
+  /** The dead letters at which a shard stops delivering. The default is 10,000. */
+  maxDeadLetters?: number;
+}
+
+/** Editors offer the listed values. A variable of type string is accepted too. */
+type OneOf<T> = T | (string & {});
+
+/** The REST API's spelling, in which durations are texts such as "2m". */
+export type RestSpelling = { [name: `${string}_${string}`]: unknown };
+
+export const logNames: Names<LogSettings> = {
+  shards: true,
+  replicas: true,
+  ack: true,
+  minAck: true,
+  fsync: true,
+  fsyncIntervalMs: true,
+  storage: true,
+  keep: true,
+  maxKeys: true,
+  ttlMs: true,
+  maxAgeMs: true,
+  maxBytes: true,
+  onFull: true,
+  dedupWindowMs: true,
+  segmentBytes: true,
+  segmentAgeMs: true,
+  partitioner: true,
+  kafkaName: true,
+  tombstoneRetentionMs: true,
+  compactionLagMs: true,
+};
+
+export const groupNames: Names<GroupSettings> = {
+  start: true,
+  ackWaitMs: true,
+  maxAttempts: true,
+  backoffMs: true,
+  order: true,
+  fairKeys: true,
+  priorityAgeMs: true,
+  deadLetterExpired: true,
+  maxDeadLetters: true,
+};
+
+export const restName = (name: string) =>
+  name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+
+/** Returns settings of either spelling as the REST API wants them. */
+export function encodeSettings(what: string, settings: object, names: Record<string, true>) {
+  checkObject(what, settings);
+  const known = Object.keys(names);
+  const encoded: Settings = {};
+  for (const [name, value] of Object.entries(settings)) {
+    if (value === undefined) continue;
+    const rest = restName(name);
+    const typed = known.find((right) => restName(right) === rest);
+    if (Object.hasOwn(encoded, rest)) throw new TypeError(`${what}: "${typed}" is given twice`);
+    if (name === typed) {
+      encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
+      continue;
+    }
+    // A newer server may have more settings, so it decides on a REST name that resembles none.
+    const misspelt = name !== rest || (!typed && intended(name, known));
+    const lacksUnit = typed?.endsWith("Ms") && [value].flat().some((v) => typeof v === "number");
+    if (misspelt || lacksUnit) throw unknownOption(what, name, known);
+    encoded[rest] = name === "backoff" && typeof value === "string" ? [value] : value;
+  }
+  return encoded;
+}
+
+function encodeMs(name: string, value: number | number[]) {
+  if (name !== "backoffMs") return duration(value as number, name);
+  return [value].flat().map((ms) => duration(ms, name));
+}
