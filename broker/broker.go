@@ -186,6 +186,9 @@ func (b *Broker) Measure(ctx context.Context) *brokerapi.Measurements { return b
 // Time returns the time by which records are stamped and expire; see [host.Host.Time].
 func (b *Broker) Time() time.Time { return b.host.Time() }
 
+// Format returns the format version that the broker may write; see [host.Host.Format].
+func (b *Broker) Format() control.Format { return b.host.Format() }
+
 // LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
 func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }
 

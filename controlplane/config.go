@@ -31,6 +31,8 @@ type Config struct {
 	// Hosts are the certificate's names and addresses, in addition to loopback and the host of
 	// Address.
 	Hosts []string
+	// MaxFormat holds the format version at or below this one. Zero selects the newest.
+	MaxFormat control.Format
 	// Wall gives the time of day. Default time.Now.
 	Wall func() time.Time
 	// BrokerTime returns the broker's time, or zero before it runs. If it is set, audit entries,
@@ -75,6 +77,9 @@ func (c *Config) Validate() error {
 		if err := checkAddress(c.Address); err != nil {
 			fault("address: %w", err)
 		}
+	}
+	if err := validateMaxFormat(c.MaxFormat); err != nil {
+		fault("max_format: %w", err)
 	}
 	for i, h := range c.Hosts {
 		if err := identity.CheckHost(h); err != nil {

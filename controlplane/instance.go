@@ -61,6 +61,8 @@ type InstanceConfig struct {
 	HealAfter, RebalanceAfter time.Duration
 	// MaxMoves bounds the moves that one broker takes part in at a time. Zero selects the default.
 	MaxMoves int
+	// MaxFormat holds the cluster's format version at or below this one. Zero sets no limit.
+	MaxFormat control.Format
 	// RestoreAdminKey makes the admin key valid again if it was revoked.
 	RestoreAdminKey bool
 	// Version is the release shown in the status.
@@ -109,6 +111,9 @@ func (c *InstanceConfig) Validate() error {
 	}
 	if c.MaxMoves < 0 {
 		return errors.New("the limit on moves must not be negative")
+	}
+	if err := validateMaxFormat(c.MaxFormat); err != nil {
+		return err
 	}
 	return identity.CheckNode(c.Name)
 }
@@ -174,6 +179,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		return err
 	}
 	c := coordinator.New(in.store, in.cfg.Logger, nil)
+	c.Formats = control.SupportedFormats(cfg.MaxFormat)
 	c.Policy = placement.Policy{
 		HealAfter:      max(cmp.Or(cfg.HealAfter, DefaultHealAfter), 0),
 		RebalanceAfter: max(cmp.Or(cfg.RebalanceAfter, DefaultRebalanceAfter), 0),
@@ -271,6 +277,9 @@ func (in *instance) open(ctx context.Context) (err error) {
 		if in.store, err = in.openStore(ctx); err != nil {
 			return err
 		}
+	}
+	if err := checkCatalogFormat(ctx, in.store, in.cfg.MaxFormat); err != nil {
+		return err
 	}
 	if err := in.store.Bind(ctx, in.info.Cluster); err != nil {
 		return err

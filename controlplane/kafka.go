@@ -12,9 +12,10 @@ import (
 // CreateKafkaGroups creates the cache that holds Kafka consumer groups, unless it exists.
 func (s *Server) CreateKafkaGroups(ctx context.Context) error { return s.logs.CreateKafkaGroups(ctx) }
 
-// EnableKafkaTransactions permanently allows Kafka transactions. Earlier releases then refuse the catalog.
+// EnableKafkaTransactions permanently allows Kafka transactions. It fails if the format version is below
+// [control.FormatTransactions].
 func (s *Server) EnableKafkaTransactions(ctx context.Context) error {
-	return s.store.Transact(ctx, (*store.Tx).EnableTransactions)
+	return s.brokers.EnableTransactions(ctx)
 }
 
 // ExportHasTransactions reports whether an export is of a cluster that has used Kafka transactions.

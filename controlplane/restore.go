@@ -102,6 +102,16 @@ func (p *RestorePlan) Holds(broker string, shard control.ShardRef) bool {
 // later counts as wiped.
 func (p *RestorePlan) DiskPrefix() []byte { return slices.Clone(p.sum[:8]) }
 
+// Format returns the format version of the restored catalog. Every restored data directory must record it,
+// so that a release that cannot serve the result refuses to start.
+func (p *RestorePlan) Format() control.Format {
+	if p.cfg.Single {
+		return ExportFormat(p.cfg.Catalog)
+	}
+	// Earlier releases never name the disks of restored copies, and would leave every shard unavailable.
+	return max(ExportFormat(p.cfg.Catalog), control.FormatTransactions)
+}
+
 // WriteCatalog creates the catalog in one commit, in either a directory or a Postgres database. If
 // a catalog exists there, it fails and changes nothing.
 func (p *RestorePlan) WriteCatalog(ctx context.Context, dir, postgresURL string) error {
@@ -151,12 +161,16 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	for ref, set := range p.sets {
 		tx.Assign(p.firstAssignment(ref, set, beyond(e.Generation, now)))
 	}
+	own, renamed := store.AdminKeyName, "" // instances derive it from their secret
 	if p.cfg.Single {
 		// The node replaces its own key at the first start, but clients still use the old one.
-		return tx.PutExported(e.Rows, "local", fmt.Sprint("local-", now.UnixMilli()))
+		own, renamed = "local", fmt.Sprint("local-", now.UnixMilli())
 	}
-	tx.EnableElections()
-	return tx.PutExported(e.Rows, store.AdminKeyName, "") // instances derive it from their secret
+	if err := tx.PutExported(e.Rows, own, renamed); err != nil {
+		return err
+	}
+	tx.RaiseFormat(p.Format(), 0) // last, so that it replaces an exported raise that was unfinished
+	return nil
 }
 
 // firstAssignment returns a restored shard's assignment. In a cluster, its replicas elect the leader.

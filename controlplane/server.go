@@ -53,6 +53,7 @@ type Server struct {
 	issuer  *identity.Issuer
 	logs    *logs.Service
 	tenancy *tenancy.Service
+	brokers *coordinator.Coordinator
 	handler *api.API
 
 	stop    context.CancelFunc
@@ -94,6 +95,9 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 }
 
 func (s *Server) open(ctx context.Context) (err error) {
+	if err := checkCatalogFormat(ctx, s.store, s.cfg.MaxFormat); err != nil {
+		return err
+	}
 	if s.cluster, err = s.bind(ctx); err != nil {
 		return err
 	}
@@ -131,8 +135,10 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
 	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
+	cluster.Formats = control.SupportedFormats(s.cfg.MaxFormat)
+	s.raiseFormat(ctx)
 	cluster.WithdrawAnnounced(ctx)
-	s.logs.Grow = cluster.Grow
+	s.brokers, s.logs.Grow = cluster, cluster.Grow
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,

@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +36,8 @@ func newBrokerEntry(n control.Node) (brokerEntry, bool) {
 type catalog struct {
 	self  control.Node
 	probe func() []string // returns the unreachable brokers
-	// withoutEpochs is set while another broker's listener lacks leader epochs; see [EpochsPrefix].
+	// withoutEpochs is set below [control.FormatTransactions]. A broker may then lack leader epochs, so all
+	// report -1: a client that knows an epoch would send OffsetForLeaderEpoch to that broker, and stall.
 	withoutEpochs atomic.Bool
 
 	mu          sync.Mutex
@@ -56,7 +56,7 @@ func newCatalog(cfg *Config) *catalog {
 
 func (c *catalog) follow(change *control.Change) {
 	brokers := c.listBrokers(change.Nodes)
-	c.withoutEpochs.Store(slices.ContainsFunc(change.Nodes, c.lacksEpochs))
+	c.withoutEpochs.Store(!change.ServesFormat(control.FormatTransactions))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.brokers, c.total = brokers, max(len(change.Nodes), 1)
@@ -77,12 +77,6 @@ func (c *catalog) follow(change *control.Change) {
 	for _, id := range change.Forgotten {
 		delete(c.replicas, id)
 	}
-}
-
-// lacksEpochs reports whether a broker last registered with a listener that serves no leader epochs.
-func (c *catalog) lacksEpochs(n control.Node) bool {
-	run := n.Incarnation.StartID // empty after a restore, until the broker registers
-	return n.ID != c.self.ID && n.KafkaAddress != "" && run != "" && !strings.HasPrefix(run, EpochsPrefix)
 }
 
 // listBrokers returns the brokers with a Kafka listener, by id. A broker serves before it is

@@ -23,10 +23,8 @@ type Historian interface {
 	Standalone() bool
 }
 
-// EpochsPrefix begins the [control.Incarnation.StartID] of a broker that serves leader epochs. Every
-// release of the control plane passes that id on unchanged. While a Kafka listener of the cluster
-// lacks the prefix, all report -1: a client that knows an epoch would send OffsetForLeaderEpoch to
-// that broker once it leads, and stall.
+// EpochsPrefix begins [control.TransactionsPrefix]. Release 6567854b serves leader epochs only if the
+// start ids of all listeners have it.
 const EpochsPrefix = "e-"
 
 // scale returns the mapping from a topic's generations to leader epochs.

@@ -20,22 +20,25 @@ type memberBroker struct {
 func (memberBroker) Standalone() bool      { return false }
 func (memberBroker) Unreachable() []string { return nil }
 
-func TestEpochsWaitForEveryListenerOfTheCluster(t *testing.T) {
+func TestEpochsWaitForTheirFormatVersion(t *testing.T) {
 	s := &Server{cfg: Config{Node: "b1", Address: "b1:9092", Broker: memberBroker{}}}
 	s.catalog = newCatalog(&s.cfg)
 	orders := topic{Log: &control.Log{CreatedAt: time.Now()}, routes: []router.Shard{{Generation: 3}}}
 	current := s.leaderEpoch(orders, 0)
 	run := func(id string) control.Incarnation { return control.Incarnation{StartID: id} }
 	for name, c := range map[string]struct {
-		other control.Node
-		want  int32
+		format control.Format
+		other  control.Incarnation
+		want   int32
 	}{
-		"released":                 {control.Node{ID: "b2", KafkaAddress: "b2:9092", Incarnation: run("e3a1")}, epoch.None},
-		"upgraded":                 {control.Node{ID: "b2", KafkaAddress: "b2:9092", Incarnation: run(EpochsPrefix + "e3a1")}, current},
-		"without a listener":       {control.Node{ID: "b2", Incarnation: run("e3a1")}, current},
-		"restored, not yet active": {control.Node{ID: "b2", KafkaAddress: "b2:9092"}, current},
+		"permitted":                        {control.FormatTransactions, run("e3a1"), current},
+		"held back":                        {control.FormatElections, run("e3a1"), epoch.None},
+		"about to rise":                    {control.FormatElections, run(control.TransactionsPrefix + "e3a1"), current},
+		"no version, broker of c1645427":   {0, run("e3a1"), epoch.None},
+		"no version, broker of 6567854b":   {0, run(control.TransactionsPrefix + "e3a1"), current},
+		"no version, broker just restored": {0, run(""), current},
 	} {
-		s.Follow(&control.Change{Snapshot: control.Snapshot{Nodes: []control.Node{c.other}}})
+		s.Follow(&control.Change{Snapshot: control.Snapshot{Format: c.format, Nodes: []control.Node{{ID: "b2", Incarnation: c.other}}}})
 		if got, committed := s.leaderEpoch(orders, 0), s.committedEpoch(orders, 0, current); got != c.want || committed != c.want {
 			t.Errorf("%s: the leader's epoch is %d and a commit's %d, want %d", name, got, committed, c.want)
 		}

@@ -66,7 +66,7 @@ func (c *conn) consumerHeartbeat(ctx context.Context, r *kmsg.ConsumerGroupHeart
 	if h.Epoch == consumergroup.JoinEpoch && c.srv.catalog.withoutEpochs.Load() {
 		// That broker refuses every heartbeat once it becomes the coordinator, which ends most clients.
 		return consumergroup.Result{Err: errcode.New(errcode.UnsupportedVersion,
-			"group.protocol=consumer is available once every broker with a Kafka listener is upgraded")}
+			"group.protocol=consumer needs format version 3: `margay status` shows what holds the version back")}
 	}
 	shard, code := c.srv.groups.coordinator(ctx, name.Shard())
 	if code != errcode.None {

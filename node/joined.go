@@ -120,7 +120,8 @@ func (j *joined) startInstance(ctx context.Context) error {
 	cfg := controlplane.InstanceConfig{
 		Name: j.Name, Certs: j.Certs, Listener: listener, HealAfter: m.HealAfter, RebalanceAfter: m.RebalanceAfter, MaxMoves: m.MaxMoves,
 		Version: n.cfg.Version, Logger: n.cfg.Logger, Level: n.cfg.Level, Wall: j.wall, DataPlane: &dataplane.Dialer{CA: j.authorities()},
-		Joined: &controlplane.MemberConfig{Member: j.dir, Address: j.address, Changed: j.observe},
+		MaxFormat: n.cfg.MaxFormat,
+		Joined:    &controlplane.MemberConfig{Member: j.dir, Address: j.address, Changed: j.observe},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info
 			close(in.ready)

@@ -145,8 +145,7 @@ func (m *member) wildcardHost() string {
 
 func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) (err error) {
 	n := m.node
-	// The prefix describes this release, so it does not depend on which listeners are on.
-	incarnation, err := host.NewIncarnation(n.dir, control.TransactionsPrefix+randomHex(8))
+	incarnation, err := host.NewIncarnation(n.dir, n.formats().StartIDPrefix(n.recordedFormat())+randomHex(8))
 	if err != nil {
 		return err
 	}
@@ -160,7 +159,8 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
-		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true, HostsInstance: m.hostsInstance,
+		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, HostsInstance: m.hostsInstance,
+		Formats: n.formats(), RecordedFormat: n.recordedFormat,
 	}
 	for _, l := range n.listeners {
 		l.register(&registration)

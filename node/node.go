@@ -64,6 +64,10 @@ type Config struct {
 	StopTimeout time.Duration
 	Stopping    func(shards int)
 
+	// MaxFormat holds the format version of the node, or of its cluster, at or below this one. That keeps
+	// the way back to an earlier release open. Zero sets no limit.
+	MaxFormat control.Format
+
 	// ScrubRate and ScrubInterval are as in [broker.Config]. By default there is no scrub.
 	ScrubRate     int64
 	ScrubInterval time.Duration
@@ -215,6 +219,9 @@ func (n *node) open(ctx context.Context) error {
 	}
 	id, err := storage.ReadIdentity(n.cfg.FS, n.cfg.Dir)
 	if n.fresh = errors.Is(err, storage.ErrNotExist); err != nil && !n.fresh {
+		return err
+	}
+	if err := n.checkMaxFormat(); err != nil {
 		return err
 	}
 	if id, err = n.role.identify(id); err != nil {

@@ -88,7 +88,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
-		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime, Measure: s.measure,
+		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime, Measure: s.measure, MaxFormat: n.cfg.MaxFormat,
 	}
 	if n.cfg.Membership != nil {
 		plane.MemberAddress, plane.Invited = n.memberAddress, s.found

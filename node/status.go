@@ -33,6 +33,7 @@ func (n *node) status() control.Status {
 	s.Disk.LostEntries, s.Disk.LostBytes = lost.Entries, lost.Bytes
 	s.Checks = append(s.Checks, n.transactionsCheck()...)
 	s.Verdict = verdict(s.Checks)
+	s.Format = n.formatStatus()
 	s.Shards = shardsOf(r)
 	m, ackLatency := n.samples()
 	whole := func(name string) int64 { return int64(m[name]) }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+
+	"margay.dev/storage/vfs"
 )
 
 const (
@@ -95,6 +97,15 @@ func (d *Dir) changeStamp(change func(*stamp)) error {
 // Format returns the highest format version of its cluster that the directory has durably recorded. It
 // is safe for concurrent use, and does not block.
 func (d *Dir) Format() int { return int(d.saved.format.Load()) }
+
+// ReadFormat returns the [Dir.Format] of a directory, without opening or changing it.
+func ReadFormat(fsys vfs.FS, dir string) (int, error) {
+	s, err := loadStamp(fsys, dir)
+	if err != nil {
+		return 0, fmt.Errorf("read the format version of %s: %w", dir, err)
+	}
+	return s.clusterFormat(), nil
+}
 
 // RaiseFormat durably and permanently records a format version of the cluster, unless a higher one is
 // recorded. Releases that do not support it then refuse the directory. It is safe for concurrent use.

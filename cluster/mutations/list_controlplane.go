@@ -29,8 +29,13 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "switch-before-every-broker-can", why: "S2: an earlier release would vote through the control plane.",
-			file: internal + "coordinator/switch.go", old: "if !n.Elects && !live[id].Elects {", new: "if !n.Elects && !live[id].Elects && false {",
+			file: internal + "coordinator/format_rules.go", old: "common = min(common, l.max)", new: "_ = l",
 			caught: by("controlplane/internal/coordinator", "TestClusterSwitchesOnceEveryBrokerCan"),
+		},
+		{
+			name: "use-a-format-that-is-not-recorded", why: "O6: an earlier release would open a directory with batches that it takes for damage.",
+			file: internal + "coordinator/format_rules.go", old: "v.live[n.ID].RecordedFormat < v.st.NextFormat", new: "false",
+			caught: by("controlplane/internal/coordinator", "TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt"),
 		},
 		{
 			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",

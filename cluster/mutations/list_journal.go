@@ -281,8 +281,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-is-hidden-from-older-releases", why: "An older release would drop the entries.",
 			file: "storage/features.go",
-			old:  "s.FormatVersion = featureFormat",
-			new:  "_ = featureFormat",
+			old:  "return featureFormat",
+			new:  "return DirFormat",
 
 			caught: by(tests, "TestOlderReleasesAreRefusedWhileThereIsAJournal"),
 		},

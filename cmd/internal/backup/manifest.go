@@ -28,7 +28,10 @@ const (
 	format       = 1
 	// transactionsFormat replaces format if the logs may hold the entries of Kafka transactions.
 	transactionsFormat = 2
-	headerFormat       = "margay-backup %d %x"
+	// versionedFormat replaces both if the cluster's format version, which the catalog states, is above
+	// [control.FormatTransactions].
+	versionedFormat = 3
+	headerFormat    = "margay-backup %d %x"
 )
 
 // ErrDamaged is wrapped by the error for a backup that cannot be trusted.
@@ -61,17 +64,24 @@ func shardDir(root string, ref control.ShardRef) string {
 	return filepath.Join(root, "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
 }
 
+// version returns the lowest version of the manifest whose readers can restore the logs.
+func (m *manifest) version() int {
+	switch {
+	case controlplane.ExportFormat(&m.Catalog) > control.FormatTransactions:
+		return versionedFormat
+	case controlplane.ExportHasTransactions(&m.Catalog):
+		return transactionsFormat
+	}
+	return format
+}
+
 func (m *manifest) write(dir string) error {
 	body, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
 	w := &fileWriter{dir: dir}
-	version := format
-	if controlplane.ExportHasTransactions(&m.Catalog) {
-		version = transactionsFormat
-	}
-	text := fmt.Appendf(nil, headerFormat+"\n%s\n", version, sha256.Sum256(body), body)
+	text := fmt.Appendf(nil, headerFormat+"\n%s\n", m.version(), sha256.Sum256(body), body)
 	return errors.Join(w.write(manifestName, text), w.close())
 }
 
@@ -98,7 +108,7 @@ func Open(dir string) (*Backup, error) {
 	var version int
 	var want []byte
 	_, err = fmt.Sscanf(string(header), headerFormat, &version, &want)
-	if version > transactionsFormat {
+	if version > versionedFormat {
 		return nil, fmt.Errorf("the backup was %w: its format is %d", storage.ErrNewerFormat, version)
 	}
 	if sum := sha256.Sum256(body); err != nil || version < format || !bytes.Equal(sum[:], want) {
@@ -107,6 +117,9 @@ func Open(dir string) (*Backup, error) {
 	b := &Backup{dir: dir, id: fmt.Sprintf("%x", want)}
 	if err := json.Unmarshal(body, &b.manifest); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
+	}
+	if err := control.SupportedFormats(0).Check(controlplane.ExportFormat(&b.manifest.Catalog)); err != nil {
+		return nil, fmt.Errorf("the backup was %w: it %w", storage.ErrNewerFormat, err)
 	}
 	logs, err := controlplane.ExportedLogs(&b.manifest.Catalog)
 	if err != nil {

@@ -95,10 +95,8 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	disk := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
 	id := storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: disk}
 	return storage.InstallDir(vfs.OS(), to.Dir, id, func(d *storage.Dir) error {
-		if controlplane.ExportHasTransactions(&b.manifest.Catalog) {
-			if err := d.RequireTransactions(); err != nil {
-				return err
-			}
+		if err := d.RaiseFormat(int(plan.Format())); err != nil {
+			return err
 		}
 		for ref, files := range held {
 			if err := b.restoreShard(ctx, d, ref, files, written); err != nil {

@@ -23,9 +23,9 @@ func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the node or cluster; fail if it is not healthy",
-		Long: `Show a verdict, the checks behind it, the shards that need attention, and the use of disk, memory,
-file descriptors and connections. For a cluster, usage is summed over the brokers that are up, and
-each broker is listed. The credential must be allowed to manage the node.
+		Long: `Show a verdict, the checks behind it, the format version, the shards that need attention, and the use
+of disk, memory, file descriptors and connections. For a cluster, usage is summed over the brokers that
+are up, and each broker is listed. The credential must be allowed to manage the node.
 
   healthy    everything is served
   degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
@@ -130,6 +130,7 @@ func (a *app) printStatus(s control.Status) error {
 		}
 		rows = append(rows, []string{label(i, "checks"), what})
 	}
+	rows = append(rows, a.formatRows(s.Format)...)
 	rows = append(rows,
 		[]string{"shards", shardStates(s.Shards)},
 		[]string{"disk", diskText(s.Disk)},
@@ -149,6 +150,21 @@ func (a *app) printStatus(s control.Status) error {
 		return err
 	}
 	return a.Line("and %d more", s.Shards.More)
+}
+
+// formatRows shows the format version, and each process that holds it back.
+func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
+	switch {
+	case f.Version == 0: // the server is of an earlier release
+		return nil
+	case f.Version >= f.Newest:
+		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
+	}
+	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Newest)})
+	for _, h := range f.HeldBy {
+		rows = append(rows, []string{"", "held back: " + a.Shown(h.Name+" "+h.Reason)})
+	}
+	return rows
 }
 
 // label returns text for the first of several rows only.

@@ -9,13 +9,14 @@ import (
 	"margay.dev/broker"
 	"margay.dev/node"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
 // Apply copies the settings into a node's configuration.
 func (c *Config) Apply(n *node.Config) {
 	n.Dir, n.Listen, n.HTTP = c.Data, string(c.Listen), string(c.HTTP)
-	n.Advertise = string(c.Advertise)
+	n.Advertise, n.MaxFormat = string(c.Advertise), control.Format(c.MaxFormat)
 	n.TLS = node.TLS{Names: c.TLS.Names, Cert: c.TLS.Cert, Key: c.TLS.Key, CA: c.TLS.CA}
 	if len(c.Cluster.ControlPlanes) > 0 {
 		n.Cluster = new(c.Cluster.node())

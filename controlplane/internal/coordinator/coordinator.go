@@ -32,6 +32,8 @@ type Coordinator struct {
 	Moved, Forced atomic.Uint64
 	// Policy must be set before the first use. A RebalanceAfter of zero turns automatic rebalancing off.
 	Policy placement.Policy
+	// Formats is this instance's range of format versions. It may be changed before the first use.
+	Formats control.FormatRange
 	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
 	MeasureLocal func(context.Context) *brokerapi.Measurements
 	// AwaitLocal waits until the broker of a single node has applied a version of the catalog. It must be
@@ -71,7 +73,7 @@ func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coordinator {
 	return &Coordinator{
 		store: s, log: log, local: local, started: time.Now(), reports: map[string]report{}, heard: make(chan struct{}),
-		measurements: newMeasurements(), denials: map[string]string{},
+		measurements: newMeasurements(), denials: map[string]string{}, Formats: control.SupportedFormats(0),
 	}
 }
 

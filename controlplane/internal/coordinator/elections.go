@@ -62,16 +62,16 @@ func (c *Coordinator) Run(ctx context.Context) {
 
 func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err error) {
 	defer func() { c.blocked.Store(err != nil) }()
+	if err := c.advanceFormat(ctx); err != nil {
+		return next, err
+	}
 	var decisions []election.Decision
 	c.store.Cached(func(st *store.State) { next, decisions = e.decide(st, c.fleet().live(st)) })
 	if len(decisions) == 0 {
 		return next, nil
 	}
 	err = c.reassign(ctx, func(tx *store.Tx) ([]election.Decision, error) {
-		live := c.fleet().live(tx.State)
-		if next, decisions = e.decide(tx.State, live); slices.ContainsFunc(decisions, func(d election.Decision) bool { return d.Assignment.Elects() }) {
-			switchOver(tx, live)
-		}
+		next, decisions = e.decide(tx.State, c.fleet().live(tx.State))
 		return decisions, nil
 	})
 	return next, err
@@ -79,7 +79,7 @@ func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err e
 
 func (e elector) decide(st *store.State, live fleet) (next elector, decisions []election.Decision) {
 	next = elector{head: st.Head, links: links(st, live), waiting: map[control.ShardRef]time.Time{}}
-	view, elects := live.view(st), allElect(st, live)
+	view, elects := live.view(st), st.Format >= control.FormatElections
 	next.reported = view.Reported()
 	refs := slices.Concat(next.reported, e.reported)
 	switch {
@@ -119,7 +119,7 @@ func (e elector) decide(st *store.State, live fleet) (next elector, decisions []
 // links summarizes the inputs of elections that are not specific to a shard.
 func links(st *store.State, live fleet) string {
 	var b strings.Builder
-	fmt.Fprintln(&b, allElect(st, live))
+	fmt.Fprintln(&b, st.Format)
 	for _, n := range st.NodeList() {
 		r, ok := live[n.ID]
 		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", slices.Sorted(slices.Values(r.Unreachable)))

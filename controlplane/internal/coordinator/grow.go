@@ -86,6 +86,9 @@ func (g *growth) announce(tx *store.Tx) error {
 	if next.Shards == have.Shards {
 		return nil
 	}
+	if err := g.c.requireFormat(tx.State, control.FormatTransactions, "adding shards"); err != nil {
+		return err
+	}
 	if err := g.c.checkBrokers(tx.State, 0); err != nil {
 		return err
 	}
@@ -136,7 +139,7 @@ func (g *growth) apply(tx *store.Tx) (have, next control.Log, err error) {
 	return have, next, err
 }
 
-// checkBrokers requires that every broker runs this release, and has applied and saved version.
+// checkBrokers requires that every broker is up, and has applied and saved version.
 func (c *Coordinator) checkBrokers(st *store.State, version uint64) error {
 	if c.local != nil { // a single node changes the count for all requests at once
 		return nil
@@ -146,8 +149,6 @@ func (c *Coordinator) checkBrokers(st *store.State, version uint64) error {
 		switch r, up := live[n.ID]; {
 		case !up && !c.expected(st.Nodes[n.ID]):
 			return code.New(code.Unavailable, "adding shards needs every broker, and %s is down: start it, or remove it from the cluster", n.ID)
-		case up && !r.Grows:
-			return code.New(code.Unsupported, "adding shards needs every broker, and %s runs an earlier release: upgrade it", n.ID)
 		case !up || min(r.Applied, r.Saved) < version:
 			return code.New(code.Unavailable, "adding shards needs every broker, and %s %w", n.ID, errBehind)
 		}
@@ -222,9 +223,6 @@ type announcement struct {
 func (c *Coordinator) withdrawAbandoned(ctx context.Context, seen map[announcement]time.Time, age time.Duration) map[announcement]time.Time {
 	open := map[announcement]time.Time{}
 	c.store.Cached(func(st *store.State) {
-		if !st.StreamsGrow {
-			return
-		}
 		for id := range st.Logs {
 			if l := st.Logs[id]; l.NextShards != 0 && !l.Deleted {
 				open[announcement{id, l.Version}] = time.Now()

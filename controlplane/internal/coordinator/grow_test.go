@@ -4,7 +4,6 @@ package coordinator
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -77,9 +76,11 @@ func TestAddedShardsEvenOutTheirLogsLeaders(t *testing.T) {
 
 func TestGrowthNeedsEveryBroker(t *testing.T) {
 	runRig(t, false, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
-		r.refused(r.startGrowth(4)(), code.Unsupported, "earlier release")
+		r.refused(r.startGrowth(4)(), code.Unsupported, "needs format version 3")
 		r.must(r.restart("b1")) // the refusal has not locked that release out
-		r.elects, r.nodes["b2"].down = true, true
+		r.elects = true
+		r.run(3)
+		r.nodes["b2"].down = true
 		r.run(5)
 		r.refused(r.startGrowth(4)(), code.Unavailable, "b2 is down")
 		r.expectShards(0, 2, 0)
@@ -118,7 +119,7 @@ func TestInterruptedGrowthIsFinishedOrWithdrawn(t *testing.T) {
 		r.expectShards(2, 4, 0)
 		_, err := r.register(r.ctx, caller{node: "b4", incarnation: control.Incarnation{Disk: "d", Starts: 1, StartID: "s"}},
 			brokerapi.Registration{Node: control.Node{ID: "b4"}, Elects: true})
-		r.refused(err, code.PermissionDenied, "shards were added")
+		r.refused(err, code.PermissionDenied, "format version")
 	})
 }
 
@@ -140,11 +141,6 @@ func TestMergeOfARestoredCatalogLosesNoShard(t *testing.T) {
 		// The restored catalog's log has changed since, so its version is not the lower one.
 		merge(grown, small.Version+1)
 		r.expectShards(2, 3, 0)
-		r.store.Cached(func(st *store.State) {
-			if !st.StreamsGrow {
-				r.t.Errorf("an earlier release could read the catalog of %v", slices.Collect(maps.Keys(st.Names)))
-			}
-		})
 
 		small.Logs[0].Version = r.snapshot().Version + 100
 		merge(small, small.Logs[0].Version)

@@ -125,7 +125,7 @@ func WriteProblem(w http.ResponseWriter, err error) {
 
 func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Report) (out brokerapi.Receipt, err error) {
 	r.Node, r.Incarnation = from.node, from.incarnation
-	out.Time = time.Now()
+	out.Time, out.Formats = time.Now(), c.Formats
 	err = c.admit(ctx, from, func(st *store.State) {
 		c.receive(report{Report: r, head: from.head, received: out.Time})
 		out.Version, out.Usage = st.Head.Version, c.usageElsewhere(from.node)

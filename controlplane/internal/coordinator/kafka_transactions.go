@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -14,15 +13,21 @@ import (
 func (c *Coordinator) enableTransactions(ctx context.Context, from caller, _ struct{}) (struct{}, error) {
 	err := c.admit(ctx, from, func(*store.State) {})
 	if err == nil {
-		err = c.store.Transact(ctx, (*store.Tx).EnableTransactions)
+		err = c.EnableTransactions(ctx)
 	}
 	return struct{}{}, err
 }
 
-// checkTransactions refuses a broker of an earlier release once the cluster uses Kafka transactions.
-func checkTransactions(st *store.State, node string, run control.Incarnation) error {
-	if st.Transactions && !run.KnowsTransactions() {
-		return code.New(code.PermissionDenied, "this cluster uses Kafka transactions, and the release of %s cannot store them: upgrade it", node)
-	}
-	return nil
+// EnableTransactions permanently sets [control.Snapshot.Transactions], if the format version permits it.
+func (c *Coordinator) EnableTransactions(ctx context.Context) error {
+	return c.store.Transact(ctx, func(tx *store.Tx) error {
+		// A transactional producer may be a new cluster's first client.
+		if c.local != nil || c.formatForLog(tx) < control.FormatTransactions {
+			if err := c.requireFormat(tx.State, control.FormatTransactions, "a Kafka transaction"); err != nil {
+				return err
+			}
+		}
+		tx.EnableTransactions()
+		return nil
+	})
 }

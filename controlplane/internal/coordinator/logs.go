@@ -111,7 +111,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit(),
 		})
 	}
-	view, elects := election.NewView(tx.NodeList(), nil), switchOver(tx, live)
+	view, elects := election.NewView(tx.NodeList(), nil), c.formatForLog(tx) >= control.FormatElections
 	for i, set := range placement.Place(nodes, l.ID, l.Shards-first, l.Replicas) {
 		a := control.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}
 		if len(set) > 1 {

@@ -165,7 +165,7 @@ func (s *survey) force(a store.Shard, p control.Promotion) election.Decision {
 	if a.Replication == nil && len(a.Members()) > 0 {
 		a.Leader = a.Members()[0] // the broker that lost the only copy may return with it, and must keep it
 	}
-	if s.ReplicasElect || a.Elects() {
+	if s.Format >= control.FormatElections || a.Elects() {
 		d.Assignment = s.view.Force(a.Assignment, p.Node, time.Now())
 	} else {
 		d.Assignment = election.Force(a.Assignment, p.Node)

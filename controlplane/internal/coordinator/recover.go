@@ -81,6 +81,8 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		tx.PutMeta(meta)
 		m.logs(snap)
 	}
+	// The brokers' directories hold what that version permits, so an earlier release must stay out.
+	tx.RaiseFormat(snap.Format, snap.NextFormat)
 	m.addedShards(snap)
 	if snap.Access != nil {
 		tx.Revoke(snap.Access.Revoked...)

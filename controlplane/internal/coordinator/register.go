@@ -35,13 +35,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		if err := from.check(tx.State); !errors.Is(err, refusalError(brokerapi.Unregistered)) {
 			return err
 		}
-		if err := checkRelease(tx.State, from.node, r.Elects); err != nil {
-			return err
-		}
-		if tx.StreamsGrow && !r.Grows {
-			return code.New(code.PermissionDenied, "shards were added to a stream, and the release of %s cannot serve that: upgrade it", from.node)
-		}
-		if err := checkTransactions(tx.State, from.node, from.incarnation); err != nil {
+		if err := checkFormat(tx.State, &r); err != nil {
 			return err
 		}
 		if err := checkKafkaID(tx.State, r.Node); err != nil {
@@ -58,7 +52,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 			nameRestoredDisk(tx, from)
 		}
 		c.brokersChanged(tx)
-		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Elects: r.Elects}
+		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Elects: r.Elects, Formats: r.Formats}
 		if old.ID != "" {
 			n.Former = append([]string{old.Incarnation.StartID}, old.Former[:min(len(old.Former), maxFormer-1)]...)
 		}

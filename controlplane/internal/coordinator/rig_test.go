@@ -33,15 +33,15 @@ func (noBackend) Close() error                                                  
 // rig steps a coordinator and obedient fake brokers in virtual time.
 type rig struct {
 	*Coordinator
-	t           *testing.T
-	ctx         context.Context
-	nodes       map[string]*fakeNode
-	elector     elector
-	away        []string
-	slow        bool                                    // learners never catch up
-	elects      bool                                    // the brokers support elections among replicas
-	startPrefix string                                  // of the start ids of brokers that register
-	known       map[control.ShardRef]control.Assignment // what those elections have decided
+	t         *testing.T
+	ctx       context.Context
+	nodes     map[string]*fakeNode
+	elector   elector
+	away      []string
+	slow      bool                                    // learners never catch up
+	elects    bool                                    // the brokers run this release, and not one without elections among replicas
+	instances []brokerapi.Instance                    // as the brokers report them
+	known     map[control.ShardRef]control.Assignment // what those elections have decided
 }
 
 type fakeNode struct {
@@ -51,6 +51,9 @@ type fakeNode struct {
 	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
 	ahead                time.Duration // of its clock
 	unfit                string
+	formats              control.FormatRange // unless the rig's elects is set
+	startPrefix          string
+	readOnly             bool // it records no format version
 }
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
@@ -109,12 +112,20 @@ func (r *rig) wipe(node string) {
 
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
-	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: r.startPrefix + rand.Text()}
-	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Elects: r.elects, Grows: r.elects})
+	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: n.startPrefix + rand.Text()}
+	registration := brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Formats: r.formatsOf(n)}
+	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, registration)
 	if err == nil {
 		n.incarnation, n.down = next, false
 	}
 	return err
+}
+
+func (r *rig) formatsOf(n *fakeNode) control.FormatRange {
+	if r.elects {
+		return control.SupportedFormats(0)
+	}
+	return n.formats
 }
 
 func (r *rig) snapshot() control.Snapshot {
@@ -156,9 +167,14 @@ func (r *rig) beat() {
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
 			status := &control.Status{Time: time.Now().Add(n.ahead)}
-			r.receive(report{received: time.Now(), Report: brokerapi.Report{
-				Heartbeat: h, ClockSkew: n.ahead, Status: status, Elects: r.elects, Grows: r.elects, Saved: cmp.Or(n.saved, snap.Version),
-			}})
+			beat := brokerapi.Report{
+				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),
+				Formats: r.formatsOf(n), Instances: r.instances,
+			}
+			if !n.readOnly {
+				beat.RecordedFormat = max(snap.Format, snap.NextFormat)
+			}
+			r.receive(report{received: time.Now(), Report: beat})
 		}
 	}
 }

@@ -16,11 +16,12 @@ import (
 // exported reports whether a backup keeps a row. It keeps every kind that does not describe
 // the current brokers or the catalog's own history, except for the keys that sign tokens.
 func exported(kind, key string) bool {
-	// An earlier release must not restore a grown stream, or logs with transactions.
-	if kind == kindFeature && (key == featureGrowth || key == featureTransactions) {
-		return true
+	// These rows make a release refuse the export if it cannot serve the logs. Elections do not matter,
+	// because a restore assigns the shards again.
+	if kind == kindFeature {
+		return key != featureElections
 	}
-	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindFeature, kindMember, kindInvitation}, kind)
+	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindMember, kindInvitation}, kind)
 }
 
 // Export returns the rows that a backup keeps, from one version of the catalog.
@@ -39,7 +40,7 @@ func (s *Store) Export(ctx context.Context) (e control.CatalogExport, err error)
 	})
 	// These only rise, so they may come from a later version.
 	err = s.View(ctx, func(st *State) error {
-		e.Cluster, e.Version = st.Meta.Cluster, st.Head.Version
+		e.Cluster, e.Version, e.Format = st.Meta.Cluster, st.Head.Version, st.RequiredFormat()
 		for _, shard := range st.Shards {
 			e.Generation = max(e.Generation, shard.Generation)
 		}

@@ -21,7 +21,7 @@ import (
 func (st *State) Since(after uint64) control.Change {
 	c := control.Change{Snapshot: control.Snapshot{
 		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
-		Transactions: st.Transactions,
+		Transactions: st.Transactions, Format: st.Format, NextFormat: st.NextFormat,
 	}}
 	for _, k := range st.sortedSigningKeys() {
 		c.SigningKeys = append(c.SigningKeys, control.Key{ID: k.ID, Public: bytes.Clone(k.public)})

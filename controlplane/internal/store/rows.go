@@ -25,18 +25,6 @@ const (
 	kindFeature    = "feature"
 )
 
-// featureElections is the key of the row that lets replicas elect their leaders. Earlier releases do
-// not know its kind, and so refuse the catalog.
-const featureElections = "elections"
-
-// featureGrowth is the key of the row that the first addition of shards writes. An earlier release would
-// forget that a stream's keys have moved.
-const featureGrowth = "growth"
-
-type featureRow struct {
-	Since time.Time `json:"since"`
-}
-
 // Meta holds the catalog-wide settings.
 type Meta struct {
 	Cluster string `json:"cluster"`
@@ -225,7 +213,10 @@ type Node struct {
 	Former     []string // start ids of the processes that this one replaced, latest first
 	Draining   bool
 	Removed    bool // the row remains only to keep the data directory from rejoining
-	Elects     bool // the registered process takes part in elections among replicas
+	// Formats is the range of the registered process. It is zero if that process, or the instance that
+	// last wrote the row, is of a release without ranges. Elects serves those releases.
+	Formats control.FormatRange
+	Elects  bool
 }
 
 type nodeRow struct {
@@ -240,15 +231,23 @@ type nodeRow struct {
 	Draining     bool                `json:"draining,omitempty"`
 	Removed      bool                `json:"removed,omitempty"`
 	Elects       bool                `json:"elects,omitempty"`
+	Formats      control.FormatRange `json:"formats,omitzero"`
 }
 
 func newNodeRow(n Node) nodeRow {
-	return nodeRow{n.ID, n.Address, n.KafkaAddress, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed, n.Elects}
+	return nodeRow{
+		ID: n.ID, Address: n.Address, KafkaAddress: n.KafkaAddress, PeerAddress: n.PeerAddress, Rack: n.Rack,
+		Incarnation: n.Incarnation, Registered: n.Registered, Former: n.Former, Draining: n.Draining, Removed: n.Removed,
+		Elects: n.Elects, Formats: n.Formats,
+	}
 }
 
 func (r *nodeRow) node() Node {
-	return Node{Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Elects: r.Elects, Node: control.Node{
-		ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
-		PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
-	}}
+	return Node{
+		Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Elects: r.Elects, Formats: r.Formats,
+		Node: control.Node{
+			ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
+			PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
+		},
+	}
 }

@@ -31,10 +31,8 @@ type State struct {
 	// Leads and Copies count shards per node.
 	Leads, Copies map[string]int
 	Events        []control.Event // oldest first
-	// ReplicasElect is set, permanently, once every broker can take part in elections among replicas.
-	ReplicasElect bool
-	// StreamsGrow is set, permanently, once an addition of shards has been announced.
-	StreamsGrow bool
+	// Format is the version that may be written, and NextFormat the one that brokers are recording, or zero.
+	Format, NextFormat control.Format
 	// Transactions is set, permanently, at the first use of Kafka transactions.
 	Transactions bool
 	tenancy
@@ -68,6 +66,7 @@ const (
 
 func newState(seal cipher.AEAD) *State {
 	st := &State{
+		Format:    control.FormatBase,
 		realNames: new(sync.Map),
 		Logs:      map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
 		Nodes: map[string]Node{}, Removed: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
@@ -168,14 +167,7 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 	case KindNode:
 		return decoded(r, func(n nodeRow) { st.putNode(n.node()) })
 	case kindFeature:
-		switch r.Key {
-		case featureElections:
-			return decoded(r, func(featureRow) { st.ReplicasElect = true })
-		case featureGrowth:
-			return decoded(r, func(featureRow) { st.StreamsGrow = true })
-		case featureTransactions:
-			return decoded(r, func(featureRow) { st.Transactions = true })
-		}
+		return st.decodeFeature(r)
 	case KindAPIKey:
 		return decoded(r, func(k catalog.APIKey) { st.putKey(k, d) })
 	case kindAudit:

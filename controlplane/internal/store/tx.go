@@ -48,11 +48,6 @@ func (tx *Tx) SkipPast(version uint64) { tx.next.Version = max(tx.next.Version, 
 // PutMeta replaces the catalog-wide settings.
 func (tx *Tx) PutMeta(m Meta) { tx.writes[rowID{KindMeta, "cluster"}] = m }
 
-// EnableElections sets [State.ReplicasElect].
-func (tx *Tx) EnableElections() {
-	tx.writes[rowID{kindFeature, featureElections}] = featureRow{Since: tx.now}
-}
-
 // PutNode adds or replaces a node.
 func (tx *Tx) PutNode(n Node) { tx.writes[rowID{KindNode, n.ID}] = newNodeRow(n) }
 
@@ -61,7 +56,7 @@ func (tx *Tx) PutLog(l Log) control.Log {
 	tx.scopeLog(&l.Log)
 	row := newLogRow(&l)
 	tx.writes[rowID{KindLog, l.ID.String()}] = row
-	if l.FirstShards != 0 && !tx.StreamsGrow { // here, so that restores and merges write it too
+	if l.FirstShards != 0 && tx.Format < control.FormatTransactions { // a merge can add such a log at any version
 		tx.writes[rowID{kindFeature, featureGrowth}] = featureRow{Since: tx.now}
 	}
 	if l.Deleted {

@@ -40,9 +40,8 @@ type Config struct {
 	Node    control.Node
 	// Dir is the broker's data directory, where the catalog is saved.
 	Dir string
-	// Elects announces that the broker takes part in elections among replicas. Once all brokers do,
-	// the cluster permanently switches to those.
-	Elects bool
+	// Formats is the broker's range of format versions.
+	Formats control.FormatRange
 	// FollowKeys makes the agent keep a copy of the hashed API keys, for [Agent.KeyClaims].
 	FollowKeys bool
 	// HostsInstance is set if an instance runs in the broker's process. The two are then cut off from the
@@ -52,9 +51,11 @@ type Config struct {
 	// The remaining fields are optional. Status and Stored are called only during [Agent.Run].
 	Status func() control.Status
 	Stored func() ([]control.ShardRef, error) // lists the shards on disk
-	Logger *slog.Logger
-	Wall   func() time.Time
-	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+	// RecordedFormat returns the format version in the data directory. It must not block.
+	RecordedFormat func() control.Format
+	Logger         *slog.Logger
+	Wall           func() time.Time
+	Dial           func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Broker is the source of an agent's reports. Its methods must be safe for concurrent use.

@@ -41,7 +41,8 @@ func (a *Agent) resolve(ctx context.Context, in *instance, err error) error {
 }
 
 func (a *Agent) register(ctx context.Context, in *instance) error {
-	r := brokerapi.Registration{Node: a.cfg.Node, Elects: a.cfg.Elects, Grows: true}
+	r := brokerapi.Registration{Node: a.cfg.Node, Formats: a.cfg.Formats}
+	r.Elects, r.Grows = a.earlierAnnouncements()
 	for range 2 {
 		var out brokerapi.Registered
 		err := a.call(ctx, in, brokerapi.RegisterPath, a.catalog.position(), r, &out)

@@ -92,9 +92,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
-			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Elects: a.cfg.Elects,
-			Grows: true, Saved: a.saved.Load(),
+			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Saved: a.saved.Load(),
 		}
+		a.reportFormats(&r)
 		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
@@ -109,7 +109,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			observer, ok := a.broker.(clockObserver)
 			confirmed := ok && observer.ObserveClock(in.url, receipt.Time, time.Since(sent))
-			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed})
+			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed, formats: receipt.Formats})
 			a.shareQuotas(receipt.Usage)
 		}
 		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {

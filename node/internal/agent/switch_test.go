@@ -16,7 +16,7 @@ func TestSwitchedCluster(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "")
 	cfg := l.config("b1")
-	cfg.Elects = true
+	cfg.Formats = control.SupportedFormats(0)
 	b := l.start(cfg)
 	saved := func(logs int) func() bool {
 		return func() bool {

@@ -49,6 +49,7 @@ type contact struct {
 	sent    time.Time
 	version uint64
 	skew    time.Duration
+	formats control.FormatRange // of the instance
 	// confirmed is set if most clocks agree with the broker's, so that any skew is the instance's.
 	confirmed bool
 }

@@ -26,12 +26,15 @@ type configFlags struct {
 	set  []string
 }
 
+const maxFormatUsage = "highest format version to use, which keeps the way back to an earlier release open; 0 means the newest"
+
 // ownFlags are the settings common enough to have their own flag.
 var ownFlags = []struct{ name, path, usage string }{
 	{"data", "data", "data directory (default $XDG_DATA_HOME/margay)"},
 	{"listen", "listen", "address for clients, UDP and TCP; port 0 takes a free one"},
 	{"advertise", "advertise", "HOST or HOST:PORT that clients dial, if it differs from --listen"},
 	{"http", "http", "address for probes, metrics and the REST API; port 0 takes a free one"},
+	{"max-format", "max_format", maxFormatUsage},
 	{"log-level", "log.level", "debug, info, warn or error"},
 	{"log-format", "log.format", "text or json, on standard error"},
 }

@@ -73,8 +73,9 @@ use --postgres-file or PGPASSFILE.`,
 	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down before its copies are rebuilt on others")
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
+	flags.IntVar((*int)(&f.instance.MaxFormat), "max-format", 0, maxFormatUsage)
 	trustedProxiesFlag(flags, &f.proxies)
-	command.FromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "postgres-file", "log-level", "log-format")
+	command.FromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "max-format", "postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
 
@@ -213,6 +214,8 @@ func controlPlaneRemedy(err error, name string) string {
 	switch {
 	case errors.Is(err, catalog.ErrLocked):
 		return "stop the process that has the catalog open, or choose another directory with --data"
+	case errors.Is(err, controlplane.ErrMaxFormat):
+		return "start it without --max-format"
 	case errors.Is(err, catalog.ErrNewer):
 		return "run the release that wrote the catalog, or a newer one"
 	case errors.Is(err, catalog.ErrDamaged):

@@ -25,6 +25,7 @@ import (
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/node"
 	"margay.dev/storage"
@@ -287,6 +288,8 @@ func startFailure(err error, data string) error {
 		return refuse("stop the process that has the catalog open, or choose another directory with --data")
 	case errors.Is(err, storage.ErrForeign), errors.Is(err, catalog.ErrForeign):
 		return refuse("start it with the name and certificates that it belongs to, or choose another directory with --data")
+	case errors.Is(err, controlplane.ErrMaxFormat):
+		return refuse("start it without max_format; only a backup from before the upgrade leads back")
 	case errors.Is(err, storage.ErrNewerFormat), errors.Is(err, catalog.ErrNewer):
 		return refuse("run the release that wrote it, or a newer one")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):

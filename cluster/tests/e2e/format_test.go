@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// expectDirFormat checks the number by which every release decides whether it may open a data directory.
+func expectDirFormat(t *testing.T, dir string, want control.Format) {
+	t.Helper()
+	var identity struct {
+		Format control.Format `json:"format_version"`
+	}
+	b, err := os.ReadFile(filepath.Join(dir, "identity.json"))
+	if err == nil {
+		err = json.Unmarshal(b, &identity)
+	}
+	if err != nil || identity.Format != want {
+		t.Errorf("%s has format version %d (%v), want %d", dir, identity.Format, err, want)
+	}
+}
+
+func expectBackupHeader(t *testing.T, dir, want string) {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(dir, "MANIFEST"))
+	if err != nil || !strings.HasPrefix(string(b), want) {
+		t.Errorf("the manifest begins with %.20q (%v), want %q", b, err, want)
+	}
+}
+
+func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
+	t.Parallel()
+	ok := succeeds(t)
+	hold := process.Config{Args: []string{"--max-format", "3"}}
+	held := process.Start(t, hold)
+	operator.Run(t, held.Context(), 0, "cache", "create", "k")
+	ok(held.Connect().Cache("k").Put(within(t), "key", []byte("x")))
+	status := operator.Run(t, held.Context(), 0, "status", "--output", "text")
+	if !strings.Contains(status, "version 3 of 4") || !strings.Contains(status, "has max_format set to 3") {
+		t.Errorf("the status does not show the hold:\n%s", status)
+	}
+	before, after := filepath.Join(t.TempDir(), "before"), filepath.Join(t.TempDir(), "after")
+	operator.Run(t, held.Context(), 0, "backup", before)
+	expectBackupHeader(t, before, "margay-backup 1 ")
+	held.Kill()
+	expectDirFormat(t, held.Data(), control.FormatTransactions)
+
+	free := process.Start(t, process.Config{Data: held.Data()})
+	ok(free.Connect().Cache("k").Get(within(t), "key"))
+	operator.Run(t, free.Context(), 0, "backup", after)
+	expectBackupHeader(t, after, "margay-backup 3 ")
+	free.Kill()
+	expectDirFormat(t, held.Data(), control.FormatFields)
+
+	hold.Data = held.Data()
+	wantRefusal(t, process.New(t, hold), "format version 4", "max_format")
+
+	for backup, want := range map[string]control.Format{before: control.FormatTransactions, after: control.FormatFields} {
+		dir := filepath.Join(t.TempDir(), "data")
+		operator.Run(t, free.Context(), 0, "restore", backup, "--data", dir)
+		expectDirFormat(t, dir, want)
+	}
+}
+
+// Releases before 6567854b cannot serve a restored cluster, whichever release took the backup. Its
+// directories must therefore make them refuse to start.
+func TestRestoredBrokerRefusesReleasesThatCannotServeIt(t *testing.T) {
+	t.Parallel()
+	backup, err := filepath.Abs("../../testdata/releases/c1645427/backup/data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := cluster.Start(t, cluster.Config{})
+	c.Kill(c.Brokers()...)
+	operator.Restore(t, c, backup, []string{"b1"})
+	expectDirFormat(t, c.Process("b1").Data, control.FormatTransactions)
+}

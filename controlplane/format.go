@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+// ErrMaxFormat is wrapped by the error of a process that is to hold the format version below the one that
+// its data already has.
+var ErrMaxFormat = errors.New("cannot hold the format version back")
+
+// CheckMaxFormat returns an error that wraps [ErrMaxFormat] if holder, such as "the catalog", has a version
+// above limit. A limit of zero means none.
+func CheckMaxFormat(limit, have control.Format, holder string) error {
+	if err := control.SupportedFormats(limit).Check(have); err != nil {
+		return fmt.Errorf("%w: %s %w", ErrMaxFormat, holder, err)
+	}
+	return nil
+}
+
+// ExportFormat returns the format version that a release must support to restore an export.
+func ExportFormat(e *control.CatalogExport) control.Format { return store.ExportedFormat(e) }
+
+func checkCatalogFormat(ctx context.Context, s *store.Store, limit control.Format) error {
+	return s.View(ctx, func(st *store.State) error { return CheckMaxFormat(limit, st.RequiredFormat(), "the catalog") })
+}
+
+// raiseFormat gives a single node the highest version that it may use. Its broker records that version in
+// the data directory before it opens a shard.
+func (s *Server) raiseFormat(ctx context.Context) {
+	version := control.SupportedFormats(s.cfg.MaxFormat).Max
+	err := s.store.Transact(ctx, func(tx *store.Tx) error {
+		tx.RaiseFormat(version, 0)
+		return nil
+	})
+	if err != nil { // a node must start on a full disk, so that its operator can free space
+		s.cfg.Logger.Warn("cannot raise the format version; keeping it until the next start", "format", version, "error", err)
+	}
+}
+
+func validateMaxFormat(limit control.Format) error {
+	if limit < 0 || limit > control.NewestFormat() {
+		return fmt.Errorf("%d is not a format version: want 1 to %d, or 0 for the newest", limit, control.NewestFormat())
+	}
+	return nil
+}
