@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,15 +16,12 @@ import (
 const listName = "api.txt"
 
 // checkList compares the importable packages of the workspace in dir with its list.
-func checkList(ctx context.Context, dir string) error {
+func checkList(dir string, packages api) error {
 	text, err := os.ReadFile(filepath.Join(dir, listName))
 	if err != nil {
 		return err
 	}
-	found, err := importable(ctx, dir)
-	if err != nil {
-		return err
-	}
+	found := maps.Clone(packages)
 	var errs []error
 	for line := range strings.Lines(string(text)) {
 		line, _, _ = strings.Cut(line, "#")

@@ -23,15 +23,25 @@ func module(t *testing.T, sources map[string]string) string {
 	return dir
 }
 
+func load(t *testing.T, dir string) api {
+	t.Helper()
+	packages, err := importable(t.Context(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return packages
+}
+
 func TestCompareReportsOnlyBreakingChanges(t *testing.T) {
 	before := module(t, map[string]string{
 		"changed": "const C = 1", "gone": "func F() {}", "empty": "", "grown": "func F() {}", "internal/x": "func F() {}",
 	})
 	after := module(t, map[string]string{"changed": "const C = 2", "grown": "func F() {}\nfunc G() {}"})
-	broken, compared, err := compare(t.Context(), before, after)
+	released := load(t, before)
+	broken := compare(released, load(t, after))
 	want := []string{"m/changed: C: value changed from 1 to 2", "m/gone: removed"}
-	if err != nil || compared != 3 || !slices.Equal(broken, want) {
-		t.Errorf("compare = %q, %d, %v; want %q, 3", broken, compared, err, want)
+	if len(released) != 3 || !slices.Equal(broken, want) {
+		t.Errorf("compare = %q in %d packages; want %q in 3", broken, len(released), want)
 	}
 }
 
@@ -44,20 +54,30 @@ func TestMovedTypeKeepsItsFields(t *testing.T) {
 		after := module(t, map[string]string{
 			"old": "import p \"m/current\"\ntype T = p.T", "current": "type T struct{ " + fields + " int }", "user": user,
 		})
-		if broken, _, err := compare(t.Context(), before, after); err != nil || !slices.Equal(broken, want) {
-			t.Errorf("fields %s: compare = %q, %v; want %q", fields, broken, err, want)
+		if broken := compare(load(t, before), load(t, after)); !slices.Equal(broken, want) {
+			t.Errorf("fields %s: compare = %q; want %q", fields, broken, want)
 		}
 	}
 }
 
 func TestListMustNameExactlyTheImportablePackages(t *testing.T) {
 	dir := module(t, map[string]string{"a": "func F() {}", "empty": "", "internal/x": "func F() {}"})
+	packages := load(t, dir)
 	for list, ok := range map[string]bool{"# comment\nm/a # why\n": true, "": false, "m/a\nm/empty\n": false} {
 		if err := os.WriteFile(filepath.Join(dir, listName), []byte(list), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkList(t.Context(), dir); (err == nil) != ok {
+		if err := checkList(dir, packages); (err == nil) != ok {
 			t.Errorf("list %q: %v", list, err)
+		}
+	}
+}
+
+func TestLiveSelectsAmongTheReleases(t *testing.T) {
+	all := []string{"a", "b", "c"}
+	for list, want := range map[string][]string{"": {"c"}, "all": all, "a,c": {"a", "c"}, "d": nil, "a,": nil} {
+		if got, err := selectLive(all, list); !slices.Equal(got, want) || (err == nil) != (want != nil) {
+			t.Errorf("-live %q selects %q, %v; want %q", list, got, err, want)
 		}
 	}
 }

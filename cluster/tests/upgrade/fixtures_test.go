@@ -6,37 +6,45 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
-	"flag"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"margay.dev/client"
-	"margay.dev/client/admin"
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
-	"margay.dev/cluster/process"
 	"margay.dev/controlplane/identity"
 	"margay.dev/node/faults"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
-var writeFixtures = flag.String("fixtures", "", "write the fixtures of this `commit` with the released binary")
-
 // logs returns the logs that [fill] and [fillKafka] have created.
 func (h held) logs() []string {
-	logs := []string{"orders", "versions", "sessions", queueName}
+	logs := append(h.streams(), "sessions", queueName)
 	if h.Kafka != nil {
-		logs = append(logs, eventsLog, tableTopic)
+		logs = append(logs, tableTopic)
+	}
+	if h.Kafka != nil && h.Kafka.Clients != nil {
+		logs = append(logs, mixedTopic, sharedCache)
 	}
 	return logs
+}
+
+// streams returns those of the logs that are streams.
+func (h held) streams() []string {
+	streams := []string{"orders", "versions"}
+	if h.Kafka != nil {
+		streams = append(streams, eventsLog)
+	}
+	if h.Kafka != nil && h.Kafka.Clients != nil {
+		streams = append(streams, epochsTopic, ledgerTopic, scatteredTopic, grownStream)
+	}
+	return streams
 }
 
 // kafkaMode returns the listener that a cluster needs to check the fixture.
@@ -79,7 +87,7 @@ func saveHeld(t *testing.T, fixture string, h held) {
 	must(t, os.WriteFile(filepath.Join(fixture, "held.json"), append(b, '\n'), 0o600))
 }
 
-// fixturesOf returns every release's fixture of one kind: node, crash, cluster or backup.
+// fixturesOf returns every release's fixture of one kind: node, crash, cluster, joined or backup.
 func fixturesOf(t *testing.T, kind string) []string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(fixtures, "*", kind))
@@ -127,73 +135,11 @@ func listenPorts(t *testing.T, c *cluster.Cluster) (ports []int) {
 	return ports
 }
 
-func TestWriteFixtures(t *testing.T) {
-	if *writeFixtures == "" {
-		t.Skip("see " + fixtures + "/README.md")
-	}
-	needReleasedCluster(t)
-	root := filepath.Join(fixtures, *writeFixtures)
-	must(t, os.RemoveAll(root))
-	save := func(kind string, h held) {
-		h.Commit = *writeFixtures
-		saveHeld(t, filepath.Join(root, kind), h)
-	}
-	keep := func(to, data string) {
-		copyDir(t, filepath.Join(root, to), data)
-		must(t, os.RemoveAll(filepath.Join(root, to, "LOCK")))
-	}
-
-	p := process.Start(t, process.Config{Binary: *released})
-	conn, err := client.Connect(within(t), "", client.WithContext(p.Context()))
-	must(t, err)
-	h := fill(t, p.Context(), conn)
-	p.Stop()
-	keep("node/data", p.Data())
-	save("node", h)
-
-	cfg := clusterConfig(t)
-	cfg.Binary = *released
-	if releasedHasKafka(t) {
-		cfg.Kafka = local.KafkaDev
-		p = process.Start(t, process.Config{Binary: *released})
-		h = fillAndCrash(t, p)
-		keep("crash/data", p.Data())
-		save("crash", h)
-	}
-	c := cluster.Start(t, cfg)
-	h = fill(t, c.Context(), c.Connect())
-	if cfg.Kafka != "" {
-		h.Kafka = fillKafka(t, c)
-		api, err := admin.FromContext(c.Context())
-		must(t, err)
-		defer api.Close()
-		h.Caches = caches(t, api)
-	}
-	for _, log := range h.logs() {
-		c.Await(log, local.Online)
-	}
-	step{command: "backup " + filepath.Join(root, "backup", "data")}.run(t, *released, c.ContextFile(), "")
-	save("backup", h)
-
-	h.Ports = listenPorts(t, c)
-	c.Stop(c.Brokers()...)
-	c.Stop(c.ControlPlanes()...)
-	for _, name := range c.Brokers() {
-		keep("cluster/"+name, c.Process(name).Data)
-	}
-	dump, err := c.Postgres().Dump(within(t))
-	must(t, err)
-	dump = regexp.MustCompile(`(?m)^\\(un)?restrict .*\n`).ReplaceAll(dump, nil) // unknown to an older psql
-	must(t, os.WriteFile(filepath.Join(root, "cluster", "catalog.sql"), dump, 0o600))
-	must(t, os.WriteFile(filepath.Join(root, "cluster", identity.SecretFile), readFile(t, c.Certs(), identity.SecretFile), 0o600))
-	save("cluster", h)
-}
-
 // startClusterFixture starts a cluster on a copy of a fixture.
 func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Cluster {
 	t.Helper()
 	cfg := clusterConfig(t)
-	cfg.Kafka = want.kafkaMode()
+	cfg.Kafka, cfg.Settings = want.kafkaMode(), []string{longSessionSetting}
 	must(t, os.WriteFile(filepath.Join(cfg.Dir, "certs", identity.SecretFile), readFile(t, fixture, identity.SecretFile), 0o600))
 	c := cluster.Start(t, cfg)
 	ports := listenPorts(t, c)
@@ -217,7 +163,7 @@ func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Clust
 }
 
 // clusterHolds checks that three equal copies hold everything that a fixture held.
-func clusterHolds(t *testing.T, c *cluster.Cluster, want held) {
+func clusterHolds(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	t.Helper()
 	for _, log := range want.logs() {
 		c.Await(log, local.Online)
@@ -228,16 +174,14 @@ func clusterHolds(t *testing.T, c *cluster.Cluster, want held) {
 	conn := c.Connect()
 	holds(t, c.Context(), conn, want)
 	replicatedCursor(t, c, conn, want)
-	if want.Kafka != nil {
-		kafkaHolds(t, c, want.Kafka)
-	}
-	noCopyWasLost(t, c)
+	kafkaHolds(t, siteOf(c), want.Kafka, restored)
+	noCopyWasLost(t, c.Context())
 }
 
 // noCopyWasLost fails if a copy was rebuilt, which would hide that its files were refused.
-func noCopyWasLost(t *testing.T, c *cluster.Cluster) {
+func noCopyWasLost(t *testing.T, cc control.Context) {
 	t.Helper()
-	events := operator.Run(t, c.Context(), 0, "event", "list", "-o", "json")
+	events := operator.Run(t, cc, 0, "event", "list", "-o", "json")
 	for line := range strings.Lines(events) {
 		var e control.Event
 		if must(t, json.Unmarshal([]byte(line), &e)); e.Kind == control.EventLost {
@@ -249,8 +193,9 @@ func noCopyWasLost(t *testing.T, c *cluster.Cluster) {
 func TestReleasedClusterOpens(t *testing.T) {
 	for _, fixture := range fixturesOf(t, "cluster") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
+			t.Parallel()
 			want := loadHeld(t, fixture)
-			clusterHolds(t, startClusterFixture(t, fixture, want), want)
+			clusterHolds(t, startClusterFixture(t, fixture, want), want, false)
 		})
 	}
 }
@@ -258,6 +203,7 @@ func TestReleasedClusterOpens(t *testing.T) {
 func TestReleasedBackupRestores(t *testing.T) {
 	for _, fixture := range fixturesOf(t, "backup") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
+			t.Parallel()
 			want := loadHeld(t, fixture)
 			c := cluster.Start(t, cluster.Config{Kafka: want.kafkaMode()})
 			operator.Restore(t, c, filepath.Join(fixture, "data"), append(c.Brokers(), "cp1"))
@@ -268,7 +214,7 @@ func TestReleasedBackupRestores(t *testing.T) {
 				must(t, err)
 				want.Caches[i].Version = cache.Version // a restore raises it
 			}
-			clusterHolds(t, c, want)
+			clusterHolds(t, c, want, true)
 		})
 	}
 }

@@ -42,7 +42,8 @@ func inOwnNetwork(t *testing.T) bool {
 	if out, err := exec.Command("unshare", "-rn", "sh", "-ec", "ip link add lab type bridge; ip link add host type veth; nsenter -V").CombinedOutput(); err != nil {
 		t.Skipf("cannot create network namespaces: %v %s", err, out)
 	}
-	cmd := exec.CommandContext(t.Context(), "unshare", "-rn", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-test.timeout=6m", "-released", *released)
+	cmd := exec.CommandContext(t.Context(), "unshare", "-rn", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-test.timeout=6m",
+		"-released", *released, "-fixtures", *writeFixtures)
 	cmd.Env = append(os.Environ(), ownNetworkVariable+"=1", "MARGAY_TEST_BINARY="+process.Binary(t))
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
@@ -90,6 +91,19 @@ func end(p *child.Process, signal os.Signal) {
 // serve starts a node with the default ports. Its gateway and Kafka listener are open to the network.
 func (m *machine) serve(binary string, args ...string) {
 	m.t.Helper()
+	m.spawn(binary, args...)
+	m.awaitReady()
+}
+
+func (m *machine) awaitReady() {
+	m.t.Helper()
+	must(m.t, m.node.WaitReady(within(m.t), new(any)))
+}
+
+func (m *machine) data() string { return filepath.Join(m.dir, "data", "margay") }
+
+func (m *machine) spawn(binary string, args ...string) {
+	m.t.Helper()
 	log, err := os.OpenFile(filepath.Join(m.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	must(m.t, err)
 	defer log.Close()
@@ -101,7 +115,6 @@ func (m *machine) serve(binary string, args ...string) {
 	must(m.t, err)
 	m.node = node
 	m.t.Cleanup(func() { end(node, os.Kill) })
-	must(m.t, node.WaitReady(within(m.t), new(any)))
 }
 
 // counter sends the numbers from 0 on, each until it is acknowledged.
@@ -152,9 +165,13 @@ type outsider struct {
 	trust  *tls.Config
 }
 
-func newOutsider(t *testing.T, first *machine) *outsider {
-	cc, err := control.LoadContext(filepath.Join(first.dir, "data", "margay", "context.yaml"))
-	must(t, err)
+func (m *machine) context() *control.Context {
+	cc, err := control.LoadContext(filepath.Join(m.data(), "context.yaml"))
+	must(m.t, err)
+	return cc
+}
+
+func newOutsider(t *testing.T, cc *control.Context) *outsider {
 	o := &outsider{t: t, config: t.TempDir(), cc: cc, trust: &tls.Config{RootCAs: x509.NewCertPool()}}
 	o.trust.RootCAs.AppendCertsFromPEM([]byte(cc.CA))
 	must(t, control.SaveContext(filepath.Join(o.config, "margay", "contexts", "prod.yaml"), cc))
@@ -177,9 +194,14 @@ func (o *outsider) margay(args ...string) string {
 	}
 }
 
+func (o *outsider) kafkaLogin(seeds []string) []kgo.Opt {
+	login := plain.Auth{User: "default/default", Pass: o.cc.APIKey}
+	return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(o.trust), kgo.SASL(login.AsMechanism()), kgo.AlwaysRetryEOF()}
+}
+
 func (o *outsider) kafka(seeds []string, opts ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(o.trust), kgo.DefaultProduceTopic("clicks"),
-		kgo.SASL(plain.Auth{User: "default/default", Pass: o.cc.APIKey}.AsMechanism()), kgo.MetadataMinAge(200*time.Millisecond), kgo.AlwaysRetryEOF())...)
+	opts = append(opts, kgo.DefaultProduceTopic("clicks"), kgo.MetadataMinAge(200*time.Millisecond))
+	c, err := kgo.NewClient(append(opts, o.kafkaLogin(seeds)...)...)
 	must(o.t, err)
 	o.t.Cleanup(c.Close)
 	return c
@@ -236,9 +258,7 @@ func readTopic(t *testing.T, consumer *kgo.Client, read *[]string, sent *counter
 }
 
 func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
-	if needReleased(t); !releasedHasKafka(t) {
-		t.Skip("only the latest release has all the clients")
-	}
+	needReleasedFormat(t, control.FormatElections) // it needs the Kafka listener
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -246,7 +266,7 @@ func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
 	machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
 	a, reachable := machines[0], []string{"--listen", "0.0.0.0:7420", "--advertise", machines[0].ip}
 	a.serve(*released, reachable...)
-	o, logs := newOutsider(t, a), []string{"orders", "posts", "clicks"}
+	o, logs := newOutsider(t, a.context()), []string{"orders", "posts", "clicks"}
 	o.margay("stream", "create", "orders", "--shards", "3")
 	o.margay("stream", "create", "posts")
 	o.margay("stream", "create", "clicks")

@@ -15,8 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/cluster"
+	"margay.dev/client"
 	"margay.dev/wire/await"
+	"margay.dev/wire/control"
 )
 
 const (
@@ -33,6 +34,10 @@ type heldKafka struct {
 	Records map[string][]heldRecord `json:"records"`
 	// Commits holds each group's offsets in the partitions of eventsTopic.
 	Commits map[string]map[int32]int64 `json:"commits"`
+
+	// The other fields are set from [control.FormatTransactions] on.
+	Clients *heldClients        `json:"clients,omitempty"`
+	Moved   map[string][]string `json:"moved,omitempty"` // as [held.Records], for the logs whose keys have moved
 }
 
 type heldRecord struct {
@@ -62,10 +67,10 @@ func holdRecords(records []*kgo.Record) (all []heldRecord) {
 	return all
 }
 
-func kafkaClient(t *testing.T, c *cluster.Cluster, opts ...kgo.Opt) *kgo.Client {
+func kafkaClient(t *testing.T, s site, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	k, err := kgo.NewClient(append(opts,
-		kgo.SeedBrokers(c.KafkaBrokers()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0),
+	k, err := kgo.NewClient(append(slices.Concat(s.kafka, opts),
+		kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0),
 		kgo.RetryTimeout(await.Patience), kgo.RequestRetries(10_000), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
 	must(t, err)
@@ -73,13 +78,13 @@ func kafkaClient(t *testing.T, c *cluster.Cluster, opts ...kgo.Opt) *kgo.Client 
 	return k
 }
 
-func groupMember(t *testing.T, c *cluster.Cluster, group string) *kgo.Client {
+func groupMember(t *testing.T, s site, group string) *kgo.Client {
 	t.Helper()
 	opts := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(eventsTopic), kgo.DisableAutoCommit()}
 	if group == staticGroup {
 		opts = append(opts, kgo.InstanceID("only"), kgo.SessionTimeout(30*time.Minute))
 	}
-	return kafkaClient(t, c, opts...)
+	return kafkaClient(t, s, opts...)
 }
 
 // pollTo reads until it has the last of the wanted records in each partition, and closes k.
@@ -117,10 +122,11 @@ func createTopic(t *testing.T, k *kgo.Client, name string, partitions int32, con
 	must(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
 }
 
-// fillKafka writes a topic, a compacted topic and three groups.
-func fillKafka(t *testing.T, c *cluster.Cluster) *heldKafka {
+// fillKafka writes a topic, a compacted topic and three groups, and whatever else the servers' format
+// permits.
+func fillKafka(t *testing.T, s site, format control.Format) *heldKafka {
 	t.Helper()
-	k := kafkaClient(t, c, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	k := kafkaClient(t, s, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	createTopic(t, k, eventsTopic, 2, nil)
 	var events []*kgo.Record
 	for i := range 30 {
@@ -133,11 +139,11 @@ func fillKafka(t *testing.T, c *cluster.Cluster) *heldKafka {
 		must(t, k.ProduceSync(within(t), batch...).FirstErr())
 	}
 	h := &heldKafka{
-		Records: map[string][]heldRecord{eventsTopic: holdRecords(events), tableTopic: fillTable(t, c, k)},
+		Records: map[string][]heldRecord{eventsTopic: holdRecords(events), tableTopic: fillTable(t, s, k, format)},
 		Commits: map[string]map[int32]int64{},
 	}
 	for group, records := range map[string]int{"one-partition": 1, "both-partitions": 12, staticGroup: 20} {
-		member := groupMember(t, c, group)
+		member := groupMember(t, s, group)
 		must(t, member.PollFetches(within(t)).Err()) // it has joined
 		must(t, member.CommitRecords(within(t), events[:records]...))
 		member.Close()
@@ -146,15 +152,27 @@ func fillKafka(t *testing.T, c *cluster.Cluster) *heldKafka {
 			h.Commits[group][r.Partition] = r.Offset + 1
 		}
 	}
+	if format >= control.FormatTransactions {
+		h.Clients, h.Moved = fillClients(t, s), fillKeys(t, s)
+	}
 	return h
 }
 
-// fillTable leaves a compacted topic whose cold keys and one tombstone have been relocated.
-func fillTable(t *testing.T, c *cluster.Cluster, k *kgo.Client) (all []heldRecord) {
+// fillTable leaves a compacted topic whose cold keys and tombstones have been relocated.
+func fillTable(t *testing.T, s site, k *kgo.Client, format control.Format) (all []heldRecord) {
 	t.Helper()
 	createTopic(t, k, tableTopic, 1, map[string]string{
 		"cleanup.policy": "compact", "segment.bytes": "4096", "delete.retention.ms": fmt.Sprint(century.Milliseconds()),
 	})
+	if format >= control.FormatTransactions { // Kafka consumers must not get the tombstone of an expiry
+		conn := s.connect(t)
+		_, err := conn.Cache(tableTopic).Put(within(t), "expired", []byte("x"), client.TTL(time.Millisecond))
+		must(t, err)
+		await.True(t, "the key to expire", func() bool {
+			offsets, err := conn.Offsets(within(t), tableTopic)
+			return err == nil && offsets[0].Latest == 2
+		})
+	}
 	put := func(key string, value []byte) {
 		r := &kgo.Record{Topic: tableTopic, Key: []byte(key), Value: value}
 		must(t, k.ProduceSync(within(t), r).FirstErr())
@@ -170,33 +188,41 @@ func fillTable(t *testing.T, c *cluster.Cluster, k *kgo.Client) (all []heldRecor
 		for range 10 {
 			put("hot", []byte(strings.Repeat("x", 500)))
 		}
-		return !slices.Contains(pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(tableTopic)), all), all[cold])
+		return !slices.Contains(pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(tableTopic)), all), all[cold])
 	})
 	return all
 }
 
 // kafkaHolds checks every record and offset, and that groups and producers continue from there.
-func kafkaHolds(t *testing.T, c *cluster.Cluster, want *heldKafka) {
+func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 	t.Helper()
+	if want == nil {
+		return
+	}
+	if want.Clients != nil {
+		clientsContinue(t, s, want.Clients, restored)
+		movedKeysHold(t, s, want.Moved)
+		originsHold(t, s)
+	}
 	events := want.Records[eventsTopic]
-	if got := pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
+	if got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
 		t.Errorf("%s holds %v, want %v", eventsTopic, got, events)
 	}
 	since := time.Date(2020, time.January, 15, 0, 0, 0, 0, time.UTC).UnixMilli()
 	later := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Time < since })
-	seeker := kafkaClient(t, c, kgo.ConsumeTopics(eventsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since)))
+	seeker := kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since)))
 	if got := pollTo(t, seeker, later); !slices.Equal(got, later) {
 		t.Errorf("a consumer that seeks to time %d gets %v, want %v", since, got, later)
 	}
-	tableHolds(t, c, want.Records[tableTopic])
+	tableHolds(t, s, want.Records[tableTopic])
 
-	k := kafkaClient(t, c)
+	k := kafkaClient(t, s)
 	for group, commits := range want.Commits {
 		if got := committedOffsets(t, k, group); !maps.Equal(got, commits) {
 			t.Errorf("group %s has committed %v, want %v", group, got, commits)
 		}
 		left := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Offset < commits[r.Partition] })
-		if got := pollTo(t, groupMember(t, c, group), left); !slices.Equal(got, left) {
+		if got := pollTo(t, groupMember(t, s, group), left); !slices.Equal(got, left) {
 			t.Errorf("group %s resumed with %v, want %v", group, got, left)
 		}
 	}
@@ -210,9 +236,9 @@ func kafkaHolds(t *testing.T, c *cluster.Cluster, want *heldKafka) {
 }
 
 // tableHolds allows any older value of a key to be missing, because compaction continues.
-func tableHolds(t *testing.T, c *cluster.Cluster, written []heldRecord) {
+func tableHolds(t *testing.T, s site, written []heldRecord) {
 	t.Helper()
-	got := pollTo(t, kafkaClient(t, c, kgo.ConsumeTopics(tableTopic)), written)
+	got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(tableTopic)), written)
 	newest := map[string]heldRecord{}
 	for _, r := range written {
 		newest[r.key()] = r

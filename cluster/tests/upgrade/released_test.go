@@ -15,41 +15,68 @@ import (
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
 )
 
 var released = flag.String("released", "", "path of the released margay binary; `./task compat` builds it")
 
 func TestMain(m *testing.M) { process.Main(m) }
 
+// needReleased skips a test without the released binary, and otherwise runs it in parallel.
 func needReleased(t *testing.T) {
 	t.Helper()
 	if *released == "" {
 		t.Skip("needs the released binary: run ./task compat")
 	}
+	t.Parallel()
 }
 
-// releasedHasClusters reports whether the released binary can run and route to a cluster.
+// releasedFormat returns the highest format version of the released binary, or 0 if that cannot run
+// or route to a cluster. These releases print no version, so it looks for a flag that each added.
+func releasedFormat(t *testing.T) control.Format {
+	t.Helper()
+	help := func(args ...string) string {
+		out, err := exec.CommandContext(within(t), *released, append(args, "--help")...).Output()
+		must(t, err)
+		return string(out)
+	}
+	switch serve := help("serve"); {
+	case strings.Contains(serve, "--join"):
+		return control.FormatTransactions
+	case strings.Contains(serve, "--kafka-dev"):
+		return control.FormatElections
+	case regexp.MustCompile(`(?m)^\s+broker\s`).MatchString(help()):
+		return control.FormatBase
+	}
+	return 0
+}
+
 func releasedHasClusters(t *testing.T) bool {
 	t.Helper()
-	help, err := exec.CommandContext(within(t), *released, "--help").Output()
-	must(t, err)
-	return regexp.MustCompile(`(?m)^\s+broker\s`).Match(help)
+	return releasedFormat(t) >= control.FormatBase
 }
 
 // releasedHasKafka reports whether the released binary has the Kafka listener. The same release
 // added the journal, elections among replicas and usage reports.
 func releasedHasKafka(t *testing.T) bool {
 	t.Helper()
-	help, err := exec.CommandContext(within(t), *released, "serve", "--help").Output()
-	must(t, err)
-	return strings.Contains(string(help), "--kafka-dev")
+	return releasedFormat(t) >= control.FormatElections
 }
 
-func needReleasedCluster(t *testing.T) {
+// needReleasedFormat is like [needReleased], for a release that serves at least a format version.
+func needReleasedFormat(t *testing.T, least control.Format) control.Format {
 	t.Helper()
-	if needReleased(t); !releasedHasClusters(t) {
-		t.Skip("the release has no clusters")
+	needReleased(t)
+	format := releasedFormat(t)
+	if format < least {
+		t.Skipf("the release does not serve format version %d", least)
 	}
+	return format
+}
+
+func needReleasedCluster(t *testing.T) control.Format {
+	t.Helper()
+	return needReleasedFormat(t, control.FormatBase)
 }
 
 // step is a command and its expected result. Output is compared only if want is set.
@@ -131,6 +158,9 @@ func TestReleasedBinaryDrivesServe(t *testing.T) {
 // A released subscriber would never read added shards, so it must end before they get a record.
 func TestReleasedBinarySubscriberEndsWhenShardsAreAdded(t *testing.T) {
 	needReleased(t)
+	if releasedFormat(t) >= control.FormatTransactions {
+		t.Skip("the release follows added shards")
+	}
 	p := process.Start(t, process.Config{})
 	current := func(steps ...step) { runSteps(t, process.Binary(t), p, "margay", steps) }
 	current(step{command: "stream create orders"}, step{command: "pub orders a"})

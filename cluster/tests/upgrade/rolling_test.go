@@ -28,7 +28,7 @@ import (
 // Kafka listener, Kafka clients run too.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	needReleasedCluster(t)
-	hasKafka := releasedHasKafka(t)
+	hasKafka := releasedFormat(t) >= control.FormatElections
 	for name, order := range map[string][]string{
 		"control plane first": {"cp1", "cp2", "b1", "b2", "b3"},
 		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
@@ -96,7 +96,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				}
 				c.Converge(logs[i])
 			}
-			noCopyWasLost(t, c)
+			noCopyWasLost(t, c.Context())
 		})
 	}
 }

@@ -15,7 +15,7 @@ import (
 func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 	needReleasedCluster(t)
 	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev})
-	k := kafkaClient(t, c, kgo.TransactionalID("writer"), kgo.DefaultProduceTopic("orders"))
+	k := kafkaClient(t, siteOf(c), kgo.TransactionalID("writer"), kgo.DefaultProduceTopic("orders"))
 	createTopic(t, k, "orders", 1, nil)
 	stage := func(value string) {
 		must(t, k.BeginTransaction())

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/cluster/margaytest"
@@ -56,9 +58,15 @@ func TestReleases(t *testing.T) {
 	}
 	for _, fixture := range append(all, fixturesOf(t, "node")...) {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
-			n, want := startFixture(t, fixture)
+			want, address := loadHeld(t, fixture), freeAddress(t)
+			n := startOn(t, copyFixture(t, fixture), func(c *node.Config) {
+				if want.Kafka != nil {
+					c.Kafka = &node.Kafka{Listen: address, Dev: true, SessionTimeout: longSession}
+				}
+			})
 			holds(t, n.Context(), n.Connect(), want)
 			cursorResumes(t, n.Connect(), want)
+			kafkaHolds(t, site{n.Context(), []kgo.Opt{kgo.SeedBrokers(address)}}, want.Kafka, false)
 		})
 	}
 }
@@ -78,9 +86,9 @@ func copyFixture(t *testing.T, fixture string) string {
 	return dir
 }
 
-func startOn(t *testing.T, dir string) *margaytest.Node {
+func startOn(t *testing.T, dir string, opts ...margaytest.Option) *margaytest.Node {
 	t.Helper()
-	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir }))
+	return margaytest.Start(t, append(opts, margaytest.With(func(c *node.Config) { c.Dir = dir }))...)
 }
 
 // holds checks that a node or cluster has everything that a fixture held, except its cursor.
@@ -120,10 +128,7 @@ func settings(t *testing.T, cc control.Context, want *held) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	streams, wantStreams := 0, 2
-	if want.Kafka != nil {
-		wantStreams++
-	}
+	streams, wantStreams := 0, len(want.streams())
 	for s, err := range a.Streams(within(t)) {
 		if err != nil || s.Keep != control.KeepAll {
 			t.Errorf("stream %+v: %v", s, err)

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:30851
+http: http://127.0.0.1:30852
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByjCCAW+gAwIBAgIQfhofAv5NpwrLXcAfGbFN6TAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExAxZjI5MjQzNTQ2MjdkOTQ3MSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    MWYyOTI0MzU0NjI3ZDk0NzAeFw0yNjEyMjcxMjU0MDNaFw0zNjEyMjQxMzU0MDNa
+    MEMxGTAXBgNVBAoTEDFmMjkyNDM1NDYyN2Q5NDcxJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiAxZjI5MjQzNTQ2MjdkOTQ3MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    l5oacasNu8Nhmh7/1C/WvGr5aSXeAd+ZhWk8iVCED7lxd0x0/O9Z+ZZARbxO1zYK
+    OwAAXLxzX8TeIPIZLztdHKNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFMvOd4uIW8esUAG96nrIDS9dKaAlMAoGCCqGSM49
+    BAMCA0kAMEYCIQCjGdxsBU5AHnHTO/jQwsVm6QZuz9VlvPxpjy1dC2p3XgIhAIhA
+    v2DGaCtbHRVg7t3aYc+/Ukds1cLCQAqyv8D4i8c6
+    -----END CERTIFICATE-----
+api_key: mgk_7gqz7cqzlnbdcdca_x76buub5qegktqhymr6lekpquh4waescx2xmir7tqr7j3zv7fbjq
+tenant: default
+namespace: default

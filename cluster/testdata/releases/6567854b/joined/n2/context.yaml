@@ -1,0 +1,22 @@
+name: local
+addresses:
+    - 192.0.2.2:7420
+    - 192.0.2.1:7420
+    - 192.0.2.3:7420
+http: https://192.0.2.2:7421,https://192.0.2.1:7423,https://192.0.2.2:7423,https://192.0.2.3:7423
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByDCCAW+gAwIBAgIQIqQkVfhuiswsg7A6ArHt2jAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExBhN2Q1YTU1NjE2YTdhNGNjMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    YTdkNWE1NTYxNmE3YTRjYzAeFw0yNjEyMjcxMjU0MDRaFw0zNjEyMjQxMzU0MDRa
+    MEMxGTAXBgNVBAoTEGE3ZDVhNTU2MTZhN2E0Y2MxJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiBhN2Q1YTU1NjE2YTdhNGNjMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    uX4097AXChK47kP/waWKe5P72GMl4yc5clzqB5jHmaF764GIICgvc11XDQwgJ86Z
+    aGosMhPfTeDYHuLNyjx3TqNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFIx4iKSxCoi69Dg/m6nhtWJklG6VMAoGCCqGSM49
+    BAMCA0cAMEQCIHPcN6NKsXy4YLbmlv5w0PkOMa0KAoCrxW2cCptdGDsBAiAEABtc
+    Y0jl0GkDdbth/PnXAHjsvm9yDC67G9N9WLTHyg==
+    -----END CERTIFICATE-----
+api_key: mgk_2bmiggtmdgi6s3cl_qgjpet24juq5xl5b5gs7gkxqtqakfswdnchglwv4dtl7xlxssswq
+tenant: default
+namespace: default

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:30854
+http: http://127.0.0.1:30855
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByjCCAW+gAwIBAgIQR+VooRi297iUYFhbOEMyfjAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExBhNmQzYWE4NzczODI1ODNiMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    YTZkM2FhODc3MzgyNTgzYjAeFw0yNjEyMjcxMjU0MDNaFw0zNjEyMjQxMzU0MDNa
+    MEMxGTAXBgNVBAoTEGE2ZDNhYTg3NzM4MjU4M2IxJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiBhNmQzYWE4NzczODI1ODNiMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    PRYtu9bCyC8gTEANya+mRFe2TcunO0YejryTlfEPtPs76EzO8Gu04+iaaGrRpUky
+    V5ASmyJD63ojd5FgohczFKNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFCqk0Xu9Ltm0kXrKtCyhpa6rgMw9MAoGCCqGSM49
+    BAMCA0kAMEYCIQCGP2rWAI2s7A9XLb10sLzV0fWucWAJaSf8g7LhDST5rwIhAPm1
+    ybX1B/6Bnd3wwex+Yw7wZb31lOBjtd3P9EC9Sv5O
+    -----END CERTIFICATE-----
+api_key: mgk_76k2u6dsex4ombng_eanjr54mairw3c7acdjqpgdplefsqedrdgx4j5pobrpzgqe3ukqq
+tenant: default
+namespace: default

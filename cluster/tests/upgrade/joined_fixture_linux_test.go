@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/process"
+	"margay.dev/node"
+	"margay.dev/wire/control"
+)
+
+// Joined nodes find each other at the addresses in their catalog. These tests therefore run in a
+// network of their own, where the same addresses are always free.
+
+func nodeName(i int) string { return fmt.Sprint("n", i+1) }
+
+func nodeFlags(i int, m *machine) []string {
+	return []string{"--name", nodeName(i), "--listen", "0.0.0.0:7420", "--advertise", m.ip, "--set", longSessionSetting}
+}
+
+func (o *outsider) site(machines []*machine) site {
+	var seeds []string
+	for _, m := range machines {
+		seeds = append(seeds, m.ip+":9092")
+	}
+	return site{*o.cc, o.kafkaLogin(seeds)}
+}
+
+func TestWriteFixturesOfJoinedNodes(t *testing.T) {
+	format := needWriting(t, control.FormatTransactions)
+	if !inOwnNetwork(t) {
+		return
+	}
+	machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
+	machines[0].serve(*released, nodeFlags(0, machines[0])...)
+	o := newOutsider(t, machines[0].context())
+	invitation := o.margay("node", "invite", "--count", "2", "-o", "raw")
+	for i := 1; i < len(machines); i++ {
+		machines[i].serve(*released, append(nodeFlags(i, machines[i]), "--join", invitation)...)
+	}
+	o.awaitRedundancy()
+	h := fillSite(t, o.site(machines), format)
+	o.awaitRedundancy(h.logs()...)
+
+	for _, m := range machines {
+		must(t, m.node.Signal(syscall.SIGTERM))
+	}
+	fixture := newFixture(t, "joined", h)
+	for i, m := range machines {
+		<-m.node.Exited()
+		keep(t, fixture, nodeName(i), m.data())
+	}
+	must(t, control.SaveContext(filepath.Join(fixture, "context.yaml"), o.cc))
+}
+
+// extendCA signs a member's CA again, so that the fixture outlives it, and returns the certificate.
+// The node renews its own certificate.
+func extendCA(t *testing.T, data string) []byte {
+	t.Helper()
+	certs := filepath.Join(node.MemberDir(data), "certs")
+	pair, err := tls.X509KeyPair(readFile(t, certs, "ca.crt"), readFile(t, certs, "ca.key"))
+	must(t, err)
+	ca := pair.Leaf
+	ca.NotAfter = time.Now().AddDate(10, 0, 0)
+	der, err := x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, pair.PrivateKey)
+	must(t, err)
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	must(t, os.WriteFile(filepath.Join(certs, "ca.crt"), text, 0o600))
+	return text
+}
+
+func TestReleasedJoinedClusterOpens(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	for _, fixture := range fixturesOf(t, "joined") {
+		t.Run(fixtureName(fixture), func(t *testing.T) {
+			cc, err := control.LoadContext(filepath.Join(fixture, "context.yaml"))
+			must(t, err)
+			machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
+			for i, m := range machines {
+				copyDir(t, m.data(), filepath.Join(fixture, nodeName(i)))
+				cc.CA = string(extendCA(t, m.data()))
+				m.spawn(process.Binary(t), nodeFlags(i, m)...)
+			}
+			for _, m := range machines {
+				m.awaitReady()
+			}
+
+			o, want := newOutsider(t, cc), loadHeld(t, fixture)
+			o.awaitRedundancy(want.logs()...)
+			for _, log := range want.logs() {
+				if out := operator.Run(t, *cc, 0, "shard", "verify", log, "--wait=1m"); !strings.Contains(out, "n1,n2,n3") {
+					t.Errorf("%s is not on all nodes:\n%s", log, out)
+				}
+			}
+			s := o.site(machines)
+			holds(t, *cc, s.connect(t), want)
+			kafkaHolds(t, s, want.Kafka, false)
+			noCopyWasLost(t, *cc)
+		})
+	}
+}

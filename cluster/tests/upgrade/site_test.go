@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"margay.dev/client"
+	"margay.dev/client/admin"
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/ports"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// The member of a fixture's consumer group sends no heartbeats, and must outlast a slow test.
+const (
+	longSession        = 30 * time.Minute
+	longSessionSetting = "kafka.session_timeout=30m"
+)
+
+// site is a node or a cluster of any kind, as its clients see it.
+type site struct {
+	context control.Context
+	kafka   []kgo.Opt // the seeds and any login; nil without a listener
+}
+
+func siteOf(c *cluster.Cluster) site {
+	s := site{context: c.Context()}
+	if seeds := c.KafkaBrokers(); len(seeds) > 0 {
+		s.kafka = []kgo.Opt{kgo.SeedBrokers(seeds...)}
+	}
+	return s
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	free, err := ports.Free(1)
+	must(t, err)
+	return ports.Address(free[0])
+}
+
+// startKafkaNode starts a single node with a Kafka listener. An empty binary means this tree's.
+func startKafkaNode(t *testing.T, binary string) (*process.Process, site) {
+	t.Helper()
+	address := freeAddress(t)
+	args := []string{"--kafka-dev", "--set", "kafka.listen=" + address, "--set", longSessionSetting}
+	p := process.Start(t, process.Config{Binary: binary, Args: args})
+	return p, site{p.Context(), []kgo.Opt{kgo.SeedBrokers(address)}}
+}
+
+func (s site) connect(t *testing.T) *client.Client {
+	t.Helper()
+	conn, err := client.Connect(within(t), "", client.WithContext(s.context))
+	must(t, err)
+	t.Cleanup(conn.Close)
+	return conn
+}
+
+func (s site) admin(t *testing.T) *admin.Client {
+	t.Helper()
+	api, err := admin.FromContext(s.context)
+	must(t, err)
+	t.Cleanup(api.Close)
+	return api
+}
+
+func (s site) control(t *testing.T) *control.Client {
+	t.Helper()
+	api, err := control.NewClient(s.context.Client())
+	must(t, err)
+	t.Cleanup(api.Close)
+	return api
+}

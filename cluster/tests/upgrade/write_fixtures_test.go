@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
+)
+
+var writeFixtures = flag.String("fixtures", "", "write the fixtures of this `commit` with the released binary")
+
+// needWriting skips a test unless it is to write the fixtures of a release with at least a format
+// version. It returns the release's version.
+func needWriting(t *testing.T, least control.Format) control.Format {
+	t.Helper()
+	if *writeFixtures == "" {
+		t.Skip("see " + fixtures + "/README.md")
+	}
+	return needReleasedFormat(t, least)
+}
+
+// newFixture replaces a fixture with one that has only its list of contents, and returns its directory.
+func newFixture(t *testing.T, kind string, h held) string {
+	t.Helper()
+	dir := filepath.Join(fixtures, *writeFixtures, kind)
+	must(t, os.RemoveAll(dir))
+	must(t, os.MkdirAll(dir, 0o750))
+	h.Commit = *writeFixtures
+	saveHeld(t, dir, h)
+	return dir
+}
+
+// keep copies the data directory of a stopped process into a fixture.
+func keep(t *testing.T, fixture, name, data string) {
+	t.Helper()
+	copyDir(t, filepath.Join(fixture, name), data)
+	must(t, os.RemoveAll(filepath.Join(fixture, name, "LOCK")))
+}
+
+// fillSite writes everything that a format version permits to an empty node or cluster.
+func fillSite(t *testing.T, s site, format control.Format) held {
+	t.Helper()
+	h := fill(t, s.context, s.connect(t))
+	if s.kafka != nil {
+		h.Kafka = fillKafka(t, s, format)
+		h.Caches = caches(t, s.admin(t))
+	}
+	return h
+}
+
+func TestWriteFixturesOfNode(t *testing.T) {
+	format := needWriting(t, control.FormatBase)
+	var p *process.Process
+	var s site
+	if format >= control.FormatTransactions {
+		p, s = startKafkaNode(t, *released)
+	} else {
+		p = process.Start(t, process.Config{Binary: *released})
+		s.context = p.Context()
+	}
+	h := fillSite(t, s, format)
+	p.Stop()
+	keep(t, newFixture(t, "node", h), "data", p.Data())
+}
+
+func TestWriteFixturesOfCrash(t *testing.T) {
+	needWriting(t, control.FormatElections) // the first release with a journal
+	p := process.Start(t, process.Config{Binary: *released})
+	h := fillAndCrash(t, p)
+	keep(t, newFixture(t, "crash", h), "data", p.Data())
+}
+
+func TestWriteFixturesOfClusterAndBackup(t *testing.T) {
+	format := needWriting(t, control.FormatBase)
+	cfg := clusterConfig(t)
+	cfg.Binary = *released
+	if format >= control.FormatElections {
+		cfg.Kafka = local.KafkaDev
+	}
+	if format >= control.FormatTransactions {
+		cfg.Settings = []string{longSessionSetting}
+	}
+	c := cluster.Start(t, cfg)
+	h := fillSite(t, siteOf(c), format)
+	for _, log := range h.logs() {
+		c.Await(log, local.Online)
+	}
+	step{command: "backup " + filepath.Join(newFixture(t, "backup", h), "data")}.run(t, *released, c.ContextFile(), "")
+
+	h.Ports = listenPorts(t, c)
+	c.Stop(c.Brokers()...)
+	c.Stop(c.ControlPlanes()...)
+	fixture := newFixture(t, "cluster", h)
+	for _, name := range c.Brokers() {
+		keep(t, fixture, name, c.Process(name).Data)
+	}
+	dump, err := c.Postgres().Dump(within(t))
+	must(t, err)
+	dump = regexp.MustCompile(`(?m)^\\(un)?restrict .*\n`).ReplaceAll(dump, nil) // unknown to an older psql
+	must(t, os.WriteFile(filepath.Join(fixture, "catalog.sql"), dump, 0o600))
+	must(t, os.WriteFile(filepath.Join(fixture, identity.SecretFile), readFile(t, c.Certs(), identity.SecretFile), 0o600))
+}
