@@ -3,9 +3,11 @@
 package storage_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/memfs"
 )
@@ -29,6 +31,23 @@ func TestElectionsAndANewDiskIDSurviveAPowerCut(t *testing.T) {
 	}
 	closeDir(t, next)
 	wantFormat(t, mem, "2")
+}
+
+func TestFormatOnlyRisesAndSurvivesAPowerCut(t *testing.T) {
+	mem := memfs.New(nil)
+	d := openDir(t, mem, "/data", node("b1"))
+	if err := errors.Join(d.RaiseFormat(4), d.RaiseFormat(3), d.RenewDisk()); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.RaiseFormat(99); err == nil {
+		t.Error("the directory recorded a version that this release would refuse")
+	}
+	mem = mem.Crash(nil)
+	if version, err := storage.ReadFormat(mem, "/data"); version != 4 || err != nil {
+		t.Errorf("ReadFormat returned %d, %v; want 4", version, err)
+	}
+	closeDir(t, openDir(t, mem, "/data", node("b1")))
+	wantFormat(t, mem, "4")
 }
 
 func wantFormat(t *testing.T, fsys vfs.FS, version string) {
