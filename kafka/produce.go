@@ -228,7 +228,6 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 		to.CheckKey = func(key []byte) *errcode.Error { return c.checkKey(p.topic, p.shard, key) }
 	}
 	p.applyTimestampRules(&to)
-	to.Delay = p.topic.retentionMark()
 	b, refusal := c.srv.transcoder.Transcode(*buf, p.records, to)
 	kept := min(int64(len(b)), working) // the write may wait for a quota
 	c.srv.transcodeBytes.Release(working - kept)

@@ -32,6 +32,7 @@ func (n *node) status() control.Status {
 	lost, _ := n.dir.Lost() // the lost_space check reports a failure
 	s.Disk.LostEntries, s.Disk.LostBytes = lost.Entries, lost.Bytes
 	s.Checks = append(s.Checks, n.transactionsCheck()...)
+	s.Checks = append(s.Checks, n.retentionCheck()...)
 	s.Verdict = verdict(s.Checks)
 	s.Format = n.formatStatus()
 	s.Shards = shardsOf(r)

@@ -45,8 +45,9 @@ type compaction struct {
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
-	needed    *shard.LiveMessages // for a queue only
-	deletions *shard.Deletions    // nil until a tombstone is to be relocated
+	needed    *shard.LiveMessages    // for a queue only
+	deletions *shard.Deletions       // nil until a tombstone is to be relocated
+	producers shard.KafkaProducerIDs // of the batches read so far; for a cache only
 
 	// These buffers are reused once a part has committed. Garbage would start collections, which
 	// scan the whole key index and delay publishes.
@@ -206,19 +207,22 @@ func (c *compaction) segment() *logread.Iterator {
 
 // pick collects the live records of a batch and reports whether it reached the batch's end.
 func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done bool, err error) {
-	if !b.HasOffsets() && !b.IsCarried() {
+	switch {
+	case b.IsControl() && c.needed == nil:
+		return true, c.producers.Add(b)
+	case b.IsControl():
 		return true, nil
 	}
 	keys := c.view.Load().Keys
 	if keys == nil && c.needed == nil { // without either, every record would look dead
 		return false, errClosing
 	}
-	live := func(m *batch.Meta, offset uint64, appended int64) bool {
+	live := func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64) bool {
 		if c.needed != nil {
 			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
 		}
 		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
-			if c.oldest.RetainsTombstone(m, offset, appended) {
+			if c.oldest.RetainsTombstoneOf(origin, offset, appended) {
 				return !c.laterDeletions().Replaced(m.Key, offset)
 			}
 			c.removed = max(c.removed, offset+1)
@@ -235,7 +239,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if !ok {
 			return true, nil
 		}
-		found = live(&m, metas.Offset(), metas.AppendTime())
+		found = live(&m, c.refine(metas.Origin(&m), b), metas.Offset(), metas.AppendTime())
 	}
 	records := b.Records()
 	for i := 0; ; i++ {
@@ -245,11 +249,9 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 			return err == nil, err
 		}
 		m = r.Meta()
-		if i < c.skip || !live(&m, records.Offset(), records.AppendTime()) {
+		origin := c.refine(records.Origin(&m), b)
+		if i < c.skip || !live(&m, origin, records.Offset(), records.AppendTime()) {
 			continue
-		}
-		if b.IsExpired() {
-			r.Delay = batch.DelayExpired // Kafka consumers must not get it as a deletion
 		}
 		n := int64(r.PayloadSize() + 64)
 		if *size > 0 && *size+n > relocateBytes {
@@ -259,9 +261,17 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		*size += n
 		ev.Records = append(ev.Records, batch.Carried{
 			Record: c.keep(r), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
+			Origin: origin, Expired: records.IsExpiry(&m), // Kafka consumers must not get an expiry as a deletion
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
+		ev.StatesOrigin = ev.StatesOrigin || b.StatesOrigin()
 	}
+}
+
+// refine adds what the segment's control batches prove to the origin of a record of b. Relocation loses
+// the producer, so the record has to state it from then on.
+func (c *compaction) refine(origin batch.Origin, b batch.Batch) batch.Origin {
+	return c.producers.Refine(origin, b, c.oldest.Rules())
 }
 
 // laterDeletions returns the tombstones from the current batch to shortly after the segment's end. If a

@@ -35,6 +35,8 @@ type expiryScan struct {
 	end    uint64                        // offset after the batches of stored
 	moved  map[uint64]shard.StoredRecord // the last carried batch that was read, by offset
 	buf    []byte
+
+	producers segmentProducers // taken from retention, and returned at the end
 }
 
 // run judges pages until one has expired keys, which it submits, or until the scan ends.
@@ -79,7 +81,7 @@ func (e *expiryScan) submit(ev *shard.Expire, more bool) {
 }
 
 func (e *expiryScan) finish(err error) {
-	to := Func(func(shard.Answer) { e.retention.expiryScanned(e.scan.InDoubt()) })
+	to := Func(func(shard.Answer) { e.retention.expiryScanned(e.scan, err, e.producers) })
 	e.tasks.post(shard.ExpiryScanned{Scan: e.scan, Err: err, To: to}, to)
 }
 
@@ -170,8 +172,14 @@ func (e *expiryScan) readLog() error {
 		if !b.HasOffsets() {
 			continue
 		}
+		if e.scan.Rules().DeletePolicy && !b.StatesOrigin() && b.ProducerID() != 0 {
+			if err := e.loadProducers(b.Sequence()); err != nil {
+				return e.log.check(err)
+			}
+		}
 		err := eachStored(b, func(r shard.StoredRecord) {
 			if r.Offset >= next {
+				r.Origin = e.producers.Refine(r.Origin, b, e.scan.Rules())
 				e.stored = append(e.stored, r)
 			}
 		})
@@ -190,10 +198,7 @@ func eachStored(b batch.Batch, f func(shard.StoredRecord)) error {
 		if err != nil || !ok {
 			return err
 		}
-		r.Offset, r.AppendTime = metas.Offset(), metas.AppendTime()
-		if b.IsExpired() {
-			r.Delay = batch.DelayExpired
-		}
+		r.Offset, r.AppendTime, r.Origin = metas.Offset(), metas.AppendTime(), metas.Origin(&r.Meta)
 		f(r)
 	}
 }

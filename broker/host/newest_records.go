@@ -91,9 +91,7 @@ func (n *newestRecords) apply(b batch.Batch) error {
 	})
 }
 
-// relocatedExpiries returns the offsets of the expiry tombstones that compaction has put into b. They
-// have lost their attribute, and are marked instead. An earlier release did not mark them, but only the
-// shard itself can give a record its append time as timestamp.
+// relocatedExpiries returns the offsets of the expiry tombstones that compaction has put into b.
 func relocatedExpiries(b batch.Batch) map[uint64]bool {
 	if !b.IsCarried() {
 		return nil
@@ -104,7 +102,7 @@ func relocatedExpiries(b batch.Batch) map[uint64]bool {
 		if ok, _ := metas.Next(&m); !ok { // the caller's walk reports damage
 			return offsets
 		}
-		if m.IsRelocatedExpiry() || m.Null && m.Timestamp == metas.AppendTime() {
+		if metas.MayBeExpiry(&m) {
 			offsets[metas.Offset()] = true
 		}
 	}

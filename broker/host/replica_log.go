@@ -257,6 +257,7 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 	for _, b := range batches {
 		b.Assign(batch.Assigned{
 			Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Flushed: state.Flushed,
+			Origin: b.Origin(),
 		})
 		size += int64(len(b))
 	}

@@ -5,12 +5,14 @@ package host
 import (
 	"cmp"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/shard"
+	"margay.dev/wire/control"
 )
 
 const (
@@ -38,6 +40,9 @@ type retention struct {
 	full       bool      // the core refuses records
 	spaceAt    time.Time // when to check again whether it must
 	doubted    bool      // the operator was told of records whose retention is in doubt
+
+	producers segmentProducers // kept between expiry scans
+	unknown   atomic.Int64     // see [Shard.RecordsOfUnknownOrigin], which any goroutine may call
 }
 
 // tickEvery returns the interval of retention checks: a tenth of the time limit, within bounds.
@@ -116,16 +121,25 @@ func (r *retention) drop(below uint64) {
 	r.store.metrics.deletedBytes.Add(float64(n))
 }
 
-// expiryScanned takes note of the end of an expiry scan. inDoubt means that it kept records whose
-// retention is unknown.
-func (r *retention) expiryScanned(inDoubt bool) {
+// expiryScanned takes note of the end of an expiry scan, and reports the records of unknown origin that
+// it has kept.
+func (r *retention) expiryScanned(scan *shard.ExpiryScan, err error, producers segmentProducers) {
 	r.tickSoon() // compaction has waited for the scan
-	if inDoubt && !r.doubted {
+	r.producers = producers
+	if err != nil || scan.Rules() != r.cfg.Cleanup { // the core has discarded its progress too
+		return
+	}
+	r.unknown.Store(scan.Unknown())
+	if scan.InDoubt() && !r.doubted {
 		r.doubted = true
-		r.logger.Warn("keeping old records that have no TTL; if this is a Kafka topic of an earlier release, " +
-			"set its retention.ms again with a Kafka client to expire them")
+		r.logger.Warn("keeping old records without a TTL, because an earlier release did not store whether Kafka clients wrote them; " +
+			"to expire them all, set the topic config " + control.KafkaExpireUnknown + " to true")
 	}
 }
+
+// RecordsOfUnknownOrigin returns how many records the topic's retention has kept because their origin is
+// unknown. The count begins again with each leader and each change of the cleanup settings.
+func (s *Shard) RecordsOfUnknownOrigin() int64 { return s.retention.unknown.Load() }
 
 // outOfSpace reports whether this broker has no space for the shard's records.
 func (r *retention) outOfSpace() bool {

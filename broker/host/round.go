@@ -203,6 +203,7 @@ func (s *Shard) startReads() {
 	}
 	if s.eff.Expiry != nil {
 		e := &expiryScan{log: &s.log, tasks: &s.tasks, retention: &s.retention, logger: s.logger, scan: s.eff.Expiry, view: s.View()}
+		e.producers, s.retention.producers = s.retention.producers, segmentProducers{}
 		s.tasks.start(e.run)
 	}
 }

@@ -33,9 +33,11 @@ func cleanupOf(l *control.Log) shard.Cleanup {
 	if l.Keep != control.KeepNewest || l.Storage == control.StorageMemory {
 		return shard.Cleanup{}
 	}
+	expireUnknown, decided := l.ExpiresUnknownOrigin()
 	return shard.Cleanup{
 		MinLag: l.CompactionLag, MaxLag: l.MaxCompactionLag(), Retention: l.KafkaRetention(),
-		DeletePolicy: l.HasDeletePolicy(), KafkaTopic: l.IsKafkaTopic(),
+		DeletePolicy: l.HasDeletePolicy(), CompactPolicy: l.HasCompactPolicy(), KafkaTopic: l.IsKafkaTopic(),
+		ExpireUnknown: expireUnknown, KeepUnknown: decided && !expireUnknown,
 	}
 }
 
@@ -48,6 +50,9 @@ func (s *Shard) applySettings() {
 	next := update.core
 	if next.Fsync != s.cfg.Fsync && s.writer.schedule.dirty() {
 		s.eff.Flush = true // the new mode may never flush what the old one left
+	}
+	if next.Cleanup != s.cfg.Cleanup {
+		s.retention.unknown.Store(0) // the scans begin again
 	}
 	s.cfg.Update(next)
 	s.core.Update(next)

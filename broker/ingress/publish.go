@@ -94,7 +94,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To, r.Publish.KeysMoved = r, moved
-	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers)
+	// Only the listener's own records, such as committed offsets, have conditions. No retention may expire
+	// them. A native client that claims the feature affects nothing but the records that it writes.
+	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers) && len(f.Conditions) == 0
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	r.Publish.Connection = f.Connection
 	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {

@@ -13,11 +13,17 @@ type Cleanup struct {
 	// Retention is how long after their append the records of Kafka clients expire. It overrides
 	// MinLag and the retention of their tombstones, as in Kafka.
 	Retention time.Duration
-	// DeletePolicy applies Retention to every record that is not recognizably native. Without it,
-	// only the records with [batch.DelayKafka] expire.
+	// DeletePolicy applies Retention to all records of Kafka clients. Without it, only those of
+	// [batch.OriginKafkaRetained] expire.
 	DeletePolicy bool
-	// KafkaTopic makes the leader mark native records, because DeletePolicy is set or may be later.
+	// CompactPolicy is set if a cleanup policy with "compact" is stored, with or without DeletePolicy.
+	CompactPolicy bool
+	// KafkaTopic makes the leader mark native records below format version 4, because DeletePolicy is
+	// set or may be later.
 	KafkaTopic bool
+	// ExpireUnknown extends DeletePolicy to the records of [batch.OriginUnknown]. KeepUnknown is the
+	// opposite decision of the operator. With neither, they stay and are reported.
+	ExpireUnknown, KeepUnknown bool
 }
 
 // ageSegments is how many segments a busy log has within a time limit, because only whole segments

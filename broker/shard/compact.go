@@ -29,7 +29,7 @@ type ReclaimHead struct {
 	Expired bool
 	AsOf    int64
 	// A cache relocates the tombstones appended after this time (us), or none if it is 0.
-	// [ReclaimHead.RetainsTombstone] has the whole rule.
+	// [ReclaimHead.RetainsTombstoneOf] has the whole rule.
 	TombstonesAfter int64
 
 	tombstonesFrom uint64 // tombstones from this offset on are relocated too
@@ -58,6 +58,9 @@ type Carry struct {
 	Records  []batch.Carried
 	Sequence []uint64 // current batch of each record
 	To       any      // gets the response at commit; Ack.Count is the number still live
+	// StatesOrigin is set if a field held the origin of any record. The cluster has then reached format
+	// version 4, even if this broker has not heard yet, and marks would lose that origin.
+	StatesOrigin bool
 }
 
 // Carried ends a compaction. If Err is nil, all live records have been relocated and committed, and
@@ -125,7 +128,7 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 			live = append(live, *r)
 		}
 	}
-	batches, err := relocatedBatches(live)
+	batches, err := relocatedBatches(live, ev.StatesOrigin || c.cfg.writesFields())
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})
 		return
@@ -157,10 +160,14 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 }
 
 // relocatedBatches packs records into small batches, because a key lookup reads a whole batch.
-func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
+func relocatedBatches(records []batch.Carried, fields bool) (out []batch.Batch, err error) {
+	build := batch.BuildCarried
+	if fields {
+		build = batch.BuildCarriedWithOrigins
+	}
 	for len(records) > 0 {
 		n := countWithin(records, relocatedBatchBytes, relocatedSize)
-		b, err := batch.BuildCarried(records[:n], batch.None)
+		b, err := build(records[:n], batch.None)
 		if err != nil {
 			return nil, err
 		}

@@ -27,7 +27,7 @@ type ExpiryScan struct {
 	until int64 // records appended by then (us) are too old
 
 	kept       int // old records to which the retention does not apply
-	lookalikes int // live ones among them that a Kafka client may have written
+	lookalikes int // live ones of unknown origin that a Kafka client may have written
 }
 
 // expiry is the progress of all scans under the same settings.
@@ -35,13 +35,15 @@ type expiry struct {
 	next     uint64 // offset of the first record that is not judged
 	appended int64  // its append time (us), or 0 if unknown
 	overdue  uint64 // sequence after the last batch that holds a record past its retention
+	unknown  int64  // live records of unknown origin that were kept
 }
 
-// StoredRecord is one record of an [ExpiryScan]. The tombstone of an expiry has [batch.DelayExpired].
+// StoredRecord is one record of an [ExpiryScan].
 type StoredRecord struct {
 	batch.Meta
 	Offset, Sequence uint64
 	AppendTime       int64
+	Origin           batch.Origin
 }
 
 // Expire deletes keys whose records are past the retention. The response waits for the commit.
@@ -78,11 +80,8 @@ func (s *ExpiryScan) Judge(page []StoredRecord, end uint64, live func(*StoredRec
 			s.next, s.appended = r.Offset, r.AppendTime
 			return ev, false
 		}
-		if !s.rules.covers(&r.Meta) {
-			s.kept++
-			if r.Delay == 0 && r.LikeKafka() && live(r) {
-				s.lookalikes++
-			}
+		if !s.rules.covers(r.Origin) {
+			s.noteKept(r, live)
 			continue
 		}
 		s.overdue = max(s.overdue, r.Sequence+1)
@@ -94,21 +93,37 @@ func (s *ExpiryScan) Judge(page []StoredRecord, end uint64, live func(*StoredRec
 	return ev, true
 }
 
-// InDoubt reports whether most of the old records that the scan has kept look like Kafka's. An earlier
-// release marked neither them nor its topics, and a likeness is no reason to delete anything.
-func (s *ExpiryScan) InDoubt() bool { return 2*s.lookalikes > s.kept }
+// Unknown returns how many live records the scans have kept in spite of a delete policy, because their
+// origin is unknown and the operator has not decided.
+func (s *ExpiryScan) Unknown() int64 {
+	if !s.rules.DeletePolicy || s.rules.KeepUnknown {
+		return 0
+	}
+	return s.unknown
+}
 
-// covers reports whether the retention applies to a record.
-func (c Cleanup) covers(m *batch.Meta) bool {
-	switch m.Delay {
-	case batch.DelayKafka:
-		return m.LikeKafka()
-	case 0:
-		return m.LikeKafka() && c.DeletePolicy
-	case batch.DelayExpired:
-		return m.LikeKafka() && c.DeletePolicy && m.Null
-	default:
-		return false
+// InDoubt reports whether the operator should hear of the records of unknown origin that were kept.
+// Without a delete policy, that takes a majority that looks like Kafka's: the cache may be a topic of a
+// release that stored no policy.
+func (s *ExpiryScan) InDoubt() bool {
+	if s.rules.DeletePolicy || s.rules.KeepUnknown {
+		return s.Unknown() > 0
+	}
+	return 2*s.lookalikes > s.kept
+}
+
+// Rules returns the settings that the scan applies.
+func (s *ExpiryScan) Rules() Cleanup { return s.rules }
+
+// noteKept counts an old record to which the retention does not apply.
+func (s *ExpiryScan) noteKept(r *StoredRecord, live func(*StoredRecord) bool) {
+	s.kept++
+	if r.Origin != batch.OriginUnknown || !live(r) {
+		return
+	}
+	s.unknown++
+	if r.LikeKafka() {
+		s.lookalikes++
 	}
 }
 
@@ -146,8 +161,11 @@ func (c *compactor) expire(now int64, ev *Expire, eff *Effects) {
 		}
 	}
 	if len(gone) > 0 {
-		// With a timestamp like Kafka's, the retention applies to these tombstones too.
-		c.keys.appendExpired(now, gone, c.log.at(now)/1000*1000, eff)
+		at := c.log.at(now)
+		if !c.cfg.writesFields() {
+			at = at / 1000 * 1000 // an earlier release applies the retention only to such a tombstone
+		}
+		c.keys.appendExpired(now, gone, at, batch.OriginKafka, eff)
 	}
 	c.replies.respondAfterPending(Answer{To: ev.To}, eff)
 }

@@ -45,6 +45,7 @@ func (l *log) judge() *shard.Expire {
 				break
 			}
 			r.Offset, r.Sequence, r.AppendTime = metas.Offset(), b.Sequence(), metas.AppendTime()
+			r.Origin = metas.Origin(&r.Meta)
 			page = append(page, r)
 		}
 	}
@@ -142,5 +143,17 @@ func TestTombstonesAndRelocationsOfLargeRecordsFitTheirBatches(t *testing.T) {
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil || a.Ack.Count != 3 || len(l.expired()) != 3 {
 		t.Errorf("relocated %d records (%v) and expired %d, want 3 each", a.Ack.Count, a.Err, len(l.expired()))
+	}
+}
+
+func TestRelocationKeepsStatedOriginsBeforeTheFormatIsKnown(t *testing.T) {
+	l := agedTopic(t)
+	l.head = &shard.ReclaimHead{To: shard.LogStart{Sequence: uint64(len(l.batches))}}
+	ev := l.liveOf()
+	ev.StatesOrigin = true
+	l.step(ev)
+	l.flush()
+	if last := l.batches[len(l.batches)-1]; !last.IsCarried() || !last.StatesOrigin() {
+		t.Errorf("the last batch has attributes %b, want a carried batch with origins", last.Attributes())
 	}
 }

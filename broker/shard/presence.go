@@ -89,10 +89,9 @@ func newLasts(e env, records appender) lasts {
 }
 
 func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
-	marked, err := t.cfg.Cleanup.markNative(ev.Batch)
-	if marked != nil {
-		ev.Batch = marked
-	}
+	will := Publish{Batch: ev.Batch}
+	err := t.cfg.markOrigin(&will)
+	ev.Batch = will.Batch
 	if err == nil {
 		err = t.admit(ev)
 	}

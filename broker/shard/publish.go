@@ -61,7 +61,7 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if !ok {
 		return
 	}
-	if err := c.cfg.Cleanup.markPublish(p); err != nil {
+	if err := c.cfg.markOrigin(p); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
@@ -110,7 +110,8 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	if level == AckDefault {
 		level = c.cfg.Rule
 	}
-	c.log.append(now, entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}, eff)
+	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}
+	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
 	if id := p.Batch.ProducerID(); id != 0 && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) {
 		c.producers.store(id, stored{

@@ -108,12 +108,21 @@ func (seq *sequencer) control(now int64, eff *Effects, entries ...batch.Entry) {
 
 // append assigns the next sequence, offset and append time to the entry's batch.
 func (seq *sequencer) append(now int64, e entry, eff *Effects) {
+	seq.appendFrom(now, batch.OriginUnknown, e, eff)
+}
+
+// appendFrom is like append for a batch whose records take offsets. It stores their origin if the format
+// version permits that.
+func (seq *sequencer) appendFrom(now int64, origin batch.Origin, e entry, eff *Effects) {
+	if !seq.cfg.writesFields() {
+		origin = batch.OriginUnknown
+	}
 	b := e.batch
 	e.before, e.needed = seq.segment, seq.needsCheckpoint
 	seq.lastAppend = seq.at(now)
 	b.Assign(batch.Assigned{
 		Sequence: seq.length, BaseOffset: seq.nextOffset, Generation: seq.cfg.Generation,
-		AppendTime: seq.lastAppend, Flushed: seq.durable.flushed,
+		AppendTime: seq.lastAppend, Flushed: seq.durable.flushed, Origin: origin,
 	})
 	seq.length++
 	seq.nextOffset = b.NextOffset()

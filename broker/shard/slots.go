@@ -216,6 +216,9 @@ func (t *slots) stage(now int64, p *Publish, eff *Effects) {
 		t.replies.respondAfter(was.sequence, Answer{To: p.To, Err: err}, eff)
 		return
 	case err == nil:
+		err = t.cfg.markOrigin(p) // now, because the release cannot refuse a batch that has grown
+	}
+	if err == nil {
 		err = t.admitBatch(p)
 	}
 	if err != nil {

@@ -128,7 +128,7 @@ func (t *slots) release(now int64, ev *Release, eff *Effects) {
 		case staged.Batch == nil:
 			t.store(now, withoutLost(s, ev.Batches[i:]), eff)
 		default:
-			t.records.appendRecords(now, &Publish{Batch: staged.Batch}, nil, nil, eff)
+			t.records.appendRecords(now, &Publish{Batch: staged.Batch, FromKafka: true}, nil, nil, eff)
 		}
 		t.respondIfReleased(staged.Producer, eff)
 	}

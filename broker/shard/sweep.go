@@ -36,19 +36,19 @@ func (k *keys) sweep(now int64, eff *Effects) {
 		k.sweepAgain = k.log.length
 		return
 	}
-	k.appendExpired(now, gone, at, eff)
+	k.appendExpired(now, gone, at, batch.OriginNative, eff)
 	k.sweepAgain = k.log.length
 }
 
 // appendExpired appends the tombstones of expired keys, with the given timestamp (us).
-func (k *keys) appendExpired(now int64, gone [][]byte, timestamp int64, eff *Effects) {
+func (k *keys) appendExpired(now int64, gone [][]byte, timestamp int64, origin batch.Origin, eff *Effects) {
 	eff.Expired += len(gone)
 	for len(gone) > 0 {
 		n := countWithin(gone, expiredBatchBytes, func(key *[]byte) int { return len(*key) })
 		b := batch.BuildExpired(gone[:n], timestamp)
 		k.log.rollFor(now, int64(b.Size()), eff)
 		k.log.open(now, eff)
-		k.log.append(now, entry{batch: b}, eff)
+		k.log.appendFrom(now, origin, entry{batch: b}, eff)
 		k.appended(now, b)
 		gone = gone[n:]
 	}

@@ -71,10 +71,18 @@ func parsePasses(entries []batch.LogStart) (passes []pass) {
 	return passes
 }
 
-// RetainsTombstone reports whether a deleted key's tombstone must be relocated. It has the given
-// offset and append time (us).
+// RetainsTombstone is like [ReclaimHead.RetainsTombstoneOf] for a batch that does not state its origin.
 func (h *ReclaimHead) RetainsTombstone(m *batch.Meta, offset uint64, appended int64) bool {
-	if appended <= h.expiredUntil && h.settings.cleanup.covers(m) {
+	return h.RetainsTombstoneOf(m.MarkedOrigin(), offset, appended)
+}
+
+// Rules returns the settings that the compaction applies.
+func (h *ReclaimHead) Rules() Cleanup { return h.settings.cleanup }
+
+// RetainsTombstoneOf reports whether a deleted key's tombstone must be relocated. It has the given
+// origin, offset and append time (us).
+func (h *ReclaimHead) RetainsTombstoneOf(origin batch.Origin, offset uint64, appended int64) bool {
+	if appended <= h.expiredUntil && h.settings.cleanup.covers(origin) {
 		return false
 	}
 	return h.KeepsTombstone(appended) || h.TombstonesAfter != 0 && offset >= h.tombstonesFrom
@@ -119,7 +127,7 @@ func (d *Deletions) Add(b batch.Batch) error {
 		if err != nil || !ok {
 			return err
 		}
-		if m.Key != nil && m.Null && !m.IsRelocatedExpiry() {
+		if m.Key != nil && m.Null && !metas.IsExpiry(&m) {
 			d.note(m.Key, metas.Offset())
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -25,7 +24,8 @@ func newTopic(t *testing.T) *compactedLog {
 	t.Helper()
 	c := newCompactedLog(t, 24*time.Hour)
 	c.kafka = true
-	c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=compact,delete" })
+	c.raiseFormat(control.FormatFields)
+	c.configure(func(l *control.Log) { l.KafkaConfigs = deletePolicy })
 	return c
 }
 
@@ -106,60 +106,6 @@ func TestRaisedOrRemovedRetentionDeletesNothing(t *testing.T) {
 		c.retain(time.Minute)
 		pass(time.Minute)
 		c.wantKeys("after setting it again", 0)
-	})
-}
-
-func TestRetentionSparesNativeRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTopic(t)
-		c.write(20, "kafka")
-		c.kafka = false
-		value := []byte("v")
-		c.submit(
-			batch.Record{Key: []byte("forever"), Value: value, Timestamp: 1},
-			batch.Record{Key: []byte("whole milliseconds"), Value: value, Timestamp: 1000},
-			batch.Record{Key: []byte("own TTL"), Value: value, Timestamp: 1000, TTL: 24 * time.Hour},
-		)
-		c.retain(time.Minute)
-		for range 2 { // in their first batch, then relocated
-			pass(10 * time.Minute)
-			c.wantKeys("after the retention", 3, "forever", "whole milliseconds", "own TTL")
-			c.restart()
-		}
-	})
-}
-
-// An earlier release stored native records and Kafka's alike.
-func TestTTLOfANativeCacheExpiresOnlyMarkedRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCompactedLog(t, 24*time.Hour)
-		c.retain(time.Minute)
-		c.kafka = true
-		c.write(20, "unmarked")
-		c.submit(batch.Record{Key: []byte("marked"), Value: []byte("v"), Timestamp: 1000, Delay: batch.DelayKafka})
-		pass(10 * time.Minute)
-		c.wantKeys("in a native cache", 1, "unmarked")
-		c.configure(func(l *control.Log) { l.KafkaName, l.KafkaConfigs = "Orders", "cleanup.policy=compact" })
-		pass(time.Minute)
-		c.wantKeys("in a topic that only compacts", 1, "unmarked")
-		c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=compact,delete" })
-		pass(time.Minute)
-		c.wantKeys("with a delete policy", 0)
-	})
-}
-
-func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTopic(t)
-		c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=compact" })
-		c.write(20, "unmarked")
-		c.submit(batch.Record{Key: []byte("marked"), Value: []byte("v"), Timestamp: 1000, Delay: batch.DelayKafka})
-		c.retain(time.Minute)
-		pass(10 * time.Minute)
-		c.wantKeys("in a topic that only compacts", 2)
-		c.configure(func(l *control.Log) { l.KafkaConfigs = "cleanup.policy=delete" })
-		pass(10 * time.Minute)
-		c.wantKeys("with the policy of the stream that it was", 1, "unmarked")
 	})
 }
 

@@ -79,6 +79,11 @@ func (c *compactedLog) submit(records ...batch.Record) {
 	c.t.Helper()
 	r := hosttest.RequestOf(c.t, c.acks, c.sent, records...)
 	r.Publish.FromKafka = c.kafka
+	c.send(r)
+}
+
+func (c *compactedLog) send(r *host.Request) {
+	c.t.Helper()
 	if err := c.shard.Submit(r); err != nil {
 		c.t.Fatal(err)
 	}

@@ -30,10 +30,28 @@ func cleanupRules() []mutation {
 			caught: by("broker/stream", "TestRetentionAppliesToStoredRecordsAndFreesTheirSpace"),
 		},
 		{
-			name: "expire-unmarked-records-of-a-native-cache",
-			why:  "Native records without a TTL would be deleted.",
-			file: "broker/shard/expiry.go", old: "return m.LikeKafka() && c.DeletePolicy\n", new: "return m.LikeKafka()\n",
-			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyMarkedRecords"),
+			name: "expire-records-of-unknown-origin",
+			why:  "Old native records without a TTL would be deleted.",
+			file: "broker/shard/origin.go", old: "c.DeletePolicy && c.ExpireUnknown", new: "c.DeletePolicy",
+			caught: by("broker/stream", "TestRecordsOfUnknownOriginExpireOnlyOnRequest"),
+		},
+		{
+			name: "expire-earlier-records-by-a-native-ttl",
+			why:  "A TTL for native puts would delete what Kafka clients wrote before it.",
+			file: "broker/shard/origin.go", old: "case c.Retention > 0 || c.CompactPolicy:", new: "case true:",
+			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka"),
+		},
+		{
+			name: "origin-store-below-format-4",
+			why:  "An earlier release would take the batch for damage.",
+			file: "broker/shard/sequencer.go", old: "origin = batch.OriginUnknown", new: "_ = origin",
+			caught: by("broker/stream", "TestEachFormatStoresEitherMarksOrFields"),
+		},
+		{
+			name: "origin-drop-in-followers",
+			why:  "After a failover, the retention would expire nothing.",
+			file: "broker/host/replica_log.go", old: "Origin: b.Origin(),", new: "",
+			caught: by("cluster/tests/kafka", "TestRetentionExpiresNoNativeKeyOfAFormerCache"),
 		},
 		{
 			name: "expire-records-of-a-topic-that-only-compacts",
@@ -44,7 +62,7 @@ func cleanupRules() []mutation {
 		{
 			name: "expire-native-records-of-a-topic",
 			why:  "A native record without a TTL would be taken for one of Kafka's.",
-			file: "broker/shard/mark_native.go", old: "if p.FromKafka {", new: "if true {",
+			file: "broker/shard/origin.go", old: "case !p.FromKafka:", new: "case false:",
 			caught: by("broker/stream", "TestRetentionSparesNativeRecords"),
 		},
 		{

@@ -29,8 +29,8 @@ func placementRules() []mutation {
 			name: "placement-take-a-relocated-expiry-for-a-deletion",
 			why:  "The expiry of an old value would hide the newer one in another shard.",
 			file: "broker/host/newest_records.go",
-			old:  "m.IsRelocatedExpiry() || ",
-			new:  "",
+			old:  "if metas.MayBeExpiry(&m) {",
+			new:  "if false {",
 
 			caught: by(tests, "TestExpiryDoesNotDeleteAnotherShardsValue"),
 		},

@@ -54,7 +54,7 @@ func replayRules() []mutation {
 			name: "replay-without-retained-tombstones",
 			why:  "A slow Kafka consumer would keep deleted keys.",
 			file: "broker/host/compaction.go",
-			old:  "if c.oldest.RetainsTombstone(m, offset, appended) {",
+			old:  "if c.oldest.RetainsTombstoneOf(origin, offset, appended) {",
 			new:  "if false {",
 
 			caught: by("broker/stream", "TestTombstonesAreKeptForTheirRetention"),

@@ -77,7 +77,7 @@ func (l *ledger) noteCommitted(n *node, b batch.Batch) {
 // digest hashes a batch after clearing the flushed length, which each replica sets for itself.
 func digest(b batch.Batch) uint32 {
 	b.Assign(batch.Assigned{
-		Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(),
+		Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Origin: b.Origin(),
 	})
 	return crc32.ChecksumIEEE(b)
 }

@@ -109,7 +109,7 @@ class Cursor:
 # ---- batch.md ------------------------------------------------------------------------------------------------
 
 ATTRIBUTES = {1: "zstd", 4: "control", 8: "checkpoint", 16: "checkpoint_start", 32: "carried", 64: "settlement", 128: "scheduled", 256: "dedup"}
-ATTRIBUTES |= {512: "expired"}
+ATTRIBUTES |= {512: "expired", 1024: "origins"}
 MAX_SLICE = MAX_BATCH + 3 * MAX_COUNT
 DEDUP = "dedup-id"
 
@@ -133,7 +133,10 @@ def read_batch(raw, form):
     raw = raw[:size]
     need(crc32c(raw[52:]) == crc, "checksum")
     need(stored or attributes & ~0x1C3 == 0, "attributes")
-    need(reserved == 0 and attributes & ~0x3FF == 0 and attributes & 3 <= 1, "attributes")
+    need(reserved == 0 and attributes & ~0x7FF == 0 and attributes & 3 <= 1, "attributes")
+    need(not attributes & 1024 or attributes & 32, "attributes")
+    origin, flushed = divmod(head[6], 1 << 56)
+    need(origin <= 3 and not (origin and attributes & 0x24), "attributes")
     zstd, control, dedup = attributes & 1, attributes & 4, attributes & 256
     carried, expired = attributes & 32, attributes & 512
     need(meta <= size - 96, "size")
@@ -145,7 +148,7 @@ def read_batch(raw, form):
         need(attributes & 0x18 == 0, "attributes")
         need(not dedup or (count == 1 and not zstd), "dedup")
         need(not dedup or not attributes & 64, "settlement")
-        need(not carried or attributes & ~0xA3 == 0, "attributes")
+        need(not carried or attributes & ~0x4A3 == 0, "attributes")
         need(not expired or attributes == 512, "attributes")
         need(not expired or plain == 0, "size")
         need(not (carried or expired) or producer == 0, "producer")
@@ -161,7 +164,7 @@ def read_batch(raw, form):
             "base_offset": head[3],
             "generation": head[4],
             "append_time": head[5],
-            "flushed": head[6],
+            "flushed": flushed,
             "size": size,
             "attributes": [name for bit, name in ATTRIBUTES.items() if attributes & bit],
             "count": count,
@@ -171,6 +174,8 @@ def read_batch(raw, form):
             "plain_size": plain,
         }
     }
+    if origin:
+        out["header"]["origin"] = origin
     if settlement:
         out["header"]["settlement"] = settlement
     if control:
@@ -179,7 +184,7 @@ def read_batch(raw, form):
     if not stored:
         need(96 + meta + plain <= LIMITS["batch"] and count <= LIMITS["records"], "limit")
     body = None if zstd else Cursor(raw[96 + meta :])
-    where = Origins(head[3], head[4]) if carried else lambda _, i: {"offset": head[3] + i}
+    where = Relocation(head[3], head[4], attributes & 1024) if carried else lambda _, i: {"offset": head[3] + i}
     shape = {"limited": not stored, "expired": expired}
     records = read_records(metas, body, count, where, first, plain, **shape)
     scheduled = any(r["delay_us"] or r["ttl_us"] or r.get("priority") for r in records)
@@ -208,17 +213,22 @@ def read_settlement(meta):
     return out
 
 
-class Origins:
-    """Reads where each record of a carried batch was first."""
+class Relocation:
+    """Reads the original position of each record of a carried batch, and its origin if the batch has those."""
 
-    def __init__(self, base, generation):
-        self.base, self.generation, self.time = base, generation, 0
+    def __init__(self, base: int, generation: int, origins: int):
+        self.base, self.generation, self.origins, self.time = base, generation, origins, 0
 
     def __call__(self, c, _):
         offset, generation = c.uvarint(), c.uvarint()
         self.time = signed(self.time + c.varint())
         need(offset < self.base and generation <= self.generation, "carried")
-        return {"offset": offset, "generation": generation, "append_time": self.time}
+        at = {"offset": offset, "generation": generation, "append_time": self.time}
+        if self.origins:
+            origin = c.fixed("B")
+            need(origin < 8, "attributes")
+            at |= {"origin": origin & 3} | ({"expired": True} if origin & 4 else {})
+        return at
 
 
 def dedup_id(record):
@@ -268,7 +278,7 @@ def read_records(meta, body, count, where, first, plain, limited, expired, base=
     for n in range(count):
         at = where(meta, n)
         flags = meta.fixed("B")
-        need(flags & ~0x3F == 0 and (not expired or flags == 3), "attributes")
+        need(flags & ~0x3F == 0 and (not (expired or "expired" in at) or flags == 3), "attributes")
         delta = meta.varint()
         need(delta == 0 or (at["offset"] != base if base is not None else n), "timestamp")
         need(-(1 << 63) <= first + delta < 1 << 63, "timestamp")

@@ -100,7 +100,8 @@ func TestRecordsRoundTrip(t *testing.T) {
 		produced := bytes.Clone(b[48:])
 		a := batch.Assigned{
 			Sequence: rapid.Uint64().Draw(t, "s"), BaseOffset: rapid.Uint64Max(1<<63).Draw(t, "o"),
-			Generation: rapid.Uint64().Draw(t, "g"), AppendTime: rapid.Int64().Draw(t, "t"), Flushed: rapid.Uint64().Draw(t, "f"),
+			Generation: rapid.Uint64().Draw(t, "g"), AppendTime: rapid.Int64().Draw(t, "t"), Flushed: rapid.Uint64Max(1<<56-1).Draw(t, "f"),
+			Origin: batch.Origin(rapid.Uint8Max(3).Draw(t, "origin")),
 		}
 		b.Assign(a)
 		if !bytes.Equal(produced, b[48:]) {
@@ -112,7 +113,7 @@ func TestRecordsRoundTrip(t *testing.T) {
 		}
 		got := batch.Assigned{
 			Sequence: stored.Sequence(), BaseOffset: stored.BaseOffset(), Generation: stored.Generation(),
-			AppendTime: stored.AppendTime(), Flushed: stored.Flushed(),
+			AppendTime: stored.AppendTime(), Flushed: stored.Flushed(), Origin: stored.Origin(),
 		}
 		if got != a || stored.ProducerID() != id || stored.ProducerSequence() != seq || stored.Size() != len(sent) ||
 			stored.Count() != len(records) || stored.NextOffset() != a.BaseOffset+uint64(len(records)) {

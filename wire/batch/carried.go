@@ -11,6 +11,7 @@ import (
 
 // MaxOrigin is the most bytes that relocation adds to a record. A record whose batch is within
 // MaxOrigin of [MaxBatch] may be too large to relocate, and must then stay in place.
+// Offsets and append times are below 2^62, which leaves space for the origin byte.
 const MaxOrigin = 30
 
 // Carried is a live record that compaction relocates before deleting its segment. It keeps its
@@ -19,6 +20,8 @@ type Carried struct {
 	Record
 	Offset, Generation uint64
 	AppendTime         int64 // Unix microseconds; the record's delay and TTL count from it
+	Origin             Origin
+	Expired            bool // the tombstone of an expiry, which is stored with only its key and timestamp
 }
 
 // sections holds the parts of a batch until they are joined.
@@ -33,7 +36,30 @@ var relocatedScratch = sync.Pool{New: func() any { return new(sections) }}
 // offsets, and the leader sets its base offset to the log's next offset. [ErrTooLarge],
 // [ErrSchedule] or [ErrTimestamp] means that a record fits no batch, or that the records do not fit
 // one together.
+//
+// Every release can read the batch, so it has only marks for the records' origins.
 func BuildCarried(records []Carried, compression Compression) (Batch, error) {
+	return buildCarried(records, compression, 0)
+}
+
+// BuildCarriedWithOrigins is like [BuildCarried], but stores each record's origin in a field. It needs
+// the cluster's format version 4.
+func BuildCarriedWithOrigins(records []Carried, compression Compression) (Batch, error) {
+	return buildCarried(records, compression, AttrOrigins)
+}
+
+// stored returns the record as a batch with the given attribute, [AttrOrigins] or 0, holds it.
+func (r Carried) stored(origins Attr) Carried {
+	if r.Expired {
+		r.Record = Record{Key: r.Key, Timestamp: r.Timestamp}
+	}
+	if origins == 0 {
+		r.Delay = r.markedDelay()
+	}
+	return r
+}
+
+func buildCarried(records []Carried, compression Compression, origins Attr) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
 		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
 	}
@@ -46,7 +72,10 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		before     int64
 	)
 	for i := range records {
-		r := &records[i]
+		r := records[i].stored(origins)
+		if r.Origin > OriginKafkaRetained || r.Expired && r.Key == nil {
+			return nil, fmt.Errorf("relocate record: unknown origin, or an expiry without a key: %w", ErrAttributes)
+		}
 		delay, delayOK := micros(r.Delay)
 		ttl, ttlOK := micros(r.TTL)
 		if !delayOK || !ttlOK || ttl > 0 && ttl <= delay {
@@ -66,6 +95,9 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		meta = appendUvarint(appendUvarint(meta, r.Offset), r.Generation)
 		meta = appendVarint(meta, int64(uint64(r.AppendTime)-uint64(before)))
 		before = r.AppendTime
+		if origins != 0 {
+			meta = append(meta, r.originByte())
+		}
 		meta = appendMeta(meta, &r.Record, delta, delay, ttl, headers)
 		if size := HeaderSize + len(meta) + len(body) + headers + len(r.Value); size > MaxBatch {
 			return nil, fmt.Errorf("relocate %d records: %d bytes encoded, the batch limit is %d: %w", i+1, size, MaxBatch, ErrTooLarge)
@@ -81,18 +113,20 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	}
 	out := layOut(nil, nil, meta, packed)
 	out.seal(produced{
-		attributes: attributes | AttrCarried | scheduled, count: len(records), firstTime: first, plainSize: len(body), metaSize: len(meta),
+		attributes: attributes | AttrCarried | origins | scheduled, count: len(records), firstTime: first,
+		plainSize: len(body), metaSize: len(meta),
 	})
 	return out, nil
 }
 
-// origins returns the initial state for reading a carried batch. An unassigned batch puts no bound
-// on its records' origins.
-func (b Batch) origins() *origins {
-	if le.Uint32(b[posMagic:]) != magic {
-		return &origins{end: math.MaxUint64, newest: math.MaxUint64}
+// relocation returns the initial state for reading a carried batch. An unassigned batch puts no bound
+// on its records' positions.
+func (b Batch) relocation() *relocation {
+	r := &relocation{end: math.MaxUint64, newest: math.MaxUint64, hasOrigins: b.Attributes()&AttrOrigins != 0}
+	if le.Uint32(b[posMagic:]) == magic {
+		r.end, r.newest = b.BaseOffset(), b.Generation()
 	}
-	return &origins{end: b.BaseOffset(), newest: b.Generation()}
+	return r
 }
 
 // from reads the original offset, generation and append time of the next carried record.
@@ -100,12 +134,15 @@ func (m *Metas) from() {
 	start := m.c.pos
 	offset, generation := m.c.uvarint(), m.c.uvarint()
 	m.time = int64(uint64(m.time) + uint64(m.c.varint()))
-	if m.c.err == nil && (offset >= m.origin.end || generation > m.origin.newest) {
+	if m.c.err == nil && (offset >= m.moved.end || generation > m.moved.newest) {
 		m.c.pos = start
 		m.c.fail(ErrCarried)
 		return
 	}
-	m.origin.offset, m.generation = offset, generation
+	m.moved.offset, m.generation = offset, generation
+	if m.moved.hasOrigins {
+		m.readOrigin()
+	}
 }
 
 // SliceCarried returns a slice that holds the record of a carried batch with the given original
@@ -142,5 +179,21 @@ func (r *Reader) AppendSlice(dst []byte, rec *Record) ([]byte, error) {
 		count: 1, metaSize: meta, sequence: r.b.Sequence(), base: r.Offset(), next: r.Offset() + 1, generation: r.Generation(),
 		appendTime: r.AppendTime(), firstTime: rec.Timestamp,
 	})
+	return out, nil
+}
+
+// AppendRelocatedSlice is like [Reader.AppendSlice] for a record of a carried batch. The tombstone of
+// an expiry gets [AttrExpired] back.
+func (r *Reader) AppendRelocatedSlice(dst []byte, rec *Record) ([]byte, error) {
+	if m := rec.Meta(); !r.IsExpiry(&m) {
+		return r.AppendSlice(dst, rec)
+	}
+	out, err := r.AppendSlice(dst, &Record{Key: rec.Key, Timestamp: rec.Timestamp})
+	if err != nil {
+		return dst, err
+	}
+	s := out[len(dst):]
+	le.PutUint16(s[posSliceAttributes:], uint16(AttrExpired))
+	le.PutUint32(s[posSliceCRC:], checksum(s[posSliceMagic:]))
 	return out, nil
 }

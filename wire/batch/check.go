@@ -91,8 +91,8 @@ func CheckProduced(b []byte, lim Limits) (Batch, error) {
 	return batch, nil
 }
 
-// checkHeader validates the produced part of the header, and returns the byte position of any
-// error. The declared size must already be known to equal len(b).
+// checkHeader validates the origin and the produced part of the header, and returns the byte position
+// of any error. The declared size must already be known to equal len(b).
 func (b Batch) checkHeader() (int, error) {
 	attr := b.Attributes()
 	switch {
@@ -100,6 +100,10 @@ func (b Batch) checkHeader() (int, error) {
 		return posReserved, ErrAttributes
 	case attr&^knownAttributes != 0 || attr&compressionMask > compressionZstd:
 		return posAttributes, ErrAttributes
+	case attr&AttrOrigins != 0 && attr&AttrCarried == 0:
+		return posAttributes, ErrAttributes
+	case b.Origin() > OriginKafkaRetained || b.Origin() != OriginUnknown && !b.HasOffsets():
+		return posOrigin, ErrAttributes
 	}
 	meta, plain := uint64(le.Uint32(b[posMetaSize:])), uint64(le.Uint32(b[posPlainSize:]))
 	switch {
@@ -149,7 +153,7 @@ func (b Batch) checkHeader() (int, error) {
 // checkLeaderHeader validates a carried or expiry batch, which only a leader creates.
 func (b Batch) checkLeaderHeader(attr Attr) (int, error) {
 	switch {
-	case b.IsCarried() && attr&^(AttrCarried|AttrScheduled|compressionMask) != 0, b.IsExpired() && attr != AttrExpired:
+	case b.IsCarried() && attr&^(AttrCarried|AttrOrigins|AttrScheduled|compressionMask) != 0, b.IsExpired() && attr != AttrExpired:
 		return posAttributes, ErrAttributes
 	case b.IsExpired() && b.PlainSize() != 0:
 		return posPlainSize, ErrSize

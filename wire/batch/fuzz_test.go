@@ -89,9 +89,9 @@ func FuzzCheckStored(f *testing.F) {
 				t.Fatalf("accepted, but its settlement is %+v, %v", s, err)
 			}
 		})
-		before := bytes.Clone(b[48:])
-		b.Assign(batch.Assigned{Sequence: b.Sequence() + 1, BaseOffset: b.BaseOffset(), AppendTime: b.AppendTime()})
-		if _, err := batch.CheckStored(b); err != nil || !bytes.Equal(before, b[48:]) {
+		before := bytes.Clone(b[47:])
+		b.Assign(batch.Assigned{Sequence: b.Sequence() + 1, BaseOffset: b.BaseOffset(), AppendTime: b.AppendTime(), Origin: b.Origin()})
+		if _, err := batch.CheckStored(b); err != nil || !bytes.Equal(before, b[47:]) {
 			t.Fatalf("assigning again: %v", err)
 		}
 	})
@@ -142,6 +142,8 @@ func FuzzLeaderBatches(f *testing.F) {
 			again = batch.BuildExpired(keys, b.FirstTimestamp())
 		case scheduled != b.Scheduled():
 			return // likewise
+		case b.StatesOrigin():
+			again = relocatedWithOrigins(t, records...)
 		default:
 			again = relocated(t, batch.None, records...)
 		}

@@ -25,6 +25,7 @@ const (
 	posGeneration    = 24
 	posAppendTime    = 32
 	posFlushed       = 40
+	posOrigin        = 47
 	posProducedCRC   = 48
 	posSize          = 52
 	posVersion       = 56
@@ -37,12 +38,13 @@ const (
 	posPlainSize     = 88
 	posMetaSize      = 92
 	minRecordMeta    = 2                 // flags and timestamp delta of a tombstone
-	minRelocatedMeta = 3 + minRecordMeta // origin: offset, generation, append time
+	minRelocatedMeta = 3 + minRecordMeta // original offset, generation and append time
 	minExpiredMeta   = 1 + minRecordMeta // a key
 	minControlEntry  = 2                 // type and length
 	compressionMask  = Attr(3)
 	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement
-	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired
+	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired | AttrOrigins
+	maxFlushed       = 1<<56 - 1
 	compressionNone  = Attr(None)
 	compressionZstd  = Attr(Zstd)
 )
@@ -55,11 +57,12 @@ const (
 	AttrControl         Attr = 1 << 2
 	AttrCheckpoint      Attr = 1 << 3
 	AttrCheckpointStart Attr = 1 << 4
-	AttrCarried         Attr = 1 << 5 // records relocated by compaction, see Carried
-	AttrSettlement      Attr = 1 << 6 // storing the batch settles messages of a group, see Settlement
-	AttrScheduled       Attr = 1 << 7 // a record has a delay, a time to live or a priority
-	AttrDedup           Attr = 1 << 8 // the one record has a dedup id, see DedupID
-	AttrExpired         Attr = 1 << 9 // a leader's tombstones of keys whose time to live ended
+	AttrCarried         Attr = 1 << 5  // records relocated by compaction, see Carried
+	AttrSettlement      Attr = 1 << 6  // storing the batch settles messages of a group, see Settlement
+	AttrScheduled       Attr = 1 << 7  // a record has a delay, a time to live or a priority
+	AttrDedup           Attr = 1 << 8  // the one record has a dedup id, see DedupID
+	AttrExpired         Attr = 1 << 9  // a leader's tombstones of keys whose time to live ended
+	AttrOrigins         Attr = 1 << 10 // each record of a carried batch states its Origin
 )
 
 // Compression is the codec of a batch's body, which holds the values and headers. Keys, tombstone
@@ -81,8 +84,9 @@ type Assigned struct {
 	Sequence   uint64
 	BaseOffset uint64
 	Generation uint64
-	AppendTime int64 // Unix microseconds, never below the previous batch's
-	Flushed    uint64
+	AppendTime int64  // Unix microseconds, never below the previous batch's
+	Flushed    uint64 // below 2^56
+	Origin     Origin // OriginUnknown for a control or carried batch
 }
 
 // Sequence returns the batch's position in its shard, counted in batches.
@@ -99,7 +103,7 @@ func (b Batch) Generation() uint64 { return le.Uint64(b[posGeneration:]) }
 func (b Batch) AppendTime() int64 { return int64(le.Uint64(b[posAppendTime:])) }
 
 // Flushed returns the log length that the writer knew to be flushed when it wrote the batch.
-func (b Batch) Flushed() uint64 { return le.Uint64(b[posFlushed:]) }
+func (b Batch) Flushed() uint64 { return le.Uint64(b[posFlushed:]) & maxFlushed }
 
 // Size returns the size of the whole batch in bytes.
 func (b Batch) Size() int { return int(le.Uint32(b[posSize:])) }
@@ -176,6 +180,7 @@ func (b Batch) Assign(a Assigned) {
 	le.PutUint64(b[posGeneration:], a.Generation)
 	le.PutUint64(b[posAppendTime:], uint64(a.AppendTime))
 	le.PutUint64(b[posFlushed:], a.Flushed)
+	b[posOrigin] = byte(a.Origin)
 	le.PutUint32(b[posAssignedCRC:], checksum(b[posMagic:assignedSize]))
 }
 

@@ -26,7 +26,11 @@ func readRelocated(b batch.Batch) ([]batch.Carried, error) {
 		if err != nil || !ok {
 			return out, err
 		}
-		out = append(out, batch.Carried{Record: rec.Clone(), Offset: r.Offset(), Generation: r.Generation(), AppendTime: r.AppendTime()})
+		c := batch.Carried{Record: rec.Clone(), Offset: r.Offset(), Generation: r.Generation(), AppendTime: r.AppendTime()}
+		if m := rec.Meta(); b.StatesOrigin() {
+			c.Origin, c.Expired = r.Origin(&m), r.IsExpiry(&m)
+		}
+		out = append(out, c)
 	}
 }
 

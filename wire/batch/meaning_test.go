@@ -30,6 +30,7 @@ type headerMeaning struct {
 	Generation       uint64   `json:"generation"`
 	AppendTime       int64    `json:"append_time"`
 	Flushed          uint64   `json:"flushed"`
+	Origin           uint8    `json:"origin,omitempty"`
 	Size             int      `json:"size"`
 	Attributes       []string `json:"attributes"`
 	Count            int      `json:"count"`
@@ -70,6 +71,10 @@ type recordMeaning struct {
 	// For a relocated record these are the original values. For others they are the batch's.
 	Generation *uint64 `json:"generation,omitempty"`
 	AppendTime *int64  `json:"append_time,omitempty"`
+
+	// Only in a carried batch with origins.
+	Origin  *batch.Origin `json:"origin,omitempty"`
+	Expired bool          `json:"expired,omitempty"`
 }
 
 // meaning decodes the bytes with this package.
@@ -91,7 +96,7 @@ func meaning(t *testing.T, about, form string, raw []byte) vector {
 		Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(),
 		Flushed: b.Flushed(), Size: b.Size(), Attributes: attributeNames(b), Count: b.Count(), ProducerID: b.ProducerID(),
 		ProducerSequence: b.ProducerSequence(), FirstTimestamp: b.FirstTimestamp(), PlainSize: b.PlainSize(),
-		DedupID: hex.EncodeToString(b.DedupID()), Settlement: settlementMeaning(t, b),
+		DedupID: hex.EncodeToString(b.DedupID()), Settlement: settlementMeaning(t, b), Origin: uint8(b.Origin()),
 	}
 	v.Records = recordMeanings(t, b)
 	entries, err := b.Entries()
@@ -119,6 +124,9 @@ func recordMeanings(t *testing.T, b batch.Batch) (out []recordMeaning) {
 		m := recordMeaningOf(r.Offset(), rec)
 		if b.IsCarried() {
 			m.Generation, m.AppendTime = new(r.Generation()), new(r.AppendTime())
+		}
+		if meta := rec.Meta(); b.IsCarried() && b.StatesOrigin() {
+			m.Origin, m.Expired = new(r.Origin(&meta)), r.IsExpiry(&meta)
 		}
 		out = append(out, m)
 	}
@@ -175,6 +183,7 @@ func attributeNames(b batch.Batch) []string {
 		{b.Scheduled(), "scheduled"},
 		{b.Attributes()&batch.AttrDedup != 0, "dedup"},
 		{b.IsExpired(), "expired"},
+		{b.Attributes()&batch.AttrOrigins != 0, "origins"},
 	} {
 		if a.set {
 			names = append(names, a.name)

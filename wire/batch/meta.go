@@ -30,18 +30,22 @@ type Metas struct {
 
 	generation uint64
 	time       int64
-	expired    bool
-	origin     *origins // of a carried batch
+	expired    bool        // the current record must be a keyed tombstone
+	origin     Origin      // the header's
+	moved      *relocation // of a carried batch
 }
 
-// origins tracks the original positions of a carried batch's records.
-type origins struct {
+// relocation tracks the original positions of a carried batch's records.
+type relocation struct {
 	// offset is that of the last record read. The record's generation and append time replace the
 	// batch's in Metas.
 	offset uint64
-	// end and newest are the batch's next offset and generation. An origin beyond them is invalid,
+	// end and newest are the batch's next offset and generation. A position beyond them is invalid,
 	// because it would override later writes to its key.
 	end, newest uint64
+
+	hasOrigins bool // the batch has AttrOrigins
+	origin     byte // origin byte of the last record read
 }
 
 // Metas returns an iterator over the metas of all records. A control batch has none.
@@ -58,13 +62,13 @@ func (m *Metas) reset(b Batch) {
 	}
 	*m = Metas{
 		first: b.FirstTimestamp(), base: b.BaseOffset(), plain: b.PlainSize(), index: -1, start: HeaderSize,
-		generation: b.Generation(), time: b.AppendTime(), expired: b.IsExpired(),
+		generation: b.Generation(), time: b.AppendTime(), expired: b.IsExpired(), origin: b.Origin(),
 	}
 	if b.IsControl() {
 		return
 	}
 	if b.IsCarried() {
-		m.origin, m.time = b.origins(), 0
+		m.moved, m.time = b.relocation(), 0
 	}
 	m.left = b.Count()
 	m.c = cursor{b: b.meta()}
@@ -88,8 +92,8 @@ func (m *Metas) Next(meta *Meta) (bool, error) {
 
 // Offset returns the current record's offset. For a carried record, that is its original offset.
 func (m *Metas) Offset() uint64 {
-	if m.origin != nil {
-		return m.origin.offset
+	if m.moved != nil {
+		return m.moved.offset
 	}
 	return m.base + uint64(m.index)
 }
@@ -117,7 +121,7 @@ func (m *Metas) step(meta *Meta) {
 	} else {
 		m.place()
 	}
-	if m.origin != nil {
+	if m.moved != nil {
 		m.from()
 	}
 	c := &m.c

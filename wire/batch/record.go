@@ -36,6 +36,17 @@ func (r Record) Clone() Record {
 	return r
 }
 
+// PayloadSize returns the bytes of the record's key, encoded headers and value.
+func (r *Record) PayloadSize() int { return len(r.Key) + headersSize(r.Headers) + len(r.Value) }
+
+// Meta returns the record's meta.
+func (r *Record) Meta() Meta {
+	return Meta{
+		Key: r.Key, Null: r.Value == nil, Timestamp: r.Timestamp, Delay: r.Delay, TTL: r.TTL, Priority: r.Priority,
+		ValueSize: len(r.Value), HeadersSize: headersSize(r.Headers),
+	}
+}
+
 // Record flags: the first byte of a record's meta.
 const (
 	flagKey = 1 << iota

@@ -20,6 +20,15 @@ func relocated(t testing.TB, c batch.Compression, records ...batch.Carried) batc
 	return b
 }
 
+func relocatedWithOrigins(t testing.TB, records ...batch.Carried) batch.Batch {
+	t.Helper()
+	b, err := batch.BuildCarriedWithOrigins(records, batch.None)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
 // origins gives the records original positions. They are out of order, as when some were relocated
 // before.
 func origins(records ...batch.Record) []batch.Carried {
@@ -44,7 +53,16 @@ func leaderCases(t *testing.T) []vectorCase {
 	packed.decodeOnly = true
 	expired := batch.BuildExpired([][]byte{[]byte("order-17"), {}, []byte("ключ")}, start+8999)
 	cut := assigned(bytes.Clone(expired), leaderPlace)
+	fromKafka := leaderPlace
+	fromKafka.Origin = batch.OriginKafka
+	key := []byte("k")
 	return []vectorCase{
+		{name: "stored_expired_origin", about: "keys that a topic's retention has expired", form: "stored", raw: assigned(bytes.Clone(expired), fromKafka)},
+		stored("stored_carried_origins", "carried records of each origin; their delays are no marks", relocatedWithOrigins(t,
+			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 1},
+			batch.Carried{Record: batch.Record{Key: key, Delay: 3 * time.Microsecond}, Offset: 2, Origin: batch.OriginNative},
+			batch.Carried{Record: batch.Record{Key: key}, Offset: 3, Origin: batch.OriginKafka, Expired: true},
+			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 4, Origin: batch.OriginKafkaRetained})),
 		stored("stored_carried", "records that were written before; they keep offset, generation and append time",
 			relocated(t, batch.None, origins(fullRecord(), batch.Record{Key: []byte("k"), Value: []byte{}, Timestamp: start - 9})...)),
 		stored("stored_carried_widest", "the last offset and generation below the batch, and the furthest append times",
@@ -66,6 +84,9 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 		}), batch.Assigned{Sequence: 5, BaseOffset: 8, Generation: 3})
 	}
 	gone := func() []byte { return assigned(batch.BuildExpired([][]byte{[]byte("k")}, 0), leaderPlace) }
+	stated := func() []byte {
+		return assigned(relocatedWithOrigins(t, batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}), leaderPlace)
+	}
 	var out []vectorCase
 	for _, c := range []struct {
 		name, about string
@@ -79,6 +100,11 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 		{"carried_count", "no room for an origin", old, func(b []byte) { b[60] = 3 }},
 		{"carried_offset", "an offset that was not yet given", old, func(b []byte) { b[meta] = 8 }},
 		{"carried_generation", "a generation that did not yet begin", old, func(b []byte) { b[meta+1] = 4 }},
+		{"carried_header_origin", "one origin for a carried batch", stated, func(b []byte) { b[47] = 1 }},
+		{"carried_origin", "an undefined bit in a record's origin", stated, func(b []byte) { b[meta+3] = 8 }},
+		{"carried_expiry_value", "a relocated expiry with a value", stated, func(b []byte) { b[meta+3] = 4 }},
+		{"expired_origin", "an undefined origin", gone, func(b []byte) { b[47] = 4 }},
+		{"expired_origins", "origins in a batch that is not carried", gone, func(b []byte) { b[59] |= 4 }},
 		{"expired_producer", "expired keys of a producer", gone, func(b []byte) { b[64], b[72] = 1, 1 }},
 		{"expired_scheduled", "tombstones with a schedule", gone, func(b []byte) { b[58] |= 128 }},
 		{"expired_value", "an expired key with a value", gone, func(b []byte) { b[meta] &^= 2 }},

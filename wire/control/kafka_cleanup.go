@@ -8,6 +8,22 @@ import (
 	"time"
 )
 
+// KafkaExpireUnknown is the topic config that decides whether the retention of a compacted topic expires
+// the records whose origin is not stored. It is "true" or "false". If it is not set, they stay and the
+// status reports them.
+const KafkaExpireUnknown = "margay.expire.unknown.origin"
+
+// ExpiresUnknownOrigin returns the value of [KafkaExpireUnknown], and whether it is set.
+func (l *Log) ExpiresUnknownOrigin() (expires, set bool) {
+	value := l.kafkaConfig(KafkaExpireUnknown)
+	return value == "true", value == "true" || value == "false"
+}
+
+// HasCompactPolicy reports whether a cleanup policy with "compact" was stored through Kafka.
+func (l *Log) HasCompactPolicy() bool {
+	return strings.Contains(l.kafkaConfig("cleanup.policy"), "compact")
+}
+
 // IsKafkaTopic reports whether a cache is known to be a Kafka topic: it has a Kafka name, or a cleanup
 // policy that was stored through Kafka.
 func (l *Log) IsKafkaTopic() bool {
@@ -15,7 +31,7 @@ func (l *Log) IsKafkaTopic() bool {
 }
 
 // HasDeletePolicy reports whether the cleanup policy "compact,delete" was stored through Kafka. Only
-// that decision makes a cache's TTL the retention of records that are not marked as Kafka's. A policy
+// that decision makes a cache's TTL the retention of Kafka's records from before it had one. A policy
 // without "compact" does not count, because it was stored before the log became a cache.
 func (l *Log) HasDeletePolicy() bool {
 	policy := l.kafkaConfig("cleanup.policy")
@@ -25,7 +41,7 @@ func (l *Log) HasDeletePolicy() bool {
 // KafkaRetention returns how long a cache keeps the records of Kafka clients, or zero if there is no
 // limit. That is its TTL, unless the cleanup policy "compact" alone was stored through Kafka.
 func (l *Log) KafkaRetention() time.Duration {
-	if l.TTL == 0 || strings.Contains(l.kafkaConfig("cleanup.policy"), "compact") && !l.HasDeletePolicy() {
+	if l.TTL == 0 || l.HasCompactPolicy() && !l.HasDeletePolicy() {
 		return 0
 	}
 	return l.TTL

@@ -115,7 +115,7 @@ func eachRecord(b batch.Batch, f func(*batch.Metas, *batch.Meta)) error {
 		if err != nil || !ok {
 			return err
 		}
-		if !b.IsCarried() || !m.IsRelocatedExpiry() {
+		if !metas.IsExpiry(&m) {
 			f(metas, &m)
 		}
 	}

@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -43,6 +44,41 @@ func TestCompactedTopicWithRetentionExpires(t *testing.T) {
 		stored := s.stored("t")
 		return len(stored) == 1 && string(stored[0].Key) == "forever"
 	})
+}
+
+// One in a thousand native timestamps is in whole milliseconds, like all of Kafka's. The retention is
+// applied by a former follower, which must have stored the origins too.
+func TestRetentionExpiresNoNativeKeyOfAFormerCache(t *testing.T) {
+	t.Parallel()
+	const keys = 20_000
+	s, c := startCluster(t, local.KafkaDev)
+	ctx := within(t)
+	_, err := s.control.Logs(control.PresetCache).Create(ctx, control.DefaultTenant, control.DefaultNamespace, control.LogSpec{Name: "t", Shards: new(1)})
+	must(t, err)
+	cache := s.connect().Cache("t")
+	for i := range keys {
+		cache.PutAsync(ctx, fmt.Sprint(i), []byte("v"))
+	}
+	must(t, cache.Flush(ctx))
+	// Without idempotence, nothing but its origin shows that the record is Kafka's.
+	producer := s.franz(kgo.DisableIdempotentWrite(), kgo.UnknownTopicRetries(-1))
+	must(t, producer.ProduceSync(ctx, &kgo.Record{Topic: "t", Key: []byte("kafka"), Value: []byte("v")}).FirstErr())
+	admin := s.dial()
+	expectCode(t, "the policy", admin.alter("t", "cleanup.policy", "compact,delete"), nil)
+	expectCode(t, "a long retention", admin.alter("t", "retention.ms", "3600000"), nil)
+	c.Stop(c.Leader("t", 0))
+	patch := control.LogPatch{TTL: new(control.Duration(time.Second))} // the admin's broker may be the stopped one
+	_, err = s.control.Logs(control.PresetCache).Update(ctx, control.DefaultTenant, control.DefaultNamespace, "t", 0, patch)
+	must(t, err)
+	awaitExpiry(t, cache, "kafka") // keys expire in offset order
+	left := 0
+	for _, err := range cache.List(within(t)) {
+		must(t, err)
+		left++
+	}
+	if left != keys {
+		t.Errorf("%d of %d native keys remain", left, keys)
+	}
 }
 
 func keyedBatch(key string) []byte {

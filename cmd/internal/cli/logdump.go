@@ -114,7 +114,10 @@ type storedView struct {
 	// Carried marks a record relocated by compaction. It keeps its original offset, generation and
 	// append time.
 	Carried bool `json:"carried,omitempty"`
+	// Expired marks the tombstone of an expiry, which may have been relocated.
 	Expired bool `json:"expired,omitempty"`
+	// Origin tells how the record was written. It is empty if that is not stored.
+	Origin string `json:"origin,omitempty"`
 	// Settlement is the group acknowledgement that the record's batch carries.
 	Settlement *batch.Settlement `json:"settlement,omitempty"`
 	// LogID and Voided are set only for a record from a journal file.
@@ -128,11 +131,15 @@ func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) 
 		Delay: rec.Delay, TTL: rec.TTL, Shard: d.shard, Offset: at.Offset(), Generation: at.Generation(),
 		AppendTime: time.UnixMicro(at.AppendTime()),
 	}
+	meta := rec.Meta()
 	switch d.Format() {
 	case output.JSON:
 		out := storedView{
-			recordView: viewRecord(&view), Sequence: b.Sequence(), Carried: b.IsCarried(), Expired: b.IsExpired(),
+			recordView: viewRecord(&view), Sequence: b.Sequence(), Carried: b.IsCarried(), Expired: at.IsExpiry(&meta),
 			LogID: d.log, Voided: d.voided,
+		}
+		if origin := at.Origin(&meta); origin != batch.OriginUnknown {
+			out.Origin = origin.String()
 		}
 		if s, ok, err := b.Settlement(); err == nil && ok {
 			out.Settlement = &s
@@ -144,6 +151,8 @@ func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) 
 	}
 	mark := ""
 	switch {
+	case b.IsCarried() && at.IsExpiry(&meta):
+		mark = "\t" + d.Dim(fmt.Sprintf("(expired, carried to sequence %d)", b.Sequence()))
 	case b.IsCarried():
 		mark = "\t" + d.Dim(fmt.Sprintf("(carried to sequence %d)", b.Sequence()))
 	case b.IsExpired():

@@ -38,7 +38,7 @@ func cacheLog(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	relocated, err := batch.BuildCarried([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time}}, batch.None)
+	relocated, err := batch.BuildCarriedWithOrigins([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time, Origin: batch.OriginKafka}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,6 +66,7 @@ func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 	type record struct {
 		Offset, Sequence, Generation uint64
 		Carried, Expired             bool
+		Origin                       string
 	}
 	var records []record
 	for line := range strings.Lines(got.out) {
@@ -75,7 +76,7 @@ func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 		}
 		records = append(records, r)
 	}
-	want := []record{{0, 1, 2, false, false}, {1, 2, 2, false, true}, {0, 3, 1, true, false}}
+	want := []record{{0, 1, 2, false, false, ""}, {1, 2, 2, false, true, ""}, {0, 3, 1, true, false, "kafka"}}
 	if len(records) != len(want) || records[0] != want[0] || records[1] != want[1] || records[2] != want[2] {
 		t.Errorf("%+v, want %+v", records, want)
 	}

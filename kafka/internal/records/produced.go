@@ -9,7 +9,6 @@ import (
 	"errors"
 	"hash/crc32"
 	"sync"
-	"time"
 
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
@@ -104,8 +103,6 @@ type Target struct {
 	Now int64
 	// Timestamps holds the topic's rules, which compare with Now.
 	Timestamps TimestampRules
-	// Delay is given to every record.
-	Delay time.Duration
 	// CheckKey, if set, may refuse the key of any record.
 	CheckKey func(key []byte) *errcode.Error
 	// Invalid, if set, is called for each record that is to blame for the batch's refusal, up to
@@ -217,7 +214,7 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	c.Bytes(1) // attributes, of which none is defined
 	millis := first + c.Varint()
 	c.Varint() // the offset delta; the shard assigns consecutive offsets
-	r := batch.Record{Key: c.Bytes(c.Varint()), Value: c.Bytes(c.Varint()), Timestamp: to.Now, Delay: to.Delay}
+	r := batch.Record{Key: c.Bytes(c.Varint()), Value: c.Bytes(c.Varint()), Timestamp: to.Now}
 	count := c.Varint()
 	if most := t.limits.Headers - 1; count > int64(most) { // one is for extrasHeader
 		return errcode.New(errcode.InvalidRecord, "%d headers exceed the limit of %d: move some into the value", count, most)

@@ -17,9 +17,12 @@ type synonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 // None is read-only, or MirrorMaker would not copy it.
 func (t *Table) Describe(l *control.Log) []Config {
 	o := t.Overrides(l)
-	configs := make([]Config, len(t.rows))
+	configs := make([]Config, 0, len(t.rows))
 	for i := range t.rows {
 		r := &t.rows[i]
+		if _, set := o[r.name]; r.name == expireUnknown && !set {
+			continue // tools that copy every config would send it to Kafka, which refuses it
+		}
 		fallback := t.defaultOf(r, l)
 		c := Config{Name: r.name, Value: fallback.Value, Source: fallback.Source, ConfigType: r.kind.typ, Documentation: new(r.doc)}
 		if value, ok := o[r.name]; ok {
@@ -30,7 +33,7 @@ func (t *Table) Describe(l *control.Log) []Config {
 			c.ConfigSynonyms = append(c.ConfigSynonyms, fallback)
 		}
 		c.IsDefault = c.Source != kmsg.ConfigSourceDynamicTopicConfig // replaces Source in version 0
-		configs[i] = c
+		configs = append(configs, c)
 	}
 	return configs
 }

@@ -66,7 +66,7 @@ func (r *row) reasonAgainst(value string, l *control.Log, p Policy) string {
 // Wanted is what a request wants a topic's configs to be.
 type Wanted struct {
 	overrides Overrides
-	// setsRetention is set if the request names cleanup.policy or retention.ms.
+	// setsRetention is set if the request names cleanup.policy or retention.ms, or turns expireUnknown on.
 	setsRetention bool
 }
 
@@ -82,6 +82,9 @@ func (t *Table) Edit(o Overrides, edits []Edit) (Wanted, *errcode.Error) {
 			return Wanted{}, refusal
 		}
 		w.setsRetention = w.setsRetention || e.Name == cleanupPolicy || e.Name == retentionMillis
+		if e.Name == expireUnknown && w.overrides[expireUnknown] == "true" { // false must expire nothing more
+			w.setsRetention = true
+		}
 	}
 	return w, nil
 }

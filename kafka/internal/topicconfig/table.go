@@ -38,6 +38,7 @@ const (
 	timestampDifference = "message.timestamp.difference.max.ms"
 	timestampBefore     = "message.timestamp.before.max.ms"
 	timestampAfter      = "message.timestamp.after.max.ms"
+	expireUnknown       = control.KafkaExpireUnknown // Margay's own
 )
 
 // maxLong is how Kafka spells "no limit" for most times.
@@ -116,7 +117,17 @@ func compactionRows() []row {
 	}, {
 		name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", kind: ratio(), fallback: "0.5",
 		doc: "No effect: Margay compacts when about half of a partition is replaced records.",
+	}, {
+		name: expireUnknown, kind: boolean(), fallback: "false", refuse: refuseWithoutRetention,
+		doc: "Whether the retention also expires the records without a TTL whose origin an earlier release did not store.",
 	}}
+}
+
+func refuseWithoutRetention(value string, _ *control.Log, p Policy) string {
+	if value == "true" && (!p.Compact || !p.Delete) {
+		return "it applies only with " + cleanupPolicy + "=compact,delete"
+	}
+	return ""
 }
 
 func (t *Table) produceRows() []row {

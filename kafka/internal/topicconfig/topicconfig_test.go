@@ -200,3 +200,24 @@ func TestRetentionOfACompactedTopicReplacesANativeTTLOnlyWithADeletePolicy(t *te
 		t.Errorf("with both: stored %q with TTL %v", l.KafkaConfigs, l.TTL)
 	}
 }
+
+func TestUnknownOriginIsDecidedOnlyWhereARetentionApplies(t *testing.T) {
+	table := NewTable(Broker{MaxBatch: 1 << 20})
+	described := func(l *control.Log) bool {
+		return slices.ContainsFunc(table.Describe(l), func(c Config) bool { return c.Name == expireUnknown })
+	}
+	if _, refusal := set(table, newLog(t, control.PresetCache, control.LogSpec{}), expireUnknown, "true"); refusal == nil {
+		t.Error("a topic without a delete policy accepted the config")
+	}
+	l := newLog(t, control.PresetCache, control.LogSpec{TTL: new(control.Duration(time.Hour))})
+	if described(&l) {
+		t.Error("the config is described although it is not set")
+	}
+	for _, value := range []string{"true", "false"} {
+		next, refusal := set(table, l, expireUnknown, value)
+		expires, decided := next.ExpiresUnknownOrigin()
+		if refusal != nil || !decided || expires != (value == "true") || next.HasDeletePolicy() != expires || !described(&next) {
+			t.Errorf("%s: stored %q: %v", value, next.KafkaConfigs, refusal)
+		}
+	}
+}

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package stream_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"margay.dev/broker/internal/hosttest"
+	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const deletePolicy = "cleanup.policy=compact,delete"
+
+func (c *compactedLog) raiseFormat(f control.Format) {
+	c.plane.SetFormat(f)
+	synctest.Wait()
+}
+
+func (c *compactedLog) setConfigs(configs string) {
+	c.configure(func(l *control.Log) { l.KafkaConfigs = configs })
+	pass(10 * time.Minute)
+}
+
+// eachFormat runs a test on a cache that has only marks for its records' origins, and on one with fields.
+func eachFormat(t *testing.T, test func(*testing.T, *compactedLog)) {
+	t.Helper()
+	for _, f := range []control.Format{control.FormatTransactions, control.FormatFields} {
+		t.Run(fmt.Sprint("format ", int(f)), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCompactedLog(t, 24*time.Hour)
+				c.raiseFormat(f)
+				test(t, c)
+			})
+		})
+	}
+}
+
+// storedBatches returns the batches from the log's start on.
+func (c *compactedLog) storedBatches() (all []batch.Batch) {
+	c.t.Helper()
+	v := c.shard.View()
+	for sequence := v.Start.Sequence; sequence < v.Mark; sequence++ {
+		b, err := c.shard.Batch(nil, sequence)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		all = append(all, b)
+	}
+	return all
+}
+
+// writeIdempotently stores a key as the first batch of an idempotent Kafka producer.
+func (c *compactedLog) writeIdempotently(producer uint64, key string) {
+	c.t.Helper()
+	record := batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1000}
+	builder := batch.NewBuilder(batch.Limits{})
+	if err := builder.Add(record); err != nil {
+		c.t.Fatal(err)
+	}
+	b, err := builder.Build(producer, 1, batch.None)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	r := hosttest.RequestOf(c.t, c.acks, c.sent, record)
+	r.Publish = shard.Publish{Batch: b, Derived: true, FromKafka: true, Epoch: shard.Epoch{Family: producer}, To: r}
+	c.send(r)
+}
+
+func TestRetentionSparesNativeRecords(t *testing.T) {
+	eachFormat(t, func(_ *testing.T, c *compactedLog) {
+		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true") // none of these is unknown
+		c.kafka = true
+		c.write(20, "kafka")
+		c.kafka = false
+		value := []byte("v")
+		c.submit(
+			batch.Record{Key: []byte("forever"), Value: value, Timestamp: 1},
+			batch.Record{Key: []byte("whole milliseconds"), Value: value, Timestamp: 1000},
+			batch.Record{Key: []byte("own TTL"), Value: value, Timestamp: 1000, TTL: 24 * time.Hour},
+			batch.Record{Key: []byte("own delay"), Value: value, Timestamp: 1000, Delay: batch.DelayKafka},
+		)
+		c.retain(time.Minute)
+		for range 2 { // in their first batch, then relocated
+			pass(10 * time.Minute)
+			c.wantKeys("after the retention", 4, "forever", "whole milliseconds", "own TTL", "own delay")
+			c.restart()
+		}
+	})
+}
+
+func TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactedLog(t, 24*time.Hour)
+		c.raiseFormat(control.FormatFields)
+		c.kafka = true
+		c.write(20, "before")
+		c.retain(time.Minute)
+		c.write(20, "after")
+		pass(10 * time.Minute)
+		c.wantKeys("in a native cache", 1, "before")
+		c.setConfigs("cleanup.policy=compact")
+		c.wantKeys("in a topic that only compacts", 1, "before")
+		c.setConfigs(deletePolicy)
+		c.wantKeys("with a delete policy", 0)
+	})
+}
+
+func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
+	eachFormat(t, func(_ *testing.T, c *compactedLog) {
+		c.setConfigs("cleanup.policy=compact")
+		c.kafka = true
+		c.write(20, "k")
+		c.retain(time.Minute)
+		pass(10 * time.Minute)
+		c.wantKeys("in a topic that only compacts", 1)
+		c.setConfigs(deletePolicy)
+		c.wantKeys("with a delete policy", 0)
+	})
+}
+
+func TestRecordsOfUnknownOriginExpireOnlyOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactedLog(t, 24*time.Hour)
+		wantReported := func(when string, want int64) {
+			t.Helper()
+			if n := c.shard.RecordsOfUnknownOrigin(); n != want {
+				t.Errorf("%s: %d records are reported, want %d", when, n, want)
+			}
+		}
+		c.submit(
+			batch.Record{Key: []byte("microseconds"), Value: []byte("v"), Timestamp: 1},
+			batch.Record{Key: []byte("whole milliseconds"), Value: []byte("v"), Timestamp: 1000},
+		)
+		c.raiseFormat(control.FormatFields)
+		c.write(20, "native")
+		c.retain(time.Minute)
+		c.setConfigs(deletePolicy)
+		c.wantKeys("without a decision", 3)
+		wantReported("without a decision", 2)
+		c.compactAll() // it adds a native key
+		c.restart()
+		pass(10 * time.Minute)
+		wantReported("after their relocation", 2)
+		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=false")
+		c.wantKeys("after the decision to keep them", 4)
+		wantReported("after the decision to keep them", 0)
+		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true")
+		c.wantKeys("after the decision to expire them", 2, "native", "hot")
+		wantReported("after the decision to expire them", 0)
+	})
+}
+
+// In a cache without a TTL or a policy, Kafka's records have no mark below format version 4.
+func TestAnnouncedProducerProvesTheOriginOfOldRecords(t *testing.T) {
+	for _, relocated := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCompactedLog(t, 24*time.Hour)
+			c.writeIdempotently(7, "first")
+			c.kafka = true
+			c.write(20, "not idempotent")
+			c.kafka = false
+			c.write(20, "hot")
+			c.writeIdempotently(8, "second")
+			c.raiseFormat(control.FormatFields)
+			if relocated {
+				c.compactAll()
+			}
+			c.restart()
+			c.retain(time.Minute)
+			c.setConfigs(deletePolicy)
+			c.wantKeys(fmt.Sprint("relocated ", relocated), 2, "not idempotent", "hot")
+		})
+	}
+}
+
+func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
+	eachFormat(t, func(t *testing.T, c *compactedLog) {
+		c.write(20, "native")
+		fields := slices.ContainsFunc(c.storedBatches(), batch.Batch.StatesOrigin)
+		c.setConfigs(deletePolicy)
+		c.submit(batch.Record{Key: []byte("expiring"), Value: []byte("v"), TTL: time.Second})
+		c.kafka = true
+		c.write(20, "kafka")
+		pass(time.Minute)
+		for _, relocated := range []bool{false, true} {
+			if relocated {
+				c.compactAll()
+			}
+			expiries, delays := 0, 0
+			for _, b := range c.storedBatches() {
+				if !b.IsControl() && b.StatesOrigin() != fields {
+					t.Fatalf("batch %d differs from the first in stating its origin", b.Sequence())
+				}
+				var m batch.Meta
+				metas := b.Metas()
+				for ok, _ := metas.Next(&m); ok; ok, _ = metas.Next(&m) {
+					if metas.IsExpiry(&m) {
+						expiries++
+					}
+					if m.Delay != 0 {
+						delays++
+					}
+				}
+			}
+			if expiries == 0 || fields != (delays == 0) || fields != (c.rig.Host.Format() == control.FormatFields) {
+				t.Errorf("relocated %v: %d expiries and %d delays, and fields are %v", relocated, expiries, delays, fields)
+			}
+		}
+	})
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package batch
+
+// Origin states how a record was written, which decides whether a Kafka topic's retention applies to
+// it. The leader assigns it from the cluster's format version 4 on. Earlier versions have only the
+// marks of marks.go.
+//
+// It is stored in the assigned part of the header, in a byte that no released client reads. Those
+// clients refuse unknown attributes, so a bit there would cost a copy of each delivered batch.
+type Origin uint8
+
+// The origins.
+const (
+	// OriginUnknown is the origin of an old record without a mark.
+	OriginUnknown Origin = 0
+	// OriginNative is the origin of native and HTTP clients' records, and of the expiries of their TTLs.
+	OriginNative Origin = 1
+	// OriginKafka is the origin of Kafka producers' records, and of the expiries of a topic's retention.
+	OriginKafka Origin = 2
+	// OriginKafkaRetained replaces OriginKafka for a record that was written to a cache with a TTL or a
+	// stored compaction policy. Its retention needs no delete policy.
+	OriginKafkaRetained Origin = 3
+)
+
+// The origin byte of a record in a batch with [AttrOrigins].
+const (
+	originMask    = 3
+	originExpired = 1 << 2
+)
+
+// String returns the origin's name in the format's documentation.
+func (o Origin) String() string {
+	switch o {
+	case OriginNative:
+		return "native"
+	case OriginKafka:
+		return "kafka"
+	case OriginKafkaRetained:
+		return "kafka_retained"
+	default:
+		return "unknown"
+	}
+}
+
+// Origin returns the origin field of the header. It is [OriginUnknown] in a control or carried batch.
+// [Metas.Origin] has the origin of any record.
+func (b Batch) Origin() Origin { return Origin(b[posOrigin]) }
+
+// StatesOrigin reports whether fields hold the origin of the batch's records. If so, every delay in it
+// is only a delay.
+func (b Batch) StatesOrigin() bool {
+	return b.Origin() != OriginUnknown || b.Attributes()&AttrOrigins != 0
+}
+
+// Origin returns the origin of the current record of a batch, whose meta the caller passes.
+func (m *Metas) Origin(current *Meta) Origin {
+	switch {
+	case m.hasOrigins():
+		return Origin(m.moved.origin & originMask)
+	case m.origin != OriginUnknown:
+		return m.origin
+	}
+	return current.MarkedOrigin()
+}
+
+// IsExpiry reports whether the current record, whose meta the caller passes, is the tombstone of an
+// expiry. It may have been relocated.
+func (m *Metas) IsExpiry(current *Meta) bool {
+	switch {
+	case m.hasOrigins():
+		return m.moved.origin&originExpired != 0
+	case m.moved != nil:
+		return current.IsRelocatedExpiry()
+	}
+	return m.expired
+}
+
+func (m *Metas) hasOrigins() bool { return m.moved != nil && m.moved.hasOrigins }
+
+// Origin is like [Metas.Origin].
+func (r *Reader) Origin(current *Meta) Origin { return r.metas.Origin(current) }
+
+// IsExpiry is like [Metas.IsExpiry].
+func (r *Reader) IsExpiry(current *Meta) bool { return r.metas.IsExpiry(current) }
+
+// originByte encodes the origin of a relocated record.
+func (r *Carried) originByte() byte {
+	if r.Expired {
+		return byte(r.Origin) | originExpired
+	}
+	return byte(r.Origin)
+}
+
+// readOrigin reads the origin byte of the next carried record.
+func (m *Metas) readOrigin() {
+	start := m.c.pos
+	m.moved.origin = m.c.u8()
+	if m.moved.origin&^(originMask|originExpired) != 0 {
+		m.c.pos = start
+		m.c.fail(ErrAttributes)
+	}
+	m.expired = m.moved.origin&originExpired != 0
+}
