@@ -33,6 +33,8 @@ type Peers struct {
 	DialClient func(ctx context.Context, address string) (session.Conn, error)
 	// CatalogCurrent reports whether the broker is in contact with the control plane. It must not block.
 	CatalogCurrent func() bool
+	// CatalogVouched is [host.ClusterConfig.CatalogVouched].
+	CatalogVouched func() bool
 	// TokenGrace is how long after its expiry a token is still accepted while the control
 	// plane is unreachable. Zero disables the grace.
 	TokenGrace time.Duration
@@ -65,6 +67,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	}
 	cluster, err := host.OpenCluster(host.ClusterConfig{
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
+		CatalogVouched: p.CatalogVouched,
 	})
 	b.mesh = &peer.Mesh{
 		Self: peer.Hello{

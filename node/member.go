@@ -178,7 +178,8 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	cfg.Peers = &broker.Peers{
 		Incarnation: self.Incarnation, Listener: m.peers.listener, Dial: m.peers.dialPeer,
 		DialClient: m.peers.dialClient, CatalogCurrent: m.agent.CatalogCurrent, TokenGrace: m.TokenGrace, Boot: m.Boot,
-		CopyRate: m.CopyRate, Outage: m.agent.Outage,
+		CatalogVouched: m.agent.CatalogVouched,
+		CopyRate:       m.CopyRate, Outage: m.agent.Outage,
 	}
 	return nil
 }

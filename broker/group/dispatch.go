@@ -140,7 +140,7 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 		return out
 	}
 	before := len(out)
-	for len(x.items) > 0 && len(out) == before {
+	for len(x.items) > 0 && len(out) == before && (x.busy == 0 || !d.g.settings.OrderByKey) {
 		it := x.items[0]
 		if x.items = x.items[1:]; len(x.items) == 0 {
 			x.items = nil
@@ -158,7 +158,7 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 	return out
 }
 
-// deliverOne claims a message for c unless it is stale or expired.
+// deliverOne claims a message for c unless it is stale, or has expired or may have.
 func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	g := d.g
 	if g.work.backlog.stale(it) {
@@ -166,6 +166,10 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	}
 	if it.expires != 0 && it.expires <= g.env.asOf {
 		g.env.expired = append(g.env.expired, expiredMessage{g, *it})
+		return out
+	}
+	if it.expires != 0 && g.env.timeHeld {
+		g.work.backlog.withhold(it)
 		return out
 	}
 	h := g.work.claims.add(c, it, g.env.asOf)

@@ -17,6 +17,7 @@ type env struct {
 	memory     *Budget
 
 	asOf     int64 // the shard's time when it was last stepped
+	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]
 	fx       *Effects
 	dirty    bool             // Turn may have work
 	expired  []expiredMessage // found expired, and not yet settled

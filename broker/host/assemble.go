@@ -90,6 +90,9 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	}
 	s.groups = groupReader{log: &s.log, tasks: &s.tasks, logger: logger}
 	s.staging = staging{log: &s.log, tasks: &s.tasks, space: store.space, logger: logger}
+	if c := f.guard.cluster; c != nil {
+		s.hold.notes = c.heldTime
+	}
 	s.times = timeindex.New(indexedLog{&s.log}, opts)
 
 	s.cfg.Read = s.log.readRecord

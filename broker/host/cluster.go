@@ -41,6 +41,9 @@ type ClusterConfig struct {
 	// CatalogCurrent, if set, reports whether the broker is in contact with the control plane. It must
 	// not block.
 	CatalogCurrent func() bool
+	// CatalogVouched, if set, reports whether the host has applied every deletion that the control plane
+	// has confirmed. It must not block.
+	CatalogVouched func() bool
 }
 
 // Cluster is the state that a broker's replicas share: sessions with peers, promises, and reports for
@@ -55,6 +58,7 @@ type Cluster struct {
 	promises        *promise.Store
 	witness         *lineage.Witness
 	changed         chan struct{} // a heartbeat is due
+	doubts                        // set by [New]
 
 	catalogVersion atomic.Uint64 // the latest that the host has received
 	switched       atomic.Bool   // some shard elects its leader
@@ -97,6 +101,7 @@ type brokerResources struct {
 func (c *Cluster) attach(r brokerResources) {
 	c.brokerResources = r
 	c.pace = r.disk.NewPace()
+	c.doubts = doubts{heldTime: c.openDoubts(heldTimeFile), unvouched: c.openDoubts(unvouchedFile)}
 }
 
 // OpenCluster reads the broker's promises and assignments. It returns a [*storage.CorruptError] if they are lost.

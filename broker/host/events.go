@@ -31,13 +31,7 @@ func (f Func) Answered(a shard.Answer) { f(a) }
 // needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
 // one write and flush, after the publishes of the same round.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
-	if err := s.inbox.admit(event); err != nil {
-		return err
-	}
-	if err := s.refuseJoinIfHeld(event); err != nil {
-		return err
-	}
-	return s.inbox.addEvent(posted{event, to})
+	return s.inbox.post(event, to)
 }
 
 // waiting is a Waiter that one goroutine waits on.

@@ -88,7 +88,7 @@ func (in *inbox) addPublish(r *Request) *code.Error {
 	return nil
 }
 
-// post queues an event of the broker itself.
+// post implements [Shard.Post].
 func (in *inbox) post(event shard.Event, to Waiter) *code.Error {
 	if err := in.admit(event); err != nil {
 		return err

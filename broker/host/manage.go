@@ -90,6 +90,9 @@ func (h *Host) retryAt(id batch.LogID, at time.Time) {
 
 func (h *Host) untilRetry() time.Duration {
 	d := time.Hour
+	if c := h.cfg.Cluster; c != nil && c.unvouched.Len() > 0 {
+		d = resolvePoll
+	}
 	for _, at := range h.retries {
 		d = min(d, max(at.Sub(h.cfg.Clock()), 0))
 	}
@@ -97,6 +100,7 @@ func (h *Host) untilRetry() time.Duration {
 }
 
 func (h *Host) applyChange(ctx context.Context, change *control.Change) {
+	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
 	h.catalog.merge(change)
 	h.noteFormat(change)
 	if c := h.cfg.Cluster; c != nil {
@@ -116,6 +120,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 
 // apply reconciles the logs that changed with the catalog, and swaps the routing map.
 func (h *Host) apply(ctx context.Context) {
+	h.resolveUnvouched()
 	h.mergeAssignments()
 	for id, at := range h.retries {
 		if !h.cfg.Clock().Before(at) {
@@ -309,13 +314,17 @@ func (h *Host) removeFiles(l *catalogLog) {
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(savePoll))
 		return
 	}
+	if done := h.keepUnvouched(l.log); !done {
+		return
+	}
 	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
 		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))
 		return
 	}
-	if h.cfg.Cluster != nil {
-		h.cfg.Cluster.promises.Forget(l.log.ID)
+	if c := h.cfg.Cluster; c != nil {
+		c.promises.Forget(l.log.ID)
+		_ = c.heldTime.RemoveFunc(func(ref Ref) bool { return ref.Log == l.log.ID }) // a leftover is harmless
 	}
 	l.removed = true
 }

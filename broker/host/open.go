@@ -57,7 +57,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 func (s *Shard) start() {
 	s.publishView()
 	v := s.View()
-	s.clock.Start(v.LastAppend)
+	s.startClock(v.LastAppend)
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
 	s.retention.nextTick = s.log.clock()
 }

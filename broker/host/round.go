@@ -21,13 +21,12 @@ type round struct {
 	asks      []func(*shard.Core)
 	closed    *code.Error // why the inbox refuses new work, or nil
 	now       int64       // the shard's time (us)
-	held      bool        // that time is unconfirmed; see [Shard.refuseIfHeld]
 }
 
 // beginRound takes up to limit bytes of publishes from the inbox, and applies changed settings.
 func (s *Shard) beginRound(limit int) round {
 	r := s.inbox.drain(limit)
-	r.held = s.clock.Unconfirmed() // before the time is read, because the hold may end at any moment
+	s.reviewHold()
 	r.now = s.Now()
 	s.applySettings()
 	return r
@@ -45,10 +44,6 @@ func (s *Shard) step(r *round) {
 	skew := s.Skew().Microseconds()
 	for _, request := range r.publishes {
 		p := &request.Publish
-		if err := s.refuseIfHeld(r.held, p.Batch); err != nil {
-			s.eff.Answers = append(s.eff.Answers, shard.Answer{To: p.To, Err: err})
-			continue
-		}
 		if p.Deadline != 0 { // it was taken from the wall clock
 			p.Deadline += skew
 		}
@@ -67,7 +62,7 @@ func (s *Shard) step(r *round) {
 // append writes the batches in eff to the log, and reports the result to the core. If it returns an
 // error, the core has rolled back and refused the batches that were not written.
 func (s *Shard) append(now int64) error {
-	if err := s.writer.create(); err != nil {
+	if err := s.prepareAppend(); err != nil {
 		s.appendFailed(now, err)
 		return err
 	}
@@ -88,11 +83,25 @@ func (s *Shard) append(now int64) error {
 	return nil
 }
 
+// prepareAppend creates the log, and the notes that must be durable before the batches in eff are.
+func (s *Shard) prepareAppend() error {
+	if err := s.writer.create(); err != nil {
+		return err
+	}
+	if err := s.noteHeldAppend(); err != nil {
+		return err
+	}
+	return s.noteUnvouched()
+}
+
 // appendFailed has the core roll back the batches that are not in the log.
 func (s *Shard) appendFailed(now int64, err error) {
 	refusal := s.writer.refusal(err)
 	switch {
 	case errors.Is(err, storage.ErrPoisoned): // a roll flushes, so an append can fail as a flush does
+		s.lose(now, err)
+		return
+	case s.lostCorrections(): // the next opening makes them again
 		s.lose(now, err)
 		return
 	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step

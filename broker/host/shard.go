@@ -85,6 +85,7 @@ type loopState struct {
 	keys      keyState
 	groups    groupReader
 	staging   staging
+	hold      timeHold
 	watch     *diskhealth.Watch // shared with the replica, if any
 }
 
@@ -113,6 +114,9 @@ func (s *Shard) Pause() time.Duration {
 	}
 	if at := s.core.Next(); at != 0 {
 		d = min(d, time.Duration(at-s.Now())*time.Microsecond)
+	}
+	if s.hold.pending() {
+		d = min(d, holdPoll)
 	}
 	if w.refused {
 		return max(d, spaceInterval) // the work that could not be written is still due

@@ -7,10 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/broker/group"
-	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -56,7 +53,6 @@ func restartAloneAndAhead(t *testing.T, maxAge time.Duration, before ...func(*tr
 
 func TestBrokerThatStartsAloneExpiresNothingByItsClock(t *testing.T) {
 	x := restartAloneAndAhead(t, time.Minute)
-	x.wantError(x.publish(x.a), code.Unavailable) // it would be stamped too early, and so expire too early
 	x.b.cutOff, x.c.cutOff = false, false
 	x.run(5 * time.Second)
 	x.wantTrueTime(x.a)
@@ -65,10 +61,13 @@ func TestBrokerThatStartsAloneExpiresNothingByItsClock(t *testing.T) {
 }
 
 func TestBrokerThatStartsAlonePostponesACommitWhoseRecordsWouldExpireEarly(t *testing.T) {
-	x := restartAloneAndAhead(t, time.Minute, func(x *trio) {
+	x := restartAloneAndAhead(t, 0, func(x *trio) {
 		x.changeSlot(batch.SlotOpen)
 		x.sent++
-		x.want(x.shard(x.a).Submit(stagedRequest(t, x.answers, x.sent, 7)) == nil, "the batch was refused")
+		request, builder := stagedRequest(t, x.answers, x.sent, 7), batch.NewBuilder(batch.Limits{})
+		_ = builder.Add(batch.Record{Value: []byte("v"), TTL: time.Minute}) // within every limit
+		request.Publish.Batch, _ = builder.Build(7, 1, batch.None)
+		x.want(x.shard(x.a).Submit(request) == nil, "the batch was refused")
 		x.settle()
 		x.want(x.acked(x.sent), "the batch was not staged")
 	})
@@ -87,17 +86,40 @@ func TestBrokerThatStartsAloneStoresRecordsThatCannotExpire(t *testing.T) {
 	x.wantTrueTime(x.a)
 }
 
-// A claim or a backoff that began before the time jumps forward would end early.
-func TestBrokerThatStartsAloneAdmitsNoConsumer(t *testing.T) {
-	x := restartAloneAndAhead(t, 0)
-	join := func() *code.Error {
-		to := host.Func(func(shard.Answer) {})
-		return x.shard(x.a).Post(&shard.JoinGroup{Group: "g", Consumer: &group.Consumer{}, To: to}, to)
+func TestBrokerThatStartsAloneRefusesOnlyRecordsWithADelayOrTTL(t *testing.T) {
+	x := restartAloneAndAhead(t, time.Minute)
+	submit := func(rec batch.Record) uint64 {
+		x.sent++
+		x.want(x.shard(x.a).Submit(hosttest.RequestOf(t, x.answers, x.sent, rec)) == nil, "the inbox refused the record")
+		x.settle()
+		return x.sent
 	}
-	err := join()
-	x.want(err != nil && err.Code == code.Unavailable && err.RetryAfter > 0, "the join returned %v", err)
-	x.b.cutOff = false
-	x.run(5 * time.Second)
-	err = join()
-	x.want(err == nil, "with a second clock, the join returned %v", err)
+	x.wantError(submit(batch.Record{Delay: time.Second}), code.Unavailable)
+	x.wantError(submit(batch.Record{TTL: time.Second}), code.Unavailable)
+	x.want(x.acked(submit(batch.Record{Priority: 1})), "the record with a priority was not acknowledged")
+}
+
+// The log is idle for longer than its age limit, so the held time is too early by more than that.
+func TestRecordsStampedByAHeldTimeKeepTheirAgeLimit(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		x := restartAloneAndAhead(t, time.Minute, func(x *trio) { x.now += time.Hour })
+		for range 100 { // several segments' worth
+			x.want(x.acked(x.publish(x.a)), "the publish was not acknowledged")
+		}
+		x.run(20 * time.Second)
+		if crashes {
+			x.restart(&x.a, nil)
+			x.assignAlone(3)
+		}
+		x.b.cutOff, x.c.cutOff = false, false
+		x.run(5 * time.Second)
+		x.want(x.acked(x.publish(x.a)), "the publish was not acknowledged")
+		x.run(30 * time.Second)
+		start := x.shard(x.a).View().Start.Offset
+		x.want(start > 0 && start <= 100, "crashes=%v: the log starts at %d, and the hold began at 100", crashes, start)
+		_, err := x.a.disk.Stat("/data/unconfirmed-time.json")
+		x.want(err != nil, "crashes=%v: the hold is still noted", crashes)
+		x.run(time.Minute)
+		x.want(x.shard(x.a).View().Start.Offset == 201, "crashes=%v: the records do not expire", crashes)
+	}
 }

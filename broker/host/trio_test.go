@@ -3,6 +3,7 @@
 package host_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -42,13 +43,14 @@ type member struct {
 	disk         *memfs.FS
 	dir          *storage.Dir
 	faults       *faultfs.FS
-	plane        host.ControlPlane // may be nil
-	ahead        time.Duration     // of its wall clock
-	cutOff       bool              // from its peers and the control plane
-	staleCatalog bool              // it receives no changes
-	slow         bool              // its replica is not stepped, but it responds to pings
-	fetches      bool              // it announces the messages that repair a segment
-	narrow       bool              // each of its connections queues one message with batches at a time
+	plane        host.ControlPlane
+	ahead        time.Duration // of its wall clock
+	cutOff       bool          // from its peers and the control plane
+	staleCatalog bool          // it receives no changes
+	unvouched    bool          // the control plane does not wait for it
+	slow         bool          // its replica is not stepped, but it responds to pings
+	fetches      bool          // it announces the messages that repair a segment
+	narrow       bool          // each of its connections queues one message with batches at a time
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -70,14 +72,25 @@ func (x *trio) add(name string) *member {
 	return m
 }
 
+// forgetful is a control plane that only accepts the removal of deleted logs.
+type forgetful struct{ host.ControlPlane }
+
+func (forgetful) Forget(context.Context, ...batch.LogID) error { return nil }
+
 // boot starts a host on m's disk.
 func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.Incarnation) {
+	if m.plane == nil {
+		m.plane = forgetful{}
+	}
 	m.faults = faultfs.Wrap(m.disk)
 	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
 	x.want(err == nil, "open: %v", err)
 	m.dir = dir
 	m.node = control.Node{ID: name, Incarnation: identify(dir)}
-	m.cluster, err = host.OpenCluster(host.ClusterConfig{Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now }})
+	m.cluster, err = host.OpenCluster(host.ClusterConfig{
+		Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now },
+		CatalogVouched: func() bool { return !m.unvouched },
+	})
 	x.want(err == nil, "open: %v", err)
 	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
 	m.Stepped = host.NewStepped(host.Config{

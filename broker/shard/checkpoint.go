@@ -36,7 +36,7 @@ func (c *Core) resetTables() {
 // Roll starts a new segment if the newest one holds more than minBytes after its checkpoint. A leader
 // calls it before a handover, so that its successor has little to replay.
 func (c *Core) Roll(now, minBytes int64, eff *Effects) {
-	if c.log.lost == nil && c.log.segment.bytes > minBytes {
+	if c.log.lost == nil && c.log.segment.bytes > minBytes && !c.log.keepsSegment() {
 		c.log.open(now, eff)
 		c.log.checkpoint(now, eff)
 	}

@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"cmp"
 	"math"
 
 	"margay.dev/broker/group"
@@ -151,7 +152,7 @@ func (q *groupDriver) check() *code.Error {
 }
 
 func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
-	a := Answer{To: ev.To, Err: q.check()}
+	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.checkJoin())}
 	if a.Err == nil {
 		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}

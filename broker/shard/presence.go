@@ -161,7 +161,7 @@ func (t *lasts) publish(now int64, id uint64, eff *Effects) {
 	if !ok || t.log.lost != nil {
 		return
 	}
-	if t.log.full {
+	if t.log.full || t.log.checkHeld(is.value.batch) != nil {
 		t.wait(id, now+lastRetry.Microseconds())
 		return
 	}

@@ -95,7 +95,7 @@ func (c *Core) admit(p *Publish) *code.Error {
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxBatch-batch.MaxOrigin)
 	}
-	return nil
+	return c.log.checkHeld(p.Batch)
 }
 
 // appendRecords appends an accepted batch: step 2 of the commit path.

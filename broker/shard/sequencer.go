@@ -24,6 +24,7 @@ type sequencer struct {
 
 	lastAppend int64
 	notBefore  int64 // lower bound of the shard's time
+	hold       hold
 
 	start     LogStart
 	horizon   horizon
@@ -158,7 +159,7 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 // log.
 func (seq *sequencer) rollFor(now, n int64, eff *Effects) {
 	s := seq.segment
-	if s.bytes > 0 && s.bytes+n > seq.cfg.SegmentBytes && s.bytes >= checkpointShare*s.checkpoint {
+	if s.bytes > 0 && s.bytes+n > seq.cfg.SegmentBytes && s.bytes >= checkpointShare*s.checkpoint && !seq.keepsSegment() {
 		seq.checkpoint(now, eff)
 	}
 }
@@ -171,7 +172,7 @@ func (seq *sequencer) rollByAge(now int64, eff *Effects) {
 	}
 	age = shorter(age, seq.cfg.Cleanup.segmentAge())
 	// Ignore a segment without records, or an idle log would roll forever.
-	if age <= 0 || !seq.segment.records || now-seq.segment.first < age.Microseconds() {
+	if age <= 0 || !seq.segment.records || now-seq.segment.first < age.Microseconds() || seq.keepsSegment() {
 		return
 	}
 	seq.open(now, eff)

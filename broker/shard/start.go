@@ -245,7 +245,8 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	}
 	start := c.log.pendingStart()
 	for i := 0; i+1 < len(segments); i++ {
-		old := c.cfg.MaxAge > 0 && now-segments[i].LastAppendTime > c.cfg.MaxAge.Microseconds()
+		age := now - max(segments[i].LastAppendTime, c.log.hold.endedAt)
+		old := c.cfg.MaxAge > 0 && age > c.cfg.MaxAge.Microseconds()
 		// Delete by size only if at least MaxBytes remain.
 		if !old && (c.cfg.MaxBytes <= 0 || total-segments[i].Bytes < c.cfg.MaxBytes) {
 			break

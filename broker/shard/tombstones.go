@@ -31,6 +31,9 @@ type pass struct {
 func (seq *sequencer) notePass(now int64) {
 	at, kept := seq.at(now), seq.cfg.TombstoneRetention.Microseconds()
 	n := len(seq.passes)
+	if seq.hold.active { // the retention would count from too early a time
+		return
+	}
 	if kept == 0 || seq.start.Offset == 0 || n > 0 && seq.passes[n-1].offset >= seq.start.Offset {
 		return
 	}

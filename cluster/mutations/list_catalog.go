@@ -23,6 +23,11 @@ func catalogRules() []mutation {
 			caught: by("broker/host", "TestLeaderWithAStaleCatalogDoesNotDropOldest"),
 		},
 		{
+			name: "delete-writes-that-followed-the-deletion", why: "S11: a broker that was cut off has acknowledged them.",
+			file: "broker/host/deleted_log.go", old: "if s.cfg.Memory || c.vouched() {", new: "if true {",
+			caught: by("broker/host", "TestDeletionKeepsOnlyWritesWithoutContact"),
+		},
+		{
 			name: "resolve-a-name-in-a-stale-catalog", why: "S2: the name may belong to a new log, and the old one is deleted.",
 			file: names, old: "return m.Version() >= deleted", new: "return true",
 			caught: by("cluster/bubble", "TestClientOfOnlyAStaleBrokerWaits"),

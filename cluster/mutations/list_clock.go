@@ -4,7 +4,7 @@ package main
 
 // clockRules keep one wrong clock from expiring data.
 func clockRules() []mutation {
-	const keeper = "broker/internal/timekeeper/timekeeper.go"
+	const keeper, held = "broker/internal/timekeeper/timekeeper.go", "broker/shard/held_time.go"
 	return []mutation{
 		{
 			name: "follow-every-step-of-the-wall-clock",
@@ -41,6 +41,36 @@ func clockRules() []mutation {
 			new:  "	k.offset = now.offset()\n",
 
 			caught: by("broker/host", "TestSingleNodeIgnoresAStepOfItsClock"),
+		},
+		{
+			name: "end-a-segment-at-a-held-time", why: "F12: its records would reach their age limit when the time jumps.",
+			file: held, old: "return seq.hold.active && !seq.cfg.Memory &&", new: "return false &&",
+			caught: by("broker/host", "TestRecordsStampedByAHeldTimeKeepTheirAgeLimit"),
+		},
+		{
+			name: "leave-a-segment-with-a-held-time", why: "F12: its records would reach their age limit when the time jumps.",
+			file: held, old: "		c.log.stampSegment(now, eff)\n", new: "		c.log.open(now, eff)\n",
+			caught: by("broker/host", "TestRecordsStampedByAHeldTimeKeepTheirAgeLimit"),
+		},
+		{
+			name: "forget-a-hold-at-a-restart", why: "F12: nothing would correct what was stamped before the crash.",
+			file: "broker/host/time_unconfirmed.go", old: "From(s.Ref); noted {", new: "From(s.Ref); noted && false {",
+			caught: by("broker/host", "TestRecordsStampedByAHeldTimeKeepTheirAgeLimit"),
+		},
+		{
+			name: "end-a-backoff-with-the-hold", why: "Q3: the message would be delivered early.",
+			file: "broker/group/held_time.go", old: "			a.Due += jump\n", new: "",
+			caught: by("broker/shard", "TestBackoffOutlastsTheEndOfAHold"),
+		},
+		{
+			name: "end-a-claim-with-the-hold", why: "Q2: an attempt would fail before its ack wait has passed.",
+			file: "broker/group/held_time.go", old: "			g.work.claims.postpone(jump)\n", new: "",
+			caught: by("broker/shard", "TestClaimOutlastsTheEndOfAHold"),
+		},
+		{
+			name: "deliver-by-a-held-time", why: "Q3: the message's TTL may have ended.",
+			file: "broker/group/dispatch.go", old: "it.expires != 0 && g.env.timeHeld {", new: "false {",
+			caught: by("broker/shard", "TestMessageWithATTLWaitsForTheEndOfAHold"),
 		},
 		{
 			name: "trim-the-catalog-by-one-clock",

@@ -48,7 +48,8 @@ func isPromiseFile(name string) bool { return name == dataDir || strings.Contain
 
 // isLocked reports whether a file or directory is written under a lock that other shards take too.
 func isLocked(name string) bool {
-	return isPromiseFile(name) || strings.Contains(name, "identity") || strings.HasPrefix(name, lostDir)
+	return isPromiseFile(name) || strings.Contains(name, "identity") || strings.Contains(name, "unconfirmed") ||
+		strings.HasPrefix(name, lostDir)
 }
 
 // fail makes the next calls of some kinds fail.

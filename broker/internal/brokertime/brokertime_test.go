@@ -57,7 +57,7 @@ func TestStepOfTheWallClockIsNotFollowedAfterARestart(t *testing.T) {
 func TestShardTimeRunsSlowUntilTheBrokersCatchesUp(t *testing.T) {
 	m := newMachine()
 	s := m.start(false).NewShardClock()
-	s.Start(m.now.Add(time.Second).UnixMicro())
+	s.Start(m.now.Add(time.Second).UnixMicro(), false)
 	for _, want := range []time.Duration{time.Second, time.Second / 2, 0, 0} {
 		if ahead := time.UnixMicro(s.Now()).Sub(m.now); ahead != want || s.Skew() != want {
 			t.Fatalf("the shard is %v ahead with a skew of %v, want %v", ahead, s.Skew(), want)
@@ -78,12 +78,15 @@ func TestShardTimeIsHeldUntilAnotherClockIsHeard(t *testing.T) {
 		t.Fatal("want an unconfirmed time")
 	}
 	s, lastAppend := c.NewShardClock(), m.now.Add(-time.Minute).UnixMicro()
-	s.Start(lastAppend)
+	s.Start(lastAppend, true)
 	if _, agreed := c.ForPeer(); s.Now() != lastAppend || agreed != 0 {
 		t.Fatal("the unconfirmed time is used")
 	}
 	c.HearPeer("b", m.now.UnixMicro(), m.now.UnixMicro(), c.Steady())
-	if s.Now() != m.now.UnixMicro() || c.Fault() == "" {
+	if s.Now() != lastAppend {
+		t.Fatal("the time jumped before the release")
+	}
+	if held, now := s.Release(); held != lastAppend || now != m.now.UnixMicro() || c.Fault() == "" {
 		t.Errorf("the shard is %v ahead; fault %q", time.UnixMicro(s.Now()).Sub(m.now), c.Fault())
 	}
 }

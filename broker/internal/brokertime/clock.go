@@ -264,7 +264,7 @@ func (c *Clock) logConfirmation(was, is timekeeper.State) {
 	case was == is:
 	case is == timekeeper.Unconfirmed:
 		c.cfg.Logger.Warn("no other broker or control plane instance confirms this clock; " +
-			"until one does, shards count on from their last append and refuse consumers and records that can expire")
+			"until one does, shards count on from their last append and records with a delay or a TTL wait")
 	case was == timekeeper.Unconfirmed:
 		c.cfg.Logger.Info("another clock has been heard; shards follow the broker's time")
 	}

@@ -33,10 +33,12 @@ func (k *keptEvents) record(ctx context.Context, c *Coordinator) error {
 	if len(fresh) > 0 {
 		err := c.store.Transact(ctx, func(tx *store.Tx) error {
 			for _, loss := range fresh {
-				l := tx.Logs[loss.Shard.Log]
 				event := control.Event{
-					Kind: control.EventKept, Node: loss.Node, Log: l.FullName(), Shard: &loss.Shard.Shard,
+					Kind: control.EventKept, Node: loss.Node, Shard: &loss.Shard.Shard,
 					Generation: tx.Shards[loss.Shard].Generation, Message: loss.Node + ": " + loss.Reason,
+				}
+				if l, known := tx.Logs[loss.Shard.Log]; known { // a deleted log may have left the catalog
+					event.Log = l.FullName()
 				}
 				// Another instance may have recorded it.
 				if !slices.ContainsFunc(tx.Events, func(e control.Event) bool { return e.Message == event.Message && e.Log == event.Log }) {

@@ -109,7 +109,11 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			observer, ok := a.broker.(clockObserver)
 			confirmed := ok && observer.ObserveClock(in.url, receipt.Time, time.Since(sent))
-			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed, formats: receipt.Formats})
+			in.contact.Store(&contact{
+				sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed, formats: receipt.Formats, stale: in.stale.Load(),
+			})
+			in.vouch(last, r.Applied) // in case changes are so frequent that one is always in flight
+			in.vouch(in.contact.Load(), r.Applied)
 			a.shareQuotas(receipt.Usage)
 		}
 		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {

@@ -40,6 +40,7 @@ type instance struct {
 	url     string
 	wake    chan struct{}           // triggers a heartbeat
 	contact atomic.Pointer[contact] // never nil
+	vouched atomic.Pointer[contact] // see [instance.vouch]
 	stale   atomic.Bool             // its latest response had control.StaleHeader
 	rejects atomic.Bool             // its latest heartbeat failed with [ErrRejected]
 }
@@ -52,6 +53,7 @@ type contact struct {
 	formats control.FormatRange // of the instance
 	// confirmed is set if most clocks agree with the broker's, so that any skew is the instance's.
 	confirmed bool
+	stale     bool // the response had control.StaleHeader
 }
 
 func parseURLs(urls []string) (instances []*instance, err error) {
