@@ -239,14 +239,14 @@ tasks:
         cmd: go tool pprof -top -nodecount 15{{if eq .ITEM "allocs"}} -sample_index=alloc_space{{end}} bin/margay bin/profile/{{.LOAD}}/{{.ITEM}}.pprof
 
   versus:
-    desc: compare Margay with other systems and the machine's limits, and write docs/benchmarks (`./task versus -- -quick` to try it out)
+    desc: compare Margay with other systems, and write docs/benchmarks (`./task versus -- -quick` to try it out)
     cmds:
       - go run ./bench/versus {{.CLI_ARGS}}
 
   grid:
-    desc: measure throughput by number of keys, filters and subscribers, and report sharp drops (`./task grid -- -quick` to try it out)
+    desc: run the fan-out and watch rows of `versus` (`./task grid -- -quick` to try it out)
     cmds:
-      - go run ./bench/grid {{.CLI_ARGS}}
+      - go run ./bench/versus -only fanout,watch {{.CLI_ARGS}}
 
   soak:
     desc: check one node for leaks under load, then a cluster under faults (`./task soak -- --minutes 10`)

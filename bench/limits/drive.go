@@ -8,10 +8,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
-	"margay.dev/bench/internal/disk"
 	"margay.dev/bench/internal/proc"
 	"margay.dev/bench/internal/raw"
 	"margay.dev/bench/internal/transport"
@@ -145,44 +143,6 @@ type Idle struct {
 	// of the process, including garbage.
 	BytesPerConnection int64 `json:"bytes_per_connection"`
 	RSSPerConnection   int64 `json:"rss_per_connection"`
-}
-
-func onDisk(ctx context.Context, args []string, out io.Writer) (err error) {
-	fs := flag.NewFlagSet("disk", flag.ContinueOnError)
-	dir := fs.String("dir", "", "directory to write to, on the file system to measure; what is written is removed")
-	workload := fs.String("workload", "flush", "flush or sequential")
-	size := fs.Int("size", 4096, "bytes of an append")
-	writers := fs.Int("writers", 1, "with flush: writers, with a file each")
-	zeroed := fs.Bool("zeroed", false, "with flush: write into pre-zeroed space, as Margay does")
-	duration := fs.Duration("duration", 2*time.Second, "how long to measure")
-	if err := fs.Parse(args); err != nil {
-		return err
-	}
-	if *dir == "" || *size < 1 || *writers < 1 {
-		return errors.New("want --dir, and numbers above 0")
-	}
-	tmp, err := os.MkdirTemp(*dir, "limits-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	cpu := proc.CPU(0)
-	var m disk.Measured
-	switch *workload {
-	case "flush":
-		m, err = disk.Flushed(ctx, tmp, *writers, *size, *zeroed, *duration)
-	case "sequential":
-		m, err = disk.Sequential(ctx, tmp, *size, *duration)
-	default:
-		err = fmt.Errorf("workload %q: want flush or sequential", *workload)
-	}
-	if err != nil {
-		return err
-	}
-	r := result(m.Appends, m.Bytes, m.Took, m.Flushes)
-	r.System, r.Spec.Workload, r.Spec.Size, r.Spec.Clients, r.Spec.Duration = "file system", load.Workload(*workload), *size, *writers, *duration
-	account(r, proc.CPU(0)-cpu, 0, 0)
-	return printJSON(out, r)
 }
 
 func result(messages, bytes int64, took time.Duration, sorted []time.Duration) *load.Result {

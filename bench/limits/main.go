@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command limits measures the machine's bare QUIC, TLS and disk performance, and prints JSON.
+// Command limits measures QUIC and TLS without Margay, and prints JSON.
 //
 //	limits serve --transport quic            a server that prints its address and runs until its input ends
 //	limits drive --transport quic --addr A   measures against it
-//	limits disk  --dir D                     measures the file system
 package main
 
 import (
@@ -34,17 +33,15 @@ func main() {
 
 func run(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	if len(args) == 0 {
-		return errors.New("want serve, drive or disk")
+		return errors.New("want serve or drive")
 	}
 	switch args[0] {
 	case "serve":
 		return serving(ctx, args[1:], in, out)
 	case "drive":
 		return drive(ctx, args[1:], out)
-	case "disk":
-		return onDisk(ctx, args[1:], out)
 	}
-	return fmt.Errorf("unknown command %q: want serve, drive or disk", args[0])
+	return fmt.Errorf("unknown command %q: want serve or drive", args[0])
 }
 
 func serving(ctx context.Context, args []string, in io.Reader, out io.Writer) error {

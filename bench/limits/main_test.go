@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
-	"os"
 	"testing"
 
 	"margay.dev/cluster/load"
@@ -51,25 +50,8 @@ func TestServeAndDrive(t *testing.T) {
 	}
 }
 
-func TestDiskLeavesNothing(t *testing.T) {
-	dir := t.TempDir()
-	for _, args := range [][]string{{"-workload", "sequential"}, {"-writers", "2"}, {"-zeroed"}} {
-		var printed bytes.Buffer
-		if err := run(t.Context(), append([]string{"disk", "-dir", dir, "-duration", "10ms"}, args...), nil, &printed); err != nil {
-			t.Fatal(err)
-		}
-		var r load.Result
-		if err := json.Unmarshal(printed.Bytes(), &r); err != nil || r.Rate <= 0 {
-			t.Errorf("%v: %s, %v", args, printed.String(), err)
-		}
-	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-		t.Errorf("left behind: %v, %v", left, err)
-	}
-}
-
 func TestMisuse(t *testing.T) {
-	for _, args := range [][]string{{}, {"measure"}, {"drive"}, {"disk"}, {"serve", "-transport", "smoke"}, {"disk", "-dir", t.TempDir(), "-workload", "x"}} {
+	for _, args := range [][]string{{}, {"measure"}, {"drive"}, {"serve", "-transport", "smoke"}} {
 		if err := run(t.Context(), args, bytes.NewReader(nil), io.Discard); err == nil {
 			t.Errorf("arguments %v were accepted, want an error", args)
 		}

@@ -25,7 +25,6 @@ var about = []struct {
 	{prefix: "Redis", tuning: "`XADD`, `SET` and `GET`; flushed is `appendfsync always`"},
 	{prefix: "etcd", tuning: "flushes every write"},
 	{prefix: "RabbitMQ", tuning: "a quorum queue with one replica"},
-	{prefix: "bare prototype", tuning: "only checksums, appends, flushes and acknowledges", ours: true},
 	{prefix: "raw", tuning: "writes of 64 KiB unless stated, with Margay's windows, packet sizes and socket buffers", ours: true},
 }
 

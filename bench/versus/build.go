@@ -11,7 +11,7 @@ import (
 // makeAll builds our programs and the peers that the rows need. It returns why peers could not be built.
 func makeAll(ctx context.Context, root, binaries string, rows []row, say func(string, ...any)) (missing map[string]string, err error) {
 	say("building margay and the benchmark programs")
-	if err := build.Ours(ctx, root, binaries, "margay", "limits", "bare", "driver", "keys", "queues", "replicated", "kafka", "lossy"); err != nil {
+	if err := build.Ours(ctx, root, binaries, "margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "lossy"); err != nil {
 		return nil, err
 	}
 	needed := map[string]bool{}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command versus compares Margay with other systems and with the machine's limits. It builds the
+// Command versus compares Margay with other systems and with raw transports. It builds the
 // programs, runs them in interleaved rounds and writes a report. The method is described in
 // docs/benchmarks/README.md.
 package main

@@ -42,7 +42,7 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "kafka", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
+	for _, name := range []string{"margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
 		script := fake
 		if name == "redis" {
 			script = "#!/bin/sh\necho 'redis-server is not installed' >&2\nexit 69\n"
@@ -170,7 +170,7 @@ func TestChoose(t *testing.T) {
 	for only, want := range map[string][]string{
 		"fanout-10":       {"fanout-10"},
 		"fanout":          {"fanout-10", "fanout-100", "fanout-own", "fanout-1000"},
-		"bare":            {"publish-128", "bare"},
+		"allocations":     {"publish-128", "allocations"},
 		"replay-4k/js":    {"replay-4k"},
 		"lane, publish-1": {"publish-1", "lane"},
 	} {

@@ -31,7 +31,7 @@ type planner struct {
 func (p planner) plan() []row {
 	return arrange(slices.Concat(
 		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
-		p.remembering(), p.limits(), p.replicating(), p.sharding(), p.kafka(), p.lossy(),
+		p.remembering(), p.replicating(), p.sharding(), p.kafka(), p.lossy(),
 	))
 }
 
@@ -59,8 +59,6 @@ func bytesRate(c cell) cell {
 const (
 	mq = "margay-quic"
 	mt = "margay-tls"
-	bq = "bare-quic"
-	bt = "bare-tls"
 )
 
 func (p planner) margay(l systems.Load) []cell {
@@ -71,16 +69,6 @@ func (p planner) margay(l systems.Load) []cell {
 		c := rate("margay-"+t, "Margay, "+strings.ToUpper(t), p.Margay(l), "")
 		c.extra = ofNode
 		cells = append(cells, c)
-	}
-	return cells
-}
-
-func (p planner) bare(l systems.Load) []cell {
-	l.Duration, l.Warmup = p.duration, p.warmup
-	var cells []cell
-	for _, t := range []string{"quic", "tls"} {
-		l.Transport = t
-		cells = append(cells, rate("bare-"+t, "bare prototype, "+strings.ToUpper(t), p.Bare(l), ""))
 	}
 	return cells
 }
@@ -139,13 +127,13 @@ func (p planner) publishing() []row {
 		p.peer("js-fast", "JetStream fast batch, unflushed", "nats", "default", "fast", load),
 		p.peer("js-always", "JetStream, flushed", "nats", "always", "async", load),
 		p.peer("redis-always", "Redis, flushed", "redis", "always", "", load),
-	}, p.bare(load))
+	})
 	one128 = append(one128, p.peer("js-async-tls", "JetStream, async, over TLS", "nats", "default", "async", withTLS(load)))
 	load.Size = 1024
 	one1k := slices.Concat(p.margay(load), []cell{
 		p.peer("js-async", "JetStream, unflushed", "nats", "default", "async", load),
 		p.peer("js-always", "JetStream, flushed", "nats", "always", "async", load),
-	}, p.bare(load)[:1])
+	})
 	return slices.Concat([]row{
 		named(table.Row{
 			ID: "publish-128", What: "Durable publish, 128 B, one client, 500 in flight",
@@ -178,14 +166,14 @@ func (p planner) oneInFlight() []row {
 			p.peer("redis-always", "Redis, flushed", "redis", "always", "", l),
 			p.peer("redis-tls", "Redis with TLS, flushed", "redis", "always", "", withTLS(l)),
 			p.peer("etcd", "etcd", "etcd", "", "", l),
-		}, p.bare(l))
+		})
 	}
 	unflushed := func(l systems.Load) []cell {
 		l.Fsync = "never"
 		return slices.Concat(p.margay(l), []cell{
 			p.peer("js", "JetStream", "nats", "default", "sync", l),
 			p.peer("redis", "Redis XADD, every second", "redis", "default", "", l),
-		}, p.bare(l))
+		})
 	}
 	better := func(row string) table.Claim {
 		c := claim(row, mq, "js", "the better of QUIC and TLS vs JetStream", table.Near)
@@ -233,13 +221,6 @@ func (p planner) derived() []row {
 		return table.Shown{System: system, Value: table.Operand{Cell: cell, Extra: extra}}
 	}
 	return []row{
-		{Row: table.Row{
-			ID: "bare", What: "Compared with the bare prototype, 128 B, one client, 500 in flight",
-			Claims: []table.Claim{
-				claim("publish-128", mq, bq, "QUIC vs the bare prototype", 0.75),
-				also(claim("publish-128", mt, bt, "TLS vs the bare prototype", 0.75)),
-			},
-		}},
 		{Row: table.Row{
 			ID: "group-commit", What: "Group commit: 64 waiters, one shard",
 			Note: "Publishers acknowledged by one flush arrive during the next, " +

@@ -50,7 +50,7 @@ func (p planner) putting() []row {
 		}, slices.Concat(p.margay(one), peers(one, together), []cell{
 			p.peer("js-always-calls", "JetStream KV, always, calls", "nats", "always", "calls", together),
 			p.peer("js", "JetStream KV, not flushed, async", "nats", "default", "async", one),
-		}, p.bare(systems.Load{Workload: "pub", Clients: 1, InFlight: 64, Size: 128}))...),
+		})...),
 		few(named(table.Row{ID: "cache-put-1", What: "Durable put, 128 B, one connection, one in flight"}, slices.Concat(p.margay(single), peers(single, single))...)),
 		few(named(table.Row{ID: "cache-put-50", What: "Durable put, 128 B, 50 connections, one in flight each"}, slices.Concat(p.margay(many), peers(many, many))...)),
 	}

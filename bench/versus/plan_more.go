@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strconv"
 
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
@@ -168,39 +167,12 @@ func (p planner) remembering() []row {
 		),
 		named(table.Row{
 			ID: "lane", What: "An idle subscription: memory of the server", Rounds: twice,
-			Note:   "`./task soak` measures memory under sustained load.",
 			Claims: []table.Claim{number("lane", mq, "a subscription's lane, of "+lanes, "KB", 18)},
 		}, amount(mq, "Margay, QUIC", "KB", p.Driver("-measure", "lanes", "-n", lanes, "-transport", "quic"), each)),
 		named(table.Row{
 			ID: "routing", What: "Routing a publish to its shard", Rounds: twice,
 			Claims: []table.Claim{number("routing", "margay", "one look-up", "ns", 20)},
 		}, amount("margay", "Margay", "ns", p.Alone("-measure", "routing"), func(o output) float64 { return 1e9 / o.Rate })),
-	}
-}
-
-// limits returns the rows that measure the machine's limits in the same run.
-func (p planner) limits() []row {
-	const rounds = 3
-	var net []cell
-	for _, t := range []struct{ kind, name string }{{"quic", "raw quic-go"}, {"tls", "raw TLS over TCP"}} {
-		for _, size := range []int{4096, 64 << 10} {
-			net = append(net, bytesRate(p.raw(fmt.Sprintf("%s-%dk", t.kind, size>>10), fmt.Sprintf("%s, one way, writes of %d KiB", t.name, size>>10),
-				t.kind, "-workload", "upload", "-size", strconv.Itoa(size))))
-		}
-		for _, n := range []int{1, 16, 64} {
-			net = append(net, p.raw(fmt.Sprintf("%s-ping-%d", t.kind, n), fmt.Sprintf("%s, 256 B round trip, %d in flight", t.name, n),
-				t.kind, "-workload", "pingpong", "-size", "256", "-in-flight", strconv.Itoa(n)))
-		}
-	}
-	return []row{
-		named(table.Row{ID: "limits-net", What: "Limits of the machine: transports", Rounds: rounds}, net...),
-		named(
-			table.Row{ID: "limits-disk", What: "Limits of the machine: disk", Rounds: rounds},
-			rate("flush-4k", "append 4 KiB and flush", p.Disk("-size", "4096", "-duration", p.duration), ""),
-			rate("flush-4k-zeroed", "append 4 KiB into zeroed space and flush, as Margay does", p.Disk("-size", "4096", "-zeroed", "-duration", p.duration), ""),
-			rate("flush-64k-8", "append 64 KiB and flush, 8 files at once", p.Disk("-size", "65536", "-writers", "8", "-duration", p.duration), ""),
-			bytesRate(rate("sequential", "sequential writes", p.Disk("-workload", "sequential", "-size", "1048576", "-duration", p.duration), "")),
-		),
 	}
 }
 

@@ -159,23 +159,6 @@ func (b Binaries) Peer(name string, l Load) Job {
 	}
 }
 
-// Bare is the bare publish prototype.
-func (b Binaries) Bare(l Load) Job {
-	return Job{
-		Serve: func(dir string) launch.Command {
-			argv := []string{b.path("bare"), "serve", "--transport", l.Transport, "--dir", filepath.Join(dir, "data")}
-			if l.Fsync == "never" {
-				argv = append(argv, "--no-flush")
-			}
-			return launch.Command{Argv: argv}
-		},
-		Drive: func(_ string, s *launch.Server) launch.Command {
-			argv := append([]string{b.path("bare")}, l.drive()...)
-			return launch.Command{Argv: append(argv, "--addr", s.Addr, "--pid", pid(s), "--transport", l.Transport)}
-		},
-	}
-}
-
 // Raw is a bare transport. args are those of `limits drive`.
 func (b Binaries) Raw(transport string, args ...string) Job {
 	return Job{
@@ -187,13 +170,6 @@ func (b Binaries) Raw(transport string, args ...string) Job {
 			return launch.Command{Argv: append(argv, args...)}
 		},
 	}
-}
-
-// Disk is the bare file system. args are those of `limits disk`.
-func (b Binaries) Disk(args ...string) Job {
-	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
-		return launch.Command{Argv: append([]string{b.path("limits"), "disk", "--dir", dir}, args...)}
-	}}
 }
 
 // Driver is a Margay node that bench/driver measures with args.

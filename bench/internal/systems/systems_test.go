@@ -15,7 +15,7 @@ func TestCommandsAreReadable(t *testing.T) {
 	s := &launch.Server{Ready: launch.Ready{Addr: "nats://127.0.0.1:40179", PID: 4711}}
 	for _, j := range []Job{
 		b.Margay(Load{Workload: "pub", Clients: 2, Transport: "quic", Fsync: "always"}), b.Peer("nats", Load{Workload: "pub", Mode: "always", TLS: true}),
-		b.Bare(Load{Workload: "pub", Transport: "tls", Fsync: "never"}), b.Raw("quic", "-size", "1"), b.Driver("-measure", "process"),
+		b.Raw("quic", "-size", "1"), b.Driver("-measure", "process"),
 	} {
 		for _, c := range []launch.Command{j.Serve("/repo/bin/x/cell"), j.Drive("/repo/bin/x/cell", s)} {
 			got := Readable(c, "/repo", string(b), "/repo/bin/x/cell")
