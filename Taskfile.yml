@@ -8,7 +8,7 @@ env:
   GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
 
 vars:
-  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|soak|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
+  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
   # GOGC speeds up the compiler, but must not reach the tests.
@@ -249,10 +249,12 @@ tasks:
       - go run ./bench/versus -only fanout,watch {{.CLI_ARGS}}
 
   soak:
-    desc: check one node for leaks under load, then a cluster under faults (`./task soak -- --minutes 10`)
+    desc: run `margay cluster chaos` with its leak check, and then with all faults (`./task soak -- --minutes 30`)
     deps: [build]
+    dir: bin
     cmds:
-      - go run ./cluster/soak --chaos {{.CLI_ARGS}}
+      - ./margay cluster chaos --minutes 10 --leaks {{.CLI_ARGS}}
+      - ./margay cluster chaos --minutes 10 {{.CLI_ARGS}}
 
   check:
     desc: run the lint, modules, docs and readme tasks

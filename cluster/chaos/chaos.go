@@ -39,6 +39,7 @@ type run struct {
 	// after holds the checks that the current round's faults need once the cluster has recovered.
 	after      []func(context.Context) error
 	supervisor *supervisor // of the current round, if it has one
+	usage      []usage     // one sample for each round; empty without Config.Leaks
 }
 
 // Run performs a run and returns its report. It returns an error only if the run could not start.
@@ -86,6 +87,9 @@ func (r *run) perform(ctx context.Context) (err error) {
 	if failure == nil && len(found) == 0 {
 		failure = r.compareReplicas(detached)
 	}
+	if r.cfg.Leaks && failure == nil && !interrupted {
+		found = append(found, r.report.judgeGrowth(r.usage, len(r.cluster.Brokers()))...)
+	}
 	r.report.conclude(append([]error{cmp.Or(r.cluster.Crashes(), failure)}, found...), interrupted)
 	for _, w := range r.load.workloads {
 		r.report.addSeries(w.name, w.Operations())
@@ -110,6 +114,9 @@ func (r *run) rounds(ctx context.Context) error {
 	for next := range schedule(&r.cfg) {
 		if !r.pause(calm) || len(r.report.Faults) > 0 && time.Since(r.report.began) >= r.cfg.Duration {
 			break
+		}
+		if err := r.sampleUsage(ctx); err != nil {
+			return err
 		}
 		first := len(r.report.Faults)
 		// A crash must be noticed before restore starts the process again.

@@ -49,6 +49,9 @@ type Config struct {
 	// KafkaDev serves Kafka clients in developer mode. The Program finds them in KAFKA_BROKERS.
 	// If there is a Workload, built-in Kafka clients run too, with the faults that need them.
 	KafkaDev bool
+	// Leaks fails the run if the brokers' memory, goroutines or descriptors grow. The run then has
+	// only faults that restart no broker. It must last four minutes, and cannot have a Program.
+	Leaks bool
 	// Settings are broker settings in the form KEY=VALUE.
 	Settings []string
 	// Dir is a new or empty directory for the data and logs. The default is a temporary one, which
@@ -73,6 +76,9 @@ func (c *Config) Resolve() error {
 		if !slices.Contains(Faults(), name) {
 			return fmt.Errorf("fault %.40q: want one of %s", name, strings.Join(Faults(), ", "))
 		}
+	}
+	if err := c.validateLeaks(); err != nil {
+		return err
 	}
 	switch entries, err := os.ReadDir(c.Dir); {
 	case len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist):
@@ -128,6 +134,9 @@ func (c *Config) arguments() []string {
 	}
 	if c.KafkaDev {
 		args = append(args, "--kafka-dev")
+	}
+	if c.Leaks {
+		args = append(args, "--leaks")
 	}
 	if len(c.Faults) > 0 {
 		args = append(args, "--faults", strings.Join(c.Faults, ","))

@@ -68,6 +68,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 			return err
 		}
 	}
+	if cfg.Leaks {
+		if err := l.create(ctx, c, control.PresetStream, control.LogSpec{Name: visitedLog}); err != nil {
+			return err
+		}
+	}
 	if len(cfg.Program) == 0 {
 		return nil
 	}

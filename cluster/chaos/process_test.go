@@ -46,9 +46,19 @@ func TestJoinedNodesSurviveFaults(t *testing.T) {
 	mustPass(t, Config{Store: local.Joined, Faults: []string{"kill", "kill-all", "freeze", "partition", "wipe"}})
 }
 
+func TestBrokersLeakNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes five minutes")
+	}
+	if process.RaceDetector() {
+		t.Skip("the race detector's own memory grows")
+	}
+	mustPass(t, Config{Leaks: true, Duration: 5 * time.Minute})
+}
+
 func mustPass(t *testing.T, cfg Config) {
 	t.Helper()
-	cfg.Binary, cfg.Duration, cfg.Seed = process.Binary(t), *duration, *seed
+	cfg.Binary, cfg.Duration, cfg.Seed = process.Binary(t), max(cfg.Duration, *duration), *seed
 	cfg.OnFault = func(f Fault) { t.Log(f) }
 	r, err := Run(t.Context(), cfg)
 	if err != nil {

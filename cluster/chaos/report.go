@@ -34,6 +34,8 @@ type Report struct {
 	ViolationCount int      `json:"violation_count"`
 	Faults         []Fault  `json:"faults"`
 	Workloads      []Series `json:"workloads"`
+	// Growth holds the figures that [Config.Leaks] compared.
+	Growth []Growth `json:"growth,omitempty"`
 
 	began time.Time
 }

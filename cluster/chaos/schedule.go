@@ -31,7 +31,8 @@ func schedule(cfg *Config) iter.Seq[round] {
 		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
 			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
 				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby ||
-				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined
+				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined ||
+				cfg.Leaks && !keepsBrokersRunning(k.name)
 		})
 		for {
 			order := rng.Perm(len(deck))

@@ -3,17 +3,13 @@
 package process
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scrape"
 	"margay.dev/wire/control"
 )
 
@@ -49,42 +45,7 @@ func (p *Process) Control() *control.Client {
 func (p *Process) Metrics() (map[string]float64, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
 	defer cancel()
-	tok, err := p.Control().Token(ctx)
-	if err != nil {
-		return nil, err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.HTTP()+"/metrics", http.NoBody)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Authorization", "Bearer "+tok.Token)
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("read metrics: %s", res.Status)
-	}
-	return parseMetrics(res.Body)
-}
-
-func parseMetrics(r io.Reader) (map[string]float64, error) {
-	samples := map[string]float64{}
-	lines := bufio.NewScanner(r)
-	for lines.Scan() {
-		line := lines.Text()
-		at := strings.LastIndexByte(line, ' ')
-		if at < 0 || strings.HasPrefix(line, "#") {
-			continue
-		}
-		v, err := strconv.ParseFloat(line[at+1:], 64)
-		if err != nil {
-			return nil, fmt.Errorf("read metrics: %q: %w", line, err)
-		}
-		samples[line[:at]] = v
-	}
-	return samples, lines.Err()
+	return scrape.Metrics(ctx, p.Control(), p.HTTP())
 }
 
 // Descriptors lists the node's open files, sockets and pipes. The name of a removed file ends in "
