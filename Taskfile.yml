@@ -9,11 +9,19 @@ env:
 
 vars:
   SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
+  # The benchmarks' own tests run weekly. The report's tests stay, because they check the README's figures.
+  BENCH: "^margay.dev/bench/"
+  # `go test` starts packages in the given order, so the longest come first.
+  LONGEST: ./cluster/tests/kafka ./cluster/tests/e2e
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
+  OVER_TLS: ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/node ./cluster/margaytest ./client
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
-  TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
+  # -w is in GOFLAGS so that the programs which tests build also link without DWARF.
+  TEST: env GOGC=400 GOFLAGS="$GOFLAGS -ldflags=-w" go test -exec 'env -u GOGC' -count=1 -vet=off -short -timeout 25m
+  # The binary of the process tests. Without it, each package links its own.
+  BINARY: '{{env "MARGAY_TEST_BINARY" | default (print .ROOT_DIR "/bin/margay")}}'
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
   # An interpreter with the packages that sdk/python/install-tools.sh lists.
@@ -51,6 +59,8 @@ tasks:
 
   test:
     desc: run the module, single-node and three-broker tests, and three real Kafka clients; needs only Go
+    deps: [build]
+    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
@@ -58,35 +68,59 @@ tasks:
 
   test-system:
     desc: run the slower suites (scenarios, killed processes, simulations, examples and tools); needs only Go
+    deps: [build]
+    vars:
+      PACKAGES: "{{.LONGEST}} $(go list work | grep -E '{{.SYSTEM}}' | grep -vE '{{.BENCH}}|/cmd/margay$') ./bench/internal/report"
     cmds:
       - tools/postgres.sh install
-      - GOWORK=off go -C tools test -count=1 -short ./...
-      - tools/postgres.sh run {{.TEST}} -skip '{{.KAFKA_CLIENTS}}' $(go list work | grep -E '{{.SYSTEM}}') {{.CLI_ARGS}}
+      - cd tools && GOWORK=off {{.TEST}} ./...
+      - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.TEST}} -skip '{{.KAFKA_CLIENTS}}' {{.PACKAGES}} {{.CLI_ARGS}}
+      # These tests start their own binary as margay, and take MARGAY_TEST_BINARY for an earlier release.
+      - tools/postgres.sh run {{.TEST}} ./cmd/margay {{.CLI_ARGS}}
+
+  test-bench:
+    desc: test the benchmark programs
+    cmds:
+      - "{{.TEST}} ./bench/... {{.CLI_ARGS}}"
 
   test-race:
-    desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages)
+    desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
+    deps: [build]
+    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     vars:
+      # These packages and their tests start no goroutine, so the detector would only slow them down.
+      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper)|client/internal/(contexts|fold|order|settle)|controlplane/(election|internal/placement)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
-        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./gateway/internal/httpapi
+        ./gateway/internal/httpapi ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./node/internal/agent ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants ./kafka/...
+        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing
+        ./node/internal/agent ./kafka/...
     cmds:
-      - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race {{.PACKAGES}} {{.CLI_ARGS}}
+      - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
       - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
 
   compat:
-    desc: compare every importable package with each release, and test against their binaries (`-- -api` for the API only)
+    desc: compare every importable package with each release, and test against the newest one's binary (`-- -api` for the API only)
+    deps: [build]
+    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
       - tools/postgres.sh install
       - tools/postgres.sh run env GOGC=400 bin/tools/compat {{.CLI_ARGS}}
 
-  test-tls:
-    desc: run the client and broker tests over TLS on TCP instead of QUIC
-    env: { MARGAY_TEST_TRANSPORT: tls, CGO_ENABLED: '{{.CGO | default "0"}}' }
+  compat-all:
+    desc: run `compat` against the binaries of all releases
     cmds:
-      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/tests/node ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
+      - task: compat
+        vars: { CLI_ARGS: "-live all {{.CLI_ARGS}}" }
+
+  test-tls:
+    desc: run the client, stream and cache tests over TLS on TCP instead of QUIC (`long` adds queues, tenants and killed processes)
+    deps: [build]
+    env: { MARGAY_TEST_TRANSPORT: tls, MARGAY_TEST_BINARY: "{{.BINARY}}" }
+    cmds:
+      - tools/postgres.sh run {{.TEST}} {{.OVER_TLS}} {{.CLI_ARGS}}
 
   web:
     desc: format the console's source and rebuild its embedded assets; needs Node.js
@@ -187,8 +221,7 @@ tasks:
     desc: run every test, including the long ones that -short skips
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
-      - task: test-tls
-        vars: { CLI_ARGS: ./cluster/tests/e2e -race, CGO: "1" }
+      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }
@@ -196,8 +229,10 @@ tasks:
       - task: peers
 
   weekly:
-    desc: run what is too slow for each change (`test-kafka-clients`, `mutations` and `long`); takes hours and needs root
+    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `mutations` and `long`); takes hours and needs root
     cmds:
+      - task: test-bench
+      - task: compat-all
       - task: test-kafka-clients
       - task: mutations
       - task: long

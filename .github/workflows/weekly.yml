@@ -20,7 +20,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        task: [test-kafka-clients, mutations, long] # the parts of `./task weekly`, which exceed one job's time
+        # The parts of `./task weekly`, which exceed one job's time.
+        task: [test-bench, compat-all, test-kafka-clients, mutations, long]
     steps:
       - uses: actions/checkout@v4
         with:

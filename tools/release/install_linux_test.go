@@ -38,16 +38,21 @@ func TestInstall(t *testing.T) {
 		u.env = append(u.env, "GOFLAGS="+u.run(`printf %s "$GOFLAGS"`)+" '-gcflags=margay.dev/...=-N -l -dwarf=false'")
 		u.createModule()
 		u.follow("The client from the module proxy")
+		if testing.Short() {
+			// -n resolves the server's modules and packages, but skips a minute of compiling.
+			u.run("go install -n margay.dev/cmd/margay@latest")
+			u.run(`mkdir -p ~/.local/bin; tar -xzf "$DIST"/*.tar.gz -C ~/.local/bin --strip-components 1`)
+			u.runExample()
+			return
+		}
 		u.run("go install margay.dev/cmd/margay@latest")
 		contains(t, u.run("margay version"), released)
 		u.runExample()
 		u.run("rm ~/go/bin/margay; go get margay.dev/cluster; go work init .")
 		u.runHarness("")
 		contains(t, read(u.dir, "go.mod"), "margay.dev/wire v"+src.version)
-		if !testing.Short() {
-			u.run("rm go.work; go get -tool margay.dev/cmd/margay; go mod tidy; go mod vendor")
-			u.runHarness("GOPROXY=off")
-		}
+		u.run("rm go.work; go get -tool margay.dev/cmd/margay; go mod tidy; go mod vendor")
+		u.runHarness("GOPROXY=off")
 	})
 
 	t.Run("git", func(t *testing.T) {
@@ -56,7 +61,9 @@ func TestInstall(t *testing.T) {
 		u.follow("The binary from git")
 		commit := strings.TrimSpace(u.run("git -C margay rev-parse HEAD; rm -rf margay"))
 		contains(t, u.run("margay version"), "margay "+strings.TrimSpace(files[versionFile])+" "+commit+" ")
-		u.run("margay demo --cluster")
+		if !testing.Short() { // the archive's binary runs it in any case
+			u.run("margay demo --cluster")
+		}
 		u.createModule()
 		u.follow("The client from git")
 		u.runExample()
@@ -77,7 +84,9 @@ func TestInstall(t *testing.T) {
 		u := newUser(t, "DIST="+dist)
 		u.run(`dpkg-deb --raw-extract "$DIST"/*.deb .`)
 		contains(t, u.run("margay version"), released)
-		u.run("mkdir empty; cd empty; margay demo --cluster")
+		if !testing.Short() {
+			u.run("mkdir empty; cd empty; margay demo --cluster")
+		}
 		contains(t, read(u.dir, "DEBIAN/control"), "Version: "+strings.Replace(src.version, "-", "~", 1))
 		contains(t, read(u.dir, "DEBIAN/conffiles"), "/etc/margay/broker.yaml", "/etc/margay/gateway.env")
 		contains(t, u.run("stat -c %a etc/margay/controlplane.env"), "600")

@@ -26,6 +26,9 @@ func TestEveryTargetTypeChecks(t *testing.T) {
 		if target == host {
 			continue // TestInstall builds it
 		}
+		if testing.Short() && (target.String() == "linux/arm64" || target.String() == "darwin/amd64") {
+			continue // the other targets cover each system, architecture and word size
+		}
 		patterns := []string{"./cmd/margay", "./client/...", "./otelmargay"}
 		if target.os == "darwin" {
 			patterns = append(patterns, "./cluster", "./cluster/margaytest")

@@ -15,6 +15,9 @@ import (
 // franz-go's own test passes records through a chain of three groups whose members come and go, and
 // requires that each arrives once. It covers both group protocols.
 func TestFranzGoGroupETL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes a minute")
+	}
 	t.Parallel()
 	runFranzGoETL(t, "TestGroupETL")
 }
@@ -37,9 +40,6 @@ func runFranzGoETL(t *testing.T, test string) {
 	s, _ := startGroupCluster(t, local.Embedded)
 	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^"+test+"$", "-test.v", "-test.timeout=10m")
 	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS=100000") // instead of 500,000
-	if testing.Short() {
-		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // the last value of a name applies
-	}
 	out, err := cmd.CombinedOutput()
 	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static", "range/848", "sticky/848", "sticky/848/static"} {
 		if err != nil || !strings.Contains(string(out), "--- PASS: "+test+"/"+name+" ") {
