@@ -222,6 +222,8 @@ tasks:
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      # The leak check skips under the race detector, whose own memory grows.
+      - tools/postgres.sh run {{.TEST}} -short=false -run TestBrokersLeakNothing ./cluster/chaos
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }
