@@ -39,6 +39,7 @@ type catalog struct {
 	// withoutEpochs is set below [control.FormatTransactions]. A broker may then lack leader epochs, so all
 	// report -1: a client that knows an epoch would send OffsetForLeaderEpoch to that broker, and stall.
 	withoutEpochs atomic.Bool
+	fields        atomic.Bool // the cluster has reached [control.FormatFields]
 
 	mu          sync.Mutex
 	brokers     []brokerEntry // replaced, never modified
@@ -59,6 +60,9 @@ func (c *catalog) follow(change *control.Change) {
 	c.withoutEpochs.Store(!change.ServesFormat(control.FormatTransactions))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if change.Format >= control.FormatFields {
+		c.fields.Store(true)
+	}
 	c.brokers, c.total = brokers, max(len(change.Nodes), 1)
 	if change.Full {
 		c.replicas = map[batch.LogID]map[uint32]*control.Replication{}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
@@ -91,7 +90,7 @@ func (c *conn) describeGroup(ctx context.Context, id string) kmsg.DescribeGroups
 	if code == errcode.None {
 		g.State = cmp.Or(d.State, stateDead)
 	}
-	if consumergroup.Stores(d.Membership) {
+	if d.OfConsumers {
 		describeAsClassic(&g, d.Membership)
 		return g
 	}

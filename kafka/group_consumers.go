@@ -198,17 +198,16 @@ func describedAssignment(topics []consumergroup.TopicPartitions) (a kmsg.Assignm
 }
 
 // describeAsClassic shows a group of the consumer protocol to the tools that know only DescribeGroups.
-// The stored form has each member's topics and partitions in the classic format.
 func describeAsClassic(g *kmsg.DescribeGroupsResponseGroup, stored group.Membership) {
 	if g.State == consumergroup.Reconciling {
 		g.State = group.Completing
 	}
-	for _, m := range stored.Members {
-		topics, _ := m.Subscribed(stored.Protocol) // the coordinator has encoded them
-		g.Protocol = stored.Protocol
+	for _, m := range stored.Consumers {
+		g.Protocol = group.ReservedProtocol
+		subscription := kmsg.ConsumerMemberMetadata{Topics: m.Subscribed()}
 		g.Members = append(g.Members, kmsg.DescribeGroupsResponseGroupMember{
-			MemberID: m.ID, InstanceID: orNull(consumergroup.Decode(m).InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host,
-			ProtocolMetadata: (&kmsg.ConsumerMemberMetadata{Topics: topics}).AppendTo(nil), MemberAssignment: m.Assignment,
+			MemberID: m.ID, InstanceID: orNull(m.InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host,
+			ProtocolMetadata: subscription.AppendTo(nil), MemberAssignment: consumergroup.ClassicAssignment(m),
 		})
 	}
 }

@@ -128,7 +128,7 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 }
 
 func (g *groupShards) store(t term) groupstore.Store {
-	return groupstore.Store{Log: batch.LogID(t.log), Call: g.call, Limits: g.srv.cfg.Limits}
+	return groupstore.Store{Log: batch.LogID(t.log), Call: g.call, Limits: g.srv.cfg.Limits, Fields: g.srv.catalog.fields.Load}
 }
 
 // ledShards returns the shards that this broker leads.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire"
@@ -109,14 +108,18 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	}
 	for i := range g.Membership.Members {
 		m := &g.Membership.Members[i]
-		member := control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host}
-		if consumergroup.Stores(g.Membership) {
-			member.InstanceID = consumergroup.Decode(*m).InstanceID
-		}
-		doc.Members = append(doc.Members, member)
+		doc.Members = append(doc.Members, control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host})
 		if g.Membership.ProtocolType == "consumer" {
-			o.addAssigned(ctx, g, m, rows)
+			o.addAssigned(ctx, g, m.ID, m.Assigned(), rows)
 		}
+	}
+	for _, m := range g.Membership.Consumers {
+		doc.Members = append(doc.Members, control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host})
+		held := map[string][]int32{}
+		for _, t := range m.Held {
+			held[t.Topic] = t.Partitions
+		}
+		o.addAssigned(ctx, g, m.ID, held, rows)
 	}
 	for p, row := range rows {
 		doc.Offsets = append(doc.Offsets, o.measure(ctx, g, p, row))
@@ -170,8 +173,8 @@ func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map
 }
 
 // addAssigned notes a member in the rows of its partitions. Its assignment comes from a client.
-func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, m *groupstore.Member, rows map[groupstore.Partition]control.KafkaOffset) {
-	for topicName, partitions := range m.Assigned() {
+func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, member string, assigned map[string][]int32, rows map[groupstore.Partition]control.KafkaOffset) {
+	for topicName, partitions := range assigned {
 		if !control.ValidKafkaName(topicName) {
 			continue
 		}
@@ -180,7 +183,7 @@ func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, m *grou
 			if err == nil && shard >= 0 && int(shard) < len(info.Shards) {
 				p := groupstore.Partition{Log: info.Log, Shard: uint32(shard)}
 				row := rows[p]
-				row.Topic, row.Member = topicName, m.ID
+				row.Topic, row.Member = topicName, member
 				rows[p] = row
 			}
 		}

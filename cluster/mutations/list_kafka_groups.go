@@ -137,9 +137,9 @@ func kafkaGroupRules() []mutation {
 		{
 			name: "kafka-consumers-store-the-instance-id-for-earlier-releases",
 			why:  "An earlier release would let a classic client replace a member that is still consuming.",
-			file: core + "/stored.go",
-			old:  "		ID: m.ID, ClientID",
-			new:  "		ID: m.ID, InstanceID: m.InstanceID, ClientID",
+			file: core + "/format3.go",
+			old:  "		ID: c.ID, ClientID",
+			new:  "		ID: c.ID, InstanceID: c.InstanceID, ClientID",
 
 			caught: by(core, "TestClassicRulesKeepMembersForTheirSessions"),
 		},

@@ -58,8 +58,8 @@ type Group struct {
 // sessions start again, so a change of the coordinator moves no partition. lookup must not block.
 func Restore(now time.Time, m group.Membership, lookup func(topic string) Topic) *Group {
 	g := &Group{lookup: lookup, epoch: m.Generation, members: map[string]*member{}, held: map[Partition]bool{}}
-	for _, stored := range m.Members {
-		state := Decode(stored)
+	for _, stored := range m.Consumers {
+		state := decode(stored)
 		restored := &member{target: state.Assigned, expires: now.Add(state.SessionTimeout), revokeBy: now.Add(state.RebalanceTimeout)}
 		g.members[state.ID] = restored
 		g.update(restored, state)
@@ -93,9 +93,9 @@ func (g *Group) Len() int { return len(g.members) }
 
 // Current returns the members in their stored form.
 func (g *Group) Current() group.Membership {
-	stored := group.Membership{Generation: g.epoch, ProtocolType: group.ConsumerProtocol, Protocol: group.ReservedProtocol}
+	stored := group.Membership{Generation: g.epoch, ProtocolType: group.ConsumerProtocol, OfConsumers: true}
 	for _, m := range g.ordered() {
-		stored.Members = append(stored.Members, m.stored)
+		stored.Consumers = append(stored.Consumers, m.stored)
 	}
 	return stored
 }
@@ -120,10 +120,11 @@ func (g *Group) ordered() []*member {
 func (g *Group) update(m *member, next Member) {
 	g.forget(m)
 	m.Member, m.stored = next, next.encode()
+	m.bytes = storedSize(m.stored)
 	for _, p := range m.holds() {
 		g.held[p] = true
 	}
-	g.bytes += m.stored.StoredSize()
+	g.bytes += m.bytes
 	g.epoch = max(g.epoch, m.Epoch)
 	m.compareWithTarget()
 }
@@ -133,14 +134,13 @@ func (g *Group) forget(m *member) {
 	for _, p := range m.holds() {
 		delete(g.held, p)
 	}
-	g.bytes -= m.storedSize()
+	g.bytes -= m.bytes
 	g.unsaved = true
 }
 
 // fits reports whether the group stays within its bytes if m becomes next. A member may always shrink.
 func (g *Group) fits(m *member, next Member) bool {
-	stored := next.encode()
-	growth := stored.StoredSize() - m.storedSize()
+	growth := storedSize(next.encode()) - m.bytes
 	return growth <= 0 || g.bytes+growth <= g.Limits.Bytes
 }
 

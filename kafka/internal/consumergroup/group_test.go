@@ -203,7 +203,7 @@ func TestClassicRulesKeepMembersForTheirSessions(t *testing.T) {
 
 	classic := group.Restore(w.now, w.membership())
 	classic.Tick(w.now.Add(session))
-	if m := classic.Unsaved(); m == nil || len(m.Members) > 0 || Stores(*m) {
+	if m := classic.Unsaved(); m == nil || len(m.Members) > 0 || FromFormat3(*m).OfConsumers {
 		t.Errorf("after the sessions, the classic rules store %+v", m)
 	}
 }

@@ -16,7 +16,7 @@ import (
 type Partition = assignor.Partition
 
 // Status says whether a member takes part in its group.
-type Status string
+type Status = group.ConsumerStatus
 
 // The statuses of a member.
 const (
@@ -44,31 +44,14 @@ type Member struct {
 	Histories map[string]group.History
 }
 
-// Details is the part of a [Member] that the classic format has no place for.
-type Details struct {
-	// InstanceID is set for a static member, which keeps its partitions across a restart.
-	InstanceID       string        `json:"instance_id,omitempty"`
-	Rack             string        `json:"rack,omitempty"` // only for display
-	RebalanceTimeout time.Duration `json:"rebalance_timeout"`
-	Assignor         string        `json:"assignor,omitempty"` // empty for no preference
-	Regex            string        `json:"regex,omitempty"`
-	// Matched holds the topics that match Regex, that the member may read, and that are not in Names.
-	Matched []string `json:"matched,omitempty"`
-	Status  Status   `json:"status,omitempty"`
-
-	Epoch int32 `json:"epoch"`
-	// PreviousEpoch is the epoch that the member still has if it missed the response with Epoch.
-	PreviousEpoch int32 `json:"previous_epoch,omitempty"`
-	// JoinEpoch is the first epoch after the member's last join.
-	JoinEpoch int32 `json:"join_epoch"`
-	// ReleaseEpoch is the first epoch after the member last released a partition.
-	ReleaseEpoch int32 `json:"release_epoch,omitempty"`
-}
+// Details is the part of a [Member] that is stored as it is.
+type Details = group.ConsumerDetails
 
 // member adds what a coordinator derives or measures to a [Member].
 type member struct {
 	Member
-	stored    group.Member // Member in its stored form
+	stored    group.Consumer // Member in its stored form
+	bytes     int            // of stored; zero for a member that is only about to join
 	target    []Partition
 	settled   bool      // it has exactly its target
 	expires   time.Time // end of the session
@@ -106,14 +89,6 @@ func (m *Member) hold(assigned, revoking []Partition, topics map[string]Topic) {
 
 func (m *member) compareWithTarget() {
 	m.settled = m.Status != Fenced && len(m.Revoking) == 0 && slices.Equal(m.Assigned, m.target)
-}
-
-// storedSize is zero for a member that is only about to join.
-func (m *member) storedSize() int {
-	if m.stored.ID == "" {
-		return 0
-	}
-	return m.stored.StoredSize()
 }
 
 // deadline returns when the member is removed unless it acts.

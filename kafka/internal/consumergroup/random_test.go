@@ -109,7 +109,7 @@ func (x *chaos) step() {
 		x.changeTopic()
 	case n < 12:
 		x.failOver()
-	case n < 13:
+	case n < 13 && !x.fields:
 		x.underClassicRules(func(classic *group.Group) {
 			for _, id := range x.crashed {
 				classic.Leave(x.now, group.Identity{ID: id})
@@ -150,7 +150,8 @@ func TestPartitionNeverHasTwoOwners(t *testing.T) {
 	for seed := range uint64(120) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			x := &chaos{world: newWorld(t), rng: rand.New(rand.NewPCG(seed, 0))}
-			for range 400 {
+			for i := range uint64(400) {
+				x.fields = i >= seed%3*200 // from the start, from the middle, or never
 				x.step()
 			}
 			for _, c := range x.clients {

@@ -11,79 +11,51 @@ import (
 	"margay.dev/kafka/internal/group"
 )
 
-// A group is stored as a classic group whose members support only [group.ReservedProtocol]. A broker
-// of an earlier release that becomes the coordinator thus keeps the members until their sessions end,
-// and admits no classic member meanwhile. It drops unknown fields when it rewrites a membership, so
-// everything else is in the user data of each member's subscription, which it copies unchanged.
-
-// userData is the JSON in the user data of a stored member's subscription.
-type userData struct {
-	Details
-	// Held has one entry for each topic of the stored assignment, in the same order.
-	Held []heldTopic `json:"held,omitempty"`
-}
-
-type heldTopic struct {
-	group.History
-	Revoking []int32 `json:"revoking,omitempty"`
-}
-
-// Stores reports whether a membership is that of a [Group].
-func Stores(m group.Membership) bool { return m.Protocol == group.ReservedProtocol }
-
-func (m *Member) encode() group.Member {
+func (m *Member) encode() group.Consumer {
 	history := func(topic string) group.History { return m.Histories[topic] }
 	revoking := map[string][]int32{}
 	for _, t := range byTopic(m.Revoking, history) {
 		revoking[t.Topic] = t.Partitions
 	}
-	data := userData{Details: m.Details}
-	var assignment kmsg.ConsumerMemberAssignment
+	c := group.Consumer{
+		ID: m.ID, ClientID: m.ClientID, Host: m.Host, SessionTimeout: m.SessionTimeout, ConsumerDetails: m.Details, Names: m.Names,
+	}
 	for _, t := range byTopic(m.holds(), history) {
-		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
-		data.Held = append(data.Held, heldTopic{history(t.Topic), revoking[t.Topic]})
+		c.Held = append(c.Held, group.HeldTopic{Topic: t.Topic, History: history(t.Topic), Partitions: t.Partitions, Revoking: revoking[t.Topic]})
 	}
-	subscription := kmsg.ConsumerMemberMetadata{Topics: m.topics()}
-	subscription.UserData, _ = json.Marshal(data) // never fails for this type
-	// With an instance id, a classic client could replace the member at once. With a shorter rebalance
-	// timeout, the classic rules could remove it before its session ends.
-	return group.Member{
-		ID: m.ID, ClientID: m.ClientID, Host: m.Host,
-		SessionTimeout: m.SessionTimeout, RebalanceTimeout: m.SessionTimeout,
-		Protocols:  []group.Protocol{{Name: group.ReservedProtocol, Metadata: subscription.AppendTo(nil)}},
-		Assignment: assignment.AppendTo(nil),
-	}
+	return c
 }
 
-// Decode returns a member of a membership that [Stores] accepts. A malformed member is fenced. Only
-// a classic client that used the reserved name with an earlier release can have stored one.
-func Decode(stored group.Member) Member {
-	m := Member{ID: stored.ID, ClientID: stored.ClientID, Host: stored.Host, SessionTimeout: stored.SessionTimeout}
-	var subscription kmsg.ConsumerMemberMetadata
-	var assignment kmsg.ConsumerMemberAssignment
-	var data userData
-	err := subscription.ReadFrom(stored.Metadata(group.ReservedProtocol))
-	if err == nil {
-		err = assignment.ReadFrom(stored.Assignment)
+func decode(c group.Consumer) Member {
+	m := Member{
+		ID: c.ID, ClientID: c.ClientID, Host: c.Host, SessionTimeout: c.SessionTimeout, Details: c.ConsumerDetails, Names: c.Names,
+		Histories: map[string]group.History{},
 	}
-	if err == nil {
-		err = json.Unmarshal(subscription.UserData, &data)
-	}
-	if err != nil || len(data.Held) != len(assignment.Topics) {
-		m.Status = Fenced
-		return m
-	}
-	m.Details = data.Details
-	m.Names = without(subscription.Topics, m.Matched)
-	m.Histories = map[string]group.History{}
 	var held []Partition
-	for i, t := range assignment.Topics {
-		m.Histories[t.Topic] = data.Held[i].History
+	for _, t := range c.Held {
+		m.Histories[t.Topic] = t.History
 		held = appendPartitions(held, t.Topic, t.Partitions)
-		m.Revoking = appendPartitions(m.Revoking, t.Topic, data.Held[i].Revoking)
+		m.Revoking = appendPartitions(m.Revoking, t.Topic, t.Revoking)
 	}
 	_, m.Assigned = split(held, m.Revoking)
 	return m
+}
+
+// storedSize is an upper bound for a member's JSON at any format version, so that a group's limit does
+// not change with the version.
+func storedSize(c group.Consumer) int {
+	encoded, _ := json.Marshal(c) // never fails for this type
+	old := toFormat3(c)
+	return max(len(encoded)+1, old.StoredSize())
+}
+
+// ClassicAssignment returns a member's partitions as the classic protocol encodes them.
+func ClassicAssignment(c group.Consumer) []byte {
+	var assignment kmsg.ConsumerMemberAssignment
+	for _, t := range c.Held {
+		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
+	}
+	return assignment.AppendTo(nil)
 }
 
 func appendPartitions(to []Partition, topic string, indexes []int32) []Partition {

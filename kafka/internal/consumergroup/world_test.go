@@ -27,6 +27,7 @@ type world struct {
 	t       *testing.T
 	now     time.Time
 	stored  []byte
+	fields  bool // the cluster has reached format version 4
 	topics  map[string]Topic
 	logs    map[batch.LogID]string // the topic of every log that has existed
 	catalog uint64
@@ -85,13 +86,17 @@ func (w *world) membership() (m group.Membership) {
 }
 
 func (w *world) store(m *group.Membership) {
-	if m != nil {
+	switch {
+	case m == nil:
+	case w.fields:
 		w.stored, _ = json.Marshal(m)
+	default:
+		w.stored, _ = json.Marshal(ToFormat3(*m))
 	}
 }
 
 func (w *world) failOver() {
-	w.Group = Restore(w.now, w.membership(), func(topic string) Topic { return w.topics[topic] })
+	w.Group = Restore(w.now, FromFormat3(w.membership()), func(topic string) Topic { return w.topics[topic] })
 	w.Limits = group.Limits{Members: 1000, Bytes: 1 << 20}
 }
 

@@ -35,7 +35,7 @@ type coreState interface {
 
 // restoreCore returns the core that stored m.
 func (a *actor) restoreCore(now time.Time, m group.Membership) core {
-	if consumergroup.Stores(m) {
+	if m.OfConsumers {
 		return consumergroup.Restore(now, m, a.topic)
 	}
 	return group.Restore(now, m)

@@ -219,6 +219,11 @@ func (s *Shard) DeleteOffsets(ctx context.Context, n groupstore.Name, partitions
 // subscriptions returns the topics that any member subscribes to, and false if they are unknown.
 func subscriptions(m group.Membership) (map[string]bool, bool) {
 	all := map[string]bool{}
+	for _, c := range m.Consumers {
+		for _, topic := range c.Subscribed() {
+			all[topic] = true
+		}
+	}
 	unknown := slices.ContainsFunc(m.Members, func(member group.Member) bool {
 		topics, ok := member.Subscribed(member.Protocols[0].Name)
 		for _, topic := range topics {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,6 +35,7 @@ type rig struct {
 	cache *cache
 	// topics holds the existing topics. The cache's lock guards it.
 	topics map[string]consumergroup.Topic
+	fields atomic.Bool // the cluster has reached format version 4
 }
 
 func withRig(t *testing.T, f func(*rig)) {
@@ -46,7 +48,7 @@ func withRig(t *testing.T, f func(*rig)) {
 }
 
 func (r *rig) start() *Shard {
-	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call}, readers.Shard(), r.topic, func() uint64 { return 0 }, func(string, ...any) {})
+	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call, Fields: r.fields.Load}, readers.Shard(), r.topic, func() uint64 { return 0 }, func(string, ...any) {})
 	r.t.Cleanup(s.Close)
 	synctest.Wait()
 	return s

@@ -14,8 +14,8 @@ import (
 // metadata and assignments in formats of their own.
 const ConsumerProtocol = "consumer"
 
-// ReservedProtocol is the assignment strategy under which groups of the newer protocol are stored. No
-// classic member may offer it.
+// ReservedProtocol is the assignment strategy under which classic tools see groups of the newer protocol,
+// and under which those are stored below format version 4. No classic member may offer it.
 const ReservedProtocol = "margay-consumer-protocol"
 
 // Membership is the part of a group that survives its coordinator: the members of the last
@@ -30,6 +30,10 @@ type Membership struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Histories holds, by topic, what the members' positions refer to. Only [Group.Unsaved] sets it.
 	Histories map[string]History `json:"histories,omitempty"`
+
+	// OfConsumers is set if the group uses the newer protocol. It then has Consumers instead of Members.
+	OfConsumers bool       `json:"consumer_protocol,omitempty"`
+	Consumers   []Consumer `json:"consumers,omitempty"`
 }
 
 // Member is one client in a group. Its slices are never modified in place.

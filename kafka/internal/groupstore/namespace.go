@@ -42,7 +42,7 @@ func (s Store) ReadMatching(ctx context.Context, shard uint32, match func(tenant
 func (s Store) loadNamespace(ctx context.Context, shard uint32, prefix string, groups map[string]*Group) error {
 	err := s.scan(ctx, shard, membershipPrefix+prefix, func(e *wire.Entry) error {
 		if g := groups[strings.TrimPrefix(string(e.Key), membershipPrefix+prefix)]; g != nil {
-			return decode(e, &g.Membership)
+			return decodeMembership(e, &g.Membership)
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
@@ -23,6 +24,8 @@ type Store struct {
 	Call func(ctx context.Context, shard uint32, request, response wire.Frame) error
 	// Limits are the brokers' limits on batches. The zero value selects their defaults.
 	Limits batch.Limits
+	// Fields reports whether the cluster has reached format version 4. Nil means false.
+	Fields func() bool
 }
 
 // Fence is one version of a fence key. The zero value means that the group does not exist.
@@ -57,12 +60,26 @@ func decode(e *wire.Entry, value any) error {
 	return nil
 }
 
+func decodeMembership(e *wire.Entry, m *Membership) error {
+	err := decode(e, m)
+	*m = consumergroup.FromFormat3(*m)
+	return err
+}
+
+// storable returns a membership in the form that the cluster's format version permits.
+func (s Store) storable(m *Membership) *Membership {
+	if m == nil || s.Fields != nil && s.Fields() {
+		return m
+	}
+	return new(consumergroup.ToFormat3(*m))
+}
+
 // Load reads a group's other keys. They are consistent if the fence is the same before and after.
 func (s Store) Load(ctx context.Context, n Name) (m Membership, offsets map[Partition]Offset, err error) {
 	var got wire.Got
 	err = s.Call(ctx, n.Shard(), &wire.Get{Log: s.Log, Shard: n.Shard(), Keys: [][]byte{[]byte(membershipPrefix + n.path())}}, &got)
 	if err == nil && got.Entries[0].Kind != wire.EntryNone {
-		err = decode(&got.Entries[0], &m)
+		err = decodeMembership(&got.Entries[0], &m)
 	}
 	if err != nil {
 		return m, nil, err
@@ -158,7 +175,7 @@ func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, er
 		records = append(records, slotRecord(path, slot, now))
 	}
 	if c.Membership != nil || c.Delete {
-		records = append(records, record(membershipPrefix+path, c.Membership, c.Delete))
+		records = append(records, record(membershipPrefix+path, s.storable(c.Membership), c.Delete))
 	}
 	for {
 		count := s.fit(records)
