@@ -73,7 +73,7 @@ func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Err
 	}
 	var e Entry
 	var found bool
-	scattered := r.scattered.Load()
+	scattered := r.asksAllShards()
 	switch {
 	case scattered:
 	case o.atLeast > 0:
@@ -139,7 +139,7 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 		}
 	}
 	var found map[string]Entry
-	scattered := r.scattered.Load()
+	scattered := r.asksAllShards()
 	if !scattered {
 		found, err = k.getAtHome(ctx, r, keys)
 	}

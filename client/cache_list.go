@@ -52,7 +52,7 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 			rest.after, rest.afterKey = true, e.Key
 			return yield(e, nil)
 		}
-		scattered := r.scattered.Load()
+		scattered := r.asksAllShards()
 		if !scattered {
 			err = k.listAtHome(ctx, r, &o, each)
 		}
@@ -101,7 +101,7 @@ func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error)
 		return 0, err
 	}
 	var sum uint64
-	scattered := r.scattered.Load()
+	scattered := r.asksAllShards()
 	if !scattered {
 		sum, err = k.countAtHome(ctx, r, o)
 	}

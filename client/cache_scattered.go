@@ -14,11 +14,21 @@ import (
 )
 
 // This file reads a log in which any shard may hold a key's newest record, because a Kafka producer has
-// scattered its keys or shards were added. The route remembers that after the first refusal.
+// scattered its keys or shards were added. The route remembers a refusal for a while.
 
 // clockDifference is the most by which the clocks of two leaders differ. A broker whose clock is off
 // by half of this gives up leading.
 const clockDifference = time.Second
+
+// scatteredFor is how long a route relies on a refusal. It then tries a key's home again, because an
+// operator may have undone the verdict.
+const scatteredFor = time.Second
+
+// asksAllShards reports whether a read by key must ask every shard, as far as the route knows.
+func (r *route) asksAllShards() bool {
+	refused := r.scattered.Load()
+	return r.info.FirstShards != 0 || refused != nil && time.Since(*refused) < scatteredFor
+}
 
 // whyScattered returns the reason that a key may have records in several shards.
 func (r *route) whyScattered() string {
@@ -32,7 +42,9 @@ func (r *route) whyScattered() string {
 // more shards than that.
 func (k *Cache) onAllShards(ctx context.Context, r *route, read func(*route) *Error) *Error {
 	for wait := k.c.backoff(); ; {
-		r.scattered.Store(true)
+		if !r.asksAllShards() {
+			r.scattered.Store(new(time.Now()))
+		}
 		err := read(r)
 		if err == nil || !errors.Is(err, errOutgrown) {
 			return err

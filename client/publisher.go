@@ -42,8 +42,8 @@ type route struct {
 	builders *builders
 	limits   limits
 	ttl      atomic.Pointer[ttlSetting]
-	// scattered is set once a broker has reported that any shard may hold any key.
-	scattered atomic.Bool
+	// scattered is when a broker last reported that any shard may hold any key; nil if none has.
+	scattered atomic.Pointer[time.Time]
 	// outgrown is set once the log has more shards than lanes. It is set under adding, which a caller
 	// holds to queue batches in either all of its lanes or none.
 	outgrown atomic.Bool
@@ -245,7 +245,6 @@ func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
 func (p *Publisher) newRoute(info *wire.LogInfo) *route {
 	r := &route{info: info, limits: p.c.limits(), redirect: redirect{queued: make(chan struct{})}}
 	r.ttl.Store(&ttlSetting{micros: info.DefaultTTL, checked: time.Now()})
-	r.scattered.Store(info.FirstShards != 0)
 	r.builders = newBuilders(r.limits)
 	r.lanes = make([]*lane, len(info.Shards))
 	for i := range r.lanes {

@@ -119,6 +119,9 @@ const (
 	TypeSlot          Type = 100
 	TypeListenerCall  Type = 101
 	TypeListenerReply Type = 102
+
+	TypePlace  Type = 103
+	TypePlaced Type = 104
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -147,6 +150,7 @@ var typeNames = [...]string{
 	TypeScatter: "scatter", TypeSurvey: "survey", TypePlacement: "placement",
 	TypeGetNewest: "get_newest", TypeListNewest: "list_newest", TypeNewest: "newest",
 	TypeSlot: "slot", TypeListenerCall: "listener_call", TypeListenerReply: "listener_reply",
+	TypePlace: "place", TypePlaced: "placed",
 }
 
 // Known reports whether this build knows the type.

@@ -85,6 +85,81 @@ func (f *Placement) Parse(body []byte) error {
 	return c.done()
 }
 
+// PlaceOp is what a [Place] request does.
+type PlaceOp uint8
+
+// The operations on a shard's placement.
+const (
+	// PlaceInspect searches the shard for misplaced keys, and changes nothing.
+	PlaceInspect PlaceOp = 0
+	// PlaceScatter makes the shard scattered. Unlike a [Scatter], it can be undone.
+	PlaceScatter PlaceOp = 1
+	// PlaceConfirm ends the doubt about a shard that is not scattered.
+	PlaceConfirm PlaceOp = 2
+	// PlaceReview begins an undo. Every shard must have committed it before any is inspected again.
+	PlaceReview PlaceOp = 3
+	// PlaceUndo ends an undo. Every shard must have passed that second inspection.
+	PlaceUndo PlaceOp = 4
+)
+
+// Place is an operator's request about the placement of one shard's keys. It needs the manage grant,
+// and may be repeated. The response is [Placed].
+type Place struct {
+	Log   batch.LogID
+	Shard uint32
+	Op    PlaceOp
+}
+
+// Type returns TypePlace.
+func (*Place) Type() Type { return TypePlace }
+
+// Size returns the size of the body.
+func (*Place) Size() int { return 16 + 4 + 1 }
+
+// Append appends the body.
+func (f *Place) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
+	return append(dst, byte(f.Op))
+}
+
+// Parse reads the body.
+func (f *Place) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypePlace}
+	f.Log = c.logID()
+	f.Shard = c.u32()
+	f.Op = PlaceOp(c.enum(uint8(PlaceUndo)))
+	return c.done()
+}
+
+// Placed is the response to [Place]. It describes the shard afterwards.
+type Placed struct {
+	Scattered bool
+	// ByKafka reports that stored data shows a Kafka producer to have misplaced keys of the log.
+	ByKafka bool
+	// Unexplained counts the misplaced records whose origin is not stored. Only [PlaceInspect] sets it.
+	Unexplained uint64
+}
+
+// Type returns TypePlaced.
+func (*Placed) Type() Type { return TypePlaced }
+
+// Size returns the size of the body.
+func (*Placed) Size() int { return 1 + 1 + 8 }
+
+// Append appends the body.
+func (f *Placed) Append(dst []byte) []byte {
+	return binary.LittleEndian.AppendUint64(appendBool(appendBool(dst, f.Scattered), f.ByKafka), f.Unexplained)
+}
+
+// Parse reads the body.
+func (f *Placed) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypePlaced}
+	f.Scattered = c.bool()
+	f.ByKafka = c.bool()
+	f.Unexplained = c.u64()
+	return c.done()
+}
+
 func appendShardNumbers(dst []byte, shards []uint32) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(shards)))
 	for _, s := range shards {

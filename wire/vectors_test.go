@@ -249,6 +249,8 @@ func samples() []sample {
 		{"slot", 25, &Slot{Log: log, Shard: 2, Op: SlotAbort, Producer: 8, Epoch: 4, Number: 12, Name: "billing-0"}},
 		{"listener_call", 26, &ListenerCall{Body: []byte("{}")}},
 		{"listener_reply", 26, &ListenerReply{Body: []byte("{}")}},
+		{"place", 27, &Place{Log: log, Shard: 2, Op: PlaceUndo}},
+		{"placed", 27, &Placed{Scattered: true, Unexplained: 4}},
 		{"scatter", 23, &Scatter{Log: log}},
 		{"survey", 23, &Survey{Log: log, Shards: []uint32{0, 3}}},
 		{"placement", 23, &Placement{Scattered: true, Missing: []uint32{3}}},

@@ -143,11 +143,11 @@ func (s *Shard) deliver() {
 func (s *Shard) publishView() {
 	v := s.core.View()
 	if was := s.view.Load(); was == nil || *was != v {
+		s.placement.observe(v.Placement)
 		s.view.Store(&v)
 		if s.lease == nil { // a replica's log keeps the space, because that must outlast its leadership
 			s.staging.promise(v.Staged.Bytes)
 		}
-		s.placement.observe(v.Placement)
 	}
 }
 

@@ -67,7 +67,7 @@ type Shard struct {
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed and not yet applied
-	placement placementState
+	placement *placementState
 	newest    newestRecords
 	shared    *shared
 	ahead     atomic.Uint64 // sequence after the last batch read by SharedBatch

@@ -90,7 +90,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
 		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
-		wire.TypeScatter, wire.TypeSurvey, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall:
+		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -159,6 +159,8 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return replyAsync(l, h, body, &wire.Scatter{}, func(f *wire.Scatter) (wire.Frame, error) { return l.scatter(ctx, f) })
 	case wire.TypeSurvey:
 		return replyAsync(l, h, body, &wire.Survey{}, func(f *wire.Survey) (wire.Frame, error) { return l.surveyShards(ctx, f) })
+	case wire.TypePlace:
+		return replyAsync(l, h, body, &wire.Place{}, func(f *wire.Place) (wire.Frame, error) { return l.place(ctx, f) })
 	case wire.TypeSlot:
 		return replyAsync(l, h, body, &wire.Slot{}, func(f *wire.Slot) (wire.Frame, error) { return l.slot(ctx, f) })
 	case wire.TypeListenerCall:

@@ -83,6 +83,12 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 			return err
 		}
 	}
+	checksKeys := features.Has(wire.FeatureKafkaProducers) && s.Reviewed()
+	if checksKeys {
+		if err := l.conn.srv.declareAfterReview(ctx, m, s, b); err != nil {
+			return err
+		}
+	}
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
 	}
@@ -97,6 +103,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	// Only the listener's own records, such as committed offsets, have conditions. No retention may expire
 	// them. A native client that claims the feature affects nothing but the records that it writes.
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers) && len(f.Conditions) == 0
+	r.Publish.KeysChecked = checksKeys
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	r.Publish.Connection = f.Connection
 	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {

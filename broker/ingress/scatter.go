@@ -31,7 +31,8 @@ import (
 //  4. A scattered shard refuses every request that assumes one shard per key.
 //  5. A client that is refused sends GetNewest or ListNewest to all shards, and compares the results.
 //
-// Earlier releases skipped step 1. See survey.go for the logs that they have written.
+// Release c1645427 skipped step 1. See survey.go for the logs that it has written, and place.go for an
+// operator's changes.
 
 const (
 	// placementTimeout bounds a Scatter or Survey in the shards of one broker.
@@ -78,27 +79,38 @@ func (l *lane) scatter(ctx context.Context, f *wire.Scatter) (wire.Frame, error)
 		return nil, err
 	}
 	if !canScatter(infoOf(rl)) {
-		return nil, code.New(code.BadRequest, "the keys of %s cannot be scattered: it has one shard, is in memory, "+
-			"or is a cache with the partitioner xxh64", rl.Name)
-	}
-	mark := func(ctx context.Context, s *host.Shard) (bool, error) {
-		return true, s.RaisePlacement(ctx, shard.PlacementScattered)
+		return nil, errCannotScatter(rl)
 	}
 	if len(f.Shards) > 0 {
-		result := l.conn.srv.inShards(ctx, f.Log, f.Shards, mark)
+		result := l.conn.srv.inShards(ctx, f.Log, f.Shards, declare)
 		return &result.Placement, nil
 	}
 	local := localShards(rl)
 	if slices.ContainsFunc(local, func(s *host.Shard) bool { return s.Placement() == shard.PlacementAnnounced }) {
 		return &wire.Placement{Scattered: true}, nil // even if other shards are down now
 	}
-	result := l.conn.srv.atLeaders(ctx, rl, mark, func(shards []uint32) wire.Frame { return &wire.Scatter{Log: f.Log, Shards: shards} })
+	result := l.conn.srv.declareEverywhere(ctx, rl)
 	if result.complete() {
 		for _, s := range local {
 			s.RaisePlacementLater(shard.PlacementAnnounced)
 		}
 	}
 	return &result.Placement, nil
+}
+
+func errCannotScatter(rl *router.Log) *code.Error {
+	return code.New(code.BadRequest, "the keys of %s cannot be scattered: it has one shard, is in memory, "+
+		"or is a cache with the partitioner xxh64", rl.Name)
+}
+
+// declare is the work of a Scatter in one shard.
+func declare(ctx context.Context, s *host.Shard) (scattered bool, err error) {
+	return true, s.ChangePlacement(ctx, shard.PlaceDeclare)
+}
+
+func (s *Server) declareEverywhere(ctx context.Context, rl *router.Log) placementResult {
+	request := func(shards []uint32) wire.Frame { return &wire.Scatter{Log: batch.LogID(rl.ID), Shards: shards} }
+	return s.atLeaders(ctx, rl, declare, request)
 }
 
 func localShards(rl *router.Log) (local []*host.Shard) {

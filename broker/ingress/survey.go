@@ -18,9 +18,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Earlier releases stored misplaced keys without a Scatter. A survey finds them: before a shard with
-// an unknown placement serves its first request by key, every shard of the log reads its records. The
-// shard commits the result, so that happens only once.
+// Release c1645427 stored misplaced keys without a Scatter. A survey looks for them: before a shard with
+// an unknown placement serves its first request by key, every shard of the log reads its records. Only
+// stored facts make the log scattered. A shard with misplaced keys of unknown origin keeps serving, and
+// asks the operator. The others commit the result, so they are read only once.
 
 const (
 	retrySurvey = 10 * time.Millisecond // for a request that waits for a survey
@@ -83,8 +84,8 @@ func (c *conn) surveyed(ctx context.Context, s *host.Shard) (found shard.Placeme
 		})
 	}
 	// A shard that has never been written has no files, and a read must not create them.
-	if last.found != shard.PlacementUnknown && s.View().Length > 0 {
-		s.RaisePlacementLater(last.found)
+	if s.View().Length > 0 {
+		s.NoteSurvey(last.found)
 	}
 	return last.found, last.running && !last.repeat
 }
@@ -139,22 +140,27 @@ func (s *Server) survey(ctx context.Context, rl *router.Log) shard.Placement {
 	return shard.PlacementUnknown
 }
 
-// searchOf returns the work of a survey in one shard of a log.
-func searchOf(info *control.Log) shardWork {
+// homeIn returns the function that gives a key's home in a log.
+func homeIn(info *control.Log) func(key []byte) uint32 {
 	place := hash.Shard
 	if info.Partitioner == control.PartitionerMurmur2 {
 		place = hash.Murmur2Shard
 	}
+	return func(key []byte) uint32 { return place(key, info.Shards) }
+}
+
+// searchOf returns the work of a survey in one shard of a log.
+func searchOf(info *control.Log) shardWork {
 	return func(ctx context.Context, s *host.Shard) (bool, error) {
 		if placement := s.Placement(); placement != shard.PlacementUnknown || !canScatter(info) {
 			return placement.Scattered(), nil
 		}
-		strays, err := s.HoldsKafkaStrays(ctx, func(key []byte) uint32 { return place(key, info.Shards) })
+		strays, err := s.HoldsKafkaStrays(ctx, homeIn(info))
 		if err != nil {
 			return false, err
 		}
 		if strays {
-			s.RaisePlacementLater(shard.PlacementScattered)
+			s.NoteSurvey(shard.PlacementScattered)
 		}
 		return strays, nil
 	}

@@ -124,6 +124,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.GetNewest{Log: id, Keys: [][]byte{[]byte(key)}}, &wire.Newest{}, readers, true},
 		{&wire.ListNewest{Log: id, Filter: filter, Limit: 1}, &wire.Newest{}, readers, true},
 		{&wire.Scatter{Log: id}, &wire.Placement{}, writers, false},
+		{&wire.Place{Log: id}, &wire.Placed{}, "manage", false},
 		{&wire.Survey{Log: id, Shards: []uint32{0}}, &wire.Placement{}, anyone, false},
 		{&wire.Count{Log: id, Filter: filter}, &wire.Counted{}, readers, true},
 		{&wire.Watch{Log: id, ID: 1, Filter: filter}, &wire.Watched{}, readers, true},

@@ -10,11 +10,7 @@ import (
 
 // snapshot returns the state that a checkpoint holds in addition to the sequencer's.
 func (c *Core) snapshot() []batch.Entry {
-	producers := c.producers.entries()
-	entries := make([]batch.Entry, 0, len(producers))
-	for _, p := range producers {
-		entries = append(entries, p)
-	}
+	entries := c.producers.entries()
 	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)
 	entries = append(entries, c.placements.entries()...)
 	entries = append(entries, c.slots.entries()...)
@@ -83,32 +79,34 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 }
 
 func (c *Core) replayControl(b batch.Batch) error {
-	entries, err := b.Entries()
+	entries, err := readEntries(b)
 	if err != nil {
 		return err
 	}
 	if b.IsCheckpointStart() { // it replaces whatever was read before it
 		c.resetTables()
 	}
-	var starts []batch.LogStart
+	var h *batch.Horizon
 	for _, e := range entries {
 		switch e := e.(type) {
 		case batch.CheckpointPart:
 		case batch.Opening:
 			c.log.addGeneration(generation{e.Generation, b.Sequence(), b.BaseOffset(), e.Lossy})
-		case batch.LogStart:
-			starts = append(starts, e)
+		case batch.Horizon:
+			h = &e
+		case batch.LogStart: // readEntries puts it last
+			c.log.replayStart(LogStart(e), h)
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {
 				c.log.addGeneration(generation{g.Generation, g.Sequence, g.Offset, g.Lossy})
 			}
 		case batch.Producer:
-			if isPlacement(e) {
-				c.placements.replay(b.Sequence(), e)
-			} else {
-				c.producers.load(e)
-			}
+			c.producers.load(e)
+		case batch.KafkaProducer:
+			c.producers.loadEpoch(e)
+		case batch.Placement:
+			c.placements = placements{replayed: e}
 		case batch.Cursor:
 			c.cursors.replay(b.Sequence(), e)
 		case batch.Last:
@@ -127,6 +125,5 @@ func (c *Core) replayControl(b batch.Batch) error {
 			return fmt.Errorf("control entry %T: %w", e, batch.ErrUnknownEntry)
 		}
 	}
-	c.log.replayStart(starts)
 	return nil
 }

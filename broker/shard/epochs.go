@@ -22,25 +22,16 @@ type Epoch struct {
 	Number uint16
 }
 
-// announcement gives the epoch of a producer that the table is about to add. Batches have no field
-// for it, so it is logged before the producer's first batch, and before its entry in a checkpoint.
-type announcement struct {
-	id    uint64
-	epoch Epoch
+// entry returns the announcement of a producer's epoch. Batches have no field for it, so it is logged
+// before the producer's first batch, and before its entry in a checkpoint.
+func (e Epoch) entry(id uint64) batch.KafkaProducer {
+	return batch.KafkaProducer{ID: id, Family: e.Family, Epoch: e.Number}
 }
 
-// entry encodes the announcement as the producer's removal, in fields that a removal does not use.
-// Earlier releases therefore ignore it, whereas they would refuse a new type.
-func (a announcement) entry() batch.Producer {
-	return batch.Producer{ID: a.id, LastSequence: a.epoch.Family, Generation: uint64(a.epoch.Number)}
-}
-
-// announcementOf decodes a removal. It returns the zero value if the removal announces nothing.
-func announcementOf(e batch.Producer) announcement {
-	if e.LastSequence == 0 {
-		return announcement{}
-	}
-	return announcement{e.ID, Epoch{Family: e.LastSequence, Number: uint16(e.Generation)}}
+// loadEpoch applies an announcement.
+func (t *producers) loadEpoch(e batch.KafkaProducer) {
+	t.remove(e.ID)
+	t.announced = e
 }
 
 // announce logs the epoch of a new Kafka producer. The caller appends the producer's batch next.
@@ -49,8 +40,8 @@ func (t *producers) announce(now int64, p *Publish, eff *Effects) {
 	if p.Epoch.Family == 0 || id == 0 || t.byID[id] != nil {
 		return
 	}
-	t.announced = announcement{id, p.Epoch}
-	t.log.control(now, eff, t.announced.entry())
+	t.announced = p.Epoch.entry(id)
+	t.log.control(now, eff, t.announced)
 }
 
 // noteEpoch makes a producer its family's newest, unless the family has a higher epoch.

@@ -14,7 +14,7 @@ import (
 func (l *log) sendEpoch(family uint64, epoch uint16, previous uint64) {
 	l.step(&shard.Publish{
 		Batch: records(l.t, family<<16|uint64(epoch), previous+1, 1), Previous: previous, RetryWindow: 5,
-		Epoch: shard.Epoch{Family: family, Number: epoch},
+		Epoch: shard.Epoch{Family: family, Number: epoch}, FromKafka: true,
 	})
 }
 

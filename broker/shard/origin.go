@@ -63,7 +63,7 @@ func (k *KafkaProducerIDs) Add(b batch.Batch) error {
 	if !b.IsControl() || b.IsStaged() {
 		return nil
 	}
-	entries, err := b.Entries()
+	entries, err := readEntries(b)
 	if k.ids == nil {
 		k.ids = map[uint64]struct{}{}
 	}
@@ -71,20 +71,23 @@ func (k *KafkaProducerIDs) Add(b batch.Batch) error {
 		switch e := entry.(type) {
 		case batch.Slot:
 			k.ids[e.Producer] = struct{}{}
-		case batch.Producer:
-			if len(e.Window) == 0 && e.LastSequence != 0 { // an announcement
-				k.ids[e.ID] = struct{}{}
-			}
+		case batch.KafkaProducer:
+			k.ids[e.ID] = struct{}{}
 		}
 	}
 	return err
 }
 
+// wrote reports whether the producer of b is one of them.
+func (k *KafkaProducerIDs) wrote(b batch.Batch) bool {
+	_, named := k.ids[b.ProducerID()]
+	return named
+}
+
 // Refine returns the origin of a record of b, given the one that the batch itself shows.
 func (k *KafkaProducerIDs) Refine(origin batch.Origin, b batch.Batch, rules Cleanup) batch.Origin {
-	_, named := k.ids[b.ProducerID()]
 	switch {
-	case origin != batch.OriginUnknown || !named:
+	case origin != batch.OriginUnknown || !k.wrote(b):
 		return origin
 	case rules.CompactPolicy: // both expire alike then, but only this one has a mark for its relocation
 		return batch.OriginKafkaRetained

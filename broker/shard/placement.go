@@ -4,13 +4,15 @@ package shard
 
 import (
 	"math"
+	"slices"
+	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
 // Placement is what a shard knows about the location of its log's keys. A key's home is the shard
-// that the log's partitioner selects. A shard's placement only ever rises.
+// that the log's partitioner selects. Only [PlaceUndo] lowers a shard's placement.
 type Placement uint8
 
 // The placements. Their numbers are stored.
@@ -18,7 +20,7 @@ const (
 	// PlacementUnknown means that no writer has declared a misplaced key. An earlier release may
 	// still have stored one.
 	PlacementUnknown Placement = 0
-	// PlacementHome means that all shards were searched for such keys, without result.
+	// PlacementHome means that a search of the log has found no such key, or that an operator says so.
 	PlacementHome Placement = 1
 	// PlacementScattered means that a key may have records in several shards.
 	PlacementScattered Placement = 2
@@ -37,72 +39,150 @@ type RaisePlacement struct {
 
 func (RaisePlacement) shardEvent() {}
 
-// The placement is stored as the entry of a producer that never becomes idle. Earlier releases keep
-// that in their checkpoints, whereas they would refuse a new type of entry.
+// PlacementStep is a reason to change a shard's placement.
+type PlacementStep uint8
+
+// The steps. The undo of a wrong verdict takes each of its two in all shards before the next:
+//
+//  1. PlaceReview. From then on, the shard stores a Kafka producer's misplaced key only after a new
+//     declaration. The producer may have made one earlier that left no [batch.Placement.Declared].
+//  2. Without a step, every shard confirms that nothing shows a Kafka producer to have misplaced keys.
+//  3. PlaceUndo.
+//
+// A declaration is permanent. If it reaches a shard before step 3, that refuses the undo, and otherwise
+// it scatters the shard again. The shards that a misplaced key depends on thus end up scattered.
 const (
-	placementProducer = 0xffffffff_6b657973
-	placementTime     = math.MaxInt64 / 2 // no real producer has this append time
+	// PlaceFoundHome and PlaceFoundScattered are the results of a search. They may be old, so they apply
+	// only to an unknown placement.
+	PlaceFoundHome PlacementStep = iota
+	PlaceFoundScattered
+	// PlaceDeclare is a writer's declaration that it misplaces keys.
+	PlaceDeclare
+	PlaceReview
+	PlaceUndo
 )
 
-// placements holds, for each level, the sequence after the batch that stored it, or 0.
-type placements [PlacementAnnounced + 1]uint64
+// ChangePlacement applies a step to the shard's placement. The response waits for the commit.
+type ChangePlacement struct {
+	Step PlacementStep
+	To   any
+}
+
+func (ChangePlacement) shardEvent() {}
+
+// Declared reports whether a placement shows that a writer has declared misplaced keys. Below format
+// version 4, only [PlacementAnnounced] does.
+func Declared(p batch.Placement) bool { return p.Declared || Placement(p.Level) == PlacementAnnounced }
+
+// nextPlacement returns the placement after a step. fields is set if the shard may store its flags.
+func nextPlacement(p batch.Placement, step PlacementStep, fields bool) (batch.Placement, *code.Error) {
+	unknown := Placement(p.Level) == PlacementUnknown
+	switch {
+	case step == PlaceFoundHome && unknown:
+		p.Level = uint8(PlacementHome)
+	case step == PlaceFoundScattered && unknown:
+		p.Level = uint8(PlacementScattered)
+	case step == PlaceDeclare:
+		p.Level = max(p.Level, uint8(PlacementScattered))
+		p.Declared = fields
+	case step == PlaceReview && !fields:
+		return p, code.New(code.Unsupported, "undoing a scattered placement needs format version 4: "+
+			"`margay status` shows who holds the version back")
+	case step == PlaceReview:
+		p.Reviewed = true
+	case step == PlaceUndo && Declared(p):
+		return p, ErrDeclared()
+	case step == PlaceUndo && !p.Reviewed:
+		return p, code.New(code.Conflict, "the shard's placement has not been reviewed: repeat the undo")
+	case step == PlaceUndo:
+		p.Level = uint8(PlacementHome)
+	}
+	return p, nil
+}
+
+// placements holds a shard's committed placement and its pending changes.
+type placements struct {
+	replayed batch.Placement
+	// changes has the newest committed change, if there is one, and the pending ones, in order.
+	changes []placementChange
+}
+
+type placementChange struct {
+	sequence uint64 // of its batch
+	to       batch.Placement
+}
 
 // below returns the placement that the batches below a sequence have stored.
-func (p *placements) below(sequence uint64) Placement {
-	for level := PlacementAnnounced; level > PlacementUnknown; level-- {
-		if end := p[level]; end != 0 && end <= sequence {
-			return level
+func (p *placements) below(sequence uint64) batch.Placement {
+	for _, c := range slices.Backward(p.changes) {
+		if c.sequence < sequence {
+			return c.to
 		}
 	}
-	return PlacementUnknown
+	return p.replayed
 }
 
-// cut rolls back the levels stored from sequence at onwards.
+// newest returns the placement once all pending batches commit.
+func (p *placements) newest() batch.Placement { return p.below(math.MaxUint64) }
+
+// set records a change by the batch at sequence. mark is the high-water mark.
+func (p *placements) set(sequence, mark uint64, to batch.Placement) {
+	for len(p.changes) > 1 && p.changes[1].sequence < mark {
+		p.changes = p.changes[1:]
+	}
+	p.changes = append(p.changes, placementChange{sequence, to})
+}
+
+// cut rolls back the changes from sequence at onwards.
 func (p *placements) cut(at uint64) {
-	for level, end := range p {
-		if end > at {
-			p[level] = 0
-		}
-	}
-}
-
-func isPlacement(e batch.Producer) bool {
-	return e.ID == placementProducer && len(e.Window) == 1 && e.Window[0].AppendTime == placementTime
-}
-
-// replay applies a placement entry of the batch at sequence.
-func (p *placements) replay(sequence uint64, e batch.Producer) {
-	level := min(e.Window[0].Sequence, uint64(PlacementAnnounced))
-	p[level] = sequence + 1
+	p.changes = slices.DeleteFunc(p.changes, func(c placementChange) bool { return c.sequence >= at })
 }
 
 // entries returns the placement as a checkpoint holds it.
 func (p *placements) entries() []batch.Entry {
-	level := p.below(math.MaxUint64)
-	if level == PlacementUnknown {
+	if p.newest() == (batch.Placement{}) {
 		return nil
 	}
-	return []batch.Entry{placementEntry(level)}
+	return []batch.Entry{p.newest()}
 }
 
-func placementEntry(level Placement) batch.Producer {
-	return batch.Producer{
-		ID: placementProducer, LastSequence: uint64(level), LastAppend: placementTime,
-		Window: []batch.Stored{{Sequence: uint64(level), AppendTime: placementTime}},
+// begin prepares the first checkpoint of a log.
+func (c *Core) begin() {
+	if c.cfg.writesFields() {
+		c.placements.set(0, 0, batch.Placement{Tracked: true})
 	}
 }
 
 func (c *Core) raisePlacement(now int64, ev RaisePlacement, eff *Effects) {
+	c.updatePlacement(now, ev.To, eff, func(p batch.Placement) (batch.Placement, *code.Error) {
+		p.Level = max(p.Level, uint8(ev.Level))
+		return p, nil
+	})
+}
+
+func (c *Core) changePlacement(now int64, ev ChangePlacement, eff *Effects) {
+	c.updatePlacement(now, ev.To, eff, func(p batch.Placement) (batch.Placement, *code.Error) {
+		// A new leader may learn the format version from its log before its catalog has it.
+		return nextPlacement(p, ev.Step, c.cfg.writesFields() || provesFields(p))
+	})
+}
+
+func (c *Core) updatePlacement(now int64, to any, eff *Effects, update func(batch.Placement) (batch.Placement, *code.Error)) {
 	if c.log.lost != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.log.lost})
+		eff.Answers = append(eff.Answers, Answer{To: to, Err: c.log.lost})
 		return
 	}
-	if ev.Level > c.placements.below(c.log.length) {
+	was := c.placements.newest()
+	next, err := update(was)
+	if err == nil && next != was {
 		sequence, _ := c.log.beginControl(now, entrySize, eff)
-		c.log.control(now, eff, placementEntry(ev.Level))
-		c.placements[ev.Level] = sequence + 1
+		next.Tracked = c.placements.newest().Tracked // beginControl may have begun the log
+		c.log.control(now, eff, next)
+		c.placements.set(sequence, c.log.mark, next)
+		// Other shards act on the response, so a failover must not undo it, whatever the log's ack setting.
+		c.slots.requireMajority()
 	}
-	c.replies.respondAfterPending(Answer{To: ev.To}, eff)
+	c.replies.respondAfterPending(Answer{To: to, Err: err}, eff)
 }
 
 // checkPlacement refuses a publish that depends on its keys' current values, if other shards may hold
@@ -112,10 +192,24 @@ func (c *Core) checkPlacement(p *Publish) *code.Error {
 	if readsKeys && p.KeysMoved {
 		return ErrKeysMoved(NoConditions)
 	}
-	if readsKeys && c.placements.below(c.log.length).Scattered() {
+	if readsKeys && Placement(c.placements.newest().Level).Scattered() {
 		return ErrScattered(NoConditions)
 	}
 	return nil
+}
+
+// checkReviewed refuses a Kafka producer's batch that was admitted before the host knew of a review. The
+// listener sends it again.
+func (c *Core) checkReviewed(p *Publish) *code.Error {
+	if p.FromKafka && !p.KeysChecked && c.placements.newest().Reviewed {
+		return code.New(code.Overloaded, "an operator is changing the placement of the log's keys").Retry(10 * time.Millisecond)
+	}
+	return nil
+}
+
+// ErrDeclared returns the refusal to undo what a Kafka producer has really done.
+func ErrDeclared() *code.Error {
+	return code.New(code.Conflict, "a Kafka producer has placed keys outside their home shards, so the log must stay scattered: %s", ScatterRemedy)
 }
 
 // NoConditions is the consequence of scattered keys for a publish; see [ErrScattered].
@@ -128,7 +222,8 @@ const ScatterRemedy = "use a new log with the partitioner murmur2, and the same 
 // ErrScattered returns the refusal of a request that a scattered shard cannot serve correctly.
 func ErrScattered(consequence string) *code.Error {
 	return code.New(code.Unsupported, "a Kafka producer has placed this log's keys by another hash than the log's, "+
-		"so a key can have records in several shards: %s. To undo that, %s", consequence, ScatterRemedy)
+		"so a key can have records in several shards: %s. To avoid that, %s. If no Kafka producer has done so, "+
+		"run `margay key-placement set LOG home`", consequence, ScatterRemedy)
 }
 
 // ErrKeysMoved is like [ErrScattered] for a stream with added shards.

@@ -36,10 +36,10 @@ type producers struct {
 	max    int
 	closed []CloseProducer // not yet forgotten, oldest first
 
-	kafka     int               // number of entries that have an epoch
-	families  map[uint64]uint64 // id of each family's newest epoch
-	announced announcement      // the latest one; it applies to the next new entry with its id
-	evictAt   int64             // shard time (us) before which evict does nothing
+	kafka     int                 // number of entries that have an epoch
+	families  map[uint64]uint64   // id of each family's newest epoch
+	announced batch.KafkaProducer // the latest one; it applies to the next new entry with its id
+	evictAt   int64               // shard time (us) before which evict does nothing
 }
 
 func newProducers(e env) producers {
@@ -144,9 +144,9 @@ func (t *producers) store(id uint64, s stored, ceiling uint64) {
 func (t *producers) add(id uint64) *producer {
 	p := &producer{}
 	t.byID[id] = p
-	if t.announced.id == id {
-		p.epoch = t.announced.epoch
-		t.announced = announcement{}
+	if t.announced.ID == id {
+		p.epoch = Epoch{t.announced.Family, t.announced.Epoch}
+		t.announced = batch.KafkaProducer{}
 		t.kafka++
 		t.noteEpoch(id, p.epoch)
 	}
@@ -258,16 +258,16 @@ func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
 }
 
 // entries returns the table as control entries, sorted by ID.
-func (t *producers) entries() []batch.Producer {
+func (t *producers) entries() []batch.Entry {
 	ids := make([]uint64, 0, len(t.byID))
 	for id := range t.byID {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
-	out := make([]batch.Producer, 0, len(ids))
+	out := make([]batch.Entry, 0, len(ids))
 	for _, id := range ids {
 		if epoch := t.byID[id].epoch; epoch.Family != 0 {
-			out = append(out, announcement{id, epoch}.entry())
+			out = append(out, epoch.entry(id))
 		}
 		w := t.byID[id].window
 		w = w[max(0, len(w)-ProducerWindow):]
@@ -286,7 +286,7 @@ func (t *producers) entries() []batch.Producer {
 func (t *producers) load(e batch.Producer) {
 	t.remove(e.ID)
 	if len(e.Window) == 0 {
-		t.announced = announcementOf(e)
+		t.announced = batch.KafkaProducer{}
 		return
 	}
 	p := t.add(e.ID)

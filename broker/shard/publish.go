@@ -95,6 +95,9 @@ func (c *Core) admit(p *Publish) *code.Error {
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxBatch-batch.MaxOrigin)
 	}
+	if err := c.checkReviewed(p); err != nil {
+		return err
+	}
 	return c.log.checkHeld(p.Batch)
 }
 

@@ -16,14 +16,12 @@ type horizon struct {
 	at     LogStart // the log's start after the last such deletion, or a later one
 }
 
-// startEntries encodes a start, its horizon and the passes. Those two are log start entries, which the
-// last one overrides. Earlier releases therefore ignore them, whereas they would refuse a new type.
+// startEntries encodes a start, after its horizon and the passes unless those have their defaults.
 func (seq *sequencer) startEntries(start LogStart, h horizon) []batch.Entry {
 	if h.offset == seq.assumedHorizon(start) && len(seq.passes) == 0 {
 		return []batch.Entry{batch.LogStart(start)}
 	}
-	entries := appendPasses([]batch.Entry{batch.LogStart{Offset: h.offset}}, seq.passes)
-	return append(entries, batch.LogStart(start))
+	return []batch.Entry{batch.Horizon{Offset: h.offset, Passes: seq.passes}, batch.LogStart(start)}
 }
 
 // assumedHorizon returns the horizon of a start that has none. It errs towards reporting a gap in a
@@ -35,17 +33,14 @@ func (seq *sequencer) assumedHorizon(start LogStart) uint64 {
 	return 0
 }
 
-// replayStart applies the log start entries of one stored batch.
-func (seq *sequencer) replayStart(entries []batch.LogStart) {
-	if len(entries) == 0 {
-		return
-	}
-	seq.start = LogStart(entries[len(entries)-1])
-	seq.horizon = horizon{seq.assumedHorizon(seq.start), seq.start}
+// replayStart applies a stored start. h is nil if its batch has no horizon.
+func (seq *sequencer) replayStart(start LogStart, h *batch.Horizon) {
+	seq.start = start
+	seq.horizon = horizon{seq.assumedHorizon(start), start}
 	seq.passes = nil
-	if len(entries) > 1 {
-		seq.horizon.offset = entries[0].Offset
-		seq.passes = parsePasses(entries[1 : len(entries)-1])
+	if h != nil {
+		seq.horizon.offset = h.Offset
+		seq.passes = h.Passes
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // append through it.
 type sequencer struct {
 	cfg    *Config
-	tables interface{ snapshot() []batch.Entry } // the other parts' state, for a checkpoint
+	tables tables
 
 	length     uint64 // sequence of the next batch
 	nextOffset uint64
@@ -28,8 +28,8 @@ type sequencer struct {
 
 	start     LogStart
 	horizon   horizon
-	passes    []pass // ascending
-	moves     []move // pending changes of the start, in order
+	passes    []batch.Pass // ascending
+	moves     []move       // pending changes of the start, in order
 	segment   segmentStats
 	gens      generations
 	lastLossy uint64 // latest generation with a lossy opening
@@ -38,6 +38,13 @@ type sequencer struct {
 	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
 	lost            *code.Error
 	full            bool
+}
+
+// tables is the state of the core's other parts.
+type tables interface {
+	// begin precedes the first checkpoint of a log.
+	begin()
+	snapshot() []batch.Entry
 }
 
 // entry is one appended batch that is not committed.
@@ -104,7 +111,7 @@ func (seq *sequencer) open(now int64, eff *Effects) {
 
 // control appends one control batch.
 func (seq *sequencer) control(now int64, eff *Effects, entries ...batch.Entry) {
-	seq.append(now, entry{batch: batch.BuildControl(entries...)}, eff)
+	seq.append(now, entry{batch: batch.BuildControl(seq.cfg.storable(entries)...)}, eff)
 }
 
 // append assigns the next sequence, offset and append time to the entry's batch.
@@ -146,9 +153,12 @@ func (seq *sequencer) beginControl(now, n int64, eff *Effects) (sequence uint64,
 // checkpoint starts a segment with a snapshot of the state. It includes pending batches, which is
 // safe because rolling them back also removes the checkpoint.
 func (seq *sequencer) checkpoint(now int64, eff *Effects) {
+	if seq.length == 0 {
+		seq.tables.begin()
+	}
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
 	entries = append(entries, seq.tables.snapshot()...)
-	for _, b := range batch.BuildCheckpoint(entries...) {
+	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {
 		seq.append(now, entry{batch: b}, eff)
 	}
 	seq.needsCheckpoint = false

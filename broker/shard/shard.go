@@ -68,6 +68,9 @@ type Publish struct {
 	Earliest uint64
 	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
 	FromKafka bool
+	// KeysChecked is set if the host has made sure that the batch's misplaced keys are declared. A Kafka
+	// producer's batch needs that after [PlaceReview].
+	KeysChecked bool
 	// KeysMoved is set if shards were added to the log, so that this one may lack a key's newest record.
 	KeysMoved bool
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
@@ -337,6 +340,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.freeDiskSpace(now, ev, eff)
 	case RaisePlacement:
 		c.raisePlacement(now, ev, eff)
+	case ChangePlacement:
+		c.changePlacement(now, ev, eff)
 	case KeysBuilt:
 		c.keys.built(now, ev)
 	case WantKeys:
@@ -421,16 +426,19 @@ type View struct {
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
 	Placement   Placement
 	Staged      StagedTotals
+
+	StoredPlacement batch.Placement // Placement with its flags
 }
 
 // View returns the shard's state.
 func (c *Core) View() View {
+	placement := c.placements.below(c.log.mark)
 	return View{
 		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
-		Horizon: c.log.horizon.offset, Placement: c.placements.below(c.log.mark), Staged: c.slots.totals,
+		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
 	}
 }
 

@@ -3,8 +3,6 @@
 package shard
 
 import (
-	"slices"
-
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -267,11 +265,11 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 
 // committedControl applies a new log start. Segments may be deleted only after it has committed.
 func (c *compactor) committedControl(b batch.Batch, eff *Effects) {
-	entries, err := b.Entries()
+	entries, err := readEntries(b)
 	if err != nil {
 		return // this core encoded it
 	}
-	for _, e := range slices.Backward(entries) { // an earlier one is the horizon
+	for _, e := range entries {
 		if s, ok := e.(batch.LogStart); ok {
 			c.started(LogStart(s), eff)
 			return

@@ -8,41 +8,31 @@ import (
 	"margay.dev/wire/batch"
 )
 
-const (
-	// passesPerRetention is the resolution of the passes. A tombstone may outlive its retention by
-	// that fraction.
-	passesPerRetention = 8
-	// maxPasses bounds the passes, which a shorter retention may have made more frequent.
-	maxPasses = 32
-)
-
-// pass states that the log's start had passed an offset by some time (us). A tombstone's retention
-// counts from the first pass above it, and not from its append: until compaction reaches it, a replay
-// can still read the value that it deletes.
-//
-// Passes are stored with the start. A leader of an earlier release drops them, and the retention then
-// begins again.
-type pass struct {
-	offset uint64
-	time   int64
-}
+// passesPerRetention is the resolution of the passes. A tombstone may outlive its retention by that
+// fraction.
+const passesPerRetention = 8
 
 // notePass records where the committed start is now. No rollback can make that false.
+//
+// A tombstone's retention counts from the first pass above it, and not from its append: until compaction
+// reaches it, a replay can still read the value that it deletes. Passes are stored with the start. A
+// leader of release c1645427 drops them, and the retention then begins again.
 func (seq *sequencer) notePass(now int64) {
 	at, kept := seq.at(now), seq.cfg.TombstoneRetention.Microseconds()
 	n := len(seq.passes)
 	if seq.hold.active { // the retention would count from too early a time
 		return
 	}
-	if kept == 0 || seq.start.Offset == 0 || n > 0 && seq.passes[n-1].offset >= seq.start.Offset {
+	if kept == 0 || seq.start.Offset == 0 || n > 0 && seq.passes[n-1].Offset >= seq.start.Offset {
 		return
 	}
 	// Forgetting a pass is safe, because a later one covers its offsets.
-	if n >= 2 && at-seq.passes[n-2].time < kept/passesPerRetention {
+	if n >= 2 && at-seq.passes[n-2].Time < kept/passesPerRetention {
 		seq.passes = seq.passes[:n-1]
 	}
-	seq.passes = append(seq.passes, pass{seq.start.Offset, at})
-	for len(seq.passes) > maxPasses || len(seq.passes) > 1 && at-seq.passes[1].time >= kept {
+	seq.passes = append(seq.passes, batch.Pass{Offset: seq.start.Offset, Time: at})
+	// A shorter retention may have made the passes more frequent.
+	for len(seq.passes) > batch.MaxPasses || len(seq.passes) > 1 && at-seq.passes[1].Time >= kept {
 		seq.passes = slices.Delete(seq.passes, 0, 1)
 	}
 }
@@ -51,27 +41,11 @@ func (seq *sequencer) notePass(now int64) {
 func (seq *sequencer) retainedFrom(at int64) uint64 {
 	kept := seq.cfg.TombstoneRetention.Microseconds()
 	for _, p := range slices.Backward(seq.passes) {
-		if at-p.time >= kept {
-			return p.offset
+		if at-p.Time >= kept {
+			return p.Offset
 		}
 	}
 	return 0
-}
-
-// appendPasses encodes each pass as two log start entries, which a later one must override.
-func appendPasses(entries []batch.Entry, passes []pass) []batch.Entry {
-	for _, p := range passes {
-		entries = append(entries, batch.LogStart{Offset: p.offset}, batch.LogStart{Offset: uint64(p.time)})
-	}
-	return entries
-}
-
-// parsePasses is the inverse of appendPasses.
-func parsePasses(entries []batch.LogStart) (passes []pass) {
-	for ; len(entries) >= 2; entries = entries[2:] {
-		passes = append(passes, pass{entries[0].Offset, int64(entries[1].Offset)})
-	}
-	return passes
 }
 
 // RetainsTombstone is like [ReclaimHead.RetainsTombstoneOf] for a batch that does not state its origin.

@@ -86,7 +86,7 @@ func cleanupRules() []mutation {
 		{
 			name: "compact-without-the-stored-passes",
 			why:  "Restarts would keep tombstones forever.",
-			file: "broker/shard/replay.go", old: "seq.passes = parsePasses(entries[1 : len(entries)-1])", new: "seq.passes = parsePasses(nil)",
+			file: "broker/shard/replay.go", old: "seq.passes = h.Passes", new: "seq.passes = nil",
 			caught: by("broker/stream", "TestTombstoneRetentionCountsFromTheFirstCompaction"),
 		},
 	}

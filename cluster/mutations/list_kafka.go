@@ -65,7 +65,7 @@ func kafkaRules() []mutation {
 			name: "kafka-count-producers-as-native-after-a-checkpoint",
 			why:  "Short-lived Kafka producers would lock native ones out after a restart.",
 			file: "broker/shard/producers.go",
-			old:  "			out = append(out, announcement{id, epoch}.entry())\n",
+			old:  "			out = append(out, epoch.entry(id))\n",
 			new:  "			_ = epoch\n",
 
 			caught: by("broker/shard", "TestKafkaProducersHaveTheirOwnLimit"),

@@ -60,8 +60,8 @@ func memoryRules() []mutation {
 			name: "leave-the-producers-out-of-a-checkpoint",
 			why:  "S7: after a restart, a retry would be stored twice.",
 			file: "broker/shard/checkpoint.go",
-			old:  "	for _, p := range producers {\n		entries = append(entries, p)\n	}\n",
-			new:  "",
+			old:  "entries := c.producers.entries()",
+			new:  "var entries []batch.Entry",
 
 			caught: by("broker/shard", "TestCheckpointIncludesProducers"),
 		},

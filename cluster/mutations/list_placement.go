@@ -43,5 +43,50 @@ func placementRules() []mutation {
 
 			caught: by(tests, "TestCompactedTombstoneDoesNotReviveAnotherShardsValue"),
 		},
+		{
+			name: "placement-guess-the-origin-of-a-misplaced-key",
+			why:  "Native records with a shard key would cost a log its conditions.",
+			file: "broker/host/placement.go",
+			old:  "return found.Kafka > 0, err",
+			new:  "return found.Kafka+found.Unknown > 0, err",
+
+			caught: by(tests, "TestOperatorDecidesAboutKeysOfUnknownOrigin"),
+		},
+		{
+			name: "placement-undo-a-declaration",
+			why:  "An undo that overtakes a Kafka producer would hide its record.",
+			file: "broker/shard/placement.go",
+			old:  "case step == PlaceUndo && Declared(p):",
+			new:  "case step == PlaceUndo && Declared(p) && false:",
+
+			caught: by("broker/shard", "TestDeclarationAtAnyStepOutlastsAnUndo"),
+		},
+		{
+			name: "placement-trust-a-declaration-from-before-an-undo",
+			why:  "A Kafka connection that is older than the undo would hide its records from reads by key.",
+			file: "broker/ingress/place.go",
+			old:  "if !found || keysMoved(infoOf(rl)) {",
+			new:  "if found || keysMoved(infoOf(rl)) {",
+
+			caught: by(tests, "TestMisplacedKeyWithAnErasedDeclarationScattersAgain"),
+		},
+		{
+			name: "placement-drop-flags-at-a-lagging-leader",
+			why:  "A new leader with an old catalog would forget a review or a declaration.",
+			file: "broker/shard/format3.go",
+			old:  "if provesFields(e) {",
+			new:  "if false {",
+
+			caught: by("broker/shard", "TestUndoSurvivesRecoveryAndLateSearches"),
+		},
+		{
+			name: "format-write-new-entries-too-early",
+			why:  "Release 6567854b could not open a log of a cluster that is held back.",
+			file: "broker/shard/format3.go",
+			old:  "if cfg.writesFields() {",
+			new:  "if true {",
+
+			caught: by("broker/shard", "TestEntriesFollowTheFormatVersion"),
+		},
 	}, growthRules()...)
 }

@@ -45,8 +45,8 @@ func replayRules() []mutation {
 			name: "replay-without-the-stored-horizon",
 			why:  "After a restart, holes would be reported as losses.",
 			file: "broker/shard/replay.go",
-			old:  "seq.horizon.offset = entries[0].Offset",
-			new:  "_ = entries",
+			old:  "seq.horizon.offset = h.Offset",
+			new:  "",
 
 			caught: by("broker/stream", "TestRemovedTombstoneIsReportedAsAGap"),
 		},

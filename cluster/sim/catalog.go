@@ -46,6 +46,7 @@ func newCatalog(w *world) *catalog {
 		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
 		c.createLogs()
 	}
+	c.scheduleFormat()
 	c.snap.Version = 1
 	return c
 }

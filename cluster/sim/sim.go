@@ -124,6 +124,7 @@ func newWorld(seed uint64, o Options) *world {
 	}
 	w.plan = draw(w.rng, o.Cluster)
 	w.plan.drawStall(rand.New(rand.NewPCG(seed, 0x7374616c6c)))
+	w.plan.drawFormat(rand.New(rand.NewPCG(seed, 0x666f726d6174)))
 	for i := range w.plan.nodes {
 		w.nodes = append(w.nodes, newNode(w, i))
 	}

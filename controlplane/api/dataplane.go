@@ -78,6 +78,7 @@ func (a *API) registerDataPlane() {
 		a.kafka = kafkaRoutes{d, plane}
 		a.kafka.register()
 		a.kafka.registerTransactions()
+		a.kafka.registerKeyPlacement()
 	}
 }
 

@@ -451,6 +451,25 @@ def read_staged(c):
     return {"type": "staged", "batch": raw.hex()}
 
 
+def read_placement(c):
+    entry = {"type": "placement", "level": read_up_to(c, 3)}
+    flags = read_up_to(c, 7)
+    return entry | {name: flags >> bit & 1 == 1 for bit, name in enumerate(("declared", "reviewed", "tracked"))}
+
+
+def read_kafka_producer(c):
+    entry = {"type": "kafka_producer", "id": c.fixed("Q"), "family": c.fixed("Q"), "epoch": c.uvarint()}
+    need(entry["id"] and entry["family"] and entry["epoch"] < 1 << 16, "entry")
+    return entry
+
+
+def read_horizon(c):
+    entry = {"type": "horizon", "offset": c.uvarint()}
+    n = c.length()
+    need(n <= 32, "entry")
+    return entry | {"passes": [{"offset": c.uvarint(), "time": c.varint()} for _ in range(n)]}
+
+
 SETTINGS = ("order_by_key", "fair_keys", "paused", "dead_expired")
 TOTALS = ("acked", "expired", "cancelled", "lost", "discarded", "dead", "redriven", "attempts", "base")
 
@@ -518,7 +537,7 @@ def read_command(c):
 
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
-ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged}
+ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged, 16: read_placement, 17: read_kafka_producer, 18: read_horizon}
 
 
 def check_batch(raw, want):
@@ -829,6 +848,8 @@ FRAMES = {
     100: ("slot", [("log", "log"), ("shard", "I"), ("op", 2), ("producer", "id"), ("epoch", "H"), ("number", "Q"), ("name", "text")]),
     101: ("listener_call", [("body", "rest")]),
     102: ("listener_reply", [("body", "rest")]),
+    103: ("place", [("log", "log"), ("shard", "I"), ("op", 4)]),
+    104: ("placed", [("scattered", "bool"), ("by_kafka", "bool"), ("unexplained", "Q")]),
     54: ("count", [("log", "log"), ("shard", "I"), ("filter", "keys")]),
     55: ("counted", SHARD_AS_OF + [("count", "Q")]),
     56: (

@@ -12,7 +12,10 @@ import (
 	"margay.dev/wire/session"
 )
 
-var _ api.KafkaTransactions = (*kafka.Operator)(nil)
+var (
+	_ api.KafkaTransactions = (*kafka.Operator)(nil)
+	_ api.KeyPlacer         = (*kafka.Operator)(nil)
+)
 
 // OpenKafkaGroups implements [api.KafkaPlane].
 func (d *Dialer) OpenKafkaGroups(b api.Brokers) api.KafkaGroups {

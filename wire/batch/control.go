@@ -26,9 +26,16 @@ const (
 	TypeStaged         EntryType = 15
 )
 
+// The entry types that a cluster may store from its format version 4 on.
+const (
+	TypePlacement     EntryType = 16
+	TypeKafkaProducer EntryType = 17
+	TypeHorizon       EntryType = 18
+)
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
-// [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot] or
-// [Staged].
+// [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
+// [Staged], [Placement], [KafkaProducer] or [Horizon].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -165,6 +172,12 @@ func parseEntry(c *cursor) Entry {
 		e = parseSlot(&in)
 	case TypeStaged:
 		e = parseStaged(&in)
+	case TypePlacement:
+		e = parsePlacement(&in)
+	case TypeKafkaProducer:
+		e = parseKafkaProducer(&in)
+	case TypeHorizon:
+		e = parseHorizon(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

@@ -19,3 +19,45 @@ func (e LogStart) AppendTo(dst []byte) []byte {
 func parseLogStart(c *cursor) LogStart {
 	return LogStart{Sequence: c.uvarint(), Offset: c.uvarint()}
 }
+
+// MaxPasses is the most passes that a [Horizon] holds.
+const MaxPasses = 32
+
+// Horizon describes the deletions below the [LogStart] in the same batch.
+type Horizon struct {
+	// In a cache, compaction has removed no deleted key's tombstone at or above Offset. In a queue, a
+	// trim has deleted the messages below it.
+	Offset uint64
+	Passes []Pass // oldest first
+}
+
+// Pass states that the log's start had passed an offset by some time.
+type Pass struct {
+	Offset uint64
+	Time   int64 // Unix microseconds
+}
+
+// Type returns TypeHorizon.
+func (Horizon) Type() EntryType { return TypeHorizon }
+
+// AppendTo appends the entry's bytes.
+func (e Horizon) AppendTo(dst []byte) []byte {
+	dst = appendUvarint(dst, e.Offset)
+	dst = appendUvarint(dst, uint64(len(e.Passes)))
+	for _, p := range e.Passes {
+		dst = appendVarint(appendUvarint(dst, p.Offset), p.Time)
+	}
+	return dst
+}
+
+func parseHorizon(c *cursor) Horizon {
+	e := Horizon{Offset: c.uvarint()}
+	n := c.length()
+	if n > MaxPasses {
+		c.fail(ErrEntry)
+	}
+	for ; n > 0 && c.err == nil; n-- {
+		e.Passes = append(e.Passes, Pass{Offset: c.uvarint(), Time: c.varint()})
+	}
+	return e
+}

@@ -254,6 +254,12 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 			})
 		}
 		return map[string]any{"type": "dedup", "stored": stored}
+	case batch.Placement:
+		return map[string]any{"type": "placement", "level": e.Level, "declared": e.Declared, "reviewed": e.Reviewed, "tracked": e.Tracked}
+	case batch.KafkaProducer:
+		return map[string]any{"type": "kafka_producer", "id": e.ID, "family": e.Family, "epoch": e.Epoch}
+	case batch.Horizon:
+		return horizonMeaning(e)
 	case batch.Slot:
 		return slotMeaning(e)
 	case batch.Staged:

@@ -2,6 +2,8 @@
 
 package batch
 
+import "math"
+
 // MaxWindow is the number of recent batches that a shard remembers per producer.
 const MaxWindow = 256
 
@@ -80,5 +82,33 @@ func parseProducer(c *cursor) Producer {
 		e.Window = append(e.Window, s)
 		want = s.next()
 	}
+	return e
+}
+
+// KafkaProducer states that the next batch or [Producer] entry with the ID is that of an idempotent
+// Kafka producer. It replaces the shard's state for that ID.
+type KafkaProducer struct {
+	ID     uint64 // not 0
+	Family uint64 // the same in all epochs of the Kafka producer; not 0
+	Epoch  uint16
+}
+
+// Type returns TypeKafkaProducer.
+func (KafkaProducer) Type() EntryType { return TypeKafkaProducer }
+
+// AppendTo appends the entry's bytes.
+func (e KafkaProducer) AppendTo(dst []byte) []byte {
+	dst = le.AppendUint64(dst, e.ID)
+	dst = le.AppendUint64(dst, e.Family)
+	return appendUvarint(dst, uint64(e.Epoch))
+}
+
+func parseKafkaProducer(c *cursor) KafkaProducer {
+	e := KafkaProducer{ID: c.u64(), Family: c.u64()}
+	epoch := c.uvarint()
+	if e.ID == 0 || e.Family == 0 || epoch > math.MaxUint16 {
+		c.fail(ErrEntry)
+	}
+	e.Epoch = uint16(epoch)
 	return e
 }

@@ -320,39 +320,6 @@ func TestTrimmedValueDoesNotReviveAnotherShardsValue(t *testing.T) {
 	expectScattered(t, "get", err)
 }
 
-// Earlier releases stored a misplaced record like a native one with a shard key. Only its timestamp
-// shows that it came from a Kafka client.
-func TestKeysMisplacedByAnEarlierReleaseAreFound(t *testing.T) {
-	s := startNode(t, local.KafkaDev)
-	c, ctx := s.connect(), within(t)
-	elsewhere := "s"
-	for homeOf(elsewhere) == homeOf("k") {
-		elsewhere += "s"
-	}
-	millis := time.Now().Truncate(time.Millisecond)
-	for name, stray := range map[string]client.Record{
-		"kafka":    {Timestamp: millis},
-		"native":   {Timestamp: millis.Add(time.Microsecond)},
-		"expiring": {Timestamp: millis, TTL: time.Hour},
-	} {
-		s.createSharded(control.PresetStream, name)
-		p := c.Publisher(name)
-		stray.Key, stray.Value, stray.ShardKey = []byte("k"), []byte("new"), []byte(elsewhere)
-		for _, r := range []client.Record{{Key: []byte("k"), Value: []byte("old")}, stray} {
-			_, err := p.Publish(ctx, r)
-			must(t, err)
-		}
-	}
-	_, err := c.Cache("kafka").Put(ctx, "k", []byte("lost update"), client.IfVersion(1))
-	expectScattered(t, "condition", err)
-	s.expectValues("kafka", map[string]string{"k": "new"})
-	for _, name := range []string{"native", "expiring"} {
-		if _, _, err := c.Cache(name).Add(ctx, "counter", 1); err != nil {
-			t.Errorf("the log %s with shard keys lost its counters: %v", name, err)
-		}
-	}
-}
-
 func TestNativeCacheExplainsItsRefusalOfAMisplacedKey(t *testing.T) {
 	var log logBuffer
 	s := startNode(t, local.KafkaDev, log.capture)

@@ -216,6 +216,9 @@ func (d *driver) driveReaders() {
 		200 list-cursors %[1]s
 		204 delete-cursor %[1]s reports`, "default default jobs")
 	d.run(`
+		201 create-stream default default {"name":"keyed","shards":2}
+		200 set-key-placement default default keyed {"keys":"scattered"}
+		200 get-key-placement default default keyed
 		200 find-kafka-transactions
 		200 list-kafka-transactions default default
 		404 abort-kafka-transaction default default {"id":"t"}

@@ -255,6 +255,12 @@ func entryName(e batch.Entry) string {
 		return "staged"
 	case batch.Command:
 		return "command"
+	case batch.Placement:
+		return "placement"
+	case batch.KafkaProducer:
+		return "kafka_producer"
+	case batch.Horizon:
+		return "horizon"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

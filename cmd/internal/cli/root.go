@@ -108,6 +108,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.connectionCommand(),
 		a.kafkaGroupCommand(),
 		a.kafkaTransactionCommand(),
+		a.keyPlacementCommand(),
 		a.streamCommand(),
 		a.cacheCommand(),
 		a.queueCommand(),

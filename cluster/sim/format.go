@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// drawFormat starts most plans at format version 4. A quarter reach it under load, and an eighth never do.
+func (p *plan) drawFormat(rng *rand.Rand) {
+	anytime := time.Duration(rng.Int64N(int64(p.length)))
+	p.fieldsAt = oneOf(rng, 0, 0, 0, 0, 0, anytime, anytime, never)
+}
+
+// scheduleFormat sets the catalog's first format version, and raises it later if the plan says so.
+func (c *catalog) scheduleFormat() {
+	at := c.w.plan.fieldsAt
+	if at == 0 {
+		c.snap.Format = control.FormatFields
+		return
+	}
+	c.snap.Format = control.FormatTransactions
+	if at == never {
+		return
+	}
+	c.w.after(at, "format", func() {
+		c.w.logf("the format version rises")
+		c.snap.Format = control.FormatFields
+		c.publish()
+	})
+}
+
+// checkFormat checks that a committed batch has no entry that the cluster's format version forbids.
+func (l *ledger) checkFormat(b batch.Batch) {
+	if l.w.now >= l.w.plan.fieldsAt {
+		return
+	}
+	entries, _ := b.Entries() // the log has verified the batch
+	for _, e := range entries {
+		if e.Type() > batch.TypeStaged {
+			l.w.violate("%s: batch %d has an entry of type %d before format version 4", l.plan.Name, b.Sequence(), e.Type())
+		}
+	}
+}

@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/local"
+	"margay.dev/node"
+	"margay.dev/wire"
+	"margay.dev/wire/await"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+)
+
+// misplaceNatively gives the key "k" the value "home", and then "stray" in another shard. Only their
+// origin tells those records from a Kafka producer's.
+func (s *server) misplaceNatively(name string) {
+	s.tb.Helper()
+	elsewhere := "s"
+	for homeOf(elsewhere) != awayFromHome("k") {
+		elsewhere += "s"
+	}
+	p := s.connect().Publisher(name)
+	_, err := p.Publish(within(s.tb), client.Record{Key: []byte("k"), Value: []byte("home")})
+	must(s.tb, err)
+	for range 4 {
+		_, err = p.Publish(within(s.tb), client.Record{
+			Key: []byte("k"), Value: []byte("stray"), ShardKey: []byte(elsewhere), Timestamp: time.Now().Truncate(time.Millisecond),
+		})
+		must(s.tb, err)
+	}
+}
+
+// setKeys sets a log's placement, and waits for shards that are not ready.
+func (s *server) setKeys(name, keys string) (err error) {
+	await.True(s.tb, "every shard to respond", func() bool {
+		_, err = s.control.SetKeyPlacement(within(s.tb), "default", "default", name, keys)
+		return err == nil || code.From(err).Class == code.ClassFatal
+	})
+	return err
+}
+
+func expectGet(tb testing.TB, cache *client.Cache, want string) client.Entry {
+	tb.Helper()
+	e, err := cache.Get(within(tb), "k")
+	if err != nil || string(e.Value) != want {
+		tb.Fatalf("get: %q, %v; want %q", e.Value, err, want)
+	}
+	return e
+}
+
+// expectHome checks that requests by key use only the home shard, where "k" has the value "home".
+func expectHome(tb testing.TB, cache *client.Cache) {
+	tb.Helper()
+	_, _, err := cache.Add(within(tb), "counter", 1)
+	must(tb, err)
+	_, err = cache.Put(within(tb), "k", []byte("home"), client.IfVersion(expectGet(tb, cache, "home").Version))
+	must(tb, err)
+}
+
+// startHeldBack runs a node at format version 3. raise restarts it at the newest.
+func startHeldBack(t *testing.T, log *logBuffer) (s *server, raise func()) {
+	t.Helper()
+	var cfg *node.Config
+	s = startNode(t, local.KafkaDev, log.capture, func(c *node.Config) {
+		c.MaxFormat = control.FormatTransactions
+		cfg = c
+	})
+	return s, func() {
+		cfg.MaxFormat = 0
+		s.node.Restart()
+	}
+}
+
+func TestNativeRecordsNeverScatterALog(t *testing.T) {
+	s, c := startGroupCluster(t, "")
+	c.Create(control.PresetStream, control.LogSpec{Name: "orders", Shards: new(scatteredShards)})
+	s.misplaceNatively("orders")
+	cache := s.connect().Cache("orders")
+	expectHome(t, cache)
+
+	// An operator's verdict and its undo outlast the leaders.
+	must(t, s.setKeys("orders", control.KeysScattered))
+	_, _, err := cache.Add(within(t), "counter", 1)
+	expectScattered(t, "increment", err)
+	must(t, s.setKeys("orders", control.KeysHome))
+	c.Kill(c.Leader("orders", int(homeOf("k"))))
+	expectHome(t, cache)
+}
+
+func TestOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
+	var log logBuffer
+	s, raise := startHeldBack(t, &log)
+	s.createSharded(control.PresetStream, "orders")
+	s.misplaceNatively("orders")
+	cache := s.connect().Cache("orders")
+	expectGet(t, cache, "home")
+	_, _, err := cache.Add(within(t), "counter", 1)
+	must(t, err)
+	if !log.contains("margay key-placement set default/default/orders scattered") {
+		t.Error("the log does not ask the operator")
+	}
+	found, err := s.control.KeyPlacement(within(t), "default", "default", "orders")
+	if want := (control.KeyPlacement{Keys: control.KeysHome, Unexplained: 4}); found != want || err != nil {
+		t.Errorf("placement %+v, %v; want %+v", found, err, want)
+	}
+
+	// This stores what the guess of release 6567854b did.
+	must(t, s.setKeys("orders", control.KeysScattered))
+	expectGet(t, cache, "stray")
+	if err := s.setKeys("orders", control.KeysHome); !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "format version 4") {
+		t.Errorf("undo at format version 3: %v", err)
+	}
+	raise()
+	expectGet(t, cache, "stray")
+	must(t, s.setKeys("orders", control.KeysHome))
+	expectGet(t, cache, "home") // although this client still asks every shard
+
+	watch, err := cache.Watch(within(t), client.Key("k"))
+	must(t, err)
+	defer watch.Close()
+	expectHome(t, cache)
+	for _, err := range watch.Changes(within(t)) {
+		must(t, err)
+		break
+	}
+	s.node.Restart()
+	expectHome(t, cache)
+
+	s.writer("orders")(awayFromHome("k"), "k", "kafka")
+	expectGet(t, cache, "kafka")
+}
+
+func TestUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
+	s, raise := startHeldBack(t, &logBuffer{})
+	for _, name := range []string{"before", "after"} {
+		s.createSharded(control.PresetStream, name)
+		s.misplaceNatively(name)
+		s.writer(name)(awayFromHome("k"), "k", "kafka")
+		raise()
+		if err := s.setKeys(name, control.KeysHome); !errors.Is(err, code.Conflict) {
+			t.Errorf("undo of a scatter %s format version 4: %v", name, err)
+		}
+		expectGet(t, s.connect().Cache(name), "kafka")
+	}
+}
+
+func TestKafkaProducerScattersDuringAnUndo(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	c := s.connect()
+	for i := range 8 {
+		name := fmt.Sprint("orders", i)
+		s.createSharded(control.PresetStream, name)
+		write := s.writer(name)
+		write(homeOf("k"), "k", "home")
+		must(t, s.setKeys(name, control.KeysScattered))
+		var undo sync.WaitGroup
+		undo.Go(func() {
+			_, err := s.control.SetKeyPlacement(within(t), "default", "default", name, control.KeysHome)
+			t.Log("undo:", err) // it may come first or lose
+		})
+		for range 4 * i { // moves the misplaced record through the steps of the undo
+			write(homeOf("k"), "k", "home")
+		}
+		write(awayFromHome("k"), "k", "kafka")
+		undo.Wait()
+		expectGet(t, c.Cache(name), "kafka")
+		_, _, err := c.Cache(name).Add(within(t), "k", 1)
+		expectScattered(t, "increment", err)
+	}
+}
+
+// A listener remembers its Scatter. If it sent that before format version 4, an undo erases it.
+func TestMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	s.createSharded(control.PresetStream, "orders")
+	s.misplaceNatively("orders")
+	must(t, s.setKeys("orders", control.KeysScattered))
+	must(t, s.setKeys("orders", control.KeysHome))
+
+	ctx := within(t)
+	_, info, err := s.oldClientLookup("orders")
+	must(t, err)
+	conn, err := session.DialTLS(ctx, nil, s.node.Address(), s.tls(), session.Config{})
+	must(t, err)
+	defer func() { _ = conn.Close(0, "") }()
+	listener, err := session.Greet(ctx, conn, "listener", wire.FeatureKafkaProducers)
+	must(t, err)
+	token, err := s.control.Token(ctx)
+	must(t, err)
+	must(t, listener.Call(&wire.Auth{Token: token.Token}, &wire.AuthOk{}))
+	builder := batch.NewBuilder(batch.Limits{})
+	must(t, builder.Add(batch.Record{Key: []byte("k"), Value: []byte("kafka")}))
+	b, err := builder.Build(0, 0, batch.None)
+	must(t, err)
+	must(t, listener.Call(&wire.Publish{Log: info.Log, Shard: uint32(awayFromHome("k")), Batch: b}, &wire.Published{}))
+	expectGet(t, s.connect().Cache("orders"), "kafka")
+}
+
+func TestClientStopsAskingEveryShardAfterAnUndo(t *testing.T) {
+	s, c := startGroupCluster(t, "")
+	c.Create(control.PresetStream, control.LogSpec{Name: "orders", Shards: new(scatteredShards), Replicas: new(1)})
+	shards := c.Await("orders", local.Online)
+	s.misplaceNatively("orders")
+	must(t, s.setKeys("orders", control.KeysScattered))
+	cache := s.connect().Cache("orders")
+	expectGet(t, cache, "stray")
+	must(t, s.setKeys("orders", control.KeysHome))
+
+	other := slices.IndexFunc(shards, func(d control.ShardDocument) bool { return d.Leader != shards[homeOf("k")].Leader })
+	c.Kill(shards[other].Leader)
+	await.True(t, "a get that needs only the key's home", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		e, err := cache.Get(ctx, "k")
+		return err == nil && string(e.Value) == "home"
+	})
+}

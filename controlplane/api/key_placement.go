@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// KeyPlacer is implemented by [KafkaGroups] that also reach the placement of a log's keys. log is a full
+// name. See [control.Client.KeyPlacement] and [control.Client.SetKeyPlacement].
+type KeyPlacer interface {
+	KeyPlacement(ctx context.Context, log string) (control.KeyPlacement, error)
+	SetKeyPlacement(ctx context.Context, log, keys string) (control.KeyPlacement, error)
+}
+
+type keyPlacementInput struct {
+	LogInput
+	Body control.KeyPlacementChange
+}
+
+func (k kafkaRoutes) registerKeyPlacement() {
+	op := logOperation("key-placement", token.Manage)
+	huma.Register(k.huma, k.operation(op("get-key-placement", http.MethodGet, "", "Search a log for keys outside their home shards")),
+		func(ctx context.Context, in *LogInput) (*payload[control.KeyPlacement], error) {
+			return k.onKeyPlacement(ctx, in, KeyPlacer.KeyPlacement)
+		})
+	huma.Register(k.huma, k.operation(op("set-key-placement", http.MethodPut, "", "Declare a log's keys scattered, or undo a wrong verdict")),
+		func(ctx context.Context, in *keyPlacementInput) (*payload[control.KeyPlacement], error) {
+			return k.onKeyPlacement(ctx, &in.LogInput, func(p KeyPlacer, ctx context.Context, log string) (control.KeyPlacement, error) {
+				return p.SetKeyPlacement(ctx, log, in.Body.Keys)
+			})
+		})
+}
+
+type keyPlacementCall func(p KeyPlacer, ctx context.Context, log string) (control.KeyPlacement, error)
+
+func (k kafkaRoutes) onKeyPlacement(ctx context.Context, in *LogInput, call keyPlacementCall) (*payload[control.KeyPlacement], error) {
+	name := in.key()
+	if _, err := k.cfg.Cluster.Shards(ctx, name); err != nil { // the log must exist
+		return nil, k.fail(ctx, err)
+	}
+	log := control.FullName(name.Tenant, name.Namespace, name.Name)
+	var out payload[control.KeyPlacement]
+	err := k.withBrokers(ctx, token.Grant{Actions: []token.Action{token.Manage}, Resource: log}, func(ctx context.Context, b Brokers) (err error) {
+		operator := k.plane.OpenKafkaGroups(b)
+		defer operator.Close()
+		placer, ok := operator.(KeyPlacer)
+		if !ok {
+			return code.New(code.Unsupported, "this control plane cannot reach the placement of keys")
+		}
+		out.Body, err = call(placer, ctx, log)
+		return err
+	})
+	return &out, err
+}
