@@ -86,9 +86,9 @@ func describeKeyPlacement(name string, p control.KeyPlacement) string {
 	}
 	switch {
 	case p.ByKafka:
-		text += "\nA Kafka producer has misplaced keys"
+		text += ". A Kafka producer has misplaced keys"
 	case p.Unexplained > 0:
-		text += fmt.Sprintf("\nRecords outside their home shard, from native shard keys or Kafka producers: %d", p.Unexplained)
+		text += fmt.Sprintf(". Records outside their home shard, from native shard keys or Kafka producers: %d", p.Unexplained)
 	}
 	return text
 }
