@@ -191,6 +191,7 @@ func noCopyWasLost(t *testing.T, cc control.Context) {
 }
 
 func TestReleasedClusterOpens(t *testing.T) {
+	t.Parallel()
 	for _, fixture := range fixturesOf(t, "cluster") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
 			t.Parallel()
@@ -201,6 +202,7 @@ func TestReleasedClusterOpens(t *testing.T) {
 }
 
 func TestReleasedBackupRestores(t *testing.T) {
+	t.Parallel()
 	for _, fixture := range fixturesOf(t, "backup") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
 			t.Parallel()

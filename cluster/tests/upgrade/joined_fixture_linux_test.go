@@ -82,6 +82,7 @@ func extendCA(t *testing.T, data string) []byte {
 }
 
 func TestReleasedJoinedClusterOpens(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
 )
 
 // crashWithJournal publishes to many shards until they share flushes, and kills the node. It returns
@@ -50,7 +51,7 @@ func TestReleasedBinaryRefusesAJournalUntilItIsReplayed(t *testing.T) {
 	if releasedHasKafka(t) {
 		t.Skip("the release has a journal itself")
 	}
-	p := process.Start(t, process.Config{})
+	p := process.Start(t, process.Config{Args: holdAt(control.FormatBase)})
 	records := crashWithJournal(t, p)
 	old := process.New(t, process.Config{Binary: *released, Data: p.Data()})
 	old.Spawn()

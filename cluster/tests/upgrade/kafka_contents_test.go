@@ -4,6 +4,8 @@ package upgrade_test
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -87,6 +89,19 @@ func groupMember(t *testing.T, s site, group string) *kgo.Client {
 	return kafkaClient(t, s, opts...)
 }
 
+// poll passes over the end of a group session, which follows if the coordinator moves during a join.
+// The client joins again by itself.
+func poll(ctx context.Context, t *testing.T, k *kgo.Client) kgo.Fetches {
+	t.Helper()
+	fetches := k.PollFetches(ctx)
+	for _, failure := range fetches.Errors() {
+		if _, rejoins := errors.AsType[*kgo.ErrGroupSession](failure.Err); !rejoins {
+			t.Fatal(failure.Err)
+		}
+	}
+	return fetches
+}
+
 // pollTo reads until it has the last of the wanted records in each partition, and closes k.
 func pollTo(t *testing.T, k *kgo.Client, want []heldRecord) []heldRecord {
 	t.Helper()
@@ -97,8 +112,7 @@ func pollTo(t *testing.T, k *kgo.Client, want []heldRecord) []heldRecord {
 	}
 	var records []*kgo.Record
 	for ctx := within(t); len(last) > 0; {
-		fetches := k.PollFetches(ctx)
-		must(t, fetches.Err())
+		fetches := poll(ctx, t, k)
 		for r := range fetches.RecordsAll() {
 			records = append(records, r)
 			if r.Offset >= last[r.Partition] {
@@ -144,8 +158,8 @@ func fillKafka(t *testing.T, s site, format control.Format) *heldKafka {
 	}
 	for group, records := range map[string]int{"one-partition": 1, "both-partitions": 12, staticGroup: 20} {
 		member := groupMember(t, s, group)
-		must(t, member.PollFetches(within(t)).Err()) // it has joined
-		must(t, member.CommitRecords(within(t), events[:records]...))
+		await.True(t, "a member of "+group+" to join", func() bool { return poll(within(t), t, member).NumRecords() > 0 })
+		await.True(t, "the member to commit", func() bool { return member.CommitRecords(within(t), events[:records]...) == nil })
 		member.Close()
 		h.Commits[group] = map[int32]int64{}
 		for _, r := range events[:records] {
@@ -200,9 +214,9 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 		return
 	}
 	if want.Clients != nil {
+		startRetention(t, s) // brokers apply it within seconds, during the other checks
 		clientsContinue(t, s, want.Clients, restored)
 		movedKeysHold(t, s, want.Moved)
-		originsHold(t, s)
 	}
 	events := want.Records[eventsTopic]
 	if got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
@@ -232,6 +246,9 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 		if err != nil || r.Partition != last.Partition || r.Offset != last.Offset+1 {
 			t.Errorf("%s: the record after %+v is at %d/%d: %v", topic, last, r.Partition, r.Offset, err)
 		}
+	}
+	if want.Clients != nil {
+		onlyKafkasRecordsExpire(t, s)
 	}
 }
 

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,15 +17,6 @@ import (
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
-
-// launcher runs a process with the binary that is linked under its name. A released one does not get
-// the Kafka flags.
-const launcher = `#!/bin/bash
-binary=$(readlink "$(dirname "$0")/$3")
-[ "$binary" = %q ] || exec "$binary" "$@"
-args="$*"
-exec "$binary" ${args%%%% --set kafka.listen=*}
-`
 
 // findCoordinator sends version 0 of FindCoordinator and returns the error code.
 func findCoordinator(t *testing.T, address string, group byte) uint16 {
@@ -52,20 +41,13 @@ func TestReleasedBinaryToleratesTheCacheOfKafkaGroups(t *testing.T) {
 		t.Skip("the release has Kafka groups itself")
 	}
 	const coordinatorNotAvailable = 15
-	dir := t.TempDir()
-	old, err := filepath.Abs(*released)
-	must(t, err)
-	install := func(name, path string) {
-		must(t, os.RemoveAll(filepath.Join(dir, name)))
-		must(t, os.Symlink(path, filepath.Join(dir, name)))
-	}
-	must(t, os.WriteFile(filepath.Join(dir, "margay"), fmt.Appendf(nil, launcher, old), 0o700))
-	for name, path := range map[string]string{"cp1": old, "b1": process.Binary(t), "b2": process.Binary(t), "b3": old} {
-		install(name, path)
-	}
-	c := cluster.Start(t, cluster.Config{Binary: filepath.Join(dir, "margay"), Kafka: local.KafkaDev})
-	replace := func(name, path string) {
-		install(name, path)
+	in, current := install(t, "cp1"), process.Binary(t)
+	in.use("b1", current)
+	in.use("b2", current)
+	in.script("b3", fmt.Sprintf(`args="$*"; exec %q ${args%%%% --set kafka.listen=*}`, *released)) // without the Kafka flags
+	c := cluster.Start(t, cluster.Config{Binary: in.launcher, Kafka: local.KafkaDev})
+	replace := func(name, binary string) {
+		in.use(name, binary)
 		c.Stop(name)
 		c.Start(name)
 	}
@@ -73,7 +55,7 @@ func TestReleasedBinaryToleratesTheCacheOfKafkaGroups(t *testing.T) {
 	if got := findCoordinator(t, b1, 'a'); got != coordinatorNotAvailable {
 		t.Fatalf("with the released control plane: error %d", got)
 	}
-	replace("cp1", process.Binary(t))
+	replace("cp1", current)
 	name := strings.Split(control.KafkaGroupsLog, "/")
 	replicated := func() bool {
 		findCoordinator(t, b1, 'a')
@@ -82,10 +64,10 @@ func TestReleasedBinaryToleratesTheCacheOfKafkaGroups(t *testing.T) {
 	}
 	await.True(t, "the released broker to hold its copies", replicated)
 
-	replace("cp1", old)
+	replace("cp1", *released)
 	c.Create(control.PresetStream, control.LogSpec{Name: "later"})
 	for _, name := range []string{"cp1", "b1", "b2", "b3"} { // the released control plane drops Kafka addresses
-		replace(name, process.Binary(t))
+		replace(name, current)
 	}
 	for group := byte('a'); group <= 'z'; group++ {
 		await.True(t, "every group to have a coordinator", func() bool { return findCoordinator(t, b1, group) == 0 })

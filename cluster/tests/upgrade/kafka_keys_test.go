@@ -135,18 +135,22 @@ func movedKeysHold(t *testing.T, s site, want map[string][]string) {
 	}
 }
 
-// originsHold sets a short retention, which must expire Kafka's records and keep the native ones.
-func originsHold(t *testing.T, s site) {
+// startRetention checks the logs that hold records of both origins, and gives them a short retention.
+func startRetention(t *testing.T, s site) {
 	t.Helper()
 	conn := s.connect(t)
-	logs := []string{mixedTopic, sharedCache}
-	for _, log := range logs {
+	for _, log := range []string{mixedTopic, sharedCache} {
 		if got, want := values(t, conn, log), map[string]string{"native": "n", "kafka": "k"}; !maps.Equal(got, want) {
 			t.Errorf("%s holds %v, want %v", log, got, want)
 		}
 		setTTL(t, s, log, time.Millisecond)
 	}
-	for _, log := range logs {
+}
+
+func onlyKafkasRecordsExpire(t *testing.T, s site) {
+	t.Helper()
+	conn := s.connect(t)
+	for _, log := range []string{mixedTopic, sharedCache} {
 		// The native record is the older one, so the retention has reached it by then.
 		await.Poll{Every: 50 * time.Millisecond}.True(t, "Kafka's record in "+log+" to expire", func() bool { return values(t, conn, log)["kafka"] == "" })
 		if got := values(t, conn, log); got["native"] != "n" {

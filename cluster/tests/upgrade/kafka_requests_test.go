@@ -22,8 +22,8 @@ import (
 func ask(t *testing.T, what string, send func() (code int16, err error)) error {
 	t.Helper()
 	var err error
-	poll := await.Poll{Every: 20 * time.Millisecond, Explain: func() string { return fmt.Sprint(err) }}
-	poll.True(t, "a response to "+what, func() bool {
+	wait := await.Poll{Every: 20 * time.Millisecond, Explain: func() string { return fmt.Sprint(err) }}
+	wait.True(t, "a response to "+what, func() bool {
 		var code int16
 		if code, err = send(); err != nil {
 			return false

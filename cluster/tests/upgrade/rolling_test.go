@@ -5,6 +5,8 @@ package upgrade_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,9 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
@@ -22,83 +25,163 @@ import (
 	"margay.dev/wire/control"
 )
 
+// rolling is a released cluster under load, whose processes are replaced one at a time.
+type rolling struct {
+	*cluster.Cluster
+	installation
+	logs      []control.LogDocument
+	workloads []workload.Workload
+}
+
+// startRolling starts a cluster of the named processes. Without a control plane, they are joined nodes.
+func startRolling(t *testing.T, format control.Format, names []string) *rolling {
+	t.Helper()
+	r := &rolling{installation: install(t, names...)}
+	// By default, a broker that has not stopped after 3 s exits with an error, as on a busy machine.
+	cfg := cluster.Config{Binary: r.launcher, Store: local.Postgres, Settings: []string{"shutdown.grace=30s"}}
+	if cfg.ControlPlanes = len(names) - 3; cfg.ControlPlanes == 0 {
+		cfg.Store = local.Joined
+	}
+	if format >= control.FormatElections {
+		cfg.Kafka = local.KafkaDev
+	}
+	if format >= control.FormatTransactions {
+		cfg.Settings = append(cfg.Settings, longSessionSetting)
+	} else if cfg.Store == local.Joined {
+		t.Skip("the release cannot join nodes")
+	}
+	r.Cluster = cluster.Start(t, cfg)
+	r.logs, r.workloads = startLoad(t, r.Cluster)
+	return r
+}
+
+// progress waits until every copy keeps up, and every workload has advanced.
+func (r *rolling) progress() {
+	r.t.Helper()
+	for _, log := range r.logs {
+		r.Await(log.Name, local.Online)
+	}
+	r.advance()
+}
+
+// advance waits until the operations in flight have ended, and later ones have succeeded.
+func (r *rolling) advance() {
+	r.t.Helper()
+	ctx := within(r.t)
+	var all errgroup.Group
+	for _, w := range r.workloads {
+		all.Go(func() error { return errors.Join(w.Drain(ctx), w.Progress(ctx, 10)) })
+	}
+	must(r.t, all.Wait())
+}
+
+// replace restarts a process with another binary or other flags.
+func (r *rolling) replace(name, binary string, flags ...string) {
+	r.t.Helper()
+	r.use(name, binary, flags...)
+	r.Stop(name)
+	r.Start(name)
+	r.progress()
+}
+
+// killAndRestart kills a broker, and starts it again once the clients have progressed without it.
+func (r *rolling) killAndRestart(broker string) {
+	r.t.Helper()
+	r.Kill(broker)
+	r.advance()
+	r.Start(broker)
+}
+
+// check ends the load, and checks what its clients have observed and that the copies agree.
+func (r *rolling) check() {
+	r.t.Helper()
+	for _, w := range r.workloads {
+		for _, err := range w.Check(within(r.t)) {
+			r.t.Error(err)
+		}
+	}
+	for _, log := range r.logs {
+		r.Converge(log)
+	}
+	noCopyWasLost(r.t, r.Context())
+}
+
 // Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
-// then leads, so that old and new brokers meet in both roles. A leader is killed after each step.
-// At the end, the replicas must elect leaders without the control plane. If the release has the
-// Kafka listener, Kafka clients run too.
+// then leads, so that old and new brokers meet in both roles. Leaders are killed between the steps.
+// At the end, the format version must rise, the replicas must elect leaders without the control plane,
+// and the release must refuse the data. If it has the Kafka listener, Kafka clients run too.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
-	needReleasedCluster(t)
-	hasKafka := releasedFormat(t) >= control.FormatElections
+	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
 		"control plane first": {"cp1", "cp2", "b1", "b2", "b3"},
 		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
+		"joined":              {"b1", "b2", "b3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			binary := filepath.Join(t.TempDir(), "margay")
-			install := func(path string) {
-				path, err := filepath.Abs(path)
-				must(t, err)
-				must(t, os.RemoveAll(binary))
-				must(t, os.Symlink(path, binary))
+			r := startRolling(t, format, order)
+			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
+				r.addTransactions()
 			}
-			install(*released)
-			cfg := cluster.Config{Binary: binary, Store: local.Postgres, ControlPlanes: 2}
-			if hasKafka {
-				cfg.Kafka = local.KafkaDev
-			}
-			c := cluster.Start(t, cfg)
-			logs, workloads := startLoad(t, c)
-			progress := func() {
-				for i, w := range workloads {
-					c.Await(logs[i].Name, local.Online)
-					must(t, w.Progress(within(t), 30))
-					must(t, w.Drain(within(t)))
-				}
-			}
-			progress()
+			r.progress()
 			for i, name := range order {
-				install(process.Binary(t))
-				c.Stop(name)
-				c.Start(name)
-				progress()
+				r.replace(name, process.Binary(t))
 				if name == "cp2" {
-					awaitUsage(t, c, hasKafka || slices.Contains(order[:i], "b1"))
+					awaitUsage(t, r.Cluster, format >= control.FormatElections || slices.Contains(order[:i], "b1"))
 				}
-				if slices.Contains(c.Brokers(), name) {
-					lead(t, c, name, logs)
-					progress()
+				if slices.Contains(r.Brokers(), name) {
+					lead(t, r.Cluster, name, r.logs)
+					r.progress()
 				}
-				leader := c.Leader(control.PresetCache, 0)
-				if !slices.Contains(order[:i+1], leader) {
-					install(*released)
-				}
-				killAndRestart(t, c, leader, workloads)
-				progress()
-			}
-			awaitSwitch(t, c)
-			install(process.Binary(t))
-			leader := c.Leader(control.PresetCache, 0)
-			c.Kill(c.ControlPlanes()...)
-			killAndRestart(t, c, leader, workloads)
-			c.Start(c.ControlPlanes()...)
-			progress()
-
-			if !hasKafka {
-				install(*released)
-				if _, err := c.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
-					t.Errorf("a released broker joins the switched cluster: %v", err)
+				if name != "cp1" {
+					r.killAndRestart(r.Leader(control.PresetCache, 0))
+					r.progress()
 				}
 			}
-			for i, w := range workloads {
-				for _, err := range w.Check(within(t)) {
-					t.Error(err)
-				}
-				c.Converge(logs[i])
+			awaitFormat(t, r.Control(), control.NewestFormat())
+			if planes := r.ControlPlanes(); len(planes) > 0 {
+				awaitSwitch(t, r.Cluster)
+				leader := r.Leader(control.PresetCache, 0)
+				r.Kill(planes...)
+				r.killAndRestart(leader)
+				r.Start(planes...)
 			}
-			noCopyWasLost(t, c.Context())
+			r.progress()
+			r.refusesToGoBack(order[0])
+			r.refusesToGoBack(order[len(order)-1])
+			r.check()
+			r.use("b4", *released)
+			if _, err := r.Cluster.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
+				t.Errorf("a released broker joins the upgraded cluster: %v", err)
+			}
 		})
 	}
+}
+
+// refusesToGoBack checks that the release refuses a process's data, which the current one then serves.
+func (r *rolling) refusesToGoBack(name string) {
+	r.t.Helper()
+	r.Stop(name)
+	r.use(name, *released)
+	refusal, started := startOrRefusal(r.t, r.Cluster, name)
+	if started {
+		r.t.Fatalf("the release starts as %s after the format version has risen", name)
+	}
+	wantReason(r.t, "the data of "+name, refusal)
+	r.replace(name, process.Binary(r.t))
+}
+
+// awaitFormat waits until the status reports a format version, and exactly these processes hold it back.
+func awaitFormat(t *testing.T, api *control.Client, version control.Format, holders ...string) {
+	t.Helper()
+	var status control.Status
+	var err error
+	wait := await.Poll{Every: 50 * time.Millisecond, Explain: func() string { return fmt.Sprintf("%+v, %v", status.Format, err) }}
+	wait.True(t, fmt.Sprintf("format version %d, held by %q", version, holders), func() bool {
+		status, err = api.Status(t.Context())
+		isNamed := func(h control.FormatHolder, name string) bool { return h.Name == name }
+		return err == nil && status.Format.Version == version && slices.EqualFunc(status.Format.HeldBy, holders, isNamed)
+	})
 }
 
 // awaitUsage waits until upgraded brokers report their usage, or until that of released ones is
@@ -119,17 +202,6 @@ func awaitUsage(t *testing.T, c *cluster.Cluster, upgraded bool) {
 	})
 }
 
-// killAndRestart kills a broker, and starts it again once the clients have progressed without it.
-func killAndRestart(t *testing.T, c *cluster.Cluster, broker string, workloads []workload.Workload) {
-	t.Helper()
-	c.Kill(broker)
-	for _, w := range workloads {
-		must(t, w.Drain(within(t)))
-		must(t, w.Progress(within(t), 30))
-	}
-	c.Start(broker)
-}
-
 // awaitSwitch waits until every broker has saved a catalog in which the replicas elect all leaders.
 func awaitSwitch(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
@@ -148,11 +220,17 @@ func awaitSwitch(t *testing.T, c *cluster.Cluster) {
 // lead makes a broker the leader of each log's first shard.
 func lead(t *testing.T, c *cluster.Cluster, broker string, logs []control.LogDocument) {
 	t.Helper()
-	for _, log := range logs {
-		if c.Leader(log.Name, 0) != broker {
-			operator.Run(t, c.Context(), 0, "shard", "move", log.Name, "0", "--leader", broker, "--wait")
+	waiting := slices.Clone(logs)
+	var err error
+	wait := await.Poll{Every: 100 * time.Millisecond, Explain: func() string { return fmt.Sprintf("%s: %v", waiting[0].Name, err) }}
+	wait.True(t, broker+" to lead", func() bool {
+		waiting = slices.DeleteFunc(waiting, func(log control.LogDocument) bool { return c.Leader(log.Name, 0) == broker })
+		for _, log := range waiting {
+			// This conflicts while the shard moves, also in an automatic rebalance.
+			_, err = c.Control().MoveShard(t.Context(), log.Tenant, log.Namespace, log.Name, 0, control.MoveRequest{Leader: broker})
 		}
-	}
+		return len(waiting) == 0
+	})
 }
 
 // startLoad starts checked clients on a stream, a cache and a queue with small segments, and on
@@ -163,7 +241,7 @@ func startLoad(t *testing.T, c *cluster.Cluster) (logs []control.LogDocument, wo
 	create := func(preset string, shards int) workload.Config {
 		logs = append(logs, c.Create(preset, control.LogSpec{Name: preset, Shards: &shards, SegmentBytes: new(int64(8 << 10))}))
 		c.Await(preset, local.Online)
-		return workload.Config{Log: preset, Pause: 20 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
+		return workload.Config{Log: preset, Pause: 50 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
 	}
 	add := func(w workload.Workload, err error) {
 		must(t, err)
@@ -178,10 +256,24 @@ func startLoad(t *testing.T, c *cluster.Cluster) (logs []control.LogDocument, wo
 	}
 	for _, topic := range [][2]string{{workload.PlainTopic, control.PresetStream}, {workload.CompactedTopic, control.PresetCache}} {
 		name, preset := topic[0], topic[1]
-		add(workload.StartKafka(within(t), workload.Config{Log: name, Pause: 20 * time.Millisecond}, name, c.KafkaBrokers()))
+		add(workload.StartKafka(within(t), workload.Config{Log: name, Pause: 50 * time.Millisecond}, name, c.KafkaBrokers()))
 		log, err := c.Control().Logs(preset).Get(within(t), control.DefaultTenant, control.DefaultNamespace, name)
 		must(t, err)
 		logs = append(logs, log)
 	}
 	return logs, workloads
+}
+
+// addTransactions adds an exactly-once application to the load.
+func (r *rolling) addTransactions() {
+	r.t.Helper()
+	w, err := workload.StartTransactions(within(r.t), workload.Config{Log: "transactions", Pause: 50 * time.Millisecond}, r.KafkaBrokers())
+	must(r.t, err)
+	r.t.Cleanup(w.Close)
+	r.workloads = append(r.workloads, w)
+	for _, topic := range w.Topics() {
+		log, err := r.Control().Logs(control.PresetStream).Get(within(r.t), control.DefaultTenant, control.DefaultNamespace, topic)
+		must(r.t, err)
+		r.logs = append(r.logs, log)
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
 )
 
 // A released client knows nothing of transactions, so it cannot filter their records.
@@ -36,4 +37,26 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 	run(step{command: "pub orders native"}, step{command: read, want: "first native"}, step{command: "get orders key", want: "first"})
 	must(t, k.EndTransaction(within(t), kgo.TryCommit))
 	run(step{command: read, want: "first native second"}, step{command: "get orders key", want: "second"})
+}
+
+// Released clients decode stored batches, which may have fields that they do not know.
+func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
+	format := needReleasedCluster(t)
+	p, s := startKafkaNode(t, "")
+	fillKafka(t, s, control.NewestFormat())
+	steps := []step{
+		{command: "sub mixed --from earliest --end", want: "n k"},
+		{command: "sub shared --from earliest --end", want: "n k"},
+		{command: "get shared kafka", want: "k"},
+		{command: "get mixed native", want: "n"},
+		{command: "get table cold-1", want: "1"}, // relocated
+		{command: "get table cold-2", code: 5},
+		{command: "cache keys table", want: "cold-0 cold-1 cold-3 cold-4 hot"},
+		{command: "sub table --from earliest --end"},
+	}
+	if format >= control.FormatTransactions {
+		steps = append(steps, step{command: "get scattered key-0", want: "new"}, step{command: "get grown key-0", want: "new"},
+			step{command: "sub ledger --from earliest --end", want: "committed committed"})
+	}
+	runSteps(t, *released, p, "margay", steps)
 }

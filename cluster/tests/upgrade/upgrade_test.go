@@ -49,6 +49,7 @@ func within(t *testing.T) context.Context {
 // TestReleases opens a copy of each release's data. It checks the records and their offsets, the
 // durable cursor, dedup ids and versions, and that writes can continue.
 func TestReleases(t *testing.T) {
+	t.Parallel()
 	if *update != "" {
 		makeFixture(t, filepath.Join(fixtures, *update))
 	}

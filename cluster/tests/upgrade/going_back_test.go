@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// One broker holds the format version back while every process is upgraded. The new release then stores
+// all that the version permits, and the processes return to the old one, which must serve it.
+func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
+	format := needReleasedCluster(t)
+	for name, order := range map[string][]string{
+		"postgres": {"cp1", "b1", "b2", "b3"},
+		"joined":   {"b1", "b2", "b3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRolling(t, format, order)
+			if format >= control.FormatTransactions {
+				r.addTransactions()
+			}
+			r.progress()
+			const holder = "b1"
+			for _, name := range order {
+				var flags []string
+				if name == holder {
+					flags = holdAt(format)
+				}
+				r.replace(name, process.Binary(t), flags...)
+			}
+			awaitFormat(t, r.Control(), format, holder)
+			var meanwhile *heldKafka
+			if format >= control.FormatElections {
+				meanwhile = fillKafka(t, siteOf(r.Cluster), format)
+			}
+
+			for _, name := range slices.Backward(order) {
+				r.replace(name, *released)
+			}
+			r.check()
+			kafkaHolds(t, siteOf(r.Cluster), meanwhile, false)
+		})
+	}
+}
+
+// startReleasedOrRefusal starts the release on a single node's data. If it exits instead, the result is
+// nil and its output.
+func startReleasedOrRefusal(t *testing.T, data string) (*process.Process, string) {
+	t.Helper()
+	p := process.New(t, process.Config{Binary: *released, Data: data})
+	p.Spawn()
+	select {
+	case <-p.Ready():
+		return p, ""
+	case <-p.Exited():
+	case <-within(t).Done():
+	}
+	return nil, p.Wait().Stderr
+}
+
+func TestReleasedBinaryReturnsToANodeOnlyWhileTheFormatIsHeld(t *testing.T) {
+	format := needReleasedCluster(t)
+	old := process.Start(t, process.Config{Binary: *released})
+	old.Stop()
+	p := process.Start(t, process.Config{Data: old.Data(), Args: holdAt(format)})
+	runSteps(t, process.Binary(t), p, "margay", writeSteps)
+	p.Stop()
+	old.Start()
+	runSteps(t, *released, old, "margay", readSteps)
+	old.Stop()
+
+	p = process.Start(t, process.Config{Data: old.Data()})
+	awaitFormat(t, p.Control(), control.NewestFormat())
+	p.Stop()
+	_, refusal := startReleasedOrRefusal(t, p.Data())
+	wantReason(t, "the upgraded directory", refusal)
+	p.Start()
+	runSteps(t, *released, p, "margay", []step{{command: "get flags hits", want: "7"}})
+}
+
+// A release must never start on restored data whose shards it leaves unavailable.
+func TestReleasedBinaryServesARestoredBackupOrRefusesToStart(t *testing.T) {
+	format := needReleasedCluster(t)
+	for name, source := range map[string]process.Config{
+		"released": {Binary: *released},
+		"held":     {Binary: process.Binary(t), Args: holdAt(format)},
+		"newest":   {Binary: process.Binary(t)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p, backup := process.Start(t, source), t.TempDir()
+			runSteps(t, source.Binary, p, "margay", append(slices.Clip(writeSteps), step{command: "backup " + backup}))
+			check := step{command: "restore --check " + backup}
+			if name == "newest" {
+				check.code = 4
+				wantReason(t, "the backup", check.run(t, *released, "", ""))
+			} else {
+				check.run(t, *released, "", "")
+			}
+
+			onNode, onCluster := servesRestoredNode(t, backup), servesRestoredCluster(t, backup)
+			// Only a release that can name the disks of restored copies serves a restored cluster.
+			wantNode := name != "newest"
+			wantCluster := wantNode && format >= control.FormatTransactions
+			if onNode != wantNode || onCluster != wantCluster {
+				t.Errorf("the release serves the node: %t, and the cluster: %t; want %t and %t", onNode, onCluster, wantNode, wantCluster)
+			}
+		})
+	}
+}
+
+// servesRestoredNode restores a backup with this tree, and reports whether the release starts on it. If it
+// does, it must serve the contents.
+func servesRestoredNode(t *testing.T, backup string) bool {
+	t.Helper()
+	data := filepath.Join(t.TempDir(), "data")
+	step{command: "restore " + backup + " --data " + data}.run(t, process.Binary(t), "", "")
+	p, refusal := startReleasedOrRefusal(t, data)
+	if p == nil {
+		wantReason(t, "the restored node", refusal)
+		return false
+	}
+	runSteps(t, *released, p, "margay", readSteps)
+	return true
+}
+
+// servesRestoredCluster is like [servesRestoredNode] for three brokers and a control plane.
+func servesRestoredCluster(t *testing.T, backup string) bool {
+	t.Helper()
+	c := cluster.Start(t, cluster.Config{Binary: *released})
+	names := append(c.ControlPlanes(), c.Brokers()...)
+	operator.Restore(t, c, backup, names, "--replicas", "3")
+	for _, name := range names {
+		if refusal, started := startOrRefusal(t, c, name); !started {
+			wantReason(t, "the restored data of "+name, refusal)
+			return false
+		}
+	}
+	for _, log := range []string{"orders", "flags", "jobs"} {
+		c.Await(log, local.Online)
+	}
+	for _, s := range readSteps {
+		s.run(t, *released, c.ContextFile(), "")
+	}
+	return true
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster"
+	"margay.dev/wire/control"
+)
+
+// installation selects the binary and further flags of each process of a cluster. A change applies at
+// the process's next start.
+type installation struct {
+	t        *testing.T
+	launcher string // the cluster's binary
+}
+
+// install gives the named processes the released binary.
+func install(t *testing.T, names ...string) installation {
+	t.Helper()
+	script, err := filepath.Abs(filepath.Join("testdata", "launch.sh"))
+	must(t, err)
+	in := installation{t, filepath.Join(t.TempDir(), "margay")}
+	must(t, os.Symlink(script, in.launcher))
+	for _, name := range names {
+		in.use(name, *released)
+	}
+	return in
+}
+
+func (in installation) use(name, binary string, flags ...string) {
+	in.t.Helper()
+	in.script(name, fmt.Sprintf(`exec %q "$@" %s`, binary, strings.Join(flags, " ")))
+}
+
+// script sets the shell command that starts a process.
+func (in installation) script(name, command string) {
+	in.t.Helper()
+	must(in.t, os.WriteFile(in.launcher+"."+name, []byte(command), 0o600))
+}
+
+// holdAt returns the flags that hold the format version back.
+func holdAt(format control.Format) []string { return []string{"--max-format", fmt.Sprint(format)} }
+
+// startOrRefusal starts a process. If that exits instead, it returns what this run has logged.
+func startOrRefusal(t *testing.T, c *cluster.Cluster, name string) (refusal string, started bool) {
+	t.Helper()
+	log := c.Process(name).Log
+	before := len(readFile(t, log))
+	if err := c.Cluster.Start(t.Context(), name); err == nil {
+		return "", true
+	} else if c.Process(name).PID != 0 {
+		t.Fatalf("%s neither starts nor exits: %v", name, err)
+	}
+	return string(readFile(t, log)[before:]), false
+}
+
+// wantReason checks that a released binary blames a newer release for its refusal.
+func wantReason(t *testing.T, subject, refusal string) {
+	t.Helper()
+	if !strings.Contains(refusal, "by a newer") {
+		t.Errorf("the release does not refuse %s as newer: %q", subject, refusal)
+	}
+	t.Logf("the release refuses %s: %s", subject, refusal[max(0, len(refusal)-400):])
+}
