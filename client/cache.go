@@ -34,11 +34,13 @@ type Cache struct {
 // until the first operation.
 func (c *Client) Cache(name string) *Cache {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	k := c.caches[name]
-	if k == nil {
-		k = &Cache{c: c, name: name, pub: c.newPublisher(name, cacheWrites{})}
-		c.caches[name] = k
+	k, created := c.caches.get(name, func() (*Cache, *Publisher) {
+		p := c.newPublisher(name, cacheWrites{})
+		return &Cache{c: c, name: name, pub: p}, p
+	})
+	c.mu.Unlock()
+	if created {
+		c.sweepPublishers()
 	}
 	return k
 }

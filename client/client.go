@@ -57,6 +57,7 @@ type Client struct {
 
 	caller, gets *caller
 	budget       *semaphore.Weighted
+	sweeper      sweeper
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the client, ended by Close
 	cancel context.CancelFunc
@@ -65,8 +66,8 @@ type Client struct {
 	closed        bool
 	publishers    map[*Publisher]struct{}
 	subscriptions map[*Subscription]struct{}
-	caches        map[string]*Cache
-	queues        map[string]*Queue
+	caches        handles[Cache]
+	queues        handles[Queue]
 	consumers     map[*Consumer]struct{}
 	watchLanes    map[batch.LogID]*watchLane
 
@@ -89,8 +90,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	c := &Client{
 		cfg: *cfg, rng: backoff.NewRand(cfg.rng), budget: semaphore.NewWeighted(cfg.bufferBytes),
 		publishers: map[*Publisher]struct{}{}, subscriptions: map[*Subscription]struct{}{},
-		caches: map[string]*Cache{}, queues: map[string]*Queue{}, consumers: map[*Consumer]struct{}{},
-		watchLanes: map[batch.LogID]*watchLane{},
+		consumers: map[*Consumer]struct{}{}, watchLanes: map[batch.LogID]*watchLane{},
 	}
 	if cfg.apiKey != "" {
 		if c.http, err = control.NewClient(control.ClientConfig{
@@ -104,7 +104,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	defer cancel()
 	c.router, err = routing.Connect(ctx, link.Config{
 		Addresses: cfg.addresses, More: c.moreSeeds, Dial: c.dial, Credential: c.cfg.credential,
-		Client: clientName, Rand: c.rng, Logger: cfg.logger,
+		Client: clientName, Pacer: new(link.Pacer), Rand: c.rng, Logger: cfg.logger,
 	})
 	if err != nil {
 		return nil, c.blameControlPlane(err)
@@ -265,11 +265,6 @@ func (c *Client) liveWatchLanes() []*watchLane {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(c.watchLanes))
-}
-
-// abortAfter calls abort drainSlack after ctx ends, unless stop is called before ctx ends.
-func abortAfter(ctx context.Context, abort func()) (stop func() bool) {
-	return context.AfterFunc(ctx, func() { time.AfterFunc(drainSlack, abort) })
 }
 
 func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {

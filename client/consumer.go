@@ -398,9 +398,10 @@ func (g *Consumer) Flush(ctx context.Context) error {
 // Drain stops receiving, releases prefetched messages, waits until the messages in progress are
 // durably settled, and closes the consumer. Iterations and [Consumer.Handle] end with [ErrClosed]
 // when they ask for another message. If ctx ends first, Drain closes the consumer and returns the
-// context's error.
+// context's error. It spends up to a quarter of a second on releasing messages then, unless no broker
+// responds.
 func (g *Consumer) Drain(ctx context.Context) error {
-	defer abortAfter(ctx, g.cancel)()
+	defer g.c.abortAfter(ctx, g.cancel)()
 	g.mu.Lock()
 	g.draining = true
 	g.release(g.buffer.empty())

@@ -52,6 +52,20 @@ func (c *Client) Drain(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// abortAfter calls abort when the time that ctx allows for draining is over, or at the latest during stop.
+func (c *Client) abortAfter(ctx context.Context, abort func()) (stop func()) {
+	running, done := context.WithCancel(context.WithoutCancel(ctx))
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		c.awaitDrain(ctx, running)
+		abort()
+	})
+	return func() {
+		done()
+		watcher.Wait()
+	}
+}
+
 // awaitDrain returns when running ends, or when the time that ctx allows for draining is over.
 func (c *Client) awaitDrain(ctx, running context.Context) {
 	either, cancel := joinContexts(running, ctx)

@@ -27,3 +27,12 @@ func QueuedGets(k *Cache) (n int) {
 	}
 	return n
 }
+
+// Remembered returns the number of publishers that the client holds, and of queues and caches.
+func Remembered(c *Client) (publishers, handles int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queues.prune()
+	c.caches.prune()
+	return len(c.publishers), len(c.queues.byName) + len(c.caches.byName)
+}

@@ -19,6 +19,9 @@ import (
 // A position in shards 0 to n-1 that would exceed maxPlainPosition has compactPrefix instead. Its
 // entries are (uvarint next offset, uvarint index), where index selects one of the generations seen
 // so far. If it equals their number, a new uvarint generation follows.
+//
+// A position in only the first shards of a grown stream would pass for one from before the growth, which
+// also covers the added shards. It has [partialPrefixes] instead, and the same encodings.
 const (
 	positionPrefix = "mp1_"
 	compactPrefix  = "mp2_"
@@ -28,10 +31,16 @@ const (
 	maxPositionShards = 1 << 16
 )
 
+// partialPrefixes maps the prefix of an encoding to the one that it has in a partial position.
+func partialPrefixes() map[string]string {
+	return map[string]string{positionPrefix: "mp3_", compactPrefix: "mp4_"}
+}
+
 // position is a reader's position in a log.
 type position struct {
-	log    batch.LogID
-	shards []shardPosition
+	log     batch.LogID
+	shards  []shardPosition
+	partial bool // the reader has left out the shards after these
 }
 
 // shardPosition is the offset of the next record of a shard, and the generation of the one before
@@ -62,6 +71,9 @@ func (p *position) String() string {
 	prefix := positionPrefix
 	if n := len(p.shards); len(b) > maxPlainPosition && int(p.shards[n-1].shard) == n-1 {
 		prefix, b = compactPrefix, p.appendCompact(b[:len(p.log)])
+	}
+	if p.partial {
+		prefix = partialPrefixes()[prefix]
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 	return prefix + base64.RawURLEncoding.EncodeToString(b)
@@ -99,15 +111,24 @@ func (p *position) readCompact(n uint32, read func() uint64) bool {
 	return true
 }
 
+// cutPositionPrefix returns a token without its prefix, and what the prefix means.
+func cutPositionPrefix(token string) (rest string, compact, partial, ok bool) {
+	for whole, ofPart := range partialPrefixes() {
+		if rest, ok = strings.CutPrefix(token, whole); ok {
+			return rest, whole == compactPrefix, false, true
+		}
+		if rest, ok = strings.CutPrefix(token, ofPart); ok {
+			return rest, whole == compactPrefix, true, true
+		}
+	}
+	return "", false, false, false
+}
+
 func parsePosition(token string) (*position, error) {
 	fail := func(why string) (*position, error) {
 		return nil, fmt.Errorf("position token %.40q: %s", token, why)
 	}
-	rest, compact := strings.CutPrefix(token, compactPrefix)
-	ok := compact
-	if !compact {
-		rest, ok = strings.CutPrefix(token, positionPrefix)
-	}
+	rest, compact, partial, ok := cutPositionPrefix(token)
 	if !ok {
 		return fail("unknown token format")
 	}
@@ -119,7 +140,7 @@ func parsePosition(token string) (*position, error) {
 	if crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)) != sum {
 		return fail("damaged")
 	}
-	p := &position{}
+	p := &position{partial: partial}
 	body = body[copy(p.log[:], body):]
 	read := func() uint64 {
 		v, n := binary.Uvarint(body)

@@ -58,9 +58,7 @@ func (p *Publisher) outgrow(r *route) {
 
 // awaitOutgrown is step 2, if the log has more shards than the last route.
 func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Error {
-	p.mu.Lock()
-	routes := p.routes
-	p.mu.Unlock()
+	routes := p.allRoutes()
 	if len(routes) == 0 {
 		return nil
 	}

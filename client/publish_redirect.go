@@ -56,11 +56,12 @@ func (p *Publisher) awaitRedirect(ctx context.Context, log batch.LogID) *Error {
 		return nil
 	}
 	p.mu.Lock()
-	old := p.routes[len(p.routes)-1]
-	if p.closed || old.info.Log == log {
+	n := len(p.routes) // zero if the records have finished meanwhile
+	if p.closed || n == 0 || p.routes[n-1].info.Log == log {
 		p.mu.Unlock()
 		return nil
 	}
+	old := p.routes[n-1]
 	p.startRedirect(old)
 	p.mu.Unlock()
 	select {

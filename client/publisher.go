@@ -21,6 +21,9 @@ type Publisher struct {
 	cfg  publisherConfig
 	bad  *Error // set if the options are invalid
 
+	owner any // the queue or cache that it writes for, which must live as long
+	use   publisherUse
+
 	ctx    context.Context //nolint:containedctx // the lifetime of the publisher, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -56,6 +59,7 @@ type route struct {
 	moving  sync.Mutex
 
 	running  sync.WaitGroup // the lanes' goroutines
+	unwatch  func()         // stops watching for added shards; set when the route is installed
 	redirect redirect
 	brokers  brokers
 }
@@ -192,6 +196,7 @@ func joinContexts(ctx, other context.Context) (context.Context, context.CancelFu
 
 // resolve returns the cached route, or looks the name up.
 func (p *Publisher) resolve(ctx context.Context) (*route, error) {
+	p.use.touch()
 	if r := p.route.Load(); r != nil && ctx.Err() == nil {
 		return r, nil
 	}
@@ -257,16 +262,28 @@ func (p *Publisher) newRoute(info *wire.LogInfo) *route {
 // install makes r the current route. If the publisher is closed, it ends r's lanes and returns false.
 func (p *Publisher) install(r *route) bool {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.closed {
+		p.mu.Unlock()
 		for _, l := range r.lanes {
 			l.end(nil)
 		}
 		return false
 	}
+	for _, old := range p.routes {
+		if old.info.Log != r.info.Log { // only the lanes that wrote to the deleted log have ended by themselves
+			for _, l := range old.lanes {
+				l.end(nil)
+			}
+		}
+	}
+	p.pruneRoutes()
+	watching, unwatch := context.WithCancel(p.ctx)
+	r.unwatch = unwatch
 	p.routes = append(p.routes, r)
 	p.route.Store(r)
-	p.c.watchShards(p.ctx, r.info, func(int) { p.outgrow(r) })
+	p.c.watchShards(watching, r.info, func(int) { p.outgrow(r) })
+	p.mu.Unlock()
+	p.c.register(p)
 	return true
 }
 
@@ -346,11 +363,8 @@ func (p *Publisher) Flush(ctx context.Context) error {
 }
 
 func (p *Publisher) flights() []*flight {
-	p.mu.Lock()
-	routes := p.routes
-	p.mu.Unlock()
 	var all []*flight
-	for _, r := range routes {
+	for _, r := range p.allRoutes() {
 		r.moving.Lock()
 		for _, l := range r.lanes {
 			all = l.flights(all)

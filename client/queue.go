@@ -35,11 +35,13 @@ type Queue struct {
 // until the first operation.
 func (c *Client) Queue(name string) *Queue {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	q := c.queues[name]
-	if q == nil {
-		q = &Queue{c: c, name: name, pub: c.newPublisher(name, queueWrites{})}
-		c.queues[name] = q
+	q, created := c.queues.get(name, func() (*Queue, *Publisher) {
+		p := c.newPublisher(name, queueWrites{})
+		return &Queue{c: c, name: name, pub: p}, p
+	})
+	c.mu.Unlock()
+	if created {
+		c.sweepPublishers()
 	}
 	return q
 }

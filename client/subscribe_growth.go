@@ -30,13 +30,12 @@ func givenShardsOnly() SubscribeOption {
 // reports whether the subscription is to read shards that are added later too.
 func (s *subscribeConfig) widen(info *wire.LogInfo) (follows bool) {
 	follows = len(s.shards) == 0 && !s.untilMark
-	coversAll := func(n int, last uint32) bool { return n >= originalShards(info) && int(last) == n-1 }
 	switch {
 	case s.givenShardsOnly:
 		return false
 	case s.position != nil:
 		given := s.position.shards
-		if !coversAll(len(given), given[len(given)-1].shard) {
+		if s.position.partial || !wereAll(info, len(given), given[len(given)-1].shard) {
 			return false
 		}
 		s.position = &position{log: s.position.log, shards: slices.Clone(given)} // the option may be used again
@@ -45,7 +44,7 @@ func (s *subscribeConfig) widen(info *wire.LogInfo) (follows bool) {
 		}
 	case s.offsets != nil:
 		given := slices.Sorted(maps.Keys(s.offsets))
-		if !s.addedShards || len(given) == 0 || !coversAll(len(given), given[len(given)-1]) {
+		if !s.addedShards || len(given) == 0 || !wereAll(info, len(given), given[len(given)-1]) {
 			return false
 		}
 		for shard := len(given); shard < len(info.Shards); shard++ {
@@ -53,6 +52,18 @@ func (s *subscribeConfig) widen(info *wire.LogInfo) (follows bool) {
 		}
 	}
 	return follows
+}
+
+// wereAll reports whether n different shards, of which last is the highest, may once have been all of a log's.
+func wereAll(info *wire.LogInfo, n int, last uint32) bool {
+	return n >= originalShards(info) && int(last) == n-1
+}
+
+// leavesOutAdded reports whether a subscription to the given shards, in order, reads what once may have
+// been the whole log, but no longer is.
+func leavesOutAdded(info *wire.LogInfo, shards []uint32) bool {
+	n := len(shards)
+	return n > 0 && n < len(info.Shards) && wereAll(info, n, shards[n-1])
 }
 
 // startAtZero makes an added shard start at its first record. For a durable subscription that is

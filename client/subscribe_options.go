@@ -44,6 +44,8 @@ type Status struct {
 }
 
 type subscribeConfig struct {
+	partial bool // the chosen shards make a [position] partial
+
 	kind          wire.StartKind
 	at            uint64            // of StartTime
 	offsets       map[uint32]uint64 // of StartOffset

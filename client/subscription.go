@@ -76,7 +76,9 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 		c: c, name: info.Name, cfg: cfg, log: info.Log, inbox: newInbox(cfg.receiveBuffer), over: make(chan struct{}),
 		gone: make(chan struct{}),
 	}
-	for _, shard := range cfg.chosen(len(info.Shards)) {
+	chosen := cfg.chosen(len(info.Shards))
+	s.cfg.partial = leavesOutAdded(info, chosen)
+	for _, shard := range chosen {
 		sh := &shardState{id: shard, start: cfg.start(shard)}
 		if cfg.keepStart {
 			sh.placeAtStart()
@@ -262,7 +264,7 @@ func (s *Subscription) nextStored(rec *batch.Record) (ok bool, offset uint64, er
 func (s *Subscription) Position() string {
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	p := position{log: s.log, shards: make([]shardPosition, len(s.shards))}
+	p := position{log: s.log, shards: make([]shardPosition, len(s.shards)), partial: s.cfg.partial}
 	for i, sh := range s.shards {
 		p.shards[i] = shardPosition{shard: sh.id, next: sh.next, generation: sh.generation}
 	}

@@ -124,6 +124,15 @@ func (f freezable) Read(p []byte) (int, error) {
 }
 
 func TestDrainReturnsAtItsDeadlineIfTheNodeIsFrozen(t *testing.T) {
+	t.Run("client", func(t *testing.T) {
+		drainFrozen(t, func(ctx context.Context, c *client.Client, _ *client.Consumer) error { return c.Drain(ctx) })
+	})
+	t.Run("consumer", func(t *testing.T) {
+		drainFrozen(t, func(ctx context.Context, _ *client.Client, g *client.Consumer) error { return g.Drain(ctx) })
+	})
+}
+
+func drainFrozen(t *testing.T, drain func(context.Context, *client.Client, *client.Consumer) error) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.OverTLS()
@@ -141,9 +150,10 @@ func TestDrainReturnsAtItsDeadlineIfTheNodeIsFrozen(t *testing.T) {
 		frozen.Store(true)
 		pending := q.PushAsync(t.Context(), keyRecord("k", "v"))
 		start := time.Now()
-		if err := c.Drain(timeout(t, 2*time.Second)); err == nil || time.Since(start) != 2*time.Second {
+		if err := drain(timeout(t, 2*time.Second), c, g); err == nil || time.Since(start) != 2*time.Second {
 			t.Errorf("Drain with a 2 s deadline = %v after %v", err, time.Since(start))
 		}
+		c.Close()
 		if _, err := pending.Wait(soon(t)); err == nil || client.AsError(err).Class != client.Unknown {
 			t.Errorf("the pending push ended with %v, want an unknown outcome", err)
 		}

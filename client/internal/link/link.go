@@ -59,6 +59,8 @@ type Config struct {
 	Forwarding bool
 	// Client names the library to the broker.
 	Client string
+	// Pacer is shared by the links of a client. It is required.
+	Pacer  *Pacer
 	Rand   *backoff.Rand
 	Logger *slog.Logger
 }
@@ -180,7 +182,12 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 	addresses := l.cfg.Addresses
 	start := l.cfg.Rand.IntN(len(addresses))
 	for try := 0; ; try++ {
-		conn, err := l.round(ctx, addresses, start, try)
+		var conn *Conn
+		token, expires, err := l.tokenFor(ctx, addresses[start])
+		dialed := err == nil
+		if dialed {
+			conn, err = l.round(ctx, addresses, start, try, token, expires)
+		}
 		if err == nil || err.Class == code.ClassFatal || ctx.Err() != nil {
 			if !l.finish(a, conn, err) && conn != nil {
 				_ = conn.Close(code.Cancelled, "the connection is no longer needed")
@@ -191,7 +198,8 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 		a.err = err
 		l.mu.Unlock()
 		l.cfg.Logger.Debug("no connection to a broker", "try", try+1, "error", err)
-		if !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
+		// After a dial, the pacer delays the next one.
+		if !dialed && !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
 			l.finish(a, nil, err)
 			return
 		}
@@ -214,17 +222,10 @@ func union(a, b []string) []string {
 
 // round dials every address once and returns the first connection. Each dial starts when an earlier
 // one fails, or after dialStagger. The error is fatal only if it is fatal for every address.
-func (l *Link) round(ctx context.Context, addresses []string, start, try int) (*Conn, *code.Error) {
+func (l *Link) round(ctx context.Context, addresses []string, start, try int, token string, expires time.Time) (*Conn, *code.Error) {
 	timeout := dialTimeout
 	if try%4 == 3 {
 		timeout = patientTimeout
-	}
-	token, expires, err := l.token(ctx)
-	if untrusted(err) {
-		err = l.blameServer(err)
-	}
-	if err != nil {
-		return nil, connectError(addresses[start], err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -243,7 +244,9 @@ func (l *Link) round(ctx context.Context, addresses []string, start, try int) (*
 			started++
 			next = time.After(dialStagger)
 			l.wg.Go(func() {
-				conn, err := l.connect(ctx, address, token, expires, timeout)
+				conn, err := l.cfg.Pacer.dial(ctx, address, l.cfg.Rand, func() (*Conn, *code.Error) {
+					return l.connect(ctx, address, token, expires, timeout)
+				})
 				select {
 				case results <- result{conn, err}:
 				case <-returned:
@@ -338,11 +341,19 @@ func untrusted(err error) bool {
 	return is
 }
 
-func (l *Link) token(ctx context.Context) (string, time.Time, error) {
+// tokenFor returns the token for a round. An error names the address.
+func (l *Link) tokenFor(ctx context.Context, address string) (string, time.Time, *code.Error) {
 	if l.cfg.Credential == nil {
 		return "", time.Time{}, nil
 	}
-	return l.cfg.Credential.Token(ctx)
+	token, expires, err := l.cfg.Credential.Token(ctx)
+	if untrusted(err) {
+		err = l.blameServer(err)
+	}
+	if err != nil {
+		return "", time.Time{}, connectError(address, err)
+	}
+	return token, expires, nil
 }
 
 // connectError keeps fatal errors fatal and makes all others retryable, since no request was sent.

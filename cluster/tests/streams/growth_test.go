@@ -84,6 +84,27 @@ func expectValues(t *testing.T, what string, s *client.Subscription, want []stri
 	}
 }
 
+func TestTokenOfShardZeroOfAGrownStreamResumesOnlyThatShard(t *testing.T) {
+	t.Parallel()
+	g := startGrowing(t, 1)
+	g.grow(4)
+	c := g.Connect()
+	token := subscribe(t, c, "s", client.Shards(0)).Position()
+	for round := range 2 { // the token of a resumed subscription too
+		want := g.oneInEach(4, fmt.Sprint("round", round, "-"))[:1]
+		s := subscribe(t, c, "s", client.FromPosition(token), client.UntilMark())
+		var got []string
+		for r, err := range s.Records(within(t)) {
+			g.must(err)
+			got = append(got, string(r.Value))
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("read %q, want %q", got, want)
+		}
+		token = s.Position()
+	}
+}
+
 func TestSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 	t.Parallel()
 	g := startGrowing(t, 2)
