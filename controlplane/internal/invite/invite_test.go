@@ -109,6 +109,18 @@ func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {
 	r.refuses("has already admitted", many, "id4", "", "b.example")
 }
 
+func TestReleaseThatCannotServeTheFormatIsNotAdmitted(t *testing.T) {
+	r := newRig(t)
+	must(t, r.Store.Transact(t.Context(), func(tx *store.Tx) error {
+		tx.RaiseFormat(control.FormatTransactions, control.FormatFields)
+		return nil
+	}))
+	once := r.invite(1)
+	r.refuses("supports up to 3: upgrade it", once, "id1", "", "b.example")
+	_, err := r.Redeem(t.Context(), Request{Secret: once.secret[:], ID: "id2", Address: "c.example:7423", Formats: control.SupportedFormats(0)})
+	must(t, err)
+}
+
 func TestRunningMemberIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -97,7 +97,7 @@ func (t Token) redeemAt(ctx context.Context, address string, describe func(strin
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the outcome is known by then
 	local, _, _ := net.SplitHostPort(conn.LocalAddr().String())
 	r := describe(local)
-	r.Secret = t.secret[:]
+	r.Secret, r.Formats = t.secret[:], control.SupportedFormats(0)
 	body, err := json.Marshal(r)
 	if err != nil {
 		return w, err

@@ -35,6 +35,8 @@ type Request struct {
 	ID      string `json:"id"`             // random, and new with each process
 	Name    string `json:"name,omitempty"` // if empty, the cluster chooses
 	Address string `json:"address"`        // of the new member's instance
+	// Formats is the range of the node's release. It is zero in 6567854b, the first that can join.
+	Formats control.FormatRange `json:"formats,omitzero"`
 }
 
 // InvitationID returns the public id that belongs to the secret.
@@ -109,6 +111,11 @@ func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
 	i := &record.Spec
 	if i.Admitted, err = otherUses(tx.State, i, r.Address, s.Wall()); err != nil {
 		return w, err
+	}
+	// A member that cannot read the catalog would use up the invitation, and might replace a silent one.
+	formats := cmp.Or(r.Formats, control.FormatRange{Min: control.FormatBase, Max: control.FormatTransactions})
+	if err := formats.Check(tx.RequiredFormat()); err != nil {
+		return w, code.New(code.PermissionDenied, "the cluster %w", err)
 	}
 	if w.Name, err = s.chooseName(tx.State, r); err != nil {
 		return w, err
