@@ -89,14 +89,19 @@ func (in *instance) serve(ctx context.Context) error {
 	if in.replica != nil {
 		in.serveMembers(mux)
 	}
+	handler, connections := httpserver.ProxiesOf(in.cfg.Listener).Handler(mux), maxConnections
+	if m := in.cfg.Joined; m != nil && m.Wrap != nil {
+		handler = m.Wrap(handler)
+		connections += m.WrapConnections
+	}
 	web := &http.Server{
-		Handler: httpserver.ProxiesOf(in.cfg.Listener).Handler(mux), TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
+		Handler: handler, TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: httpserver.MaxHeaderBytes,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
-		ErrorLog: httpserver.ErrorLog(in.cfg.Logger),
+		ErrorLog: httpserver.ErrorLog(in.cfg.Logger), HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	web.TLSConfig.ClientAuth = tls.VerifyClientCertIfGiven // only brokers have one
 	ended := make(chan error, 1)
-	go func() { ended <- web.ServeTLS(netutil.LimitListener(in.cfg.Listener, maxConnections), "", "") }()
+	go func() { ended <- web.ServeTLS(netutil.LimitListener(in.cfg.Listener, connections), "", "") }()
 	select {
 	case err := <-ended:
 		_ = web.Close() // the listener has failed already

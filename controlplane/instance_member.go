@@ -30,6 +30,11 @@ type MemberConfig struct {
 	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
 	// receives the host:port of each instance and of each broker.
 	Changed func(instances, brokers []string)
+	// Wrap, if set, adds routes to the instance's port. It sees each path before that is cleaned.
+	Wrap func(instance http.Handler) http.Handler
+	// WrapConnections is the number of further connections to admit for those routes, so that their
+	// long responses cannot lock out the other members.
+	WrapConnections int
 }
 
 // openReplica starts this node's part of the replicated catalog.

@@ -50,6 +50,7 @@ type joined struct {
 	view           atomic.Pointer[clusterView]
 	key            atomic.Pointer[string] // the API key of the node's context
 	changed        chan struct{}          // holds a value once view is newer than its uses
+	serving        atomic.Bool            // node.front and node.broker are set
 }
 
 // clusterView lists the host:port of each instance and of each broker.
@@ -121,7 +122,9 @@ func (j *joined) startInstance(ctx context.Context) error {
 		Name: j.Name, Certs: j.Certs, Listener: listener, HealAfter: m.HealAfter, RebalanceAfter: m.RebalanceAfter, MaxMoves: m.MaxMoves,
 		Version: n.cfg.Version, Logger: n.cfg.Logger, Level: n.cfg.Level, Wall: j.wall, DataPlane: &dataplane.Dialer{CA: j.authorities()},
 		MaxFormat: n.cfg.MaxFormat,
-		Joined:    &controlplane.MemberConfig{Member: j.dir, Address: j.address, Changed: j.observe},
+		Joined: &controlplane.MemberConfig{
+			Member: j.dir, Address: j.address, Changed: j.observe, Wrap: j.withGateway, WrapConnections: descriptorLimit() / 8,
+		},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info
 			close(in.ready)
@@ -211,9 +214,18 @@ func (j *joined) clientContext() control.Context {
 	// A context that relies on the system's roots cannot verify the instances' own certificates.
 	if n.own == nil || n.own.ca != nil {
 		c.CA = string(j.authorities())
-		c.HTTP = strings.Join(append([]string{c.HTTP}, view.instances...), ",https://")
+		c.HTTP = strings.Join(append([]string{c.HTTP}, j.ownFirst(view.instances)...), ",https://")
 	}
 	return c
+}
+
+// ownFirst moves this node's instance to the front, so that its clients use its gateway.
+func (j *joined) ownFirst(instances []string) []string {
+	at := slices.Index(instances, j.address)
+	if at < 0 {
+		return instances
+	}
+	return slices.Concat(instances[at:], instances[:at])
 }
 
 func (j *joined) describe(info *Info) {
@@ -260,6 +272,7 @@ func (j *joined) backend() Backend {
 }
 
 func (j *joined) run(ctx context.Context) error {
+	j.serving.Store(true)
 	g, running := errgroup.WithContext(ctx)
 	g.Go(func() error { return j.member.run(running) })
 	g.Go(func() error {

@@ -353,7 +353,7 @@ func (n *node) url() string {
 func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
 		Handler: n.routes(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10, ErrorLog: httpserver.ErrorLog(n.cfg.Logger),
+		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: httpserver.MaxHeaderBytes, ErrorLog: httpserver.ErrorLog(n.cfg.Logger),
 		HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	g, ctx := errgroup.WithContext(ctx)

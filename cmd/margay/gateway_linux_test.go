@@ -191,6 +191,28 @@ func TestNginxExample(t *testing.T) {
 	const records = inNamespace + "/streams/proxied/records"
 	c.firstEventID(records, "Last-Event-ID", c.firstEventID(records), "X-Long", strings.Repeat("x", 20<<10))
 
+	// Browsers need HTTP/2 for more than six tails.
+	multiplexed := transport.Clone()
+	multiplexed.ForceAttemptHTTP2 = true
+	defer multiplexed.CloseIdleConnections()
+	browser := webCaller{h, &http.Client{Transport: multiplexed, Timeout: patience}, c.base, k.APIKey}
+	probe, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.base+"/livez", nil)
+	h.must(err)
+	resp, err := browser.http.Do(probe)
+	h.must(err)
+	h.must(resp.Body.Close())
+	if resp.ProtoMajor != 2 {
+		t.Errorf("the protocol is %s, want HTTP/2", resp.Proto)
+	}
+	browser.firstEventID(records)
+	if got := browser.status("PUT", inNamespace+"/caches/proxied/key?key=h2", "v"); got != 204 {
+		t.Errorf("a put over HTTP/2: status %d", got)
+	}
+	largest := "?key=" + strings.Repeat("%ff", 4<<10) + "&header=h:" + strings.Repeat("%ff", 16000)
+	if got := c.status("POST", records+largest, "v"); got != 200 {
+		t.Errorf("a record with the largest key and header: status %d", got)
+	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	ws, _, err := websocket.Dial(ctx, c.base+records+"?access_token="+token.Token, //nolint:bodyclose // the library closes it

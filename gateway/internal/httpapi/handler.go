@@ -18,11 +18,22 @@ import (
 // tokenPath is the only route of the control plane that pages of the listed origins may call.
 const tokenPath = "/v1/token"
 
+// echoHeader is copied from a request to its response, so that a client can tell if a response
+// belongs to another request, as on a connection that two processes share.
+const (
+	echoHeader = "Margay-Echo"
+	maxEcho    = 64
+)
+
 // Handler serves the gateway's routes and passes all others to next. It adds its operations to the
 // /openapi.json and /docs of next. Paths must reach it uncleaned, because keys may contain "//".
 func (g *Gateway) Handler(next http.Handler) http.Handler {
 	documents := &documents{own: g.api.OpenAPI(), next: next}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if echo := r.Header.Get(echoHeader); echo != "" && len(echo) <= maxEcho {
+			w.Header().Set(echoHeader, echo)
+			r.Header.Del(echoHeader) // next may forward the request to a node, which would echo it too
+		}
 		path := routePath(r.URL.EscapedPath())
 		switch methods := g.methods(path); {
 		case len(methods) > 0:
@@ -115,6 +126,7 @@ func (g *Gateway) allowOrigin(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
+	h.Set("Timing-Allow-Origin", r.Header.Get("Origin")) // reveals whether the page uses HTTP/2
 	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
 }
 

@@ -43,7 +43,7 @@ type Server struct {
 // Run serves until ctx ends, and then closes the gateway and the listener.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	web := &http.Server{
-		Handler: http.HandlerFunc(s.route), TLSConfig: s.TLS, MaxHeaderBytes: 64 << 10,
+		Handler: http.HandlerFunc(s.route), TLSConfig: s.TLS, MaxHeaderBytes: httpserver.MaxHeaderBytes,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second,
 		WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
 		HTTP2:    &http.HTTP2Config{WriteByteTimeout: s.Gateway.cfg.StallTimeout},
