@@ -28,6 +28,7 @@ type delivery struct {
 	taken    int
 	size     int64
 	offer    bool // a suspect that is not accepted yet; see isolation
+	suspect  bool // an offer that was accepted
 	// adopted lists, in order, the delivery numbers of messages that the application already has.
 	adopted []uint64
 }
@@ -241,6 +242,10 @@ func (g *Consumer) enqueue(d *delivery) {
 		return
 	case g.draining || b.unread || g.isolation.suspect != nil:
 		g.release([]*delivery{d})
+		return
+	case d.offer && g.cfg.onDeclined != nil:
+		g.release([]*delivery{d})
+		g.cfg.onDeclined()
 		return
 	case d.offer:
 		g.beginIsolation(d)

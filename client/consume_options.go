@@ -28,6 +28,7 @@ type consumeConfig struct {
 	buffer      int64
 	mergeAfter  time.Duration
 	onStatus    func(Status)
+	onDeclined  func() // set if suspects are declined
 }
 
 func defaultConsumeConfig() consumeConfig {
@@ -69,6 +70,16 @@ func Concurrency(n int) ConsumeOption {
 // default is [DefaultConsumeBuffer].
 func ConsumeBuffer(bytes int64) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.buffer = bytes })
+}
+
+// DeclineSuspects makes the consumer release every suspect (see [Message.Suspect]) without starting
+// it, and call offered each time. It is for an application that has work in progress from another
+// consumer, which this one cannot wait for. Offered must not block or call the consumer.
+//
+// A broker may offer the suspect again at once, and deliver nothing else meanwhile. Close the
+// consumer after an offer, finish that work, and consume without this option.
+func DeclineSuspects(offered func()) ConsumeOption {
+	return consumeOption(func(c *consumeConfig) { c.onDeclined = offered })
 }
 
 func (o statusOption) applyConsume(c *consumeConfig) { c.onStatus = o }

@@ -149,7 +149,7 @@ func (g *Consumer) acceptOffer(now time.Time) {
 			g.endIsolation()
 		default:
 			i.enter(suspectAccepted)
-			d.at, d.offer = now, false
+			d.at, d.offer, d.suspect = now, false, true
 			g.buffer.put(d)
 			poke(g.ready)
 		}

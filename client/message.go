@@ -87,6 +87,14 @@ func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Messa
 // ID returns the message's shard and offset.
 func (m *Message) ID() MessageID { return MessageID{m.Shard, m.Offset} }
 
+// Suspect reports whether the message may be crashing its consumers. The consumer then has no other
+// message in progress, and receives none until this one is settled.
+func (m *Message) Suspect() bool {
+	m.g.mu.Lock()
+	defer m.g.mu.Unlock()
+	return m.from.suspect
+}
+
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
 // no duplicate. For several records, add a distinct suffix to each.

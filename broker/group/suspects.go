@@ -11,6 +11,10 @@ const (
 	claimTimedOut = "its claim timed out"
 )
 
+// maxSharedTimeouts is the number of failed attempts after which a timeout makes a suspect. Without
+// it, a group with no limit of attempts would retry the messages around a culprit with it for ever.
+const maxSharedTimeouts = 9
+
 // SuspendableCredit is a [Credit] that can be withheld from a consumer that may have crashed.
 type SuspendableCredit interface {
 	Credit
@@ -31,14 +35,15 @@ func (d *dispatcher) probe(c *Consumer) {
 // suspect reports whether a message may be crashing its consumers. A crash also costs the messages
 // around the culprit an attempt, so suspects are redelivered alone. That suspends a consumer's
 // concurrency, so it starts with the third attempt, or the last if that comes first. A claim can
-// also time out before the crash is detected; then only the last attempt is isolated.
+// also time out before the crash is detected, and every crash behind a gateway looks like that. A
+// slow consumer is more likely then, so isolation starts later.
 func (s *state) suspect(it *item) bool {
 	if !it.parked {
 		return false
 	}
 	a := s.parked[it.offset]
 	last := a.Attempts+1 == s.settings.MaxAttempts
-	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && last)
+	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && (last || a.Attempts >= maxSharedTimeouts))
 }
 
 // dispatchSuspects delivers suspects round-robin, at most one to each consumer. The consumer

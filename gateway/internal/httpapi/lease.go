@@ -32,7 +32,10 @@ type receipt struct {
 }
 
 // openLease joins a group. The caller must call [lease.hold] before its request ends.
-func openLease(ctx context.Context, c *call, in *receiveInput) (*lease, error) {
+//
+// A consumer isolates a suspect only from its own messages, and those of a busy worker belong to
+// other leases. The lease of such a worker therefore declines suspects, and calls declined.
+func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) (*lease, error) {
 	if err := c.g.addReader(); err != nil {
 		return nil, err
 	}
@@ -41,6 +44,9 @@ func openLease(ctx context.Context, c *call, in *receiveInput) (*lease, error) {
 	}
 	if !in.Create {
 		opts = append(opts, client.MustExist())
+	}
+	if in.Busy {
+		opts = append(opts, client.DeclineSuspects(declined))
 	}
 	consumer, err := c.session.queue(c.log).Consume(ctx, in.Group, opts...)
 	if err != nil {

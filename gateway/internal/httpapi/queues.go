@@ -4,6 +4,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -20,6 +21,9 @@ const (
 	// receiveLinger is how long a receive waits for further messages after its first.
 	receiveLinger = 10 * time.Millisecond
 )
+
+// errDeclined ends the wait of a busy worker that was offered a suspect.
+var errDeclined = errors.New("a suspect was declined")
 
 // GroupPath names a consumer group.
 type GroupPath struct {
@@ -45,6 +49,7 @@ type receiveInput struct {
 	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
 	// Create defaults to true because earlier releases always created the group.
 	Create bool `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
+	Busy   bool `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
 }
 
 type nackInput struct {
@@ -69,6 +74,7 @@ type messageList struct {
 	Items     []message `json:"items" nullable:"false"`
 	AckWait   int64     `json:"ack_wait_ms" doc:"The group's ack wait, in milliseconds"`
 	ExpiresIn int64     `json:"expires_in_ms" doc:"Milliseconds until the first of these claims expires, for callers whose clock differs"`
+	Suspect   string    `json:"suspect,omitempty" enum:"waiting,delivered" doc:"A message may be crashing its workers. If it is waiting, settle all messages and receive without busy. If it is delivered, it is the only item: settle it before the next receive"`
 }
 
 type extension struct {
@@ -119,18 +125,25 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	if err != nil || wait < 0 || wait > maxWait {
 		return badRequest("wait %.40q: want a duration from 0s to 60s", in.Wait)
 	}
-	l, err := openLease(ctx, c, in)
+	waiting, cancel := c.lasting()
+	defer cancel()
+	// A broker that offers a suspect delivers nothing else, so an offer ends the wait.
+	gathering, decline := context.WithCancelCause(waiting)
+	defer decline(nil)
+	l, err := openLease(ctx, c, in, func() { decline(errDeclined) })
 	if err != nil {
 		return err
 	}
-	waiting, cancel := c.lasting()
-	defer cancel()
 	var claimed []*client.Message
 	size := 0
-	err = gather(waiting, l.consumer.Messages, max(wait, minWait), receiveLinger, func(m *client.Message) bool {
+	err = gather(gathering, l.consumer.Messages, max(wait, minWait), receiveLinger, func(m *client.Message) bool {
 		claimed, size = append(claimed, m), size+sizeOf(m.Key, m.Value, m.Headers)
-		return len(claimed) < in.Max && size < maxPageBytes
+		return len(claimed) < in.Max && size < maxPageBytes && !m.Suspect()
 	})
+	declined := errors.Is(context.Cause(gathering), errDeclined)
+	if declined && errors.Is(err, code.Cancelled) && waiting.Err() == nil {
+		err = nil
+	}
 	if err == nil && c.g.stopping.Err() != nil {
 		err = shuttingDown() // waiting ends a moment later, and the claims end with the gateway
 	}
@@ -140,6 +153,11 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	}
 	list := messageList{Items: []message{}, AckWait: l.consumer.AckWait().Milliseconds()}
 	list.ExpiresIn = list.AckWait
+	if declined {
+		list.Suspect = "waiting"
+	} else if len(claimed) > 0 && claimed[len(claimed)-1].Suspect() {
+		list.Suspect = "delivered"
+	}
 	for i, text := range l.hold(claimed) {
 		m := claimed[i]
 		list.ExpiresIn = min(list.ExpiresIn, max(time.Until(m.Deadline()).Milliseconds(), 0))
