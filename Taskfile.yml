@@ -163,7 +163,7 @@ tasks:
 
   test-sdk-languages:
     internal: true
-    deps: [test-python, test-typescript] # both mostly wait, so they run together
+    deps: [test-python, test-typescript, test-python-joined, test-typescript-joined] # they mostly wait, so they run together
 
   test-python:
     internal: true
@@ -182,6 +182,18 @@ tasks:
       - rm -rf ../../bin/sdk && npm run build -- --outDir ../../bin/sdk
       - diff -rq ../../bin/sdk dist || { echo 'sdk/typescript/dist is out of date; run ./task sdk'; exit 1; }
       - npm test
+
+  test-python-joined:
+    internal: true
+    dir: sdk/python
+    cmds:
+      - MARGAY_TEST_JOINED=1 {{.PYTHON}} -m pytest -q -p no:cacheprovider
+
+  test-typescript-joined:
+    internal: true
+    dir: sdk/typescript
+    cmds:
+      - npm run test-joined
 
   bench-sdk:
     desc: measure how fast the Python and TypeScript workers settle messages with their defaults (`-- MESSAGES`)

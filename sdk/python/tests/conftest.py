@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs each test with the blocking client, and with the asyncio one behind the same interface."""
+"""Runs each test with the blocking client, and with the asyncio one behind the same interface.
+
+With MARGAY_TEST_JOINED=1, the server is three joined nodes.
+"""
 
 import asyncio
 import inspect
@@ -10,11 +13,16 @@ from collections.abc import Callable, Iterator
 from typing import Any, cast
 
 import pytest
-from harness import PATIENCE, Proxy, Server
+from harness import JOINED, PATIENCE, Cluster, Proxy, Server
 
 import margay
 
 Connect = Callable[..., margay.Client]
+
+# These files do not depend on the kind of server, or need one kind.
+collect_ignore = (
+    ["test_config.py", "test_network.py", "test_docs.py"] if JOINED else ["test_joined.py"]
+)
 
 
 class Blocking:
@@ -63,13 +71,15 @@ class Blocking:
 def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.startswith(("MARGAY_", "XDG_"))]:
         monkeypatch.delenv(name)
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
 
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    server = Server(tmp_path_factory.mktemp("margay"))
+    server = (Cluster if JOINED else Server)(tmp_path_factory.mktemp("margay"))
     yield server
-    server.kill()
+    server.close()
 
 
 @pytest.fixture

@@ -1,32 +1,42 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A real `margay serve`, and a proxy that breaks its responses."""
+"""A real `margay serve`, three joined ones, and a proxy that breaks its responses."""
 
 import contextlib
 import json
 import os
+import re
+import select
 import socket
 import subprocess
+import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from http.client import HTTPConnection
 from pathlib import Path
 
+import margay
+from margay._config import read_context
+
 BINARY = os.environ.get("MARGAY_TEST_BINARY") or Path(__file__).parents[3] / "bin" / "margay"
+JOINED = bool(os.environ.get("MARGAY_TEST_JOINED"))  # the tests use a Cluster
 PATIENCE = 120  # seconds; only a failing test waits this long
 
 
-def eventually(condition: Callable[[], object]) -> None:
+def eventually(condition: Callable[[], object], every: float = 0.05) -> None:
     end = time.monotonic() + PATIENCE
     while not condition():
         assert time.monotonic() < end, "timed out"
-        time.sleep(0.02)
+        time.sleep(every)
 
 
 class Server:
     """A node with its own home directory. It keeps its ports across restarts."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, *flags: str) -> None:
+        home.mkdir(exist_ok=True)
         self.home = home
+        self._flags = flags
         self.context = home / "data" / "context.yaml"
         self.url = ""
         self._listen = self._http = "127.0.0.1:0"
@@ -34,7 +44,10 @@ class Server:
 
     def start(self) -> None:
         command = [str(BINARY), "serve", "--data", "data", "--output", "json"]
-        command += ["--listen", self._listen, "--http", self._http]
+        command += ["--listen", self._listen, "--http", self._http, *self._flags]
+        # By default, these ports of a joined node would follow from the one that is now fixed.
+        command += ["--set", "cluster.control_listen=127.0.0.1:0"]
+        command += ["--set", "cluster.peer_listen=127.0.0.1:0"]
         with (self.home / "log").open("a") as log:
             self.process = subprocess.Popen(
                 command, cwd=self.home, env=self.env, stdout=subprocess.PIPE, stderr=log
@@ -54,14 +67,74 @@ class Server:
         self.process.kill()
         self.process.communicate()
 
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.communicate()
+
+    def close(self) -> None:
+        self.kill()
+
+    def python(self, *args: str, keep: Sequence[int] = ()) -> subprocess.Popen[str]:
+        """Starts an interpreter that finds the client and this server, and has the descriptors."""
+        path = os.pathsep.join([str(Path(margay.__file__).parents[1]), str(Path(__file__).parent)])
+        env = self.env | {"PYTHONPATH": path, "MARGAY_CONTEXT": str(self.context)}
+        return subprocess.Popen(
+            [sys.executable, *args], env=env, stdout=subprocess.PIPE, text=True, pass_fds=keep
+        )
+
     def run(self, *args: str) -> str:
         command = [str(BINARY), "--timeout", "60s", *args]
         return subprocess.check_output(command, env=self.env, cwd=self.home, text=True).strip()
 
     def group(self, queue: str, group: str = "g") -> dict[str, int]:
         """Returns a group's counts and totals."""
-        info = json.loads(self.run("group", "info", queue, group, "--output", "json"))
+        path = f"/v1/tenants/default/namespaces/default/queues/{queue}/groups/{group}"
+        key = read_context(self.home / "data" / "context.yaml")["api_key"]
+        end = time.monotonic() + PATIENCE
+        while True:
+            with contextlib.closing(HTTPConnection(self._http, timeout=PATIENCE)) as http:
+                http.request("GET", path, headers={"Authorization": f"Bearer {key}"})
+                info = json.load(http.getresponse())
+            if "totals" in info:  # after a restart, the shard may not have a leader yet
+                break
+            assert time.monotonic() < end, info
+            time.sleep(0.1)
         return dict(info | info["totals"])
+
+
+class Cluster(Server):
+    """Three joined nodes, of which this is the first. Its context is one for another host."""
+
+    def __init__(self, home: Path) -> None:
+        super().__init__(home)
+        invitation = self.run("node", "invite", "--count", "2", "--output", "raw")
+        self.nodes = [self, *(Server(home / name, "--join", invitation) for name in "bc")]
+        self.await_health()
+        context = self.run("key", "create", "app", "--grant", "*:*", "--context-out", "-")
+        # On another host, the node's loopback port belongs to some other program.
+        self._other = socket.create_server(("127.0.0.1", 0))
+        context, found = re.subn(
+            r"http://127.0.0.1:\d+", f"http://127.0.0.1:{self._other.getsockname()[1]}", context
+        )
+        assert (found, context.count("https://")) == (1, 3)
+        self.context = home / "remote.yaml"
+        self.context.write_text(context)
+
+    def await_health(self) -> None:
+        def healthy() -> bool:
+            command = [str(BINARY), "status", "--output", "json"]
+            output = subprocess.run(command, env=self.env, capture_output=True).stdout
+            status = json.loads(output or "{}")
+            voters = [n for n in status.get("nodes", ()) if n.get("voter") and n["state"] == "up"]
+            return status.get("verdict") == "healthy" and len(voters) == 3
+
+        eventually(healthy, every=0.2)
+
+    def close(self) -> None:
+        for node in self.nodes:
+            node.kill()
+        with self._other:
+            assert not select.select([self._other], [], [], 0)[0], "another program got the key"
 
 
 class Proxy:

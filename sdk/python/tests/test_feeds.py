@@ -55,6 +55,36 @@ def test_durable_commits_only_processed_records(connect: Connect, proxy: Proxy, 
         assert texts(records, 1) == "e"
 
 
+def test_records_removed_during_a_disconnection_are_reported(
+    connect: Connect, server: Server, proxy: Proxy, name: str
+) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1)
+    remote = connect(url=proxy.url).stream(name)
+    with remote.subscribe() as live, remote.subscribe("d") as durable:
+        proxy.disconnect()
+        stream.publish_batch(list("abc"))
+        server.run("trim", name, "--before", "2")
+        record = next(durable)
+        assert (record.text, record.gap) == ("c", range(2))
+        with pytest.raises(MargayError, match="out_of_range"):
+            next(live)
+
+
+def test_subscriptions_read_added_shards(connect: Connect, server: Server, name: str) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1)
+    with stream.subscribe() as live, stream.subscribe("d") as durable:
+        start = live.position
+        server.run("stream", "update", name, "--shards", "3", "--move-keys")
+        stream.publish_batch(margay.NewRecord("v", str(key)) for key in range(30))
+        assert start
+        with stream.subscribe(start=start) as resumed:
+            for records in live, durable, resumed:
+                assert len({record.key for record in islice(records, 30)}) == 30
+        durable.commit()
+
+
 def test_second_reader_takes_the_name(connect: Connect, name: str) -> None:
     stream = connect().stream(name)
     stream.create(shards=1)

@@ -1,22 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 import asyncio
 import contextlib
-import signal
+import json
+import logging
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
 from typing import Any, cast
 
+import httpx
 import pytest
 from conftest import Connect
-from harness import PATIENCE, Proxy, Server, eventually
+from harness import BINARY, PATIENCE, Proxy, Server, eventually
 
 import margay
 from margay import MargayError, Message, NewRecord
+from margay._config import read_context
 
 
 def create(client: margay.Client, name: str, **settings: Any) -> margay.Queue:
@@ -60,8 +61,8 @@ def test_outcomes(connect: Connect, server: Server, name: str) -> None:
         ("", b"broken", {}, "attempts", "OSError: no disk"),
         ("größe", b"\xff", {"h": b"\0"}, "rejected", "not text"),
     ]
-    counts = server.group(name)
-    assert (counts["acked"], counts["delayed"], counts["in_flight"]) == (2, 2, 0)
+    info = json.loads(server.run("group", "info", name, "g", "--output", "json"))  # it is exact
+    assert (info["totals"]["acked"], info["delayed"], info["in_flight"]) == (2, 2, 0)
 
 
 def test_group_is_created_only_on_request(connect: Connect, server: Server, name: str) -> None:
@@ -189,27 +190,106 @@ def test_cancelled_worker_stops_cleanly(server: Server, name: str) -> None:
     assert server.group(name)["acked"] == 1
 
 
-@pytest.mark.parametrize(
-    ("example", "output", "stop", "status"),
-    [
-        ("worker.py", "resizing {'image': 42}\n", signal.SIGTERM, 0),
-        ("worker.py", "resizing {'image': 42}\n", signal.SIGINT, -signal.SIGINT),
-        ("watch.py", "put checkout/new on\n", signal.SIGTERM, -signal.SIGTERM),
-    ],
-)
-def test_example(server: Server, example: str, output: str, stop: int, status: int) -> None:
-    root = Path(__file__).parents[1]
-    source = (root / "examples" / example).read_text().partition("\n")[2]
-    assert source in (root / "README.md").read_text()
-    # A shell ignores SIGINT in the commands that it runs in the background.
-    source = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n" + source
-    env = server.env | {"PYTHONPATH": str(root / "src")}
-    command = [sys.executable, "-c", source]
-    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout
-        found = output in process.stdout
-        process.send_signal(stop)
-        assert (found, process.wait(PATIENCE)) == (True, status)
-    if example == "worker.py":
-        counts = server.group("jobs", "resizers")
-        assert counts["ready"] + counts["in_flight"] == 0
+class Unprintable(Exception):
+    def __str__(self) -> str:
+        raise RuntimeError("no text")
+
+
+class UnprintableReject(Unprintable, margay.Reject):
+    pass
+
+
+class IncompleteRetry(margay.Retry):
+    def __init__(self) -> None:
+        pass
+
+
+class Abort(BaseException):
+    pass
+
+
+def test_any_exception_is_a_failed_attempt(
+    connect: Connect, server: Server, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken_filter(_: logging.LogRecord) -> bool:
+        raise RuntimeError("no log")
+
+    monkeypatch.setattr(logging.getLogger("margay"), "filters", [broken_filter])
+    failures = [Unprintable(), UnprintableReject(), IncompleteRetry(), Abort("now")]
+    queue = create(connect(), name, max_attempts=1)
+    queue.push_batch(["job"] * 5)
+
+    def handle(message: Message) -> None:
+        if message.offset < len(failures):
+            raise failures[message.offset]
+
+    with running(queue.worker("g", handle)):
+        eventually(lambda: server.group(name)["acked"] == 1)
+    assert [(d.reason, d.error) for d in queue.dead_letters("g")] == [
+        ("attempts", "Unprintable"),
+        ("rejected", "UnprintableReject"),
+        ("attempts", "IncompleteRetry"),
+        ("attempts", "Abort: now"),
+    ]
+
+
+def test_suspects_run_alone(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name, max_attempts=2)
+    queue.push_batch(["suspect"] * 3)
+    # These claims time out, as they do if a worker crashes.
+    group = f"{server.url}/v1/tenants/default/namespaces/default/queues/{name}/groups/g"
+    key = read_context(server.context)["api_key"]
+    with httpx.Client(headers={"Authorization": f"Bearer {key}"}, timeout=PATIENCE) as http:
+        held: list[dict[str, str]] = []
+        while len(held) < 3:
+            held += http.post(group + "/receive?max=3").json()["items"]
+        queue.push_batch(["sound"] * 2)
+        active: list[Message] = []
+        overlaps, started = [], []
+        timed_out = threading.Event()
+
+        def handle(message: Message) -> None:
+            active.append(message)
+            started.append(message)
+            overlaps.append([m.text for m in active])
+            timed_out.wait(PATIENCE)
+            time.sleep(0.2)  # for a wrong worker to start another
+            active.remove(message)
+
+        with running(queue.worker("g", handle, concurrency=4)):
+            eventually(lambda: len(started) == 2)
+            items = [{"receipt": m["receipt"], "action": "extend", "by": "1ms"} for m in held]
+            http.post(group + "/settle", json={"items": items}).raise_for_status()
+            eventually(lambda: server.group(name)["failed_attempts"] == 3)
+            timed_out.set()
+            eventually(lambda: server.group(name)["acked"] == 5)
+    assert [texts for texts in overlaps if "suspect" in texts] == [["suspect"]] * 3
+
+
+def test_settlement_goes_to_the_gateway_of_its_receipt(
+    connect: Connect, server: Server, proxy: Proxy, name: str
+) -> None:
+    create(connect(), name).push("job")
+    command = [str(BINARY), "gateway", "--listen", "127.0.0.1:0", "--output", "json"]
+    with subprocess.Popen(command, env=server.env, stdout=subprocess.PIPE) as other:
+        try:
+            assert other.stdout
+            url = json.loads(other.stdout.readline())["http"]
+            queue = connect(url=f"{proxy.url},{url}").queue(name)
+
+            def handle(_: Message) -> None:
+                proxy.lose = [b"/dead-letters"]
+                list(queue.dead_letters("g"))  # the client moves to the other gateway
+
+            with running(queue.worker("g", handle)):
+                eventually(lambda: server.group(name)["acked"] == 1)
+        finally:
+            other.kill()
+
+
+def test_generator_is_no_handler(server: Server) -> None:
+    def handle(message: Message) -> Iterator[Message]:
+        yield message
+
+    with margay.connect(context=server.context) as client, pytest.raises(TypeError, match="yield"):
+        client.queue("q").worker("g", handle)

@@ -1,12 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
+import json
 import socket
+from collections.abc import Callable
 from datetime import timedelta
 from itertools import islice
+from typing import Any
 
+import httpx
 import pytest
 from conftest import Connect
 from harness import Proxy, Server
 
+import margay
 from margay import MargayError, NewRecord
 
 # Bytes and texts that URLs, JSON, UTF-8 or line splitting might change.
@@ -150,3 +155,54 @@ def test_bad_arguments_are_refused(connect: Connect, name: str) -> None:
         stream.publish("v", idempotency_key="größe")
     with pytest.raises(ValueError, match="not a name"):
         client.stream("..")
+
+
+def test_unknown_argument_names_the_right_one(connect: Connect, name: str) -> None:
+    client: Any = connect()
+    queue, cache = client.queue(name), client.cache(name)
+    mistakes: list[tuple[Callable[[], object], str]] = [
+        (lambda: queue.push("v", delay_ms=1), "use 'delay', in seconds"),
+        (lambda: queue.push("v", jobId="a"), "use 'idempotency_key'"),
+        (lambda: cache.put("k", "v", ex=1), "use 'ttl'"),
+        (lambda: cache.watch(prefx="a"), "use 'prefix'"),
+        (lambda: queue.worker("g", print, threads=2), "one of .*concurrency"),
+        (lambda: queue.create(shard=2), "use 'shards'"),
+        (lambda: queue.create_group("g", maxAttempts=3), "use 'max_attempts'"),
+        (lambda: queue.create_group("g", ack_wait=[1]), "ack_wait: want seconds"),
+        (lambda: connect(api_key="k"), "use 'token'"),
+    ]
+    for mistake, hint in mistakes:
+        with pytest.raises(TypeError, match=hint):
+            mistake()
+
+
+def test_settings(connect: Connect, server: Server, name: str) -> None:
+    queue = connect().queue(name)
+    queue.create(max_age=timedelta(days=1))
+    queue.create_group("g", max_attempts=3, backoff=0.2, ack_wait=90)
+    queue.create_group("g", max_attempts=3, backoff=["200ms"], ack_wait="1m30s")  # the same
+    settings = json.loads(server.run("group", "info", name, "g", "--output", "json"))["settings"]
+    assert (settings["max_attempts"], settings["backoff"]) == (3, ["200ms"])
+    with pytest.raises(MargayError, match="max_attempts"):
+        queue.create_group("other", max_attempts=-1)
+    with pytest.raises(MargayError, match="colour"):
+        queue.create_group("other", colour="red")  # type: ignore[call-arg]
+
+
+def test_every_setting_is_typed(server: Server) -> None:
+    schemas = httpx.get(server.url + "/openapi.json").json()["components"]["schemas"]
+    assert {"name", *margay.LogSettings.__annotations__} == set(schemas["LogSpec"]["properties"])
+    assert set(margay.GroupSettings.__annotations__) == set(schemas["GroupSettings"]["properties"])
+
+
+def test_largest_key_and_header(connect: Connect, name: str) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1)
+    key, header = "é" * 2048, "é" * 8000
+    stream.publish("v", key=key, headers={"h": header}, shard_key=key)
+    with stream.subscribe(start="earliest") as records:
+        assert next(records).headers == {"h": header.encode()}
+    for size in 9000, 90_000:
+        with pytest.raises(MargayError) as raised:
+            stream.publish("v", headers={"h": "é" * size})
+        assert (raised.value.code, raised.value.may_have_happened) == ("too_large", False)

@@ -1,5 +1,5 @@
 import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type RecordOptions, StreamRecord } from "./records.js";
-import { type ClientOptions, type Query, Session } from "./session.js";
+import { type ClientOptions, type Query, type Reply, Session } from "./session.js";
 import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
@@ -56,7 +56,7 @@ declare class Log {
     create(settings?: LogSettings | (LogSettings & RestSpelling & {
         ttl?: string;
     })): Promise<void>;
-    protected postJson(path: string, body: unknown): Promise<import("./session.js").Reply>;
+    protected postJson(path: string, body: unknown): Promise<Reply>;
     protected append(route: string, value: Data, options: RecordOptions & WriteOptions): Promise<Ack>;
     protected appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions): Promise<void>;
     protected pages<T>(path: string, query: Query, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;

@@ -2,7 +2,7 @@
 import { duration, MargayError } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toText, } from "./records.js";
-import { Session, segment } from "./session.js";
+import { Session, segment, } from "./session.js";
 import { encodeSettings, groupNames, logNames, } from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { Worker } from "./worker.js";
@@ -159,7 +159,7 @@ const keyQuery = (key, { ttlMs } = {}) => [
     ["key", toBytes(key)],
     ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
 ];
-const versionOf = ({ headers }) => Number(headers.get("Margay-Version"));
+const versionOf = (reply) => Number(reply.header("Margay-Version"));
 const conditionFailed = ({ status }) => status === 412;
 /** A log that is read by key. */
 export class Cache extends Log {

@@ -53,12 +53,15 @@ export interface Call {
     accepts?: (reply: Reply) => boolean;
 }
 export declare class Reply {
+    #private;
     readonly status: number;
     readonly headers: Headers;
     readonly body: Uint8Array;
     readonly gateway: string;
     constructor(status: number, headers: Headers, body: Uint8Array, gateway: string);
     json<T>(): T;
+    /** Returns a header that every such response of a gateway has. */
+    header(name: string): string;
     error(): MargayError;
 }
 /** Returns a name as one segment of a path. */

@@ -31,7 +31,23 @@ export class Reply {
         this.gateway = gateway;
     }
     json() {
-        return JSON.parse(toText(this.body));
+        try {
+            return JSON.parse(toText(this.body));
+        }
+        catch {
+            throw this.#foreign();
+        }
+    }
+    /** Returns a header that every such response of a gateway has. */
+    header(name) {
+        const value = this.headers.get(name);
+        if (value === null)
+            throw this.#foreign();
+        return value;
+    }
+    #foreign() {
+        const message = `${this.gateway} did not respond as a gateway`;
+        return new MargayError("protocol", message, { mayHaveHappened: true });
     }
     error() {
         return fromResponse(this.status, this.headers, toText(this.body));

@@ -25,6 +25,8 @@ export interface LogSettings {
     kafkaName?: string;
     tombstoneRetentionMs?: number;
     compactionLagMs?: number;
+    appendTimestamps?: boolean;
+    kafkaConfigs?: string;
 }
 export interface GroupSettings {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */

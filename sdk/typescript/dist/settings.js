@@ -22,6 +22,8 @@ export const logNames = {
     kafkaName: true,
     tombstoneRetentionMs: true,
     compactionLagMs: true,
+    appendTimestamps: true,
+    kafkaConfigs: true,
 };
 export const groupNames = {
     start: true,

@@ -17,7 +17,14 @@ import {
   toBytes,
   toText,
 } from "./records.js";
-import { type Call, type ClientOptions, type Query, Session, segment } from "./session.js";
+import {
+  type Call,
+  type ClientOptions,
+  type Query,
+  type Reply,
+  Session,
+  segment,
+} from "./session.js";
 import {
   encodeSettings,
   type GroupSettings,
@@ -257,7 +264,7 @@ const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
   ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
 ];
 
-const versionOf = ({ headers }: { headers: Headers }) => Number(headers.get("Margay-Version"));
+const versionOf = (reply: Reply) => Number(reply.header("Margay-Version"));
 const conditionFailed = ({ status }: { status: number }) => status === 412;
 
 /** A log that is read by key. */

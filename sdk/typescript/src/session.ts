@@ -84,7 +84,23 @@ export class Reply {
   ) {}
 
   json<T>(): T {
-    return JSON.parse(toText(this.body));
+    try {
+      return JSON.parse(toText(this.body));
+    } catch {
+      throw this.#foreign();
+    }
+  }
+
+  /** Returns a header that every such response of a gateway has. */
+  header(name: string): string {
+    const value = this.headers.get(name);
+    if (value === null) throw this.#foreign();
+    return value;
+  }
+
+  #foreign() {
+    const message = `${this.gateway} did not respond as a gateway`;
+    return new MargayError("protocol", message, { mayHaveHappened: true });
   }
 
   error(): MargayError {

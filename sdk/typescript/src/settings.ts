@@ -31,6 +31,8 @@ export interface LogSettings {
   kafkaName?: string;
   tombstoneRetentionMs?: number;
   compactionLagMs?: number;
+  appendTimestamps?: boolean;
+  kafkaConfigs?: string;
 }
 
 export interface GroupSettings {
@@ -81,6 +83,8 @@ export const logNames: Names<LogSettings> = {
   kafkaName: true,
   tombstoneRetentionMs: true,
   compactionLagMs: true,
+  appendTimestamps: true,
+  kafkaConfigs: true,
 };
 
 export const groupNames: Names<GroupSettings> = {

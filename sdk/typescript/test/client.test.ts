@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { after, type TestContext, test } from "node:test";
-import type { MargayError, StreamRecord, Subscription } from "../src/node.js";
-import { LossyProxy, newName, Server, take } from "./harness.js";
+import { type TestContext, test } from "node:test";
+import type { MargayError, Settings, StreamRecord, Subscription } from "../src/node.js";
+import { groupNames, logNames, restName } from "../src/settings.js";
+import { LossyProxy, newName, sharedServer, take } from "./harness.js";
 
-const server = await new Server().start();
-after(() => server.close());
+const server = await sharedServer();
 const client = await server.connect();
 
 async function lossy(t: TestContext) {
@@ -194,4 +194,84 @@ test("a durable subscription commits only processed records", async (t) => {
   const fourth = await subscribe();
   assert.equal(await texts(fourth, 1), "f");
   await fourth.close();
+});
+
+test("records that are removed during a disconnection are reported", async (t) => {
+  const proxy = await lossy(t);
+  const stream = await create(client.stream(newName()));
+  const remote = (await server.connect({ url: proxy.url })).stream(stream.name);
+  const [live, records] = [await remote.subscribe(), await remote.subscribe({ durable: "d" })];
+  proxy.disconnect();
+  await stream.publishBatch(["a", "b", "c"]);
+  await server.run("trim", stream.name, "--before", "2");
+  const [record] = await take(records, 1);
+  assert.deepEqual([record?.text, record?.gap?.from, record?.gap?.to], ["c", 0, 2]);
+  await records.close();
+  await assert.rejects(live.next(), { code: "out_of_range" });
+});
+
+test("an unknown option is an error that names the right one", async () => {
+  const queue = client.queue(newName());
+  const cache = client.cache(newName());
+  const wrong = (options: unknown) => options as never;
+  const mistakes: [() => unknown, RegExp][] = [
+    [() => queue.push("v", wrong({ delay: 3_600_000 })), /use "delayMs", in milliseconds/],
+    [() => queue.push("v", wrong({ jobId: "a" })), /use "idempotencyKey"/],
+    [() => queue.pushBatch([wrong({ value: "v", shard_key: "a" })]), /use "shardKey"/],
+    [() => queue.pushBatch(["v"], wrong({ delayMs: 1 })), /one of idempotencyKey/],
+    [() => client.stream("s").publish("v", wrong({ header: {} })), /use "headers"/],
+    [() => client.stream("s").subscribe(wrong({ from: "earliest" })), /use "start"/],
+    [() => cache.put("k", "v", wrong({ ttl: 1000 })), /use "ttlMs"/],
+    [() => cache.put("k", "v", wrong({ version: 1 })), /unknown option "version"/],
+    [() => cache.put("k", "v", wrong(1000)), /as an object/],
+    [() => cache.compareAndSet("k", "v", wrong({ version: 0, EX: 1 })), /use "ttlMs"/],
+    [() => cache.delete("k", wrong({ verison: 1 })), /use "version"/],
+    [() => cache.increment("k", 1, wrong({ ttl: 1 })), /use "ttlMs"/],
+    [() => cache.list(wrong("a/")), /as an object/],
+    [() => cache.watch(wrong({ prefx: "a/" })), /use "prefix"/],
+    [() => queue.worker("g", () => {}, wrong({ create_group: true })), /use "createGroup"/],
+    [() => queue.worker("g", () => {}).stop(wrong({ grace: 1 })), /use "graceMs"/],
+    [() => server.connect(wrong({ timeout: 1 })), /use "timeoutMs"/],
+    [() => server.connect(wrong({ timeoutMs: "5s" })), /milliseconds/],
+    // @ts-expect-error: the compiler finds these too
+    [() => queue.createGroup("g", { maxAttempts: 3, backoff: 200 }), /use "backoffMs"/],
+    // @ts-expect-error
+    [() => queue.createGroup("g", { attempts: 3 }), /use "maxAttempts"/],
+    // @ts-expect-error
+    [() => queue.create({ shard: 2 }), /use "shards"/],
+    [() => queue.createGroup("g", { maxAttempts: 3, max_attempts: 4 }), /given twice/],
+  ];
+  for (const [mistake, hint] of mistakes) await assert.rejects(async () => mistake(), hint);
+});
+
+test("settings have a typed and a REST spelling", async () => {
+  const queue = client.queue(newName());
+  await queue.create({ maxAgeMs: 86_400_000 });
+  await queue.create({ max_age: "1d" }); // other settings would be a conflict
+  await queue.createGroup("g", { maxAttempts: 3, backoffMs: 200, ackWaitMs: 90_000 });
+  await queue.createGroup("g", { max_attempts: 3, backoff: ["200ms"], ack_wait: "1m30s" });
+  const info = JSON.parse(await server.run("group", "info", queue.name, "g", "--output", "json"));
+  assert.deepEqual([info.settings.max_attempts, info.settings.backoff], [3, ["200ms"]]);
+  await assert.rejects(queue.createGroup("other", { maxAttempts: -1 }), /max_attempts/);
+  const untyped: Settings = { colour: "red" };
+  await assert.rejects(queue.createGroup("other", untyped), /colour/);
+
+  const { schemas } = (await (await fetch(`${server.url}/openapi.json`)).json()).components;
+  const typed = (names: object) => new Set(Object.keys(names).map(restName));
+  assert.deepEqual(typed({ name: "", ...logNames }), typed(schemas.LogSpec.properties));
+  assert.deepEqual(typed(groupNames), typed({ start: "", ...schemas.GroupSettings.properties }));
+});
+
+test("the largest key and header are stored, also if a record is written again", async () => {
+  const stream = await create(client.stream(newName()));
+  const [key, h] = ["é".repeat(2048), "é".repeat(8000)];
+  await stream.publish("v", { key, shardKey: key, headers: { h } });
+  const records = await stream.subscribe({ start: "earliest" });
+  await stream.publishBatch(await take(records, 1));
+  assert.equal((await take(records, 1))[0]?.header("h"), h);
+  await records.close();
+  for (const size of [9000, 90_000]) {
+    const tooLarge = stream.publish("v", { headers: { h: "é".repeat(size) } });
+    await assert.rejects(tooLarge, { code: "too_large", mayHaveHappened: false });
+  }
 });

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { basename, delimiter, join } from "node:path";
 import { after, test } from "node:test";
+import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 import { readContext } from "../src/context.js";
 import { connect } from "../src/node.js";
@@ -86,6 +88,17 @@ test("https trusts the context's CA", async () => {
   const untrusting = await connect({ url: http, token: api_key });
   const refused = { code: "unavailable", retryable: false, mayHaveHappened: false };
   await assert.rejects(untrusting.cache("c").put("k", "v"), refused);
+
+  // The context has another cluster's CA, and the variable has this gateway's.
+  await server.run("cert", "--dir", "foreign", "--role", "gateway", "web");
+  const foreign = readFileSync(join(server.home, "foreign/ca.crt"), "utf8");
+  const env = {
+    MARGAY_CONTEXT: save(JSON.stringify({ http, api_key, ca: foreign })),
+    NODE_EXTRA_CA_CERTS: join(server.home, "certs/ca.crt"),
+  };
+  const program = 'import("margay").then((m) => m.connect()).then((c) => c.cache("c").get("k"))';
+  const options = { env, cwd: join(import.meta.dirname, "..") };
+  await promisify(execFile)(process.execPath, ["-e", program], options);
 });
 
 test("the built package works in a browser, from another origin", async (t) => {
@@ -124,4 +137,14 @@ test("the built package works in a browser, from another origin", async (t) => {
   })()`);
   assert.deepEqual(seen, [undefined, 1, "../größe", 255]);
   assert.equal((await server.group("jobs")).acked, 1);
+
+  const outcomes = await page.evaluate(`(async () => {
+    const flags = new (await import("/index.js")).Client(${JSON.stringify({ ...options, retryForMs: 0 })}).cache("flags");
+    const put = () => flags.put("k", "v").then(() => "stored", (error) => error.message);
+    const watches = await Promise.all(Array.from({ length: 6 }, () => flags.watch()));
+    const refusal = await put();
+    await watches[0].close();
+    return [refusal, await put()];
+  })()`);
+  assert.match(String(outcomes), /^too_many: .* HTTP\/2.*,stored$/);
 });

@@ -3,24 +3,27 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createConnection, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { readContext } from "../src/context.js";
 import { type ConnectOptions, connect } from "../src/node.js";
 
 const binary = process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../../bin/margay");
+const joined = Boolean(process.env.MARGAY_TEST_JOINED);
 export const patienceMs = 120_000; // only a failing test waits this long
 
 for (const name of Object.keys(process.env)) {
   if (/^(MARGAY|XDG)_/.test(name)) delete process.env[name];
 }
 
-export async function eventually(condition: () => unknown) {
-  for (const end = Date.now() + patienceMs; !(await condition()); await sleep(20)) {
+export async function eventually(condition: () => unknown, everyMs = 50) {
+  for (const end = Date.now() + patienceMs; !(await condition()); await sleep(everyMs)) {
     assert.ok(Date.now() < end, `timed out: ${condition}`);
   }
 }
@@ -41,13 +44,16 @@ export async function take<T>(items: AsyncIterator<T>, count = Infinity): Promis
 /** A real `margay serve` with its own home directory. It keeps its ports across restarts. */
 export class Server {
   readonly home = mkdtempSync(join(tmpdir(), "margay-sdk-"));
-  readonly context = join(this.home, "data/context.yaml");
+  context = join(this.home, "data/context.yaml");
   readonly options = { cwd: this.home, env: { HOME: this.home } };
   url = "";
   #ports = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
   #children: ChildProcess[] = [];
 
   async start(...flags: string[]) {
+    // By default, these ports of a joined node would follow from the one that is now fixed.
+    for (const port of ["control", "peer"])
+      flags.push("--set", `cluster.${port}_listen=127.0.0.1:0`);
     const ready = await this.spawn("serve", "--data", "data", ...this.#ports, ...flags);
     this.url = ready.http;
     this.#ports = ["--listen", new URL(ready.address).host, "--http", new URL(ready.http).host];
@@ -66,9 +72,9 @@ export class Server {
     return assert.fail(log);
   }
 
-  async kill() {
+  async kill(signal: NodeJS.Signals = "SIGKILL") {
     for (const child of this.#children.splice(0)) {
-      if (child.kill("SIGKILL")) await once(child, "exit");
+      if (child.kill(signal)) await once(child, "exit");
     }
   }
 
@@ -87,9 +93,70 @@ export class Server {
 
   /** Returns a group's counts and totals. */
   async group(queue: string, group = "g"): Promise<Record<string, number>> {
-    const info = JSON.parse(await this.run("group", "info", queue, group, "--output", "json"));
-    return { ...info, ...info.totals };
+    const url = `${this.url}/v1/tenants/default/namespaces/default/queues/${queue}/groups/${group}`;
+    const { api_key } = readContext(join(this.home, "data/context.yaml"));
+    let info: { totals?: object } = {};
+    // After a restart, the shard may not have a leader yet.
+    await eventually(async () => {
+      const response = await fetch(url, { headers: { Authorization: `Bearer ${api_key}` } });
+      info = await response.json();
+      return info.totals;
+    });
+    return { ...info, ...info.totals } as Record<string, number>;
   }
+}
+
+/** Three joined nodes, of which this is the first. Its context is one for another host. */
+export class Cluster extends Server {
+  readonly nodes: Server[] = [this];
+  /** On another host, the node's loopback port belongs to some other program. */
+  readonly #other = createServer();
+  #leaks = 0;
+
+  async form() {
+    await this.start();
+    const invitation = await this.run("node", "invite", "--count", "2", "--output", "raw");
+    for (const node of [new Server(), new Server()]) {
+      this.nodes.push(node);
+      await node.start("--join", invitation);
+    }
+    await this.healthy();
+    this.#other.on("connection", (socket) => socket.destroy() && this.#leaks++);
+    await once(this.#other.listen(0, "127.0.0.1"), "listening");
+    const other = `http://127.0.0.1:${(this.#other.address() as AddressInfo).port}`;
+    const context = await this.run("key", "create", "app", "--grant", "*:*", "--context-out", "-");
+    assert.match(context, /http:\/\/127.0.0.1:\d+(,https:[^,\s]+){3}/);
+    this.context = join(this.home, "remote.yaml");
+    writeFileSync(this.context, context.replace(/http:\/\/127.0.0.1:\d+/, other));
+    return this;
+  }
+
+  healthy() {
+    return eventually(async () => {
+      const output = await this.run("status", "--output", "json").catch(() => "{}");
+      const status: { verdict?: string; nodes?: { voter: boolean; state: string }[] } =
+        JSON.parse(output);
+      const voters = status.nodes?.filter((node) => node.voter && node.state === "up");
+      return status.verdict === "healthy" && voters?.length === 3;
+    }, 200);
+  }
+
+  override async close() {
+    await Promise.all([super.close(), ...this.nodes.slice(1).map((node) => node.close())]);
+    this.#other.close();
+    assert.equal(this.#leaks, 0, "another program got the key");
+  }
+}
+
+let shared: Promise<Server> | undefined;
+
+/** Returns the node of this process's tests, or a Cluster if they run with MARGAY_TEST_JOINED=1. */
+export function sharedServer(): Promise<Server> {
+  if (!shared) {
+    shared = joined ? new Cluster().form() : new Server().start();
+    after(async () => (await shared)?.close());
+  }
+  return shared;
 }
 
 /** Passes connections to a server, and breaks the responses to chosen requests. */

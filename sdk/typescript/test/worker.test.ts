@@ -1,18 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { readContext } from "../src/context.js";
 import { type Message, Reject, Retry, type Settings, type Worker } from "../src/node.js";
-import { eventually, LossyProxy, newName, patienceMs, Server, take } from "./harness.js";
+import { eventually, LossyProxy, newName, patienceMs, sharedServer, take } from "./harness.js";
 
-const server = await new Server().start();
-after(() => server.close());
+const server = await sharedServer();
 
 async function create(messages: number, settings: Settings = {}, url?: string) {
   const queue = (await server.connect({ url })).queue(newName());
@@ -53,8 +49,8 @@ test("outcomes", async () => {
       ["größe", 0xff, "日本", "rejected", "not text"],
     ],
   );
-  const { acked, delayed } = await server.group(queue.name);
-  assert.deepEqual([acked, delayed], [2, 2]);
+  const exact = JSON.parse(await server.run("group", "info", queue.name, "g", "--output", "json"));
+  assert.deepEqual([exact.totals.acked, exact.delayed], [2, 2]);
 });
 
 test("a group is created only on request", async () => {
@@ -123,19 +119,64 @@ test("a worker survives a crash, and reports the lost claim", async () => {
   assert.deepEqual([seen[0]?.signal.aborted, seen[1]?.id], [true, seen[0]?.id]);
 });
 
-for (const [name, output, exit] of [
-  ["worker", "resizing { image: 42 }", [0, null]],
-  ["watch", "put { 'checkout/new': 'on' }", [null, "SIGTERM"]],
-] as const) {
-  test(`the README's ${name} runs`, async () => {
-    const file = join(import.meta.dirname, `../examples/${name}.mjs`);
-    const readme = readFileSync(join(import.meta.dirname, "../README.md"), "utf8");
-    assert.ok(readme.includes(readFileSync(file, "utf8").replace(/.*\n\n/, "")));
-    const child = spawn(process.execPath, [file], server.options);
-    const exited = once(child, "exit");
-    child.stderr.pipe(process.stderr);
-    for await (const line of createInterface(child.stdout)) if (line === output) child.kill();
-    assert.deepEqual(await exited, exit);
-    if (name === "worker") assert.equal((await server.group("jobs", "resizers")).acked, 1);
+test("anything that a handler throws is a failed attempt", async () => {
+  const unprintable = Object.assign(new Error(), { toString: () => assert.fail("no text") });
+  const { proxy, revoke } = Proxy.revocable({}, {});
+  revoke();
+  const changed = Object.assign(new Retry(1), { delayMs: -1 });
+  const failures = [unprintable, proxy, changed, Object.assign(new Reject(), { message: 7 })];
+  const { name } = await create(5, { max_attempts: 1 });
+  const queue = (await server.connect({ onWarning: () => assert.fail("no log") })).queue(name);
+  const worker = queue.worker("g", ({ offset }) => {
+    if (offset < failures.length) throw failures[offset];
   });
-}
+  await runUntil(worker, async () => (await counts(queue)).acked === 1);
+  const reasons = (await take(queue.deadLetters("g"))).map((letter) => letter.reason);
+  assert.deepEqual(reasons, ["attempts", "attempts", "attempts", "rejected"]);
+  assert.throws(() => queue.worker("g", function* () {}), /yield/);
+});
+
+test("suspects run alone", async () => {
+  const queue = await create(3, { max_attempts: 2 });
+  // These claims time out, as they do if a worker crashes.
+  const group = `${server.url}/v1/tenants/default/namespaces/default/queues/${queue.name}/groups/g`;
+  const headers = { Authorization: `Bearer ${readContext(server.context).api_key}` };
+  const post = async (path: string, body?: string) =>
+    (await fetch(group + path, { method: "POST", headers, body })).json();
+  const held: { receipt: string }[] = [];
+  while (held.length < 3) held.push(...(await post("/receive?max=3")).items);
+  await queue.pushBatch(["sound", "sound"]);
+  const active = new Set<Message>();
+  const overlaps: number[][] = [];
+  const timedOut = new AbortController();
+  const handle = async (message: Message) => {
+    overlaps.push([...active.add(message)].map(({ attempt }) => attempt));
+    if (!timedOut.signal.aborted) await once(timedOut.signal, "abort");
+    await sleep(200); // for a wrong worker to start another
+    active.delete(message);
+  };
+  const worker = queue.worker("g", handle, { concurrency: 4 });
+  void worker.run();
+  await eventually(() => active.size === 2);
+  const items = held.map(({ receipt }) => ({ receipt, action: "extend", by: "1ms" }));
+  await post("/settle", JSON.stringify({ items }));
+  await eventually(async () => (await counts(queue)).failed_attempts === 3);
+  timedOut.abort();
+  await runUntil(worker, async () => (await counts(queue)).acked === 5);
+  assert.deepEqual(
+    overlaps.filter((attempts) => attempts.includes(2)),
+    [[2], [2], [2]],
+  );
+});
+
+test("a settlement goes to the gateway of its receipt", async (t) => {
+  const proxy = await new LossyProxy().start(server.url);
+  t.after(() => proxy.close());
+  const other = await server.spawn("gateway", "--listen", "127.0.0.1:0");
+  const queue = await create(1, {}, `${proxy.url},${other.http}`);
+  const worker = queue.worker("g", async () => {
+    proxy.lose = ["/dead-letters"];
+    await take(queue.deadLetters("g")); // the client moves to the other gateway
+  });
+  await runUntil(worker, async () => (await counts(queue)).acked === 1);
+});

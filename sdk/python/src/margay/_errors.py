@@ -68,6 +68,8 @@ def seconds(value: Seconds) -> float:
 
 def duration(value: Seconds, name: str = "duration") -> str:
     """Formats a duration for the gateway."""
+    if isinstance(value, str):
+        raise TypeError(f"{name} {value!r}: want seconds or a timedelta")
     # The gateway refuses a whole batch of settlements for one delay out of range.
     if not 0 <= seconds(value) <= _MAX_SECONDS:
         raise ValueError(f"{name} {value!r}: want 0 to {_MAX_SECONDS:.0f} seconds")

@@ -43,6 +43,8 @@ class LogSettings(TypedDict, total=False):
     kafka_name: str
     tombstone_retention: Span
     compaction_lag: Span
+    append_timestamps: bool
+    kafka_configs: str
 
 
 class GroupSettings(TypedDict, total=False):

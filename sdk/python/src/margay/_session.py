@@ -127,7 +127,11 @@ class Attempts:
 
     def read(self, call: Call[T], response: Response) -> T:
         self._session.reached = True
-        return call.read(response)
+        try:
+            return call.read(response)
+        except (KeyError, ValueError) as e:  # a missing header, or a body that is not JSON
+            message = f"{response.address.url} did not respond as a gateway"
+            raise MargayError("protocol", message, may_have_happened=True) from e
 
     def pause(self, failure: MargayError | NetworkError, now: float) -> float:
         """Returns the time to wait before the next attempt, or raises the call's error."""

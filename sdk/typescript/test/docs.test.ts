@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Runs every JavaScript block of the repository's pages.
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, readFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import { createInterface } from "node:readline";
+import { after, test } from "node:test";
+import { promisify } from "node:util";
+import { Server } from "./harness.js";
+
+const server = await new Server().start();
+after(() => server.close());
+
+const sdk = join(import.meta.dirname, "..");
+const root = join(sdk, "../..");
+const read = (path: string) => readFileSync(path, "utf8");
+const list = (dir: string, recursive: boolean) =>
+  readdirSync(dir, { recursive, encoding: "utf8" }).map((name) => join(dir, name));
+const examples = list(join(sdk, "examples"), false).map((file) => read(file).replace(/.*\n\n/, ""));
+const pages = [...list(root, false), ...list(join(root, "docs"), true), join(sdk, "README.md")];
+
+for (const page of pages.filter((path) => path.endsWith(".md"))) {
+  const blocks = [...read(page).matchAll(/^```(?:js|ts|javascript|typescript)\n(.*?)^```/gms)];
+  for (const [index, [, block = ""]] of blocks.entries()) {
+    if (examples.includes(block)) continue; // the tests below run those
+    test(`block ${index} of ${basename(page)} runs to its end`, async () => {
+      const options = { ...server.options, cwd: sdk }; // where "margay" is the package itself
+      await promisify(execFile)(process.execPath, ["--input-type=module", "-e", block], options);
+    });
+  }
+}
+
+for (const [name, output, exit] of [
+  ["worker", "resizing { image: 42 }", [0, null]],
+  ["watch", "put { 'checkout/new': 'on' }", [null, "SIGTERM"]],
+] as const) {
+  test(`the README's ${name} runs`, async () => {
+    const file = join(import.meta.dirname, `../examples/${name}.mjs`);
+    const readme = readFileSync(join(import.meta.dirname, "../README.md"), "utf8");
+    assert.ok(readme.includes(readFileSync(file, "utf8").replace(/.*\n\n/, "")));
+    const child = spawn(process.execPath, [file], server.options);
+    const exited = once(child, "exit");
+    child.stderr.pipe(process.stderr);
+    for await (const line of createInterface(child.stdout)) if (line === output) child.kill();
+    assert.deepEqual(await exited, exit);
+    if (name === "worker") assert.equal((await server.group("jobs", "resizers")).acked, 1);
+  });
+}
