@@ -3,10 +3,13 @@
 
 import asyncio
 import multiprocessing
+import signal
 import sys
 from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any
+
+from harness import PATIENCE
 
 import margay
 
@@ -39,6 +42,7 @@ def blocking(name: str) -> None:
     changes = cache.watch(snapshot=False).__enter__()
 
     def work(n: int) -> None:
+        signal.alarm(PATIENCE)  # a child that waits for a lost response must not outlive the test
         for call in range(CALLS):
             entry = cache.get(f"user-{n}")
             assert entry

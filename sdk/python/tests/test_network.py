@@ -65,7 +65,7 @@ def problem(status: int, code: str, kind: str, detail: str) -> str:
 
 def text(client: margay.Client, cache: str = "c") -> str | None:
     entry = client.cache(cache).get("k")
-    return entry and entry.text
+    return entry.text if entry else None
 
 
 def test_response_to_another_request_is_not_returned(connect: Connect, serve: Serve) -> None:

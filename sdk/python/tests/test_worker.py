@@ -23,7 +23,7 @@ from margay._config import read_context
 def create(client: margay.Client, name: str, **settings: Any) -> margay.Queue:
     queue = client.queue(name)
     queue.create(shards=1)
-    queue.create_group("g", **cast(Any, {"ack_wait": "1h", "backoff": 0.001, **settings}))
+    queue.create_group("g", **cast(Any, {"ack_wait": "1h", "backoff": [0.001], **settings}))
     return queue
 
 
@@ -261,6 +261,7 @@ def test_suspects_run_alone(connect: Connect, server: Server, name: str) -> None
             items = [{"receipt": m["receipt"], "action": "extend", "by": "1ms"} for m in held]
             http.post(group + "/settle", json={"items": items}).raise_for_status()
             eventually(lambda: server.group(name)["failed_attempts"] == 3)
+            time.sleep(0.5)  # for a wrong worker to start one beside the sound messages
             timed_out.set()
             eventually(lambda: server.group(name)["acked"] == 5)
     assert [texts for texts in overlaps if "suspect" in texts] == [["suspect"]] * 3

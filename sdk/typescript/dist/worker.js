@@ -104,7 +104,8 @@ export class Worker {
      */
     async stop(options = {}) {
         // As a listener, it is given a signal's name or an event instead.
-        if (options?.constructor === Object)
+        const meant = options?.constructor === Object || typeof options === "number";
+        if (meant)
             checkOptions("stop", options, { graceMs: true });
         const graceMs = options?.graceMs ?? defaultGraceMs;
         checkMs("graceMs", graceMs);

@@ -145,7 +145,8 @@ export class Worker {
    */
   async stop(options: { graceMs?: number } = {}): Promise<void> {
     // As a listener, it is given a signal's name or an event instead.
-    if (options?.constructor === Object) checkOptions("stop", options, { graceMs: true });
+    const meant = options?.constructor === Object || typeof options === "number";
+    if (meant) checkOptions("stop", options, { graceMs: true });
     const graceMs = options?.graceMs ?? defaultGraceMs;
     checkMs("graceMs", graceMs);
     this.#abandonAt = Math.min(this.#abandonAt ?? Infinity, performance.now() + graceMs);

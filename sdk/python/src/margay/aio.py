@@ -152,6 +152,8 @@ class Subscription(Generic[T]):
     def _leave_inherited(self) -> None:
         """Forgets the connection of another event loop, or from before a fork."""
         if self._connection is not None and not self._client._http.owns(self._connection):
+            if self._read is not None and self._read.done() and not self._read.cancelled():
+                self._read.exception()  # closing the client has failed it; asyncio would log that
             self._connection = self._read = None
             self._feed.disconnected()
 
