@@ -27,6 +27,8 @@ type recordOptions struct {
 	dedupID     string        // of a cache's write, which copies it to the record
 	apart       bool          // in a batch of its own
 	awaited     bool          // its caller waits for the outcome
+	attempt     *Attempt      // of an external producer's write
+	probe       bool          // only asks whether the record is a duplicate
 	// Values that With copies into the record, if set.
 	givenDelay, givenTTL *time.Duration
 	givenPriority        *uint8
@@ -253,6 +255,8 @@ func (p *Publisher) checkOptions(rec *Record) error {
 		}
 	}
 	switch {
+	case (o.attempt != nil) != p.cfg.external || p.cfg.external && rec.DedupID != "":
+		return code.New(code.BadRequest, "publish record: exactly the writes of an External take an Attempt, and they take no dedup id")
 	case o.conditional && rec.Key == nil:
 		return code.New(code.BadRequest, "publish record: IfVersion requires a key")
 	case o.sequenced != (p.cfg.producer != 0):

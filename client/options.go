@@ -90,6 +90,7 @@ type publisherConfig struct {
 	compression     Compression
 	failWhenFull    bool
 	anonymous       bool
+	external        bool // each write has an [Attempt]
 	producerName    string
 	producer        uint64 // of a publisher with a name
 	batchBytes      int64  // up to which a batch grows; 0 for batchBytes

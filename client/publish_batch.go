@@ -26,11 +26,17 @@ type BatchAck struct {
 func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	cached := p.route.Load()
 	acks, err := p.publishBatch(ctx, recs)
-	if err == nil || slices.ContainsFunc(acks, func(a BatchAck) bool { return !logGone(code.From(a.Err)) }) ||
-		slices.ContainsFunc(recs, func(r Record) bool { return r.options.version != 0 }) || !p.recreated(ctx, cached, err) {
+	if err == nil || !p.mayRepeatBatch(ctx, cached, recs, acks, err) {
 		return acks, err
 	}
 	return p.publishBatch(ctx, recs)
+}
+
+// mayRepeatBatch reports whether a batch failed only because its log was recreated, and expects no
+// version of the deleted log.
+func (p *Publisher) mayRepeatBatch(ctx context.Context, cached *route, recs []Record, acks []BatchAck, err error) bool {
+	return !slices.ContainsFunc(acks, func(a BatchAck) bool { return !logGone(code.From(a.Err)) }) &&
+		!slices.ContainsFunc(recs, func(r Record) bool { return r.options.version != 0 }) && p.recreated(ctx, cached, err)
 }
 
 func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck, error) {
@@ -50,28 +56,49 @@ func (p *Publisher) publishOnRoute(ctx context.Context, recs []Record) ([]BatchA
 	if err != nil {
 		return nil, err
 	}
+	acks, flights, err := p.queueBatches(ctx, r, recs)
+	if err != nil {
+		return nil, err
+	}
+	return acks, awaitBatches(ctx, acks, flights)
+}
+
+// queueBatches queues one batch for each shard of the records. If a shard's flight is nil, its ack has
+// the error. If the result is an error, nothing was queued.
+func (p *Publisher) queueBatches(ctx context.Context, r *route, recs []Record) ([]BatchAck, []*flight, error) {
 	for i := range recs {
 		if err := p.checkOptions(&recs[i]); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	acks, sizes, total, err := r.divide(recs)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	flights := make([]*flight, len(acks))
+	for i := range acks { // a record with a dedup id is alone in its batch
+		if flights[i], err = p.findMoved(ctx, r, &recs[acks[i].Records[0]]); err != nil {
+			return nil, nil, err
+		}
+		if flights[i] != nil {
+			total -= sizes[i]
+		}
 	}
 	// Charge all shards at once, because partial charges could deadlock.
 	if err := p.charge(ctx, total); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	flights := make([]*flight, len(acks))
 	r.adding.RLock()
+	defer r.adding.RUnlock()
 	if r.outgrown.Load() {
-		r.adding.RUnlock()
 		p.c.budget.Release(total)
 		p.drop(r)
-		return nil, errOutgrown
+		return nil, nil, errOutgrown
 	}
 	for i := range acks {
+		if flights[i] != nil {
+			continue
+		}
 		f, err := r.lanes[acks[i].Shard].addBatch(recs, acks[i].Records, sizes[i], nil)
 		if err != nil {
 			p.c.budget.Release(sizes[i])
@@ -84,7 +111,11 @@ func (p *Publisher) publishOnRoute(ctx context.Context, recs []Record) ([]BatchA
 		}
 		flights[i] = f
 	}
-	r.adding.RUnlock()
+	return acks, flights, nil
+}
+
+// awaitBatches fills in the outcomes of queued batches, and returns the first error.
+func awaitBatches(ctx context.Context, acks []BatchAck, flights []*flight) error {
 	var first error
 	for i, f := range flights {
 		if f != nil {
@@ -95,7 +126,7 @@ func (p *Publisher) publishOnRoute(ctx context.Context, recs []Record) ([]BatchA
 			first = acks[i].Err
 		}
 	}
-	return acks, first
+	return first
 }
 
 // divide validates the records and groups them by shard.

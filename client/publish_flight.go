@@ -45,6 +45,9 @@ type flight struct {
 	bound, shardKeyed bool
 	moved             []Future
 
+	external externalBatch
+	probe    uint32 // the log's number of shards if the batch is only a probe, or 0
+
 	// done is closed when ack or err is final.
 	done chan struct{}
 	ack  Ack // of the first record
@@ -58,7 +61,11 @@ type item = order.Item[*flight]
 // encode builds the batch for the item's producer id and sequence. If those are unchanged, a retry
 // sends the same bytes.
 func (f *flight) encode(it *item, pool *builders, c Compression) error {
-	if f.encoded != nil && f.encoded.ProducerID() == it.ID && f.encoded.ProducerSequence() == it.Sequence {
+	id, sequence := it.ID, it.Sequence
+	if f.external.IsSet() {
+		id, sequence = f.external.id, f.external.sequence
+	}
+	if f.encoded != nil && f.encoded.ProducerID() == id && f.encoded.ProducerSequence() == sequence {
 		return nil
 	}
 	b := f.builder
@@ -68,7 +75,7 @@ func (f *flight) encode(it *item, pool *builders, c Compression) error {
 			return fmt.Errorf("encode batch again: %w", err)
 		}
 	}
-	encoded, err := b.BuildTo(pool.buffer(), it.ID, it.Sequence, c)
+	encoded, err := b.BuildTo(pool.buffer(), id, sequence, c)
 	if err != nil {
 		return fmt.Errorf("encode batch: %w", err)
 	}

@@ -65,6 +65,8 @@ type lane struct {
 	refusal atomic.Pointer[Error]
 	// solo is how many more small batches the shard sends before it uses a [sharedLane] again.
 	solo atomic.Int32
+	// probeUntil is when the shard forgets the dedup ids of keys that have left it; nil if unknown.
+	probeUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	line    *order.Line[*flight]
@@ -94,6 +96,8 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 	switch {
 	case p.cfg.producer != 0:
 		cfg.Named = p.cfg.producer
+	case p.cfg.external:
+		cfg.Window, cfg.Repeatable = externalWindow, true
 	case !p.cfg.anonymous:
 		cfg.NewID = p.c.rng.Uint64
 	}
@@ -185,6 +189,12 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 	first := &recs[pick[0]]
 	f.bound = !first.options.apart || first.options.sequenced || first.options.version != 0 || first.options.log != nil
 	f.shardKeyed, f.charged = first.ShardKey != nil, size
+	if a := first.options.attempt; a != nil {
+		f.external = a.identify(l)
+	}
+	if first.options.probe {
+		f.probe = uint32(len(l.r.lanes))
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
@@ -444,6 +454,8 @@ func (l *lane) finish(p *wire.Published) {
 		case d.Err == nil:
 			f.stored(p)
 			l.r.builders.recycle(f.encoded)
+		case l.probeMissed(f, d.Err):
+			f.err = nil
 		case logGone(l.fatal) && logGone(d.Err) && l.r.redirect.offer(f):
 			l.p.startRedirect(l.r)
 			continue

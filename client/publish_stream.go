@@ -153,6 +153,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
 			TimeoutMs: responseWait(it.Deadline.Sub(now)), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
+			External: it.Value.external.External, Probe: it.Value.probe,
 		}
 		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))

@@ -103,6 +103,9 @@ func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOptio
 
 // PublishAsync queues a record and returns its [Future]. It blocks only for buffer space and the
 // first lookup; ctx bounds only that wait. The caller may reuse the record's bytes afterwards.
+//
+// For a while after shards were added, it also waits until the shards that a record's key has left
+// have been searched for its DedupID.
 func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...RecordOption) Future {
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
@@ -117,6 +120,9 @@ func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...Record
 func (p *Publisher) add(ctx context.Context, rec *Record) (Future, error) {
 	if err := p.namedErr.Load(); err != nil {
 		return Future{}, err
+	}
+	if rec.options.attempt != nil {
+		return p.addExternal(ctx, rec)
 	}
 	f, err := p.accept(ctx, rec)
 	if err != nil && p.cfg.producer != 0 && rec.options.sequenced {
@@ -146,6 +152,13 @@ func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
 		}
 		if err := p.checkNamedKey(r, rec); err != nil {
 			return Future{}, err
+		}
+		original, err := p.findMoved(ctx, r, rec)
+		if errors.Is(err, errOutgrown) {
+			continue
+		}
+		if original != nil || err != nil {
+			return Future{f: original}, err
 		}
 		size := rec.size()
 		if err := p.charge(ctx, size); err != nil {
@@ -293,6 +306,8 @@ func (p *Publisher) drop(r *route) { p.route.CompareAndSwap(r, nil) }
 func (r *route) laneOf(rec *Record) *lane {
 	key, bound := rec.binding()
 	switch {
+	case rec.options.attempt != nil:
+		return r.lanes[rec.options.attempt.shardOf(r.info, rec)]
 	case bound:
 		return r.lanes[shardOfKey(r.info, key)]
 	case rec.options.sequenced:

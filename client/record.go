@@ -168,7 +168,7 @@ func (r *Record) binding() (key []byte, ok bool) {
 // free reports whether the record may go to any shard.
 func (r *Record) free() bool {
 	_, bound := r.binding()
-	return !bound && !r.options.sequenced
+	return !bound && !r.options.sequenced && r.options.attempt == nil
 }
 
 // alone reports whether the record needs a batch of its own, because the broker accepts or refuses

@@ -25,6 +25,10 @@ const (
 	FlagEpoch uint8 = 1 << 3
 	// FlagStaged of Publish: the number of a Kafka connection follows the epoch.
 	FlagStaged uint8 = 1 << 4
+	// FlagExternal of Publish: an external producer's secret follows the connection's number.
+	FlagExternal uint8 = 1 << 5
+	// FlagProbe of Publish: the log's number of shards comes last before the batch, which is not stored.
+	FlagProbe uint8 = 1 << 6
 	// FlagState of Watched: the body ends with Now and LastLoss.
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
@@ -59,7 +63,7 @@ func (t Type) flags() uint8 {
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:
-		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged
+		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged | FlagExternal | FlagProbe
 	case TypeWatched:
 		return FlagState
 	case TypePublished:

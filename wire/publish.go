@@ -32,6 +32,11 @@ type Publish struct {
 	// Connection, unless 0, makes the batch part of the open transaction of its producer; see [Slot]. It
 	// is the number that the broker gave the producer's Kafka connection. Flag FlagStaged.
 	Connection uint64
+	// External, if it is set, is the producer of the batch. Previous is then ignored. Flag FlagExternal.
+	External External
+	// Probe, unless 0, only asks whether the batch is a duplicate. If it is none, the error is NotFound and
+	// nothing is stored. The value is the log's number of shards. Flag FlagProbe.
+	Probe uint32
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
@@ -74,6 +79,12 @@ func (f *Publish) Head() int {
 	if f.Connection != 0 {
 		n += 8
 	}
+	if f.External.IsSet() {
+		n += externalSize
+	}
+	if f.Probe != 0 {
+		n += 4
+	}
 	return n
 }
 
@@ -96,6 +107,12 @@ func (f *Publish) Flags() (flags uint8) {
 	}
 	if f.Connection != 0 {
 		flags |= FlagStaged
+	}
+	if f.External.IsSet() {
+		flags |= FlagExternal
+	}
+	if f.Probe != 0 {
+		flags |= FlagProbe
 	}
 	return flags
 }
@@ -144,6 +161,12 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if f.Connection != 0 {
 		dst = binary.LittleEndian.AppendUint64(dst, f.Connection)
 	}
+	if f.External.IsSet() {
+		dst = f.External.append(dst)
+	}
+	if f.Probe != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Probe)
+	}
 	return dst
 }
 
@@ -183,6 +206,13 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	f.Connection = 0
 	if flags&FlagStaged != 0 {
 		f.Connection = c.id()
+	}
+	f.External, f.Probe = External{}, 0
+	if flags&FlagExternal != 0 {
+		f.External = c.external()
+	}
+	if flags&FlagProbe != 0 {
+		f.Probe = c.shardCount()
 	}
 	f.Batch = c.rest()
 	return c.done()

@@ -114,7 +114,7 @@ func (f *shardFactory) config(l *control.Log, generation uint64) shard.Config {
 	c := shard.Config{
 		Node: f.node, Generation: generation, Rule: ackLevel(l.Ack), MinAck: ackLevel(l.MinAck), Memory: l.Storage == control.StorageMemory,
 		MaxAge: l.MaxAge, MaxBytes: l.MaxBytes, SegmentBytes: l.SegmentSize(), SegmentAge: l.SegmentAge,
-		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow,
+		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow, MaxDedupIDs: int(l.MaxDedupIDs),
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
 	}

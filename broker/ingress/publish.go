@@ -72,6 +72,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.conn.srv.checkConnection(f.Connection); err != nil {
 		return err
 	}
+	if err := checkExternal(&f, b); err != nil {
+		return err
+	}
 	if err := l.mayPublishBatch(m, &f, b); err != nil {
 		return err
 	}
@@ -117,6 +120,18 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	return nil
 }
 
+// checkExternal verifies that an external producer's secret yields the batch's producer id. Kafka's
+// producers can neither be external nor probe.
+func checkExternal(f *wire.Publish, b batch.Batch) error {
+	switch external := f.External.IsSet(); {
+	case (external || f.Probe != 0) && (f.Family != 0 || f.Connection != 0):
+		return code.New(code.BadRequest, "a Kafka producer's batch cannot be external or a probe")
+	case external && f.External.ProducerID(f.Log, f.Shard) != b.ProducerID():
+		return code.New(code.PermissionDenied, "producer id %x does not belong to the external producer's secret", b.ProducerID())
+	}
+	return nil
+}
+
 func batchError(err error) error {
 	switch {
 	case errors.Is(err, batch.ErrLimit):
@@ -151,6 +166,8 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 	o := stored
 	switch {
+	case r.Publish.Probe != 0 && !ack.Duplicate: // the publish itself follows
+		return
 	case err != nil:
 		o = outcomeOf(err)
 	case ack.Duplicate:

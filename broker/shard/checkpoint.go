@@ -15,6 +15,7 @@ func (c *Core) snapshot() []batch.Entry {
 	entries = append(entries, c.placements.entries()...)
 	entries = append(entries, c.slots.entries()...)
 	entries = append(entries, c.dedups.entries()...)
+	entries = append(entries, c.externals.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
 }
 
@@ -23,6 +24,7 @@ func (c *Core) resetTables() {
 	e := c.env()
 	c.producers, c.cursors, c.dedups = newProducers(e), newCursors(e), newDedups(e)
 	c.lasts = newLasts(e, c)
+	c.externals = newExternals(e)
 	c.slots.reset()
 	c.log.gens = nil
 	c.placements = placements{}
@@ -42,7 +44,8 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 // checkpoint. The core treats them as committed; for replicated shards see [Core.Open].
 func (c *Core) Replay(b batch.Batch) error {
 	if b.HasOffsets() {
-		if id := b.ProducerID(); id != 0 && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) {
+		external := c.externals.remember(b, b.BaseOffset())
+		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) {
 			c.producers.store(id, stored{
 				sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
 				appendTime: b.AppendTime(), generation: b.Generation(),
@@ -117,6 +120,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.slots.set(b.Sequence(), e)
 		case batch.Staged:
 			c.slots.staged(b, e.Batch)
+		case batch.ExternalProducer:
+			c.externals.load(e)
 		case batch.Dedup:
 			c.dedups.load(e)
 		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command:

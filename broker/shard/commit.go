@@ -48,6 +48,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.replies.fail(at, err, eff)
 	c.log.cut(at)
 	c.producers.cut(c.log.nextOffset)
+	c.externals.cut(c.log.nextOffset)
 	c.cursors.cut(at)
 	c.lasts.cut(at, c.log.lastAppend+lastRetry.Microseconds())
 	c.slots.cut(at, err, eff)

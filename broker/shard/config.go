@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"cmp"
 	"time"
 
 	"margay.dev/broker/group"
@@ -22,6 +23,7 @@ type Config struct {
 	SegmentBytes int64
 	SegmentAge   time.Duration
 	MaxProducers int
+	MaxExternals int
 	MaxCursors   int
 	MaxLasts     int
 	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
@@ -71,6 +73,9 @@ func (cfg *Config) setDefaults() {
 	if cfg.MaxProducers <= 0 {
 		cfg.MaxProducers = MaxProducers
 	}
+	if cfg.MaxExternals <= 0 {
+		cfg.MaxExternals = MaxExternalProducers
+	}
 	if cfg.MaxCursors <= 0 {
 		cfg.MaxCursors = MaxCursors
 	}
@@ -105,6 +110,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxAge, cfg.MaxBytes, cfg.DropOldest = next.MaxAge, next.MaxBytes, next.DropOldest
 	cfg.SegmentBytes, cfg.SegmentAge = next.SegmentBytes, next.SegmentAge
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
+	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 
@@ -126,7 +132,7 @@ type Limits struct {
 	Producers   int // MaxProducers
 	Cursors     int // MaxCursors
 	LastRecords int // MaxLasts
-	DedupIDs    int // MaxDedupIDs
+	DedupIDs    int // MaxDedupIDs; a log's own setting overrides it
 	Keys        int // MaxKeys; a cache uses its own setting instead
 	Groups      group.Limits
 }
@@ -134,7 +140,7 @@ type Limits struct {
 // Apply copies the limits into cfg.
 func (l Limits) Apply(cfg *Config) {
 	cfg.MaxProducers, cfg.MaxCursors, cfg.MaxLasts = l.Producers, l.Cursors, l.LastRecords
-	cfg.MaxDedupIDs, cfg.GroupLimits = l.DedupIDs, l.Groups
+	cfg.MaxDedupIDs, cfg.GroupLimits = cmp.Or(cfg.MaxDedupIDs, l.DedupIDs), l.Groups
 	if !cfg.KeepNewest {
 		cfg.MaxKeys = l.Keys
 	}

@@ -25,11 +25,11 @@ type dedups struct {
 	byID   map[string]dedup
 	order  []dedup // as they were appended
 	window int64   // us
-	max    int
+	probes probes
 }
 
 func newDedups(e env) dedups {
-	return dedups{env: e, byID: map[string]dedup{}, window: e.cfg.DedupWindow.Microseconds(), max: e.cfg.MaxDedupIDs}
+	return dedups{env: e, byID: map[string]dedup{}, window: e.cfg.DedupWindow.Microseconds()}
 }
 
 // check returns the original record if id was stored within the window before at, or an error if id
@@ -38,12 +38,15 @@ func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
 	if e, ok := t.byID[string(id)]; ok && at-e.appendTime < t.window {
 		return &e, nil
 	}
-	if len(t.order) < t.max {
+	limit := t.cfg.MaxDedupIDs
+	if len(t.order) < limit {
 		return nil, nil
 	}
-	if left := t.order[0].appendTime + t.window - at; left > 0 {
-		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: retry later or shorten dedup_window", len(t.order), time.Duration(t.window)*time.Microsecond).
-			With(code.DetailLimit, uint64(t.max)).Retry(min(time.Duration(left)*time.Microsecond, time.Second))
+	// If the limit was lowered, more than one id must expire.
+	if left := t.order[len(t.order)-limit].appendTime + t.window - at; left > 0 {
+		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: "+
+			"raise max_dedup_ids, shorten dedup_window, or add shards", limit, time.Duration(t.window)*time.Microsecond).
+			With(code.DetailLimit, uint64(limit)).Retry(time.Duration(left) * time.Microsecond)
 	}
 	return nil, nil
 }
@@ -105,7 +108,7 @@ func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	}
 	was, err := t.check(id, t.log.at(now))
 	switch {
-	case err != nil:
+	case err != nil && p.Probe == 0: // a probe adds no id
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 	case was != nil:
 		t.replies.duplicate(p, &stored{base: was.offset, count: 1, appendTime: was.appendTime, generation: t.log.gens.of(was.offset + 1)}, eff)

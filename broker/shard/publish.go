@@ -22,7 +22,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: code.New(code.Conflict, "the producer is transactional, but the batch is not")}, eff)
 		return
 	}
-	if id := p.Batch.ProducerID(); id != 0 {
+	if c.externals.seenBefore(now, p, eff) {
+		return
+	}
+	if id := p.Batch.ProducerID(); id != 0 && !p.External {
 		if c.producers.native() >= c.producers.max && c.producers.byID[id] == nil {
 			c.producers.forgetClosed(now, len(c.producers.closed), eff)
 		}
@@ -39,6 +42,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		}
 	}
 	if c.dedups.seenBefore(now, p, eff) {
+		return
+	}
+	if p.Probe != 0 {
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: c.dedups.probes.missed(c.log.at(now), p.Probe, c.cfg.DedupWindow)})
 		return
 	}
 	if c.log.full && !c.keys.onlyDeletes(p) { // checked last, so that retries succeed on a full disk
@@ -106,6 +113,7 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	c.log.rollFor(now, int64(p.Batch.Size()), eff)
 	c.log.open(now, eff)
 	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
+	c.externals.announce(now, p, eff)
 	if settled != nil {
 		c.queue.groups.Settle(c.log.length, settled)
 	}
@@ -116,7 +124,8 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}
 	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
-	if id := p.Batch.ProducerID(); id != 0 && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) {
+	external := c.externals.remember(p.Batch, c.log.ceiling)
+	if id := p.Batch.ProducerID(); id != 0 && !external && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) {
 		c.producers.store(id, stored{
 			sequence: p.Batch.ProducerSequence(), base: p.Batch.BaseOffset(), count: uint32(p.Batch.Count()),
 			appendTime: c.log.lastAppend, generation: c.cfg.Generation,

@@ -48,7 +48,7 @@ const (
 	ProducerWindow      = 256              // batches per producer that a retry is recognized among
 	MaxGenerations      = 4096             // entries of the generation table kept
 	DefaultDedupWindow  = 2 * time.Minute  // how long a dedup id counts, by append time
-	MaxDedupIDs         = 100_000          // within the window; beyond it records with an id are refused
+	MaxDedupIDs         = 100_000          // by default, within the window; beyond it records with an id are refused
 	checkpointShare     = 16               // a segment rolls only when it holds this many times its checkpoint
 )
 
@@ -64,6 +64,12 @@ type Publish struct {
 	// Connection, unless 0, stages the batch in the open transaction of its producer. It is the number of
 	// the producer's Kafka connection; see [Config.Floor].
 	Connection uint64
+	// External is set if the producer is an external one, and has proved its id; see [externals].
+	External bool
+	// Doubt is the time since an external producer's first attempt, if that may be stored.
+	Doubt time.Duration
+	// Probe, unless 0, is the log's number of shards, and the batch is only checked for being a duplicate.
+	Probe uint32
 	// Earliest is set by the core: [View.Earliest] when it took the publish.
 	Earliest uint64
 	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
@@ -245,6 +251,7 @@ type Core struct {
 	replies *responder
 
 	producers producers
+	externals externals
 	dedups    dedups
 	cursors   cursors
 	lasts     lasts

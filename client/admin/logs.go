@@ -149,6 +149,7 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "max_bytes", spec.MaxBytes, have.MaxBytes)
 	diffs = diff(diffs, "on_full", spec.OnFull, have.OnFull)
 	diffs = diff(diffs, "dedup_window", spec.DedupWindow, have.DedupWindow)
+	diffs = diff(diffs, "max_dedup_ids", spec.MaxDedupIDs, have.MaxDedupIDs)
 	diffs = diff(diffs, "segment_bytes", spec.SegmentBytes, have.SegmentBytes)
 	diffs = diff(diffs, "segment_age", spec.SegmentAge, have.SegmentAge)
 	if have.FirstShards != 1 || spec.Shards != nil && *spec.Shards > 1 { // otherwise it may have changed with the added shards

@@ -106,6 +106,33 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestProducerTableIsBounded"),
 		},
 		{
+			name: "accept-the-retry-of-a-forgotten-external-producer",
+			why:  "S7: the retry would be stored twice.",
+			file: "broker/shard/external.go",
+			old:  "	if publish.Doubt > t.idle()-doubtMargin && len(t.byID) >= keptExternals/2 {\n",
+			new:  "	if false {\n",
+
+			caught: by("broker/shard", "TestExternalProducersHaveTheirOwnLimit"),
+		},
+		{
+			name: "accept-an-external-sequence-below-the-window",
+			why:  "S7: a late retry would be stored twice.",
+			file: "broker/shard/external.go",
+			old:  "		if p.highest-seq >= ExternalSpan {\n",
+			new:  "		if false {\n",
+
+			caught: by("broker/shard", "TestExternalSequenceIsStoredOnce"),
+		},
+		{
+			name: "keep-the-external-producers-of-a-write-that-failed",
+			why:  "S2: the retry of a batch that was rolled back would be acknowledged as a duplicate.",
+			file: "broker/shard/commit.go",
+			old:  "	c.externals.cut(c.log.nextOffset)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestExternalWriteThatFailedIsForgotten"),
+		},
+		{
 			name: "keep-the-producers-of-a-write-that-failed",
 			why:  "S2: the retry of a batch that was rolled back would be acknowledged as a duplicate.",
 			file: "broker/shard/commit.go",

@@ -538,6 +538,7 @@ def read_command(c):
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
 ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged, 16: read_placement, 17: read_kafka_producer, 18: read_horizon}
+ENTRIES[19] = lambda c: read_producer(c) | {"type": "external_producer"}
 
 
 def check_batch(raw, want):
@@ -795,7 +796,8 @@ FRAMES = {
         "publish",
         [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
-        + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16), ("batch", "rest")],
+        + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16)]
+        + [("external", "external", 32), ("probe", "I", 64), ("batch", "rest")],
     ),
     21: (
         "published",
@@ -983,6 +985,10 @@ def read_field(c, kind):
         count = c.fixed("I")
         need(count <= c.left(), "size")
         return [LISTS[kind](c) for _ in range(count)]
+    if kind == "external":
+        secret = c.take(16)
+        need(any(secret), "value")
+        return {"secret": secret.hex(), "doubt_ms": c.fixed("I")}
     if kind == "holder":
         holder = read_fields(c, [("shard", "I"), ("generation", "Q"), ("epoch", "Q")])
         need(holder["epoch"], "value")

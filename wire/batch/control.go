@@ -28,14 +28,15 @@ const (
 
 // The entry types that a cluster may store from its format version 4 on.
 const (
-	TypePlacement     EntryType = 16
-	TypeKafkaProducer EntryType = 17
-	TypeHorizon       EntryType = 18
+	TypePlacement        EntryType = 16
+	TypeKafkaProducer    EntryType = 17
+	TypeHorizon          EntryType = 18
+	TypeExternalProducer EntryType = 19
 )
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
-// [Staged], [Placement], [KafkaProducer] or [Horizon].
+// [Staged], [Placement], [KafkaProducer], [Horizon] or [ExternalProducer].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -150,6 +151,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseCheckpointPart(&in)
 	case TypeProducer:
 		e = parseProducer(&in)
+	case TypeExternalProducer:
+		e = ExternalProducer(parseProducer(&in))
 	case TypeGenerations:
 		e = parseGenerations(&in)
 	case TypeCursor:

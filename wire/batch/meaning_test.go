@@ -235,6 +235,10 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 			"type": "producer", "id": e.ID, "last_sequence": e.LastSequence, "generation": e.Generation,
 			"last_append": e.LastAppend, "window": window,
 		}
+	case batch.ExternalProducer:
+		meaning := entryMeaning(t, batch.Producer(e))
+		meaning["type"] = "external_producer"
+		return meaning
 	case batch.Generations:
 		table := []map[string]any{}
 		for _, g := range e.Table {

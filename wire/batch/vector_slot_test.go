@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// slotCases are the control batches of Kafka transactions.
+// slotCases are the control batches of Kafka transactions and external producers.
 func slotCases(t *testing.T) []vectorCase {
 	t.Helper()
 	builder := batch.NewBuilder(batch.Limits{})
@@ -30,6 +30,11 @@ func slotCases(t *testing.T) []vectorCase {
 	return []vectorCase{
 		stored("control_slots", "an open transaction with three staged batches, and an aborted one",
 			batch.BuildControl(open, batch.Slot{Producer: 8, Name: "b", Number: 1, State: batch.SlotAborted})),
+		stored("control_external", "the announcement of an external producer, and one whose batches arrived out of order",
+			batch.BuildControl(batch.ExternalProducer{ID: 5}, batch.ExternalProducer{ID: 6, LastSequence: 9, Generation: 4, LastAppend: start, Window: []batch.Stored{
+				{Sequence: 9, BaseOffset: 10, Count: 2, AppendTime: start, Generation: 4},
+				{Sequence: 7, BaseOffset: 12, Count: 1, AppendTime: start, Generation: 4},
+			}})),
 		stored("control_staged", "a batch of an open transaction", batch.BuildStaged(inner)),
 		stored("refused_slot_unordered", "staged sequences must rise",
 			batch.BuildControl(batch.Slot{Producer: 7, Staged: []uint64{3, 3}})),

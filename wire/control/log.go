@@ -89,6 +89,10 @@ const (
 	MinDedupWindow     = time.Second
 	MaxDedupWindow     = 24 * time.Hour
 	DefaultDedupWindow = 2 * time.Minute
+
+	// MaxMaxDedupIDs bounds a shard's checkpoint, which holds every id and is written in one step.
+	MaxMaxDedupIDs     = 2_000_000
+	DefaultMaxDedupIDs = 100_000
 )
 
 // Log is a log's entry in the catalog, with defaults applied.
@@ -136,6 +140,9 @@ type Log struct {
 	OnFull   string        // a memory log always drops its oldest records
 
 	DedupWindow time.Duration // how long a dedup id is remembered after its first use
+	// MaxDedupIDs is the number of ids that a shard remembers, or 0 for [DefaultMaxDedupIDs]. It needs
+	// [FormatFields].
+	MaxDedupIDs int64 `json:",omitempty"`
 
 	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
 	SegmentAge   time.Duration // 0: the broker's default
@@ -257,6 +264,9 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	ps.oneOf("on_full", l.OnFull, OnFullRefuse, OnFullDropOldest)
 	if l.DedupWindow < MinDedupWindow || l.DedupWindow > MaxDedupWindow {
 		ps.add("dedup_window", "%v is not between %v and %v", Duration(l.DedupWindow), Duration(MinDedupWindow), Duration(MaxDedupWindow))
+	}
+	if l.MaxDedupIDs < 0 || l.MaxDedupIDs > MaxMaxDedupIDs {
+		ps.add("max_dedup_ids", "%d is not between 0 and %d; 0 means %d", l.MaxDedupIDs, MaxMaxDedupIDs, DefaultMaxDedupIDs)
 	}
 	if l.Keep == KeepNewest {
 		l.validateNewest(&ps)

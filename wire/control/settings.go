@@ -34,6 +34,7 @@ type LogSpec struct {
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 100000"`
 }
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -64,6 +65,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.Storage, s.Storage)
 	set(&l.Keep, s.Keep)
 	set(&l.MaxKeys, s.MaxKeys)
+	set(&l.MaxDedupIDs, s.MaxDedupIDs)
 	set(&l.OnFull, s.OnFull)
 	set(&l.MaxBytes, s.MaxBytes)
 	set(&l.SegmentBytes, s.SegmentBytes)
@@ -107,6 +109,7 @@ type LogPatch struct {
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 100000. Lowering it forgets no ids"`
 
 	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a stream of one shard gets more"`
 	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change; conditions, counters and watches stop working; and clients of earlier releases are refused"`
@@ -132,6 +135,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	}
 	set(&l.MinAck, p.MinAck)
 	set(&l.MaxKeys, p.MaxKeys)
+	set(&l.MaxDedupIDs, p.MaxDedupIDs)
 	set(&l.OnFull, p.OnFull)
 	set(&l.MaxBytes, p.MaxBytes)
 	set(&l.SegmentBytes, p.SegmentBytes)
@@ -218,6 +222,7 @@ type LogDocument struct {
 	CompactionLag      Duration `json:"compaction_lag,omitempty" doc:"The least time for which compaction keeps a replaced record; absent if 0s"`
 	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
+	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 100000"`
 }
 
 // NewLogDocument converts a catalog entry to a [LogDocument].
@@ -230,7 +235,7 @@ func NewLogDocument(l *Log) LogDocument {
 		SegmentBytes: l.SegmentBytes, SegmentAge: Duration(l.SegmentAge),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, TombstoneRetention: Duration(l.TombstoneRetention),
 		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
-		CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
+		MaxDedupIDs: l.MaxDedupIDs, CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 	}
 	if l.Fsync == FsyncInterval {
 		d := Duration(l.FsyncInterval)
@@ -265,6 +270,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("max_bytes", have.MaxBytes, want.MaxBytes)
 	diff("on_full", have.OnFull, want.OnFull)
 	diff("dedup_window", Duration(have.DedupWindow), Duration(want.DedupWindow))
+	diff("max_dedup_ids", cmp.Or(have.MaxDedupIDs, DefaultMaxDedupIDs), cmp.Or(want.MaxDedupIDs, DefaultMaxDedupIDs))
 	diff("segment_bytes", have.SegmentBytes, want.SegmentBytes)
 	diff("segment_age", Duration(have.SegmentAge), Duration(want.SegmentAge))
 	if have.FirstShards != 1 || want.Shards != 1 { // otherwise it may have changed with the added shards

@@ -23,6 +23,9 @@ type Config struct {
 	// sequences. A later process assumes that all sequences up to the shard's last one are stored,
 	// so the line stops at the first batch that fails.
 	Named uint64
+	// Repeatable means that the owner identifies each batch to the shard, so any may be resent although
+	// NewID is nil.
+	Repeatable bool
 	// Wait returns how long to wait after the n-th failure in a row (n from 1).
 	Wait func(n int) time.Duration
 	// AnswerWait is how long the shard may take to respond, unless the batch's deadline is sooner.

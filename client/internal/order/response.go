@@ -12,6 +12,9 @@ import (
 // maxFailures bounds the exponent of the wait, not the number of tries: the deadline bounds those.
 const maxFailures = 16
 
+// maxThrottled bounds the batches that are sent one at a time after a quota's refusal.
+const maxThrottled = 8
+
 // Stored processes the acknowledgement of the batch with the given ticket.
 func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 	i := l.onResponse(ticket)
@@ -97,10 +100,12 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 		l.producerUnknown(i, now)
 	case err.Class == code.ClassRefused:
 		if err.Code == code.Overloaded && err.Details.Set.Has(code.DetailLimit) {
-			l.throttled = l.cfg.Window
+			l.throttled = min(l.cfg.Window, maxThrottled)
 		}
 		l.again(err.RetryAfter, now)
-	case err.Class == code.ClassUnknown && l.id != 0:
+	case err.Code == code.OutOfOrder: // the shard has forgotten a repeatable batch
+		l.refuse(i, err)
+	case err.Class == code.ClassUnknown && l.resends():
 		// Resending is safe, because the shard detects duplicates by sequence.
 		it.maybe = true
 		l.again(err.RetryAfter, now)
@@ -108,6 +113,9 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 		l.refuse(i, err)
 	}
 }
+
+// resends reports whether the shard recognizes a batch that it receives again.
+func (l *Line[T]) resends() bool { return l.id != 0 || l.cfg.Repeatable }
 
 // refuse fails a batch without further attempts.
 func (l *Line[T]) refuse(i int, err *code.Error) {
@@ -235,7 +243,7 @@ func (l *Line[T]) Lost() {
 	for _, it := range l.items {
 		if it.onWire {
 			it.onWire, it.maybe = false, true
-			if l.id == 0 {
+			if !l.resends() {
 				e := code.New(code.OutcomeUnknown, "the connection was lost before the acknowledgement arrived")
 				l.finish(it, e)
 				continue

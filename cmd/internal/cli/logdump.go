@@ -233,6 +233,8 @@ func entryName(e batch.Entry) string {
 		return "checkpoint_part"
 	case batch.Producer:
 		return "producer"
+	case batch.ExternalProducer:
+		return "external_producer"
 	case batch.Generations:
 		return "generations"
 	case batch.Cursor:

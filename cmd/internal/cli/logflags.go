@@ -20,7 +20,7 @@ type logFlags struct {
 	moveKeys                          bool
 	ack, minAck, fsync, storage       string
 	keep, onFull, partitioner         string
-	maxKeys                           int64
+	maxKeys, maxDedupIDs              int64
 	fsyncInterval, maxAge, segmentAge command.Duration
 	ttl, dedupWindow, tombstones      command.Duration
 	compactionLag                     command.Duration
@@ -73,6 +73,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
 	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id is remembered after its first use")
+	flags.Int64Var(&f.maxDedupIDs, "max-dedup-ids", 0, "refuse new dedup ids beyond this many in a shard, each of which takes about 200 bytes of memory; 0 is 100000")
 	flags.Var(&f.segmentBytes, "segment-bytes", "size at which a segment file is closed; 0 is the default")
 	flags.Var(&f.segmentAge, "segment-age", "age at which a segment file is closed; 0s is the default")
 	command.Complete(cmd, "ack", control.AckLeader, control.AckQuorum)
@@ -88,7 +89,7 @@ const moveKeysHelp = "consent to more shards: a key's order does not hold across
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
-	"tombstone-retention", "compaction-lag",
+	"tombstone-retention", "compaction-lag", "max-dedup-ids",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -108,6 +109,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
+		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
 	}
 }
 
@@ -123,6 +125,7 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
+		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
 	}
 }
 

@@ -159,8 +159,12 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
+	dedup := "for " + d.DedupWindow.String()
+	if d.MaxDedupIDs != 0 {
+		dedup += ", at most " + strconv.FormatInt(d.MaxDedupIDs, 10) + " in a shard"
+	}
 	rows = append(rows,
-		[]string{"dedup ids", "for " + d.DedupWindow.String()},
+		[]string{"dedup ids", dedup},
 		[]string{"segments", segment},
 		[]string{"created", d.CreatedAt.Local().Format(time.RFC3339)},
 		[]string{"version", strconv.FormatUint(d.Version, 10)},

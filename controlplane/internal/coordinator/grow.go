@@ -89,6 +89,9 @@ func (g *growth) announce(tx *store.Tx) error {
 	if err := g.c.requireFormat(tx.State, control.FormatTransactions, "adding shards"); err != nil {
 		return err
 	}
+	if err := tx.CheckSettings(&next); err != nil {
+		return err
+	}
 	if err := g.c.checkBrokers(tx.State, 0); err != nil {
 		return err
 	}

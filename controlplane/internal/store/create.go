@@ -134,6 +134,9 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	}
 	err := c.abandoned()
 	if err == nil {
+		err = tx.CheckSettings(&l)
+	}
+	if err == nil {
 		err = tx.admitScopes(&l)
 	}
 	if err == nil {

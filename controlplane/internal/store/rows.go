@@ -105,6 +105,7 @@ type logRow struct {
 	OneCopy          bool   `json:"one_copy,omitempty"`
 	FirstShards      int    `json:"first_shards,omitempty"`
 	NextShards       int    `json:"next_shards,omitempty"`
+	MaxDedupIDs      int64  `json:"max_dedup_ids,omitempty"`
 }
 
 func newLogRow(l *Log) logRow {
@@ -117,7 +118,7 @@ func newLogRow(l *Log) logRow {
 		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(), TombstonesUS: l.TombstoneRetention.Microseconds(),
 		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
-		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
+		Partitioner: l.Partitioner, KafkaName: l.KafkaName, MaxDedupIDs: l.MaxDedupIDs,
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy,
 	}
@@ -141,7 +142,7 @@ func (r *logRow) log() Log {
 		MaxAge: us(r.MaxAgeUS), MaxBytes: r.MaxBytes, OnFull: cmp.Or(r.OnFull, control.OnFullRefuse),
 		DedupWindow:  us(cmp.Or(r.DedupWindowUS, control.DefaultDedupWindow.Microseconds())),
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
-		Partitioner: r.Partitioner, KafkaName: r.KafkaName,
+		Partitioner: r.Partitioner, KafkaName: r.KafkaName, MaxDedupIDs: r.MaxDedupIDs,
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy,
 	}}

@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// Bounds of the table of external producers.
+const (
+	// MaxExternalProducers is the number that a shard remembers. Beyond it, new ones are refused.
+	MaxExternalProducers = 100_000
+	// MinExternalIdle is the least time for which a producer is remembered after its last write. A
+	// longer dedup window extends that time, up to [ProducerIdle].
+	MinExternalIdle = 2 * time.Minute
+	// ExternalSpan is how far below a producer's highest sequence a batch may be.
+	ExternalSpan = ProducerWindow / 2
+
+	// keptExternals is the number of producers that are remembered however long they have been idle. A
+	// shard with few clients therefore depends on no clock.
+	keptExternals = 256
+	// doubtMargin allows for the time that a retry spends between its client and the shard.
+	doubtMargin = 30 * time.Second
+)
+
+// external is the state of one external producer.
+type external struct {
+	window  []stored // ascending by offset, including pending batches; never empty
+	highest uint64   // the highest sequence in the window
+}
+
+func (p *external) newest() *stored { return &p.window[len(p.window)-1] }
+
+// externals is a shard's table of external producers, which are the clients of gateways. They differ
+// from other producers in two ways:
+//
+//   - Their batches are unrelated and arrive in any order, so a sequence is a retry exactly if it is in
+//     the window. Every batch that is accepted after sequence s, while s is within [ExternalSpan] of the
+//     highest, differs from s by less than that span. There are fewer than [ProducerWindow] such
+//     sequences, so s is still in the window.
+//   - They are many and never close, so they are forgotten sooner. A retry states its age, and is
+//     refused if the shard may have forgotten its original.
+type externals struct {
+	env
+	byID      map[uint64]*external
+	announced uint64 // id of the producer whose first batch comes next
+	evictAt   int64  // shard time (us) before which evict does nothing
+}
+
+func newExternals(e env) externals { return externals{env: e, byID: map[uint64]*external{}} }
+
+// owns reports whether a batch with the producer id belongs to this table.
+func (t *externals) owns(id uint64) bool { return id != 0 && (t.byID[id] != nil || t.announced == id) }
+
+// idle returns the time after which a producer may be forgotten.
+func (t *externals) idle() time.Duration {
+	return min(max(t.cfg.DedupWindow, MinExternalIdle), ProducerIdle)
+}
+
+// seenBefore handles a publish that is a retry or that the table refuses, and reports whether it did.
+func (t *externals) seenBefore(now int64, p *Publish, eff *Effects) bool {
+	t.evict(t.log.at(now))
+	was, err := t.check(p)
+	switch {
+	case err != nil:
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+	case was != nil:
+		t.replies.duplicate(p, was, eff)
+	default:
+		return false
+	}
+	return true
+}
+
+// check returns the original if the batch is a retry, an error if it is refused, or neither if it may
+// be appended.
+func (t *externals) check(publish *Publish) (*stored, *code.Error) {
+	id, seq := publish.Batch.ProducerID(), publish.Batch.ProducerSequence()
+	if !publish.External {
+		if t.owns(id) { // a reader has seen the id, but only the producer has its secret
+			return nil, code.New(code.PermissionDenied, "producer id %x belongs to another client", id)
+		}
+		return nil, nil
+	}
+	if !t.cfg.writesFields() {
+		return nil, code.New(code.Unsupported, "writes with a sequence need the cluster's format version 4")
+	}
+	p := t.byID[id]
+	if p != nil && seq <= p.highest {
+		if i := slices.IndexFunc(p.window, func(s stored) bool { return s.sequence == seq }); i >= 0 {
+			return &p.window[i], nil
+		}
+		if p.highest-seq >= ExternalSpan {
+			return nil, forgotten("its producer has reached sequence %d", seq, p.highest)
+		}
+	}
+	// The size is compared with half of keptExternals, because a rollback can shrink the table.
+	if publish.Doubt > t.idle()-doubtMargin && len(t.byID) >= keptExternals/2 {
+		return nil, forgotten("its first attempt was %v ago", seq, publish.Doubt)
+	}
+	if p == nil && len(t.byID) >= t.cfg.MaxExternals {
+		return nil, code.New(code.ProducersFull, "the shard has reached its limit of %d HTTP producers active within %s: "+
+			"reuse clients, or add shards", t.cfg.MaxExternals, t.idle()).With(code.DetailLimit, uint64(t.cfg.MaxExternals))
+	}
+	return nil, nil
+}
+
+// forgotten returns the error for a batch whose earlier attempt may be stored. No retry can change it.
+func forgotten(why string, seq uint64, detail any) *code.Error {
+	return code.New(code.OutOfOrder, "the shard cannot tell whether write %d is stored: "+why, seq, detail).WithClass(code.ClassUnknown)
+}
+
+// announce logs that a producer is external, unless it is known. The caller appends its batch next.
+func (t *externals) announce(now int64, p *Publish, eff *Effects) {
+	if id := p.Batch.ProducerID(); p.External && t.byID[id] == nil {
+		t.announced = id
+		t.log.control(now, eff, batch.ExternalProducer{ID: id})
+	}
+}
+
+// remember stores an appended batch, if it is an external producer's, and reports whether it is. Only
+// batches below ceiling leave a full window, so that a rollback cannot empty it.
+func (t *externals) remember(b batch.Batch, ceiling uint64) bool {
+	id := b.ProducerID()
+	if !t.owns(id) {
+		return false
+	}
+	p := t.byID[id]
+	if p == nil {
+		p = &external{}
+		t.byID[id] = p
+		t.announced = 0
+	}
+	for len(p.window) >= ProducerWindow && p.window[0].base < ceiling {
+		p.window = p.window[1:]
+	}
+	p.window = append(p.window, stored{
+		sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
+		appendTime: b.AppendTime(), generation: b.Generation(),
+	})
+	p.highest = max(p.highest, b.ProducerSequence())
+	return true
+}
+
+// evict forgets idle producers, oldest first, down to [keptExternals]. It scans the table at most once
+// per second. Evictions are not logged, so a replay may remember more.
+func (t *externals) evict(now int64) {
+	if len(t.byID) <= keptExternals || now < t.evictAt {
+		return
+	}
+	t.evictAt = now + time.Second.Microseconds()
+	type lastWrite struct{ id, offset uint64 }
+	var idle []lastWrite
+	before := now - t.idle().Microseconds()
+	for id, p := range t.byID {
+		if p.newest().appendTime < before {
+			idle = append(idle, lastWrite{id, p.newest().base})
+		}
+	}
+	slices.SortFunc(idle, func(a, b lastWrite) int { return cmp.Compare(a.offset, b.offset) })
+	for _, w := range idle[:min(len(idle), len(t.byID)-keptExternals)] {
+		delete(t.byID, w.id)
+	}
+}
+
+// cut forgets the batches from offset on.
+func (t *externals) cut(offset uint64) {
+	for id, p := range t.byID {
+		if p.newest().base >= offset {
+			t.set(id, slices.DeleteFunc(p.window, func(s stored) bool { return s.base >= offset }))
+		}
+	}
+}
+
+// set replaces a producer's window. An empty one removes the producer.
+func (t *externals) set(id uint64, window []stored) {
+	if len(window) == 0 {
+		delete(t.byID, id)
+		return
+	}
+	p := &external{window: window}
+	for _, s := range window {
+		p.highest = max(p.highest, s.sequence)
+	}
+	t.byID[id] = p
+}
+
+// entries returns the table as checkpoint entries, sorted by id.
+func (t *externals) entries() []batch.Entry {
+	out := make([]batch.Entry, 0, len(t.byID))
+	for _, id := range slices.Sorted(maps.Keys(t.byID)) {
+		p := t.byID[id]
+		e := batch.ExternalProducer{ID: id, LastSequence: p.highest, Generation: p.newest().generation, LastAppend: p.newest().appendTime}
+		for _, s := range p.window {
+			e.Window = append(e.Window, batch.Stored{
+				Sequence: s.sequence, BaseOffset: s.base, Count: s.count, AppendTime: s.appendTime, Generation: s.generation,
+			})
+		}
+		out = append(out, e)
+	}
+	return out
+}
+
+// load applies an entry of a checkpoint, or an announcement.
+func (t *externals) load(e batch.ExternalProducer) {
+	if len(e.Window) == 0 {
+		t.announced = e.ID
+	}
+	window := make([]stored, len(e.Window))
+	for i, s := range e.Window {
+		window[i] = stored{sequence: s.Sequence, base: s.BaseOffset, count: s.Count, appendTime: s.AppendTime, generation: s.Generation}
+	}
+	t.set(e.ID, window)
+}

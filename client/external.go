@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+const (
+	// externalWindow is the number of batches in flight on a lane of an [External]. Each write is a batch
+	// of its own, so only pipelining lets writes share a flush.
+	externalWindow = 256
+	// neighborPatience is how long finished writes wait for the others of their call.
+	neighborPatience = time.Second
+)
+
+// External writes to a log on behalf of external producers: programs that number their own writes, and
+// may repeat them through another process. It is for gateways; applications use a [Publisher]. It is
+// safe for concurrent use, and ends with its client.
+//
+// The cluster must have format version 4. Otherwise writes fail with [ErrUnsupported].
+type External struct{ cache *Cache }
+
+// Attempt identifies one attempt of an external producer's write. A shard stores each sequence of a
+// producer once. It is also an option of writes to [External.Cache].
+type Attempt struct {
+	// Producer is the producer's random secret.
+	Producer [16]byte
+	// Sequence numbers the write, from 1. The producer must not use a sequence while it may still repeat
+	// one that is lower by [wire.ExternalSpan] or more.
+	Sequence uint64
+	// Shards is the number of shards among which the write is placed, or 0 for the number that the log was
+	// created with. It must not change once an attempt may be stored. If it is out of date before that,
+	// the write fails, and [CurrentShards] returns the number to use.
+	Shards int
+	// Doubt is the time since the first attempt, if an earlier attempt may be stored. Otherwise it is 0.
+	Doubt time.Duration
+}
+
+func (a Attempt) applyPut(o *putOptions)       { o.attempt = &a }
+func (a Attempt) applyAdd(o *putOptions)       { o.attempt = &a }
+func (a Attempt) applyDelete(o *recordOptions) { o.attempt = &a }
+
+// ExternalWrite is one write of [External.Publish], and its outcome.
+type ExternalWrite struct {
+	Attempt
+	Records []Record
+	// Acks and Err are as [Publisher.PublishBatch] returns them.
+	Acks []BatchAck
+	Err  error
+
+	flights []*flight // one for each of Acks
+}
+
+// External returns a new writer for the named log. The name is not looked up until the first write.
+func (c *Client) External(name string) *External {
+	external := publisherOption(func(p *publisherConfig) { p.ack, p.anonymous, p.external = AckDefault, true, true })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return &External{&Cache{c: c, name: name, pub: c.newPublisher(name, external)}}
+}
+
+// Cache returns the log as a cache whose writes each take an [Attempt].
+func (e *External) Cache() *Cache { return e.cache }
+
+// Publish sends the writes together, and sets the outcome of each. They succeed or fail independently,
+// and each is atomic within a shard. If some have finished after a second, the others fail with class
+// [Unknown], so that one unavailable shard does not hold up the writes to the rest. Publish modifies the
+// records.
+func (e *External) Publish(ctx context.Context, writes []ExternalWrite) {
+	p := e.cache.pub
+	cached := p.route.Load()
+	p.publishExternal(ctx, writes)
+	for i := range writes {
+		w := &writes[i]
+		if w.Err != nil && p.mayRepeatBatch(ctx, cached, w.Records, w.Acks, w.Err) {
+			p.publishExternal(ctx, writes[i:i+1])
+		}
+	}
+}
+
+func (p *Publisher) publishExternal(ctx context.Context, writes []ExternalWrite) {
+	_, err := p.resolve(ctx) // or each write would repeat a lookup that fails
+	for i := range writes {
+		w := &writes[i]
+		w.Acks, w.flights, w.Err = nil, nil, err
+		if err == nil {
+			w.Acks, w.flights, w.Err = p.queueExternal(ctx, &w.Attempt, w.Records)
+		}
+	}
+	if len(writes) > 1 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer cancelIfAnyDone(writes, cancel).Stop()
+	}
+	for i := range writes {
+		if w := &writes[i]; w.Err == nil {
+			w.Err = awaitBatches(ctx, w.Acks, w.flights)
+		}
+	}
+}
+
+// cancelIfAnyDone calls cancel after [neighborPatience], if a write has its result by then.
+func cancelIfAnyDone(writes []ExternalWrite, cancel func()) *time.Timer {
+	flights := make([]*flight, 0, len(writes))
+	for i := range writes {
+		flights = append(flights, writes[i].flights...)
+	}
+	return time.AfterFunc(neighborPatience, func() {
+		if slices.ContainsFunc(flights, (*flight).finished) {
+			cancel()
+		}
+	})
+}
+
+// finished reports whether a batch has its result. A nil one was never queued.
+func (f *flight) finished() bool {
+	if f == nil {
+		return false
+	}
+	select {
+	case <-f.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// addExternal queues one record, which has an attempt among its options.
+func (p *Publisher) addExternal(ctx context.Context, rec *Record) (Future, error) {
+	acks, flights, err := p.queueExternal(ctx, rec.options.attempt, []Record{*rec})
+	if err != nil {
+		return Future{}, err
+	}
+	return Future{f: flights[0]}, acks[0].Err
+}
+
+// queueExternal queues one batch for each shard of a write.
+func (p *Publisher) queueExternal(ctx context.Context, a *Attempt, recs []Record) ([]BatchAck, []*flight, error) {
+	if len(recs) == 0 || a.Sequence == 0 || a.Producer == [16]byte{} || a.Shards < 0 {
+		return nil, nil, code.New(code.BadRequest, "external write to %s: want records, a producer, and a sequence from 1", p.name)
+	}
+	for i := range recs {
+		recs[i].options.attempt = a
+	}
+	for {
+		r, err := p.resolve(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		var acks []BatchAck
+		var flights []*flight
+		if err = r.lanes[0].checkLogs(recs); err == nil {
+			err = p.checkShards(ctx, r, a, recs)
+		}
+		if err == nil {
+			acks, flights, err = p.queueBatches(ctx, r, recs)
+		}
+		if !errors.Is(err, errOutgrown) {
+			return acks, flights, err
+		}
+	}
+}
+
+func (l *lane) checkLogs(recs []Record) error {
+	for i := range recs {
+		if err := l.checkLog(&recs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkShards refuses a write that must not be placed among the attempt's number of shards.
+func (p *Publisher) checkShards(ctx context.Context, r *route, a *Attempt, recs []Record) error {
+	original, current := originalShards(r.info), len(r.lanes)
+	switch shards := cmp.Or(a.Shards, original); {
+	case shards == current:
+		return nil
+	case shards > current || shards < original:
+		// The log was recreated, or this client has yet to learn of added shards.
+		p.drop(r)
+	case a.Doubt > 0:
+		// A retry must reach the shards that may have stored it.
+		return nil
+	default:
+		// The producer has not heard of added shards. A proxy may have repeated its request without its
+		// knowledge, so it may change the placement only if nothing is stored.
+		if stored, err := p.anyStored(ctx, r, recs); stored || err != nil {
+			return err
+		}
+	}
+	return code.New(code.Conflict, "write to %s: the log has %d shards: place the write among those", p.name, current).
+		WithClass(Refused).With(code.DetailShard, uint64(current))
+}
+
+// CurrentShards returns the log's number of shards, if a write failed because [Attempt.Shards] was another.
+func CurrentShards(err error) (shards int, ok bool) {
+	e := AsError(err)
+	if e == nil || e.Code != code.Conflict || e.Class != Refused {
+		return 0, false
+	}
+	n, ok := e.Details.Get(code.DetailShard)
+	return int(n), ok
+}
+
+// shardOf places a record of the write. It depends on nothing that can differ between attempts. Writes
+// without a key go to the shards round-robin.
+func (a *Attempt) shardOf(info *wire.LogInfo, rec *Record) uint32 {
+	shards := cmp.Or(a.Shards, originalShards(info))
+	if key, bound := rec.binding(); bound {
+		return shardAmong(info.Partitioner, key, shards)
+	}
+	return uint32((uint64(binary.LittleEndian.Uint16(a.Producer[:])) + a.Sequence) % uint64(shards))
+}
+
+// externalBatch is the identity of a flight of an external producer. The zero value is any other flight's.
+type externalBatch struct {
+	wire.External
+	id, sequence uint64
+}
+
+// identify returns the identity of the attempt's batch for a lane.
+func (a *Attempt) identify(l *lane) externalBatch {
+	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence}
+	b.DoubtMs = uint32(min(max(a.Doubt.Milliseconds(), 0), math.MaxUint32))
+	b.id = b.ProducerID(l.r.info.Log, l.shard)
+	return b
+}

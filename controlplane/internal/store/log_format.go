@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// CheckSettings refuses a log with a setting that a process of the cluster might ignore or drop.
+func (st *State) CheckSettings(l *control.Log) error {
+	if l.MaxDedupIDs != 0 && st.Format < control.FormatFields {
+		return code.New(code.Unsupported, "max_dedup_ids needs the cluster's format version %d: finish the upgrade first", control.FormatFields)
+	}
+	return nil
+}
