@@ -173,7 +173,7 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 // or widen a trim to all shards.
 func needsValue(op *huma.Operation, p *huma.Param) bool {
 	return p.Required || op.OperationID == trimOperation ||
-		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder"}, p.Name)
+		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt"}, p.Name)
 }
 
 func (c *call) setWriteDeadline(t time.Time) {

@@ -45,7 +45,7 @@ func (g *Gateway) registerCounters() {
 }
 
 func increment(ctx context.Context, c *call, in *incrementInput) error {
-	opts, err := dedupOptions[client.AddOption](c, "increment", in.Key)
+	k, opts, err := onceOptions[client.AddOption](c, in.Repeatable, "increment", in.Key)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func increment(ctx context.Context, c *call, in *incrementInput) error {
 		opts = append(opts, lifeOption(ttl))
 	}
 	var result counter
-	err = deriveValue(ctx, c, func(k *client.Cache) (_ uint64, err error) {
+	err = deriveValue(ctx, c, k, func() (_ uint64, err error) {
 		result.Value, result.Version, err = k.Add(ctx, in.Key, in.Delta, opts...)
 		return result.Version, err
 	})
@@ -76,7 +76,8 @@ func touch(ctx context.Context, c *call, in *touchInput) error {
 	if err != nil {
 		return err
 	}
-	err = deriveValue(ctx, c, func(k *client.Cache) (uint64, error) {
+	k := c.session.cache(c.log)
+	err = deriveValue(ctx, c, k, func() (uint64, error) {
 		if ttl == 0 {
 			return k.Persist(ctx, in.Key)
 		}
@@ -90,16 +91,15 @@ func touch(ctx context.Context, c *call, in *touchInput) error {
 
 // deriveValue performs a write whose value the broker computes, and sets the version's headers. If the
 // cache was recreated meanwhile, the version's cache is unknown and there is no ETag.
-func deriveValue(ctx context.Context, c *call, write func(*client.Cache) (version uint64, err error)) error {
+func deriveValue(ctx context.Context, c *call, k *client.Cache, write func() (version uint64, err error)) error {
 	if c.hasConditions() {
 		return badRequest("this operation takes no conditions: use PUT with If-Match")
 	}
-	k := c.session.cache(c.log)
 	before, err := k.ID(ctx)
 	if err != nil {
 		return err
 	}
-	version, err := write(k)
+	version, err := write()
 	if err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ func (g *Gateway) allowOrigin(w http.ResponseWriter, r *http.Request) {
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 	h.Set("Timing-Allow-Origin", r.Header.Get("Origin")) // reveals whether the page uses HTTP/2
-	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
+	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Shards, Margay-Version, Retry-After, X-Request-Id")
 }
 
 // preflight sets the headers of a response to OPTIONS. Tracing libraries add the last three request

@@ -60,6 +60,7 @@ type session struct {
 	lastUsed   time.Time
 	idle       *time.Timer
 	publishers map[string]*client.Publisher // has an entry, possibly nil, for each log used
+	externals  map[string]*client.External
 }
 
 func newPool(cfg Config, trust *tls.Config) *pool {
@@ -121,7 +122,7 @@ func (p *pool) create(ctx context.Context, key, credential string, partial bool)
 	s := &session{
 		client: c, pool: p, key: key, created: time.Now(), users: 1,
 		bodies:     semaphore.NewWeighted(max(p.cfg.BodyMemory/4, maxBody)),
-		publishers: map[string]*client.Publisher{},
+		publishers: map[string]*client.Publisher{}, externals: map[string]*client.External{},
 	}
 	if err := p.add(s); err != nil {
 		c.Close()
@@ -246,4 +247,14 @@ func (s *session) publisher(log string) *client.Publisher {
 		s.publishers[log] = s.client.Publisher(log)
 	}
 	return s.publishers[log]
+}
+
+func (s *session) external(log string) *client.External {
+	s.track(log)
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	if s.externals[log] == nil {
+		s.externals[log] = s.client.External(log)
+	}
+	return s.externals[log]
 }

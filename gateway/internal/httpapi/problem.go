@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/client"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -50,6 +51,11 @@ func statusOf(c code.Code) int {
 	}
 }
 
+// lastingLimit reports whether a shard's table is full for longer than a caller should wait in silence.
+func lastingLimit(e *code.Error) bool {
+	return e.Details.Set.Has(code.DetailLimit) && (e.Code == code.ProducersFull || e.Code == code.TooMany && e.RetryAfter > time.Second)
+}
+
 // problem records err as the request's outcome and describes it for the caller.
 func (c *call) problem(err error) *control.ProblemDocument {
 	c.outcome = err
@@ -57,9 +63,16 @@ func (c *call) problem(err error) *control.ProblemDocument {
 	switch {
 	case c.g.stopping.Err() != nil && e.Class != code.ClassUnknown && (e.Code == code.Cancelled || e.Code == code.Closed):
 		e = code.From(shuttingDown())
+	case lastingLimit(e) && e.Class == code.ClassRefused:
+		final := *e
+		final.Class = code.ClassFatal
+		e = &final
 	case e.Code == code.Internal:
 		c.g.cfg.Logger.Error("gateway request failed", "request", c.id, "error", err)
 		e = code.New(code.Internal, "internal error; search the gateway's log for the request id")
+	}
+	if shards, ok := client.CurrentShards(e); ok {
+		c.w.Header().Set("Margay-Shards", strconv.Itoa(shards))
 	}
 	doc := control.NewProblem(e, c.id)
 	doc.Status = statusOf(e.Code)

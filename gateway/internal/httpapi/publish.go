@@ -22,6 +22,7 @@ import (
 
 type publishInput struct {
 	LogPath
+	Sequenced
 	Key            string   `query:"key" doc:"The record's key, which selects its shard"`
 	ShardKey       string   `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
 	IfVersion      string   `query:"if_version" doc:"Store the record only if its key has this version, which is its latest offset plus one; 0 for a missing key"`
@@ -29,6 +30,7 @@ type publishInput struct {
 	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
 	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
 	Priority       int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
+	Each           bool     `query:"each" doc:"Makes each NDJSON line a write of its own, with its own sequence and result"`
 	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
 }
 
@@ -52,7 +54,7 @@ func (g *Gateway) registerPublish() {
 			"below, and the parameters are their defaults. If a line is malformed, nothing is stored. " +
 			"If a condition fails, the status is 412 and Margay-Version is the key's version."
 		o.needs, o.takes = token.Publish, bodies{binaryType: rawBytes(), ndjsonType: line{}}
-		o.returns = bodies{jsonType: &huma.Schema{OneOf: []*huma.Schema{g.schemaOf(ack{}), g.schemaOf(batchAck{})}}}
+		o.returns = bodies{jsonType: &huma.Schema{OneOf: []*huma.Schema{g.schemaOf(ack{}), g.schemaOf(batchAck{}), g.schemaOf(outcomes{})}}}
 		register(g, o, publish)
 	}
 }
@@ -72,7 +74,8 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 		}
 		rec.Headers = append(rec.Headers, client.Header{Key: name, Value: []byte(value)})
 	}
-	if _, err := c.idempotencyKey(); err != nil {
+	attempts, err := c.attempts(in.Sequenced)
+	if err != nil {
 		return err
 	}
 	switch lines := isNDJSON(c.r.Header.Get("Content-Type")); {
@@ -80,22 +83,40 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 		return badRequest("a publish takes no If-Match or If-None-Match: use the parameter if_version")
 	case lines && in.IfVersion != "":
 		return badRequest("in NDJSON, if_version is a field of a line, not a parameter")
+	case in.Each && (!lines || attempts == nil):
+		return badRequest("each requires NDJSON, and a sequence for each line")
+	case in.Each:
+		return publishUnrelated(ctx, c, &rec, attempts)
+	case len(attempts) > 1:
+		return badRequest("several sequences require each=true")
 	case lines:
-		return publishLines(ctx, c, &rec, in.IdempotencyKey)
+		return publishLines(ctx, c, &rec, in.IdempotencyKey, attempts)
 	case in.IfVersion != "":
 		if err := expectVersion(&rec, in.IfVersion); err != nil {
 			return badRequest("%w", err)
 		}
 	}
-	if rec.Value = c.body; in.IdempotencyKey != "" {
-		deduplicate(&rec, in.IdempotencyKey, 0)
-	}
-	a, err := c.session.publisher(c.log).Publish(ctx, rec)
+	rec.Value = c.body
+	a, err := publishOne(ctx, c, rec, in.IdempotencyKey, attempts)
 	if err != nil {
 		return &httpError{error: err, status: c.conflictStatus(err)}
 	}
 	c.setBareVersion(a.Version())
 	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != ""})
+}
+
+func publishOne(ctx context.Context, c *call, rec client.Record, idempotencyKey string, attempts []client.Attempt) (client.Ack, error) {
+	if attempts != nil {
+		acks, err := publishSequenced(ctx, c, attempts[0], []client.Record{rec})
+		if err != nil {
+			return client.Ack{}, err
+		}
+		return acks[0].Ack, nil
+	}
+	if idempotencyKey != "" {
+		deduplicate(&rec, idempotencyKey, 0)
+	}
+	return c.session.publisher(c.log).Publish(ctx, rec)
 }
 
 // expectVersion makes a record conditional.
@@ -138,17 +159,23 @@ type lineFailure struct {
 	err   error
 }
 
-func publishLines(ctx context.Context, c *call, defaults *client.Record, idempotencyKey string) error {
+func publishLines(ctx context.Context, c *call, defaults *client.Record, idempotencyKey string, attempts []client.Attempt) error {
 	b := lineBatches.Get().(*lineBatch)
 	defer b.recycle()
 	if err := b.parse(c.body, defaults); err != nil {
 		return err
 	}
-	p, result := c.session.publisher(c.log), batchAck{Count: len(b.records)}
+	result := batchAck{Count: len(b.records)}
 	var failures []lineFailure
 	switch {
 	case len(b.records) == 0:
 		return badRequest("the body has no records")
+	case attempts != nil:
+		acks, err := publishSequenced(ctx, c, attempts[0], b.records)
+		if len(acks) == 0 {
+			return err
+		}
+		result.Duplicates, failures = duplicatesIn(acks), b.failures(acks)
 	case idempotencyKey != "" && b.conditional:
 		return badRequest("if_version needs an atomic batch, and one with an Idempotency-Key is not: " +
 			"leave out the header, since a repeated batch fails its condition")
@@ -156,29 +183,35 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 		if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each record would repeat the lookup
 			return err
 		}
-		result.Duplicates, failures = publishEach(ctx, p, b.records, idempotencyKey)
+		result.Duplicates, failures = publishEach(ctx, c.session.publisher(c.log), b.records, idempotencyKey)
 	default:
-		acks, err := p.PublishBatch(ctx, b.records...)
+		acks, err := c.session.publisher(c.log).PublishBatch(ctx, b.records...)
 		if len(acks) == 0 {
 			return err
 		}
-		for _, a := range acks {
-			if _, index, ok := client.CurrentVersion(a.Err); ok && index < len(a.Records) {
-				e := *code.From(a.Err)
-				e.Message = fmt.Sprintf("the condition of line %d failed: %s", b.lines[a.Records[index]], e.Message)
-				a.Err = &e
-			}
-			for i := 0; a.Err != nil && i < len(a.Records); i++ {
-				failures = append(failures, lineFailure{a.Records[i], a.Err})
-			}
-		}
+		failures = b.failures(acks)
 	}
 	if len(failures) > 0 {
 		err := batchError(b, failures)
-		err.status = c.conflictStatus(err)
+		err.status = cmp.Or(c.conflictStatus(err), err.status)
 		return err
 	}
 	return c.ok(result)
+}
+
+// failures lists the records of the shards that failed.
+func (b *lineBatch) failures(acks []client.BatchAck) (failures []lineFailure) {
+	for _, a := range acks {
+		if _, index, ok := client.CurrentVersion(a.Err); ok && index < len(a.Records) {
+			e := *code.From(a.Err)
+			e.Message = fmt.Sprintf("the condition of line %d failed: %s", b.lines[a.Records[index]], e.Message)
+			a.Err = &e
+		}
+		for i := 0; a.Err != nil && i < len(a.Records); i++ {
+			failures = append(failures, lineFailure{a.Records[i], a.Err})
+		}
+	}
+	return failures
 }
 
 // publishEach pipelines the records. One with a dedup id cannot share a batch.
@@ -204,6 +237,9 @@ func batchError(b *lineBatch, failures []lineFailure) *httpError {
 	first, stored := *code.From(failures[0].err), len(b.records)-len(failures)
 	first.Message = fmt.Sprintf("%d of %d records were acknowledged: %s", stored, len(b.records), first.Message)
 	err := &httpError{error: &first}
+	if lastingLimit(&first) && stored > 0 {
+		err.status = http.StatusConflict // clients repeat an unknown outcome with status 429
+	}
 	for _, f := range failures {
 		e := code.From(f.err)
 		if stored > 0 || e.Class == code.ClassUnknown {

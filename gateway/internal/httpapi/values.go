@@ -91,8 +91,13 @@ func lifeOption(ttl time.Duration) client.LifeOption {
 
 type keyInput interface{ key() string }
 
-type putInput interface {
+type writeInput interface {
 	keyInput
+	repeatable() Repeatable
+}
+
+type putInput interface {
+	writeInput
 	options() ([]client.PutOption, error)
 }
 
@@ -102,7 +107,7 @@ func (g *Gateway) registerValues() {
 	g.registerCounters()
 }
 
-func registerValue[K, D keyInput, P putInput](g *Gateway, id, path string) {
+func registerValue[K keyInput, D writeInput, P putInput](g *Gateway, id, path string) {
 	register(g, operation{
 		id: "get-" + id, route: "GET " + path, tag: "values", needs: token.Read, summary: "Get a key's value",
 		description: "ETag identifies the value, Margay-Version is its version, and Margay-Expires the end of the TTL. " +
@@ -163,32 +168,32 @@ func putValue[P putInput](ctx context.Context, c *call, in *P) error {
 	if err != nil {
 		return err
 	}
-	dedup, err := dedupOptions[client.PutOption](c, "put", (*in).key())
+	k, once, err := onceOptions[client.PutOption](c, (*in).repeatable(), "put", (*in).key())
 	if err != nil {
 		return err
 	}
-	return writeValue(ctx, c, func(opts ...client.PutOption) (uint64, error) {
-		return c.session.cache(c.log).Put(ctx, (*in).key(), c.body, slices.Concat(opts, life, dedup)...)
+	return writeValue(ctx, c, k, func(opts ...client.PutOption) (uint64, error) {
+		return k.Put(ctx, (*in).key(), c.body, slices.Concat(opts, life, once)...)
 	})
 }
 
-func deleteValue[K keyInput](ctx context.Context, c *call, in *K) error {
-	dedup, err := dedupOptions[client.DeleteOption](c, "delete", (*in).key())
+func deleteValue[K writeInput](ctx context.Context, c *call, in *K) error {
+	k, once, err := onceOptions[client.DeleteOption](c, (*in).repeatable(), "delete", (*in).key())
 	if err != nil {
 		return err
 	}
-	return writeValue(ctx, c, func(opts ...client.DeleteOption) (uint64, error) {
-		return c.session.cache(c.log).Delete(ctx, (*in).key(), slices.Concat(opts, dedup)...)
+	return writeValue(ctx, c, k, func(opts ...client.DeleteOption) (uint64, error) {
+		return k.Delete(ctx, (*in).key(), slices.Concat(opts, once)...)
 	})
 }
 
 // writeValue performs a put or a delete under the request's conditions, and responds.
-func writeValue[Option any](ctx context.Context, c *call, write func(...Option) (uint64, error)) error {
+func writeValue[Option any](ctx context.Context, c *call, k *client.Cache, write func(...Option) (uint64, error)) error {
 	cond, err := parseConditions(c.r.Header)
 	if err != nil {
 		return err
 	}
-	id, version, err := writeInOneCache(ctx, c.session.cache(c.log), cond, write)
+	id, version, err := writeInOneCache(ctx, k, cond, write)
 	if version != 0 {
 		c.setVersion(id, version)
 	}
