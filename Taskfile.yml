@@ -196,11 +196,20 @@ tasks:
       - npm run test-joined
 
   bench-sdk:
-    desc: measure how fast the Python and TypeScript workers settle messages with their defaults (`-- MESSAGES`)
+    desc: measure the Python and TypeScript clients' pushes, compared with BullMQ's and Go's, and then their workers (`-- MESSAGES`)
     deps: [build, sdk-tools]
     cmds:
+      - sdk/bench-tools.sh
+      - cd sdk/typescript && node --import tsx tools/bench-push.ts --python {{.PYTHON}}
       - "{{.PYTHON}} sdk/python/tools/bench.py {{.CLI_ARGS}}"
       - cd sdk/typescript && node --import tsx tools/bench.ts {{.CLI_ARGS}}
+
+  bench-sdk-pushes:
+    desc: run only the pushes of bench-sdk (`-- --rounds 1 --seconds 2 --jobs 200000`); needs Linux
+    deps: [build, sdk-tools]
+    cmds:
+      - sdk/bench-tools.sh
+      - cd sdk/typescript && node --import tsx tools/bench-push.ts --python {{.PYTHON}} {{.CLI_ARGS}}
 
   chaos-sdk:
     desc: run the Python and TypeScript clients under the faults of `margay cluster chaos` (`-- --minutes 10`)

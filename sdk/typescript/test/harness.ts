@@ -60,6 +60,10 @@ export class Server {
     return this;
   }
 
+  get pid() {
+    return this.#children[0]?.pid;
+  }
+
   /** Starts a server and returns what it prints once it is ready. */
   async spawn(...args: string[]): Promise<{ address: string; http: string }> {
     const child = spawn(binary, [...args, "--output", "json"], this.options);
