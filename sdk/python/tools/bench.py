@@ -45,7 +45,7 @@ def measure(server: Server, total: int) -> None:
         "blocking": lambda: consume(server, total),
         "asyncio": lambda: asyncio.run(consume_async(server, total)),
     }
-    with margay.connect(context=server.context, deduplicate=False) as client:
+    with margay.connect(context=server.context) as client:
         queue = client.queue("bench")
         queue.create()
         for group in runs:

@@ -37,27 +37,33 @@ def record(kind: str, name: str, **fields: object) -> None:
     os.write(history, json.dumps({"type": kind, "id": name, **fields}).encode() + b"\n")
 
 
-def outcome(write: Callable[..., object], *args: object) -> str:
+def track(values: list[str], write: Callable[..., object], *args: object) -> None:
+    for value in values:
+        record("invoke", value, op="push", log="python", key=value, value=value)
     try:
         write(*args)
+        result = "ok"
     except margay.MargayError as error:
         logging.warning("a write failed: %s", error)
-        return "unknown" if error.may_have_happened else "fail"
-    return "ok"
+        result = "unknown" if error.may_have_happened else "fail"
+    for value in values:
+        record(result, value)
+    pushed.update(values if result == "ok" else ())
 
 
 def produce(queue: margay.Queue) -> None:
-    for n in itertools.takewhile(lambda _: not stopping.wait(0.05), itertools.count()):
-        values = [f"py-{n}-{i}" for i in range(1 + n % 2 * 3)]
-        for value in values:
-            record("invoke", value, op="push", log="python", key=value, value=value)
-        if len(values) == 1:
-            result = outcome(lambda value: queue.push(value, key=value), values[0])
-        else:
-            result = outcome(queue.push_batch, [margay.NewRecord(v, v) for v in values])
-        for value in values:
-            record(result, value)
-        pushed.update(values if result == "ok" else ())
+    """Alternates between a lone push, a batch, and enough concurrent pushes to share a request."""
+
+    def push(value: str) -> None:
+        track([value], lambda: queue.push(value, key=value))
+
+    with ThreadPoolExecutor(8) as threads:
+        for n in itertools.takewhile(lambda _: not stopping.wait(0.05), itertools.count()):
+            values = [f"py-{n}-{i}" for i in range((1, 4, 8)[n % 3])]
+            if n % 3 == 1:
+                track(values, queue.push_batch, [margay.NewRecord(v, v) for v in values])
+            else:
+                list(threads.map(push, values))
 
 
 def count(cache: margay.Cache) -> None:

@@ -6,6 +6,8 @@ export declare class Attempts {
     private readonly session;
     private readonly call;
     constructor(session: Session, call: Call, retryForMs: number, connectedTo?: string);
+    /** Whether an earlier attempt may have been applied. */
+    get inDoubt(): boolean;
     /** Begins an attempt, and returns its gateway. */
     begin(): string;
     /** Returns the time to wait before the next attempt, or throws the call's error. */

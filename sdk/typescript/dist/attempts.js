@@ -20,6 +20,10 @@ export class Attempts {
         this.#end = performance.now() + retryForMs;
         this.#pin = call.gateway;
     }
+    /** Whether an earlier attempt may have been applied. */
+    get inDoubt() {
+        return this.#inDoubt;
+    }
     /** Begins an attempt, and returns its gateway. */
     begin() {
         this.#url = this.#pin ?? this.session.gateways.url;

@@ -1,10 +1,10 @@
 import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type RecordOptions, StreamRecord } from "./records.js";
-import { type ClientOptions, type Query, type Reply, Session } from "./session.js";
+import { type Call, type ClientOptions, type Query, type Reply, Session } from "./session.js";
 import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 export interface WriteOptions {
-    /** Deduplicates the write across processes. By default, each call gets a random one. */
+    /** Deduplicates the write across processes. The client's own retries need none. */
     idempotencyKey?: string;
 }
 export interface PutOptions extends WriteOptions {
@@ -59,6 +59,7 @@ declare class Log {
     protected postJson(path: string, body: unknown): Promise<Reply>;
     protected append(route: string, value: Data, options: RecordOptions & WriteOptions): Promise<Ack>;
     protected appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions): Promise<void>;
+    protected write(call: Call, { idempotencyKey }: WriteOptions): Promise<Reply>;
     protected pages<T>(path: string, query: Query, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
 }
 /** A log that is read in order. */
@@ -66,8 +67,8 @@ export declare class Stream extends Log {
     /** Stores a record durably, and once despite retries. */
     publish(value: Data, options?: RecordOptions & WriteOptions): Promise<Ack>;
     /**
-     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
-     * atomic. A retry stores the missing records after those already stored.
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
      */
     publishBatch(records: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { maxSharedBytes } from "./combiner.js";
 import { duration, MargayError } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toText, } from "./records.js";
@@ -12,6 +13,11 @@ const putNames = { ttlMs: true, ...writeNames };
 const selectorNames = { key: true, prefix: true, pattern: true };
 const subscribeNames = { durable: true, start: true, ...selectorNames };
 const watchNames = { snapshot: true, start: true, ...selectorNames };
+/** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
+const mayShare = ({ idempotencyKey, key, shardKey, priority }) => idempotencyKey === undefined &&
+    key?.length !== 0 &&
+    shardKey !== "" &&
+    Number.isInteger(priority ?? 0);
 const selection = ({ key, prefix, pattern }) => [
     ["key", key],
     ["prefix", prefix],
@@ -66,8 +72,12 @@ class Log {
             }
             query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
         }
-        const call = { method: "POST", path: this.path + route, query, body: toBytes(value) };
-        return (await this.session.write(call, options.idempotencyKey)).json();
+        const body = toBytes(value);
+        const call = { method: "POST", path: this.path + route, query, body };
+        if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
+            return this.session.combiner.publish(this.path, encodeLine({ ...options, value }), call);
+        }
+        return (await this.write(call, options)).json();
     }
     async appendBatch(route, records, options) {
         if (!Array.isArray(records))
@@ -77,7 +87,10 @@ class Log {
         const body = records.map(encodeLine).join("\n");
         const headers = { "Content-Type": "application/x-ndjson" };
         const call = { method: "POST", path: this.path + route, body, headers };
-        await this.session.write(call, options.idempotencyKey);
+        await this.write(call, options);
+    }
+    write(call, { idempotencyKey }) {
+        return this.session.producers.write(this.path, call, idempotencyKey);
     }
     async *pages(path, query, item) {
         let cursor;
@@ -98,8 +111,8 @@ export class Stream extends Log {
         return this.append("/records", value, options);
     }
     /**
-     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
-     * atomic. A retry stores the missing records after those already stored.
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
      */
     async publishBatch(records, options = {}) {
         checkOptions("publishBatch", options, writeNames);
@@ -201,13 +214,13 @@ export class Cache extends Log {
     #write(call, key, options) {
         const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
         const accepts = call.headers && conditionFailed;
-        return this.session.write({ ...call, ...target, accepts }, options.idempotencyKey);
+        return this.write({ ...call, ...target, accepts }, options);
     }
     async increment(key, by = 1, options = {}) {
         checkOptions("increment", options, putNames);
         const query = [...keyQuery(key, options), ["delta", by]];
         const call = { method: "POST", path: `${this.path}/increment`, query };
-        const reply = await this.session.write(call, options.idempotencyKey);
+        const reply = await this.write(call, options);
         const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
         if (typeof by === "bigint")
             return sum;

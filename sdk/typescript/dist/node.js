@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
+import { dispatchers } from "./dispatch.js";
 import { ConfigError } from "./errors.js";
 import { fromContext } from "./gateways.js";
 import { checkOptions } from "./options.js";
@@ -58,5 +59,6 @@ async function trusting(ca) {
     const undici = await import("undici");
     const dispatcher = new undici.Agent({ connect: { ca } });
     const trustingFetch = (url, init) => undici.fetch(url, { ...init, dispatcher });
+    dispatchers.set(trustingFetch, dispatcher);
     return trustingFetch;
 }

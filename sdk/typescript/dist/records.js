@@ -44,6 +44,8 @@ const lineNames = { value: true, ...recordNames };
 export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 /** Returns a record as a line of NDJSON. */
 export function encodeLine(given) {
+    if (typeof given === "string")
+        return `{"value":${JSON.stringify(wellFormed(given))}}`;
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
     // A record that was read may be written again, although it has further fields.
     const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);

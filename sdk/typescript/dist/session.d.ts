@@ -1,6 +1,8 @@
+import { Combiner } from "./combiner.js";
 import { MargayError } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { type Names } from "./options.js";
+import { Producers } from "./producers.js";
 import { type Data } from "./records.js";
 export interface ClientOptions {
     /** The gateway, or several separated by commas. */
@@ -24,8 +26,8 @@ export interface ClientOptions {
      */
     retryForMs?: number;
     /**
-     * If false, writes get no idempotency key unless you pass one, and are not repeated after an
-     * unknown outcome. Use it for bulk loads.
+     * If false, writes without an idempotency key are not repeated after an unknown outcome, and do not
+     * share requests. Only bulk loads into a cluster of an earlier release gain by it.
      */
     deduplicate?: boolean;
     /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
@@ -39,6 +41,8 @@ export interface Call {
     method: "GET" | "POST" | "PUT" | "DELETE";
     path: string;
     query?: Query;
+    /** Returns the query of each attempt instead, given whether an earlier one may have been applied. */
+    queryOf?: (inDoubt: boolean) => Query;
     body?: Uint8Array<ArrayBuffer> | string;
     headers?: Record<string, string>;
     /** Whether the call must not be repeated after an unknown outcome. */
@@ -72,17 +76,18 @@ export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 export declare class Session {
     #private;
     readonly gateways: Gateways;
+    readonly producers: Producers;
+    readonly combiner: Combiner;
     constructor(options: ClientOptions);
+    get retryForMs(): number;
     get renewsToken(): boolean;
     token(): Promise<string>;
     /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
     warn(message: string, cause?: unknown): void;
     /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
     locate(kind: string, name: string): [collection: string, name: string];
-    /** Sends a write, with the header that makes it safe to repeat. */
-    write(call: Call, idempotencyKey: string | undefined): Promise<Reply>;
     send(call: Call): Promise<Reply>;
-    exchange(url: string): Exchange;
+    exchange(url: string, fetcher?: typeof fetch): Exchange;
 }
 /** One request and its response. */
 export declare class Exchange {

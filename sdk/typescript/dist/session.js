@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Attempts } from "./attempts.js";
 import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
+import { Combiner } from "./combiner.js";
+import { buffered } from "./dispatch.js";
 import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions } from "./options.js";
+import { Producers } from "./producers.js";
 import { toBytes, toText } from "./records.js";
 export const clientNames = {
     url: true,
@@ -99,6 +102,8 @@ export function sleep(ms, signal) {
 /** What a client's requests share. */
 export class Session {
     gateways;
+    producers;
+    combiner;
     #options; // private, so that logging a client does not show the token
     constructor(options) {
         checkOptions("new Client", options, clientNames);
@@ -106,8 +111,13 @@ export class Session {
         checkMs("retryForMs", options.retryForMs);
         this.#options = options;
         this.gateways = new Gateways(options);
+        this.producers = new Producers(this, options.deduplicate !== false);
+        this.combiner = new Combiner(this, this.producers);
         if (typeof options.token !== "function")
             checkToken(options.token);
+    }
+    get retryForMs() {
+        return this.#options.retryForMs ?? 60_000;
     }
     get renewsToken() {
         return typeof this.#options.token === "function";
@@ -140,23 +150,13 @@ export class Session {
         const tenant = segment(levels[2] ?? (this.#options.tenant || "default"));
         return [`/v1/tenants/${tenant}/namespaces/${namespace}/${kind}`, levels[0]];
     }
-    /** Sends a write, with the header that makes it safe to repeat. */
-    write(call, idempotencyKey) {
-        if (idempotencyKey === undefined && this.#options.deduplicate === false) {
-            return this.send({ ...call, once: true });
-        }
-        const key = idempotencyKey ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
-        if (!/^[!-~]([ -~]{0,253}[!-~])?$/.test(key)) {
-            throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
-        }
-        return this.send({ ...call, headers: { ...call.headers, "Idempotency-Key": key } });
-    }
     async send(call) {
-        const attempts = new Attempts(this, call, call.retryForMs ?? this.#options.retryForMs ?? 60_000);
+        const attempts = new Attempts(this, call, call.retryForMs ?? this.retryForMs);
         for (;;) {
             try {
-                const exchange = this.exchange(attempts.begin());
-                const response = await exchange.open(call);
+                const exchange = this.exchange(attempts.begin(), buffered(this.#options.fetch ?? fetch));
+                const query = call.queryOf?.(attempts.inDoubt);
+                const response = await exchange.open(query ? { ...call, query } : call);
                 const reply = await exchange.reply(response);
                 if (response.ok || call.accepts?.(reply))
                     return reply;
@@ -167,8 +167,8 @@ export class Session {
             }
         }
     }
-    exchange(url) {
-        return new Exchange(this, url, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
+    exchange(url, fetcher = this.#options.fetch ?? fetch) {
+        return new Exchange(this, url, fetcher, this.#options.timeoutMs ?? 40_000);
     }
 }
 /** One request and its response. */

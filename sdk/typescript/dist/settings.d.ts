@@ -19,6 +19,7 @@ export interface LogSettings {
     maxBytes?: number;
     onFull?: OneOf<"refuse" | "drop-oldest">;
     dedupWindowMs?: number;
+    maxDedupIds?: number;
     segmentBytes?: number;
     segmentAgeMs?: number;
     partitioner?: OneOf<"xxh64" | "murmur2">;

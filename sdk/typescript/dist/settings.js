@@ -16,6 +16,7 @@ export const logNames = {
     maxBytes: true,
     onFull: true,
     dedupWindowMs: true,
+    maxDedupIds: true,
     segmentBytes: true,
     segmentAgeMs: true,
     partitioner: true,

@@ -28,6 +28,11 @@ export class Attempts {
     this.#pin = call.gateway;
   }
 
+  /** Whether an earlier attempt may have been applied. */
+  get inDoubt() {
+    return this.#inDoubt;
+  }
+
   /** Begins an attempt, and returns its gateway. */
   begin(): string {
     this.#url = this.#pin ?? this.session.gateways.url;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { maxSharedBytes } from "./combiner.js";
 import { duration, MargayError } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 import {
@@ -39,7 +40,7 @@ import { Subscription } from "./subscription.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
 export interface WriteOptions {
-  /** Deduplicates the write across processes. By default, each call gets a random one. */
+  /** Deduplicates the write across processes. The client's own retries need none. */
   idempotencyKey?: string;
 }
 
@@ -82,6 +83,13 @@ const putNames: Names<PutOptions> = { ttlMs: true, ...writeNames };
 const selectorNames: Names<Selector> = { key: true, prefix: true, pattern: true };
 const subscribeNames: Names<SubscribeOptions> = { durable: true, start: true, ...selectorNames };
 const watchNames: Names<WatchOptions> = { snapshot: true, start: true, ...selectorNames };
+
+/** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
+const mayShare = ({ idempotencyKey, key, shardKey, priority }: RecordOptions & WriteOptions) =>
+  idempotencyKey === undefined &&
+  key?.length !== 0 &&
+  shardKey !== "" &&
+  Number.isInteger(priority ?? 0);
 
 const selection = ({ key, prefix, pattern }: Selector): Query => [
   ["key", key],
@@ -152,8 +160,12 @@ class Log {
       }
       query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
     }
-    const call: Call = { method: "POST", path: this.path + route, query, body: toBytes(value) };
-    return (await this.session.write(call, options.idempotencyKey)).json<Ack>();
+    const body = toBytes(value);
+    const call: Call = { method: "POST", path: this.path + route, query, body };
+    if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
+      return this.session.combiner.publish(this.path, encodeLine({ ...options, value }), call);
+    }
+    return (await this.write(call, options)).json<Ack>();
   }
 
   protected async appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions) {
@@ -162,7 +174,11 @@ class Log {
     const body = records.map(encodeLine).join("\n");
     const headers = { "Content-Type": "application/x-ndjson" };
     const call: Call = { method: "POST", path: this.path + route, body, headers };
-    await this.session.write(call, options.idempotencyKey);
+    await this.write(call, options);
+  }
+
+  protected write(call: Call, { idempotencyKey }: WriteOptions) {
+    return this.session.producers.write(this.path, call, idempotencyKey);
   }
 
   protected async *pages<T>(path: string, query: Query, item: (data: never) => T) {
@@ -186,8 +202,8 @@ export class Stream extends Log {
   }
 
   /**
-   * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is not
-   * atomic. A retry stores the missing records after those already stored.
+   * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+   * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
    */
   async publishBatch(records: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
     checkOptions("publishBatch", options, writeNames);
@@ -314,7 +330,7 @@ export class Cache extends Log {
   #write(call: Omit<Call, "path">, key: Data, options: PutOptions) {
     const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
     const accepts = call.headers && conditionFailed;
-    return this.session.write({ ...call, ...target, accepts }, options.idempotencyKey);
+    return this.write({ ...call, ...target, accepts }, options);
   }
 
   /**
@@ -327,7 +343,7 @@ export class Cache extends Log {
     checkOptions("increment", options, putNames);
     const query: Query = [...keyQuery(key, options), ["delta", by]];
     const call: Call = { method: "POST", path: `${this.path}/increment`, query };
-    const reply = await this.session.write(call, options.idempotencyKey);
+    const reply = await this.write(call, options);
     const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
     if (typeof by === "bigint") return sum;
     if (Number.isSafeInteger(Number(sum))) return Number(sum);

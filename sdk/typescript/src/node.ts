@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
+import { dispatchers } from "./dispatch.js";
 import { ConfigError } from "./errors.js";
 import { fromContext } from "./gateways.js";
 import { checkOptions } from "./options.js";
@@ -78,5 +79,6 @@ async function trusting(ca: string[]): Promise<typeof fetch> {
   const dispatcher = new undici.Agent({ connect: { ca } });
   const trustingFetch: typeof undici.fetch = (url, init) =>
     undici.fetch(url, { ...init, dispatcher });
+  dispatchers.set(trustingFetch as unknown as typeof fetch, dispatcher);
   return trustingFetch as unknown as typeof fetch;
 }

@@ -75,6 +75,7 @@ export const headersOf = ({ headers }: RecordOptions): [string, Data][] =>
 
 /** Returns a record as a line of NDJSON. */
 export function encodeLine(given: NewRecord | Data): string {
+  if (typeof given === "string") return `{"value":${JSON.stringify(wellFormed(given))}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);

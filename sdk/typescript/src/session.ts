@@ -2,9 +2,12 @@
 
 import { Attempts } from "./attempts.js";
 import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
+import { Combiner } from "./combiner.js";
+import { buffered } from "./dispatch.js";
 import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
+import { Producers } from "./producers.js";
 import { type Data, toBytes, toText } from "./records.js";
 
 export interface ClientOptions {
@@ -29,8 +32,8 @@ export interface ClientOptions {
    */
   retryForMs?: number;
   /**
-   * If false, writes get no idempotency key unless you pass one, and are not repeated after an
-   * unknown outcome. Use it for bulk loads.
+   * If false, writes without an idempotency key are not repeated after an unknown outcome, and do not
+   * share requests. Only bulk loads into a cluster of an earlier release gain by it.
    */
   deduplicate?: boolean;
   /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
@@ -61,6 +64,8 @@ export interface Call {
   method: "GET" | "POST" | "PUT" | "DELETE";
   path: string;
   query?: Query;
+  /** Returns the query of each attempt instead, given whether an earlier one may have been applied. */
+  queryOf?: (inDoubt: boolean) => Query;
   body?: Uint8Array<ArrayBuffer> | string;
   headers?: Record<string, string>;
   /** Whether the call must not be repeated after an unknown outcome. */
@@ -157,6 +162,8 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 /** What a client's requests share. */
 export class Session {
   readonly gateways: Gateways;
+  readonly producers: Producers;
+  readonly combiner: Combiner;
   readonly #options: ClientOptions; // private, so that logging a client does not show the token
 
   constructor(options: ClientOptions) {
@@ -165,7 +172,13 @@ export class Session {
     checkMs("retryForMs", options.retryForMs);
     this.#options = options;
     this.gateways = new Gateways(options);
+    this.producers = new Producers(this, options.deduplicate !== false);
+    this.combiner = new Combiner(this, this.producers);
     if (typeof options.token !== "function") checkToken(options.token);
+  }
+
+  get retryForMs() {
+    return this.#options.retryForMs ?? 60_000;
   }
 
   get renewsToken() {
@@ -200,28 +213,13 @@ export class Session {
     return [`/v1/tenants/${tenant}/namespaces/${namespace}/${kind}`, levels[0] as string];
   }
 
-  /** Sends a write, with the header that makes it safe to repeat. */
-  write(call: Call, idempotencyKey: string | undefined): Promise<Reply> {
-    if (idempotencyKey === undefined && this.#options.deduplicate === false) {
-      return this.send({ ...call, once: true });
-    }
-    const key = idempotencyKey ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
-    if (!/^[!-~]([ -~]{0,253}[!-~])?$/.test(key)) {
-      throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
-    }
-    return this.send({ ...call, headers: { ...call.headers, "Idempotency-Key": key } });
-  }
-
   async send(call: Call): Promise<Reply> {
-    const attempts = new Attempts(
-      this,
-      call,
-      call.retryForMs ?? this.#options.retryForMs ?? 60_000,
-    );
+    const attempts = new Attempts(this, call, call.retryForMs ?? this.retryForMs);
     for (;;) {
       try {
-        const exchange = this.exchange(attempts.begin());
-        const response = await exchange.open(call);
+        const exchange = this.exchange(attempts.begin(), buffered(this.#options.fetch ?? fetch));
+        const query = call.queryOf?.(attempts.inDoubt);
+        const response = await exchange.open(query ? { ...call, query } : call);
         const reply = await exchange.reply(response);
         if (response.ok || call.accepts?.(reply)) return reply;
         throw reply.error();
@@ -231,8 +229,8 @@ export class Session {
     }
   }
 
-  exchange(url: string): Exchange {
-    return new Exchange(this, url, this.#options.fetch ?? fetch, this.#options.timeoutMs ?? 40_000);
+  exchange(url: string, fetcher = this.#options.fetch ?? fetch): Exchange {
+    return new Exchange(this, url, fetcher, this.#options.timeoutMs ?? 40_000);
   }
 }
 

@@ -25,6 +25,7 @@ export interface LogSettings {
   maxBytes?: number;
   onFull?: OneOf<"refuse" | "drop-oldest">;
   dedupWindowMs?: number;
+  maxDedupIds?: number;
   segmentBytes?: number;
   segmentAgeMs?: number;
   partitioner?: OneOf<"xxh64" | "murmur2">;
@@ -77,6 +78,7 @@ export const logNames: Names<LogSettings> = {
   maxBytes: true,
   onFull: true,
   dedupWindowMs: true,
+  maxDedupIds: true,
   segmentBytes: true,
   segmentAgeMs: true,
   partitioner: true,

@@ -9,7 +9,7 @@ import { Server } from "../test/harness.js";
 const total = Number(process.argv[2] ?? 200_000);
 const server = await new Server().start();
 try {
-  const queue = (await server.connect({ deduplicate: false })).queue("bench");
+  const queue = (await server.connect()).queue("bench");
   await queue.create();
   await queue.createGroup("g");
   for (let sent = 0; sent < total; sent += 1000) {

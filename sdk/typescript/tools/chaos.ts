@@ -31,20 +31,23 @@ await cache.create({ dedup_window: "10m" });
 await queue.createGroup("workers", { ack_wait: "5s", max_attempts: 0, backoff: ["100ms"] });
 await queue.createGroup("audit"); // never consumes, so the final check finds every message
 
+async function track(values: string[], write: () => Promise<unknown>) {
+  for (const value of values) record("invoke", value, { op: "push", log, key: value, value });
+  const result = await write().then(
+    () => "ok",
+    (error: MargayError) => (error.mayHaveHappened ? "unknown" : "fail"),
+  );
+  for (const value of values) record(result, value);
+  if (result === "ok") pushed.push(...values);
+}
+
+/** Alternates between a lone push, a batch, and concurrent pushes that share a request. */
 async function produce() {
+  const push = (value: string) => track([value], () => queue.push(value, { key: value }));
   for (let n = 0; !stopping; n++, await sleep(50)) {
-    const values = Array.from({ length: 1 + (n % 2) * 3 }, (_, i) => `ts-${n}-${i}`);
-    for (const value of values) record("invoke", value, { op: "push", log, key: value, value });
-    const [first = "", second] = values;
-    const write = second
-      ? queue.pushBatch(values.map((value) => ({ key: value, value })))
-      : queue.push(first, { key: first });
-    const result = await write.then(
-      () => "ok",
-      (error: MargayError) => (error.mayHaveHappened ? "unknown" : "fail"),
-    );
-    for (const value of values) record(result, value);
-    if (result === "ok") pushed.push(...values);
+    const values = Array.from({ length: n % 3 === 0 ? 1 : 4 }, (_, i) => `ts-${n}-${i}`);
+    const batch = () => queue.pushBatch(values.map((value) => ({ key: value, value })));
+    await (n % 3 === 1 ? track(values, batch) : Promise.all(values.map(push)));
   }
 }
 

@@ -21,6 +21,7 @@ from ._options import checked
 from ._pool import Connection, Pool
 from ._session import FAILURES, Attempts, Call, Session, T
 from ._types import Message
+from ._writer import Writer
 
 P = ParamSpec("P")
 
@@ -39,6 +40,7 @@ class Client:
     def __init__(self, config: _config.Config) -> None:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
+        self._writer = Writer(self._session, self._send)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -257,7 +259,7 @@ def _once(
     build = checked(build)
 
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._client._send(build(self._log, *args, **kwargs))
+        return self._client._writer.send(build(self._log, *args, **kwargs))
 
     functools.update_wrapper(method, build)
     return method

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Generic, Literal
@@ -13,10 +14,13 @@ from typing_extensions import Unpack
 from ._errors import Seconds, duration
 from ._http import Response
 from ._options import GroupSettings, LogSettings, encode_settings
-from ._session import Call, Query, Session, T, check, segment
+from ._session import Call, Query, Session, T, Write, check, segment
 from ._types import Ack, Data, DeadLetter, Entry, Json, NewRecord, encode_line, entry_of, to_bytes
 
 Lifetime = Seconds | Literal["none"] | None
+
+# The largest value that shares a request. A larger one would gain less than its encoding costs.
+_MAX_SHARED = 16 << 10
 
 
 class Log:
@@ -36,9 +40,10 @@ class Log:
     def group(self, name: str) -> str:
         return f"{self.path}/groups/{segment(name)}"
 
-    def write(self, call: Call[T], idempotency_key: str | None) -> Call[T]:
-        call.headers |= self.session.idempotency(idempotency_key)
-        call.repeatable = "Idempotency-Key" in call.headers
+    def write(self, call: Call[T], key: str | None, line: bytes = b"") -> Call[T]:
+        if key is not None and not re.fullmatch(r"[!-~]([ -~]{0,253}[!-~])?", key):
+            raise ValueError(f"idempotency key {key!r}: want 1 to 255 printable ASCII characters")
+        call.write = Write(self.path, key, line)
         return call
 
 
@@ -120,8 +125,15 @@ def publish(
         ack = check(response).json()
         return Ack(ack["shard"], ack["offset"], ack["duplicate"])
 
-    call = Call("POST", log.path + log.records, read, query, to_bytes(value))
-    return log.write(call, idempotency_key)
+    body, line = to_bytes(value), b""
+    # A line would accept an empty key, which a lone request refuses.
+    empty_key = (key is not None and not key) or shard_key == ""
+    if idempotency_key is None and len(body) <= _MAX_SHARED and not empty_key:
+        plain = all(given is None for _, given in query)
+        line = encode_line(
+            body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key)
+        )
+    return log.write(Call("POST", log.path + log.records, read, query, body), idempotency_key, line)
 
 
 def publish_batch(
@@ -129,7 +141,8 @@ def publish_batch(
 ) -> Call[None]:
     """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
 
-    A batch is not atomic. A retry stores the missing records after those already stored.
+    A batch is atomic within each shard, unless it has an `idempotency_key` or the cluster runs an
+    earlier release.
     """
     if isinstance(records, str | bytes):
         raise TypeError("want a list of records, not one value")

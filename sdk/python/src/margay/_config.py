@@ -39,8 +39,9 @@ class Options(TypedDict, total=False):
         timeout: The longest silence of the gateway. The default is 40 s.
         retry_for: How long a failed request is repeated. The default is 60 s. Together with
             `timeout`, keep it below the `dedup_window` of your logs.
-        deduplicate: If false, writes get no idempotency key unless you pass one, and are not
-            repeated after an unknown outcome. Use it for bulk loads.
+        deduplicate: If false, writes without an idempotency key are not repeated after an unknown
+            outcome, and do not share requests. Only bulk loads into a cluster of an earlier release
+            gain by it.
     """
 
     context: str | os.PathLike[str]

@@ -37,6 +37,7 @@ class LogSettings(TypedDict, total=False):
     max_bytes: int
     on_full: Literal["refuse", "drop-oldest"] | str
     dedup_window: Span
+    max_dedup_ids: int
     segment_bytes: int
     segment_age: Span
     partitioner: Literal["xxh64", "murmur2"] | str

@@ -4,8 +4,6 @@
 from __future__ import annotations
 
 import random
-import re
-import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
@@ -32,6 +30,16 @@ def check(response: Response) -> Response:
 
 
 @dataclass
+class Write:
+    """What makes a call safe to repeat."""
+
+    log: str  # its path
+    key: str | None  # the user's idempotency key
+    line: bytes = b""  # the record as NDJSON, if it may share a request
+    refused: bool = False  # the key repeats a write that has only been refused so far
+
+
+@dataclass
 class Call(Generic[T]):
     """A request, and the function that reads its response or raises MargayError."""
 
@@ -46,6 +54,9 @@ class Call(Generic[T]):
     token: str | None = None  # instead of the client's
     # The gateway that issued the receipts or the holder in the call. It is used while it is up.
     address: Address | None = None
+    write: Write | None = None
+    # Returns each attempt's query instead, given whether an earlier one may have been applied.
+    query_of: Callable[[bool], Query] | None = None
 
 
 def segment(name: str) -> str:
@@ -67,14 +78,6 @@ class Session:
     def token(self) -> str:
         token = self.config.token
         return token if isinstance(token, str) else check_token(token())
-
-    def idempotency(self, key: str | None) -> dict[str, str]:
-        """Returns the headers that make a write safe to repeat, if it is to be."""
-        if key is None:
-            return {"Idempotency-Key": secrets.token_urlsafe()} if self.config.deduplicate else {}
-        if not re.fullmatch(r"[!-~]([ -~]{0,253}[!-~])?", key):
-            raise ValueError(f"idempotency key {key!r}: want 1 to 255 printable ASCII characters")
-        return {"Idempotency-Key": key}
 
     def leave(self, address: Address) -> None:
         """Moves on from a gateway that failed, unless another request has done so."""
@@ -118,7 +121,8 @@ class Attempts:
         self._key = call.headers.get("Idempotency-Key")
         self._writes = call.method != "GET"
         self._repeatable = call.repeatable
-        query = "&".join([f"{n}={_escape(value)}" for n, value in call.query if value is not None])
+        given = call.query_of(self._in_doubt) if call.query_of else call.query
+        query = "&".join([f"{n}={_escape(value)}" for n, value in given if value is not None])
         if len(query) > _MAX_TARGET:  # a server would close the connection without a reason
             raise MargayError("too_large", "the key or the headers exceed a record's limits")
         headers = {"Authorization": f"Bearer {call.token or self._session.token()}", **call.headers}

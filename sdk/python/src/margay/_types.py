@@ -8,6 +8,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from json.encoder import encode_basestring
 from typing import Any, Literal
 
 from ._errors import Seconds, duration
@@ -60,7 +61,8 @@ class NewRecord:
 def encode_line(record: NewRecord | Data) -> bytes:
     """Returns a record as a line of NDJSON."""
     if not isinstance(record, NewRecord):
-        record = NewRecord(record)
+        text, encoding = _encode(record)
+        return f'{{"value":{encode_basestring(text)},"encoding":"{encoding}"}}'.encode()
     line: Json = {"priority": record.priority or None, "shard_key": record.shard_key}
     line["value"], line["encoding"] = _encode(record.value)
     if record.key is not None:

@@ -14,6 +14,7 @@ from typing_extensions import Self, Unpack
 
 from . import _calls, _config, _feed, _work
 from ._aio_pool import Connection, Pool
+from ._aio_writer import Writer
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._session import FAILURES, Attempts, Call, Session, T
@@ -35,6 +36,7 @@ class Client:
     def __init__(self, config: _config.Config) -> None:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
+        self._writer = Writer(self._session, self._http, self._send)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -275,9 +277,7 @@ def _once(
     build = checked(build)
 
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        call = build(self._log, *args, **kwargs)
-        async with self._client._http.calls:
-            return await self._client._send(call)
+        return await self._client._writer.send(build(self._log, *args, **kwargs))
 
     functools.update_wrapper(method, build)
     return method

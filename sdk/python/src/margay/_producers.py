@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Numbers writes, so that each is stored once despite retries. It performs no I/O.
+
+A shard stores each sequence of a producer once. A producer is a random secret, and serves one
+request at a time, so a client has as many as it has had requests in flight.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import time
+from dataclasses import dataclass, field, replace
+from typing import Generic
+
+from ._errors import MargayError
+from ._http import Response
+from ._session import Call, Query, T
+
+# Copies of a machine's snapshot would number different writes alike, so idle producers are dropped.
+_MAX_IDLE = 30.0
+_FALLBACK = 300.0  # seconds for which a cluster is assumed to refuse sequences
+_MAX_GROWN_LOGS = 1024
+_REPEAT_KEY = re.compile(r"margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)")
+
+_forks: list[None] = []  # one for each fork that led to this process
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _forks.append(None))
+
+
+def process() -> tuple[int, int]:
+    """Identifies this process. A pid can be reused, and a fork from C runs no hooks."""
+    return os.getpid(), len(_forks)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+@dataclass
+class Producer:
+    secret: str = field(default_factory=lambda: secrets.token_hex(16))
+    owner: tuple[int, int] = field(default_factory=process)
+    next: int = 1
+    last_used: float = 0
+
+
+@dataclass
+class Identity:
+    """What must stay the same in all attempts of a write, once one of them may be stored."""
+
+    secret: str
+    sequence: int
+    shards: int  # that the write is placed among, or 0 for the log's original number
+    since: int  # when that attempt began, in Unix milliseconds
+
+    def key(self, later: int = 0) -> str:
+        """Returns the idempotency key that repeats this write, or a later one of its request."""
+        return f"margay:{self.secret}:{self.sequence + later}:{self.shards}:{self.since}"
+
+
+class Producers:
+    """A client's producers. Its lists and dicts change atomically, so threads need no lock."""
+
+    def __init__(self, deduplicate: bool) -> None:
+        self.deduplicate = deduplicate
+        self._free: list[Producer] = []  # the most recently used is last
+        self._shards: dict[str, int] = {}  # of the logs that have grown, by path
+        self._fallback_until = float("-inf")
+
+    @property
+    def in_use(self) -> bool:
+        """Whether writes without an idempotency key get a sequence."""
+        return self.deduplicate and time.monotonic() >= self._fallback_until
+
+    def fall_back(self) -> None:
+        self._fallback_until = time.monotonic() + _FALLBACK
+
+    def acquire(self) -> Producer:
+        """Returns a producer for one request. Release it, unless a write of it stays in doubt."""
+        while True:
+            try:
+                producer = self._free.pop()
+            except IndexError:
+                return Producer()
+            # A parent's producer would make the shard take this process's writes for repeats.
+            if producer.owner == process() and abs(time.time() - producer.last_used) < _MAX_IDLE:
+                return producer
+
+    def release(self, producer: Producer) -> None:
+        producer.last_used = time.time()
+        self._free.append(producer)
+
+    def identify(self, producer: Producer, log: str, count: int) -> Identity:
+        """Numbers a producer's next writes to a log, and returns the identity of the first."""
+        producer.next += count
+        return Identity(producer.secret, producer.next - count, self.shards(log), _now_ms())
+
+    def shards(self, log: str) -> int:
+        return self._shards.get(log, 0)
+
+    def learn(self, log: str, response: Response) -> None:
+        """Notes the number of shards, if a gateway has refused a write for using another."""
+        if (shards := response.headers.get("Margay-Shards", "")).isdecimal():
+            if len(self._shards) >= _MAX_GROWN_LOGS:
+                self._shards.clear()
+            self._shards[log] = int(shards)
+
+
+class Sending(Generic[T]):
+    """A write in a request of its own. Send `call` until `failed` raises or it succeeds."""
+
+    def __init__(self, producers: Producers, call: Call[T]) -> None:
+        assert call.write
+        self._producers = producers
+        self._plain = call
+        self._log = call.write.log
+        self._producer: Producer | None = None
+        self._identity: Identity | None = None
+        self._repeat = False  # an earlier call may have stored the write
+        self._fell_back = False
+        key = call.write.key
+        if key is not None and (repeat := _REPEAT_KEY.fullmatch(key)):
+            self._repeat = not call.write.refused
+            self._number(Identity(repeat[1], int(repeat[2]), int(repeat[3]), int(repeat[4])))
+        elif key is None and producers.in_use:
+            self._producer = producers.acquire()
+            self._number(producers.identify(self._producer, self._log, 1))
+        elif key is None and not producers.deduplicate:
+            self.call = replace(call, repeatable=False)
+        else:
+            self.call = self._with_key(key or secrets.token_hex(16))
+
+    def _with_key(self, key: str) -> Call[T]:
+        return replace(self._plain, headers={**self._plain.headers, "Idempotency-Key": key})
+
+    def _number(self, identity: Identity) -> None:
+        def query_of(in_doubt: bool) -> Query:
+            doubt = None
+            if in_doubt or self._repeat:
+                doubt = f"{max(_now_ms() - identity.since, 1)}ms"
+            else:
+                identity.shards, identity.since = self._producers.shards(self._log), _now_ms()
+            numbers = [("sequence", identity.sequence), ("shards", identity.shards or None)]
+            return [*self._plain.query, *numbers, ("doubt", doubt)]
+
+        def read(response: Response) -> T:
+            self._producers.learn(self._log, response)
+            return self._plain.read(response)
+
+        self._identity = identity
+        self.call = self._with_key(identity.secret)
+        self.call.query_of, self.call.read = query_of, read
+
+    def succeeded(self, result: T) -> T:
+        if self._producer:
+            self._producers.release(self._producer)
+        if self._fell_back:  # only now is the sequence proved to be at fault
+            self._producers.fall_back()
+        return result
+
+    def failed(self, error: MargayError) -> None:
+        """Raises the error, unless the write must be sent again without a sequence."""
+        if self._identity is None:
+            raise error
+        if error.may_have_happened or self._repeat:
+            error.may_have_happened, error.idempotency_key = True, self._identity.key()
+            raise error
+        if self._producer:
+            self._producers.release(self._producer)
+        self._producer = self._identity = None
+        error.idempotency_key = secrets.token_hex(16)  # nothing is stored, so any key will do
+        if error.code != "unsupported" and "query.sequence" not in error.details:
+            raise error
+        self._fell_back = True  # the gateway or the brokers may be too old for sequences
+        self.call = self._with_key(error.idempotency_key)

@@ -1,0 +1,13 @@
+import { type Producers } from "./producers.js";
+import type { Ack } from "./records.js";
+import type { Call, Session } from "./session.js";
+/** The largest value that shares a request. A larger one would gain less than its encoding costs. */
+export declare const maxSharedBytes: number;
+export declare class Combiner {
+    #private;
+    private readonly session;
+    private readonly producers;
+    constructor(session: Session, producers: Producers);
+    /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
+    publish(log: string, line: string, alone: Call): Promise<Ack>;
+}
