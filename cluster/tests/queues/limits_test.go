@@ -87,6 +87,9 @@ var limitsTestedElsewhere = map[string]string{
 	"cmd/internal/cli TestMisuseOfQueues":                            "maxWorkers",
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":          "maxElements maxMembers",
 
+	"broker/shard TestExternalProducersHaveTheirOwnLimit":      "MaxExternalProducers MinExternalIdle",
+	"gateway/internal/httpapi TestFullDedupTableRefusesByName": "MaxMaxDedupIDs",
+
 	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
 	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
 

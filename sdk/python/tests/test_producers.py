@@ -6,11 +6,10 @@ import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
-from pathlib import Path
 
 import pytest
 from conftest import Connect
-from harness import JOINED, Proxy, Server
+from harness import Proxy, Server
 
 import margay
 from margay import MargayError, NewRecord
@@ -95,6 +94,16 @@ def test_error_key_repeats_a_publish_after_shards_were_added(
     assert {ack.shard: ack.offset for ack in reversed(acks)} == {0: 21, 1: 0, 2: 0, 3: 0}
 
 
+def test_chosen_key_outlasts_added_shards(connect: Connect, server: Server, name: str) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1, dedup_window="1h")
+    for n in range(20):
+        stream.publish("v", idempotency_key=f"id{n}")
+    server.run("stream", "update", name, "--shards", "4", "--move-keys")
+    acks = [stream.publish("v", idempotency_key=f"id{n}") for n in range(20)]
+    assert acks == [margay.Ack(0, n, True) for n in range(20)]
+
+
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_children_number_their_own_writes(server: Server, name: str) -> None:
     with margay.connect(context=server.context) as client:
@@ -111,16 +120,21 @@ def test_forked_children_number_their_own_writes(server: Server, name: str) -> N
         assert stored(stream) == ["parent", "a", "b"]
 
 
-@pytest.fixture(scope="module")
-def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+class HeldServer(Server):
     """A node that may store only what the previous release can read."""
-    home: Path = tmp_path_factory.mktemp("held")
-    server = Server(home, "--max-format", "3")
+
+    @property
+    def env(self) -> dict[str, str]:
+        return super().env | {"MARGAY_MAX_FORMAT": "3"}
+
+
+@pytest.fixture
+def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    server = HeldServer(tmp_path_factory.mktemp("held"))
     yield server
-    server.close()
+    server.kill()
 
 
-@pytest.mark.skipif(JOINED, reason="it has its own server")
 def test_earlier_format_still_protects_retries(held: Server, name: str) -> None:
     proxy = Proxy(held.url)
     with margay.connect(context=held.context, url=proxy.url) as client:
