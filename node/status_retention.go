@@ -14,6 +14,10 @@ import (
 // retentionCheck names the topic whose retention has kept the most records because their origin is
 // unknown. Like [node.transactionsCheck], it is not among [node.checks].
 func (n *node) retentionCheck() []control.StatusCheck {
+	// A rolling upgrade waits for a healthy status, and old brokers would ignore the operator's decision.
+	if n.broker.Format() < control.FormatFields {
+		return nil
+	}
 	routes, kept := n.broker.Routes().Load(), map[string]int64{}
 	for ref, records := range n.broker.RecordsOfUnknownOrigin() {
 		if l, found := routes.ByID(router.LogID(ref.Log)); found {
