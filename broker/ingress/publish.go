@@ -120,6 +120,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	return nil
 }
 
+// This compiles only if shards remember the span of sequences that the protocol allows.
+const _ = uint(shard.ExternalSpan - wire.ExternalSpan)
+
 // checkExternal verifies that an external producer's secret yields the batch's producer id. Kafka's
 // producers can neither be external nor probe.
 func checkExternal(f *wire.Publish, b batch.Batch) error {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"margay.dev/broker/shard"
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -28,9 +27,6 @@ func (l *log) external(producer, sequence uint64, doubt time.Duration) shard.Ans
 
 // The writes of one span arrive in any order and any number of times, across checkpoints and restarts.
 func TestExternalSequenceIsStoredOnce(t *testing.T) {
-	if shard.ExternalSpan != wire.ExternalSpan {
-		t.Fatalf("the shard allows a span of %d, and the protocol %d", shard.ExternalSpan, wire.ExternalSpan)
-	}
 	l, rng := externalLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(1, 2))
 	offsets := map[uint64]uint64{}
 	for step := range uint64(4000) {
