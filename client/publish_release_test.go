@@ -16,13 +16,13 @@ func TestEverNewNamesExhaustNothing(t *testing.T) {
 	const names = 4400 // above a connection's limit on lanes
 	b := fakebroker.New(t)
 	c := connect(t, b)
-	log, kept := b.AddLog("kept", 1), c.Queue("kept")
+	log, kept := b.AddLog("default/default/kept", 1), c.Queue("kept")
 	if _, err := kept.Push(within(t), client.Record{Value: []byte("first")}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range names {
 		name, rec := fmt.Sprint("n", i), client.Record{Value: []byte("v")}
-		b.AddLog(name, 1)
+		b.AddLog("default/default/"+name, 1)
 		var err error
 		switch i % 3 {
 		case 0:

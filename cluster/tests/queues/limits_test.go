@@ -89,6 +89,7 @@ var limitsTestedElsewhere = map[string]string{
 
 	"broker/shard TestExternalProducersHaveTheirOwnLimit":      "MaxExternalProducers MinExternalIdle",
 	"gateway/internal/httpapi TestFullDedupTableRefusesByName": "MaxMaxDedupIDs",
+	"client TestEverNewNamesExhaustNothing":                    "maxActivePublishers",
 
 	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
 	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
