@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Connections, proxies and failover, mostly against servers that only pretend to be gateways."""
 
+import asyncio
 import contextlib
 import json
 import re
@@ -17,6 +18,7 @@ from harness import Server
 
 import margay
 from margay import MargayError
+from margay._aio_pool import DirectConnection
 from margay._http import Address, NetworkError, Parser
 from margay._proxy import proxy_for
 
@@ -247,3 +249,23 @@ def test_response_is_read_however_it_is_split(sent: str, keep: bool) -> None:
 def test_malformed_response_is_refused(sent: str) -> None:
     with pytest.raises(NetworkError):
         Parser(ADDRESS).feed(sent.encode())
+
+
+def test_tls_transport_that_has_lost_its_socket_is_a_network_error():
+    class Gone(asyncio.Transport):
+        """What Python 3.10's TLS transport is until it calls connection_lost."""
+
+        def is_closing(self):
+            return False
+
+        def get_write_buffer_size(self):
+            return None.get_write_buffer_size()
+
+    async def read():
+        connection = DirectConnection(None, 60)
+        connection.connection_made(Gone())
+        asyncio.get_running_loop().call_soon(connection.connection_lost, ConnectionResetError())
+        await connection.read()
+
+    with pytest.raises(NetworkError):
+        asyncio.run(read())

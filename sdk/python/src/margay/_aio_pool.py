@@ -87,7 +87,7 @@ class DirectConnection(asyncio.Protocol):
         parser = self._parser
         while not parser.body and not parser.done:
             await self._receive()
-        if self._unread > _MAX_UNREAD and self._failure is None:
+        if self._unread > _MAX_UNREAD and self._failure is None and self._unsent() is not None:
             self._transport.resume_reading()
         self._unread = 0
         return parser.take() or None
@@ -95,7 +95,7 @@ class DirectConnection(asyncio.Protocol):
     async def _receive(self) -> None:
         if self._failure is not None:
             raise self._failure
-        unsent = self._transport.get_write_buffer_size()
+        unsent = self._unsent() or 0
         waiter = self._waiter = self._loop.create_future()
         timer = self._loop.call_later(self._timeout, self._expire, waiter, unsent)
         try:
@@ -103,10 +103,18 @@ class DirectConnection(asyncio.Protocol):
         finally:
             timer.cancel()
 
+    def _unsent(self) -> int | None:
+        """Returns the number of bytes that wait to be sent, or None if the socket is gone."""
+        try:
+            return self._transport.get_write_buffer_size()
+        except AttributeError:
+            # A TLS transport drops its socket one iteration before it calls connection_lost.
+            return None
+
     def _expire(self, waiter: asyncio.Future[None], unsent: int) -> None:
         if waiter.done():
             return  # the loop was blocked, and the bytes had arrived
-        if self._transport.get_write_buffer_size() < unsent:
+        if (self._unsent() or 0) < unsent:
             self._wake()  # a large body is still being sent
         else:
             self._fail(NetworkError("timed out"))
@@ -115,7 +123,7 @@ class DirectConnection(asyncio.Protocol):
         parser = self._parser
         if self._failure is not None or self._transport.is_closing():
             return False
-        return parser.done and parser.keep and not self._transport.get_write_buffer_size()
+        return parser.done and parser.keep and self._unsent() == 0
 
     def close(self) -> None:
         self._fail(NetworkError("the connection is closed"))
