@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { readFileSync } from "node:fs";
-import { rootCertificates } from "node:tls";
+import { createSecureContext, rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { dispatchers } from "./dispatch.js";
@@ -57,7 +57,9 @@ function extraCertificates() {
 /** Returns a fetch that trusts the certificates. Node's own has no option for that. */
 async function trusting(ca) {
     const undici = await import("undici");
-    const dispatcher = new undici.Agent({ connect: { ca } });
+    // With `ca` instead, each connection would parse the certificates, and block the event loop.
+    const secureContext = createSecureContext({ ca });
+    const dispatcher = new undici.Agent({ connect: { secureContext } });
     const trustingFetch = (url, init) => undici.fetch(url, { ...init, dispatcher });
     dispatchers.set(trustingFetch, dispatcher);
     return trustingFetch;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { readFileSync } from "node:fs";
-import { rootCertificates } from "node:tls";
+import { createSecureContext, rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { dispatchers } from "./dispatch.js";
@@ -76,7 +76,9 @@ function extraCertificates(): string[] {
 /** Returns a fetch that trusts the certificates. Node's own has no option for that. */
 async function trusting(ca: string[]): Promise<typeof fetch> {
   const undici = await import("undici");
-  const dispatcher = new undici.Agent({ connect: { ca } });
+  // With `ca` instead, each connection would parse the certificates, and block the event loop.
+  const secureContext = createSecureContext({ ca });
+  const dispatcher = new undici.Agent({ connect: { secureContext } });
   const trustingFetch: typeof undici.fetch = (url, init) =>
     undici.fetch(url, { ...init, dispatcher });
   dispatchers.set(trustingFetch as unknown as typeof fetch, dispatcher);

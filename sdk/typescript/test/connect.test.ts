@@ -8,6 +8,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { basename, delimiter, join } from "node:path";
 import { after, test } from "node:test";
+import tls from "node:tls";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 import { readContext } from "../src/context.js";
@@ -73,18 +74,20 @@ test("options override the environment, which overrides the context", async (t) 
   await connect({ url: "http://gateway.example", allowPlain: true });
 });
 
-test("https trusts the context's CA", async () => {
+test("https trusts the context's CA", async (t) => {
   await server.run("cert", "--dir", "certs", "--role", "gateway", "--host", "127.0.0.1", "web");
-  const tls = ["--tls-cert", "certs/web.crt", "--tls-key", "certs/web.key"];
-  const { http } = await server.spawn("gateway", "--listen", "127.0.0.1:0", ...tls);
+  const files = ["--tls-cert", "certs/web.crt", "--tls-key", "certs/web.key"];
+  const { http } = await server.spawn("gateway", "--listen", "127.0.0.1:0", ...files);
   const { api_key } = readContext(server.context);
   const ca = readFileSync(join(server.home, "certs/ca.crt"), "utf8");
   const cache = (await connect({ context: save(JSON.stringify({ http, api_key, ca })) })).cache(
     "c",
   );
+  const parsed = t.mock.method(tls, "createSecureContext");
   await cache.create();
   await cache.put("k", "v");
   for await (const change of await cache.watch()) if (change.text === "v") break;
+  assert.equal(parsed.mock.callCount(), 0, "a connection parses the certificates again");
   const untrusting = await connect({ url: http, token: api_key });
   const refused = { code: "unavailable", retryable: false, mayHaveHappened: false };
   await assert.rejects(untrusting.cache("c").put("k", "v"), refused);
