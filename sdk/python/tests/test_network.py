@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import cast
 
 import httpx
 import pytest
@@ -251,18 +252,18 @@ def test_malformed_response_is_refused(sent: str) -> None:
         Parser(ADDRESS).feed(sent.encode())
 
 
-def test_tls_transport_that_has_lost_its_socket_is_a_network_error():
+def test_tls_transport_that_has_lost_its_socket_is_a_network_error() -> None:
     class Gone(asyncio.Transport):
         """What Python 3.10's TLS transport is until it calls connection_lost."""
 
-        def is_closing(self):
+        def is_closing(self) -> bool:
             return False
 
-        def get_write_buffer_size(self):
-            return None.get_write_buffer_size()
+        def get_write_buffer_size(self) -> int:
+            raise AttributeError("'NoneType' object has no attribute 'get_write_buffer_size'")
 
-    async def read():
-        connection = DirectConnection(None, 60)
+    async def read() -> None:
+        connection = DirectConnection(cast(Address, None), 60)  # nothing is dialed
         connection.connection_made(Gone())
         asyncio.get_running_loop().call_soon(connection.connection_lost, ConnectionResetError())
         await connection.read()
