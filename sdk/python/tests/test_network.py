@@ -10,7 +10,6 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import cast
 
 import httpx
 import pytest
@@ -263,7 +262,7 @@ def test_tls_transport_that_has_lost_its_socket_is_a_network_error() -> None:
             raise AttributeError("'NoneType' object has no attribute 'get_write_buffer_size'")
 
     async def read() -> None:
-        connection = DirectConnection(cast(Address, None), 60)  # nothing is dialed
+        connection = DirectConnection(ADDRESS, 60)
         connection.connection_made(Gone())
         asyncio.get_running_loop().call_soon(connection.connection_lost, ConnectionResetError())
         await connection.read()
