@@ -51,7 +51,7 @@ func SupportedFormats(limit Format) FormatRange {
 func (r FormatRange) Check(have Format) error {
 	switch {
 	case have > r.Max && r.Held:
-		return fmt.Errorf("has format version %d, which cannot be lowered, and max_format is %d: remove that setting", have, r.Max)
+		return fmt.Errorf("has format version %d, which cannot be lowered, and max_format is %d: set it to %[1]d, or remove it to let the version rise", have, r.Max)
 	case have > r.Max:
 		return fmt.Errorf("has format version %d, and this release supports up to %d: upgrade it", have, r.Max)
 	case have < r.Min:
