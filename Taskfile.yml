@@ -15,7 +15,7 @@ vars:
   LONGEST: ./cluster/tests/kafka ./cluster/tests/e2e
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
-  OVER_TLS: ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/node ./cluster/margaytest ./client
+  OVER_TLS: ./cluster/tests/caches ./cluster/tests/node ./cluster/margaytest ./client
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
   # -w is in GOFLAGS so that the programs which tests build also link without DWARF.
@@ -91,9 +91,9 @@ tasks:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
       SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper)|client/internal/(contexts|fold|order|settle)|controlplane/(election|internal/placement)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
-        ./gateway/internal/httpapi ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants
+        ./gateway/internal/httpapi ./cluster/tests/node
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing
+        ./wire/session ./router/... ./storage ./client/... ./controlplane/... ./examples/tracing
         ./node/internal/agent ./kafka/...
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
@@ -116,7 +116,7 @@ tasks:
         vars: { CLI_ARGS: "-live all {{.CLI_ARGS}}" }
 
   test-tls:
-    desc: run the client, stream and cache tests over TLS on TCP instead of QUIC (`long` adds queues, tenants and killed processes)
+    desc: run the client, node and cache tests over TLS on TCP instead of QUIC (`long` adds streams, queues, tenants and killed processes)
     deps: [build]
     env: { MARGAY_TEST_TRANSPORT: tls, MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
@@ -242,7 +242,7 @@ tasks:
     desc: run every test, including the long ones that -short skips
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
-      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # The leak check skips under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run TestBrokersLeakNothing ./cluster/chaos
       - task: test-replicated

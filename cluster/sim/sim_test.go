@@ -4,11 +4,17 @@ package sim_test
 
 import (
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"testing"
 
 	"margay.dev/cluster/sim"
 )
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // a run allocates much and keeps little
+	m.Run()
+}
 
 // Nothing but the seed may affect a run: no map order, goroutine, real clock or tracing.
 func TestSeedsReplay(t *testing.T) {

@@ -36,6 +36,9 @@ func main() {
 	flag.Parse()
 
 	o := options{releases: strings.Split(*releases, ","), fixtures: *fixtures, testArgs: flag.Args()}
+	if *live == "" { // the check of each change leaves out variants of the slowest tests
+		o.testArgs = append([]string{"-short"}, o.testArgs...)
+	}
 	var err error
 	if !*apiOnly {
 		o.live, err = selectLive(o.releases, *live)

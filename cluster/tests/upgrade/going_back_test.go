@@ -23,6 +23,9 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 		"joined":   {"b1", "b2", "b3"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name == "postgres" {
+				t.Skip("`./task compat-all` runs this store")
+			}
 			t.Parallel()
 			r := startRolling(t, format, order)
 			if format >= control.FormatTransactions {

@@ -118,6 +118,9 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 		"joined":              {"b1", "b2", "b3"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name == "control plane first" {
+				t.Skip("`./task compat-all` runs this order")
+			}
 			t.Parallel()
 			r := startRolling(t, format, order)
 			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
