@@ -93,6 +93,9 @@ type InstanceInfo struct {
 	// EnsureKey returns have if it is a valid API key. Otherwise it creates or replaces the key with a
 	// name, with all permissions.
 	EnsureKey func(ctx context.Context, name, have string) (string, error)
+	// CaughtUp returns nil if this node's copy of the catalog follows the leader's and is current. It is
+	// set only for a joined node.
+	CaughtUp func(ctx context.Context) error
 }
 
 // Validate checks the name, the limits and the choice of store.
@@ -186,7 +189,8 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		MaxMoves:       cmp.Or(cfg.MaxMoves, DefaultMaxMoves),
 	}
 	if in.replica != nil {
-		c.Voters = in.replica.Voters
+		c.Voters, c.Behind = in.replica.Voters, in.replica.Behind
+		in.info.CaughtUp = in.replica.CaughtUp
 	}
 	in.tenancy = &tenancy.Service{
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,

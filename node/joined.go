@@ -244,9 +244,18 @@ func errNoCatalog() *code.Error {
 	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters")
 }
 
+func (j *joined) catalogCaughtUp(ctx context.Context) error {
+	select {
+	case <-j.instance.ready:
+		return j.instance.info.CaughtUp(ctx)
+	default:
+		return errNoCatalog()
+	}
+}
+
 // api serves the REST API of the node's instance.
 func (j *joined) api() http.Handler {
-	probe := &replicaProbe{member: j.member}
+	probe := &replicaProbe{member: j.member, catalog: j.catalogCaughtUp}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/readyz/replicas" {
 			probe.ServeHTTP(w, r)

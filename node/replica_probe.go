@@ -20,7 +20,8 @@ const replicaProbeLife = 500 * time.Millisecond
 // replicaProbe is a stricter /readyz for rolling restarts. It passes only if this broker's copies
 // are in sync, so that another broker can stop.
 type replicaProbe struct {
-	member *member
+	member  *member
+	catalog func(context.Context) error // checks a joined node's copy of the catalog; otherwise nil
 
 	mu      sync.Mutex
 	checked time.Time
@@ -42,15 +43,26 @@ func (p *replicaProbe) check(ctx context.Context) control.StatusCheck {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.checked) > replicaProbeLife {
-		switch n, err := p.member.agent.Lagging(ctx); {
-		case err != nil:
-			p.reason = "the control plane or its database is unavailable"
-		case n > 0:
-			p.reason = fmt.Sprintf("%d copies are catching up or waiting for a leader", n)
-		default:
-			p.reason = ""
-		}
+		p.reason = p.fault(ctx)
 		p.checked = time.Now()
 	}
 	return control.StatusCheck{Name: "replicas_in_sync", OK: p.reason == "", Reason: p.reason}
+}
+
+// fault returns why another node must not stop yet, or an empty string.
+func (p *replicaProbe) fault(ctx context.Context) string {
+	if p.catalog != nil {
+		if err := p.catalog(ctx); err != nil {
+			return err.Error()
+		}
+	}
+	switch n, err := p.member.agent.Lagging(ctx); {
+	case err != nil && p.catalog != nil:
+		return "the catalog is unavailable"
+	case err != nil:
+		return "the control plane or its database is unavailable"
+	case n > 0:
+		return fmt.Sprintf("%d copies are catching up or waiting for a leader", n)
+	}
+	return ""
 }

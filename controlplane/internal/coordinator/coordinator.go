@@ -42,6 +42,8 @@ type Coordinator struct {
 	// Voters returns the ids of the joined nodes that vote on the catalog. It must be set before the
 	// first use, if at all.
 	Voters func() []string
+	// Behind returns the ids of the joined nodes that do not follow the catalog's leader. It is set with Voters.
+	Behind func(context.Context) []string
 
 	store   *store.Store
 	log     *slog.Logger

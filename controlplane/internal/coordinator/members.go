@@ -41,8 +41,18 @@ func (s *survey) checkVoteHasMoved(node string) error {
 	return code.New(code.Conflict, "cannot remove %s: it may be running and hold a vote on the catalog; run `margay node drain %[1]s --wait` first", node)
 }
 
-// memberChecks reports members that have not started, and what would not survive the loss of a node.
-func (s *survey) memberChecks() []control.StatusCheck {
+func (c *Coordinator) behind(ctx context.Context) []string {
+	if c.Behind == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
+	return c.Behind(ctx)
+}
+
+// memberChecks reports members that have not started or are behind, and what would not survive the loss
+// of a node.
+func (s *survey) memberChecks(behind []string) []control.StatusCheck {
 	if !s.Joined() {
 		return nil
 	}
@@ -53,6 +63,10 @@ func (s *survey) memberChecks() []control.StatusCheck {
 			faults = append(faults, m.Name+" was admitted but has not started; the others must be able to reach it at "+m.Address)
 		} else if !s.Nodes[m.Name].Draining {
 			staying++
+		}
+		// A node that is down is reported as such.
+		if _, up := s.live[m.Name]; up && slices.Contains(behind, m.ID) {
+			faults = append(faults, m.Name+" does not follow the catalog; check its disk, and that the others reach it at "+m.Address)
 		}
 	}
 	if staying >= 3 && len(s.voters) < 3 {

@@ -26,11 +26,12 @@ func ShardStates() []string {
 // Status describes the whole cluster. The verdict also covers the given checks of the instance.
 func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck) control.Status {
 	out := control.Status{StartedAt: c.started.UTC(), Time: time.Now().UTC(), Verdict: control.Healthy}
+	behind := c.behind(ctx)
 	c.survey(ctx, func(s *survey) {
 		checks = slices.Concat(checks, s.confirmationCheck())
 		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
 		out.Format = formatView{st: s.State, live: s.live, own: c.Formats}.status()
-		checks = slices.Concat(checks, s.memberChecks())
+		checks = slices.Concat(checks, s.memberChecks(behind))
 		for _, r := range s.live {
 			if r.Status != nil {
 				addStatus(&out, r.Status)

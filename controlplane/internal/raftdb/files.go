@@ -195,28 +195,3 @@ func syncDir(dir string) error {
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
-
-// patientStore retries the write of a term, for example while the disk is full. Raft would panic,
-// and take the broker in the same process with it.
-type patientStore struct {
-	raft.StableStore
-	closed <-chan struct{} // once the member can no longer send anything
-	log    *slog.Logger
-}
-
-func (s patientStore) SetUint64(key []byte, value uint64) error {
-	for first := true; ; first = false {
-		err := s.StableStore.SetUint64(key, value)
-		if err == nil || string(key) != termKey {
-			return err
-		}
-		if first {
-			s.log.Error("cannot store the catalog's term; this member takes no part until it can", "error", err)
-		}
-		select {
-		case <-s.closed:
-			return nil
-		case <-time.After(electionTimeout):
-		}
-	}
-}

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// followers is Raft's transport. It numbers the leader's requests, and records the latest one that each
+// followers is the lower part of [transport]. It numbers the leader's requests, and records the latest one that each
 // member has accepted.
 //
 // The result of [raft.Raft.VerifyLeader] cannot confirm a read. It counts members without a vote, and
@@ -63,6 +63,13 @@ func (f *followers) accept(id raft.ServerID, sent numbered) {
 	f.changed = make(chan struct{})
 }
 
+// acceptedSince reports whether a member has accepted a request that was sent after since.
+func (f *followers) acceptedSince(id raft.ServerID, since numbered) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.accepted[id].number > since.number
+}
+
 // confirmedSince reports whether a majority of the voters has accepted a request of since's term that was
 // sent after since. The leader counts if it has a vote. The channel is closed when the result may change.
 func (f *followers) confirmedSince(since numbered, leader string, voters []string) (bool, <-chan struct{}) {
@@ -81,7 +88,7 @@ func (f *followers) confirmedSince(since numbered, leader string, voters []strin
 // verifyLeader returns nil if this member still led in term at some moment during the call.
 func (db *DB) verifyLeader(ctx context.Context, term uint64) error {
 	since := db.followers.next(term)
-	if err := await(ctx, db.raft.VerifyLeader()); err != nil { // sends a heartbeat to each member
+	if err := await(ctx, lazy(db.raft.VerifyLeader)); err != nil { // sends a heartbeat to each member
 		return err
 	}
 	for db.raft.State() == raft.Leader && db.raft.CurrentTerm() == term {

@@ -44,13 +44,15 @@ type request struct {
 	Commit *commit     `json:"commit,omitempty"`
 	Report *report     `json:"report,omitempty"`
 	State  bool        `json:"state,omitempty"`
+	Behind bool        `json:"behind,omitempty"`
 }
 
 type response struct {
-	Rows  []store.Row `json:"rows,omitempty"`
-	Full  bool        `json:"full,omitempty"`
-	Stale bool        `json:"stale,omitempty"`
-	State *snapshot   `json:"state,omitempty"`
+	Rows   []store.Row `json:"rows,omitempty"`
+	Full   bool        `json:"full,omitempty"`
+	Stale  bool        `json:"stale,omitempty"`
+	State  *snapshot   `json:"state,omitempty"`
+	Behind []string    `json:"behind,omitempty"`
 }
 
 func newHTTPClient(o Options) *http.Client {
@@ -75,12 +77,12 @@ func (db *DB) attempt(ctx context.Context, req request) (response, error) {
 	defer watcher.Wait()
 	defer cancel()
 	address, leader := db.raft.LeaderWithID()
-	if leader == "" {
+	if leader == "" || db.transport.sidelined() {
 		return db.search(ctx, req)
 	}
 	watcher.Go(func() { // a frozen leader never responds
 		defer cancel()
-		for now := leader; now == leader && ctx.Err() == nil && db.raft.State() != raft.Shutdown; _, now = db.raft.LeaderWithID() {
+		for ctx.Err() == nil && db.stillLeads(leader) {
 			pause(ctx, 2*retryPause)
 		}
 	})
@@ -90,14 +92,32 @@ func (db *DB) attempt(ctx context.Context, req request) (response, error) {
 	return db.send(ctx, address, req)
 }
 
-// search serves a member that is new, or whose address has changed. No leader can reach it until the
-// catalog has the right address, so it tries every other member.
+func (db *DB) stillLeads(leader raft.ServerID) bool {
+	_, now := db.raft.LeaderWithID()
+	return now == leader && db.raft.State() != raft.Shutdown && !db.transport.sidelined()
+}
+
+// searched returns the addresses at which to look for a leader that cannot announce itself.
+func (db *DB) searched() (addresses []string) {
+	servers := db.servers()
+	if own, _ := find(servers, db.o.Self.ID); own.Address != db.o.Self.raftAddress() {
+		return db.o.Seeds // this member is new or has moved, and the catalog lacks its address
+	}
+	if !db.transport.sidelined() && !db.transport.abstains() {
+		return nil
+	}
+	for _, s := range servers { // this member may be unable to store the leader's term
+		if string(s.ID) != db.o.Self.ID {
+			addresses = append(addresses, parseAddress(s.Address).Address)
+		}
+	}
+	return addresses
+}
+
+// search sends a request to each member that may be the leader, until one serves it.
 func (db *DB) search(ctx context.Context, req request) (res response, err error) {
 	err = errNotSent
-	if own, _ := find(db.servers(), db.o.Self.ID); own.Address == db.o.Self.raftAddress() {
-		return res, err
-	}
-	for _, address := range db.o.Seeds {
+	for _, address := range db.searched() {
 		brief, cancel := context.WithTimeout(ctx, leaderWait)
 		res, failed := db.send(brief, Member{Address: address}.raftAddress(), req)
 		cancel()
@@ -191,8 +211,10 @@ func (db *DB) serveRequest(w http.ResponseWriter, r *http.Request) {
 // lead serves a request if this member is the leader.
 func (db *DB) lead(ctx context.Context, req request) (res response, err error) {
 	switch {
-	case db.raft.State() != raft.Leader:
+	case db.raft.State() != raft.Leader || db.transport.sidelined():
 		err = errNotSent
+	case req.Behind:
+		res.Behind = db.roster.behind(db.servers(), db.o.Self.ID, time.Now())
 	case req.Report != nil:
 		db.roster.note(*req.Report, db.raft.LastIndex(), time.Now())
 	case req.Commit != nil:

@@ -57,6 +57,8 @@ type Options struct {
 	// Dial returns an authenticated and encrypted connection to another member.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Logger *slog.Logger
+
+	wrapStore func(raftStore) raftStore // lets tests inject faults
 }
 
 // DB is one member's part of the replicated catalog. It implements store.Backend.
@@ -65,7 +67,9 @@ type DB struct {
 	files     *files
 	machine   *machine
 	streams   *streams
+	disk      *disk
 	followers *followers
+	transport *transport
 	raft      *raft.Raft
 	http      *http.Client
 	roster    roster
@@ -73,6 +77,7 @@ type DB struct {
 	failingSince atomic.Pointer[time.Time] // nil if the latest request reached a leader
 	close        func() error
 	stopRepairs  func() // waits for them
+	relaying     sync.WaitGroup
 }
 
 // Open starts the member. It does not wait for a leader.
@@ -97,10 +102,16 @@ func Open(o Options) (*DB, error) {
 		Stream: db.streams, Logger: cfg.Logger, MaxPool: 2, Timeout: leaderWait,
 		MaxRPCsInFlight: 1, // turns pipelining off, as followers requires
 	}))
-	stable := patientStore{StableStore: f.bolt, closed: db.streams.closed, log: o.Logger}
-	if db.raft, err = raft.NewRaft(cfg, db.machine, f.bolt, stable, f.snapshots, db.followers); err != nil {
+	db.disk = newDisk(f.bolt, db.streams.closed, o.Logger)
+	if o.wrapStore != nil {
+		db.disk.raftStore = o.wrapStore(f.bolt)
+	}
+	db.transport = &transport{followers: db.followers, disk: db.disk, self: o.Self.ID, closed: db.streams.closed, inbox: make(chan raft.RPC)}
+	if db.raft, err = raft.NewRaft(cfg, db.machine, db.disk, db.disk, f.snapshots, db.transport); err != nil {
 		return nil, errors.Join(damaged(o.Dir, err), db.followers.Close(), f.bolt.Close())
 	}
+	db.transport.raft.Store(db.raft)
+	db.relaying.Go(db.transport.relay)
 	repairing, cancel := context.WithCancel(context.Background())
 	var repairs sync.WaitGroup
 	repairs.Go(func() { db.keepSound(repairing) })
@@ -130,6 +141,7 @@ func (db *DB) shutDown() error {
 	}
 	// Raft waits for its requests, so their connections must be closed first.
 	err := db.streams.Close()
+	db.relaying.Wait()
 	db.http.CloseIdleConnections()
 	return errors.Join(err, db.raft.Shutdown().Error(), db.files.bolt.Close())
 }
@@ -145,6 +157,11 @@ func await(ctx context.Context, f raft.Future) error {
 		return ctx.Err()
 	}
 }
+
+// lazy defers a call that blocks while Raft's main goroutine does, so that [await] can abandon it.
+type lazy func() raft.Future
+
+func (call lazy) Error() error { return call().Error() }
 
 // AwaitCopy waits for a few seconds until a leader has reached this member, now or in an earlier run.
 func (db *DB) AwaitCopy(ctx context.Context) error {
@@ -207,12 +224,16 @@ func (db *DB) askLeader(ctx context.Context, req request) (res response, sent bo
 		began = *since
 	}
 	for attempt := 0; ctx.Err() == nil; attempt++ {
+		tried := time.Now()
 		res, err = db.attempt(ctx, req)
 		if err == nil {
 			db.failingSince.Store(nil)
 			return res, true, nil
 		}
-		sent = sent || !errors.Is(err, errNotSent)
+		if !sent && !errors.Is(err, errNotSent) {
+			sent = true
+			began = began.Add(time.Since(tried)) // the election for a leader that hung starts only now
+		}
 		if time.Since(began) > leaderWait || db.raft.State() == raft.Shutdown {
 			db.failingSince.Store(&began)
 			return res, sent, err

@@ -33,6 +33,9 @@ type host struct {
 	dir  string
 	db   atomic.Pointer[DB]
 	stop func()
+
+	disk    faultyDisk
+	blocked atomic.Bool // the port refuses other members
 }
 
 type lab struct {
@@ -67,7 +70,7 @@ func newLab(t *testing.T, n int) *lab {
 	for range n {
 		h := &host{stop: func() {}}
 		web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if db := h.db.Load(); db != nil {
+			if db := h.db.Load(); db != nil && !h.blocked.Load() {
 				db.Serve(w, r, l.hosts[0].self.ID)
 			} else {
 				w.WriteHeader(http.StatusMisdirectedRequest)
@@ -118,6 +121,7 @@ func (h *host) options() Options {
 func (l *lab) start(h *host) {
 	o := h.options()
 	o.Logger = slog.New(slog.NewTextHandler(&l.log, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.self.Address)
+	o.wrapStore = h.disk.wrap
 	db, err := Open(o)
 	l.must(err)
 	h.db.Store(db)
@@ -125,6 +129,7 @@ func (l *lab) start(h *host) {
 	var running sync.WaitGroup
 	running.Go(func() { db.Manage(ctx, func(context.Context) ([]Member, error) { return *l.members.Load(), nil }) })
 	h.stop = func() {
+		h.disk.hung.Store(false)
 		cancel()
 		running.Wait()
 		h.db.CompareAndSwap(db, nil)

@@ -18,6 +18,9 @@ const (
 	maxLag     = 32
 	// replaceAfter is how long a voter may be unfit before a fit member takes its vote.
 	replaceAfter = time.Minute
+	// behindAfter is how long a member may be unfit before the status says so. It is also how long a
+	// leader may hear from nobody before it concludes that its own port is blocked.
+	behindAfter = 5 * time.Second
 )
 
 // report tells the leader how far a member has followed it.
@@ -30,12 +33,14 @@ type report struct {
 type roster struct {
 	mu    sync.Mutex
 	since time.Time            // when it was last seen not to lead
+	heard time.Time            // of the latest report, or else since
 	fit   map[string]time.Time // when each member last proved to be fit
 }
 
 func (r *roster) note(from report, last uint64, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.heard = now
 	if r.fit != nil && from.Index > 0 && from.Index+maxLag >= last {
 		r.fit[from.ID] = now
 	}
@@ -44,7 +49,33 @@ func (r *roster) note(from report, last uint64, now time.Time) {
 func (r *roster) reset(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.since, r.fit = now, map[string]time.Time{}
+	r.since, r.heard, r.fit = now, now, map[string]time.Time{}
+}
+
+// behind returns the ids of the servers that have been unfit for a while.
+func (r *roster) behind(servers []raft.Server, leader string, now time.Time) (ids []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.fit == nil || now.Sub(r.since) < behindAfter {
+		return nil
+	}
+	for _, s := range servers {
+		if id := string(s.ID); id != leader && now.Sub(r.fit[id]) > behindAfter {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// unheard reports whether no member has reached this one for a while, and restarts that interval if so.
+func (r *roster) unheard(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.heard) < behindAfter {
+		return false
+	}
+	r.heard = now
+	return true
 }
 
 // seats joins the catalog's members with Raft's servers.
@@ -77,17 +108,35 @@ func (r *roster) seats(members []Member, servers []raft.Server, leader string, n
 func (db *DB) Manage(ctx context.Context, members func(context.Context) ([]Member, error)) {
 	db.roster.reset(time.Now())
 	for ; ctx.Err() == nil; pause(ctx, reportInterval) {
-		if db.raft.State() == raft.Leader {
+		if db.raft.State() == raft.Leader && !db.transport.sidelined() {
 			db.reconcile(ctx, members)
+			db.leaveIfUnreachable(ctx)
 			continue
 		}
 		db.roster.reset(time.Now())
-		if address, _ := db.raft.LeaderWithID(); address != "" && time.Since(db.raft.LastContact()) < reportLife {
+		if address, _ := db.raft.LeaderWithID(); address != "" && db.follows() {
 			brief, cancel := context.WithTimeout(ctx, reportLife)
 			_, _ = db.send(brief, address, request{Report: &report{db.o.Self.ID, db.raft.LastIndex()}}) // repeated soon
 			cancel()
 		}
 	}
+}
+
+// follows reports whether a leader reaches this member, which can store what it sends.
+func (db *DB) follows() bool {
+	return time.Since(db.raft.LastContact()) < reportLife && !db.disk.stalled() && !db.disk.failing()
+}
+
+// leaveIfUnreachable hands the leadership over if the others cannot reach this member. Its own
+// connections would keep it in the lead, while it could serve none of their requests.
+func (db *DB) leaveIfUnreachable(ctx context.Context) {
+	if unheard := db.roster.unheard(time.Now()); !unheard || !db.transport.canStepAside() {
+		return
+	}
+	db.o.Logger.Warn("no other node reaches this node's control port; handing over the catalog", "address", db.o.Self.Address)
+	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	_ = await(ctx, db.raft.LeadershipTransfer()) // repeated if it still hears nobody
 }
 
 // keepSound repairs the machine whenever it is broken, until ctx ends.
