@@ -42,7 +42,7 @@ func (in *instance) openReplica() (err error) {
 	m := in.cfg.Joined
 	in.replica, err = raftdb.Open(raftdb.Options{
 		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
-		Seeds: m.Member.Addresses(), Dial: in.dialMember, Logger: in.cfg.Logger,
+		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Logger: in.cfg.Logger,
 	})
 	return err
 }
@@ -85,11 +85,12 @@ func (sharedReplica) Close() error { return nil }
 // serveMembers adds the routes that only the instance's own listener has.
 func (in *instance) serveMembers(mux *http.ServeMux) {
 	mux.HandleFunc(raftdb.Prefix, func(w http.ResponseWriter, r *http.Request) {
-		if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 || identity.MemberID(r.TLS.VerifiedChains[0][0]) == "" {
+		from := peerOf(r.TLS)
+		if from.ID == "" {
 			coordinator.WriteProblem(w, code.New(code.PermissionDenied, "a member's client certificate is required"))
 			return
 		}
-		in.replica.Serve(w, r, identity.MemberID(r.TLS.VerifiedChains[0][0]))
+		in.replica.Serve(w, r, from)
 	})
 	mux.HandleFunc("POST "+invite.Path, func(w http.ResponseWriter, r *http.Request) {
 		if join := in.front.join.Load(); join != nil {
@@ -108,7 +109,7 @@ func (in *instance) announceAddress(ctx context.Context) error {
 	joined := in.cfg.Joined
 	err := in.store.Transact(ctx, func(tx *store.Tx) error {
 		m := tx.Member(in.cfg.Name)
-		if m.ID != joined.Member.ID() {
+		if m.ID != joined.Member.ID() || tx.Expelled(m.ID) {
 			return ErrNotMember
 		}
 		if m.Address != joined.Address {

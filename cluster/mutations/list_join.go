@@ -12,6 +12,16 @@ func joinRules() []mutation {
 			caught: by(raftdb, "TestWipedHostVotesOnlyAsANewMemberWithTheSnapshot"),
 		},
 		{
+			name: "accept-a-removed-members-recovery", why: "Its old catalog would replace the live one.",
+			file: raftdb + "/gate.go", old: "	if err == nil {\n		db.streams.accept(w, from, era)", new: "	if true {\n		db.streams.accept(w, trust.Peer{}, era)",
+			caught: by(raftdb, "TestRemovedMemberCannotImposeARecoveredCatalog"),
+		},
+		{
+			name: "forget-removals-at-a-start", why: "The last snapshot may be from before a removal.",
+			file: raftdb + "/gate.go", old: "stored.version > latest.version", new: "false",
+			caught: by(raftdb, "TestRemovedMemberCannotImposeARecoveredCatalog"),
+		},
+		{
 			name: "confirm-a-read-by-an-earlier-heartbeat", why: "A leader that was frozen and deposed would serve an old catalog.",
 			file: raftdb + "/followers.go", old: " && latest.number > since.number", new: "",
 			caught: by(raftdb, "TestOnlyLaterRequestsOfTheTermConfirmARead"),

@@ -36,10 +36,11 @@ func (from caller) check(st *store.State) error {
 	if err := from.checkRestored(st); err != nil {
 		return err
 	}
+	if err := from.checkMember(st); err != nil {
+		return err
+	}
 	switch n := st.Nodes[from.node]; {
 	case st.Removed[from.node].Removed && st.Removed[from.node].Incarnation.Disk == from.incarnation.Disk:
-		return refusalError(brokerapi.Removed)
-	case st.Member(from.node).ID != from.member: // removed, or replaced after a wipe
 		return refusalError(brokerapi.Removed)
 	case !st.Knows(from.head):
 		return refusalError(brokerapi.Diverged)

@@ -24,6 +24,9 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 	var diverged bool
 	var merged store.Head
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+		if err := from.checkMember(tx.State); err != nil { // a merge can delete logs and revoke keys
+			return err
+		}
 		m := merger{
 			tx: tx, seen: time.UnixMicro(from.head.Time),
 			exists: map[batch.LogID]bool{}, shards: map[control.ShardRef]control.Assignment{},

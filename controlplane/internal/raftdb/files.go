@@ -34,6 +34,7 @@ const (
 type files struct {
 	bolt      *raftbolt.BoltStore
 	snapshots *raft.FileSnapshotStore
+	members   membershipAt // after the last entry, when the files were opened
 }
 
 func damaged(dir string, cause error) error {
@@ -56,12 +57,14 @@ func openFiles(dir string, log *slog.Logger) (f *files, err error) {
 	if f, err = createFiles(dir, log); err != nil {
 		return nil, err
 	}
-	if _, _, err := f.replay(); err != nil {
+	m, _, err := f.replay()
+	if err != nil {
 		if !errors.Is(err, catalog.ErrNewer) {
 			err = damaged(dir, err)
 		}
 		return nil, errors.Join(err, f.bolt.Close())
 	}
+	f.members = m.membershipNow()
 	return f, nil
 }
 
@@ -184,7 +187,7 @@ func (f *files) recover(self Member, now time.Time) (store.Head, error) {
 		return store.Head{}, errors.New("this member has never received the catalog")
 	}
 	s.Index = max(last+eraGap, uint64(max(now.UnixMicro(), 0)))
-	s.Era = s.Index
+	s.Era, s.RecoveredBy = s.Index, self.ID
 	return s.Head, f.restart(s, self)
 }
 

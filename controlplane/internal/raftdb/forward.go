@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/trust"
 )
 
 const (
@@ -55,12 +56,12 @@ type response struct {
 	Behind []string    `json:"behind,omitempty"`
 }
 
-func newHTTPClient(o Options) *http.Client {
+func newHTTPClient(g *gate) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, leaderWait)
 			defer cancel()
-			conn, err := o.Dial(ctx, address)
+			conn, err := g.dial(ctx, address)
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", errNotSent, err)
 			}
@@ -167,9 +168,9 @@ func newRequest(ctx context.Context, to raft.ServerAddress, path string, era uin
 	return r, err
 }
 
-// Serve serves another member, which the caller has authenticated as having the id from.
-func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from string) {
-	_, listed := find(db.servers(), from)
+// Serve serves another member, which the caller has authenticated as from.
+func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from trust.Peer) {
+	_, listed := find(db.servers(), from.ID)
 	era, err := strconv.ParseUint(r.Header.Get(eraHeader), 10, 64)
 	switch {
 	case err != nil || r.Method != http.MethodPost:
@@ -178,7 +179,11 @@ func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from string) {
 		// A wiped host has the address of its earlier self, and must not vote or confirm in its name.
 		http.Error(w, "another member has this address now", http.StatusMisdirectedRequest)
 	case r.URL.Path == streamPath:
-		db.streams.accept(w, era)
+		db.serveStream(w, r, from, era)
+	case db.Roll().Admit(from) != nil:
+		http.Error(w, "the catalog does not list the caller", http.StatusMisdirectedRequest)
+	case r.URL.Path == standingPath:
+		db.serveStanding(w)
 	case r.URL.Path != requestPath:
 		http.NotFound(w, r)
 	case !listed: // unlike a stream, which may come from a leader that this member has yet to learn of

@@ -68,6 +68,8 @@ type machine struct {
 	rows    map[rowID]storedRow
 	broken  error         // why a command could not be applied; the rows are then out of date
 	changed chan struct{} // closed and replaced with each command
+
+	membership membership
 }
 
 func newMachine() *machine {
@@ -106,6 +108,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 			m.rows[rowID{r.Kind, r.Key}] = storedRow{r.Value, c.Next.Version}
 		}
 	}
+	m.noteCommit(c.Rows)
 	return nil
 }
 
@@ -190,6 +193,8 @@ type snapshot struct {
 	Index  uint64        `json:"index"`
 	Head   store.Head    `json:"head"`
 	Rows   []snapshotRow `json:"rows"`
+	// RecoveredBy is the id of the member that began the era. Release 6567854b drops it.
+	RecoveredBy string `json:"recovered_by,omitempty"`
 }
 
 type snapshotRow struct {
@@ -202,7 +207,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return m.snapshot() }
 func (m *machine) snapshot() (*snapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := &snapshot{Format: format, Era: m.era, Index: m.index, Head: m.head}
+	s := &snapshot{Format: format, Era: m.era, Index: m.index, Head: m.head, RecoveredBy: m.membership.recoveredBy}
 	for id, r := range m.rows {
 		s.Rows = append(s.Rows, snapshotRow{store.Row{Kind: id.kind, Key: id.key, Value: r.value}, r.version})
 	}
@@ -243,6 +248,7 @@ func (m *machine) adopt(s *snapshot, notAfter uint64) error {
 	}
 	newEra := s.Era != m.era
 	m.era, m.index, m.head, m.rows, m.broken = s.Era, s.Index, s.Head, rows, nil
+	m.membership = membershipOf(s, rows)
 	m.notify()
 	m.mu.Unlock()
 	if newEra && m.eraChanged != nil {

@@ -25,6 +25,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/trust"
 )
 
 const (
@@ -55,8 +56,10 @@ type Options struct {
 	// Seeds are the addresses of the other members, as last known.
 	Seeds []string
 	// Dial returns an authenticated and encrypted connection to another member.
-	Dial   func(ctx context.Context, address string) (net.Conn, error)
-	Logger *slog.Logger
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Identify describes the server of a connection from Dial.
+	Identify func(net.Conn) trust.Peer
+	Logger   *slog.Logger
 
 	wrapStore func(raftStore) raftStore // lets tests inject faults
 }
@@ -66,6 +69,7 @@ type DB struct {
 	o         Options
 	files     *files
 	machine   *machine
+	gate      *gate
 	streams   *streams
 	disk      *disk
 	followers *followers
@@ -87,9 +91,10 @@ func Open(o Options) (*DB, error) {
 		return nil, err
 	}
 	db := &DB{o: o, files: f, machine: newMachine()}
-	db.streams = newStreams(o, db.machine.currentEra)
+	db.gate = newGate(o, db.machine, f.members)
+	db.streams = newStreams(o, db.gate)
 	db.machine.eraChanged = db.streams.disconnect
-	db.http = newHTTPClient(o)
+	db.http = newHTTPClient(db.gate)
 	db.close = sync.OnceValue(db.shutDown)
 
 	cfg := raft.DefaultConfig()
@@ -110,11 +115,13 @@ func Open(o Options) (*DB, error) {
 	if db.raft, err = raft.NewRaft(cfg, db.machine, db.disk, db.disk, f.snapshots, db.transport); err != nil {
 		return nil, errors.Join(damaged(o.Dir, err), db.followers.Close(), f.bolt.Close())
 	}
+	db.gate.doubtLastCommit(db.Voters())
 	db.transport.raft.Store(db.raft)
 	db.relaying.Go(db.transport.relay)
 	repairing, cancel := context.WithCancel(context.Background())
 	var repairs sync.WaitGroup
 	repairs.Go(func() { db.keepSound(repairing) })
+	repairs.Go(func() { db.expelRemoved(repairing) })
 	db.stopRepairs = func() {
 		cancel()
 		repairs.Wait()

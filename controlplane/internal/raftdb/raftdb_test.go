@@ -23,6 +23,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/catalog/catalogtest"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/trust"
 	poll "margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -30,6 +31,7 @@ import (
 // host is an address at which members run, one after the other.
 type host struct {
 	self Member
+	peer trust.Peer // if it has no id, that of self applies
 	dir  string
 	db   atomic.Pointer[DB]
 	stop func()
@@ -43,6 +45,8 @@ type lab struct {
 	hosts   []*host
 	members atomic.Pointer[[]Member]
 	log     lockedBuffer
+	// peers stands in for certificates. It maps each end of a connection to its [trust.Peer], by address.
+	peers sync.Map
 }
 
 // lockedBuffer collects the members' logs. Raft may still write after a test has ended.
@@ -71,7 +75,7 @@ func newLab(t *testing.T, n int) *lab {
 		h := &host{stop: func() {}}
 		web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if db := h.db.Load(); db != nil && !h.blocked.Load() {
-				db.Serve(w, r, l.hosts[0].self.ID)
+				db.Serve(w, r, l.peerAt(r.RemoteAddr))
 			} else {
 				w.WriteHeader(http.StatusMisdirectedRequest)
 			}
@@ -122,6 +126,7 @@ func (l *lab) start(h *host) {
 	o := h.options()
 	o.Logger = slog.New(slog.NewTextHandler(&l.log, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.self.Address)
 	o.wrapStore = h.disk.wrap
+	l.certify(h, &o)
 	db, err := Open(o)
 	l.must(err)
 	h.db.Store(db)

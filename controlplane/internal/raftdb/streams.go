@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"margay.dev/controlplane/internal/trust"
 )
 
 // upgraded is the whole response that turns an HTTP connection into a Raft stream.
@@ -36,7 +38,7 @@ func (a streamAddress) String() string { return string(a) }
 // streams carries Raft's messages over upgraded HTTP connections. It implements raft.StreamLayer.
 type streams struct {
 	o        Options
-	era      func() uint64
+	gate     *gate
 	accepted chan net.Conn
 	closed   chan struct{}
 
@@ -46,7 +48,8 @@ type streams struct {
 
 type stream struct {
 	net.Conn
-	of *streams
+	of   *streams
+	peer trust.Peer
 }
 
 func (c *stream) Close() error {
@@ -56,13 +59,15 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-func newStreams(o Options, era func() uint64) *streams {
-	return &streams{o: o, era: era, accepted: make(chan net.Conn), closed: make(chan struct{}), open: map[*stream]bool{}}
+func newStreams(o Options, g *gate) *streams {
+	return &streams{o: o, gate: g, accepted: make(chan net.Conn), closed: make(chan struct{}), open: map[*stream]bool{}}
 }
 
+func (s *streams) era() uint64 { return s.gate.machine.currentEra() }
+
 // track takes ownership of a connection.
-func (s *streams) track(conn net.Conn) (net.Conn, error) {
-	c := &stream{conn, s}
+func (s *streams) track(conn net.Conn, peer trust.Peer) (net.Conn, error) {
+	c := &stream{conn, s, peer}
 	s.mu.Lock()
 	closed := s.open == nil
 	if !closed {
@@ -72,7 +77,27 @@ func (s *streams) track(conn net.Conn) (net.Conn, error) {
 	if closed {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
+	// The member may have been removed before the connection was tracked.
+	if err := s.gate.roll().Refutes(peer); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	return c, nil
+}
+
+// closeRefuted closes the connections of the processes that are no longer members.
+func (s *streams) closeRefuted(roll trust.Roll) {
+	var refuted []*stream
+	s.mu.Lock()
+	for c := range s.open {
+		if roll.Refutes(c.peer) != nil {
+			refuted = append(refuted, c)
+		}
+	}
+	s.mu.Unlock()
+	for _, c := range refuted {
+		_ = c.SetDeadline(time.Now()) // so that closing does not wait for a blocked write
+		_ = c.Close()                 // nothing more is owed to it
+	}
 }
 
 func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
@@ -85,11 +110,12 @@ func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 		case <-ctx.Done():
 		}
 	}()
-	conn, err := s.o.Dial(ctx, parseAddress(to).Address)
+	dialed, err := s.gate.dial(ctx, parseAddress(to).Address)
 	if err != nil {
 		return nil, err
 	}
-	if conn, err = s.track(conn); err != nil {
+	conn, err := s.track(dialed.Conn, dialed.peer)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.upgrade(ctx, conn, to); err != nil {
@@ -103,6 +129,7 @@ func (s *streams) upgrade(ctx context.Context, conn net.Conn, to raft.ServerAddr
 	if err != nil {
 		return err
 	}
+	s.gate.describe(r.Header)
 	deadline, _ := ctx.Deadline()
 	if err := errors.Join(conn.SetDeadline(deadline), r.Write(conn)); err != nil {
 		return err
@@ -123,7 +150,7 @@ func (s *streams) upgrade(ctx context.Context, conn net.Conn, to raft.ServerAddr
 // It refuses a caller of an earlier era. Voters that were given up for lost still have a majority
 // among themselves, and must not depose the leader that replaced them. They receive its snapshot,
 // and with it the era.
-func (s *streams) accept(w http.ResponseWriter, era uint64) {
+func (s *streams) accept(w http.ResponseWriter, from trust.Peer, era uint64) {
 	if era < s.era() {
 		http.Error(w, "the catalog was recovered without the caller", http.StatusConflict)
 		return
@@ -133,7 +160,7 @@ func (s *streams) accept(w http.ResponseWriter, era uint64) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if conn, err = s.track(conn); err != nil {
+	if conn, err = s.track(conn, from); err != nil {
 		return
 	}
 	// The era may have changed before the connection was tracked.

@@ -76,11 +76,19 @@ func (st *State) HasRun(name string) bool {
 	return st.Nodes[name].Incarnation.StartID != st.Member(name).PriorStart
 }
 
-// PutMember adds or replaces a member.
-func (tx *Tx) PutMember(name string, m Member) { tx.members.Put(tx, "", name, Record[Member]{Spec: m}) }
+// PutMember adds or replaces a member. An id that it replaces can never return.
+func (tx *Tx) PutMember(name string, m Member) {
+	if tx.Member(name).ID != m.ID {
+		tx.expel(name)
+	}
+	tx.members.Put(tx, "", name, Record[Member]{Spec: m})
+}
 
-// RemoveMember removes a member if it exists.
-func (tx *Tx) RemoveMember(name string) { tx.members.Remove(tx, "", name) }
+// RemoveMember removes a member if it exists. Its id can never return.
+func (tx *Tx) RemoveMember(name string) {
+	tx.expel(name)
+	tx.members.Remove(tx, "", name)
+}
 
 // Freeze returns every row of the catalog and its head, for another backend to take over. Later
 // commits fail with catalog.ErrClosed, so none is acknowledged that the rows lack.

@@ -56,7 +56,7 @@ type tenancy struct {
 }
 
 type revocation struct {
-	// Permanent is set for the admin key, which an instance would otherwise add again.
+	// Permanent is set for the admin key, which an instance would otherwise add again, and for a member.
 	Permanent bool `json:"permanent,omitempty"`
 }
 
@@ -184,6 +184,7 @@ func (tx *Tx) Revoke(ids ...string) {
 		}
 		// The head's time never decreases, so a clock that is behind cannot make this the oldest.
 		r := Record[revocation]{Revision: control.Revision{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}}
+		r.Spec.Permanent = strings.HasPrefix(id, memberPrefix)
 		if k, ok := tx.apiKeys[strings.TrimPrefix(id, "key/")]; ok {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
 			tx.removeAPIKey(k.ID)

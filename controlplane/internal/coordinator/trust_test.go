@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// joinedRig returns a rig without brokers whose catalog has the members a and b.
+func joinedRig(t *testing.T) *rig {
+	r := &rig{t: t, ctx: t.Context()}
+	s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+	r.must(err)
+	r.Coordinator = New(s, slog.New(slog.DiscardHandler), nil)
+	r.change(func(tx *store.Tx) {
+		tx.PutMember("a", store.Member{ID: "id-a"})
+		tx.PutMember("b", store.Member{ID: "id-b"})
+	})
+	return r
+}
+
+func (r *rig) change(f func(*store.Tx)) {
+	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error { f(tx); return nil }))
+}
+
+func memberCaller(name string) caller {
+	return caller{node: name, member: "id-" + name, incarnation: control.Incarnation{Disk: name, Starts: 1, StartID: name}}
+}
+
+func (r *rig) registerAs(from caller) error {
+	_, err := r.register(r.ctx, from, brokerapi.Registration{Node: control.Node{ID: from.node}, Formats: control.SupportedFormats(0)})
+	return err
+}
+
+func (r *rig) mergeAs(from caller, revoked ...string) error {
+	from.head = store.Head{Version: 1000, Tag: "another history"}
+	_, err := r.recover(r.ctx, from, brokerapi.Recovery{Snapshot: control.Snapshot{Access: &control.Access{Revoked: revoked}}})
+	return err
+}
+
+func TestRemovedMemberCannotMergeItsCatalog(t *testing.T) {
+	r := joinedRig(t)
+	r.must(r.RemoveNode(r.ctx, "b"))
+	if err := r.mergeAs(memberCaller("b")); !errors.Is(err, refusalError(brokerapi.Removed)) {
+		t.Fatalf("got %v", err)
+	}
+}
+
+func TestBrokersRestoreARemovalToARecoveredCatalog(t *testing.T) {
+	live, recovered := joinedRig(t), joinedRig(t)
+	live.must(live.RemoveNode(live.ctx, "b"))
+	recovered.must(recovered.mergeAs(memberCaller("a"), live.store.Access().Revoked...))
+	if err := recovered.registerAs(memberCaller("b")); !errors.Is(err, refusalError(brokerapi.Removed)) {
+		t.Fatalf("got %v", err)
+	}
+}
