@@ -67,8 +67,8 @@ func (s *Server) Found(ctx context.Context, dir string) error {
 		return err
 	}
 	state := memberState{Name: s.cfg.Node, ID: first.ID, Address: first.Address, Members: []string{first.Address}}
-	err = installMember(dir, s.cluster, state, s.certs.ExportCA(), func(catalogDir string) error {
-		return raftdb.Found(catalogDir, raftdb.Member{ID: first.ID, Address: first.Address}, head, rows)
+	err = installMember(dir, s.cluster, state, s.certs.ExportCA(), func(m *Member) error {
+		return raftdb.Found(m.catalogDir(), raftdb.Member{ID: first.ID, Address: first.Address}, head, rows)
 	})
 	if err != nil {
 		return err

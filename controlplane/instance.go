@@ -138,7 +138,8 @@ type instance struct {
 	options store.Options
 	front   front
 	outage  outage
-	replica *raftdb.DB // nil unless the node has joined
+	replica *raftdb.DB         // nil unless the node has joined
+	key     identity.MemberKey // set with replica
 
 	// Set by open.
 	db     *postgres.DB // nil with the embedded store
@@ -205,6 +206,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	if in.replica != nil {
 		tasks.Go(func() { in.replica.Follow(ctx, in.store) })
+		tasks.Go(func() { in.keepKeyRecorded(ctx) })
 		tasks.Go(func() { in.replica.Manage(ctx, in.members) })
 	}
 	tasks.Go(func() { c.Run(ctx) })

@@ -35,6 +35,9 @@ type MemberConfig struct {
 	// WrapConnections is the number of further connections to admit for those routes, so that their
 	// long responses cannot lock out the other members.
 	WrapConnections int
+	// Verifier, if set, is called at the start with a function for [tls.Config.VerifyConnection] that
+	// accepts only the instances of members.
+	Verifier func(func(tls.ConnectionState) error)
 }
 
 // openReplica starts this node's part of the replicated catalog.
@@ -42,9 +45,18 @@ func (in *instance) openReplica() (err error) {
 	m := in.cfg.Joined
 	in.replica, err = raftdb.Open(raftdb.Options{
 		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
-		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Logger: in.cfg.Logger,
+		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	if err := in.checkOwnKey(); err != nil {
+		return errors.Join(err, in.replica.Close())
+	}
+	if m.Verifier != nil {
+		m.Verifier(in.verifyInstance)
+	}
+	return nil
 }
 
 // lastCommitWait is how long a stopping instance may take to store its buffered audit entries.
@@ -121,6 +133,10 @@ func (in *instance) announceAddress(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A cluster's first node does this before it admits anyone, so that no welcome lacks its key.
+	if err := in.recordKey(ctx); err != nil {
+		return err
+	}
 	return in.replica.AwaitCopy(ctx)
 }
 
@@ -154,7 +170,10 @@ func (in *instance) invitations(c *coordinator.Coordinator) *invite.Service {
 	if in.replica == nil {
 		return nil
 	}
-	return &invite.Service{Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent}
+	return &invite.Service{
+		Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent,
+		Sponsor: &invite.Sponsor{Name: in.cfg.Name, Key: in.key},
+	}
 }
 
 // export adds the CA of joined nodes, which exists nowhere else.

@@ -40,6 +40,9 @@ type memberState struct {
 	Address string `json:"address"`
 	// Members are the addresses of all instances, as last known.
 	Members []string `json:"members"`
+	// Keys maps the members' ids to their public keys, as of the admission. They apply until the node has
+	// received the catalog.
+	Keys map[string]string `json:"keys,omitempty"`
 }
 
 // OpenMember reads a member's directory. It returns nil if dir does not exist.
@@ -134,7 +137,7 @@ func renameDurably(from, to string) error {
 }
 
 // installMember creates a member's directory, whole or not at all.
-func installMember(dir, cluster string, state memberState, authority []byte, fill func(catalogDir string) error) error {
+func installMember(dir, cluster string, state memberState, authority []byte, fill func(*Member) error) error {
 	state.Format = memberFormat
 	m := &Member{dir: dir + ".new", state: state}
 	if err := os.RemoveAll(m.dir); err != nil { // from an interrupted call
@@ -149,7 +152,7 @@ func installMember(dir, cluster string, state memberState, authority []byte, fil
 	case name != cluster:
 		return fmt.Errorf("the CA %w cluster: %q, not %q", catalog.ErrForeign, name, cluster)
 	}
-	if err := fill(m.catalogDir()); err != nil {
+	if err := fill(m); err != nil {
 		return err
 	}
 	if err := m.save(); err != nil {
@@ -195,12 +198,17 @@ type Admission struct {
 
 	state     memberState
 	authority func() []byte // a function, so that printing cannot show the key
+	key       identity.MemberKey
 }
 
 // Redeem asks the cluster to admit a node. If name is empty, the cluster chooses one. address returns
 // the host:port of the node's instance, given the IP address by which it reaches the cluster.
 func (i *Invitation) Redeem(ctx context.Context, name string, address func(localIP string) string) (*Admission, error) {
-	r := invite.Request{ID: newMemberID(), Name: name}
+	key, err := identity.NewMemberKey()
+	if err != nil {
+		return nil, err
+	}
+	r := invite.Request{ID: newMemberID(), Name: name, Key: key.Public()}
 	w, err := invite.Join(ctx, i.token, func(localIP string) invite.Request {
 		r.Address = address(localIP)
 		return r
@@ -210,7 +218,7 @@ func (i *Invitation) Redeem(ctx context.Context, name string, address func(local
 	}
 	a := &Admission{
 		Name: w.Name, authority: func() []byte { return []byte(w.Authority) },
-		state: memberState{Name: w.Name, ID: r.ID, Address: r.Address, Members: w.Members},
+		state: memberState{Name: w.Name, ID: r.ID, Address: r.Address, Members: w.Members, Keys: w.Keys}, key: key,
 	}
 	a.Cluster, err = identity.ClusterOfAuthority(a.authority())
 	return a, err
@@ -218,5 +226,10 @@ func (i *Invitation) Redeem(ctx context.Context, name string, address func(local
 
 // Install creates the member's directory, for [OpenMember].
 func (a *Admission) Install(dir string) error {
-	return installMember(dir, a.Cluster, a.state, a.authority(), raftdb.Create)
+	return installMember(dir, a.Cluster, a.state, a.authority(), func(m *Member) error {
+		if err := a.key.Save(m.Certs(), a.Name); err != nil {
+			return err
+		}
+		return raftdb.Create(m.catalogDir())
+	})
 }

@@ -69,6 +69,7 @@ func newJoined(n *node, dir *controlplane.Member) *joined {
 	cfg := &n.cfg
 	j := &joined{member: &member{node: n, Cluster: cfg.Membership.Cluster}, dir: dir, wall: cfg.Wall, changed: make(chan struct{}, 1)}
 	j.Name, j.Certs, j.hostsInstance = dir.Name(), dir.Certs(), true
+	j.verifyInstances, j.verifyBrokers = new(verifier), new(verifier)
 	j.view.Store(&clusterView{instances: dir.Addresses()})
 	j.key.Store(new(""))
 	host := cmp.Or(cfg.chosenHost(), hostOf(dir.Address()))
@@ -124,6 +125,7 @@ func (j *joined) startInstance(ctx context.Context) error {
 		MaxFormat: n.cfg.MaxFormat,
 		Joined: &controlplane.MemberConfig{
 			Member: j.dir, Address: j.address, Changed: j.observe, Wrap: j.withGateway, WrapConnections: descriptorLimit() / 8,
+			Verifier: j.verifyInstances.set,
 		},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info

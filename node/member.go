@@ -69,6 +69,8 @@ type member struct {
 	stale sustained // the control plane has a later catalog
 
 	hostsInstance bool // see [joined]
+	// These are nil unless the node has joined.
+	verifyInstances, verifyBrokers *verifier
 }
 
 // member returns the part of the role that is a cluster's broker. A single node has none.
@@ -91,7 +93,7 @@ func (m *member) identify(storage.Identity) (id storage.Identity, err error) {
 		}
 		m.Dialer, m.node.cfg.FS, m.node.cfg.Wall = table, table.FS(m.node.cfg.FS), table.Now
 	}
-	m.peers = peerNetwork{cert: m.cert, tcp: m.PeerTLS, dialer: m.Dialer}
+	m.peers = peerNetwork{cert: m.cert, tcp: m.PeerTLS, dialer: m.Dialer, verify: m.verifyBrokers}
 	return storage.Identity{Node: m.Name, Cluster: m.cert.Cluster()}, nil
 }
 
@@ -158,7 +160,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 		Incarnation: incarnation,
 	}
 	registration := agent.Config{
-		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
+		URLs: m.ControlPlanes, TLS: m.verifyInstances.addTo(m.cert.ClientTLS("")), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
 		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, HostsInstance: m.hostsInstance,
 		Formats: n.formats(), RecordedFormat: n.recordedFormat,
 	}
@@ -170,6 +172,9 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	if m.agent, err = agent.Start(ctx, registration); err != nil {
 		return err
+	}
+	if m.verifyBrokers != nil {
+		m.verifyBrokers.set(verifyBroker(m.agent.NodeKey))
 	}
 	n.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "margay_broker_certificate_expiry_timestamp_seconds", Help: "When the broker's node certificate expires.",

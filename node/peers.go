@@ -29,7 +29,8 @@ type Dialer interface {
 type peerNetwork struct {
 	cert   *identity.Node
 	tcp    bool
-	dialer Dialer // nil for the operating system's
+	dialer Dialer    // nil for the operating system's
+	verify *verifier // nil unless the node has joined
 
 	session     session.Config
 	clientRoots *x509.CertPool // verifies the certificates that brokers present to clients
@@ -64,7 +65,7 @@ func (p *peerNetwork) listen(ctx context.Context, n *node, address string, reset
 	if p.tcp {
 		socket, err := n.cfg.Sockets.Listen(ctx, "tcp", address)
 		if err == nil {
-			p.socket, p.listener = socket, session.ListenTLS(socket, p.cert.PeerTLS(), p.session)
+			p.socket, p.listener = socket, session.ListenTLS(socket, p.verify.addTo(p.cert.PeerTLS()), p.session)
 		}
 		return err
 	}
@@ -76,13 +77,13 @@ func (p *peerNetwork) listen(ctx context.Context, n *node, address string, reset
 	cfg := p.session
 	cfg.ResetKey = new(sha256.Sum256(append([]byte(broker.PeerALPN), resetKey[:]...)))
 	p.socket = socket
-	p.listener, err = session.ListenQUIC(socket, p.cert.PeerTLS(), cfg)
+	p.listener, err = session.ListenQUIC(socket, p.verify.addTo(p.cert.PeerTLS()), cfg)
 	return err
 }
 
 // dialPeer verifies the broker's name, not its host, so one broker cannot stand in for another.
 func (p *peerNetwork) dialPeer(ctx context.Context, to control.Node) (session.Conn, error) {
-	return p.dial(ctx, to.PeerAddress, p.cert.ClientTLS(to.ID), p.session)
+	return p.dial(ctx, to.PeerAddress, p.verify.addTo(p.cert.ClientTLS(to.ID)), p.session)
 }
 
 func (p *peerNetwork) dialClient(ctx context.Context, address string) (session.Conn, error) {

@@ -22,6 +22,11 @@ func joinRules() []mutation {
 			caught: by(raftdb, "TestRemovedMemberCannotImposeARecoveredCatalog"),
 		},
 		{
+			name: "accept-a-removed-sponsor", why: "A removed node could admit itself under a new id.",
+			file: "controlplane/internal/trust/introduction.go", old: "!r.Removed[p.ID] && r.Members[p.ID].Key == p.Key", new: "true",
+			caught: by("controlplane/internal/trust", "TestRollAdmitsOnlyChainsThatReachAPresentMember"),
+		},
+		{
 			name: "confirm-a-read-by-an-earlier-heartbeat", why: "A leader that was frozen and deposed would serve an old catalog.",
 			file: raftdb + "/followers.go", old: " && latest.number > since.number", new: "",
 			caught: by(raftdb, "TestOnlyLaterRequestsOfTheTermConfirmARead"),

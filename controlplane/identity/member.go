@@ -72,16 +72,14 @@ func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, err
 		IPAddresses:           addresses,
 	}
 	own, err := readFiles(certPath(dir, name), keyPath(dir, name))
-	switch {
-	case err != nil: // missing or damaged
-		if own, err = newPair(template, &ca); err == nil {
-			err = writeFile(keyPath(dir, name), own.keyPEM())
-		}
-	case stillServes(own.cert, &template, now):
+	if err == nil && stillServes(own.cert, &template, now) {
 		return false, nil
-	default: // the key stays, so that replacing one file renews the pair
+	}
+	// The key outlives even a damaged certificate, because the catalog lists it.
+	key, err := ensureMemberKey(dir, name)
+	if err == nil {
 		var raw []byte
-		if raw, err = x509.CreateCertificate(rand.Reader, &template, ca.cert, &own.key.PublicKey, ca.key); err == nil {
+		if raw, err = x509.CreateCertificate(rand.Reader, &template, ca.cert, &key.private.PublicKey, ca.key); err == nil {
 			own.cert, err = x509.ParseCertificate(raw)
 		}
 	}

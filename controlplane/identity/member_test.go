@@ -3,6 +3,8 @@
 package identity_test
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -33,4 +35,13 @@ func TestMemberRenewsItsCertificateWithoutARestart(t *testing.T) {
 	}
 	renew(true, now, "moved.example")
 	renew(true, now.Add(200*day), "moved.example") // it was down beyond the expiry
+
+	before, err := identity.ReadMemberKey(dir, "a")
+	if err != nil || os.Remove(filepath.Join(dir, "a.crt")) != nil {
+		t.Fatal(err)
+	}
+	renew(true, now, "moved.example")
+	if after, err := identity.ReadMemberKey(dir, "a"); err != nil || after.Public() != before.Public() {
+		t.Fatalf("a lost certificate changed the key: %v", err)
+	}
 }

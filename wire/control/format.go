@@ -22,7 +22,8 @@ const (
 	// shards to a stream. Releases from 6567854b serve it.
 	FormatTransactions Format = 3
 	// FormatFields permits the fields and entries that store a record's origin, a shard's placement of
-	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol.
+	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol. It
+	// also permits the public keys of joined nodes.
 	FormatFields Format = 4
 )
 

@@ -45,6 +45,8 @@ type Node struct {
 	PeerAddress string      `json:",omitempty"` // where other brokers connect
 	Rack        string      `json:",omitempty"` // failure domain
 	Incarnation Incarnation `json:",omitzero"`  // the process that registered last
+	// Key is the public key of a joined node, once the catalog has it: PKIX in standard base64.
+	Key string `json:",omitempty"`
 }
 
 // Key is the public half of a key that signs tokens.

@@ -24,6 +24,7 @@ type caller struct {
 	incarnation control.Incarnation
 	head        store.Head
 	member      string // the id in the certificate of a joined node
+	key         string // the certificate's public key
 }
 
 // refusalError carries a refusal out of a transaction.
@@ -100,7 +101,8 @@ func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Ou
 		case !control.ValidName(node) || req.Incarnation.StartID == "":
 			return out, code.New(code.PermissionDenied, "a valid node name and an incarnation (the id of this broker run) are required")
 		}
-		return f(r.Context(), caller{node, req.Incarnation, req.Head, identity.MemberID(r.TLS.VerifiedChains[0][0])}, req.Body)
+		leaf := r.TLS.VerifiedChains[0][0]
+		return f(r.Context(), caller{node, req.Incarnation, req.Head, identity.MemberID(leaf), identity.PublicKey(leaf)}, req.Body)
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		out, err := serve(w, r)

@@ -56,7 +56,7 @@ func (s *survey) memberChecks(behind []string) []control.StatusCheck {
 	if !s.Joined() {
 		return nil
 	}
-	var faults []string
+	faults := uninvited(s.State)
 	staying := 0
 	for _, m := range s.Members() {
 		if !s.HasRun(m.Name) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -59,4 +60,27 @@ func TestBrokersRestoreARemovalToARecoveredCatalog(t *testing.T) {
 	if err := recovered.registerAs(memberCaller("b")); !errors.Is(err, refusalError(brokerapi.Removed)) {
 		t.Fatalf("got %v", err)
 	}
+}
+
+func TestCertificateFromTheCAIsNotEnoughToRegister(t *testing.T) {
+	r := joinedRig(t)
+	r.change(func(tx *store.Tx) { tx.PutMember("a", store.Member{ID: "id-a", Key: "admitted"}) })
+	a, outsider := memberCaller("a"), memberCaller("x")
+	a.key, outsider.member = "another", ""
+	r.refused(r.registerAs(a), code.PermissionDenied, "does not have the key")
+	r.refused(r.registerAs(outsider), code.PermissionDenied, "was not invited")
+	r.refused(r.mergeAs(outsider), code.PermissionDenied, "was not invited")
+	a.key = "admitted"
+	r.must(r.registerAs(a))
+	if nodes := r.snapshot().Nodes; len(nodes) != 1 || nodes[0].Key != a.key {
+		t.Errorf("the brokers receive %+v", nodes)
+	}
+
+	r.must(r.store.SetNode(r.ctx, control.Node{ID: "x"})) // as release 6567854b allowed
+	r.must(r.registerAs(outsider))
+	r.store.Cached(func(st *store.State) {
+		if faults := uninvited(st); len(faults) != 1 {
+			t.Errorf("the status reports %q", faults)
+		}
+	})
 }

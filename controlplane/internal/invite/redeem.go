@@ -37,6 +37,8 @@ type Request struct {
 	Address string `json:"address"`        // of the new member's instance
 	// Formats is the range of the node's release. It is zero in 6567854b, the first that can join.
 	Formats control.FormatRange `json:"formats,omitzero"`
+	// Key is the node's public key. It is required from format version 4.
+	Key string `json:"key,omitempty"`
 }
 
 // InvitationID returns the public id that belongs to the secret.
@@ -47,6 +49,8 @@ type Welcome struct {
 	Name      string   `json:"name"`
 	Authority string   `json:"authority"` // the CA's certificate and private key
 	Members   []string `json:"members"`   // addresses, including the new one
+	// Keys maps the members' ids to their public keys, from format version 4.
+	Keys map[string]string `json:"keys,omitempty"`
 }
 
 // errRunning marks a refusal that ends if the member at the same address has only just stopped.
@@ -132,7 +136,9 @@ func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
 	w.Members = append(w.Members, r.Address)
 	i.Admitted = append(i.Admitted, store.Admission{Name: w.Name, ID: r.ID, Address: r.Address})
 	tx.Invitations.Put(tx, "", id, record)
-	tx.PutMember(w.Name, store.Member{ID: r.ID, Address: r.Address, PriorStart: tx.Nodes[w.Name].Incarnation.StartID})
+	if err := s.enroll(tx, r, &w); err != nil {
+		return w, err
+	}
 	tx.Record(control.Event{
 		Kind: control.EventRegistered, Node: w.Name, Message: fmt.Sprintf("invitation %s admitted %s at %s", id, w.Name, r.Address),
 	})

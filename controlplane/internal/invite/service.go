@@ -32,6 +32,8 @@ type Service struct {
 	// Silent reports whether a broker is known to have stopped sending heartbeats. Only
 	// [Service.Redeem] needs it.
 	Silent func(st *store.State, name string) bool
+	// Sponsor signs the admissions. Only [Service.Redeem] needs it.
+	Sponsor *Sponsor
 
 	// Founder is set on a single node. It returns the node as a cluster's first member, or why it
 	// cannot become that. Founded is called after the commit that lists the member.

@@ -180,7 +180,7 @@ func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from trust.Peer) {
 		http.Error(w, "another member has this address now", http.StatusMisdirectedRequest)
 	case r.URL.Path == streamPath:
 		db.serveStream(w, r, from, era)
-	case db.Roll().Admit(from) != nil:
+	case db.Roll().Admit(from, nil) != nil:
 		http.Error(w, "the catalog does not list the caller", http.StatusMisdirectedRequest)
 	case r.URL.Path == standingPath:
 		db.serveStanding(w)

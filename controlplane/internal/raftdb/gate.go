@@ -3,6 +3,7 @@
 package raftdb
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,8 +26,9 @@ import (
 
 const (
 	// standingPath serves a [standing]. Release 6567854b lacks it.
-	standingPath    = Prefix + "standing"
-	recoveredHeader = "Margay-Recovered-By" // the id of the member that began the caller's era
+	standingPath       = Prefix + "standing"
+	recoveredHeader    = "Margay-Recovered-By" // the id of the member that began the caller's era
+	introductionHeader = "Margay-Introduction" // the caller's, in JSON
 
 	// consultWait bounds the wait for the other members' standings. It is well below a stream's timeout.
 	consultWait = time.Second
@@ -110,6 +112,9 @@ func (g *gate) roll() trust.Roll {
 	if stored := g.stored.Load(); stored.era == latest.era && stored.version > latest.version {
 		latest = *stored
 	}
+	if !latest.roll.Lists(g.o.Self.ID) && len(g.o.Welcomed.Members) > 0 { // the copy is older than the admission
+		return g.o.Welcomed
+	}
 	return latest.roll
 }
 
@@ -126,15 +131,44 @@ func (g *gate) dial(ctx context.Context, address string) (memberConn, error) {
 		return memberConn{}, err
 	}
 	peer := g.o.Identify(conn)
-	if err := g.roll().Admit(peer); err != nil {
+	err = g.roll().Admit(peer, nil)
+	if errors.Is(err, trust.ErrUnknown) { // it may have joined while this member was away
+		err = g.roll().Admit(peer, g.askIntroduction(ctx, conn, address))
+	}
+	if err != nil {
 		return memberConn{}, errors.Join(fmt.Errorf("refused the node at %s: %w", address, err), conn.Close())
 	}
 	return memberConn{conn, peer}, nil
 }
 
+// askIntroduction returns the introduction of a new connection's server, or nil.
+func (g *gate) askIntroduction(ctx context.Context, conn net.Conn, address string) trust.Introduction {
+	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	r, err := newRequest(ctx, Member{Address: address}.raftAddress(), standingPath, g.machine.currentEra(), nil)
+	deadline, _ := ctx.Deadline()
+	if err != nil || conn.SetDeadline(deadline) != nil || r.Write(conn) != nil {
+		return nil
+	}
+	reply, err := http.ReadResponse(bufio.NewReader(conn), r)
+	if err != nil {
+		return nil
+	}
+	s, err := decodeStanding(reply)
+	// Closing reads the rest of the response, so that the connection can be used again.
+	if errors.Join(err, reply.Body.Close(), conn.SetDeadline(time.Time{})) != nil {
+		return nil
+	}
+	return s.Introduction
+}
+
+func (g *gate) introduction() trust.Introduction { return g.roll().Members[g.o.Self.ID].Introduction }
+
 // describe adds to the request for a stream what the other member's gate needs.
 func (g *gate) describe(h http.Header) {
 	h.Set(recoveredHeader, g.machine.membershipNow().recoveredBy)
+	text, _ := json.Marshal(g.introduction()) // never fails
+	h.Set(introductionHeader, string(text))
 }
 
 // Roll returns the members, as far as this member knows. It needs no leader.
@@ -142,11 +176,13 @@ func (db *DB) Roll() trust.Roll { return db.gate.roll() }
 
 // serveStream hands a connection to Raft, unless the caller is not a member.
 func (db *DB) serveStream(w http.ResponseWriter, r *http.Request, from trust.Peer, era uint64) {
+	var in trust.Introduction
+	_ = json.Unmarshal([]byte(r.Header.Get(introductionHeader)), &in) // a malformed one proves nothing
 	var err error
 	if era > db.machine.currentEra() { // the caller's snapshot would replace this member's catalog
-		err = db.admitRecovery(r.Context(), from, r.Header.Get(recoveredHeader), era)
+		err = db.admitRecovery(r.Context(), from, in, r.Header.Get(recoveredHeader), era)
 	} else {
-		err = db.Roll().Admit(from)
+		err = db.Roll().Admit(from, in)
 	}
 	if err == nil {
 		db.streams.accept(w, from, era)
@@ -161,8 +197,8 @@ func (db *DB) serveStream(w http.ResponseWriter, r *http.Request, from trust.Pee
 
 // admitRecovery also consults the other members, because this one may have been away during a removal.
 // Those that do not respond are the ones that the recovery has given up for lost.
-func (db *DB) admitRecovery(ctx context.Context, from trust.Peer, by string, era uint64) error {
-	if err := db.Roll().AdmitRecovery(from, by); err != nil {
+func (db *DB) admitRecovery(ctx context.Context, from trust.Peer, in trust.Introduction, by string, era uint64) error {
+	if err := db.Roll().AdmitRecovery(from, in, by); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, consultWait)
@@ -188,12 +224,13 @@ func (db *DB) admitRecovery(ctx context.Context, from trust.Peer, by string, era
 
 // standing is what a member reports from its own copy of the catalog, with or without a leader.
 type standing struct {
-	Era     uint64          `json:"era"`
-	Removed map[string]bool `json:"removed,omitempty"`
+	Era          uint64             `json:"era"`
+	Removed      map[string]bool    `json:"removed,omitempty"`
+	Introduction trust.Introduction `json:"introduction,omitempty"`
 }
 
 func (db *DB) serveStanding(w http.ResponseWriter) {
-	s := standing{Era: db.machine.currentEra(), Removed: db.Roll().Removed}
+	s := standing{Era: db.machine.currentEra(), Removed: db.Roll().Removed, Introduction: db.gate.introduction()}
 	_ = json.NewEncoder(w).Encode(s) // fails only if the caller has disconnected
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
 )
@@ -56,7 +57,7 @@ func (l *lab) commit(through *host, change func(*store.Tx)) {
 func (l *lab) enroll(hosts ...*host) {
 	l.commit(l.hosts[0], func(tx *store.Tx) {
 		for _, h := range hosts {
-			tx.PutMember(h.self.Address, store.Member{ID: h.self.ID})
+			tx.PutMember(h.self.Address, store.Member{ID: h.self.ID, Key: h.peer.Key})
 		}
 	})
 }
@@ -128,7 +129,7 @@ func TestMemberThatMissedARemovalSpreadsNoRecoveredCatalog(t *testing.T) {
 	away.peer.ID, away.self.ID = away.self.ID, "unreachable"
 	l.start(away)
 	l.await("the others to object", func() bool { // on a busy machine, they may respond too late
-		return errors.Is(away.db.Load().admitRecovery(t.Context(), trust.Peer{ID: gone.self.ID}, "", 1), trust.ErrRemoved)
+		return errors.Is(away.db.Load().admitRecovery(t.Context(), trust.Peer{ID: gone.self.ID}, nil, "", 1), trust.ErrRemoved)
 	})
 
 	// If nobody objects in time, it takes that catalog, and offers it under its own certificate.
@@ -171,5 +172,48 @@ func TestRemovalOfAVoterThatMayBeUncommittedIsDisregarded(t *testing.T) {
 		if roll := g.roll(); roll.Removed["last"] != want || !roll.Removed["earlier"] {
 			t.Errorf("with the voter %s, the removed members are %v", voter, roll.Removed)
 		}
+	}
+}
+
+func TestOnlyListedKeysAndIntroducedMembersConnect(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	a, b := l.hosts[0], l.hosts[1]
+	sponsorKey, err := identity.NewMemberKey()
+	l.must(err)
+	sponsor := trust.Peer{ID: "sponsor", Key: sponsorKey.Public()}
+	restart := func(h *host, key string) {
+		h.stop()
+		h.peer.Key = key
+		l.start(h)
+	}
+	restart(a, "key of a")
+	restart(b, "key of b")
+	l.commit(a, func(tx *store.Tx) {
+		tx.PutMember("a", store.Member{ID: a.self.ID, Key: a.peer.Key})
+		tx.PutMember("b", store.Member{ID: b.self.ID, Key: b.peer.Key})
+		tx.PutMember("sponsor", store.Member{ID: sponsor.ID, Key: sponsor.Key})
+	})
+	restart(b, "another key")
+	l.refuses(a, b)
+	if _, err := a.db.Load().streams.Dial(b.self.raftAddress(), time.Minute); !errors.Is(err, trust.ErrKey) {
+		t.Fatalf("a stream to a server with another key: %v", err)
+	}
+
+	// At b's address now runs a member that a has not heard of.
+	b.stop()
+	b.self.ID, b.dir = "newcomer", t.TempDir()
+	l.must(Create(b.dir))
+	l.start(b)
+	l.refuses(a, b)
+	in, err := trust.Introduce(trust.Peer{ID: b.self.ID, Key: b.peer.Key}, sponsor, sponsorKey.Signer(), nil)
+	l.must(err)
+	b.db.Load().gate.stored.Store(&membershipAt{version: 1, membership: membership{roll: trust.Roll{
+		Members: map[string]trust.Member{b.self.ID: {Introduction: in}},
+	}}})
+	for _, pair := range [][2]*host{{a, b}, {b, a}} {
+		conn, err := pair[0].db.Load().streams.Dial(pair[1].self.raftAddress(), time.Minute)
+		l.must(err)
+		conn.Close()
 	}
 }

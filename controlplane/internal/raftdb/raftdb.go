@@ -59,6 +59,8 @@ type Options struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Identify describes the server of a connection from Dial.
 	Identify func(net.Conn) trust.Peer
+	// Welcomed lists the members until this one has received the catalog. It may be empty.
+	Welcomed trust.Roll
 	Logger   *slog.Logger
 
 	wrapStore func(raftStore) raftStore // lets tests inject faults

@@ -23,6 +23,9 @@ func (st *State) Since(after uint64) control.Change {
 		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
 		Transactions: st.Transactions, Format: st.Format, NextFormat: st.NextFormat,
 	}}
+	for i, n := range c.Nodes {
+		c.Nodes[i].Key = st.Member(n.ID).Key
+	}
 	for _, k := range st.sortedSigningKeys() {
 		c.SigningKeys = append(c.SigningKeys, control.Key{ID: k.ID, Public: bytes.Clone(k.public)})
 	}

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"margay.dev/controlplane/internal/trust"
 )
 
 // Only a cluster of joined nodes has these kinds. Earlier releases refuse a catalog with them.
@@ -21,6 +23,10 @@ type Member struct {
 	Address string `json:"address"` // host:port of its instance
 	// PriorStart is the start id that was registered under the name when the member was admitted.
 	PriorStart string `json:"prior_start,omitempty"`
+	// Key is the public key, and Introduction the proof of the admission. Both need format version 4. A
+	// member that was admitted below it, or founded the cluster, records its own key and has no proof.
+	Key          string             `json:"key,omitempty"`
+	Introduction trust.Introduction `json:"introduction,omitempty"`
 }
 
 // Invitation admits members. It is stored under its id.

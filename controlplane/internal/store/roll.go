@@ -39,7 +39,7 @@ func RollOf(rows []Row) trust.Roll {
 		case row.Kind == kindRevocation:
 			roll.Removed[strings.TrimPrefix(row.Key, "/"+memberPrefix)] = true
 		case json.Unmarshal(row.Value, &m) == nil:
-			roll.Members[m.Spec.ID] = trust.Member{}
+			roll.Members[m.Spec.ID] = trust.Member{Key: m.Spec.Key, Introduction: m.Spec.Introduction}
 		}
 	}
 	return roll

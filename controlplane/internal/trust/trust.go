@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package trust decides whether a process is a member of a joined cluster. It is pure.
+// Package trust decides whether a process is a member of a joined cluster. It does no I/O.
 //
 // Every member holds the CA's key, and keeps it after its removal. A certificate therefore proves only
 // that its holder was once a member. Each member judges the others by its own copy of the catalog,
-// which yields a [Roll].
+// which yields a [Roll] of ids and public keys.
+//
+// A member that was away lacks the members that have joined since, and one of them may lead. Such a
+// member proves itself with an [Introduction].
 package trust
 
 import (
@@ -16,18 +19,23 @@ import (
 var (
 	ErrRemoved = errors.New("it was removed from the cluster")
 	ErrUnknown = errors.New("this node's copy of the catalog does not list it")
+	ErrKey     = errors.New("its certificate does not have the key that the catalog lists")
 )
 
 // Peer is the other side of a connection, as its certificate describes it.
 type Peer struct {
-	ID string
+	ID  string `json:"id"`
+	Key string `json:"key"` // the public key: PKIX in standard base64
 }
 
 // Member is what the catalog holds to recognize a member.
-type Member struct{}
+type Member struct {
+	Key          string // empty until it is recorded, which needs format version 4
+	Introduction Introduction
+}
 
 // Roll lists the present and former members by id, as of one version of the catalog. It is shared and
-// must not be modified. A node that has yet to receive the catalog has an empty one, which admits all.
+// must not be modified. An empty one admits all.
 type Roll struct {
 	Members map[string]Member
 	Removed map[string]bool
@@ -39,27 +47,50 @@ func (r Roll) Lists(id string) bool {
 	return present || r.Removed[id]
 }
 
+// hasAllKeys reports whether every member has a key. Every later member then has an introduction.
+func (r Roll) hasAllKeys() bool {
+	for _, m := range r.Members {
+		if m.Key == "" {
+			return false
+		}
+	}
+	return len(r.Members) > 0
+}
+
 // Refutes returns an error if the roll proves that p is not a member. No later version can change that.
 func (r Roll) Refutes(p Peer) error {
-	if r.Removed[p.ID] {
+	switch key := r.Members[p.ID].Key; {
+	case r.Removed[p.ID]:
 		return ErrRemoved
+	case key != "" && key != p.Key:
+		return ErrKey
 	}
 	return nil
 }
 
-// Admit returns an error unless p may act as a member. An id that the roll lacks may have been admitted
-// while this node was away, and may now be the leader from which it must catch up.
-func (r Roll) Admit(p Peer) error { return r.Refutes(p) }
+// Admit returns an error unless p may act as a member. The introduction is p's, and may be nil.
+//
+// Until all keys are recorded, an unknown id needs no introduction, because it may have been admitted
+// without one. A holder of the CA's key could pass for a member that has no key anyway.
+func (r Roll) Admit(p Peer, in Introduction) error {
+	if err := r.Refutes(p); err != nil {
+		return err
+	}
+	if r.hasAllKeys() && !r.Lists(p.ID) && !r.accepts(p, in) {
+		return ErrUnknown
+	}
+	return nil
+}
 
 // AdmitRecovery returns an error unless p may replace this node's catalog with one that the member with
 // the id by has recovered. by is empty if p's release does not report it.
-func (r Roll) AdmitRecovery(p Peer, by string) error {
+func (r Roll) AdmitRecovery(p Peer, in Introduction, by string) error {
 	switch err := r.Refutes(p); {
 	case err != nil:
 		return err
 	case r.Removed[by]: // p missed the removal, and has taken that node's catalog
 		return fmt.Errorf("its catalog was recovered by member %s: %w", by, ErrRemoved)
-	case len(r.Members) > 0 && !r.Lists(p.ID): // release 6567854b leaves no trace of a removed member
+	case len(r.Members) > 0 && !r.Lists(p.ID) && !r.accepts(p, in): // 6567854b leaves no trace of a removal
 		return ErrUnknown
 	}
 	return nil

@@ -179,3 +179,15 @@ func (c *catalog) unknown(refs []control.ShardRef) []control.ShardRef {
 		return known
 	})
 }
+
+// NodeKey returns a broker's [control.Node.Key], and whether the broker is registered.
+func (a *Agent) NodeKey(node string) (key string, registered bool) {
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
+	for _, n := range a.catalog.common.Nodes {
+		if n.ID == node {
+			return n.Key, true
+		}
+	}
+	return "", false
+}
