@@ -195,7 +195,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	in.tenancy = &tenancy.Service{
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,
-		BrokerTime: c.BrokerTime,
+		BrokerTime: c.BrokerTime, Node: in.cfg.Name,
 	}
 	routes, err := in.routes(ctx, c)
 	if err != nil {

@@ -193,5 +193,5 @@ func (in *instance) ensureKey(ctx context.Context, name, have string) (string, e
 		return have, err
 	}
 	plain, row := identity.NewAPIKey(name, control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
-	return plain, in.store.AddAPIKey(ctx, row, true)
+	return plain, in.store.Transact(ctx, func(tx *store.Tx) error { return tx.AddNodeKey(row, in.cfg.Name) })
 }

@@ -131,7 +131,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
 	s.tenancy = &tenancy.Service{
 		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
-		BrokerTime: s.cfg.BrokerTime,
+		BrokerTime: s.cfg.BrokerTime, Node: s.cfg.Node,
 	}
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
 	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
@@ -298,6 +298,12 @@ func (s *Server) addAPIKey(ctx context.Context, name string, replace bool) (stri
 		return "", code.New(code.BadRequest, "API key name %.100q is not %s", name, control.NameRule)
 	}
 	plain, row := identity.NewAPIKey(name, control.DefaultTenant, []token.Grant{token.FullGrant()}, s.cfg.Wall().UTC())
+	if replace && name == store.SingleKeyName {
+		if err := s.store.Transact(ctx, func(tx *store.Tx) error { return tx.AddNodeKey(row, s.cfg.Node) }); err != nil {
+			return "", fmt.Errorf("add API key %q: %w", name, err)
+		}
+		return plain, nil
+	}
 	if err := s.store.AddAPIKey(ctx, row, replace); err != nil {
 		return "", err
 	}

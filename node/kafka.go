@@ -197,6 +197,9 @@ func (k *kafkaListener) access() (plane control.ClientConfig, devKey string, err
 			}
 		}
 	}
+	if !k.cfg.Dev { // its callers may be on any host, which the control plane must know
+		plane.UserAgent = "margay-kafka"
+	}
 	return plane, devKey, err
 }
 

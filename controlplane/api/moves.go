@@ -88,7 +88,14 @@ func (a *API) registerMoves(m Mover, op func(id, method, path, summary string) h
 	registerAction(a, op("cancel-drain", http.MethodDelete, node+"/drain", "Let a broker hold copies again"),
 		func(ctx context.Context, in *nodeInput) error { return m.CancelDrain(ctx, in.Node) })
 	registerAction(a, op("remove-node", http.MethodDelete, node, "Remove a broker that is drained or down"),
-		func(ctx context.Context, in *nodeInput) error { return m.RemoveNode(ctx, in.Node) })
+		func(ctx context.Context, in *nodeInput) error {
+			_, err := a.removeNode(ctx, m, in.Node)
+			return err
+		})
+	registerResult(a, op("retire-node", http.MethodPost, node+"/retire", "Remove a broker, and report whether its API key was revoked"),
+		func(ctx context.Context, in *nodeInput) (control.NodeRemoval, error) {
+			return a.removeNode(ctx, m, in.Node)
+		})
 	registerAction(a, op("rebalance", http.MethodPost, "/v1/rebalance", "Spread copies and leaders evenly"),
 		func(ctx context.Context, _ *struct{}) error { return m.Rebalance(ctx) })
 }

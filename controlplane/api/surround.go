@@ -13,6 +13,7 @@ import (
 	"runtime/debug"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -21,6 +22,7 @@ import (
 type request struct {
 	id      string
 	address string // of its peer; no header can change that
+	origin  tenancy.Origin
 	method  string // GET for HEAD
 	header  http.Header
 	resets  []string                 // settings that a merge patch sets to null
@@ -45,7 +47,7 @@ func requestID(ctx context.Context) string { return of(ctx).id }
 // surround gives each request an id and limits, logs it, and turns a panic into an error response.
 func (a *API) surround(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		req := &request{id: givenID(r.Header.Get("X-Request-Id")), address: peer(r.RemoteAddr)}
+		req := &request{id: givenID(r.Header.Get("X-Request-Id")), address: peer(r.RemoteAddr), origin: originOf(r)}
 		if req.id == "" {
 			req.id = newID()
 		}

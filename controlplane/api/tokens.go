@@ -98,7 +98,8 @@ func (a *API) exchangeKey(ctx context.Context, apiKey string) (out control.Token
 		return out, a.refuseLogin(ctx, "API key", err)
 	}
 	if err == nil && a.cfg.Tenancy != nil {
-		a.cfg.Tenancy.RecordUse(apiKey)
+		a.cfg.Tenancy.RecordOrigin(ctx, apiKey, of(ctx).origin)
+		a.cfg.Tenancy.RecordUse(apiKey) // last, so that its flush includes the origin
 	}
 	return out, err
 }

@@ -122,6 +122,10 @@ type APIKey struct {
 	Roles      []string      `json:"roles,omitempty"` // of the key's tenant
 	LastUsedAt time.Time     `json:"last_used_at,omitzero"`
 	Version    uint64        `json:"version,omitempty"` // of the commit that created the key, if known
+	// Node names the node whose data directory holds the key, if it was created from format version 4 on.
+	// UsedElsewhere is set once such a key may have been used from another host.
+	Node          string `json:"node,omitempty"`
+	UsedElsewhere bool   `json:"used_elsewhere,omitempty"`
 }
 
 // Subject returns the subject of the key's tokens.

@@ -141,6 +141,25 @@ func TestJoinWithAWrongAddressIsRepeatedWithTheRightOne(t *testing.T) {
 	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
 }
 
+func TestRemovedNodesFilesOpenNothing(t *testing.T) {
+	t.Parallel()
+	a := newMember(t, "a")
+	a.Start()
+	b := newMember(t, "b", "--join", invitation(a))
+	b.Start()
+	shows(t, b, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
+	a.Must(nil, "node", "drain", "b", "--wait")
+	if r := a.Command(nil, "node", "remove", "b"); r.Code != 0 || !strings.Contains(r.Stderr, "revoked its API key local-") {
+		t.Errorf("the removal: %+v", r)
+	}
+	if exit := b.Wait(); exit.Code != 4 {
+		t.Errorf("the removed node: %v", exit)
+	}
+	if r := a.Command(nil, "node", "invite", "--context", b.ContextFile()); r.Code == 0 || !strings.Contains(r.Stderr, "not valid") {
+		t.Errorf("an invitation with the removed node's context: %+v", r)
+	}
+}
+
 func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts four nodes several times")

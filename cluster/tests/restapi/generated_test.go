@@ -264,6 +264,7 @@ func (d *driver) driveCluster() {
 		200 get-drain b2
 		204 cancel-drain b2
 		204 remove-node b3
+		404 retire-node b3
 		200 move-shard default default jobs 0 {"to":"b2"}
 		204 rebalance`
 	if d.cluster == nil {

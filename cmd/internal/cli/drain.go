@@ -81,19 +81,50 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 		Short:   "Remove a broker that is drained or down",
 		Long: `Remove a broker permanently. If it is running, it must be drained, and it then exits. If it is down,
 its copies are rebuilt on other brokers. The removal is refused if a shard would lose its majority
-or its last copy. The name can join again, but only with an empty data directory.`,
+or its last copy. The name can join again, but only with an empty data directory.
+
+The other nodes end their connections to a joined node, and the API key in its data directory is
+revoked. That key is kept if this command uses it, or if it has been used from another host.`,
 		Example:     "  margay node remove b1\n  margay node remove b1 --output json",
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withNodeName(args[0], func(c *control.Client, node string) error {
-				if err := c.RemoveNode(cmd.Context(), node); err != nil {
+				removal, err := c.RetireNode(cmd.Context(), node)
+				if err != nil {
 					return err
 				}
-				return a.PrintOutcome(map[string]any{"node": node, "removed": true}, node, "removed "+node)
+				return a.printRemoval(node, removal.Keys)
 			})
 		},
 	}
+}
+
+func (a *app) printRemoval(node string, keys []control.NodeKey) error {
+	document, lines := map[string]any{"node": node, "removed": true}, []string{"removed " + node}
+	if len(keys) > 0 {
+		document["keys"] = keys
+		lines = append(lines, "the other nodes end their connections to it, and refuse new ones")
+	}
+	for _, k := range keys {
+		if k.Revoked {
+			lines = append(lines, "revoked its API key "+k.Name)
+			continue
+		}
+		lines = append(lines,
+			fmt.Sprintf("kept the API key %s, because %s", k.Name, k.Reason),
+			"to replace it, give its users a new key, and then revoke it:",
+			fmt.Sprintf("  margay key create %s-new --grant '*:*/*/*' --context-out %[1]s-new.yaml", k.Name),
+			fmt.Sprintf("  margay --context %s-new.yaml key revoke %[1]s", k.Name))
+	}
+	if err := a.PrintOutcome(document, node, lines[0]); err != nil {
+		return err
+	}
+	// Scripts read the name from standard output, and must not miss that a key was kept.
+	for _, line := range lines[1:] {
+		a.Warn("%s", line)
+	}
+	return nil
 }
 
 func (a *app) rebalanceCommand() *cobra.Command {

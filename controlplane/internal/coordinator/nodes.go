@@ -134,7 +134,14 @@ func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.D
 // RemoveNode removes a broker that is empty or down. Any copies that it holds are lost, and the
 // planner replaces them.
 func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
+	return c.RemoveNodeWith(ctx, node, func(*store.Tx) {})
+}
+
+// RemoveNodeWith is [Coordinator.RemoveNode], and lets also add to its transaction. It may call also
+// more than once, and for a removal that it then refuses.
+func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx)) error {
 	return c.operate(ctx, func(tx *store.Tx, s *survey) (losses []election.Decision, _ error) {
+		also(tx)
 		tx.RemoveMember(node)
 		if _, registered := s.Nodes[node]; !registered && s.Member(node).ID != "" {
 			return nil, nil // it was admitted, but has neither copies nor a vote

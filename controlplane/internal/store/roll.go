@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"strings"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/trust"
+	"margay.dev/wire/control"
 )
 
 // memberPrefix precedes the id of a removed or replaced member in the list of revocations. Brokers hold
@@ -21,6 +23,20 @@ func (tx *Tx) expel(name string) {
 	if id := tx.Member(name).ID; id != "" {
 		tx.Revoke(memberPrefix + id)
 	}
+}
+
+// SingleKeyName names the API key in a single node's data directory. A cluster's first node keeps it.
+const SingleKeyName = "local"
+
+// MemberKeyName names the API key that is created for the data directory of the member with an id.
+func MemberKeyName(id string) string { return SingleKeyName + "-" + id[:min(len(id), 8)] }
+
+// AddNodeKey adds or replaces the API key of a node's data directory.
+func (tx *Tx) AddNodeKey(k catalog.APIKey, node string) error {
+	if tx.Format >= control.FormatFields { // an earlier release would not record the hosts that use it
+		k.Node = node
+	}
+	return tx.AddKey(k, true)
 }
 
 // InRoll reports whether [RollOf] reads the row with a kind and a key.

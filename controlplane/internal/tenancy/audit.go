@@ -131,9 +131,14 @@ func (s *Service) Flush(ctx context.Context) error {
 			tx.Audit(e)
 		}
 		for id, t := range uses {
-			if k, ok := tx.Key(id); ok && t.Sub(k.LastUsedAt) >= usePrecision {
-				k.LastUsedAt = t
-				tx.PutKey(k)
+			if k, ok := tx.Key(id); ok {
+				changed := s.markElsewhere(&k)
+				if t.Sub(k.LastUsedAt) >= usePrecision {
+					k.LastUsedAt, changed = t, true
+				}
+				if changed {
+					tx.PutKey(k)
+				}
 			}
 		}
 		return nil

@@ -10,6 +10,7 @@ package tenancy
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"margay.dev/controlplane/identity"
@@ -27,7 +28,7 @@ const (
 	maxIdle     = 12 * time.Hour
 )
 
-// Service is safe for concurrent use. Only AwaitBrokers and BrokerTime are optional.
+// Service is safe for concurrent use. Only AwaitBrokers, BrokerTime and Node are optional.
 type Service struct {
 	Store  *store.Store
 	Issuer *identity.Issuer
@@ -39,9 +40,12 @@ type Service struct {
 	// BrokerTime returns a time that the brokers have reached, or zero. Nothing is deleted for its
 	// age unless it is old by this time too, so that a wrong Wall deletes nothing.
 	BrokerTime func() time.Time
+	// Node is the name of the node that this service runs in.
+	Node string
 
 	backlog   backlog
 	verifiers sso.Verifiers
+	elsewhere sync.Map // the ids of the nodes' keys that were used from another host
 }
 
 // Condition is a request's precondition. It returns an error if the request must not proceed on a

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/tenancy"
+	"margay.dev/wire/control"
+)
+
+// memberRemover is a [Mover] that can add to the transaction of a removal.
+type memberRemover interface {
+	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx)) error
+}
+
+// removeNode removes a node together with the API keys of its data directory.
+func (a *API) removeNode(ctx context.Context, m Mover, node string) (out control.NodeRemoval, err error) {
+	of(ctx).intent.Entry.Action = "remove-node" // both routes are the same action
+	remover, ok := m.(memberRemover)
+	keys := a.cfg.Tenancy
+	if !ok || keys == nil {
+		return out, m.RemoveNode(ctx, node)
+	}
+	err = remover.RemoveNodeWith(ctx, node, func(tx *store.Tx) { out.Keys = keys.RetireNodeKeys(tx, node, claimsOf(ctx).Subject) })
+	if err == nil && keys.AwaitBrokers != nil && slices.ContainsFunc(out.Keys, func(k control.NodeKey) bool { return k.Revoked }) {
+		keys.AwaitBrokers(ctx, keys.Store.Head().Version)
+	}
+	return out, err
+}
+
+// originOf describes where a request came from. A caller that forges the headers can only make its own
+// key count as used elsewhere.
+func originOf(r *http.Request) tenancy.Origin {
+	ip := func(address string) netip.Addr {
+		parsed, _ := netip.ParseAddrPort(address) // an invalid one counts as another host
+		return parsed.Addr().Unmap()
+	}
+	agent := r.UserAgent()
+	o := tenancy.Origin{
+		Remote:  ip(r.RemoteAddr),
+		Relayed: agent == "margay-gateway" || agent == "margay-kafka" || r.Header.Get("X-Forwarded-For")+r.Header.Get("Forwarded") != "",
+	}
+	if local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
+		o.Local = ip(local.String())
+	}
+	return o
+}
