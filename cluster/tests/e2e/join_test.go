@@ -141,7 +141,7 @@ func TestJoinWithAWrongAddressIsRepeatedWithTheRightOne(t *testing.T) {
 	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
 }
 
-func TestRemovedNodesFilesOpenNothing(t *testing.T) {
+func TestRemovalRevokesTheNodesContext(t *testing.T) {
 	t.Parallel()
 	a := newMember(t, "a")
 	a.Start()
