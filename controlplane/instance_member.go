@@ -153,7 +153,7 @@ func (in *instance) invitations(c *coordinator.Coordinator) *invite.Service {
 	if in.replica == nil {
 		return nil
 	}
-	return &invite.Service{Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent}
+	return &invite.Service{Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent, Needing: c.Needing}
 }
 
 // export adds the CA of joined nodes, which exists nowhere else.

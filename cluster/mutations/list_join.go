@@ -31,5 +31,10 @@ func joinRules() []mutation {
 			file: invite + "/redeem.go", old: " && !st.HasRun(a.Name)", new: "",
 			caught: by(invite, "TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation"),
 		},
+		{
+			name: "replace-a-member-with-a-last-copy", why: "Its volume may only be unmounted, and would be refused permanently.",
+			file: invite + "/redeem.go", old: "return m.Name, s.checkReplacement(st, m.Name)", new: "return m.Name, nil",
+			caught: by(invite, "TestMemberWhoseCopiesAreNeededIsNotReplaced"),
+		},
 	}
 }

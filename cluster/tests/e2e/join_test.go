@@ -141,6 +141,50 @@ func TestJoinWithAWrongAddressIsRepeatedWithTheRightOne(t *testing.T) {
 	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
 }
 
+// refusedStart starts a node that must be refused with a cause.
+func refusedStart(t *testing.T, p *process.Process, cause string) {
+	t.Helper()
+	p.Spawn()
+	select {
+	case <-p.Ready():
+		t.Fatalf("the node started, but %q was expected", cause)
+	case <-p.Exited():
+	}
+	if exit := p.Wait(); exit.Code != refused || !strings.Contains(exit.Stderr, cause) {
+		t.Fatalf("want %q, got %v: %s", cause, exit, exit.Stderr)
+	}
+}
+
+// controlListen returns the arguments that give a node's instance a free port, in every run.
+func controlListen(t *testing.T) []string {
+	free, err := ports.Free(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return []string{"--set", "cluster.control_listen=" + ports.Address(free[0])}
+}
+
+func TestNodeWithoutItsVolumeDoesNotReplaceALastCopy(t *testing.T) {
+	t.Parallel()
+	a, address := newMember(t, "a"), controlListen(t)
+	a.Start()
+	joining := func(token string) *process.Process { return newMember(t, "b", append(address, "--join", token)...) }
+	used, another := invitation(a), invitation(a)
+	b := joining(used)
+	b.Start()
+	a.Must(nil, "stream", "create", "orders", "--shards", "2") // one on each node
+	for _, key := range []string{"a", "b", "c", "d"} {
+		a.Must(nil, "pub", "orders", key, "--key", key)
+	}
+	records := a.Must(nil, "sub", "orders", "--from", "earliest", "--end", "-o", "raw")
+	b.Stop()
+
+	refusedStart(t, joining(used), "mount its data directory")
+	refusedStart(t, joining(another), "last copy of default/default/orders shard")
+	b.Start()
+	shows(t, a, "sub orders --from earliest --end -o raw", func(out string) bool { return len(out) == len(records) })
+}
+
 func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts four nodes several times")

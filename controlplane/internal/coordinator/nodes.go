@@ -169,12 +169,24 @@ func (s *survey) checkRemoval(node string) error {
 			return code.New(code.Conflict, "cannot remove %s: it may be running and holds %s; run `margay node drain %[1]s --wait` first", node, names)
 		}
 	}
-	names := s.shardsWhere(func(a store.Shard) bool {
-		r := placement.Set(a.Assignment)
-		return r.Counts(node) && len(s.intact(a, isUp)) < r.Majority()
-	})
-	if names != "" {
+	if names := s.shardsWhere(func(a store.Shard) bool { return s.needs(a, node) }); names != "" {
 		return code.New(code.Conflict, "cannot remove %s: the majority or last copy of %s would be lost; start the brokers that are down, or see `margay shard promote`", node, names)
 	}
 	return nil
+}
+
+// needs reports whether a shard has a copy on node, and too few intact copies on running brokers.
+func (s *survey) needs(a store.Shard, node string) bool {
+	r := placement.Set(a.Assignment)
+	return r.Counts(node) && len(s.intact(a, isUp)) < r.Majority()
+}
+
+// Needing names the shards that would lose their majority or last copy with the data directory of a
+// node that is down. It returns "" if there are none.
+func (c *Coordinator) Needing(st *store.State, node string) string {
+	s := c.newSurvey(st, c.fleet())
+	return s.shardsWhere(func(a store.Shard) bool {
+		// A memory log has nothing in that directory.
+		return s.Logs[a.Log].Storage != control.StorageMemory && s.needs(a, node)
+	})
 }

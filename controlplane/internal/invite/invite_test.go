@@ -49,6 +49,7 @@ func newRig(t *testing.T) *rig {
 	r.Service = &Service{
 		Store: s, Wall: func() time.Time { return r.now }, Silent: func(*store.State, string) bool { return true },
 		Authority: func() ([]byte, error) { return identity.ReadAuthority(r.certs) },
+		Needing:   func(*store.State, string) string { return "" },
 	}
 	must(t, s.Transact(t.Context(), func(tx *store.Tx) error {
 		tx.PutMember("a", store.Member{ID: "first", Address: "a.example:7423"})
@@ -127,6 +128,20 @@ func TestRunningMemberIsNotReplaced(t *testing.T) {
 	r.register("a", "run1")
 	r.Silent = func(*store.State, string) bool { return false }
 	r.refuses("is running at that address", r.invite(1), "id1", "", "a.example")
+}
+
+func TestMemberWhoseCopiesAreNeededIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	first, second := r.invite(1), r.invite(1)
+	r.Needing = func(*store.State, string) string { return "orders shard 0" }
+	r.admits("b", first, "id1", "b", "b.example")
+	r.admits("b", first, "id2", "b", "b.example") // it has not run
+	r.register("b", "run1")
+	r.refuses("used up: node b has this address, so mount", first, "id3", "", "b.example")
+	r.refuses("last copy of orders shard 0", second, "id3", "", "b.example")
+	r.Needing = func(*store.State, string) string { return "" }
+	r.admits("b", second, "id3", "", "b.example")
 }
 
 func TestEndedInvitationAdmitsNobody(t *testing.T) {

@@ -52,6 +52,9 @@ type Welcome struct {
 // errRunning marks a refusal that ends if the member at the same address has only just stopped.
 var errRunning = errors.New("is running at that address")
 
+// errNeeded marks a refusal that ends if the brokers with the other copies have only just started.
+var errNeeded = errors.New("holds the majority or last copy")
+
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 {
@@ -86,7 +89,8 @@ func (s *Service) Redeem(ctx context.Context, r Request) (w Welcome, err error) 
 			w, err = s.admit(tx, r)
 			return err
 		})
-		if !errors.Is(err, errRunning) || time.Since(began) > silenceWait {
+		mayPass := errors.Is(err, errRunning) || errors.Is(err, errNeeded)
+		if !mayPass || time.Since(began) > silenceWait {
 			break
 		}
 		select {
@@ -148,7 +152,7 @@ func isPending(st *store.State, a store.Admission) bool {
 // interrupted one from that address.
 func otherUses(st *store.State, i *store.Invitation, address string, now time.Time) ([]store.Admission, error) {
 	refuse := func(why string) ([]store.Admission, error) {
-		return nil, code.New(code.PermissionDenied, "the invitation %s: create another with `margay node invite`", why)
+		return nil, code.New(code.PermissionDenied, "the invitation %s: %s", why, adviceAt(st, address))
 	}
 	others := slices.DeleteFunc(slices.Clone(i.Admitted), func(a store.Admission) bool {
 		return a.Address == address && isPending(st, a)
@@ -167,6 +171,33 @@ func otherUses(st *store.State, i *store.Invitation, address string, now time.Ti
 	return others, nil
 }
 
+// adviceAt returns the remedy for a node at address whose invitation has ended. If a member has that
+// address, the likely cause is that it was restarted without its volume.
+func adviceAt(st *store.State, address string) string {
+	const invite = "create another with `margay node invite`"
+	for _, m := range st.Members() {
+		if m.Address == address && st.HasRun(m.Name) {
+			return fmt.Sprintf("node %s has this address, so mount its data directory and start it again; only if that is lost, %s", m.Name, invite)
+		}
+	}
+	return invite
+}
+
+// checkReplacement refuses to replace a member whose copies are still needed, as `margay node remove`
+// does. The cluster never accepts the directory of a replaced member again.
+func (s *Service) checkReplacement(st *store.State, name string) error {
+	if !st.HasRun(name) { // its directory is empty
+		return nil
+	}
+	shards := s.Needing(st, name)
+	if shards == "" {
+		return nil
+	}
+	return code.New(code.AlreadyExists, "node %s has this address, and %w of %s: mount its data directory and start it again, "+
+		"or start the other nodes that are down; if those copies are lost permanently, first accept that with `margay shard promote`",
+		name, errNeeded, shards)
+}
+
 // chooseName returns the new member's name. A node at the address of a silent member replaces it.
 func (s *Service) chooseName(st *store.State, r Request) (string, error) {
 	for _, m := range st.Members() {
@@ -179,7 +210,7 @@ func (s *Service) chooseName(st *store.State, r Request) (string, error) {
 		case st.HasRun(m.Name) && !s.Silent(st, m.Name):
 			return "", code.New(code.AlreadyExists, "cannot join at %s: node %s %w", r.Address, m.Name, errRunning)
 		default:
-			return m.Name, nil
+			return m.Name, s.checkReplacement(st, m.Name)
 		}
 	}
 	name := cmp.Or(r.Name, "node-"+r.ID[:min(len(r.ID), 8)])

@@ -32,6 +32,9 @@ type Service struct {
 	// Silent reports whether a broker is known to have stopped sending heartbeats. Only
 	// [Service.Redeem] needs it.
 	Silent func(st *store.State, name string) bool
+	// Needing names the shards that would lose their majority or last copy with a node's data
+	// directory, or returns "". Only [Service.Redeem] needs it.
+	Needing func(st *store.State, name string) string
 
 	// Founder is set on a single node. It returns the node as a cluster's first member, or why it
 	// cannot become that. Founded is called after the commit that lists the member.

@@ -264,11 +264,14 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
 	case errors.Is(err, node.ErrJoin):
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node did not start", Do: "correct that, and run the command again"}
+		return &exit.Error{
+			Err: err, Code: exit.Refused, Data: "the node did not start",
+			Do: "if this node has joined before, check that its volume is mounted at " + data + "; otherwise correct that, and run the command again",
+		}
 	case errors.Is(err, node.ErrRejoin):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the node is not running; its records are unchanged",
-			Do: "move " + data + " away, and start the node with a token from `margay node invite`",
+			Do: "move " + data + " away, and start the node with a token from `margay node invite`; keep that directory until `margay status` is healthy",
 		}
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
