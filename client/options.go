@@ -194,7 +194,7 @@ func WithContext(k control.Context) Option {
 		}
 		c.tenant, c.namespace = k.Tenant, k.Namespace
 		if k.APIKey != "" && k.HTTP != "" {
-			c.httpURL, c.apiKey, c.credential = k.HTTP, k.APIKey, nil
+			c.httpURL, c.apiKey, c.credential = k.ControlPlanes(), k.APIKey, nil
 		}
 	})
 }

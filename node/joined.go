@@ -214,9 +214,25 @@ func (j *joined) clientContext() control.Context {
 	// A context that relies on the system's roots cannot verify the instances' own certificates.
 	if n.own == nil || n.own.ca != nil {
 		c.CA = string(j.authorities())
-		c.HTTP = strings.Join(append([]string{c.HTTP}, j.ownFirst(view.instances)...), ",https://")
+		c.HTTP = strings.Join(j.contextURLs(view.instances), ",")
 	}
 	return c
+}
+
+// contextURLs returns only URLs at which a client can verify the server, because users copy a context
+// to other machines. There, any program may own the plain HTTP port.
+func (j *joined) contextURLs(instances []string) (urls []string) {
+	if !j.node.plainHTTP() {
+		urls = append(urls, j.node.url())
+	}
+	for _, address := range j.ownFirst(instances) {
+		urls = append(urls, "https://"+address)
+	}
+	// Behind NAT, the node's own host may be unable to reach the advertised address.
+	if !slices.Contains(instances, j.local) {
+		urls = append(urls, "https://"+j.local)
+	}
+	return urls
 }
 
 // ownFirst moves this node's instance to the front, so that its clients use its gateway.

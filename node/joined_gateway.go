@@ -3,10 +3,12 @@
 package node
 
 import (
+	"net"
 	"net/http"
 	"strings"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // withGateway adds the node's frontend to the port of its instance. Contexts list that port of every
@@ -18,6 +20,9 @@ func (j *joined) withGateway(instance http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
 		isData := strings.HasPrefix(path, "/v1/tenants/") && strings.Contains(path, "/namespaces/")
+		if path == "/livez" && j.serving.Load() && j.node.plainHTTP() && fromThisHost(r) {
+			w.Header().Set(control.LocalHeader, j.node.url()) // a browser needs no certificate there
+		}
 		switch {
 		case !isData && !isFrontendPage(path):
 			instance.ServeHTTP(w, r)
@@ -30,6 +35,11 @@ func (j *joined) withGateway(instance http.Handler) http.Handler {
 			instance.ServeHTTP(w, r)
 		}
 	})
+}
+
+func fromThisHost(r *http.Request) bool {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return isLoopback(hostOf(r.RemoteAddr)) || ok && hostOf(local.String()) == hostOf(r.RemoteAddr)
 }
 
 // isFrontendPage reports whether the frontend adds to a path outside the namespaces: the console, the

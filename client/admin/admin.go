@@ -79,7 +79,7 @@ func New(cfg Config) (*Client, error) {
 
 // FromContext returns a client with the addresses and credentials of a Margay context.
 func FromContext(k control.Context) (*Client, error) {
-	return New(Config{HTTP: k.HTTP, APIKey: k.APIKey, CA: []byte(k.CA), Tenant: k.Tenant, Namespace: k.Namespace})
+	return New(Config{HTTP: k.ControlPlanes(), APIKey: k.APIKey, CA: []byte(k.CA), Tenant: k.Tenant, Namespace: k.Namespace})
 }
 
 // Named returns a client for a context file: NAME.yaml in margay/contexts of the user's configuration directory.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -48,7 +49,20 @@ func (c Context) GoString() string { return c.String() }
 
 // Client returns the REST client configuration for the context.
 func (c *Context) Client() ClientConfig {
-	return ClientConfig{Address: c.HTTP, CA: []byte(c.CA), APIKey: c.APIKey}
+	return ClientConfig{Address: c.ControlPlanes(), CA: []byte(c.CA), APIKey: c.APIKey}
+}
+
+// ControlPlanes returns the URLs in HTTP that may receive the API key, with commas between them. If
+// some use TLS, it omits those that are plain HTTP on loopback. The context may have been copied from
+// a node, and on this machine any program could own that port.
+func (c *Context) ControlPlanes() string {
+	if !strings.Contains(c.HTTP, "https://") {
+		return c.HTTP
+	}
+	return strings.Join(slices.DeleteFunc(strings.Split(c.HTTP, ","), func(address string) bool {
+		u, err := url.Parse(strings.TrimSpace(address))
+		return err == nil && u.Scheme == "http" && isLoopback(u.Hostname())
+	}), ",")
 }
 
 // ConfigDir returns the directory that holds a user's contexts: $XDG_CONFIG_HOME/margay, or

@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// LocalHeader is set on a joined node's response to /livez, if the caller is on the node's host. It
+// holds the URL of the node's plain HTTP port.
+const LocalHeader = "Margay-Local"
+
 // maxInstances bounds the instances that a client knows, unless it was configured with more.
 const maxInstances = 16
 

@@ -5,12 +5,15 @@ package e2e_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
@@ -183,6 +186,47 @@ func TestNodeWithoutItsVolumeDoesNotReplaceALastCopy(t *testing.T) {
 	refusedStart(t, joining(another), "last copy of default/default/orders shard")
 	b.Start()
 	shows(t, a, "sub orders --from earliest --end -o raw", func(out string) bool { return len(out) == len(records) })
+}
+
+func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
+	t.Parallel()
+	a := newMember(t, "a")
+	a.Start()
+	invitation(a)
+	await.True(t, "the member's context", func() bool { return strings.Contains(a.Context().HTTP, "https://") })
+	if urls := a.Context().HTTP; strings.Contains(urls, "http://") {
+		t.Errorf("the node's context lists %s", urls)
+	}
+	if link := a.Must(nil, "console", "-o", "raw"); !strings.HasPrefix(link, a.HTTP()) {
+		t.Errorf("on the node's host, the console is at %s", link)
+	}
+
+	// Nodes of 6567854b listed their plain port first.
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another program got %s", r.URL) }))
+	defer other.Close()
+	copied, file := a.Context(), filepath.Join(t.TempDir(), "copied.yaml")
+	copied.HTTP = other.URL + "," + copied.HTTP
+	if err := control.SaveContext(file, &copied); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"stream create orders", "pub orders first", "console", "key create app --context-out -"} {
+		if out := a.Must(nil, append(strings.Fields(command), "--context", file)...); strings.Contains(out, other.URL) {
+			t.Errorf("%s printed %s", command, out)
+		}
+	}
+	conn, err := client.Connect(within(t), "", client.WithContext(copied))
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	manager, err := admin.FromContext(copied)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer manager.Close()
+	if _, err := manager.Nodes(within(t)); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {

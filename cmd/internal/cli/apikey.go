@@ -86,6 +86,10 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 	}
 	saved := c.target.Context
 	saved.Name, saved.APIKey, saved.Tenant, saved.Namespace = c.name, key.Secret, c.tenant, soleNamespace(ctx, c, key)
+	if contextFile != "" && strings.HasPrefix(saved.HTTP, "http://") && slices.ContainsFunc(command.WithSchemes(saved.Addresses), isRemoteURL) {
+		a.Warn("warning: use this context only on this machine: it sends the key to %s, whatever listens there. "+
+			"For other machines, restart the node with --http 0.0.0.0:PORT.", saved.HTTP)
+	}
 	switch file {
 	case "-":
 		a.Note("%s; it will not be shown again", summary)

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -56,7 +55,7 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 	}
 	roots.AppendCertsFromPEM([]byte(t.CA))
 	if address == "" {
-		address = a.findConsole(ctx, t)
+		address = a.findConsole(ctx, t, roots)
 	}
 	base, err := gateway.ParseAddress(address)
 	if err != nil {
@@ -76,8 +75,8 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 	return a.PrintOutcome(map[string]string{"url": link}, link, a.Lines(text))
 }
 
-// findConsole returns the gateway's URL if t is a local cluster, and otherwise t's own HTTP address.
-func (a *app) findConsole(ctx context.Context, t *command.Target) string {
+// findConsole returns the gateway's URL if t is a local cluster, and otherwise that of one of t's nodes.
+func (a *app) findConsole(ctx context.Context, t *command.Target, roots *x509.CertPool) string {
 	var dirs []string
 	if filepath.Base(a.Global.Context) == "context.yaml" {
 		dirs = append(dirs, filepath.Dir(a.Global.Context))
@@ -97,6 +96,5 @@ func (a *app) findConsole(ctx context.Context, t *command.Target) string {
 			}
 		}
 	}
-	first, _, _ := strings.Cut(t.HTTP, ",")
-	return first
+	return a.nodeConsole(ctx, t, roots)
 }

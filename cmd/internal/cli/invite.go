@@ -68,7 +68,7 @@ func (a *app) invite(ctx context.Context, c *control.Client, r control.Invitatio
 	if !awaitVoter(ctx, c) {
 		a.Warn("warning: the node has not yet returned as a cluster; see its log")
 	}
-	if host, _, _ := net.SplitHostPort(i.Addresses[0]); host == "localhost" || net.ParseIP(host).IsLoopback() {
+	if host, _, _ := net.SplitHostPort(i.Addresses[0]); isLoopbackHost(host) {
 		a.Warn("warning: only this machine can reach %s. For other hosts, restart the node with --listen 0.0.0.0:7420 "+
 			"--advertise HOST, and invite again.", i.Addresses[0])
 	}

@@ -64,6 +64,10 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 		if err != nil || u.Scheme != "https" {
 			continue
 		}
+		// A joined node's context ends with its loopback address. Here, another server may own that.
+		if i > 0 && isLoopbackHost(u.Hostname()) && slices.ContainsFunc(all, isRemoteURL) {
+			continue
+		}
 		if u.Port() == "" {
 			u.Host = net.JoinHostPort(u.Hostname(), "443")
 		}
@@ -78,6 +82,14 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 	}
 	dialing.Wait()
 	return slices.DeleteFunc(faults, func(f string) bool { return f == "" })
+}
+
+func isLoopbackHost(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// isRemoteURL reports whether other machines can use a URL.
+func isRemoteURL(address string) bool {
+	u, err := url.Parse(strings.TrimSpace(address))
+	return err == nil && !isLoopbackHost(u.Hostname())
 }
 
 // brokerFaults describes the brokers that are not found at their advertised address. If none

@@ -129,9 +129,10 @@ export class Cluster extends Server {
     await once(this.#other.listen(0, "127.0.0.1"), "listening");
     const other = `http://127.0.0.1:${(this.#other.address() as AddressInfo).port}`;
     const context = await this.run("key", "create", "app", "--grant", "*:*", "--context-out", "-");
-    assert.match(context, /http:\/\/127.0.0.1:\d+(,https:[^,\s]+){3}/);
+    assert.match(context, /http: (,?https:[^,\s]+){3}/);
     this.context = join(this.home, "remote.yaml");
-    writeFileSync(this.context, context.replace(/http:\/\/127.0.0.1:\d+/, other));
+    // Nodes of 6567854b listed that port first.
+    writeFileSync(this.context, context.replace("http: ", `http: ${other},`));
     return this;
   }
 

@@ -34,6 +34,8 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 	if t.Token != "" {
 		where.APIKey = "" // with both, the identity would be ambiguous
 		options = append(options, client.WithToken(t.Token))
+	} else if t.HTTP != t.ControlPlanes() && t.APIKey != "" { // the user has named a plain port
+		options = append([]client.Option{client.WithAPIKey(t.HTTP, t.APIKey)}, options...)
 	}
 	if a.Global.address == "" { // the brokers may have been replaced since the context was written
 		options = append(options, client.WithSeedSource(a.currentBrokers(t)))

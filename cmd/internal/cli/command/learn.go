@@ -18,7 +18,7 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 		return
 	}
 	c, err := store.Load(t.Name)
-	if err != nil || a.Global.Context != "" && a.Global.Context != t.Name || c.HTTP != t.HTTP || c.CA != t.CA {
+	if err != nil || a.Global.Context != "" && a.Global.Context != t.Name || c.HTTP != t.Listed || c.CA != t.CA {
 		return
 	}
 	urls, known := strings.Split(c.HTTP, ","), len(c.Addresses)

@@ -29,6 +29,8 @@ const (
 type Target struct {
 	control.Context
 	Token string // instead of the API key
+	// Listed is the context's HTTP field as it was loaded. It is empty if --address has replaced that.
+	Listed string
 }
 
 // Target resolves the target. Its errors are usage errors, since nothing has been tried yet.
@@ -40,6 +42,7 @@ func (a *App) Target() (*Target, error) {
 	}
 	if c != nil {
 		t.Context = *c
+		t.HTTP, t.Listed = c.ControlPlanes(), c.HTTP
 	}
 	if t.Tenant == "" {
 		t.Tenant, t.Namespace = control.DefaultTenant, control.DefaultNamespace
@@ -134,9 +137,9 @@ func (t *Target) Redirect(address string) error {
 	own := len(brokers) > 0 && !slices.ContainsFunc(brokers, func(b string) bool { return !t.has(b) })
 	switch {
 	case http != "":
-		t.HTTP = http
+		t.HTTP, t.Listed = http, ""
 	case !own:
-		t.HTTP = ""
+		t.HTTP, t.Listed = "", ""
 		t.APIKey = ""
 	}
 	if len(brokers) > 0 || http != "" {
@@ -191,6 +194,7 @@ func (a *App) REST(t *Target) (*control.Client, error) {
 		}
 	}
 	cfg := t.Client()
+	cfg.Address = t.HTTP // the user may have named a plain port
 	cfg.Token, cfg.Timeout, cfg.UserAgent = t.Token, a.Global.Timeout, "margay/"+a.Build().Version
 	cfg.OnMembers = func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }
 	c, err := control.NewClient(cfg)
