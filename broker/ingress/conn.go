@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/broker/host"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -76,6 +77,10 @@ type conn struct {
 
 	token     string                   // kept only if publishes may have to be forwarded
 	upstreams map[string]*upstreamSlot // by address
+
+	oldRouter        atomic.Bool            // see [mayIgnoreRedirects]
+	ignoresRedirects atomic.Bool            // set by [conn.noteRefusal]
+	redirected       map[host.Ref]redirects // guarded by mu
 }
 
 func newConn(s *Server, c session.Conn) *conn {
@@ -286,7 +291,7 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	c.known(claims.Subject)
 	c.setClaims(claims)
 	c.checkRevoked() // CloseRevoked may have run since the verification
-	if c.cannotRoute() {
+	if c.cannotRoute() || c.srv.cfg.Peers != nil && c.oldRouter.Load() {
 		c.token = tok
 	}
 	for l, granted := range c.granted {

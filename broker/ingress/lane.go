@@ -274,6 +274,7 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	}
 	l.conn.features.Store(uint64(agreed))
 	l.conn.offersRouting.Store(f.Features.Has(wire.FeatureRouting))
+	l.conn.oldRouter.Store(mayIgnoreRedirects(f))
 	l.conn.hello.Store(true)
 	l.conn.setClient(f.Client)
 	cfg := &l.conn.srv.cfg

@@ -59,6 +59,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
+		l.conn.noteRefusal(host.Ref{Log: f.Log, Shard: f.Shard}, refused)
 		if l.mayForward(refused) {
 			return l.forward(ctx, host.Ref{Log: f.Log, Shard: f.Shard}, refused.Address, h, buf)
 		}

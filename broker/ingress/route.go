@@ -37,7 +37,7 @@ func (s *Server) catalogCurrent() bool {
 
 // cannotRoute reports whether the client has reached a cluster without being able to follow routes.
 func (c *conn) cannotRoute() bool {
-	return c.srv.cfg.Peers != nil && !c.offersRouting.Load()
+	return c.srv.cfg.Peers != nil && (!c.offersRouting.Load() || c.ignoresRedirects.Load())
 }
 
 // led resolves a shard for a client's request. A client that cannot route would retry NotLeader
@@ -47,8 +47,13 @@ func (l *lane) led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.
 		return nil, refused
 	}
 	s, err := led(m, id, n)
+	l.conn.noteRefusal(host.Ref{Log: id, Shard: n}, err)
 	if err != nil && err.Code == code.NotLeader && l.conn.cannotRoute() {
-		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s: upgrade this client to use a cluster", n, err.Address).
+		remedy := "upgrade"
+		if l.conn.ignoresRedirects.Load() {
+			remedy = "restart or upgrade"
+		}
+		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s: %s this client to use a cluster", n, err.Address, remedy).
 			At(err.Address, err.Generation).With(code.DetailShard, uint64(n))
 	}
 	return s, err
