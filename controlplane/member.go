@@ -134,12 +134,17 @@ func renameDurably(from, to string) error {
 }
 
 // installMember creates a member's directory, whole or not at all.
-func installMember(dir, cluster string, state memberState, authority []byte, fill func(catalogDir string) error) error {
+func installMember(dir, cluster string, state memberState, authority []byte, fill func(catalogDir string) error) (err error) {
 	state.Format = memberFormat
 	m := &Member{dir: dir + ".new", state: state}
 	if err := os.RemoveAll(m.dir); err != nil { // from an interrupted call
 		return err
 	}
+	defer func() {
+		if err != nil { // the CA's key must not stay on a host that is not a member
+			err = errors.Join(err, os.RemoveAll(m.dir))
+		}
+	}()
 	if err := identity.SaveAuthority(m.Certs(), authority); err != nil {
 		return err
 	}
@@ -181,6 +186,9 @@ func (i Invitation) String() string { return i.token.String() }
 
 // GoString hides the secret from the %#v verb.
 func (i Invitation) GoString() string { return i.String() }
+
+// Loopback reports whether the invitation's cluster runs on one machine.
+func (i *Invitation) Loopback() bool { return i.token.Loopback() }
 
 // Includes reports whether m already belongs to the invitation's cluster.
 func (i *Invitation) Includes(m *Member) (bool, error) {

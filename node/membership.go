@@ -182,7 +182,7 @@ func (n *node) join(ctx context.Context) (*controlplane.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	bound, err := n.probePorts(ctx)
+	bound, err := n.checkCanServe(ctx)
 	if err != nil {
 		return nil, err
 	}

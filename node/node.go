@@ -227,17 +227,8 @@ func (n *node) open(ctx context.Context) error {
 	if id, err = n.role.identify(id); err != nil {
 		return err
 	}
-	if n.clients, err = listenForClients(ctx, n.cfg.Sockets, n.cfg.Listen, !n.cfg.NoTCP); err != nil {
-		return fmt.Errorf("listen for clients: %w", err)
-	}
-	if n.tcp, err = n.cfg.Sockets.Listen(ctx, "tcp", n.cfg.HTTP); err != nil {
-		return fmt.Errorf("listen for HTTP: %w", err)
-	}
-	n.address = advertised(n.cfg.Advertise, n.clients.address(), n.role.wildcardHost())
-	for _, l := range n.listeners {
-		if err := l.bind(ctx); err != nil {
-			return err
-		}
+	if err := n.bind(ctx); err != nil {
+		return err
 	}
 	if n.cfg.TLS.Cert != "" {
 		n.own = &keyPair{files: n.cfg.TLS, host: hostOf(n.address), wall: n.cfg.Wall}
@@ -254,6 +245,23 @@ func (n *node) open(ctx context.Context) error {
 	n.registry, n.perLog = NewRegistry(n.cfg.Version), prometheus.NewRegistry()
 	n.health = newHealth(n.registry)
 	return n.openBroker(ctx)
+}
+
+// bind takes the ports for clients, HTTP and the further listeners.
+func (n *node) bind(ctx context.Context) (err error) {
+	if n.clients, err = listenForClients(ctx, n.cfg.Sockets, n.cfg.Listen, !n.cfg.NoTCP); err != nil {
+		return fmt.Errorf("listen for clients: %w", err)
+	}
+	if n.tcp, err = n.cfg.Sockets.Listen(ctx, "tcp", n.cfg.HTTP); err != nil {
+		return fmt.Errorf("listen for HTTP: %w", err)
+	}
+	n.address = advertised(n.cfg.Advertise, n.clients.address(), n.role.wildcardHost())
+	for _, l := range n.listeners {
+		if err := l.bind(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (n *node) openBroker(ctx context.Context) (err error) {

@@ -188,6 +188,31 @@ func TestNodeWithoutItsVolumeDoesNotReplaceALastCopy(t *testing.T) {
 	shows(t, a, "sub orders --from earliest --end -o raw", func(out string) bool { return len(out) == len(records) })
 }
 
+func TestNodeThatCannotServeLeavesItsInvitationOpen(t *testing.T) {
+	t.Parallel()
+	a := newMember(t, "a")
+	a.Start()
+	token, taken := invitation(a), strings.TrimPrefix(a.HTTP(), "http://")
+	dangling := filepath.Join(t.TempDir(), "volume")
+	if err := os.Symlink("missing/data", dangling); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"--data", dangling}, {"--http", taken}, {"--listen", a.Address()}, {"--set", "kafka.listen=" + taken}} {
+		b := newMember(t, "b", append(args, "--join", token)...)
+		b.Spawn()
+		exit := b.Wait()
+		if files, _ := os.ReadDir(b.Data()); exit.Code != refused || len(files) > 0 {
+			t.Errorf("%v: %v, leaving %v: %s", args, exit, files, exit.Stderr)
+		}
+	}
+	if _, err := os.Lstat(dangling); err != nil {
+		t.Error(err)
+	}
+	if events := a.Must(nil, "event", "list"); strings.Contains(events, "admitted") {
+		t.Errorf("a node was admitted:\n%s", events)
+	}
+}
+
 func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
 	t.Parallel()
 	a := newMember(t, "a")

@@ -50,6 +50,9 @@ func (t Token) GoString() string { return t.String() }
 // Trusts reports whether the invitation is from the cluster with this CA, given in PEM format.
 func (t Token) Trusts(ca []byte) bool { return t.fingerprint == fingerprint(ca) }
 
+// Loopback reports whether only the cluster's own machine can dial its members.
+func (t Token) Loopback() bool { return slices.ContainsFunc(t.addresses, Loopback) }
+
 func fingerprint(ca []byte) (sum [sha256.Size]byte) {
 	if block, _ := pem.Decode(ca); block != nil {
 		sum = sha256.Sum256(block.Bytes)

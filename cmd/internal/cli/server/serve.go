@@ -297,7 +297,7 @@ func startFailure(err error, data string) error {
 		return refuse("run the release that wrote it, or a newer one")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return refuse("give this user write permission, or choose another directory with --data")
-	case errors.Is(err, syscall.ENOTDIR):
+	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EEXIST): // the latter is a dangling link
 		return refuse("choose a directory with --data")
 	}
 	return &exit.Error{Err: err, Data: writesAreKept}
