@@ -21,6 +21,9 @@ import (
 // ErrJoin is wrapped by the error of a node that cannot join a cluster with its invitation.
 var ErrJoin = errors.New("cannot join the cluster")
 
+// ErrEmpty is wrapped by the error of a node that [Membership.NoCreate] keeps from starting.
+var ErrEmpty = errors.New("the data directory is empty, and creating a new cluster is forbidden")
+
 // Membership lets a node invite others, and join them, as `margay serve` does. A single node stays
 // as it is until its first invitation.
 type Membership struct {
@@ -30,6 +33,8 @@ type Membership struct {
 	// Invitation, if set, makes a node with an empty directory join a cluster. It has no effect on a
 	// member of that cluster, and any other directory is refused.
 	Invitation *controlplane.Invitation
+	// NoCreate refuses an empty directory, such as an unmounted volume, unless the node joins a cluster.
+	NoCreate bool
 	// ControlListen is the TCP address of the node's control-plane instance. The default is
 	// [Config.Listen] with the port plus three. If the port is 0, a free one is taken and kept.
 	ControlListen string

@@ -50,6 +50,9 @@ func missing(path ...string) bool {
 func (s *standalone) identify(id storage.Identity) (storage.Identity, error) {
 	n := s.node
 	if n.fresh {
+		if m := n.cfg.Membership; m != nil && m.NoCreate {
+			return id, fmt.Errorf("%s: %w", n.cfg.Dir, ErrEmpty)
+		}
 		id = storage.Identity{Node: "node-" + randomHex(4), Cluster: randomHex(8)}
 		if m := n.cfg.Membership; m != nil && m.Name != "" {
 			id.Node = m.Name

@@ -213,6 +213,18 @@ func TestNodeThatCannotServeLeavesItsInvitationOpen(t *testing.T) {
 	}
 }
 
+func TestNoCreateRefusesOnlyANewCluster(t *testing.T) {
+	t.Parallel()
+	refusedStart(t, newMember(t, "a", "--no-create"), "mount the node's volume")
+	first := newMember(t, "a")
+	first.Start()
+	first.Stop()
+	a := newMember(t, "a", "--no-create", "--data", first.Data())
+	a.Start()
+	token := invitation(a, "--context", first.ContextFile())
+	newMember(t, "b", "--no-create", "--join", token).Start()
+}
+
 func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
 	t.Parallel()
 	a := newMember(t, "a")

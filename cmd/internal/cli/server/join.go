@@ -26,13 +26,17 @@ import (
 )
 
 // joinFlags hold the invitation. It is not a setting, so that no configuration is printed with it.
-type joinFlags struct{ token, file string }
+type joinFlags struct {
+	token, file string
+	noCreate    bool
+}
 
 func (f *joinFlags) define(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.token, "join", "", "join a cluster with this token from \"margay node invite\"")
 	flags.StringVar(&f.file, "join-file", "", "file with that token, which keeps it out of the process list")
 	flags.String("name", "", "name of a new node (default: a random one)")
+	flags.BoolVar(&f.noCreate, "no-create", false, "refuse an empty data directory, unless the node joins a cluster")
 	command.FromEnvironment(flags, "join", "join-file")
 }
 
@@ -82,6 +86,7 @@ func (a *app) membership(r *config.Result, f *joinFlags) (m *node.Membership, er
 		}
 	}
 	m.DefaultListen = slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "listen" && s.From == config.Default })
+	m.NoCreate = f.noCreate
 	m.Invitation, err = f.invitation(r.Config.Data, a.Getenv("HOME"))
 	return m, err
 }

@@ -263,6 +263,8 @@ func startFailure(err error, data string) error {
 		return refuse("stop the process that uses the port, or choose other ports with --listen, --http or kafka.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
+	case errors.Is(err, node.ErrEmpty):
+		return refuse("mount the node's volume at " + data + "; to create a new cluster, start it once without --no-create")
 	case errors.Is(err, node.ErrJoin):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the node did not start",
