@@ -95,6 +95,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	if cfg.apiKey != "" {
 		if c.http, err = control.NewClient(control.ClientConfig{
 			Address: cfg.httpURL, APIKey: cfg.apiKey, TLS: cfg.tls, CA: cfg.ca, UserAgent: clientName,
+			OnMembers: cfg.onMembers,
 		}); err != nil {
 			return nil, err
 		}

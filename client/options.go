@@ -57,6 +57,8 @@ type SharedOption interface {
 }
 
 type config struct {
+	onMembers func(instances, brokers []string) // see [WithMemberObserver]
+
 	addresses   []string
 	credential  credential
 	tls         *tls.Config
@@ -121,6 +123,13 @@ func WithTokenSource(source TokenSource) Option {
 // this exchange.
 func WithAPIKey(httpURL, key string) Option {
 	return option(func(c *config) { c.httpURL, c.apiKey, c.credential = httpURL, key, nil })
+}
+
+// WithMemberObserver sets a function that receives the URLs of the instances and the addresses of the
+// brokers, whenever a cluster of joined nodes exchanges the API key. A program can save them for its
+// next start. The function delays the exchange, so it must not block.
+func WithMemberObserver(observe func(instances, brokers []string)) Option {
+	return option(func(c *config) { c.onMembers = observe })
 }
 
 // WithCA trusts only the given PEM certificates. The default is the system's roots.

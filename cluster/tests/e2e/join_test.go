@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -223,6 +224,29 @@ func TestNoCreateRefusesOnlyANewCluster(t *testing.T) {
 	a.Start()
 	token := invitation(a, "--context", first.ContextFile())
 	newMember(t, "b", "--no-create", "--join", token).Start()
+}
+
+func TestStoredContextThatOnlyPublishesLearnsTheMembers(t *testing.T) {
+	t.Parallel()
+	a, home := newMember(t, "a"), t.TempDir()
+	a.Start()
+	a.Must(nil, "stream", "create", "orders")
+	early, file := a.Context(), filepath.Join(home, "margay", "contexts", "prod.yaml")
+	early.Name = "prod"
+	if err := control.SaveContext(file, &early); err != nil {
+		t.Fatal(err)
+	}
+	b := newMember(t, "b", "--join", invitation(a))
+	b.Start()
+	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
+	cmd := exec.CommandContext(within(t), process.Binary(t), "pub", "orders", "first", "--context", "prod", "--timeout", "30s")
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + home}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if saved, _ := os.ReadFile(file); !strings.Contains(string(saved), b.Address()) || strings.Count(string(saved), "https://") != 2 {
+		t.Error("the context does not list both members")
+	}
 }
 
 func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {

@@ -40,6 +40,7 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 	if a.Global.address == "" { // the brokers may have been replaced since the context was written
 		options = append(options, client.WithSeedSource(a.currentBrokers(t)))
 	}
+	options = append(options, client.WithMemberObserver(func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }))
 	if a.Partial != nil {
 		options = append(options, a.partialReads())
 	}
