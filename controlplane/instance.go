@@ -226,7 +226,7 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	if cfg.Dir == "" && cfg.Joined == nil && cfg.source().Unverified() {
 		cfg.Logger.Warn("the identity of the Postgres server is not verified; add sslmode=verify-full to its URL")
 	}
-	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Dir == ""}}
+	in = &instance{cfg: cfg, front: front{log: cfg.Logger, joined: cfg.Joined != nil}, options: store.Options{Shared: cfg.Dir == ""}}
 	if in.cert, err = identity.LoadNode(cfg.Certs, cfg.Name); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -32,6 +33,7 @@ const (
 // front serves the probes from the start, and everything else once the catalog is open.
 type front struct {
 	log    *slog.Logger
+	joined bool // the catalog is replicated by the nodes
 	routes atomic.Pointer[http.ServeMux]
 	join   atomic.Pointer[http.Handler] // redeems invitations
 	fault  atomic.Pointer[error]        // why the catalog cannot be written
@@ -77,7 +79,11 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.unavailable(w)
 }
 
-func (*front) unavailable(w http.ResponseWriter) {
+func (f *front) unavailable(w http.ResponseWriter) {
+	if f.joined {
+		coordinator.WriteProblem(w, code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", raftdb.MajorityAdvice))
+		return
+	}
 	coordinator.WriteProblem(w, code.New(code.Unavailable, "the control plane is waiting for its database"))
 }
 

@@ -257,7 +257,8 @@ func (j *joined) describe(info *Info) {
 }
 
 func errNoCatalog() *code.Error {
-	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters")
+	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: "+
+		"start the nodes that are down; if most are lost permanently, see `margay node recover --help`")
 }
 
 // api serves the REST API of the node's instance.

@@ -18,6 +18,9 @@ import (
 
 const maxJoinBody = 4 << 10
 
+// joined reports whether the API is that of a joined node, whose catalog has no database.
+func (a *API) joined() bool { return a.cfg.Invitations != nil && a.cfg.Invitations.Founder == nil }
+
 func (a *API) registerInvitations() {
 	s := a.cfg.Invitations
 	if s == nil {

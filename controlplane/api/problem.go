@@ -15,6 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -62,6 +63,9 @@ func (a *API) failure(ctx context.Context, err error) *failure {
 	case errors.Is(err, catalog.ErrUnavailable):
 		a.cfg.Logger.Warn("request failed", "request", requestID(ctx), "error", err)
 		f.doc.Detail = "the control plane's database is unreachable or read-only; nothing was changed"
+		if a.joined() {
+			f.doc.Detail = "most of the catalog's voters are down or unreachable, so nothing was changed: " + raftdb.MajorityAdvice
+		}
 	case e.Code == code.Internal || e.Code == code.OutcomeUnknown || e.Code == code.StorageFull:
 		a.cfg.Logger.Error("request failed", "request", requestID(ctx), "error", err)
 		if e.Code == code.Internal {

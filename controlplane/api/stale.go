@@ -25,7 +25,7 @@ func (a *API) confirm(ctx context.Context, accept func() bool) error {
 		return nil
 	}
 	if catalog.Refresh(ctx) != nil { // the instance's health check logs the cause
-		return code.New(code.Unavailable, "this instance does not know the credential, and cannot reach its database to check it")
+		return code.New(code.Unavailable, "this instance does not know the credential, and cannot reach the catalog to check it")
 	}
 	if catalog.Head() == head || a.cfg.Issuer.Reload(ctx) != nil || !accept() {
 		a.refusals.failed(address, a.cfg.Wall())

@@ -342,6 +342,10 @@ func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {
 	}
 	c.Kill()
 	d.Kill()
+	await.True(t, "the advice to recover", func() bool {
+		r := b.Command(nil, "stream", "create", "refused", "--timeout", "10s")
+		return r.Code == 3 && strings.Contains(r.Stderr, "margay node recover")
+	})
 	b.Stop()
 	b.Must(nil, "node", "recover", "--data", b.Data(), "--force")
 	b.Start()

@@ -196,7 +196,7 @@ func failure(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("%w: most of the catalog's voters are down or unreachable: %w", catalog.ErrUnavailable, err)
+	return fmt.Errorf("%w: most of the catalog's voters are down or unreachable (%w): %s", catalog.ErrUnavailable, err, MajorityAdvice)
 }
 
 // askLeader repeats a request until a leader serves it. sent reports whether a leader may have
