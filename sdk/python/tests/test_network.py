@@ -17,6 +17,7 @@ from harness import Server
 
 import margay
 from margay import MargayError
+from margay._config import resolve
 from margay._http import Address, NetworkError, Parser
 from margay._proxy import proxy_for
 
@@ -179,6 +180,16 @@ def test_copied_context_sends_no_key_to_the_loopback_port(serve: Serve, tmp_path
         with margay.connect(context=tmp_path / "c") as client, pytest.raises(MargayError):
             text(client)
     assert seen == []
+
+
+@pytest.mark.parametrize(("node", "spares"), [("127.0.0.1", 1), ("192.0.2.1", 0)])
+def test_plain_port_is_a_spare_only_on_the_nodes_host(
+    tmp_path: Path, node: str, spares: int
+) -> None:
+    urls = f"http://127.0.0.1:7421,https://{node}:7423"
+    (tmp_path / "c").write_text(json.dumps({"http": urls, "api_key": "mgk_secret"}))
+    config = resolve({"context": tmp_path / "c"})
+    assert (config.urls, len(config.spare)) == ([f"https://{node}:7423"], spares)
 
 
 def test_request_costs_the_same_beside_a_hundred_connections(server: Server, name: str) -> None:

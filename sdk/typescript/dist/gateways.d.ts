@@ -1,5 +1,9 @@
-/** Marks the options of a client whose `url` is a context's, rather than one that the user named. */
+/**
+ * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
+ * value tells whether the context's node runs on this machine.
+ */
 export declare const fromContext: unique symbol;
+export type Origin = "this machine" | "elsewhere";
 /** A client's gateways, and the one in use. */
 export declare class Gateways {
     #private;
@@ -10,7 +14,7 @@ export declare class Gateways {
     constructor(options: {
         url: string;
         allowPlain?: boolean;
-        [fromContext]?: boolean;
+        [fromContext]?: Origin | undefined;
     });
     /** Moves on from a gateway that failed, unless another request has done so. */
     leave(url: string): void;

@@ -20,7 +20,10 @@ function parseUrls(address, allowPlain = false) {
         return url.href.replace(/\/+$/, "");
     });
 }
-/** Marks the options of a client whose `url` is a context's, rather than one that the user named. */
+/**
+ * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
+ * value tells whether the context's node runs on this machine.
+ */
 export const fromContext = Symbol("fromContext");
 /** A client's gateways, and the one in use. */
 export class Gateways {
@@ -32,12 +35,15 @@ export class Gateways {
     #spare = [];
     constructor(options) {
         const urls = [...new Set(parseUrls(options.url, options.allowPlain))];
+        let plain = [];
         if (options[fromContext] && urls.some((url) => url.startsWith("https:"))) {
-            // A joined node's context begins with its loopback port. The file may have been copied to this
+            // An older node's context begins with its loopback port. The file may have been copied to this
             // host, where any program can listen on that port, and would receive the key.
-            this.#spare = urls.filter((url) => url.startsWith("http:") && isLoopback(new URL(url)));
+            plain = urls.filter((url) => url.startsWith("http:") && isLoopback(new URL(url)));
         }
-        this.urls = urls.filter((url) => !this.#spare.includes(url));
+        if (options[fromContext] === "this machine")
+            this.#spare = plain;
+        this.urls = urls.filter((url) => !plain.includes(url));
         this.url = this.urls[0];
     }
     /** Moves on from a gateway that failed, unless another request has done so. */

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
@@ -40,9 +42,26 @@ export async function connect(options = {}) {
     }
     const tenant = options.tenant || context.tenant;
     const namespace = options.namespace || context.namespace;
-    const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
+    const origin = address ? undefined : await originOf(url);
+    const resolved = { url, token, tenant, namespace, fetch, [fromContext]: origin };
     const { context: _context, ca: _ca, ...others } = options;
     return new Client({ ...others, ...resolved });
+}
+/** Tells where the node runs whose context has these URLs: its plain port, and then its instance. */
+async function originOf(urls) {
+    const [plain, instance] = urls.split(",");
+    if (!plain?.startsWith("http:") || !instance)
+        return "elsewhere";
+    try {
+        const { address } = await lookup(new URL(instance).hostname.replace(/^\[|\]$/g, ""));
+        const own = Object.values(networkInterfaces()).flat();
+        if (own.some((i) => i?.address === address))
+            return "this machine";
+    }
+    catch {
+        // The first request reports an address that is not valid.
+    }
+    return "elsewhere";
 }
 /** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */
 function extraCertificates() {

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { rootCertificates } from "node:tls";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { dispatchers } from "./dispatch.js";
 import { ConfigError } from "./errors.js";
-import { fromContext } from "./gateways.js";
+import { fromContext, type Origin } from "./gateways.js";
 import { checkOptions } from "./options.js";
 import { type ClientOptions, clientNames } from "./session.js";
 
@@ -58,9 +60,24 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   }
   const tenant = options.tenant || context.tenant;
   const namespace = options.namespace || context.namespace;
-  const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
+  const origin = address ? undefined : await originOf(url);
+  const resolved = { url, token, tenant, namespace, fetch, [fromContext]: origin };
   const { context: _context, ca: _ca, ...others } = options;
   return new Client({ ...others, ...resolved });
+}
+
+/** Tells where the node runs whose context has these URLs: its plain port, and then its instance. */
+async function originOf(urls: string): Promise<Origin> {
+  const [plain, instance] = urls.split(",");
+  if (!plain?.startsWith("http:") || !instance) return "elsewhere";
+  try {
+    const { address } = await lookup(new URL(instance).hostname.replace(/^\[|\]$/g, ""));
+    const own = Object.values(networkInterfaces()).flat();
+    if (own.some((i) => i?.address === address)) return "this machine";
+  } catch {
+    // The first request reports an address that is not valid.
+  }
+  return "elsewhere";
 }
 
 /** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */

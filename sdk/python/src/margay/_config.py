@@ -6,6 +6,7 @@ from __future__ import annotations
 import codecs
 import os
 import re
+import socket
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -91,12 +92,15 @@ def resolve(options: Options) -> Config:
     public = not ca or (bool(address) and not ca_file)
     addresses = [_address(url) for url in urls]
     spare = []
-    if not address and any(a.tls for a in addresses):
-        # A joined node's context begins with its loopback port. The file may have been copied to
+    if not address and (own := next((a for a in addresses if a.tls), None)):
+        # An older node's context begins with its loopback port. The file may have been copied to
         # this host, where any program can listen on that port, and would receive the key.
-        spare = [a for a in addresses if not a.tls and is_loopback(a.host)]
+        plain = [a for a in addresses if not a.tls and is_loopback(a.host)]
+        addresses = [a for a in addresses if a not in plain]
+        if plain and _is_this_machine(own.host):
+            spare = plain
     return Config(
-        addresses=[a for a in addresses if a not in spare],
+        addresses=addresses,
         spare=spare,
         token=token,
         verify=_trust(ca, public and any(url.scheme == "https" for url in urls)),
@@ -106,6 +110,16 @@ def resolve(options: Options) -> Config:
         retry_for=seconds(options.get("retry_for", 60)),
         deduplicate=options.get("deduplicate", True),
     )
+
+
+def _is_this_machine(host: str) -> bool:
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)
+    except OSError:
+        return False
+    return True
 
 
 def check_token(token: str) -> str:
