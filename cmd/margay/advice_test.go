@@ -138,6 +138,7 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 	}{
 		{status + stopped.URL, 3, "margay serve", "margay controlplane"},
 		{status + waiting.URL, 3, "waiting for its database", "cannot reach"},
+		{"node invite --token t --address " + waiting.URL, 3, "waiting for its database", "no request was made"},
 		{status + frozen.URL + " --timeout 200ms", 3, "--timeout", "producer"},
 		{status + foreign.URL, 4, "--ca", code.Unauthenticated.Remedy()},
 		{"probe " + stopped.URL, 3, "is running", "margay serve"},

@@ -152,7 +152,8 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 		return exit.Misuse("--timeout %v: must be above zero", a.Global.Timeout)
 	}
 	a.Printer = output.NewPrinter(a.Global.Output, a.Streams)
-	if cmd.HasSubCommands() {
+	// A command with subcommands may also act by itself, as `node invite` does.
+	if cmd.HasSubCommands() && cmd.Annotations[command.EffectAnnotation] == "" {
 		return nil // only help or a misspelled command is left
 	}
 	a.started = true
