@@ -171,7 +171,7 @@ func (in *instance) invitations(c *coordinator.Coordinator) *invite.Service {
 		return nil
 	}
 	return &invite.Service{
-		Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent,
+		Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent, Needing: c.Needing,
 		Sponsor: &invite.Sponsor{Name: in.cfg.Name, Key: in.key},
 	}
 }

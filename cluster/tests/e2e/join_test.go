@@ -5,12 +5,16 @@ package e2e_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
@@ -160,6 +164,151 @@ func TestRemovalRevokesTheNodesContext(t *testing.T) {
 	}
 }
 
+// refusedStart starts a node that must be refused with a cause.
+func refusedStart(t *testing.T, p *process.Process, cause string) {
+	t.Helper()
+	p.Spawn()
+	select {
+	case <-p.Ready():
+		t.Fatalf("the node started, but %q was expected", cause)
+	case <-p.Exited():
+	}
+	if exit := p.Wait(); exit.Code != refused || !strings.Contains(exit.Stderr, cause) {
+		t.Fatalf("want %q, got %v: %s", cause, exit, exit.Stderr)
+	}
+}
+
+// controlListen returns the arguments that give a node's instance a free port, in every run.
+func controlListen(t *testing.T) []string {
+	free, err := ports.Free(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return []string{"--set", "cluster.control_listen=" + ports.Address(free[0])}
+}
+
+func TestNodeWithoutItsVolumeDoesNotReplaceALastCopy(t *testing.T) {
+	t.Parallel()
+	a, address := newMember(t, "a"), controlListen(t)
+	a.Start()
+	joining := func(token string) *process.Process { return newMember(t, "b", append(address, "--join", token)...) }
+	used, another := invitation(a), invitation(a)
+	b := joining(used)
+	b.Start()
+	a.Must(nil, "stream", "create", "orders", "--shards", "2") // one on each node
+	for _, key := range []string{"a", "b", "c", "d"} {
+		a.Must(nil, "pub", "orders", key, "--key", key)
+	}
+	records := a.Must(nil, "sub", "orders", "--from", "earliest", "--end", "-o", "raw")
+	b.Stop()
+
+	refusedStart(t, joining(used), "mount its data directory")
+	refusedStart(t, joining(another), "last copy of default/default/orders shard")
+	b.Start()
+	shows(t, a, "sub orders --from earliest --end -o raw", func(out string) bool { return len(out) == len(records) })
+}
+
+func TestNodeThatCannotServeLeavesItsInvitationOpen(t *testing.T) {
+	t.Parallel()
+	a := newMember(t, "a")
+	a.Start()
+	token, taken := invitation(a), strings.TrimPrefix(a.HTTP(), "http://")
+	dangling := filepath.Join(t.TempDir(), "volume")
+	if err := os.Symlink("missing/data", dangling); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"--data", dangling}, {"--http", taken}, {"--listen", a.Address()}, {"--set", "kafka.listen=" + taken}} {
+		b := newMember(t, "b", append(args, "--join", token)...)
+		b.Spawn()
+		exit := b.Wait()
+		if files, _ := os.ReadDir(b.Data()); exit.Code != refused || len(files) > 0 {
+			t.Errorf("%v: %v, leaving %v: %s", args, exit, files, exit.Stderr)
+		}
+	}
+	if _, err := os.Lstat(dangling); err != nil {
+		t.Error(err)
+	}
+	if events := a.Must(nil, "event", "list"); strings.Contains(events, "admitted") {
+		t.Errorf("a node was admitted:\n%s", events)
+	}
+}
+
+func TestNoCreateRefusesOnlyANewCluster(t *testing.T) {
+	t.Parallel()
+	refusedStart(t, newMember(t, "a", "--no-create"), "mount the node's volume")
+	first := newMember(t, "a")
+	first.Start()
+	first.Stop()
+	a := newMember(t, "a", "--no-create", "--data", first.Data())
+	a.Start()
+	token := invitation(a, "--context", first.ContextFile())
+	newMember(t, "b", "--no-create", "--join", token).Start()
+}
+
+func TestStoredContextThatOnlyPublishesLearnsTheMembers(t *testing.T) {
+	t.Parallel()
+	a, home := newMember(t, "a"), t.TempDir()
+	a.Start()
+	a.Must(nil, "stream", "create", "orders")
+	early, file := a.Context(), filepath.Join(home, "margay", "contexts", "prod.yaml")
+	early.Name = "prod"
+	if err := control.SaveContext(file, &early); err != nil {
+		t.Fatal(err)
+	}
+	b := newMember(t, "b", "--join", invitation(a))
+	b.Start()
+	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
+	cmd := exec.CommandContext(within(t), process.Binary(t), "pub", "orders", "first", "--context", "prod", "--timeout", "30s")
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + home}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if saved, _ := os.ReadFile(file); !strings.Contains(string(saved), b.Address()) || strings.Count(string(saved), "https://") != 2 {
+		t.Error("the context does not list both members")
+	}
+}
+
+func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
+	t.Parallel()
+	a := newMember(t, "a")
+	a.Start()
+	invitation(a)
+	await.True(t, "the member's context", func() bool { return strings.Contains(a.Context().HTTP, "https://") })
+	if urls := a.Context().HTTP; strings.Contains(urls, "http://") {
+		t.Errorf("the node's context lists %s", urls)
+	}
+	if link := a.Must(nil, "console", "-o", "raw"); !strings.HasPrefix(link, a.HTTP()) {
+		t.Errorf("on the node's host, the console is at %s", link)
+	}
+
+	// Nodes of 6567854b listed their plain port first.
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another program got %s", r.URL) }))
+	defer other.Close()
+	copied, file := a.Context(), filepath.Join(t.TempDir(), "copied.yaml")
+	copied.HTTP = other.URL + "," + copied.HTTP
+	if err := control.SaveContext(file, &copied); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"stream create orders", "pub orders first", "console", "key create app --context-out -"} {
+		if out := a.Must(nil, append(strings.Fields(command), "--context", file)...); strings.Contains(out, other.URL) {
+			t.Errorf("%s printed %s", command, out)
+		}
+	}
+	conn, err := client.Connect(within(t), "", client.WithContext(copied))
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	manager, err := admin.FromContext(copied)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer manager.Close()
+	if _, err := manager.Nodes(within(t)); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts four nodes several times")
@@ -212,6 +361,10 @@ func TestJoinedNodesMoveTheirVotesAndRecover(t *testing.T) {
 	}
 	c.Kill()
 	d.Kill()
+	await.True(t, "the advice to recover", func() bool {
+		r := b.Command(nil, "stream", "create", "refused", "--timeout", "10s")
+		return r.Code == 3 && strings.Contains(r.Stderr, "margay node recover")
+	})
 	b.Stop()
 	b.Must(nil, "node", "recover", "--data", b.Data(), "--force")
 	b.Start()

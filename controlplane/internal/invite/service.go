@@ -34,6 +34,9 @@ type Service struct {
 	Silent func(st *store.State, name string) bool
 	// Sponsor signs the admissions. Only [Service.Redeem] needs it.
 	Sponsor *Sponsor
+	// Needing names the shards that would lose their majority or last copy with a node's data
+	// directory, or returns "". Only [Service.Redeem] needs it.
+	Needing func(st *store.State, name string) string
 
 	// Founder is set on a single node. It returns the node as a cluster's first member, or why it
 	// cannot become that. Founded is called after the commit that lists the member.

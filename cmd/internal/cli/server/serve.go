@@ -263,12 +263,17 @@ func startFailure(err error, data string) error {
 		return refuse("stop the process that uses the port, or choose other ports with --listen, --http or kafka.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
+	case errors.Is(err, node.ErrEmpty):
+		return refuse("mount the node's volume at " + data + "; to create a new cluster, start it once without --no-create")
 	case errors.Is(err, node.ErrJoin):
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node did not start", Do: "correct that, and run the command again"}
+		return &exit.Error{
+			Err: err, Code: exit.Refused, Data: "the node did not start",
+			Do: "if this node has joined before, check that its volume is mounted at " + data + "; otherwise correct that, and run the command again",
+		}
 	case errors.Is(err, node.ErrRejoin):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the node is not running; its records are unchanged",
-			Do: "move " + data + " away, and start the node with a token from `margay node invite`",
+			Do: "move " + data + " away, and start the node with a token from `margay node invite`; keep that directory until `margay status` is healthy",
 		}
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
@@ -294,7 +299,7 @@ func startFailure(err error, data string) error {
 		return refuse("run the release that wrote it, or a newer one")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return refuse("give this user write permission, or choose another directory with --data")
-	case errors.Is(err, syscall.ENOTDIR):
+	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EEXIST): // the latter is a dangling link
 		return refuse("choose a directory with --data")
 	}
 	return &exit.Error{Err: err, Data: writesAreKept}
