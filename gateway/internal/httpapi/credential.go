@@ -46,7 +46,7 @@ func (p *pool) connect(ctx context.Context, credential string, partial bool) (*c
 		}
 		auth = client.WithTokenSource(exchangeAt(plane))
 	}
-	opts := []client.Option{auth, client.WithTLSConfig(trust), client.WithDeliveryTimeout(requestTimeout)}
+	opts := []client.Option{auth, client.WithTLSConfig(trust), client.WithDeliveryTimeout(deliveryTimeout)}
 	if partial {
 		opts = append(opts, client.WithPartialReads(cfg.shardWait, func(uint32, error) {}))
 	}

@@ -36,6 +36,9 @@ const (
 const (
 	// requestTimeout bounds the work that brokers do for one request, including a failover.
 	requestTimeout = 20 * time.Second
+	// deliveryTimeout is shorter, so that a write that was refused to the end reports that refusal. The
+	// request's own deadline leaves the outcome unknown.
+	deliveryTimeout = requestTimeout - time.Second
 	// closeGrace is how long Close lets requests finish.
 	closeGrace = 500 * time.Millisecond
 	// maxScrapeChecks is the number of metrics credentials that are verified concurrently.

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"margay.dev/wire/control"
 )
 
 const secret = "00112233445566778899aabbccddeeff"
@@ -65,6 +67,25 @@ func TestBadLineFailsAlone(t *testing.T) {
 	if fmt.Sprint(got) != "[200 400 403 409 200]" || len(f.records("from=earliest")) != 2 {
 		t.Errorf("statuses %v: %s", got, r.body)
 	}
+}
+
+func TestSequencedWriteToAFullLogIsRefusedAsSuch(t *testing.T) {
+	f := start(t, Config{})
+	f.operator().want(200, "PUT /logs/s/quota", `{"stored_bytes":1}`, "Content-Type", jsonType)
+	var r reply
+	sequence := 0
+	push := func() bool {
+		sequence++
+		r = f.try(fmt.Sprint("POST /streams/s/records?sequence=", sequence), "v", "Idempotency-Key", secret)
+		return r.status == http.StatusOK
+	}
+	eventually(t, "the quota to apply", func() bool { return !push() })
+	// The broker's own text shows that the gateway did not wait for its delivery timeout.
+	if p := parse[control.ProblemDocument](r.body); p.Code != "storage_full" || p.Class != "refused" || strings.Contains(p.Detail, "timeout") {
+		t.Errorf("the refusal: %s", r.body)
+	}
+	f.operator().want(200, "PUT /logs/s/quota", `{}`, "Content-Type", jsonType)
+	eventually(t, "writes to resume", push)
 }
 
 func TestMalformedSequencesAreRefused(t *testing.T) {
