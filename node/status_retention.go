@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"margay.dev/router"
 	"margay.dev/wire/control"
 )
 
-// retentionCheck names the topic whose retention has kept the most records because their origin is
+// maxTopicsNamed bounds the length of a check's reason.
+const maxTopicsNamed = 10
+
+// retentionCheck names the topics whose retention has kept records because their origin is
 // unknown. Like [node.transactionsCheck], it is not among [node.checks].
 func (n *node) retentionCheck() []control.StatusCheck {
 	// A rolling upgrade waits for a healthy status, and old brokers would ignore the operator's decision.
@@ -27,13 +31,14 @@ func (n *node) retentionCheck() []control.StatusCheck {
 	if len(kept) == 0 {
 		return nil
 	}
-	worst := ""
+	var topics []string
 	for _, name := range slices.Sorted(maps.Keys(kept)) {
-		if kept[name] > kept[worst] {
-			worst = name
-		}
+		topics = append(topics, fmt.Sprintf("%s has kept %d records", name, kept[name]))
 	}
-	reason := fmt.Sprintf("the retention of %s has kept %d records, because an earlier release did not store whether Kafka clients "+
-		"wrote them; set the topic config %s to true to expire them all, or to false to keep them", worst, kept[worst], control.KafkaExpireUnknown)
+	if len(topics) > maxTopicsNamed {
+		topics = append(topics[:maxTopicsNamed], fmt.Sprintf("and so on for %d more topics", len(topics)-maxTopicsNamed))
+	}
+	reason := fmt.Sprintf("the retention of %s, because format versions below 4 did not store whether Kafka clients wrote them; "+
+		"set the topic config %s to true to expire them all, or to false to keep them", strings.Join(topics, ", "), control.KafkaExpireUnknown)
 	return []control.StatusCheck{{Name: "kafka_retention", Advisory: true, Reason: reason}}
 }

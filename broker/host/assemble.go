@@ -64,7 +64,7 @@ type loopLinks struct {
 // newShard returns a shard with an empty core.
 func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, links loopLinks) *Shard {
 	store, opts := f.store, f.store.options(ref, l)
-	logger := store.logger.With("log", ref.Log, "shard", ref.Shard)
+	logger := store.logger.With("log", ref.Log, "name", l.FullName(), "shard", ref.Shard)
 	s := &Shard{
 		Ref: ref, cfg: f.config(l, generation), lease: links.lease, shared: f.shared, logger: logger, metrics: store.metrics,
 		inbox:     inbox{shard: ref.Shard, wake: links.wake, lease: links.lease},

@@ -132,7 +132,7 @@ func (r *retention) expiryScanned(scan *shard.ExpiryScan, err error, producers s
 	r.unknown.Store(scan.Unknown())
 	if scan.InDoubt() && !r.doubted {
 		r.doubted = true
-		r.logger.Warn("keeping old records without a TTL, because an earlier release did not store whether Kafka clients wrote them; " +
+		r.logger.Warn("keeping old records without a TTL, because format versions below 4 did not store whether Kafka clients wrote them; " +
 			"to expire them all, set the topic config " + control.KafkaExpireUnknown + " to true")
 	}
 }

@@ -221,9 +221,9 @@ const ScatterRemedy = "use a new log with the partitioner murmur2, and the same 
 
 // ErrScattered returns the refusal of a request that a scattered shard cannot serve correctly.
 func ErrScattered(consequence string) *code.Error {
-	return code.New(code.Unsupported, "a Kafka producer has placed this log's keys by another hash than the log's, "+
-		"so a key can have records in several shards: %s. To avoid that, %s. If no Kafka producer has done so, "+
-		"run `margay key-placement set LOG home`", consequence, ScatterRemedy)
+	return code.New(code.Unsupported, "this log is marked as scattered, by an operator or by a Kafka producer with another hash, "+
+		"so a key can have records in several shards: %s. To avoid that, %s. If the mark is wrong, "+
+		"see `margay key-placement --help`", consequence, ScatterRemedy)
 }
 
 // ErrKeysMoved is like [ErrScattered] for a stream with added shards.

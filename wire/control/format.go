@@ -63,6 +63,7 @@ func (r FormatRange) Check(have Format) error {
 // StatusFormat reports the format version of a node or cluster.
 type StatusFormat struct {
 	Version Format         `json:"version" doc:"The version that is written"`
+	Next    Format         `json:"next,omitempty" doc:"The version that it is rising to. Releases without that one are already refused"`
 	Newest  Format         `json:"newest" doc:"The highest version that the responding release supports"`
 	HeldBy  []FormatHolder `json:"held_by,omitempty" doc:"The processes that keep the version below the newest"`
 }

@@ -161,6 +161,9 @@ func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
 		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
 	}
 	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Newest)})
+	if f.Next != 0 {
+		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: earlier releases are already refused", f.Next)})
+	}
 	for _, h := range f.HeldBy {
 		rows = append(rows, []string{"", "held back: " + a.Shown(h.Name+" "+h.Reason)})
 	}

@@ -78,7 +78,12 @@ func (v formatView) brokerLimit(n store.Node) formatLimit {
 	// An instance of an earlier release stores no range, so the heartbeats repeat it.
 	r, up := v.live[n.ID]
 	limit := limitOf(n.ID, brokerRange(cmp.Or(n.Formats, r.Formats), n.Incarnation, n.Elects || r.Elects))
-	if !up && !v.isNew() && limit.max > control.FormatTransactions {
+	switch {
+	case up:
+	case n.Formats == control.FormatRange{}:
+		// An earlier instance may have dropped its max_format. An upgrade without that would end the hold.
+		limit.Reason = "is down, and has either max_format set or an earlier release: start or remove it"
+	case !v.isNew() && limit.max > control.FormatTransactions:
 		// It could not record the version, and may be about to return to its earlier release.
 		limit.max, limit.Reason = control.FormatTransactions, "is down: start or remove it"
 	}
@@ -139,6 +144,9 @@ func (v formatView) unrecorded() (holders []control.FormatHolder) {
 	for _, n := range v.st.NodeList() {
 		if v.live[n.ID].RecordedFormat < v.st.NextFormat {
 			reason := fmt.Sprintf("has yet to record version %d in its data directory", v.st.NextFormat)
+			if _, up := v.live[n.ID]; !up {
+				reason = fmt.Sprintf("is down: start it with a release that supports version %d, or remove it", v.st.NextFormat)
+			}
 			holders = append(holders, control.FormatHolder{Name: n.ID, Reason: reason})
 		}
 	}
@@ -172,7 +180,7 @@ func (v formatView) status() control.StatusFormat {
 	switch {
 	case s.Version >= s.Newest:
 	case v.st.NextFormat != 0:
-		s.HeldBy = v.unrecorded()
+		s.Next, s.HeldBy = v.st.NextFormat, v.unrecorded()
 	default:
 		for _, l := range v.limits() {
 			if l.max < s.Newest {

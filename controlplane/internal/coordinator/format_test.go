@@ -79,6 +79,9 @@ func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
 		r.upgrade(0, "b1", "b2", "b3")
 		r.expectFormat(control.FormatTransactions, "b2")
 		r.refused(r.downgrade("b1"), code.PermissionDenied, "upgrade") // the others have recorded it
+		if s := r.Status(r.ctx).Format; s.Next != control.FormatFields {
+			t.Errorf("the status hides that the way back is closed: %+v", s)
+		}
 		r.nodes["b2"].readOnly = false
 		r.upgrade(0, "b1")
 		r.expectFormat(control.FormatFields)
@@ -98,6 +101,17 @@ func TestOneBrokerHoldsTheFormatBackEvenWhileItIsDown(t *testing.T) {
 		r.upgrade(0, "b1", "b2")
 		r.expectFormat(control.FormatFields)
 	})
+}
+
+// An instance of 6567854b stores a registration without its range.
+func TestStoppedBrokerWithoutAStoredRangeIsNotCalledOld(t *testing.T) {
+	run := control.Incarnation{StartID: control.TransactionsPrefix + "1"}
+	v := formatView{st: &store.State{}}
+	v.st.Format = control.FormatTransactions
+	limit := v.brokerLimit(store.Node{Node: control.Node{ID: "b1", Incarnation: run}})
+	if limit.max != control.FormatTransactions || !strings.Contains(limit.Reason, "max_format") {
+		t.Errorf("its limit is %+v", limit)
+	}
 }
 
 func TestFormatWaitsForABrokerThatIsDown(t *testing.T) {
