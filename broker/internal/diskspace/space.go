@@ -103,15 +103,20 @@ func (s *Space) Promise(n int64) {
 }
 
 // MarkFull records that a write found the disk full. The next measurement may undo it.
-func (s *Space) MarkFull() { s.setFull(true) }
+func (s *Space) MarkFull() {
+	if !s.full.Swap(true) { // the last measurement is out of date, so the message leaves it out
+		s.cfg.Logger.Error(fullMessage, "dir", s.cfg.Dir)
+	}
+}
+
+const fullMessage = "the disk is full: records are refused, reads continue"
 
 func (s *Space) setFull(full bool) {
 	was := s.full.Swap(full)
 	switch {
 	case was == full:
 	case full:
-		s.cfg.Logger.Error("the disk is full: records are refused, reads continue",
-			"dir", s.cfg.Dir, "free", s.free.Load(), "reserve", s.cfg.Reserve)
+		s.cfg.Logger.Error(fullMessage, "dir", s.cfg.Dir, "free", s.free.Load(), "reserve", s.cfg.Reserve)
 	default:
 		s.cfg.Logger.Info("the disk has free space again; accepting records", "dir", s.cfg.Dir, "free", s.free.Load())
 	}
