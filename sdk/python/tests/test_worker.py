@@ -261,7 +261,7 @@ def test_suspects_run_alone(connect: Connect, server: Server, name: str) -> None
             items = [{"receipt": m["receipt"], "action": "extend", "by": "1ms"} for m in held]
             http.post(group + "/settle", json={"items": items}).raise_for_status()
             eventually(lambda: server.group(name)["failed_attempts"] == 3)
-            time.sleep(0.5)  # for a wrong worker to start one beside the sound messages
+            time.sleep(3)  # a wrong worker takes over half a second to start one beside these
             timed_out.set()
             eventually(lambda: server.group(name)["acked"] == 5)
     assert [texts for texts in overlaps if "suspect" in texts] == [["suspect"]] * 3

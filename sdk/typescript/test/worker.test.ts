@@ -161,7 +161,7 @@ test("suspects run alone", async () => {
   const items = held.map(({ receipt }) => ({ receipt, action: "extend", by: "1ms" }));
   await post("/settle", JSON.stringify({ items }));
   await eventually(async () => (await counts(queue)).failed_attempts === 3);
-  await sleep(500); // for a wrong worker to start one beside the sound messages
+  await sleep(3000); // a wrong worker takes over half a second to start one beside these
   timedOut.abort();
   await runUntil(worker, async () => (await counts(queue)).acked === 5);
   assert.deepEqual(
