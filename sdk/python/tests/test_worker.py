@@ -233,6 +233,33 @@ def test_any_exception_is_a_failed_attempt(
     ]
 
 
+def test_interrupt_while_threads_start_still_settles(
+    server: Server, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start, handled = threading.Thread.start, threading.Event()
+    started: list[threading.Thread] = []
+
+    def interrupt_third(thread: threading.Thread) -> None:
+        if thread.name == "margay-worker":
+            started.append(thread)
+            if len(started) == 3:  # the dispatcher and one handler run
+                handled.wait(PATIENCE)
+                raise KeyboardInterrupt
+        start(thread)
+
+    def handle(_: Message) -> None:
+        handled.set()
+        time.sleep(0.5)  # for a wrong worker to return first
+
+    with margay.connect(context=server.context) as client:
+        queue = create(client, name)
+        queue.push("job")
+        monkeypatch.setattr(threading.Thread, "start", interrupt_third)
+        with pytest.raises(KeyboardInterrupt):
+            queue.worker("g", handle, concurrency=2).run()
+    assert server.group(name)["acked"] == 1
+
+
 def test_suspects_run_alone(connect: Connect, server: Server, name: str) -> None:
     queue = create(connect(), name, max_attempts=2)
     queue.push_batch(["suspect"] * 3)

@@ -163,19 +163,21 @@ class Worker:
         self._available = threading.Condition()  # guards _work
         # Wakes the dispatcher. Unlike an Event, it is safe to use in a signal handler.
         self._wake: SimpleQueue[None] = SimpleQueue()
+        self._dispatching = threading.Event()
         self._done = threading.Event()
 
     def run(self) -> None:
         """Works until `stop`, a KeyboardInterrupt or a lasting error, and then stops cleanly."""
         self._work.start()
         # The dispatcher has its own thread, so that an interrupt cannot break it halfway.
-        for target in [self._dispatch] + [self._handle] * self._work.concurrency:
-            threading.Thread(target=target, name="margay-worker", daemon=True).start()
         try:
+            for target in [self._dispatch] + [self._handle] * self._work.concurrency:
+                threading.Thread(target=target, name="margay-worker", daemon=True).start()
             self._wait()
         except BaseException:  # an interrupt, or what a signal handler raised
             self.stop()
-            self._wait()
+            if self._dispatching.is_set():  # otherwise it will see the stop, and claim nothing
+                self._wait()
             raise
         if self._work.error:
             raise self._work.error
@@ -194,6 +196,7 @@ class Worker:
         self._wake.put(None)
 
     def _dispatch(self) -> None:
+        self._dispatching.set()
         try:
             with ThreadPoolExecutor(_work.MAX_REQUESTS, "margay-request") as requests:
                 while self._send_due(requests):
