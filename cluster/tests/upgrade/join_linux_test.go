@@ -307,6 +307,13 @@ func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
 	}
 	o.awaitRedundancy(logs...)
 	progress()
+	// Unless its partition has moved, a Kafka client learns of new brokers only every five minutes.
+	for _, c := range []*kgo.Client{producer, consumer} {
+		await.True(t, "a Kafka client to know every broker", func() bool {
+			c.ForceMetadataRefresh()
+			return len(c.DiscoveredBrokers()) == len(machines)
+		})
+	}
 
 	for i, m := range machines {
 		end(m.node, os.Kill)
