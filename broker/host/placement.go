@@ -64,7 +64,7 @@ func (p *placementState) warnScattered() {
 	if p.shard != 0 { // one line for the log is enough
 		return
 	}
-	p.logger.Warn("a Kafka producer or an operator has marked the log's keys as scattered over its shards: reads by key ask every shard; "+
+	p.logger.Warn("a Kafka producer has scattered the log's keys over its shards, or an operator has said so: reads by key ask every shard; "+
 		"conditions, counters, touches and watches are refused; key order holds only within a shard",
 		"log", p.name, "remedy", shard.ScatterRemedy, "details", "margay key-placement show "+p.name)
 }
