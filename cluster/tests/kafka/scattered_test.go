@@ -292,14 +292,22 @@ func TestExpiryDoesNotDeleteAnotherShardsValue(t *testing.T) {
 	must(t, err)
 	_, err = caches.Update(ctx, "default", "default", "t", 0, control.LogPatch{TTL: new(control.Duration(time.Millisecond))})
 	must(t, err)
-	await.True(t, "the old value to expire", func() bool { return len(s.stored("t")) == 3 })
-	s.expectValues("t", map[string]string{"k": "new"})
-
-	await.True(t, "compaction to relocate the tombstone", func() bool {
-		write(away, "hot", strings.Repeat("x", 16<<10))
+	compacted := func() bool {
 		offsets, err := c.Offsets(ctx, "t")
 		must(t, err)
 		return offsets[away].Earliest > 0
+	}
+	await.True(t, "the old value to expire", func() bool { return len(s.stored("t")) == 3 || compacted() })
+	// The retention lets compaction follow at any moment, and only that excuses a refusal.
+	if e, err := c.Cache("t").Get(ctx, "k"); err != nil && compacted() {
+		expectScattered(t, "get", err)
+	} else if err != nil || string(e.Value) != "new" {
+		t.Errorf("get after the expiry: %q, %v", e.Value, err)
+	}
+
+	await.True(t, "compaction to relocate the tombstone", func() bool {
+		write(away, "hot", strings.Repeat("x", 16<<10))
+		return compacted()
 	})
 	for range 2 { // the shard no longer knows when the old value was written
 		_, err = c.Cache("t").Get(ctx, "k")
