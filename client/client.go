@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"crypto/tls"
@@ -95,7 +96,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	if cfg.apiKey != "" {
 		if c.http, err = control.NewClient(control.ClientConfig{
 			Address: cfg.httpURL, APIKey: cfg.apiKey, TLS: cfg.tls, CA: cfg.ca, UserAgent: clientName,
-			OnMembers: cfg.onMembers,
+			OnMembers: cfg.onMembers, OnCA: cfg.onCA,
 		}); err != nil {
 			return nil, err
 		}
@@ -174,6 +175,9 @@ func (c *Client) backoff() backoff.Backoff {
 func (c *Client) dial(ctx context.Context, address string) (session.Conn, error) {
 	hostPort, overTLS := strings.CutPrefix(address, schemeTLS)
 	tc := c.cfg.tls.Clone()
+	if c.http != nil {
+		tc.RootCAs = cmp.Or(c.http.LearnedRoots(), tc.RootCAs)
+	}
 	if tc.ServerName == "" {
 		host, _, err := net.SplitHostPort(hostPort)
 		if err != nil {

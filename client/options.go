@@ -58,6 +58,7 @@ type SharedOption interface {
 
 type config struct {
 	onMembers func(instances, brokers []string) // see [WithMemberObserver]
+	onCA      func(pem []byte)                  // see [WithCAObserver]
 
 	addresses   []string
 	credential  credential
@@ -132,7 +133,15 @@ func WithMemberObserver(observe func(instances, brokers []string)) Option {
 	return option(func(c *config) { c.onMembers = observe })
 }
 
-// WithCA trusts only the given PEM certificates. The default is the system's roots.
+// WithCAObserver sets a function that receives the PEM certificates that replace those of [WithCA] when
+// the cluster rotates its CA. A program can save them for its next start. The function delays the exchange
+// of the API key, so it must not block.
+func WithCAObserver(observe func(pem []byte)) Option {
+	return option(func(c *config) { c.onCA = observe })
+}
+
+// WithCA trusts only the given PEM certificates. The default is the system's roots. If they include the
+// cluster's own CA, a client with [WithAPIKey] and HTTPS addresses follows a rotation of that CA.
 func WithCA(pem []byte) Option {
 	return option(func(c *config) { c.setCA(pem) })
 }

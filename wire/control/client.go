@@ -54,6 +54,9 @@ type ClientConfig struct {
 	// OnMembers, if set, receives the URLs of the instances and the addresses of the brokers that a
 	// cluster of joined nodes lists with each token. The client itself fails over to those instances.
 	OnMembers func(instances, brokers []string)
+	// OnCA, if set, receives the PEM certificates that replace CA when the cluster rotates its own. The
+	// client itself trusts them from then on. It learns them with a token, and only over HTTPS.
+	OnCA func(pem []byte)
 }
 
 // Client calls the control plane's REST API. Every error it returns is a *code.Error. It repeats a
@@ -63,6 +66,7 @@ type Client struct {
 	preferred atomic.Int32 // index of the instance that responded last
 	cfg       ClientConfig
 	http      *http.Client
+	trust     *trustTransport
 	cached    atomic.Pointer[cachedToken]
 }
 
@@ -95,8 +99,9 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = DefaultTimeout
 	}
-	c := &Client{cfg: cfg, http: &http.Client{
-		Transport: transport,
+	trust := newTrustTransport(transport, cfg.CA)
+	c := &Client{cfg: cfg, trust: trust, http: &http.Client{
+		Transport: trust,
 		// Following a redirect could send the credential to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -134,6 +139,7 @@ func (c *Client) Exchange(ctx context.Context) (TokenResponse, error) {
 		return TokenResponse{}, err
 	}
 	c.learn(t)
+	c.learnCA(t)
 	c.cached.Store(&cachedToken{t, time.Now().Add(lifetime(t))})
 	return t, nil
 }

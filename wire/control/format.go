@@ -23,7 +23,7 @@ const (
 	FormatTransactions Format = 3
 	// FormatFields permits the fields and entries that store a record's origin, a shard's placement of
 	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol. It
-	// also permits the public keys of joined nodes.
+	// also permits the public keys of joined nodes, and a rotation of their CA.
 	FormatFields Format = 4
 )
 

@@ -35,7 +35,7 @@ func (c *Client) Profile(ctx context.Context, kind string, d time.Duration) ([]b
 		path += "?" + url.Values{"seconds": {strconv.Itoa(max(1, int(d.Seconds())))}}.Encode()
 	}
 	// The response arrives after profiling ends, so extend the timeout.
-	patient := &Client{cfg: c.cfg, http: c.http}
+	patient := &Client{cfg: c.cfg, http: c.http, trust: c.trust}
 	preferred := c.preferred.Load()
 	patient.bases.Store(new(c.instances()[preferred:][:1]))
 	patient.cfg.Timeout += d

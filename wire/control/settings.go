@@ -294,6 +294,7 @@ type TokenResponse struct {
 	ExpiresAt time.Time `json:"expires_at"`
 	Instances string    `json:"instances,omitempty" doc:"In a cluster of joined nodes: URLs of the control plane, separated by commas"`
 	Brokers   string    `json:"brokers,omitempty" doc:"In a cluster of joined nodes: addresses of the brokers, separated by commas"`
+	CA        string    `json:"ca,omitempty" doc:"Once the cluster has begun to replace its CA: the trusted CAs in PEM, newest first"`
 }
 
 // ETag returns the HTTP entity tag for a version.
