@@ -141,6 +141,8 @@ type instance struct {
 	replica *raftdb.DB         // nil unless the node has joined
 	key     identity.MemberKey // set with replica
 
+	authorities authorityState // used with replica
+
 	// Set by open.
 	db     *postgres.DB // nil with the embedded store
 	store  *store.Store
@@ -179,6 +181,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	if in.replica != nil {
 		tasks.Go(func() { in.closeReplica(ctx) })
 	}
+	if in.replica != nil && cfg.Joined.AuthorityChanged != nil {
+		tasks.Go(func() { in.catchUpAuthority(ctx) })
+	}
 	if opened, err := in.awaitCatalog(ctx); !opened {
 		return err
 	}
@@ -208,6 +213,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		tasks.Go(func() { in.replica.Follow(ctx, in.store) })
 		tasks.Go(func() { in.keepKeyRecorded(ctx) })
 		tasks.Go(func() { in.replica.Manage(ctx, in.members) })
+	}
+	if rotations := in.rotations(c); rotations != nil {
+		tasks.Go(func() { in.followAuthority(ctx, rotations) })
 	}
 	tasks.Go(func() { c.Run(ctx) })
 	tasks.Go(func() { c.RunPlanner(ctx) })

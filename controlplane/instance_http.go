@@ -106,6 +106,9 @@ func (in *instance) serve(ctx context.Context) error {
 		ErrorLog: httpserver.ErrorLog(in.cfg.Logger), HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	web.TLSConfig.ClientAuth = tls.VerifyClientCertIfGiven // only brokers have one
+	if in.replica != nil {
+		web.TLSConfig.GetConfigForClient = in.memberTLS
+	}
 	ended := make(chan error, 1)
 	go func() { ended <- web.ServeTLS(netutil.LimitListener(in.cfg.Listener, connections), "", "") }()
 	select {
@@ -134,6 +137,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	rest, err := api.New(api.Config{
 		Tenancy: in.tenancy, Export: in.export, DataPlane: in.cfg.DataPlane, Invitations: in.invitations(c), Members: in.addresses,
 		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
+		Rotation: in.rotations(c), CA: in.rotatedCA,
 	})
 	if err != nil {
 		return nil, err

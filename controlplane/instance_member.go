@@ -14,6 +14,7 @@ import (
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/raftdb"
+	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -38,11 +39,17 @@ type MemberConfig struct {
 	// Verifier, if set, is called at the start with a function for [tls.Config.VerifyConnection] that
 	// accepts only the instances of members.
 	Verifier func(func(tls.ConnectionState) error)
+	// AuthorityChanged is called when a rotation has changed the member's CAs. It must call [Member.Renew],
+	// and make the rest of the node use the result. If it is nil, the node takes no part in rotations.
+	AuthorityChanged func() error
 }
 
 // openReplica starts this node's part of the replicated catalog.
 func (in *instance) openReplica() (err error) {
 	m := in.cfg.Joined
+	if err := in.loadAuthority(); err != nil {
+		return err
+	}
 	in.replica, err = raftdb.Open(raftdb.Options{
 		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
 		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
@@ -104,6 +111,7 @@ func (in *instance) serveMembers(mux *http.ServeMux) {
 		}
 		in.replica.Serve(w, r, from)
 	})
+	mux.HandleFunc("GET "+rotation.Path, in.serveAuthority)
 	mux.HandleFunc("POST "+invite.Path, func(w http.ResponseWriter, r *http.Request) {
 		if join := in.front.join.Load(); join != nil {
 			(*join).ServeHTTP(w, r)

@@ -108,12 +108,14 @@ func (m *Member) Recover() (time.Time, error) {
 	return time.UnixMicro(head.Time), err
 }
 
-func (m *Member) save() error {
-	b, err := json.Marshal(m.state)
+func (m *Member) save() error { return m.saveJSON(memberFile, m.state) }
+
+func (m *Member) saveJSON(name string, v any) error {
+	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(m.dir, memberFile)
+	path := filepath.Join(m.dir, name)
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -196,7 +198,11 @@ func (i *Invitation) Loopback() bool { return i.token.Loopback() }
 // Includes reports whether m already belongs to the invitation's cluster.
 func (i *Invitation) Includes(m *Member) (bool, error) {
 	authority, err := identity.ReadAuthority(m.Certs())
-	return i.token.Trusts(authority), err
+	if err != nil || i.token.Trusts(authority) {
+		return err == nil, err
+	}
+	rotated, err := m.readAuthority()
+	return slices.ContainsFunc(append(rotated.Replaced, rotated.New), func(ca string) bool { return i.token.Trusts([]byte(ca)) }), err
 }
 
 // Admission is a cluster's consent to a new member.

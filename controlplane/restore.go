@@ -44,6 +44,11 @@ type RestoreConfig struct {
 	Single bool
 	// Replicas replaces each log's number of replicas, unless it is zero.
 	Replicas int
+	// NewTrust leaves out the backup's CA, API keys and single sign-on providers. No backup has signing
+	// keys, invitations or the keys of members.
+	NewTrust bool
+	// Certs is the directory with the CA of Brokers. With NewTrust, it must not be the old cluster's.
+	Certs string
 }
 
 // RestorePlan places the shards of a backup on brokers. It depends only on its configuration, so
@@ -56,6 +61,12 @@ type RestorePlan struct {
 
 // PlanRestore returns the plan for a configuration.
 func PlanRestore(cfg RestoreConfig) (*RestorePlan, error) {
+	if cfg.NewTrust {
+		if err := checkNewCerts(cfg); err != nil {
+			return nil, err
+		}
+		cfg.Catalog = store.WithoutTrust(cfg.Catalog)
+	}
 	nodes, index := make([]placement.Node, len(cfg.Brokers)), map[string]int{}
 	for i, b := range cfg.Brokers {
 		if err := identity.CheckNode(b.ID); err != nil {
@@ -90,6 +101,30 @@ func PlanRestore(cfg RestoreConfig) (*RestorePlan, error) {
 	}
 	p.sum = sum.Sum(nil)
 	return p, nil
+}
+
+// checkNewCerts refuses a directory of certificates that the backup shows to be the old cluster's.
+func checkNewCerts(cfg RestoreConfig) error {
+	if cfg.Single {
+		return nil
+	}
+	const remedy = "create new certificates with `margay cert` in an empty directory"
+	trusted, err := identity.ReadPEM(filepath.Join(cfg.Certs, "ca.crt"))
+	if err != nil {
+		return err
+	}
+	for _, old := range control.ParseCAs([]byte(cfg.Catalog.Authority)) {
+		if slices.ContainsFunc(control.ParseCAs(trusted), old.Equal) {
+			return fmt.Errorf("%s has the CA of the backup: %s", cfg.Certs, remedy)
+		}
+	}
+	// The backup of a separate control plane has no CA, but its admin key is derived from the secret.
+	admin, _ := identity.AdminKey(cfg.Certs) // a broker's directory has no secret
+	id, ok := identity.KeyID(admin)
+	if ok && store.MentionsKey(cfg.Catalog, id) {
+		return fmt.Errorf("%s has the %s of the backup: %s", cfg.Certs, identity.SecretFile, remedy)
+	}
+	return nil
 }
 
 // Holds reports whether a broker gets a copy of a shard.

@@ -58,7 +58,12 @@ func (n *node) openFrontend(d *descriptors) (err error) {
 	if d.limit == 0 {
 		b.Sockets = 1 << 24
 	}
-	if n.front, err = n.cfg.Frontend(b); err != nil {
+	if j, ok := n.role.(*joined); ok && len(b.CA) > 0 {
+		n.front, err = j.gateway.open(b, n.cfg.Frontend, j.authorities)
+	} else {
+		n.front, err = n.cfg.Frontend(b)
+	}
+	if err != nil {
 		return err
 	}
 	connections := max(d.http, min(n.front.Connections, b.Sockets))

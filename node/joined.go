@@ -44,6 +44,7 @@ type joined struct {
 	hosts    []string         // of the certificate
 	wall     func() time.Time // without injected faults
 	renewing sync.Mutex
+	gateway  followingFrontend
 
 	address, local string // of the instance: as advertised, and as reachable from this process
 	instance       *runningInstance
@@ -121,11 +122,11 @@ func (j *joined) startInstance(ctx context.Context) error {
 	in := &runningInstance{ready: make(chan struct{}), ended: make(chan struct{})}
 	cfg := controlplane.InstanceConfig{
 		Name: j.Name, Certs: j.Certs, Listener: listener, HealAfter: m.HealAfter, RebalanceAfter: m.RebalanceAfter, MaxMoves: m.MaxMoves,
-		Version: n.cfg.Version, Logger: n.cfg.Logger, Level: n.cfg.Level, Wall: j.wall, DataPlane: &dataplane.Dialer{CA: j.authorities()},
+		Version: n.cfg.Version, Logger: n.cfg.Logger, Level: n.cfg.Level, Wall: j.wall, DataPlane: &dataplane.Dialer{CurrentCA: j.authorities},
 		MaxFormat: n.cfg.MaxFormat,
 		Joined: &controlplane.MemberConfig{
 			Member: j.dir, Address: j.address, Changed: j.observe, Wrap: j.withGateway, WrapConnections: descriptorLimit() / 8,
-			Verifier: j.verifyInstances.set,
+			Verifier: j.verifyInstances.set, AuthorityChanged: j.authorityChanged,
 		},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info

@@ -204,7 +204,7 @@ func (k *kafkaListener) access() (plane control.ClientConfig, devKey string, err
 }
 
 func (m *member) controlPlanes() control.ClientConfig {
-	plane := control.ClientConfig{Address: strings.Join(m.ControlPlanes, ","), TLS: m.verifyInstances.addTo(m.cert.ClientTLS(""))}
+	plane := control.ClientConfig{Address: strings.Join(m.ControlPlanes, ","), TLS: m.instanceTLS()}
 	if m.Dialer != nil {
 		plane.Dial = m.Dialer.DialContext
 	}

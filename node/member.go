@@ -160,7 +160,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 		Incarnation: incarnation,
 	}
 	registration := agent.Config{
-		URLs: m.ControlPlanes, TLS: m.verifyInstances.addTo(m.cert.ClientTLS("")), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
+		URLs: m.ControlPlanes, TLS: m.instanceTLS(), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
 		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, HostsInstance: m.hostsInstance,
 		Formats: n.formats(), RecordedFormat: n.recordedFormat,
 	}

@@ -33,7 +33,7 @@ type peerNetwork struct {
 	verify *verifier // nil unless the node has joined
 
 	session     session.Config
-	clientRoots *x509.CertPool // verifies the certificates that brokers present to clients
+	clientRoots *x509.CertPool // with the cluster's CA, verifies the certificates that brokers present to clients
 	socket      io.Closer
 	listener    session.Listener
 }
@@ -58,14 +58,13 @@ func (p *peerNetwork) listen(ctx context.Context, n *node, address string, reset
 			return err
 		}
 	}
-	p.clientRoots.AppendCertsFromPEM(p.cert.CA())
 	p.session = broker.PeerSession()
 	p.session.Logger, p.session.Stats = n.cfg.Logger, &session.Stats{}
 	registerTransport(n.registry, map[string]*session.Stats{"peer": p.session.Stats})
 	if p.tcp {
 		socket, err := n.cfg.Sockets.Listen(ctx, "tcp", address)
 		if err == nil {
-			p.socket, p.listener = socket, session.ListenTLS(socket, p.verify.addTo(p.cert.PeerTLS()), p.session)
+			p.socket, p.listener = socket, session.ListenTLS(socket, p.listenerTLS(), p.session)
 		}
 		return err
 	}
@@ -77,7 +76,7 @@ func (p *peerNetwork) listen(ctx context.Context, n *node, address string, reset
 	cfg := p.session
 	cfg.ResetKey = new(sha256.Sum256(append([]byte(broker.PeerALPN), resetKey[:]...)))
 	p.socket = socket
-	p.listener, err = session.ListenQUIC(socket, p.verify.addTo(p.cert.PeerTLS()), cfg)
+	p.listener, err = session.ListenQUIC(socket, p.listenerTLS(), cfg)
 	return err
 }
 
@@ -91,7 +90,9 @@ func (p *peerNetwork) dialClient(ctx context.Context, address string) (session.C
 		KeepAlive: p.session.KeepAlive, Idle: p.session.Idle, HandshakeTimeout: p.session.HandshakeTimeout,
 		Logger: p.session.Logger, Stats: p.session.Stats,
 	}
-	return p.dial(ctx, address, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: p.clientRoots}, cfg)
+	roots := p.clientRoots.Clone()
+	roots.AppendCertsFromPEM(p.cert.CA()) // a rotation changes it
+	return p.dial(ctx, address, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots}, cfg)
 }
 
 func (p *peerNetwork) dial(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {

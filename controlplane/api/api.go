@@ -22,6 +22,7 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/invite"
+	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
@@ -57,6 +58,10 @@ type Config struct {
 	Invitations *invite.Service // if nil, invitations are not served
 	// Members returns the host:port of each joined node's instance and of each broker. It may be nil.
 	Members func() (instances, brokers []string)
+
+	Rotation *rotation.Service // if nil, a rotation of the CA is refused
+	// CA returns the PEM certificates that each token lists, or "". It may be nil.
+	CA func() string
 }
 
 // API is the HTTP handler.
@@ -88,6 +93,7 @@ func New(cfg Config) (*API, error) {
 	a.registerStatus()
 	a.registerCluster()
 	a.registerInvitations()
+	a.registerCA()
 	a.registerDataPlane()
 	// The library also registers its own error model, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")

@@ -82,6 +82,9 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 			out.Instances, out.Brokers = "https://"+strings.Join(instances, ",https://"), strings.Join(brokers, ",")
 		}
 	}
+	if a.cfg.CA != nil {
+		out.CA = a.cfg.CA()
+	}
 	return respond(out, nil)
 }
 

@@ -39,9 +39,9 @@ func SaveAuthority(dir string, pem []byte) error {
 	return ca.write(dir, caName)
 }
 
-// ReadAuthority returns what [SaveAuthority] was given.
+// ReadAuthority returns what [SaveAuthority] was given, or the issuer from [SaveAuthorities].
 func ReadAuthority(dir string) ([]byte, error) {
-	ca, err := readFiles(certPath(dir, caName), keyPath(dir, caName))
+	ca, _, err := readIssuer(dir)
 	if err != nil {
 		return nil, fmt.Errorf("read CA: %w", err)
 	}
@@ -49,15 +49,20 @@ func ReadAuthority(dir string) ([]byte, error) {
 }
 
 // RenewMember issues the certificate of a joined node from the CA in dir, and reports whether it
-// did. It keeps a certificate that is for the same hosts and valid for another 30 days. The file ends
-// with the CA's certificate, because a node that joins knows only its fingerprint.
+// did. It keeps a certificate from that CA that is for the same hosts and valid for another 30 days. The
+// file ends with the CA's certificate, because a node that joins knows only its fingerprint.
 func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, error) {
 	if err := CheckNode(name, hosts...); err != nil {
 		return false, err
 	}
-	ca, err := readFiles(certPath(dir, caName), keyPath(dir, caName))
+	ca, bundle, err := readIssuer(dir)
 	if err != nil {
 		return false, fmt.Errorf("read CA: %w", err)
+	}
+	if bundle != nil {
+		if err := updateFile(certPath(dir, caName), bundle); err != nil {
+			return false, fmt.Errorf("write CA certificates: %w", err)
+		}
 	}
 	names, addresses := subjects(append([]string{name}, hosts...))
 	end := now.Add(min(serverLife, ca.cert.NotAfter.Sub(now)))
@@ -72,7 +77,7 @@ func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, err
 		IPAddresses:           addresses,
 	}
 	own, err := readFiles(certPath(dir, name), keyPath(dir, name))
-	if err == nil && stillServes(own.cert, &template, now) {
+	if err == nil && own.cert.CheckSignatureFrom(ca.cert) == nil && stillServes(own.cert, &template, now) {
 		return false, nil
 	}
 	// The key outlives even a damaged certificate, because the catalog lists it.

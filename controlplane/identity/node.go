@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,11 +22,23 @@ import (
 // configurations that it returns follow [Node.Reload]. It is safe for concurrent use.
 type Node struct {
 	dir, name, cluster string
-	ca                 []byte
-	pool               *x509.CertPool
+	reloading          sync.Mutex
+	roots              atomic.Pointer[roots]
 	current            atomic.Pointer[tls.Certificate]
 	expires            atomic.Int64             // of the chain, in Unix seconds
 	dialed             atomic.Pointer[[]string] // nil if any host may be in use
+}
+
+// roots is the content of ca.crt.
+type roots struct {
+	text []byte
+	pool *x509.CertPool
+}
+
+func newRoots(text []byte) *roots {
+	r := &roots{text: text, pool: x509.NewCertPool()}
+	r.pool.AppendCertsFromPEM(text)
+	return r
 }
 
 // LoadNode reads ca.crt, NAME.crt and NAME.key from dir. The certificate must be valid, issued by
@@ -38,8 +51,8 @@ func LoadNode(dir, name string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{dir: dir, name: name, cluster: clusterOf(ca), ca: text, pool: x509.NewCertPool()}
-	n.pool.AppendCertsFromPEM(text)
+	n := &Node{dir: dir, name: name, cluster: clusterOf(ca)}
+	n.roots.Store(newRoots(text))
 	if _, err := n.Reload(); err != nil {
 		return nil, err
 	}
@@ -75,7 +88,11 @@ func clusterOf(ca *x509.Certificate) string {
 // Reload reads the certificate and key again and reports whether they changed. It refuses a
 // certificate that lacks a use or a host of the current one; see [Node.SetDialedHosts]. After an
 // error the previous certificate stays in use.
+//
+// A joined node also reads ca.crt again. Its CAs apply to the configurations that are returned afterwards.
 func (n *Node) Reload() (bool, error) {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
 	path := certPath(n.dir, n.name)
 	c, err := loadKeyPair(path, keyPath(n.dir, n.name))
 	if err != nil {
@@ -84,7 +101,15 @@ func (n *Node) Reload() (bool, error) {
 	if cn := c.Leaf.Subject.CommonName; cn != n.name {
 		return false, fmt.Errorf("certificate %s is for node %q, not %q", path, cn, n.name)
 	}
-	options := x509.VerifyOptions{Roots: n.pool, Intermediates: x509.NewCertPool()}
+	trusted := n.roots.Load()
+	if MemberID(c.Leaf) != "" {
+		text, _, err := readCA(n.dir)
+		if err != nil {
+			return false, err
+		}
+		trusted = newRoots(text)
+	}
+	options := x509.VerifyOptions{Roots: trusted.pool, Intermediates: x509.NewCertPool()}
 	for _, der := range c.Certificate[1:] {
 		if intermediate, err := x509.ParseCertificate(der); err == nil {
 			options.Intermediates.AddCert(intermediate)
@@ -97,6 +122,7 @@ func (n *Node) Reload() (bool, error) {
 	if err := n.checkSuccessor(c.Leaf); err != nil {
 		return false, fmt.Errorf("certificate %s %w", path, err)
 	}
+	n.roots.Store(trusted)
 	n.expires.Store(ChainExpiry(chains).Unix())
 	old := n.current.Swap(&c)
 	return old == nil || !old.Leaf.Equal(c.Leaf), nil
@@ -151,7 +177,7 @@ func ExpiryCheck(end, now time.Time) control.StatusCheck {
 func (n *Node) Cluster() string { return n.cluster }
 
 // CA returns the CA certificate in PEM format.
-func (n *Node) CA() []byte { return bytes.Clone(n.ca) }
+func (n *Node) CA() []byte { return bytes.Clone(n.roots.Load().text) }
 
 // Expires returns the time at which the node's certificate or one of its issuers expires.
 func (n *Node) Expires() time.Time { return time.Unix(n.expires.Load(), 0).UTC() }
@@ -167,7 +193,7 @@ func (n *Node) ServerTLS() *tls.Config {
 // PeerTLS returns a configuration for a listener that requires a client certificate from the CA.
 func (n *Node) PeerTLS() *tls.Config {
 	c := n.ServerTLS()
-	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, n.pool
+	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, n.roots.Load().pool
 	return c
 }
 
@@ -175,7 +201,7 @@ func (n *Node) PeerTLS() *tls.Config {
 // against the CA. If serverName is empty, the dialer fills in the host.
 func (n *Node) ClientTLS(serverName string) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, RootCAs: n.pool, ServerName: serverName,
+		MinVersion: tls.VersionTLS13, RootCAs: n.roots.Load().pool, ServerName: serverName,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return n.current.Load(), nil
 		},

@@ -93,7 +93,11 @@ func pairOf(path string, c tls.Certificate) (pair, error) {
 }
 
 func newCA(cluster string, now time.Time) (pair, error) {
-	return newPair(x509.Certificate{
+	return newPair(caTemplate(cluster, now), nil)
+}
+
+func caTemplate(cluster string, now time.Time) x509.Certificate {
+	return x509.Certificate{
 		Subject:               pkix.Name{CommonName: "margay CA of " + cluster, Organization: []string{cluster}},
 		NotBefore:             now.Add(-clockSlack),
 		NotAfter:              now.Add(caLife),
@@ -101,7 +105,7 @@ func newCA(cluster string, now time.Time) (pair, error) {
 		BasicConstraintsValid: true,
 		MaxPathLenZero:        true,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-	}, nil)
+	}
 }
 
 func newServer(ca pair, cluster string, names []string, addresses []net.IP, now time.Time) (pair, error) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/internal/durable"
+	"margay.dev/wire/control"
 )
 
 // Role is the kind of process that a certificate is for.
@@ -57,7 +58,10 @@ func copyFromCA(dir, out string, files []string) error {
 	if err != nil {
 		return err
 	}
-	if _, old, err := readCA(out); err == nil && !old.Equal(ca) {
+	// After a rotation, out has an earlier CA of the same cluster.
+	_, old, err := readCA(out)
+	replaced := err == nil && clusterOf(old) == clusterOf(ca) && control.CAGeneration(old) < control.CAGeneration(ca)
+	if err == nil && !old.Equal(ca) && !replaced {
 		return fmt.Errorf("%s holds the files of another CA", out)
 	}
 	if err := durable.MakeDir(out); err != nil {

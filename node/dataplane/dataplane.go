@@ -21,6 +21,8 @@ type Dialer struct {
 	// CA holds PEM certificates that verify the brokers' client listeners, in addition to the
 	// system's roots.
 	CA []byte
+	// CurrentCA, if set, returns further such certificates for each connection.
+	CurrentCA func() []byte
 	// Address and ServerName, if set, replace a single node's advertised address, which the node
 	// itself may be unable to reach.
 	Address, ServerName string
@@ -32,6 +34,9 @@ func (d *Dialer) tlsConfig() *tls.Config {
 		roots = x509.NewCertPool()
 	}
 	roots.AppendCertsFromPEM(d.CA)
+	if d.CurrentCA != nil {
+		roots.AppendCertsFromPEM(d.CurrentCA())
+	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: d.ServerName}
 }
 

@@ -279,6 +279,9 @@ func (d *driver) driveCluster() {
 		d.run(`
 			400 create-invitation {"count":101}
 			200 list-invitations
-			404 revoke-invitation 5f0c1e9a7b3d`)
+			404 revoke-invitation 5f0c1e9a7b3d
+			409 get-ca
+			409 rotate-ca
+			409 finish-ca-rotation`)
 	}
 }

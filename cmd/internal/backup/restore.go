@@ -32,6 +32,9 @@ type Target struct {
 	Replicas int    // zero keeps each log's number
 	Broker   string // the broker whose directory to restore; if empty, the catalog is restored
 	Postgres string // for the catalog, instead of Dir
+
+	NewTrust bool   // as in [controlplane.RestoreConfig]
+	Certs    string // the directory with the CA of Brokers
 }
 
 // Check verifies every file against the manifest.
@@ -63,6 +66,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	plan, err := controlplane.PlanRestore(controlplane.RestoreConfig{
 		Backup: b.id, Catalog: &b.manifest.Catalog, Logs: b.logs,
 		Cluster: to.Cluster, Brokers: to.Brokers, Single: single, Replicas: to.Replicas,
+		NewTrust: to.NewTrust, Certs: to.Certs,
 	})
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ func exported(kind, key string) bool {
 	if kind == kindFeature {
 		return key != featureElections
 	}
-	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindMember, kindInvitation}, kind)
+	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindMember, kindInvitation, kindAuthority}, kind)
 }
 
 // Export returns the rows that a backup keeps, from one version of the catalog.
@@ -78,6 +78,25 @@ func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
 	}
 	apply()
 	return slices.DeleteFunc(st.Since(0).Logs, func(l control.Log) bool { return l.Deleted }), nil
+}
+
+// WithoutTrust returns a copy of an export that lacks everything by which a caller or a server could
+// authenticate. Roles stay, because they admit no one without a key or a provider.
+func WithoutTrust(e *control.CatalogExport) *control.CatalogExport {
+	out := *e
+	out.Authority = ""
+	out.Rows = slices.DeleteFunc(slices.Clone(e.Rows), func(r control.CatalogRow) bool {
+		return r.Kind == KindAPIKey || r.Kind == kindProvider
+	})
+	return &out
+}
+
+// MentionsKey reports whether an export has the API key with an id, or its revocation.
+func MentionsKey(e *control.CatalogExport, id string) bool {
+	revocation := "/" + (&catalog.APIKey{ID: id}).Subject()
+	return slices.ContainsFunc(e.Rows, func(r control.CatalogRow) bool {
+		return r.Kind == KindAPIKey && r.Key == id || r.Kind == kindRevocation && r.Key == revocation
+	})
 }
 
 // PutExported writes the rows of an export other than logs, whatever their kind. It renames the API

@@ -27,6 +27,8 @@ type Member struct {
 	// member that was admitted below it, or founded the cluster, records its own key and has no proof.
 	Key          string             `json:"key,omitempty"`
 	Introduction trust.Introduction `json:"introduction,omitempty"`
+	// AuthorityStep is the latest step of a rotation of the CA that the member has applied.
+	AuthorityStep int64 `json:"authority_step,omitempty"`
 }
 
 // Invitation admits members. It is stored under its id.

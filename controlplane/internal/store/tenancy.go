@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/trust"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -18,6 +19,7 @@ import (
 
 const (
 	kindRole       = "role"
+	kindProvider   = "provider"
 	kindQuota      = "quota"
 	kindRevocation = "revocation"
 
@@ -45,6 +47,7 @@ type tenancy struct {
 	Invitations *Table[Invitation]
 
 	members     *Table[Member]
+	authority   *Table[trust.Authority]
 	revocations *Table[revocation]
 	retention   *Table[control.AuditRetention]
 	tables      map[string]anyTable // by kind
@@ -68,10 +71,11 @@ func (st *State) initTenancy() {
 	st.Tenants = newTable[control.ScopeSpec](st, "tenant")
 	st.Namespaces = newTable[control.ScopeSpec](st, "namespace")
 	st.Roles = newTable[control.RoleSpec](st, kindRole)
-	st.Providers = newTable[control.ProviderSpec](st, "provider")
+	st.Providers = newTable[control.ProviderSpec](st, kindProvider)
 	st.Quotas = newTable[control.Quota](st, kindQuota)
 	st.Invitations = newTable[Invitation](st, kindInvitation)
 	st.members = newTable[Member](st, kindMember)
+	st.authority = newTable[trust.Authority](st, kindAuthority)
 	st.revocations = newTable[revocation](st, kindRevocation)
 	st.retention = newTable[control.AuditRetention](st, "audit_retention")
 

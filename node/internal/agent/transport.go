@@ -123,6 +123,9 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	}
 	req.Header.Set("Content-Type", "application/json")
 	res, err := a.http.Do(req)
+	if err != nil && a.cfg.HostsInstance { // after a missed rotation, the node's instance fetches the new CA
+		return err
+	}
 	if err != nil {
 		return classify(err)
 	}

@@ -41,6 +41,7 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 		options = append(options, client.WithSeedSource(a.currentBrokers(t)))
 	}
 	options = append(options, client.WithMemberObserver(func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }))
+	options = append(options, client.WithCAObserver(a.caSaver(t)))
 	if a.Partial != nil {
 		options = append(options, a.partialReads())
 	}

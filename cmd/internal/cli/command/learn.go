@@ -5,6 +5,7 @@ package command
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"margay.dev/cmd/internal/contexts"
 )
@@ -38,5 +39,30 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 	if http := strings.Join(urls, ","); http != c.HTTP || len(c.Addresses) > known {
 		c.HTTP = http
 		_ = store.Save(c) // the command works without it, and the next one tries again
+	}
+}
+
+// caSaver returns a function that replaces the CAs in the stored context that t came from. It leaves a
+// context that is given as a file alone, and also one whose CAs the command does not use.
+func (a *App) caSaver(t *Target) func(pem []byte) {
+	var mu sync.Mutex
+	used := t.CA
+	return func(pem []byte) {
+		mu.Lock()
+		defer mu.Unlock()
+		store, err := contexts.Locate(a.Getenv)
+		if err != nil || a.Global.Context != "" && a.Global.Context != t.Name {
+			return
+		}
+		c, err := store.Load(t.Name)
+		if err != nil || c.CA != used {
+			return
+		}
+		c.CA = string(pem)
+		if err := store.Save(c); err != nil {
+			a.Warn("warning: the cluster is replacing its CA, and the context %q was not updated: %v", t.Name, err)
+			return
+		}
+		used = c.CA
 	}
 }

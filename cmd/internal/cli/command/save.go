@@ -3,6 +3,7 @@
 package command
 
 import (
+	"crypto/x509"
 	"slices"
 
 	"margay.dev/cmd/internal/contexts"
@@ -36,5 +37,16 @@ func (a *App) SaveLocal(c *control.Context, file string) (where, use string) {
 // address. Replacing it would send every later command to this node.
 func othersContext(store contexts.Store, c *control.Context) bool {
 	old, err := store.Load(c.Name)
-	return err == nil && old.CA != c.CA && !slices.Equal(old.Addresses, c.Addresses)
+	return err == nil && old.CA != c.CA && !succeeds(c.CA, old.CA) && !slices.Equal(old.Addresses, c.Addresses)
+}
+
+// succeeds reports whether next has a CA that a rotation has created for a cluster in old.
+func succeeds(next, old string) bool {
+	for _, ca := range control.ParseCAs([]byte(next)) {
+		sameCluster := func(other *x509.Certificate) bool { return other.Subject.CommonName == ca.Subject.CommonName }
+		if control.CAGeneration(ca) > 1 && slices.ContainsFunc(control.ParseCAs([]byte(old)), sameCluster) {
+			return true
+		}
+	}
+	return false
 }

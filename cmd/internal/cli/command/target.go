@@ -197,6 +197,7 @@ func (a *App) REST(t *Target) (*control.Client, error) {
 	cfg.Address = t.HTTP // the user may have named a plain port
 	cfg.Token, cfg.Timeout, cfg.UserAgent = t.Token, a.Global.Timeout, "margay/"+a.Build().Version
 	cfg.OnMembers = func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }
+	cfg.OnCA = a.caSaver(t)
 	c, err := control.NewClient(cfg)
 	if err != nil {
 		return nil, exit.Misuse("%s", Message(err))

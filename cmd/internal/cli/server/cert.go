@@ -18,6 +18,7 @@ type certFlags struct {
 	dir, out, cluster, role string
 	hosts                   []string
 	roleGiven               bool
+	rotate, finish          bool
 }
 
 var certRoles = []string{string(identity.RoleBroker), string(identity.RoleControlPlane), string(identity.RoleGateway)}
@@ -28,7 +29,7 @@ func (a *app) certCommand() *cobra.Command {
 		Use:   "cert [NAME...]",
 		Short: "Create a cluster's CA and node certificates",
 		Long: `Write NAME.crt and NAME.key for each broker or control-plane instance. If the directory has no CA,
-first create ca.crt, ca.key and controlplane.secret. An existing CA is never replaced.
+first create ca.crt, ca.key and controlplane.secret. Only --rotate replaces an existing CA.
 
 A certificate is valid for two years, for NAME, every --host and the loopback addresses. To renew
 it, run "margay cert NAME" with the same directories. Without --host it keeps its hosts, and without
@@ -36,7 +37,10 @@ it, run "margay cert NAME" with the same directories. Without --host it keeps it
 
 Copy ca.crt, NAME.crt and NAME.key to each node. Copy controlplane.secret to control-plane hosts
 only. No node needs ca.key. --out collects exactly the files that a --role needs in a separate
-directory. A gateway's certificate cannot be used to join the cluster.`,
+directory. A gateway's certificate cannot be used to join the cluster.
+
+--rotate adds a new CA to ca.crt, which issues all later certificates, and --finish-rotation removes the
+old one. Each prints the steps that must follow. Joined nodes use "margay ca" instead.`,
 		Example: `  margay cert --dir certs cp1 b1 b2 b3
   margay cert --dir certs --host b1.example.com --host 192.0.2.1 b1
   margay cert --dir ca --out for-cp1 --role controlplane cp1`,
@@ -44,6 +48,9 @@ directory. A gateway's certificate cannot be used to join the cluster.`,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			f.roleGiven = cmd.Flags().Changed("role")
+			if f.rotate || f.finish {
+				return a.rotateCert(&f, names)
+			}
 			return a.cert(&f, names)
 		},
 	}
@@ -52,6 +59,8 @@ directory. A gateway's certificate cannot be used to join the cluster.`,
 	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "additional host name or IP address of the nodes; may be repeated")
 	cmd.Flags().StringVar(&f.out, "out", "", "directory for the nodes' files (default --dir)")
 	cmd.Flags().StringVar(&f.role, "role", string(identity.RoleBroker), "broker, controlplane or gateway")
+	cmd.Flags().BoolVar(&f.rotate, "rotate", false, "create a new CA, and trust it in addition to the current one")
+	cmd.Flags().BoolVar(&f.finish, "finish-rotation", false, "stop trusting the CA that --rotate has replaced")
 	command.Complete(cmd, "role", certRoles...)
 	return cmd
 }

@@ -38,7 +38,11 @@ Clients may keep running: readers of records that the backup lacks get a gap.
 
 Without --brokers, the result is for "margay serve". For a cluster, run the command once with
 --catalog and once on each broker with --name, always with the same --brokers and --replicas.
-Any backup can be restored either way, which is how a single node becomes a cluster.`,
+Any backup can be restored either way, which is how a single node becomes a cluster.
+
+A restore keeps the API keys, and a single node also gets the CA of the backup. After a theft, add
+--new-trust, which keeps no CA, API key or single sign-on provider. A single node then creates its own CA
+and key. For --brokers, first create new certificates with "margay cert" in an empty directory.`,
 		Example: `  margay restore ./backup --check
   margay restore ./backup --data ./data
   margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
@@ -70,6 +74,7 @@ Any backup can be restored either way, which is how a single node becomes a clus
 	flags.BoolVar(&f.catalog, "catalog", false, "restore the control plane's catalog, to --data or --postgres")
 	flags.StringVar(&f.to.Postgres, "postgres", "", "connection URL of an empty database (or MARGAY_POSTGRES)")
 	flags.StringVar(&f.certs, "certs", "certs", "directory with the cluster's ca.crt")
+	flags.BoolVar(&f.to.NewTrust, "new-trust", false, "keep no CA, API key or single sign-on provider of the backup")
 	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
 	return cmd
 }
@@ -99,7 +104,8 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	case !f.catalog && !listed:
 		return fmt.Errorf("--name %s is not among --brokers", to.Broker)
 	}
-	if to.Cluster, err = identity.ClusterName(arg.Path(f.certs, getenv("HOME"))); err != nil {
+	to.Certs = arg.Path(f.certs, getenv("HOME"))
+	if to.Cluster, err = identity.ClusterName(to.Certs); err != nil {
 		return fmt.Errorf("--certs: %w", err)
 	}
 	return nil
@@ -125,6 +131,9 @@ func (a *app) restore(ctx context.Context, dir string, f *restoreFlags) error {
 	stop()
 	if err != nil {
 		return backupFailure(err, "no existing data was changed")
+	}
+	if f.to.NewTrust && !f.check && f.to.Broker == "" {
+		a.Warn("No credential of the old cluster is valid. Check the roles, create the API keys and providers again, and give every client the new CA.")
 	}
 	return a.printBackup(outcome, b, dir)
 }
