@@ -37,11 +37,14 @@ const (
 
 // authorityState is what an instance knows of rotations.
 type authorityState struct {
-	members atomic.Pointer[[]string]        // the addresses to fetch steps from
-	saved   atomic.Pointer[trust.Authority] // as in authorityFile
+	members atomic.Pointer[[]string]         // the addresses to fetch steps from
+	saved   atomic.Pointer[trust.Authority]  // as in authorityFile
+	service atomic.Pointer[rotation.Service] // nil until the catalog is open
+	changed chan struct{}                    // holds a value once a step was applied, which must then be reported
 
 	mu      sync.Mutex // serializes [instance.applyAuthority]
 	applied int64      // the step that the node's listeners and clients use
+	failing bool       // the last attempt failed, and was logged
 }
 
 // readAuthority returns the member's latest step, or the zero value.
@@ -63,16 +66,23 @@ func (m *Member) readAuthority() (a trust.Authority, err error) {
 func (in *instance) loadAuthority() error {
 	m := in.cfg.Joined.Member
 	a, err := m.readAuthority()
+	in.authorities.changed = make(chan struct{}, 1)
 	in.authorities.saved.Store(&a)
 	in.authorities.members.Store(new(m.Addresses()))
 	return err
 }
 
 // applyAuthority makes the node use a step, or its saved one if that is later. It returns the one in use.
-func (in *instance) applyAuthority(a trust.Authority) (trust.Authority, error) {
+func (in *instance) applyAuthority(a trust.Authority) (_ trust.Authority, err error) {
 	s, joined := &in.authorities, in.cfg.Joined
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer func() {
+		if err != nil && !s.failing {
+			in.cfg.Logger.Error("cannot apply the rotation of the CA; retrying", "error", err)
+		}
+		s.failing = err != nil
+	}()
 	if a.Step > s.saved.Load().Step {
 		if err := joined.Member.saveJSON(authorityFile, a); err != nil {
 			return a, err
@@ -94,6 +104,10 @@ func (in *instance) applyAuthority(a trust.Authority) (trust.Authority, error) {
 		return a, err
 	}
 	s.applied = a.Step
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
 	in.cfg.Logger.Info("applied the state of the cluster's CA", "phase", a.Phase)
 	return a, nil
 }
@@ -110,18 +124,15 @@ func (in *instance) rotations(c *coordinator.Coordinator) *rotation.Service {
 
 // followAuthority applies and reports each step in the catalog, until ctx ends.
 func (in *instance) followAuthority(ctx context.Context, s *rotation.Service) {
-	for failing := false; ctx.Err() == nil; {
+	in.authorities.service.Store(s)
+	for ctx.Err() == nil {
 		changed := in.store.Changed()
 		instances, _ := in.addresses()
 		in.authorities.members.Store(&instances)
 		var latest trust.Authority
 		in.store.Cached(func(st *store.State) { latest = st.Authority() })
 		applied, err := in.applyAuthority(latest)
-		if err != nil && !failing {
-			in.cfg.Logger.Error("cannot apply the rotation of the CA; retrying", "error", err)
-		}
-		failing = err != nil
-		if !failing {
+		if err == nil {
 			err = s.Report(ctx, in.cfg.Name, in.cfg.Joined.Member.ID(), applied) // the instance logs an outage
 		}
 		// A member that falls silent changes nothing in the catalog, so a phase that waits must be polled.
@@ -131,18 +142,22 @@ func (in *instance) followAuthority(ctx context.Context, s *rotation.Service) {
 		}
 		select {
 		case <-changed:
+		case <-in.authorities.changed:
 		case <-retry:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// catchUpAuthority asks the other members for their latest step while this one cannot use the catalog,
-// until ctx ends. The cause may be a rotation that it has missed.
+// catchUpAuthority asks the members that this one has lost contact with for their latest step, until ctx
+// ends. The cause may be a rotation that it has missed.
 func (in *instance) catchUpAuthority(ctx context.Context) {
 	for ctx.Err() == nil {
-		if in.front.routes.Load() == nil || in.front.fault.Load() != nil {
-			in.fetchAuthority(ctx)
+		if s := in.authorities.service.Load(); s == nil || in.front.fault.Load() != nil {
+			in.fetchAuthority(ctx, *in.authorities.members.Load())
+		} else {
+			// After `margay node recover`, a member that missed a rotation has a catalog all by itself.
+			in.fetchAuthority(ctx, s.SilentMembers())
 		}
 		select {
 		case <-time.After(fetchInterval):
@@ -151,21 +166,17 @@ func (in *instance) catchUpAuthority(ctx context.Context) {
 	}
 }
 
-func (in *instance) fetchAuthority(ctx context.Context) {
+func (in *instance) fetchAuthority(ctx context.Context, addresses []string) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	dial := in.cfg.Joined.Dial
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
-	apply := func(a trust.Authority) {
-		if _, err := in.applyAuthority(a); err != nil {
-			in.cfg.Logger.Error("cannot apply the rotation of the CA; retrying", "error", err)
-		}
-	}
-	apply(trust.Authority{}) // a crash may have interrupted the saved step
+	// applyAuthority logs its failures, and the next call tries again.
+	_, _ = in.applyAuthority(trust.Authority{}) // a crash may have interrupted the saved step
 	var asking sync.WaitGroup
-	for _, address := range *in.authorities.members.Load() {
+	for _, address := range addresses {
 		if address == in.cfg.Joined.Address {
 			continue
 		}
@@ -176,7 +187,7 @@ func (in *instance) fetchAuthority(ctx context.Context) {
 				return
 			}
 			if a, err := rotation.Fetch(ctx, raw, in.cert.ClientTLS(""), in.replica.Roll()); err == nil {
-				apply(a)
+				_, _ = in.applyAuthority(a)
 			}
 		})
 	}

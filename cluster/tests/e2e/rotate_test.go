@@ -427,6 +427,26 @@ func TestRotationSurvivesCrashesAndAMemberThatIsAway(t *testing.T) {
 	startRotating(t, "d", "--join", invitation(c.Process))
 }
 
+func TestCatalogRecoveredFromBeforeARotationGetsTheNewCA(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a cluster")
+	}
+	t.Parallel()
+	a, b, c := startThreeVoters(t)
+	oldSigners := signingKeyIDs(a.Process)
+	c.Stop()
+	caStatus(t, a.Process, "rotate")
+	s := caStatus(t, a.Process, "finish")
+	a.Stop()
+	b.Stop()
+	c.Must(nil, "node", "recover", "--data", c.Data(), "--force")
+	c.Start()
+	awaitVoters(t, c.Process, "c")
+	b.Start()
+	shows(t, c.Process, "ca status -o raw", func(out string) bool { return out == s.PEM })
+	shows(t, c.Process, "signing-key list", func(out string) bool { return !strings.Contains(out, oldSigners[0]) })
+}
+
 func TestRotationIsRefusedWithItsCause(t *testing.T) {
 	t.Parallel()
 	a := newMember(t, "a", "--set", "max_format=3")

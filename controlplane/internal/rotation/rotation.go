@@ -94,6 +94,18 @@ func (s *Service) lagging(st *store.State) (pending, away []string) {
 	return pending, away
 }
 
+// SilentMembers returns the addresses of the members that send no heartbeats.
+func (s *Service) SilentMembers() (addresses []string) {
+	s.Store.Cached(func(st *store.State) {
+		for _, m := range st.Members() {
+			if st.Format >= control.FormatFields && s.Silent(st, m.Name) {
+				addresses = append(addresses, m.Address)
+			}
+		}
+	})
+	return addresses
+}
+
 // checkStart returns an error unless a rotation can begin.
 func checkStart(st *store.State) error {
 	if st.Format < control.FormatFields {
