@@ -28,8 +28,9 @@ var (
 	ErrClosed    = errors.New("closed")
 	ErrUncertain = errors.New("the change may or may not have been stored")
 	ErrDamaged   = errors.New("damaged")
-	// ErrUnavailable means that the database is unreachable or read-only. Nothing was changed.
-	ErrUnavailable = errors.New("the catalog's database is unavailable")
+	// ErrUnavailable means that the database is unreachable or read-only, or that joined nodes have no
+	// majority. Nothing was changed.
+	ErrUnavailable = errors.New("the catalog is unavailable")
 )
 
 // Name is the full name of a log.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -121,10 +122,18 @@ func tryAnother(err error) bool {
 // likelier chooses between the errors of two instances. If one instance may recover, the other's
 // fatal error must not end the caller's retries. first may be nil.
 func likelier(first, second error) error {
-	if first == nil || !isDown(first) && isDown(second) {
+	if first == nil || outranks(second, first) {
 		return second
 	}
 	return first
+}
+
+// outranks reports whether err is to replace other. Of two instances that are down, one that has
+// responded knows the cause, such as a lost majority.
+func outranks(err, other error) bool {
+	_, silent := errors.AsType[net.Error](err)
+	_, otherSilent := errors.AsType[net.Error](other)
+	return isDown(err) && (!isDown(other) || otherSilent && !silent && !errors.Is(err, errForeign))
 }
 
 // hedge sends a repeatable request to the first instance, and to one more whenever an attempt fails
@@ -161,7 +170,7 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 			case settle != nil:
 			case !failed:
 				best, settle = res, time.After(staleWait)
-			case best.err == nil || !isDown(best.err) && isDown(res.err):
+			case best.err == nil || outranks(res.err, best.err):
 				best = res
 			}
 		}

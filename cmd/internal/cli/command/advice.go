@@ -34,5 +34,5 @@ func controlPlaneAdvice(urls string) string {
 	if strings.HasPrefix(urls, "http://") && !strings.Contains(urls, ",") {
 		return "check that a node is running there (start one with `margay serve`)" + orAnother
 	}
-	return "check that the control plane is running (in a cluster, `margay controlplane`) and can be reached from here" + orAnother
+	return "check that the control plane is running (a joined node, or `margay controlplane`) and can be reached from here" + orAnother
 }
