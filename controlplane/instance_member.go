@@ -25,6 +25,8 @@ type MemberConfig struct {
 	Member *Member
 	// Address is the host:port at which the others reach [InstanceConfig.Listener].
 	Address string
+	// Seeds are further host:port addresses at which to look for members that have moved.
+	Seeds []string
 	// Dial opens TCP connections to the other members. It is optional.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
@@ -81,10 +83,13 @@ func (in *instance) dialMember(ctx context.Context, address string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	host, _, _ := net.SplitHostPort(address) // it was dialed
-	conn := tls.Client(raw, in.cert.ClientTLS(host))
+	// A member is recognized by its id and key, at any address. Every member's certificate has this name.
+	conn := tls.Client(raw, in.cert.ClientTLS("localhost"))
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, errors.Join(err, raw.Close())
+		return nil, errors.Join(explainHandshake(err), raw.Close())
+	}
+	if serverOf(conn).ID == "" {
+		return nil, errors.Join(errors.New("the server is not a joined node"), raw.Close())
 	}
 	return conn, nil
 }
@@ -112,6 +117,9 @@ func (in *instance) serveMembers(mux *http.ServeMux) {
 		in.front.unavailable(w)
 	})
 }
+
+// MajorityAdvice is the remedy for a joined cluster whose catalog has no majority.
+const MajorityAdvice = raftdb.MajorityAdvice
 
 // ErrNotMember is wrapped by the error of [Run] if the catalog does not list the instance's node.
 var ErrNotMember = errors.New("this node was removed from the cluster, or replaced by another at its address")

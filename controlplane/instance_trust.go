@@ -5,6 +5,8 @@ package controlplane
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -29,6 +31,14 @@ func peerOf(s *tls.ConnectionState) trust.Peer {
 // serverOf describes the server of a connection from [instance.dialMember].
 func serverOf(conn net.Conn) trust.Peer {
 	return peerOf(new(conn.(*tls.Conn).ConnectionState()))
+}
+
+// explainHandshake names the usual cause of a certificate from an unknown CA at a member's address.
+func explainHandshake(err error) error {
+	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); foreign {
+		return fmt.Errorf("the server belongs to another cluster; if that node has started without its volume, mount it: %w", err)
+	}
+	return err
 }
 
 // welcomed returns the members that the node learned of at its admission.

@@ -38,6 +38,9 @@ type memberState struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
 	Address string `json:"address"`
+	// InterfaceHost is the advertised IP address if the machine had it at the last start. Release 6567854b
+	// ignores it.
+	InterfaceHost string `json:"interface_host,omitempty"`
 	// Members are the addresses of all instances, as last known.
 	Members []string `json:"members"`
 	// Keys maps the members' ids to their public keys, as of the admission. They apply until the node has

@@ -72,7 +72,7 @@ func newJoined(n *node, dir *controlplane.Member) *joined {
 	j.verifyInstances, j.verifyBrokers = new(verifier), new(verifier)
 	j.view.Store(&clusterView{instances: dir.Addresses()})
 	j.key.Store(new(""))
-	host := cmp.Or(cfg.chosenHost(), hostOf(dir.Address()))
+	host := currentHost(cfg, dir)
 	if cfg.Membership.DefaultListen && !isLoopback(host) {
 		cfg.Listen = withPort("0.0.0.0:0", cfg.Listen)
 	}
@@ -125,7 +125,7 @@ func (j *joined) startInstance(ctx context.Context) error {
 		MaxFormat: n.cfg.MaxFormat,
 		Joined: &controlplane.MemberConfig{
 			Member: j.dir, Address: j.address, Changed: j.observe, Wrap: j.withGateway, WrapConnections: descriptorLimit() / 8,
-			Verifier: j.verifyInstances.set,
+			Verifier: j.verifyInstances.set, Seeds: m.seeds(j.address),
 		},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info
@@ -259,8 +259,7 @@ func (j *joined) describe(info *Info) {
 }
 
 func errNoCatalog() *code.Error {
-	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: "+
-		"start the nodes that are down; if most are lost permanently, see `margay node recover --help`")
+	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", controlplane.MajorityAdvice)
 }
 
 func (j *joined) catalogCaughtUp(ctx context.Context) error {

@@ -41,6 +41,9 @@ type Membership struct {
 	// ControlAdvertise is the HOST or HOST:PORT at which others reach it. The default is the host
 	// that is advertised to clients.
 	ControlAdvertise string
+	// Seeds are HOST or HOST:PORT addresses of other members' instances. A member needs one only if none of
+	// the addresses that it knows still works. The default port is that of its own instance.
+	Seeds []string
 	// DefaultListen is set if [Config.Listen] is the default. A member that advertises a host other than
 	// loopback then listens on all interfaces.
 	DefaultListen bool

@@ -257,6 +257,52 @@ func readTopic(t *testing.T, consumer *kgo.Client, read *[]string, sent *counter
 	}
 }
 
+// readdress stops the node and gives the machine another address.
+func (m *machine) readdress(n int) {
+	end(m.node, syscall.SIGTERM)
+	m.ip = fmt.Sprint("192.0.2.", n)
+	shell(m.t, fmt.Sprintf("%s sh -ec 'ip address flush dev eth0; ip address add %s/24 dev eth0; ip neighbour flush all'", strings.Join(m.enter, " "), m.ip))
+}
+
+// Containers that start in another order get other addresses. Only the first node's is given, and stays.
+func TestJoinedNodesFollowTheirMachinesAddresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts three nodes in network namespaces")
+	}
+	t.Parallel()
+	if !inOwnNetwork(t) {
+		return
+	}
+	binary := process.Binary(t)
+	a, b, c := newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)
+	first := []string{"--listen", "0.0.0.0:7420", "--advertise", a.ip}
+	a.serve(binary, first...)
+	o := newOutsider(t, a.context())
+	join := []string{"--join", o.margay("node", "invite", "--count", "2", "-o", "raw")}
+	b.serve(binary, join...)
+	c.serve(binary, join...)
+	o.awaitRedundancy()
+	o.margay("stream", "create", "orders")
+	o.margay("pub", "orders", "first")
+
+	end(a.node, syscall.SIGTERM)
+	b.readdress(4)
+	c.readdress(2)
+	a.spawn(binary, first...)
+	b.spawn(binary, join...)
+	c.spawn(binary, join...)
+	await.True(t, "the new addresses", func() bool {
+		nodes := o.margay("node", "list")
+		return strings.Count(nodes, "up,voter") == 3 && strings.Contains(nodes, "192.0.2.4:7420") && !strings.Contains(nodes, "192.0.2.3:")
+	})
+	o.awaitRedundancy("orders")
+	end(a.node, os.Kill)
+	o.margay("stream", "create", "later")
+	if got := o.margay("sub", "orders", "--from", "earliest", "--end", "-o", "raw"); got != "first" {
+		t.Errorf("the log holds %q", got)
+	}
+}
+
 func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
 	needReleasedFormat(t, control.FormatElections) // it needs the Kafka listener
 	if !inOwnNetwork(t) {

@@ -33,16 +33,19 @@ type Cluster struct {
 	CopyRate      Size     `yaml:"copy_rate" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
 	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long after its expiry a token is still accepted while the control plane is unreachable; 0s disables this"`
 
-	ControlListen    Address  `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
-	ControlAdvertise Endpoint `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
-	HealAfter        Duration `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down before its copies are rebuilt on others; 0s means never. Set it on every node"`
-	RebalanceAfter   Duration `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
-	MaxMoves         int      `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
+	Seeds            Endpoints `yaml:"seeds" flag:"seeds" unset:"none" doc:"HOST or HOST:PORT of other joined nodes, for a node that knows none of their current addresses. The default port is that of cluster.control_listen"`
+	ControlListen    Address   `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
+	ControlAdvertise Endpoint  `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
+	HealAfter        Duration  `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down before its copies are rebuilt on others; 0s means never. Set it on every node"`
+	RebalanceAfter   Duration  `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
+	MaxMoves         int       `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
 }
 
 type (
 	// Endpoint is HOST or HOST:PORT for others to dial.
 	Endpoint string
+	// Endpoints is a list of [Endpoint] values.
+	Endpoints []string
 	// Hosts is a list of host names and IP addresses.
 	Hosts []string
 	// URLs is a list of HTTPS base URLs.
@@ -86,6 +89,14 @@ func parseList(text []byte, check func(string) error) (items []string, err error
 		items = append(items, item)
 	}
 	return items, nil
+}
+
+func (e Endpoints) String() string { return strings.Join(e, ",") }
+
+// UnmarshalText reads a comma-separated list.
+func (e *Endpoints) UnmarshalText(b []byte) (err error) {
+	*e, err = parseList(b, func(item string) error { return new(Endpoint).UnmarshalText([]byte(item)) })
+	return err
 }
 
 func (h Hosts) String() string { return strings.Join(h, ",") }

@@ -2,5 +2,8 @@
 
 package raftdb
 
-// MajorityAdvice is the remedy for a catalog without a majority.
-const MajorityAdvice = "start the nodes that are down; if most are lost permanently, see `margay node recover --help`"
+// findAdvice is the remedy for members that do not respond.
+const findAdvice = "start the nodes that are down; if their addresses have changed, restart the nodes with --seeds HOST, naming one of them"
+
+// MajorityAdvice is the remedy for a catalog without a majority. Recovery comes last, because it can lose changes.
+const MajorityAdvice = findAdvice + "; if most are lost permanently, see `margay node recover --help`"

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -102,14 +103,22 @@ func (db *DB) stillLeads(leader raft.ServerID) bool {
 func (db *DB) searched() (addresses []string) {
 	servers := db.servers()
 	if own, _ := find(servers, db.o.Self.ID); own.Address != db.o.Self.raftAddress() {
-		return db.o.Seeds // this member is new or has moved, and the catalog lacks its address
+		// This member is new or has moved, and the catalog lacks its address. Found addresses come first,
+		// because an outdated one may cost a timeout.
+		addresses = db.book.foundAddresses()
+		for _, seed := range db.o.Seeds {
+			if !slices.Contains(addresses, seed) {
+				addresses = append(addresses, seed)
+			}
+		}
+		return addresses
 	}
 	if !db.transport.sidelined() && !db.transport.abstains() {
 		return nil
 	}
 	for _, s := range servers { // this member may be unable to store the leader's term
 		if string(s.ID) != db.o.Self.ID {
-			addresses = append(addresses, parseAddress(s.Address).Address)
+			addresses = append(addresses, db.book.resolve(s.Address).Address)
 		}
 	}
 	return addresses
@@ -183,7 +192,7 @@ func (db *DB) Serve(w http.ResponseWriter, r *http.Request, from trust.Peer) {
 	case db.Roll().Admit(from, nil) != nil:
 		http.Error(w, "the catalog does not list the caller", http.StatusMisdirectedRequest)
 	case r.URL.Path == standingPath:
-		db.serveStanding(w)
+		db.serveStanding(w, r, from)
 	case r.URL.Path != requestPath:
 		http.NotFound(w, r)
 	case !listed: // unlike a stream, which may come from a leader that this member has yet to learn of

@@ -133,7 +133,7 @@ func (g *gate) dial(ctx context.Context, address string) (memberConn, error) {
 	peer := g.o.Identify(conn)
 	err = g.roll().Admit(peer, nil)
 	if errors.Is(err, trust.ErrUnknown) { // it may have joined while this member was away
-		err = g.roll().Admit(peer, g.askIntroduction(ctx, conn, address))
+		err = g.roll().Admit(peer, g.askStanding(ctx, conn, address).Introduction)
 	}
 	if err != nil {
 		return memberConn{}, errors.Join(fmt.Errorf("refused the node at %s: %w", address, err), conn.Close())
@@ -141,25 +141,29 @@ func (g *gate) dial(ctx context.Context, address string) (memberConn, error) {
 	return memberConn{conn, peer}, nil
 }
 
-// askIntroduction returns the introduction of a new connection's server, or nil.
-func (g *gate) askIntroduction(ctx context.Context, conn net.Conn, address string) trust.Introduction {
+// askStanding returns the standing of a new connection's server, or the zero value.
+func (g *gate) askStanding(ctx context.Context, conn net.Conn, address string) standing {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	r, err := newRequest(ctx, Member{Address: address}.raftAddress(), standingPath, g.machine.currentEra(), nil)
+	if err != nil {
+		return standing{}
+	}
+	r.Header.Set(addressHeader, g.o.Self.Address)
 	deadline, _ := ctx.Deadline()
-	if err != nil || conn.SetDeadline(deadline) != nil || r.Write(conn) != nil {
-		return nil
+	if conn.SetDeadline(deadline) != nil || r.Write(conn) != nil {
+		return standing{}
 	}
 	reply, err := http.ReadResponse(bufio.NewReader(conn), r)
 	if err != nil {
-		return nil
+		return standing{}
 	}
 	s, err := decodeStanding(reply)
 	// Closing reads the rest of the response, so that the connection can be used again.
 	if errors.Join(err, reply.Body.Close(), conn.SetDeadline(time.Time{})) != nil {
-		return nil
+		return standing{}
 	}
-	return s.Introduction
+	return s
 }
 
 func (g *gate) introduction() trust.Introduction { return g.roll().Members[g.o.Self.ID].Introduction }
@@ -211,7 +215,7 @@ func (db *DB) admitRecovery(ctx context.Context, from trust.Peer, in trust.Intro
 			continue
 		}
 		asking.Go(func() {
-			s, err := db.standingOf(ctx, server.Address)
+			s, err := db.standingOf(ctx, db.book.resolve(server.Address).raftAddress())
 			// A member of the new era may have removed its founder since, which takes nothing from the era.
 			if err == nil && s.Era < era && (s.Removed[from.ID] || s.Removed[by]) {
 				objections[i] = fmt.Errorf("according to %s, %w", parseAddress(server.Address).Address, trust.ErrRemoved)
@@ -227,10 +231,14 @@ type standing struct {
 	Era          uint64             `json:"era"`
 	Removed      map[string]bool    `json:"removed,omitempty"`
 	Introduction trust.Introduction `json:"introduction,omitempty"`
+	// Addresses maps ids to the addresses that the member has learned outside the catalog.
+	Addresses map[string]string `json:"addresses,omitempty"`
 }
 
-func (db *DB) serveStanding(w http.ResponseWriter) {
+func (db *DB) serveStanding(w http.ResponseWriter, r *http.Request, from trust.Peer) {
+	db.book.noteReported(Member{ID: from.ID, Address: r.Header.Get(addressHeader)})
 	s := standing{Era: db.machine.currentEra(), Removed: db.Roll().Removed, Introduction: db.gate.introduction()}
+	s.Addresses = db.book.shared()
 	_ = json.NewEncoder(w).Encode(s) // fails only if the caller has disconnected
 }
 

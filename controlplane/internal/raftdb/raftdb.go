@@ -53,7 +53,7 @@ type Options struct {
 	// Dir was prepared by [Found] or [Create].
 	Dir  string
 	Self Member
-	// Seeds are the addresses of the other members, as last known.
+	// Seeds are addresses at which other members may be: the last known ones, and any that the operator gave.
 	Seeds []string
 	// Dial returns an authenticated and encrypted connection to another member.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -72,6 +72,7 @@ type DB struct {
 	files     *files
 	machine   *machine
 	gate      *gate
+	book      *addressBook
 	streams   *streams
 	disk      *disk
 	followers *followers
@@ -92,9 +93,9 @@ func Open(o Options) (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	db := &DB{o: o, files: f, machine: newMachine()}
+	db := &DB{o: o, files: f, machine: newMachine(), book: newAddressBook()}
 	db.gate = newGate(o, db.machine, f.members)
-	db.streams = newStreams(o, db.gate)
+	db.streams = newStreams(o, db.gate, db.book)
 	db.machine.eraChanged = db.streams.disconnect
 	db.http = newHTTPClient(db.gate)
 	db.close = sync.OnceValue(db.shutDown)
@@ -124,6 +125,7 @@ func Open(o Options) (*DB, error) {
 	var repairs sync.WaitGroup
 	repairs.Go(func() { db.keepSound(repairing) })
 	repairs.Go(func() { db.expelRemoved(repairing) })
+	repairs.Go(func() { db.findMembers(repairing) })
 	db.stopRepairs = func() {
 		cancel()
 		repairs.Wait()

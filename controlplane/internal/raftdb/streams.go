@@ -39,6 +39,7 @@ func (a streamAddress) String() string { return string(a) }
 type streams struct {
 	o        Options
 	gate     *gate
+	book     *addressBook
 	accepted chan net.Conn
 	closed   chan struct{}
 
@@ -59,8 +60,8 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-func newStreams(o Options, g *gate) *streams {
-	return &streams{o: o, gate: g, accepted: make(chan net.Conn), closed: make(chan struct{}), open: map[*stream]bool{}}
+func newStreams(o Options, g *gate, book *addressBook) *streams {
+	return &streams{o: o, gate: g, book: book, accepted: make(chan net.Conn), closed: make(chan struct{}), open: map[*stream]bool{}}
 }
 
 func (s *streams) era() uint64 { return s.gate.machine.currentEra() }
@@ -110,7 +111,16 @@ func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 		case <-ctx.Done():
 		}
 	}()
-	dialed, err := s.gate.dial(ctx, parseAddress(to).Address)
+	m := s.book.resolve(to)
+	conn, err := s.connect(ctx, m)
+	if err != nil {
+		s.book.noteFailure(m)
+	}
+	return conn, err
+}
+
+func (s *streams) connect(ctx context.Context, to Member) (net.Conn, error) {
+	dialed, err := s.gate.dial(ctx, to.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +128,7 @@ func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	if err := s.upgrade(ctx, conn, to); err != nil {
+	if err := s.upgrade(ctx, conn, to.raftAddress()); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil

@@ -59,6 +59,9 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
 		}
 	}
+	if fl := flags.Lookup("seeds"); fl != nil && fl.Changed {
+		given = append(given, config.Flag{Name: "--seeds", Path: "cluster.seeds", Value: fl.Value.String()})
+	}
 	if fl := flags.Lookup("kafka-dev"); fl != nil && fl.Changed {
 		given = append(given, config.Flag{Name: "--kafka-dev", Path: "kafka.dev", Value: fl.Value.String()})
 	}

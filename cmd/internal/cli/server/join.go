@@ -36,6 +36,7 @@ func (f *joinFlags) define(cmd *cobra.Command) {
 	flags.StringVar(&f.token, "join", "", "join a cluster with this token from \"margay node invite\"")
 	flags.StringVar(&f.file, "join-file", "", "file with that token, which keeps it out of the process list")
 	flags.String("name", "", "name of a new node (default: a random one)")
+	flags.String("seeds", "", "HOST[:PORT] of other nodes, with commas between them, if all their addresses have changed")
 	flags.BoolVar(&f.noCreate, "no-create", false, "refuse an empty data directory, unless the node joins a cluster")
 	command.FromEnvironment(flags, "join", "join-file")
 }
