@@ -11,12 +11,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-// withGateway adds the node's frontend to the port of its instance. Contexts list that port of every
-// member, whereas the HTTP port is on loopback by default.
+// withGateway adds the node's frontend and profiles to the port of its instance. Contexts list that port of
+// every member, whereas the HTTP port is on loopback by default.
 func (j *joined) withGateway(instance http.Handler) http.Handler {
-	if j.node.cfg.Frontend == nil {
-		return instance
-	}
+	profiles := http.NewServeMux()
+	j.node.profiles(profiles)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
 		isData := strings.HasPrefix(path, "/v1/tenants/") && strings.Contains(path, "/namespaces/")
@@ -24,7 +23,9 @@ func (j *joined) withGateway(instance http.Handler) http.Handler {
 			w.Header().Set(control.LocalHeader, j.node.url()) // a browser needs no certificate there
 		}
 		switch {
-		case !isData && !isFrontendPage(path):
+		case strings.HasPrefix(path, "/debug/pprof/") && j.serving.Load(): // the broker verifies the token
+			profiles.ServeHTTP(w, r)
+		case j.node.cfg.Frontend == nil, !isData && !isFrontendPage(path):
 			instance.ServeHTTP(w, r)
 		case j.serving.Load():
 			j.node.front.Handler.ServeHTTP(w, r)

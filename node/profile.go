@@ -26,6 +26,9 @@ const (
 	mutexRate = 10
 )
 
+// The samplers belong to the process, whichever port a request arrives at.
+var blocking, contention sampling
+
 // sampling turns a sampler of the whole process on for as long as a profile of it is taken, for one at a time.
 type sampling struct{ busy sync.Mutex }
 
@@ -60,7 +63,6 @@ func (n *node) profiles(mux *http.ServeMux) {
 		})))
 	}
 	handle("/debug/pprof/", pprof.Index)
-	var blocking, contention sampling
 	handle("/debug/pprof/block", blocking.during(func(on bool) {
 		rate := 0
 		if on {

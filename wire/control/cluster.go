@@ -18,20 +18,21 @@ const (
 
 // NodeDocument is a broker as the API shows it.
 type NodeDocument struct {
-	Name        string    `json:"name"`
-	State       string    `json:"state" enum:"up,down"`
-	Reason      string    `json:"reason,omitempty" doc:"What is wrong with the broker, if anything"`
-	Draining    bool      `json:"draining,omitempty" doc:"The broker gives up its copies and receives no new ones"`
-	Voter       bool      `json:"voter,omitempty" doc:"The node has a vote on the replicated catalog"`
-	Address     string    `json:"address" doc:"Where clients connect"`
-	PeerAddress string    `json:"peer_address,omitempty" doc:"Where other brokers connect"`
-	Rack        string    `json:"rack,omitempty"`
-	Version     string    `json:"version,omitempty"`
-	Leads       int       `json:"leads" doc:"Shards that the broker leads"`
-	Copies      int       `json:"copies" doc:"Shards that the broker holds a copy of"`
-	Unreachable []string  `json:"unreachable,omitempty" doc:"Brokers that do not respond to this one"`
-	ClockSkewMS int64     `json:"clock_skew_ms" doc:"How far the broker's clock is ahead of the control plane's"`
-	LastSeen    time.Time `json:"last_seen,omitzero" doc:"Time of the latest heartbeat"`
+	Name           string    `json:"name"`
+	State          string    `json:"state" enum:"up,down"`
+	Reason         string    `json:"reason,omitempty" doc:"What is wrong with the broker, if anything"`
+	Draining       bool      `json:"draining,omitempty" doc:"The broker gives up its copies and receives no new ones"`
+	Voter          bool      `json:"voter,omitempty" doc:"The node has a vote on the replicated catalog"`
+	Address        string    `json:"address" doc:"Where clients connect"`
+	PeerAddress    string    `json:"peer_address,omitempty" doc:"Where other brokers connect"`
+	ControlAddress string    `json:"control_address,omitempty" doc:"Where a joined node serves this API"`
+	Rack           string    `json:"rack,omitempty"`
+	Version        string    `json:"version,omitempty"`
+	Leads          int       `json:"leads" doc:"Shards that the broker leads"`
+	Copies         int       `json:"copies" doc:"Shards that the broker holds a copy of"`
+	Unreachable    []string  `json:"unreachable,omitempty" doc:"Brokers that do not respond to this one"`
+	ClockSkewMS    int64     `json:"clock_skew_ms" doc:"How far the broker's clock is ahead of the control plane's"`
+	LastSeen       time.Time `json:"last_seen,omitzero" doc:"Time of the latest heartbeat"`
 }
 
 // Values of [ShardDocument.State].

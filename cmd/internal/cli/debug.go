@@ -15,20 +15,24 @@ import (
 )
 
 func (a *app) debugCommand() *cobra.Command {
+	var node string
 	cmd := &cobra.Command{
 		Use:   "debug",
 		Short: "Profile a running node or change its log level",
-		Long:  `Inspect a running node. These commands need permission to manage the node.`,
+		Long: `Inspect a running node. These commands need permission to manage the node. In a cluster of joined
+nodes, choose one with --node. Otherwise they use the first that responds.`,
 		Example: `  margay debug log-level
-  margay debug profile cpu --seconds 10`,
+  margay debug profile cpu --seconds 10
+  margay debug profile heap --node b`,
 		Args: cobra.ArbitraryArgs,
 		RunE: command.Group,
 	}
-	cmd.AddCommand(a.debugLogLevelCommand(), a.debugProfileCommand())
+	cmd.PersistentFlags().StringVar(&node, "node", "", "name of the joined node to inspect")
+	cmd.AddCommand(a.debugLogLevelCommand(&node), a.debugProfileCommand(&node))
 	return cmd
 }
 
-func (a *app) debugLogLevelCommand() *cobra.Command {
+func (a *app) debugLogLevelCommand(node *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "log-level [LEVEL]",
 		Short: "Print or change a node's log level",
@@ -47,13 +51,13 @@ reload (SIGHUP) or a restart restores the level from the node's configuration.`,
 					return &exit.Error{Err: fmt.Errorf("LEVEL %w", err), Code: exit.Usage, Do: "give one of these levels, or no argument to print the current level"}
 				}
 			}
-			return a.debugLogLevel(cmd.Context(), level)
+			return a.debugLogLevel(cmd.Context(), *node, level)
 		},
 	}
 }
 
-func (a *app) debugLogLevel(ctx context.Context, level string) error {
-	t, err := a.Target()
+func (a *app) debugLogLevel(ctx context.Context, node, level string) error {
+	t, err := a.debugTarget(ctx, node)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ type profileFlags struct {
 	out     string
 }
 
-func (a *app) debugProfileCommand() *cobra.Command {
+func (a *app) debugProfileCommand(node *string) *cobra.Command {
 	var f profileFlags
 	cmd := &cobra.Command{
 		Use:   "profile " + strings.Join(control.Profiles(), "|"),
@@ -49,7 +49,7 @@ recording.`,
 			default:
 				f.seconds = max(1, f.seconds)
 			}
-			return a.profile(cmd.Context(), args[0], &f)
+			return a.profile(cmd.Context(), *node, args[0], &f)
 		},
 	}
 	cmd.Flags().IntVar(&f.seconds, "seconds", 10, "recording time in seconds")
@@ -64,8 +64,8 @@ type profileView struct {
 	Bytes   int    `json:"bytes"`
 }
 
-func (a *app) profile(ctx context.Context, kind string, f *profileFlags) error {
-	t, err := a.Target()
+func (a *app) profile(ctx context.Context, node, kind string, f *profileFlags) error {
+	t, err := a.debugTarget(ctx, node)
 	if err != nil {
 		return err
 	}

@@ -106,6 +106,7 @@ func (s *survey) nodes() (nodes []control.NodeDocument) {
 			Name: n.ID, State: control.NodeDown, Reason: "no recent heartbeat",
 			Address: n.Address, PeerAddress: n.PeerAddress, Rack: n.Rack, Draining: s.Nodes[n.ID].Draining,
 			Leads: s.Leads[n.ID], Copies: s.Copies[n.ID], LastSeen: s.all[n.ID].received.UTC(), Voter: s.votes(n.ID),
+			ControlAddress: s.Member(n.ID).Address,
 		}
 		if r, up := s.live[n.ID]; up {
 			d.State, d.Reason = control.NodeUp, strings.Join(r.faults(), "; ")
