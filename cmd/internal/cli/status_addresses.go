@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
@@ -27,9 +28,14 @@ func (a *app) checkAddresses(ctx context.Context, t *command.Target, s *control.
 		trust.RootCAs = x509.NewCertPool()
 		trust.RootCAs.AppendCertsFromPEM([]byte(t.CA)) // checked by rest
 	}
-	var instances, brokers []string
+	var instances, brokers, strangers []string
 	var dialing sync.WaitGroup
 	dialing.Go(func() { instances = a.instanceFaults(ctx, t.HTTP, trust) })
+	if len(t.Addresses) > 0 {
+		dialing.Go(func() {
+			strangers = a.strangers(ctx, s.Nodes, strings.HasPrefix(t.Addresses[0], command.SchemeTLS), trust)
+		})
+	}
 	// In an outage, other checks have the cause, and dialing would only delay them.
 	if s.Verdict == control.Healthy && len(t.Addresses) > 0 {
 		brokers = a.brokerFaults(ctx, s.Nodes, strings.HasPrefix(t.Addresses[0], command.SchemeTLS), trust)
@@ -45,7 +51,30 @@ func (a *app) checkAddresses(ctx context.Context, t *command.Target, s *control.
 		}
 	}
 	add("instance_certificates", instances)
-	add("advertised_addresses", brokers)
+	add("advertised_addresses", append(brokers, strangers...))
+}
+
+// strangers describes the joined nodes that are down while another cluster's server has their address.
+// That is what a first node becomes without its volume.
+func (a *app) strangers(ctx context.Context, nodes []control.NodeDocument, tcp bool, trust *tls.Config) []string {
+	ctx, cancel := context.WithTimeout(ctx, min(a.Global.Timeout/5, time.Second)) // usually nothing responds
+	defer cancel()
+	faults := make([]string, len(nodes))
+	var dialing sync.WaitGroup
+	for i, n := range nodes {
+		if n.State == "up" || n.ControlAddress == "" {
+			continue
+		}
+		dialing.Go(func() {
+			_, err := certifiedName(ctx, n.Address, tcp, trust)
+			if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); foreign {
+				faults[i] = fmt.Sprintf("a node of another cluster has the address of %s, %s: if %[1]s has started without its volume, "+
+					"mount that and restart it with --no-create", n.Name, n.Address)
+			}
+		})
+	}
+	dialing.Wait()
+	return slices.DeleteFunc(faults, func(f string) bool { return f == "" })
 }
 
 // instanceFaults describes the control plane instances whose certificate fails verification. Clients

@@ -7,6 +7,7 @@ package exit
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -152,6 +153,10 @@ func Describe(err error, effect Effect) Report {
 
 // remedy returns the code's remedy, unless that suits only programs or another cause.
 func remedy(err error, c code.Code) string {
+	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); foreign {
+		return "check the address, and that the context or --ca has this server's CA; " +
+			"a node that has started without its volume is another cluster, so mount that and restart it"
+	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return "check the address, and that the context or --ca has this server's CA; renew its certificate if that has expired"
 	}

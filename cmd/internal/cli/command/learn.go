@@ -7,20 +7,49 @@ import (
 	"strings"
 
 	"margay.dev/cmd/internal/contexts"
+	"margay.dev/wire/control"
 )
 
 // rememberMembers adds the nodes that have joined a cluster to the stored context that t came from,
-// so that later commands work while any one node is down. It leaves a context that is given as a file
-// alone.
+// so that later commands work while any one node is down. For a context that is given as a file, it
+// saves them for [App.recallMembers].
 func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 	store, err := contexts.Locate(a.Getenv)
 	if err != nil {
+		return
+	}
+	if isContextFile(a.Global.Context) {
+		if t.Listed != "" && t.CA != "" { // --address may lead to a copy of the cluster
+			_ = store.SaveMembers(t.CA, instances, brokers) // the command works without it
+		}
 		return
 	}
 	c, err := store.Load(t.Name)
 	if err != nil || a.Global.Context != "" && a.Global.Context != t.Name || c.HTTP != t.Listed || c.CA != t.CA {
 		return
 	}
+	if addMembers(c, instances, brokers) {
+		_ = store.Save(c) // the command works without it, and the next one tries again
+	}
+}
+
+// recallMembers adds the members that earlier commands have learned to a context that is given as a file.
+func (a *App) recallMembers(t *Target) {
+	store, err := contexts.Locate(a.Getenv)
+	if err != nil || !isContextFile(a.Global.Context) || t.HTTP == "" || t.CA == "" {
+		return
+	}
+	instances, brokers := store.Members(t.CA)
+	own := t.HTTP
+	// A plain port comes last, because it cannot prove that it still belongs to the cluster. It is not
+	// dropped, because the cluster may have been restored as a single node with the same CA.
+	if addMembers(&t.Context, instances, brokers) && !strings.Contains(own, "https://") {
+		t.HTTP = strings.TrimPrefix(strings.TrimPrefix(t.HTTP, own)+","+own, ",")
+	}
+}
+
+// addMembers appends the members that a context lacks, and reports whether there were any.
+func addMembers(c *control.Context, instances, brokers []string) bool {
 	urls, known := strings.Split(c.HTTP, ","), len(c.Addresses)
 	for _, url := range instances {
 		if strings.HasPrefix(url, "https://") && !slices.Contains(urls, url) {
@@ -35,8 +64,7 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 			c.Addresses = append(c.Addresses, broker)
 		}
 	}
-	if http := strings.Join(urls, ","); http != c.HTTP || len(c.Addresses) > known {
-		c.HTTP = http
-		_ = store.Save(c) // the command works without it, and the next one tries again
-	}
+	before := c.HTTP
+	c.HTTP = strings.Join(urls, ",")
+	return c.HTTP != before || len(c.Addresses) > known
 }

@@ -43,6 +43,7 @@ func (a *App) Target() (*Target, error) {
 	if c != nil {
 		t.Context = *c
 		t.HTTP, t.Listed = c.ControlPlanes(), c.HTTP
+		a.recallMembers(t)
 	}
 	if t.Tenant == "" {
 		t.Tenant, t.Namespace = control.DefaultTenant, control.DefaultNamespace
@@ -69,10 +70,14 @@ func (a *App) Target() (*Target, error) {
 	return t, nil
 }
 
+func isContextFile(name string) bool {
+	return strings.ContainsRune(name, os.PathSeparator) || strings.HasSuffix(name, ".yaml")
+}
+
 // ChosenContext returns nil when none is named and none is current.
 func (a *App) ChosenContext() (*control.Context, error) {
 	name := a.Global.Context
-	if strings.ContainsRune(name, os.PathSeparator) || strings.HasSuffix(name, ".yaml") {
+	if isContextFile(name) {
 		c, err := control.LoadContext(name)
 		return c, a.ContextError(name, err)
 	}
