@@ -29,6 +29,9 @@ type MemberConfig struct {
 	Seeds []string
 	// Dial opens TCP connections to the other members. It is optional.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// BeforeWrite, if set, is called before each write to the catalog's log. It lets a local cluster make
+	// the write hang or fail.
+	BeforeWrite func() error
 	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
 	// receives the host:port of each instance and of each broker.
 	Changed func(instances, brokers []string)
@@ -47,7 +50,8 @@ func (in *instance) openReplica() (err error) {
 	m := in.cfg.Joined
 	in.replica, err = raftdb.Open(raftdb.Options{
 		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
-		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
+		Seeds: append(m.Member.Addresses(), m.Seeds...), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
+		BeforeWrite: m.BeforeWrite,
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/node/dataplane"
+	"margay.dev/node/faults"
 	"margay.dev/node/internal/agent"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -134,6 +135,9 @@ func (j *joined) startInstance(ctx context.Context) error {
 	}
 	if j.Dialer != nil {
 		cfg.Joined.Dial = j.Dialer.DialContext
+	}
+	if table, ok := j.Dialer.(faults.Table); ok {
+		cfg.Joined.BeforeWrite = table.BeforeCatalogWrite
 	}
 	ctx, in.cancel = context.WithCancel(context.WithoutCancel(ctx)) // the broker needs it while it stops
 	go func() {

@@ -40,6 +40,7 @@ type run struct {
 	after      []func(context.Context) error
 	supervisor *supervisor // of the current round, if it has one
 	usage      []usage     // one sample for each round; empty without Config.Leaks
+	markers    int         // the number of those that were named; see [markers]
 }
 
 // Run performs a run and returns its report. It returns an error only if the run could not start.
@@ -128,6 +129,9 @@ func (r *run) rounds(ctx context.Context) error {
 		if err == nil {
 			err = r.cluster.Settle(ctx, r.load.logs()...)
 		}
+		if err == nil {
+			err = r.checkCatalog(ctx, r.cluster.Brokers()...)
+		}
 		err = errors.Join(err, r.endSupervision())
 		for i := first; i < len(r.report.Faults); i++ {
 			f := &r.report.Faults[i]
@@ -161,6 +165,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 	}
 	t.shard = pick(rng, shards)
 	t.broker = t.shard.Leader
+	var victims []string
 	for i, k := range slices.Concat(next.outage, next.kinds) {
 		if i > len(next.outage) {
 			r.pause(next.gap)
@@ -173,6 +178,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 		} else if err != nil {
 			return err
 		}
+		victims = append(victims, t.broker)
 		if r.report.Faults = append(r.report.Faults, f); r.cfg.OnFault != nil {
 			r.cfg.OnFault(f)
 		}
@@ -186,6 +192,9 @@ func (r *run) inject(ctx context.Context, next round) error {
 	}
 	if err == nil && len(next.kinds) == 1 && next.kinds[0].await != nil {
 		err = next.kinds[0].await(t, ctx)
+	}
+	if err == nil {
+		err = r.checkCatalog(ctx, r.wellNodes(next, victims)...)
 	}
 	return err
 }

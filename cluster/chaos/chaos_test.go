@@ -24,14 +24,15 @@ func TestScheduleCoversEveryFaultAndRepeats(t *testing.T) {
 		}
 		return first, all
 	}
-	first, once := draw(1, local.Postgres, len(Faults()))
+	first, once := draw(1, local.Postgres, len(Faults())-len(joinedKinds()))
+	joined, _ := draw(1, local.Joined, len(Faults()))
 	_, again := draw(1, local.Postgres, len(first))
 	_, other := draw(2, local.Postgres, len(first))
-	if missing := without(Faults(), first...); len(missing) > 0 || once != again || once == other {
+	if missing := without(Faults(), append(joined, first...)...); len(missing) > 0 || once != again || once == other {
 		t.Errorf("missing %v; seeds 1, 1 and 2 gave\n%s\n%s\n%s", missing, once, again, other)
 	}
-	if _, all := draw(1, local.Embedded, 500); strings.Contains(all, local.Postgres) {
-		t.Error("a cluster without Postgres gets Postgres outages")
+	if _, all := draw(1, local.Embedded, 500); strings.Contains(all, local.Postgres) || strings.Contains(all, "catalog-") {
+		t.Error("a cluster gets the faults of another store")
 	}
 }
 

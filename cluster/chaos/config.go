@@ -97,6 +97,8 @@ func (c *Config) Resolve() error {
 		return errors.New("the faults kafka-grow, kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
 	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults controlplane, recreate and kafka-outage need a separate control plane")
+	case c.Store != local.Joined && slices.ContainsFunc(joinedKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults catalog-stall, catalog-full, control-port, addresses and removed-node need the joined store")
 	case len(c.Program) > 0:
 		if _, err := exec.LookPath(c.Program[0]); err != nil {
 			return err

@@ -35,6 +35,7 @@ type kind struct {
 	standby  bool // it needs Config.Standby
 	kafka    bool // it needs the Kafka clients
 	separate bool // it needs control plane processes
+	joined   bool // it needs joined nodes
 	early    bool // it comes before all others, so that even a short run has it
 	// log, if set, is the log whose leader it hits.
 	log string
@@ -66,7 +67,7 @@ func kinds() []kind {
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true, separate: true},
-	}, standbyKinds(), kafkaKinds())
+	}, standbyKinds(), kafkaKinds(), joinedKinds())
 }
 
 // Faults returns the names of all kinds of fault.
@@ -183,6 +184,9 @@ func (t target) killPostgres(ctx context.Context) (string, error) {
 // heal ends the faults of networks, disks and clocks, and resumes frozen processes.
 func heal(ctx context.Context, c *local.Cluster) error {
 	err := errors.Join(c.Heal(), c.SetDisk(local.DiskHealthy, c.Brokers()...), c.SetClock(0, c.Brokers()...))
+	if len(c.ControlPlanes()) == 0 { // the brokers are joined nodes
+		err = errors.Join(err, c.SetCatalogDisk(local.DiskHealthy, c.Brokers()...))
+	}
 	for _, p := range c.Processes() {
 		if p.State == local.Frozen {
 			err = errors.Join(err, c.Resume(ctx, p.Name))

@@ -32,7 +32,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
 				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby ||
 				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined ||
-				cfg.Leaks && !keepsBrokersRunning(k.name)
+				k.joined && cfg.Store != local.Joined || cfg.Leaks && !keepsBrokersRunning(k.name)
 		})
 		for {
 			order := rng.Perm(len(deck))

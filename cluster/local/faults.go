@@ -169,12 +169,12 @@ func (c *Cluster) LosePackets(broker string) error {
 	return c.writeCuts()
 }
 
-// Heal ends all partitions and packet loss.
+// Heal ends all partitions and packet loss, and opens blocked control ports.
 func (c *Cluster) Heal() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.cuts)
-	c.lossy = nil
+	c.lossy, c.blocked = nil, nil
 	return c.writeCuts()
 }
 
@@ -192,7 +192,11 @@ func (c *Cluster) writeCuts() error {
 			if slices.Contains(c.lossy, broker.name) || slices.Contains(c.lossy, other.name) {
 				fault |= faults.Lossy
 			}
-			for _, port := range other.ports {
+			for i, port := range other.ports {
+				fault := fault
+				if i == controlPort && other != broker && slices.Contains(c.blocked, other.name) {
+					fault |= faults.DropSent | faults.DropReceived
+				}
 				if err := faults.Set(broker.faults, port, fault); err != nil {
 					return err
 				}

@@ -81,7 +81,7 @@ func (c *Cluster) found(ctx context.Context) error {
 func (c *Cluster) instanceURLs() string {
 	var urls []string
 	for _, b := range c.brokers() {
-		urls = append(urls, "https://"+ports.Address(b.ports[2]))
+		urls = append(urls, "https://"+ports.Address(b.ports[controlPort]))
 	}
 	return strings.Join(urls, ",")
 }

@@ -119,9 +119,10 @@ type Cluster struct {
 	// firstInvitation is the token that made the first node a cluster, until a node uses it.
 	firstInvitation atomic.Pointer[string]
 
-	mu    sync.Mutex
-	cuts  map[link]bool
-	lossy []string // brokers
+	mu      sync.Mutex
+	cuts    map[link]bool
+	lossy   []string // brokers
+	blocked []string // joined nodes whose control port the others do not reach
 }
 
 // Up starts a cluster and returns when every broker is ready. The context bounds only the start.

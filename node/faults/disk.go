@@ -27,6 +27,17 @@ func (t Table) delayFlush(result error) error {
 	return result
 }
 
+// BeforeCatalogWrite blocks or fails as the [CatalogDisk] entry directs.
+func (t Table) BeforeCatalogWrite() error {
+	for t.has(CatalogDisk, StallFlush) {
+		time.Sleep(pollInterval)
+	}
+	if t.has(CatalogDisk, NoSpace) {
+		return vfs.ErrFull
+	}
+	return nil
+}
+
 type disk struct {
 	vfs.FS
 	table Table

@@ -41,6 +41,9 @@ const Disk = 0
 // Clock is the entry for the broker's wall clock. It holds the offset in seconds, as an int8.
 const Clock = 1
 
+// CatalogDisk is the entry for the disk under a joined node's catalog. It takes [StallFlush] and [NoSpace].
+const CatalogDisk = 2
+
 const tableSize = 1 << 16
 
 // Create writes a table without faults.

@@ -33,6 +33,8 @@ type disk struct {
 	log    *slog.Logger
 	term   atomic.Uint64 // the stored one
 
+	beforeWrite func() error // [Options.BeforeWrite]
+
 	writing sync.Mutex                // held for a whole write, with its repetitions
 	began   atomic.Pointer[time.Time] // of the write in progress, or nil
 	failed  atomic.Pointer[time.Time] // of the latest write if it failed, or nil
@@ -64,7 +66,7 @@ func (d *disk) write(patient bool, f func() error) error {
 	d.began.Store(new(time.Now()))
 	defer d.began.Store(nil)
 	for first := true; ; first = false {
-		err := f()
+		err := d.attempt(f)
 		if err == nil {
 			d.failed.Store(nil)
 			return nil
@@ -82,6 +84,15 @@ func (d *disk) write(patient bool, f func() error) error {
 		case <-time.After(electionTimeout):
 		}
 	}
+}
+
+func (d *disk) attempt(write func() error) error {
+	if d.beforeWrite != nil {
+		if err := d.beforeWrite(); err != nil {
+			return err
+		}
+	}
+	return write()
 }
 
 // StoreLogs insists on a configuration. A leader adopts one even if storing it has failed, and would

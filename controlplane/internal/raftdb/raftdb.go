@@ -48,7 +48,7 @@ type Member struct {
 	Starting bool   // its first start may still fail, so it gets no vote yet
 }
 
-// Options configure a [DB]. All fields but Seeds are required.
+// Options configure a [DB]. All fields but Seeds and BeforeWrite are required.
 type Options struct {
 	// Dir was prepared by [Found] or [Create].
 	Dir  string
@@ -62,6 +62,8 @@ type Options struct {
 	// Welcomed lists the members until this one has received the catalog. It may be empty.
 	Welcomed trust.Roll
 	Logger   *slog.Logger
+	// BeforeWrite is called before each write to the log. If it returns an error, the write fails.
+	BeforeWrite func() error
 
 	wrapStore func(raftStore) raftStore // lets tests inject faults
 }
@@ -111,6 +113,7 @@ func Open(o Options) (*DB, error) {
 		MaxRPCsInFlight: 1, // turns pipelining off, as followers requires
 	}))
 	db.disk = newDisk(f.bolt, db.streams.closed, o.Logger)
+	db.disk.beforeWrite = o.BeforeWrite
 	if o.wrapStore != nil {
 		db.disk.raftStore = o.wrapStore(f.bolt)
 	}
