@@ -46,6 +46,14 @@ func TestJoinedNodesSurviveFaults(t *testing.T) {
 	mustPass(t, Config{Store: local.Joined, Faults: []string{"kill", "kill-all", "freeze", "partition", "wipe"}})
 }
 
+// With release 6567854b as MARGAY_TEST_BINARY, each of these faults fails the run.
+func TestCatalogOfJoinedNodesSurvivesFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute")
+	}
+	mustPass(t, Config{Store: local.Joined, Faults: []string{"catalog-stall", "catalog-full", "control-port", "addresses", "removed-node"}})
+}
+
 func TestBrokersLeakNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes five minutes")
