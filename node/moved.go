@@ -3,8 +3,8 @@
 package node
 
 import (
+	"cmp"
 	"net"
-	"net/netip"
 	"slices"
 
 	"margay.dev/controlplane"
@@ -17,57 +17,53 @@ import (
 // A saved address is replaced only if the machine had it in the last run and has lost it. Any other
 // address, such as that of a NAT gateway, was chosen by the operator.
 func currentHost(cfg *Config, dir *controlplane.Member) string {
-	host, chosen := hostOf(dir.Address()), cfg.chosenHost()
-	if chosen != "" {
-		host = chosen
-	}
-	own, err := interfaceHosts()
+	chosen := cfg.chosenHost()
+	host := cmp.Or(chosen, hostOf(dir.Address()))
+	own, err := ownNetworks()
 	if err != nil { // some sandboxes forbid listing them
 		return host
 	}
-	if host == dir.InterfaceHost() && !slices.Contains(own, host) {
-		// The old address comes last. The route to it leads into the network that the node was in.
-		now := sourceHost(slices.Concat(cfg.Membership.seeds(dir.Address()), dir.Addresses(), []string{dir.Address()}))
+	if host == dir.InterfaceHost() && !own.has(host) {
+		now := own.near(slices.Concat([]string{host}, cfg.Membership.Seeds))
 		if chosen != "" || now == "" {
-			cfg.Logger.Warn("this machine no longer has the address that the node advertises; restart it with --advertise HOST", "address", host)
+			cfg.Logger.Warn("this machine does not have the address that the node advertises; if it has moved, restart it with --advertise HOST", "address", host)
 			return host
 		}
 		cfg.Logger.Info("this machine's address has changed; advertising the new one", "old", host, "new", now)
 		host = now
 	}
-	if err := dir.SetHost(host, slices.Contains(own, host)); err != nil { // a full disk must not stop the node
+	if err := dir.SetHost(host, own.has(host)); err != nil { // a full disk must not stop the node
 		cfg.Logger.Warn("cannot save the node's address", "error", err)
 	}
 	return host
 }
 
-// interfaceHosts returns this machine's IP addresses, other than loopback.
-func interfaceHosts() (hosts []string, err error) {
+// networks are a machine's IP addresses with their subnets, other than loopback.
+type networks []*net.IPNet
+
+func ownNetworks() (own networks, err error) {
 	addresses, err := net.InterfaceAddrs()
 	for _, a := range addresses {
 		if network, ok := a.(*net.IPNet); ok && !network.IP.IsLoopback() {
-			hosts = append(hosts, network.IP.String())
+			own = append(own, network)
 		}
 	}
-	return hosts, err
+	return own, err
 }
 
-// sourceHost returns the IP address by which this machine reaches the first of the addresses that it
-// has a route to, or "". It sends nothing, and skips names, so that it never waits.
-func sourceHost(addresses []string) string {
+func (own networks) has(host string) bool {
+	return slices.ContainsFunc(own, func(n *net.IPNet) bool { return n.IP.Equal(net.ParseIP(host)) })
+}
+
+// near returns the machine's address in the subnet of the first of the addresses that has one, or "".
+//
+// It never picks another subnet. The node's interface, such as a VPN's, may only be late, and the node
+// would permanently advertise an address that the others cannot reach.
+func (own networks) near(addresses []string) string {
 	for _, address := range addresses {
-		to, err := netip.ParseAddrPort(address)
-		if err != nil {
-			continue
-		}
-		conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
-		if err != nil {
-			continue
-		}
-		host := hostOf(conn.LocalAddr().String())
-		_ = conn.Close() // it was never used
-		if !isLoopback(host) {
-			return host
+		ip := net.ParseIP(hostOf(address))
+		if i := slices.IndexFunc(own, func(n *net.IPNet) bool { return n.Contains(ip) }); i >= 0 {
+			return own[i].IP.String()
 		}
 	}
 	return ""

@@ -178,7 +178,7 @@ func (db *DB) greet(ctx context.Context, address string) (id string, err error) 
 		return "", err
 	}
 	defer conn.Close() //nolint:errcheck // the exchange is over
-	// Close must not wait for a member that is frozen.
+	// A node that stops must not wait for the response of one that is frozen.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
 	if conn.peer.ID == db.o.Self.ID {
 		return conn.peer.ID, nil
