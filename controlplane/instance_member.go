@@ -26,8 +26,13 @@ type MemberConfig struct {
 	Member *Member
 	// Address is the host:port at which the others reach [InstanceConfig.Listener].
 	Address string
+	// Seeds are further host:port addresses at which to look for members that have moved.
+	Seeds []string
 	// Dial opens TCP connections to the other members. It is optional.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// BeforeWrite, if set, is called before each write to the catalog's log. It lets a local cluster make
+	// the write hang or fail.
+	BeforeWrite func() error
 	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
 	// receives the host:port of each instance and of each broker.
 	Changed func(instances, brokers []string)
@@ -52,7 +57,8 @@ func (in *instance) openReplica() (err error) {
 	}
 	in.replica, err = raftdb.Open(raftdb.Options{
 		Dir: m.Member.catalogDir(), Self: raftdb.Member{ID: m.Member.ID(), Address: m.Address},
-		Seeds: m.Member.Addresses(), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
+		Seeds: append(m.Member.Addresses(), m.Seeds...), Dial: in.dialMember, Identify: serverOf, Welcomed: m.Member.welcomed(), Logger: in.cfg.Logger,
+		BeforeWrite: m.BeforeWrite,
 	})
 	if err != nil {
 		return err
@@ -88,10 +94,13 @@ func (in *instance) dialMember(ctx context.Context, address string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	host, _, _ := net.SplitHostPort(address) // it was dialed
-	conn := tls.Client(raw, in.cert.ClientTLS(host))
+	// A member is recognized by its id and key, at any address. Every member's certificate has this name.
+	conn := tls.Client(raw, in.cert.ClientTLS("localhost"))
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, errors.Join(err, raw.Close())
+		return nil, errors.Join(explainHandshake(err), raw.Close())
+	}
+	if serverOf(conn).ID == "" {
+		return nil, errors.Join(errors.New("the server is not a joined node"), raw.Close())
 	}
 	return conn, nil
 }
@@ -120,6 +129,9 @@ func (in *instance) serveMembers(mux *http.ServeMux) {
 		in.front.unavailable(w)
 	})
 }
+
+// MajorityAdvice is the remedy for a joined cluster whose catalog has no majority.
+const MajorityAdvice = raftdb.MajorityAdvice
 
 // ErrNotMember is wrapped by the error of [Run] if the catalog does not list the instance's node.
 var ErrNotMember = errors.New("this node was removed from the cluster, or replaced by another at its address")

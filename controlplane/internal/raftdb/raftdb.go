@@ -48,12 +48,12 @@ type Member struct {
 	Starting bool   // its first start may still fail, so it gets no vote yet
 }
 
-// Options configure a [DB]. All fields but Seeds are required.
+// Options configure a [DB]. All fields but Seeds and BeforeWrite are required.
 type Options struct {
 	// Dir was prepared by [Found] or [Create].
 	Dir  string
 	Self Member
-	// Seeds are the addresses of the other members, as last known.
+	// Seeds are addresses at which other members may be: the last known ones, and any that the operator gave.
 	Seeds []string
 	// Dial returns an authenticated and encrypted connection to another member.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -62,6 +62,8 @@ type Options struct {
 	// Welcomed lists the members until this one has received the catalog. It may be empty.
 	Welcomed trust.Roll
 	Logger   *slog.Logger
+	// BeforeWrite is called before each write to the log. If it returns an error, the write fails.
+	BeforeWrite func() error
 
 	wrapStore func(raftStore) raftStore // lets tests inject faults
 }
@@ -72,6 +74,7 @@ type DB struct {
 	files     *files
 	machine   *machine
 	gate      *gate
+	book      *addressBook
 	streams   *streams
 	disk      *disk
 	followers *followers
@@ -92,9 +95,9 @@ func Open(o Options) (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	db := &DB{o: o, files: f, machine: newMachine()}
+	db := &DB{o: o, files: f, machine: newMachine(), book: newAddressBook()}
 	db.gate = newGate(o, db.machine, f.members)
-	db.streams = newStreams(o, db.gate)
+	db.streams = newStreams(o, db.gate, db.book)
 	db.machine.eraChanged = db.streams.disconnect
 	db.http = newHTTPClient(db.gate)
 	db.close = sync.OnceValue(db.shutDown)
@@ -110,6 +113,7 @@ func Open(o Options) (*DB, error) {
 		MaxRPCsInFlight: 1, // turns pipelining off, as followers requires
 	}))
 	db.disk = newDisk(f.bolt, db.streams.closed, o.Logger)
+	db.disk.beforeWrite = o.BeforeWrite
 	if o.wrapStore != nil {
 		db.disk.raftStore = o.wrapStore(f.bolt)
 	}
@@ -124,6 +128,7 @@ func Open(o Options) (*DB, error) {
 	var repairs sync.WaitGroup
 	repairs.Go(func() { db.keepSound(repairing) })
 	repairs.Go(func() { db.expelRemoved(repairing) })
+	repairs.Go(func() { db.findMembers(repairing) })
 	db.stopRepairs = func() {
 		cancel()
 		repairs.Wait()
