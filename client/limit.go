@@ -38,15 +38,15 @@ func stillAtLimit(err *Error, start time.Time) bool {
 // abandons reports whether a refused batch should fail instead of being retried. Retrying would
 // block the deletes queued after it, which may be what relieves the limit. The caller holds l.mu.
 func (l *lane) abandons(err *Error, now time.Time) bool {
-	if l.p.cfg.external && err.Code == code.StorageFull {
-		// The producer repeats the write itself. If it waited here, its request could end during a resend,
-		// and the outcome would be unknown.
-		return true
+	if err.Code != code.StorageFull {
+		return atLimit(err)
 	}
 	// Deletes relieve a full memory cache, and a quota, whose error states the limit.
 	deletesHelp := l.r.info.Storage == wire.StorageMemory || err.Details.Set.Has(code.DetailLimit)
-	if err.Code != code.StorageFull || !deletesHelp || l.r.info.Keep != wire.KeepNewest {
-		return atLimit(err)
+	if !deletesHelp || l.r.info.Keep != wire.KeepNewest {
+		// An external producer repeats the write itself. If it waited here, its request could end during
+		// a resend, and the outcome would be unknown.
+		return l.p.cfg.external
 	}
 	if l.fullSince.IsZero() {
 		l.fullSince = now
