@@ -28,6 +28,11 @@ func (n *node) retentionCheck() []control.StatusCheck {
 			kept[l.Name] += records
 		}
 	}
+	return keptRecords(kept)
+}
+
+// keptRecords returns the check for the number of records that each topic has kept, if any has.
+func keptRecords(kept map[string]int64) []control.StatusCheck {
 	if len(kept) == 0 {
 		return nil
 	}

@@ -12,7 +12,7 @@ var table = [...]struct {
 }{
 	Internal:         {"internal", ClassUnknown, "A bug or an unexpected failure.", "check the node's log and report the problem"},
 	BadRequest:       {"bad_request", ClassFatal, "The request is invalid.", "correct the request as the message says"},
-	Unsupported:      {"unsupported", ClassFatal, "The client or the node does not support the request, flag or feature.", "upgrade the older of client and node, or avoid the feature"},
+	Unsupported:      {"unsupported", ClassFatal, "The client or the node does not support the request, flag or feature.", "upgrade the older of client and node, let the format version rise if it is held back, or avoid the feature"},
 	Unauthenticated:  {"unauthenticated", ClassFatal, "There is no valid credential on the connection.", "authenticate with a fresh token"},
 	PermissionDenied: {"permission_denied", ClassFatal, "The credential does not grant this action on this resource.", "ask for a grant of the action on the resource"},
 	NotFound:         {"not_found", ClassFatal, "Nothing has that name or id, or the caller may not know that it exists.", "check the name and the tenant"},
