@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -151,6 +152,7 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 	results := make(chan result, len(instances))
 	var best result
 	var settle <-chan time.Time // set once best is a stale response
+	var distrust error          // why a certificate was refused
 	for started, ended := 0, 0; ended < len(instances); {
 		var next <-chan time.Time
 		if started < len(instances) {
@@ -164,6 +166,9 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 			ended = len(instances)
 		case res := <-results:
 			ended++
+			if cert, ok := errors.AsType[*tls.CertificateVerificationError](res.err); ok {
+				distrust = fmt.Errorf("cannot verify the certificate of %s: %w", c.instances()[res.instance].Host, cert.Err)
+			}
 			switch failed := tryAnother(res.err) || errors.Is(res.err, code.Internal); {
 			case !failed && !res.stale:
 				best, ended = res, len(instances)
@@ -177,6 +182,11 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 	}
 	if !tryAnother(best.err) {
 		c.preferred.Store(int32(best.instance))
+	}
+	if distrust != nil && isDown(best.err) {
+		// The error stays retryable, but a client with an outdated CA must not see only an outage.
+		down := code.From(best.err)
+		best.err = code.New(down.Code, "%w", fmt.Errorf("%w; also %w", best.err, distrust)).WithClass(down.Class).Retry(down.RetryAfter)
 	}
 	return best.instance, best.response
 }

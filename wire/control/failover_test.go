@@ -110,8 +110,12 @@ func TestHalfFailedInstanceIsNotTheFinalError(t *testing.T) {
 			if name == "hanging database" {
 				return
 			}
-			if got, err := client(dead.URL).Tenancy().Tenants().Get(t.Context(), "t"); got.Name != "stale" && !errors.Is(err, code.Unavailable) {
+			got, err := client(dead.URL).Tenancy().Tenants().Get(t.Context(), "t")
+			if got.Name != "stale" && !errors.Is(err, code.Unavailable) {
 				t.Errorf("with the other instance down, a read got %v", err)
+			}
+			if _, named := errors.AsType[x509.UnknownAuthorityError](err); named != (first == untrusted.URL) {
+				t.Errorf("whether the error names a certificate: %v, in %v", named, err)
 			}
 		})
 	}

@@ -70,6 +70,9 @@ func NoAnswerWithAdvice(err error, where, do string) error {
 	if gotResponse(err) {
 		return err
 	}
+	if distrusted(err) {
+		do = remedy(err, code.Unavailable)
+	}
 	return &Error{
 		Err:  &unreachable{where, err},
 		Code: Unreachable,
@@ -88,11 +91,16 @@ type unreachable struct {
 func (u *unreachable) Error() string { return "cannot reach " + u.where + ": " + root(u.err) }
 func (u *unreachable) Unwrap() error { return u.err }
 
+// distrusted reports whether a server's certificate was refused, though perhaps only that of one of several.
+func distrusted(err error) bool {
+	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) || errors.As(err, new(x509.HostnameError))
+}
+
 func root(err error) string {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && !distrusted(err) {
 		return errno.Error()
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
+	if errors.Is(err, context.DeadlineExceeded) && !distrusted(err) {
 		return "no response in time"
 	}
 	if known, ok := errors.AsType[*code.Error](err); ok && known.Message != "" {
@@ -154,10 +162,10 @@ func Describe(err error, effect Effect) Report {
 // remedy returns the code's remedy, unless that suits only programs or another cause.
 func remedy(err error, c code.Code) string {
 	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); foreign {
-		return "check the address, and that the context or --ca has this server's CA; " +
+		return "check the address, and that the context or --ca has this server's CA, which `margay ca finish` may have replaced; " +
 			"a node that has started without its volume is another cluster, so mount that and restart it"
 	}
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted || distrusted(err) {
 		return "check the address, and that the context or --ca has this server's CA; renew its certificate if that has expired"
 	}
 	switch c {

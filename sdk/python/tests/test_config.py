@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 import json
+import socket
 import subprocess
 from pathlib import Path
 
@@ -90,5 +91,11 @@ def test_https_trusts_the_contexts_ca(server: Server, tmp_path: Path, name: str)
                 client.stream(name).publish("v")
             assert "CERTIFICATE_VERIFY_FAILED" in raised.value.message
             assert not raised.value.retryable
+            with socket.socket() as unused:
+                unused.bind(("127.0.0.1", 0))
+                urls = f"{url},https://127.0.0.1:{unused.getsockname()[1]}"
+                named = pytest.raises(MargayError, match="CERTIFICATE_VERIFY_FAILED")
+                with margay.connect(url=urls, token=key) as client, named:
+                    client.stream(name).publish("v")
         finally:
             gateway.kill()

@@ -13,6 +13,7 @@ export class Attempts {
     #pin; // the call's own gateway, until that is found down
     #failed;
     #misfits;
+    #distrust; // the latest refusal of a certificate
     constructor(session, call, retryForMs, connectedTo = "") {
         this.session = session;
         this.call = call;
@@ -57,6 +58,11 @@ export class Attempts {
             return false;
         const { gateways } = this.session;
         this.#failed = (this.#failed ?? new Set()).add(this.#url);
+        // A dead address must not hide that the live ones have another CA.
+        if (blame === "untrusted")
+            this.#distrust = error.message;
+        else if (blame === "down" && this.#distrust)
+            error.message += `; also ${this.#distrust}`;
         if (blame === "no gateway")
             gateways.addSpare();
         if (blame === "no gateway" || blame === "untrusted") {

@@ -16,6 +16,7 @@ export class Attempts {
   #pin?: string; // the call's own gateway, until that is found down
   #failed?: Set<string>;
   #misfits?: Set<string>;
+  #distrust?: string; // the latest refusal of a certificate
 
   constructor(
     private readonly session: Session,
@@ -63,6 +64,9 @@ export class Attempts {
     if (!blame) return false;
     const { gateways } = this.session;
     this.#failed = (this.#failed ?? new Set<string>()).add(this.#url);
+    // A dead address must not hide that the live ones have another CA.
+    if (blame === "untrusted") this.#distrust = error.message;
+    else if (blame === "down" && this.#distrust) error.message += `; also ${this.#distrust}`;
     if (blame === "no gateway") gateways.addSpare();
     if (blame === "no gateway" || blame === "untrusted") {
       this.#misfits = (this.#misfits ?? new Set<string>()).add(this.#url);

@@ -91,6 +91,12 @@ test("https trusts the context's CA", async (t) => {
   const untrusting = await connect({ url: http, token: api_key });
   const refused = { code: "unavailable", retryable: false, mayHaveHappened: false };
   await assert.rejects(untrusting.cache("c").put("k", "v"), refused);
+  const closed = createServer().listen(0, "127.0.0.1");
+  await once(closed, "listening");
+  const dead = `https://127.0.0.1:${(closed.address() as AddressInfo).port}`;
+  await once(closed.close(), "close");
+  const halfDown = await connect({ url: `${http},${dead}`, token: api_key });
+  await assert.rejects(halfDown.cache("c").put("k", "v"), /ECONNREFUSED.*also.*(CERT|VERIFY)/);
 
   // The context has another cluster's CA, and the variable has this gateway's.
   await server.run("cert", "--dir", "foreign", "--role", "gateway", "web");

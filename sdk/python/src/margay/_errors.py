@@ -110,9 +110,12 @@ def from_response(response: Response) -> MargayError:
     return error
 
 
-def from_network(failure: NetworkError, url: str) -> MargayError:
+def from_network(failure: NetworkError, url: str, earlier: str = "") -> MargayError:
     code = "outcome_unknown" if failure.sent else "unavailable"
-    error = MargayError(code, f"request to {url}: {failure}", failure.sent, not failure.lasting)
+    message = f"request to {url}: {failure}"
+    if earlier and not failure.lasting:
+        message += f"; also {earlier}"
+    error = MargayError(code, message, failure.sent, not failure.lasting)
     error.__cause__ = failure.__cause__
     error._local = True
     error._misfit = failure.lasting

@@ -108,6 +108,7 @@ class Attempts:
         self._address = connected_to or session.address
         self._failed: set[Address] = set()
         self._misfits: set[Address] = set()
+        self._lasting = ""  # the latest failure that no retry cures, such as a refused certificate
         self._pin: Address | None = None  # the call's own address, until that is found down
         self._key: str | None = None
         self._writes = False
@@ -143,7 +144,10 @@ class Attempts:
         if isinstance(failure, MargayError):
             error = failure
         else:
-            error = from_network(failure, self._address.url)
+            # A dead address must not hide that the live ones have another CA.
+            error = from_network(failure, self._address.url, self._lasting)
+            if failure.lasting:
+                self._lasting = error.message
         # A later refusal does not undo an earlier attempt.
         refused = not error.may_have_happened
         self._in_doubt = self._writes and (self._in_doubt or not refused)
