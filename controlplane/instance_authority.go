@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -175,6 +176,9 @@ func (in *instance) fetchAuthority(ctx context.Context, addresses []string) {
 	}
 	// applyAuthority logs its failures, and the next call tries again.
 	_, _ = in.applyAuthority(trust.Authority{}) // a crash may have interrupted the saved step
+	if len(addresses) > 0 {                     // the members may also have moved
+		addresses = slices.Concat(addresses, in.cfg.Joined.Seeds)
+	}
 	var asking sync.WaitGroup
 	for _, address := range addresses {
 		if address == in.cfg.Joined.Address {

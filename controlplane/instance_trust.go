@@ -36,7 +36,8 @@ func serverOf(conn net.Conn) trust.Peer {
 // explainHandshake names the usual cause of a certificate from an unknown CA at a member's address.
 func explainHandshake(err error) error {
 	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); foreign {
-		return fmt.Errorf("the server belongs to another cluster; if that node has started without its volume, mount it: %w", err)
+		return fmt.Errorf("the server belongs to another cluster, unless one of the two nodes has yet to learn of a new CA; "+
+			"if that node has started without its volume, mount it: %w", err)
 	}
 	return err
 }

@@ -165,7 +165,7 @@ func (n *node) chooseRole(ctx context.Context) error {
 		if same, err := invitation.Includes(m); err != nil {
 			return fmt.Errorf("%w: %w", ErrCertificate, err)
 		} else if !same {
-			return fmt.Errorf("%w: %s belongs to another cluster", ErrJoin, n.cfg.Dir)
+			return fmt.Errorf("%w: %s belongs to another cluster, or has missed a rotation of the CA; only an empty directory can join", ErrJoin, n.cfg.Dir)
 		}
 	}
 	if name := n.cfg.Membership.Name; name != "" && name != m.Name() {

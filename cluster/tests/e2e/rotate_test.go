@@ -427,6 +427,22 @@ func TestRotationSurvivesCrashesAndAMemberThatIsAway(t *testing.T) {
 	startRotating(t, "d", "--join", invitation(c.Process))
 }
 
+func TestMemberThatMissedARotationAndAMoveFollowsItsSeed(t *testing.T) {
+	t.Parallel()
+	first, second, third := startThreeVoters(t)
+	third.Stop()
+	caStatus(t, first.Process, "rotate")
+	s := caStatus(t, first.Process, "finish")
+	moved := newSites(t)
+	seeds := "--seeds=" + moved[0].control
+	a, b, c := relocate(t, first.Process, moved[0]), relocate(t, second.Process, moved[1], seeds), relocate(t, third.Process, moved[2], seeds)
+	a.Start()
+	b.Start()
+	c.Start()
+	await.True(t, "the new CA in the context of c", func() bool { return c.Context().CA == s.PEM })
+	await.True(t, "c to be ready", func() bool { return replicasReady(t, c) })
+}
+
 func TestCatalogRecoveredFromBeforeARotationGetsTheNewCA(t *testing.T) {
 	if testing.Short() {
 		t.Skip("restarts a cluster")
