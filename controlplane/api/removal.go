@@ -4,10 +4,12 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
@@ -16,7 +18,7 @@ import (
 
 // memberRemover is a [Mover] that can add to the transaction of a removal.
 type memberRemover interface {
-	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx)) error
+	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error
 }
 
 // removeNode removes a node together with the API keys of its data directory.
@@ -27,11 +29,30 @@ func (a *API) removeNode(ctx context.Context, m Mover, node string) (out control
 	if !ok || keys == nil {
 		return out, m.RemoveNode(ctx, node)
 	}
-	err = remover.RemoveNodeWith(ctx, node, func(tx *store.Tx) { out.Keys = keys.RetireNodeKeys(tx, node, claimsOf(ctx).Subject) })
+	err = remover.RemoveNodeWith(ctx, node, func(tx *store.Tx) string {
+		out.Keys = keys.RetireNodeKeys(tx, node, claimsOf(ctx).Subject)
+		return describeKeys(out.Keys)
+	})
+	if node == keys.Node { // this process is about to exit, so a wait would lose the response
+		return out, err
+	}
 	if err == nil && keys.AwaitBrokers != nil && slices.ContainsFunc(out.Keys, func(k control.NodeKey) bool { return k.Revoked }) {
 		keys.AwaitBrokers(ctx, keys.Store.Head().Version)
 	}
 	return out, err
+}
+
+// describeKeys continues the event of a removal, which outlasts a lost response.
+func describeKeys(keys []control.NodeKey) string {
+	var text strings.Builder
+	for _, k := range keys {
+		if k.Revoked {
+			fmt.Fprintf(&text, "; its API key %s was revoked", k.Name)
+		} else {
+			fmt.Fprintf(&text, "; its API key %s was kept, because %s", k.Name, k.Reason)
+		}
+	}
+	return text.String()
 }
 
 // originOf describes where a request came from. A caller that forges the headers can only make its own

@@ -159,6 +159,7 @@ func TestRemovalRevokesTheNodesContext(t *testing.T) {
 	if exit := b.Wait(); exit.Code != 4 {
 		t.Errorf("the removed node: %v", exit)
 	}
+	shows(t, a, "event list", func(out string) bool { return strings.Contains(out, "removed from the cluster; its API key local-") })
 	if r := a.Command(nil, "node", "invite", "--context", b.ContextFile()); r.Code == 0 || !strings.Contains(r.Stderr, "not valid") {
 		t.Errorf("an invitation with the removed node's context: %+v", r)
 	}

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -91,6 +92,9 @@ revoked. That key is kept if this command uses it, or if it has been used from a
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withNodeName(args[0], func(c *control.Client, node string) error {
 				removal, err := c.RetireNode(cmd.Context(), node)
+				if errors.Is(err, code.OutcomeUnknown) {
+					return &exit.Error{Err: err, Do: "see `margay event list`, which shows the removal and whether it kept the node's API key"}
+				}
 				if err != nil {
 					return err
 				}
@@ -114,7 +118,7 @@ func (a *app) printRemoval(node string, keys []control.NodeKey) error {
 		lines = append(lines,
 			fmt.Sprintf("kept the API key %s, because %s", k.Name, k.Reason),
 			"to replace it, give its users a new key, and then revoke it:",
-			fmt.Sprintf("  margay key create %s-new --grant '*:*/*/*' --context-out %[1]s-new.yaml", k.Name),
+			fmt.Sprintf("  margay key create %s-new --grant '*:*/*/*' --expires-in 0 --context-out %[1]s-new.yaml", k.Name),
 			fmt.Sprintf("  margay --context %s-new.yaml key revoke %[1]s", k.Name))
 	}
 	if err := a.PrintOutcome(document, node, lines[0]); err != nil {

@@ -134,14 +134,14 @@ func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.D
 // RemoveNode removes a broker that is empty or down. Any copies that it holds are lost, and the
 // planner replaces them.
 func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
-	return c.RemoveNodeWith(ctx, node, func(*store.Tx) {})
+	return c.RemoveNodeWith(ctx, node, func(*store.Tx) string { return "" })
 }
 
 // RemoveNodeWith is [Coordinator.RemoveNode], and lets also add to its transaction. It may call also
-// more than once, and for a removal that it then refuses.
-func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx)) error {
+// more than once, and for a removal that it then refuses. Its result is appended to the removal's event.
+func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error {
 	return c.operate(ctx, func(tx *store.Tx, s *survey) (losses []election.Decision, _ error) {
-		also(tx)
+		note := also(tx)
 		tx.RemoveMember(node)
 		if _, registered := s.Nodes[node]; !registered && s.Member(node).ID != "" {
 			return nil, nil // it was admitted, but has neither copies nor a vote
@@ -162,7 +162,7 @@ func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func
 		tx.PutNode(n)
 		tx.Forget(node, slices.Collect(maps.Keys(s.Logs)))
 		nextEpoch(tx, tx.Meta.Rebalance)
-		tx.Record(control.Event{Kind: control.EventRemoved, Node: node, Message: node + " was removed from the cluster"})
+		tx.Record(control.Event{Kind: control.EventRemoved, Node: node, Message: node + " was removed from the cluster" + note})
 		return losses, nil
 	})
 }

@@ -16,7 +16,8 @@ func (a *App) SaveLocal(c *control.Context, file string) (where, use string) {
 	withFile := " --context " + QuoteForShell(file)
 	store, err := contexts.Locate(a.Getenv)
 	if err == nil && othersContext(store, c) {
-		a.Warn("the context %q belongs to another node and was not changed; this node's context is in %s", c.Name, file)
+		a.Warn("the context %q belongs to another node and was not changed; this node's context is in %s\n"+
+			"to use that instead, run `margay context add %[1]s %[3]s`", c.Name, file, QuoteForShell(file))
 		return file, withFile
 	}
 	if err == nil {

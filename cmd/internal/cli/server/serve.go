@@ -278,7 +278,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the broker is not running; its records are unchanged",
-			Do: "follow the error's advice; if it has none, check that --certs and --controlplane belong to the same cluster, " +
+			Do: "follow the error's advice; for `margay broker`, also check that --certs and --controlplane belong to the same cluster, " +
 				"and that no other broker has this --name",
 		}
 	case errors.Is(err, node.ErrCertificate):
