@@ -46,12 +46,17 @@ func TestJoinedNodesSurviveFaults(t *testing.T) {
 	mustPass(t, Config{Store: local.Joined, Faults: []string{"kill", "kill-all", "freeze", "partition", "wipe"}})
 }
 
-// With release 6567854b as MARGAY_TEST_BINARY, each of these faults fails the run.
+// With release 6567854b as MARGAY_TEST_BINARY, each of these faults fails the run. That release lacks the
+// hook for the catalog's disk, so it must first be added to show anything about those two.
 func TestCatalogOfJoinedNodesSurvivesFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes a minute")
+		t.Skip("takes four minutes")
 	}
-	mustPass(t, Config{Store: local.Joined, Faults: []string{"catalog-stall", "catalog-full", "control-port", "addresses", "removed-node"}})
+	for _, k := range joinedKinds() {
+		t.Run(k.name, func(t *testing.T) {
+			mustPass(t, Config{Store: local.Joined, Faults: []string{k.name}})
+		})
+	}
 }
 
 func TestBrokersLeakNothing(t *testing.T) {
