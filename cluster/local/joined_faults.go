@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
@@ -147,8 +148,8 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 func (p *process) removedDir() string { return p.data + ".removed" }
 
 // ReturnRemoved runs the directory that [Cluster.Remove] has set aside while during runs. If recovered is
-// set, it first runs `margay node recover` there. The process has new ports, which no client knows, and
-// may exit at any time. Its log is NAME.removed.log.
+// set, it first runs `margay node recover` there, and the process begins without a network. It has new
+// ports, which no client knows, and may exit at any time. Its log is NAME.removed.log.
 func (c *Cluster) ReturnRemoved(ctx context.Context, name string, recovered bool, during func() error) error {
 	nodes, err := c.nodes(name)
 	if err != nil {
@@ -170,12 +171,47 @@ func (c *Cluster) ReturnRemoved(ctx context.Context, name string, recovered bool
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("recover the removed %s: %w: %s", name, err, out)
 		}
+		err = c.spawnIsolated(ctx, former)
+	} else {
+		_, err = former.spawn(ctx)
 	}
-	if _, err := former.spawn(ctx); err != nil {
-		return err
+	if err == nil {
+		err = during()
 	}
-	err = during()
 	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	return errors.Join(err, former.kill(ending))
+}
+
+// isolation is long enough for a recovered node to elect itself.
+const isolation = 3 * time.Second
+
+// spawnIsolated starts a process that reaches no other at first. A removed node would otherwise learn of
+// its removal, and exit, before it could offer its catalog.
+func (c *Cluster) spawnIsolated(ctx context.Context, p *process) error {
+	p.faults = p.data + ".faults"
+	p.argv = append(p.argv, "--faults", p.faults)
+	setAll := func(fault faults.Fault) (err error) {
+		for _, other := range c.processes() {
+			for _, port := range other.ports {
+				err = errors.Join(err, faults.Set(p.faults, port, fault))
+			}
+		}
+		return err
+	}
+	if err := faults.Create(p.faults); err != nil {
+		return err
+	}
+	if err := setAll(faults.DropSent | faults.DropReceived); err != nil {
+		return err
+	}
+	if _, err := p.spawn(ctx); err != nil {
+		return err
+	}
+	select {
+	case <-time.After(isolation):
+		return setAll(0)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
