@@ -123,10 +123,10 @@ func TestIdleProducersResume(t *testing.T) {
 // The node renews its certificate before it expires, without a restart, so clients can still verify
 // it years later.
 func TestCertificatesOverYears(t *testing.T) {
-	lifetimes := 8
 	if testing.Short() {
-		lifetimes = 2 // even an idle node has timers, so virtual time is not free
+		t.Skip("even an idle node has timers, so virtual years are not free")
 	}
+	const lifetimes = 8
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})

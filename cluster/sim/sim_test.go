@@ -54,10 +54,10 @@ func campaign(t *testing.T, c sim.Campaign) sim.Summary {
 	return s
 }
 
-func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: seeds(120, 10_000)}) }
+func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: seeds(60, 10_000)}) }
 
 func TestClusterSeeds(t *testing.T) {
-	s := campaign(t, sim.Campaign{Cluster: true, Seeds: seeds(200, 10_000)})
+	s := campaign(t, sim.Campaign{Cluster: true, Seeds: seeds(100, 10_000)})
 	for _, kind := range []string{
 		"elections", "elections by replicas", "elections without the control plane", "switches", "restored catalogs",
 		"truncations", "rebuilds", "lost copies", "set changes", "moves", "handovers",

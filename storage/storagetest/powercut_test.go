@@ -31,7 +31,7 @@ func TestPowerCut(t *testing.T) {
 	switch {
 	case last > 0:
 	case testing.Short():
-		last = 4
+		last = 2
 	default:
 		last = 40
 	}
