@@ -15,7 +15,7 @@ vars:
   LONGEST: ./cluster/tests/kafka ./cluster/tests/e2e
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
-  OVER_TLS: ./cluster/tests/caches ./cluster/tests/node ./cluster/margaytest ./client
+  OVER_TLS: ./cluster/tests/node ./cluster/margaytest
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
   # -w is in GOFLAGS so that the programs which tests build also link without DWARF.
@@ -84,7 +84,7 @@ tasks:
       - "{{.TEST}} ./bench/... {{.CLI_ARGS}}"
 
   test-race:
-    desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
+    desc: test the brokers, clients, gateway and control plane under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
     deps: [build]
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     vars:
@@ -93,7 +93,7 @@ tasks:
       PACKAGES: >-
         ./gateway/internal/httpapi ./cluster/tests/node
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./wire/session ./router/... ./storage ./client/... ./controlplane/... ./examples/tracing
+        ./router/... ./client/... ./controlplane/...
         ./node/internal/agent ./kafka/...
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
@@ -116,7 +116,7 @@ tasks:
         vars: { CLI_ARGS: "-live all {{.CLI_ARGS}}" }
 
   test-tls:
-    desc: run the client, node and cache tests over TLS on TCP instead of QUIC (`long` adds streams, queues, tenants and killed processes)
+    desc: run the node's tests over TLS on TCP instead of QUIC (`long` adds the client, caches, streams, queues, tenants and killed processes)
     deps: [build]
     env: { MARGAY_TEST_TRANSPORT: tls, MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
@@ -242,7 +242,7 @@ tasks:
     desc: run every test, including the long ones that -short skips
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
-      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # The leak check skips under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run TestBrokersLeakNothing ./cluster/chaos
       - task: test-replicated
