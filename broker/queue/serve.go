@@ -63,7 +63,10 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 	if leaving {
 		l.retrying = l.leaveAll() || l.retrying
 	}
-	more, err := l.writeDeliveries()
+	var err error
+	if ctx.Err() == nil { // the consumer's grant may have ended
+		more, err = l.writeDeliveries()
+	}
 	if len(l.failing) > 0 {
 		l.retrying = l.leaveFailed() || l.retrying
 	}

@@ -56,6 +56,8 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 			return false, e
 		}
 		return false, host.ReadError(err)
+	case ctx.Err() != nil: // the chunk may have records from after the end of a grant
+		return false, ctx.Err()
 	}
 	return true, s.deliverStored(p, chunk)
 }

@@ -201,6 +201,10 @@ func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	s.queue.Take(&s.taken, min(liveChunk, s.throttle.bytes))
+	// This follows Take, so that nothing that was published after the end of a grant is delivered.
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
 	for i := range s.taken.Deliveries {
 		if err := s.live(&s.taken.Deliveries[i]); err != nil {
 			return false, err
