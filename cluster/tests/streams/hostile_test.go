@@ -179,15 +179,17 @@ func TestSubscriptionEndsWithItsGrant(t *testing.T) {
 		"the same grant":    {n.Token("default", time.Hour, token.Grant{Actions: subscribing, Resource: "default/default/s"}), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
+			// A publish is acknowledged before its fan-out, so the previous case's record may still arrive.
+			prefix := "a/" + name
 			r := dial(t, n).authenticate(n)
 			l := r.lane()
 			var info wire.LogInfo
 			r.want(l, &wire.Lookup{Name: "default/default/s"}, &info)
 			r.want(l, &wire.Subscribe{
-				Log: info.Log, Shards: []wire.Start{{}}, Filters: []wire.Filter{{Kind: wire.FilterPattern, Value: "a/#"}},
+				Log: info.Log, Shards: []wire.Start{{}}, Filters: []wire.Filter{{Kind: wire.FilterPattern, Value: prefix + "/#"}},
 			}, &wire.Subscribed{})
 			r.want(r.ctl, &wire.Auth{Token: c.token}, &wire.AuthOk{})
-			if _, err := p.Publish(within(t), client.Record{Key: []byte("a/1"), Value: []byte("secret")}); err != nil {
+			if _, err := p.Publish(within(t), client.Record{Key: []byte(prefix + "/1"), Value: []byte("secret")}); err != nil {
 				t.Fatal(err)
 			}
 			h, body := r.next(l)
