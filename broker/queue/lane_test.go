@@ -383,6 +383,23 @@ func TestBrokerEndingAStalledLaneUsesNoAttempt(t *testing.T) {
 	})
 }
 
+func TestEndedLaneDeliversNothingMore(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newFake(t, 0)
+		r := begin(t, 100, s)
+		r.c.shut()
+		s.put(batch.Record{Value: make([]byte, 100<<10)}) // written at once, so the step blocks here
+		synctest.Wait()
+		r.cancel(code.New(code.PermissionDenied, "no grant"))
+		s.values(1)
+		synctest.Wait()
+		r.c.open()
+		if got := r.c.take(); len(got) != 1 {
+			t.Errorf("got %d messages, want only the one from before the end", len(got))
+		}
+	})
+}
+
 // An unreadable message is released, and skipped when it is redelivered.
 func TestUnreadableMessageDoesNotBlockOthers(t *testing.T) {
 	bubble(t, func(t *testing.T) {

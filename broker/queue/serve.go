@@ -63,10 +63,7 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 	if leaving {
 		l.retrying = l.leaveAll() || l.retrying
 	}
-	var err error
-	if ctx.Err() == nil { // the consumer's grant may have ended
-		more, err = l.writeDeliveries()
-	}
+	more, err := l.writeDeliveries(ctx)
 	if len(l.failing) > 0 {
 		l.retrying = l.leaveFailed() || l.retrying
 	}
@@ -152,11 +149,13 @@ func (l *Lane) popDelivery() {
 }
 
 // writeDeliveries writes about stepBytes of messages and reports whether more remain.
-func (l *Lane) writeDeliveries() (more bool, err error) {
+func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 	for written := 0; ; {
 		h, over := l.nextDelivery()
 		switch {
 		case h == nil:
+			return false, nil
+		case ctx.Err() != nil: // h may be from after the end of the consumer's grant
 			return false, nil
 		case over:
 			l.pool.addUnwritten(-len(h.Items))
