@@ -4,6 +4,7 @@ package broker
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"margay.dev/broker/host"
@@ -35,9 +36,9 @@ func (b *Broker) HandleListenerCalls(handle func(ctx context.Context, request []
 
 // KafkaProducers returns the idempotent and transactional producers of a shard that the broker leads.
 func (b *Broker) KafkaProducers(ctx context.Context, ref control.ShardRef) ([]control.KafkaProducer, error) {
-	s, ok := b.table.Load().Resolve(router.LogID(ref.Log), ref.Shard).Shard.(*host.Shard)
-	if !ok {
-		return nil, code.New(code.NotLeader, "list the producers of shard %d: this broker does not lead it", ref.Shard)
+	s, err := b.ledShard(ref)
+	if err != nil {
+		return nil, err
 	}
 	var found []shard.KafkaProducer
 	if err := s.Ask(ctx, func(c *shard.Core) { found = c.KafkaProducers() }); err != nil {
@@ -45,7 +46,7 @@ func (b *Broker) KafkaProducers(ctx context.Context, ref control.ShardRef) ([]co
 	}
 	all := make([]control.KafkaProducer, len(found))
 	for i, p := range found {
-		all[i] = kafkaProducerOf(ref, p)
+		all[i] = kafkaProducerOf(s, p)
 	}
 	return all, nil
 }
@@ -66,21 +67,101 @@ func (b *Broker) UnfinishedTransactions(ctx context.Context) (all []control.Kafk
 		}
 		for _, p := range found {
 			if p.Slot.State == batch.SlotOpen || p.Slot.Bytes > 0 {
-				all = append(all, kafkaProducerOf(s.Ref, p))
+				all = append(all, kafkaProducerOf(s, p))
 			}
 		}
 	}
 	return all
 }
 
-func kafkaProducerOf(ref control.ShardRef, p shard.KafkaProducer) control.KafkaProducer {
+// OverrunTransactions returns the open transactions that keep a shard that the broker leads from deleting
+// so much that they must be aborted. It omits the shards that do not respond within a second.
+func (b *Broker) OverrunTransactions(ctx context.Context) (all []control.KafkaProducer) {
+	for _, s := range b.host.Shards() {
+		if s.View().Staged.Batches == 0 {
+			continue
+		}
+		timed, cancel := context.WithTimeout(ctx, time.Second)
+		found, _ := s.OverrunSlots(timed) // none after an error
+		cancel()
+		for _, p := range found {
+			all = append(all, kafkaProducerOf(s, p))
+		}
+	}
+	return all
+}
+
+// StagingTransactions returns the open transactions that have staged records in a shard that the broker
+// leads, in the order of their last batches.
+func (b *Broker) StagingTransactions(ctx context.Context, ref control.ShardRef) (all []control.KafkaProducer, err error) {
+	s, err := b.ledShard(ref)
+	if err != nil || s.View().Staged.Batches == 0 {
+		return nil, err
+	}
+	var found []shard.KafkaProducer
+	if err := s.Ask(ctx, func(c *shard.Core) { found = c.StagedSlots() }); err != nil {
+		return nil, err
+	}
+	for _, p := range found {
+		if p.Slot.State == batch.SlotOpen {
+			all = append(all, kafkaProducerOf(s, p))
+		}
+	}
+	return all, nil
+}
+
+// AwaitEnd returns an end offset of a shard that the broker leads. It waits for the release of the
+// transactions that are committed there, so that the offset follows them and is inside no other.
+func (b *Broker) AwaitEnd(ctx context.Context, ref control.ShardRef) (uint64, error) {
+	s, err := b.ledShard(ref)
+	if err != nil {
+		return 0, err
+	}
+	return s.AwaitEnd(ctx)
+}
+
+// LeastEnd returns an offset that a shard is sure to reach: its end, plus the records of committed
+// transactions that are not readable yet. It returns 0 if the broker does not lead the shard.
+func (b *Broker) LeastEnd(ref control.ShardRef) uint64 {
+	s, err := b.ledShard(ref)
+	if err != nil {
+		return 0
+	}
+	v := s.View()
+	return v.Ceiling + v.Unreadable
+}
+
+// GuardCommits sets a function that may refuse the commit of a Kafka producer in a shard where several
+// transactions are open. The coordinator repeats a refused commit.
+func (b *Broker) GuardCommits(guard func(ctx context.Context, ref control.ShardRef, producer int64) error) {
+	b.ingress.GuardCommits(func(ctx context.Context, ref control.ShardRef, producer uint64) error {
+		return guard(ctx, ref, kafkaID(producer))
+	})
+}
+
+func (b *Broker) ledShard(ref control.ShardRef) (*host.Shard, error) {
+	s, ok := b.table.Load().Resolve(router.LogID(ref.Log), ref.Shard).Shard.(*host.Shard)
+	if !ok {
+		return nil, code.New(code.NotLeader, "this broker does not lead shard %d", ref.Shard)
+	}
+	return s, nil
+}
+
+// kafkaID returns the id by which Kafka knows a producer. The listener adds one, because 0 is a valid id.
+func kafkaID(producer uint64) int64 { return int64(producer - 1) }
+
+func kafkaProducerOf(in *host.Shard, p shard.KafkaProducer) control.KafkaProducer {
 	out := control.KafkaProducer{
-		Shard: ref, ID: int64(p.Epoch.Family - 1), Epoch: int16(p.Epoch.Number), // the listener adds one, because 0 is a valid id
+		Shard: in.Ref, ID: kafkaID(p.Epoch.Family), Epoch: int16(p.Epoch.Number),
 		Records: p.LastSequence, LastActive: time.UnixMicro(p.LastActive), HoldsRetention: p.HoldsRetention,
 	}
 	if s := p.Slot; s != nil {
 		out.TransactionalID, out.Transaction, out.Since = s.Name, s.Number, time.UnixMicro(s.Since)
 		out.Open, out.StagedRecords, out.StagedBytes = s.State == batch.SlotOpen, s.Records, s.Bytes
+		out.LastStaged, out.Quiet = p.LastStaged, math.MaxInt64
+		if p.Generation == in.View().Generation { // another leader's clock may differ
+			out.Quiet = time.Duration(in.Now()-p.LastActive) * time.Microsecond
+		}
 	}
 	return out
 }

@@ -398,7 +398,8 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 	p.next = r.next
 	f.size = others + p.size()
 	f.full = f.full || full
-	mark := int64(max(r.mark, r.next)) // never before the consumer's position, or its lag would be negative
+	// It is never before the consumer's position, or the lag would be negative.
+	mark := int64(max(r.mark, r.next, f.srv.transactions.leastEnd(p.ref)))
 	p.out.HighWatermark = mark
 	p.out.LastStableOffset = mark
 	p.out.LogStartOffset = int64(r.earliest)

@@ -156,10 +156,13 @@ func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg
 // makes a consumer start afresh, so every doubt is an error. With stable, so is a pending offset.
 func (c *conn) committed(ctx context.Context, id string, asked map[string][]int32, all, stable bool) (topics []kmsg.OffsetFetchResponseGroupTopic, code int16) {
 	var offsets coordinator.Offsets
-	var pending map[groupstore.Partition]bool
+	var pending coordinator.Pending
 	shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
 	if code == errcode.None {
 		offsets, pending, code = shard.Offsets(ctx, name)
+	}
+	if code == errcode.None && !all && !stable && len(pending) > 0 {
+		offsets, code = c.awaitCommitted(ctx, shard, name, asked)
 	}
 	if code == errcode.None && !all { // only tools ask for all, and they must not depend on the leaders
 		offsets, code = c.rewind(ctx, shard, name, offsets, asked)
@@ -195,7 +198,7 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 					}
 				}
 			}
-			if stable && p.ErrorCode == errcode.None && topicCode == errcode.None && pending[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}] {
+			if stable && p.ErrorCode == errcode.None && topicCode == errcode.None && len(pending[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}]) > 0 {
 				p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(""), errcode.UnstableOffsetCommit
 			}
 			if found || !all {
@@ -207,6 +210,40 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 		}
 	}
 	return topics, code
+}
+
+// awaitCommitted returns a group's offsets once they include the transactions that are committed in the
+// asked partitions. A commit succeeds even while one of its partitions is down, and the offsets wait for
+// that partition. kafkajs and sarama do not ask for stable offsets, and would process the input again.
+func (c *conn) awaitCommitted(ctx context.Context, shard *coordinator.Shard, name groupstore.Name, asked map[string][]int32) (coordinator.Offsets, int16) {
+	wanted := map[groupstore.Partition]bool{}
+	for topicName, partitions := range asked {
+		if t, code := c.offsetsTopic(topicName); code == errcode.None {
+			for _, partition := range partitions {
+				wanted[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}] = true
+			}
+		}
+	}
+	limited, cancel := context.WithTimeout(ctx, endPatience)
+	defer cancel()
+	for backoff := minSlotPoll; ; backoff = min(2*backoff, maxSlotPoll) {
+		offsets, pending, code := shard.Offsets(ctx, name)
+		if code != errcode.None {
+			return nil, code
+		}
+		var open []coordinator.OpenSlot
+		for p, slots := range pending {
+			if wanted[p] {
+				open = append(open, slots...)
+			}
+		}
+		if !c.srv.transactions.anyCommits(limited, open) {
+			return offsets, errcode.None
+		}
+		if !pause(limited, backoff) {
+			return nil, errcode.CoordinatorLoadInProgress
+		}
+	}
 }
 
 // offsetDelete also removes the offsets of topics that no longer exist. It reports those topics as

@@ -115,9 +115,9 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 		}
 		if next.term != (term{}) {
 			store, t := g.store(next.term), g.srv.transactions
-			next.Shard = coordinator.Start(ctx, store, uint32(i), g.topic, t.nextConnection, g.srv.report)
+			next.Shard = coordinator.Start(ctx, store, uint32(i), g.topic, g.srv.report)
 			next.transactions = txncoordinator.Start(ctx, txncoordinator.Config{
-				Store: store, Index: uint32(i), Deliver: t.deliver, Floor: t.nextConnection, Warn: g.srv.report,
+				Store: store, Index: uint32(i), Deliver: t.deliver, MaxTimeout: g.srv.cfg.MaxTransactionTimeout, Warn: g.srv.report,
 			})
 		}
 		g.mu.Lock()

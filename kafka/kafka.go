@@ -26,6 +26,7 @@ import (
 
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/txn"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -75,6 +76,9 @@ type Config struct {
 	// SessionTimeout is how long a member with group.protocol=consumer keeps its partitions without a
 	// heartbeat. Classic members choose their own. The default is 45 s, and the range 3 s to 30 minutes.
 	SessionTimeout time.Duration
+	// MaxTransactionTimeout is the longest timeout that a transactional producer may ask for. The default
+	// is 24 h, and the range 1 s to 24 h.
+	MaxTransactionTimeout time.Duration
 	// Limits are the broker's limits on batches.
 	Limits batch.Limits
 	// MaxConnections limits the open sockets. The default is 10,000.
@@ -125,6 +129,9 @@ func (c *Config) Validate() error {
 	if d := c.SessionTimeout; d != 0 && (d < minSessionTimeout || d > group.MaxSession) {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: a session timeout of %v is not between %v and %v", d, minSessionTimeout, group.MaxSession))
 	}
+	if d := c.MaxTransactionTimeout; d != 0 && (d < time.Second || d > txn.MaxTimeout) {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: a longest transaction timeout of %v is not between 1s and %v", d, txn.MaxTimeout))
+	}
 	return errors.Join(errs...)
 }
 
@@ -163,6 +170,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.RequestBytes = max(cmp.Or(cfg.RequestBytes, 256<<20), 64<<20)
 	cfg.LoginTimeout = cmp.Or(cfg.LoginTimeout, 10*time.Second)
 	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, defaultSessionTimeout)
+	cfg.MaxTransactionTimeout = cmp.Or(cfg.MaxTransactionTimeout, txn.MaxTimeout)
 	cfg.Topics.Partitions = cmp.Or(cfg.Topics.Partitions, 1)
 	cfg.Topics.Retention = cfg.Topics.Retention.Truncate(time.Millisecond)
 	s := &Server{

@@ -35,8 +35,7 @@ func (c *conn) offsets(ctx context.Context, t topic, shard uint32) (bounds wire.
 	return bounds, err
 }
 
-// listOffsets ignores the isolation level, because every record with an offset is committed, and the
-// replica id, because every caller is a client.
+// listOffsets ignores the replica id, because every caller is a client.
 func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -46,6 +45,7 @@ func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg
 			listed[partitionName{asked.Topic, part.Partition}]++
 		}
 	}
+	ends := c.awaitEnds(ctx, r)
 	out := kmsg.NewPtrListOffsetsResponse()
 	for _, asked := range r.Topics {
 		t, lookup := c.topic(asked.Topic, token.Subscribe, token.Manage)
@@ -62,6 +62,9 @@ func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg
 				result.ErrorCode = errcode.UnsupportedVersion
 			case part.Timestamp >= 0 || part.Timestamp == offsetLargestTime:
 				result.ErrorCode = c.findTimestamp(ctx, t, part.Timestamp, &result)
+			case part.Timestamp == offsetLatest && ends != nil:
+				end := ends[control.ShardRef{Log: t.ID, Shard: uint32(part.Partition)}]
+				result.ErrorCode = c.reportEnd(ctx, t, end, r.Version, &result)
 			default:
 				result.ErrorCode = c.findEnd(ctx, t, part.Timestamp, &result)
 			}

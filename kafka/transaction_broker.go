@@ -8,18 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/kafka/internal/groupstore"
-	"margay.dev/kafka/internal/txn"
-	"margay.dev/router"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
-
-// overdueInterval is how often the slots that are still open ask their coordinators.
-const overdueInterval = 10 * time.Second
 
 // TransactionBroker is a [Broker] that can store transactions. Without it, transactional producers are
 // refused. In a cluster, [Config.Groups] must also be a [PeerDialer].
@@ -40,11 +32,31 @@ type TransactionBroker interface {
 	UnfinishedTransactions(ctx context.Context) []control.KafkaProducer
 }
 
+// StagingBroker is a [TransactionBroker] that reports on the records that open transactions have staged
+// in the shards that it leads. Without it, end offsets and commits ignore other producers' transactions,
+// and only a timeout ends one that holds back retention.
+type StagingBroker interface {
+	// StagingTransactions returns the open transactions with staged records, in the order of their last batches.
+	StagingTransactions(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
+	// OverrunTransactions returns the open transactions that keep too much of a log from being deleted.
+	OverrunTransactions(ctx context.Context) []control.KafkaProducer
+	// AwaitEnd returns an end offset that follows the transactions that the shard knows to be committed,
+	// and is inside no other. It waits until their records are readable.
+	AwaitEnd(ctx context.Context, shard control.ShardRef) (uint64, error)
+	// LeastEnd returns the shard's end offset plus its committed records that are not readable yet, or 0
+	// if that is unknown. It must not block.
+	LeastEnd(shard control.ShardRef) uint64
+	// GuardCommits sets a function that may refuse a producer's commit in a shard where others are open.
+	GuardCommits(guard func(ctx context.Context, shard control.ShardRef, producer int64) error)
+}
+
 // transactions connects the coordinators of transactions to the cluster.
 type transactions struct {
-	srv    *Server
-	broker TransactionBroker // nil if the broker is none
-	links  brokerLinks
+	srv       *Server
+	broker    TransactionBroker // nil if the broker is none
+	staging   StagingBroker     // nil if the broker is none
+	links     brokerLinks
+	undecided undecidedSlots
 
 	enabled   atomic.Bool   // the catalog allows transactions
 	enabling  chan struct{} // held while the control plane is asked; guards the two fields below
@@ -55,11 +67,12 @@ type transactions struct {
 func newTransactions(s *Server) *transactions {
 	t := &transactions{srv: s, enabling: make(chan struct{}, 1)}
 	t.broker, _ = s.cfg.Broker.(TransactionBroker)
+	t.staging, _ = s.cfg.Broker.(StagingBroker)
 	t.links = brokerLinks{dial: t.dial}
 	return t
 }
 
-// nextConnection returns a number above that of every open connection.
+// nextConnection numbers a new connection. It returns 0 if the broker cannot store transactions.
 func (t *transactions) nextConnection() uint64 {
 	if t.broker == nil {
 		return 0
@@ -122,85 +135,4 @@ func (t *transactions) askControlPlane(ctx context.Context) error {
 		return nil
 	}
 	return t.enableErr
-}
-
-// run serves the other listeners and resolves overdue slots, until ctx ends.
-func (t *transactions) run(ctx context.Context) {
-	if t.broker == nil {
-		return
-	}
-	t.broker.HandleListenerCalls(t.serveListener)
-	ticker := time.NewTicker(overdueInterval)
-	defer ticker.Stop()
-	for open := map[openSlot]bool{}; ; {
-		select {
-		case <-ticker.C:
-			open = t.resolveOverdue(ctx, open)
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// openSlot is a transaction that a participant on this broker has not seen the end of.
-type openSlot struct {
-	id   groupstore.Name
-	call txn.Call // that has opened it
-}
-
-// resolveOverdue asks for the outcome of each slot that was already open in the last round, and returns
-// the slots that are open now. A coordinator ends its slots by itself. It forgets one only if a restore or
-// a forced promotion rolls either of them back, and the slot would then hold back retention forever.
-func (t *transactions) resolveOverdue(ctx context.Context, before map[openSlot]bool) map[openSlot]bool {
-	open := map[openSlot]bool{}
-	outcomes := map[listenerCall]batch.SlotState{} // a transaction may have many slots here
-	unreachable := map[uint32]bool{}               // shards of coordinators; each attempt may take seconds
-	for _, s := range t.openSlots(ctx) {
-		open[s] = true
-		if !before[s] || unreachable[s.id.Shard()] {
-			continue
-		}
-		if t.srv.groups.create(ctx) != nil { // a backup may have left out the cache, with every coordinator's state
-			return before
-		}
-		question := listenerCall{ID: s.id, Change: s.call.Change}
-		outcome, asked := outcomes[question]
-		if !asked {
-			reply, err := t.callListener(ctx, question)
-			unreachable[s.id.Shard()] = err != nil
-			outcome = reply.Outcome // open after an error
-			outcomes[question] = outcome
-		}
-		if outcome != batch.SlotOpen {
-			s.call.Change.State = outcome
-			_ = t.deliver(ctx, s.id, s.call) // the next round repeats it
-		}
-	}
-	return open
-}
-
-func (t *transactions) openSlots(ctx context.Context) (all []openSlot) {
-	routes := t.srv.cfg.Broker.Routes().Load()
-	for _, p := range t.broker.UnfinishedTransactions(ctx) {
-		l, found := routes.ByID(router.LogID(p.Shard.Log))
-		if !found || !p.Open {
-			continue
-		}
-		if topic, ok := topicOf(l); ok {
-			all = append(all, openSlot{
-				groupstore.Name{Tenant: topic.Tenant, Namespace: topic.Namespace, Group: p.TransactionalID},
-				txn.Call{
-					Participant: txn.Participant{Log: p.Shard.Log, Shard: p.Shard.Shard},
-					Change:      txn.Change{Identity: txn.Identity{Producer: p.ID, Epoch: p.Epoch}, Number: p.Transaction},
-				},
-			})
-		}
-	}
-	for _, led := range t.srv.groups.ledShards() {
-		led.EachOpenSlot(ctx, func(s coordinator.OpenSlot) {
-			id := groupstore.Name{Tenant: s.Group.Tenant, Namespace: s.Group.Namespace, Group: s.TransactionalID}
-			all = append(all, openSlot{id, txn.Call{Participant: txn.Participant{Group: s.Group.Group}, Change: s.Change}})
-		})
-	}
-	return all
 }

@@ -30,16 +30,13 @@ const callTimeout = 6 * time.Second
 const maxTenantCalls = 1024
 
 // listenerCall is the body of a [wire.ListenerCall], in JSON. It changes a group's slot, or else asks a
-// transaction's coordinator for the outcome of Change.
+// transaction's coordinator for the outcome of Change. The reply is a [txn.Standing].
 type listenerCall struct {
 	ID     groupstore.Name `json:"id"`
 	Group  string          `json:"group,omitempty"`
 	Change txn.Change      `json:"change"`
-}
-
-// listenerReply is the body of a [wire.ListenerReply], in JSON.
-type listenerReply struct {
-	Outcome batch.SlotState `json:"outcome"`
+	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
+	Expire bool `json:"expire,omitempty"`
 }
 
 // receiver returns the group or the transactional id whose coordinator serves the call.
@@ -82,7 +79,7 @@ func (t *transactions) deliver(ctx context.Context, id groupstore.Name, call txn
 // valid id, but a shard's is not.
 func slotProducer(id int64) uint64 { return uint64(id) + 1 }
 
-func (t *transactions) callListener(ctx context.Context, call listenerCall) (reply listenerReply, err error) {
+func (t *transactions) callListener(ctx context.Context, call listenerCall) (reply txn.Standing, err error) {
 	cache := t.srv.groups.cache()
 	if cache == nil {
 		return reply, code.New(code.Unavailable, "the cache of Kafka groups does not exist")
@@ -102,14 +99,14 @@ func (t *transactions) serveListener(ctx context.Context, body []byte) ([]byte, 
 	if err := json.Unmarshal(body, &call); err != nil {
 		return nil, code.New(code.BadRequest, "read another Kafka listener's call: %w", err)
 	}
-	var reply listenerReply
+	var reply txn.Standing
 	led, failure := t.srv.groups.ledShard(ctx, call.receiver().Shard())
 	switch {
 	case failure != errcode.None:
 	case call.Group != "":
 		failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
 	default:
-		reply.Outcome, failure = led.transactions.Outcome(ctx, call.ID, call.Change.Producer, call.Change.Number)
+		reply, failure = led.transactions.Outcome(ctx, call.ID, call.Change.Producer, call.Change.Number, call.Expire)
 	}
 	switch failure {
 	case errcode.None:

@@ -43,6 +43,9 @@ type Kafka struct {
 	// SessionTimeout is how long a group member with group.protocol=consumer keeps its partitions
 	// without a heartbeat. The default is 45 s.
 	SessionTimeout time.Duration
+	// MaxTransactionTimeout is the longest timeout that a transactional producer may ask for. The default
+	// is 24 h.
+	MaxTransactionTimeout time.Duration
 }
 
 // kafkaListener is the [listener] for Kafka clients. They reach the broker through in-memory
@@ -150,7 +153,7 @@ func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err
 		Limits: limits.Records, RequestBytes: 2 * limits.InFlight, LoginTimeout: limits.AuthTimeout,
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer,
-		SessionTimeout: n.cfg.Kafka.SessionTimeout,
+		SessionTimeout: n.cfg.Kafka.SessionTimeout, MaxTransactionTimeout: k.cfg.MaxTransactionTimeout,
 		Topics: kafka.Topics{
 			CreateOnUse: k.cfg.CreateTopics, Partitions: k.cfg.DefaultPartitions, Retention: k.cfg.DefaultRetention,
 		},

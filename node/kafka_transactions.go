@@ -9,7 +9,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-var _ kafka.TransactionBroker = kafkaBroker{}
+var (
+	_ kafka.TransactionBroker = kafkaBroker{}
+	_ kafka.StagingBroker     = kafkaBroker{}
+)
 
 func (b kafkaBroker) NextConnection() uint64 { return b.node.broker.NextConnection() }
 
@@ -32,4 +35,22 @@ func (b kafkaBroker) EnableTransactions(ctx context.Context) error {
 		return m.agent.EnableKafkaTransactions(ctx)
 	}
 	return b.node.role.(*standalone).control.EnableKafkaTransactions(ctx)
+}
+
+func (b kafkaBroker) StagingTransactions(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error) {
+	return b.node.broker.StagingTransactions(ctx, shard)
+}
+
+func (b kafkaBroker) OverrunTransactions(ctx context.Context) []control.KafkaProducer {
+	return b.node.broker.OverrunTransactions(ctx)
+}
+
+func (b kafkaBroker) AwaitEnd(ctx context.Context, shard control.ShardRef) (uint64, error) {
+	return b.node.broker.AwaitEnd(ctx, shard)
+}
+
+func (b kafkaBroker) LeastEnd(shard control.ShardRef) uint64 { return b.node.broker.LeastEnd(shard) }
+
+func (b kafkaBroker) GuardCommits(guard func(context.Context, control.ShardRef, int64) error) {
+	b.node.broker.GuardCommits(guard)
 }

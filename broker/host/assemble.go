@@ -101,7 +101,6 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 		set := links.lease.replicas()
 		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
 	}
-	s.cfg.Floor = f.connections.Add(1)
 	s.core = shard.New(s.cfg)
 	if store.runner.simulated() {
 		s.inbox.simulated = s.core

@@ -112,7 +112,7 @@ func fromClient(e shard.Event) bool {
 	switch e.(type) {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
-		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot:
+		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd:
 		return true
 	}
 	return false

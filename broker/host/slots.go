@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 
 	"margay.dev/broker/internal/diskspace"
@@ -29,7 +30,7 @@ const (
 
 var releaseBuffers = sync.Pool{New: func() any { return new([releaseBytes]byte) }}
 
-// NextConnection numbers a Kafka connection. The result is above all earlier ones; see [shard.Config.Floor].
+// NextConnection numbers a Kafka connection. The result is above all earlier ones; see [shard.Publish.Connection].
 func (h *Host) NextConnection() uint64 { return h.shards.connections.Add(1) }
 
 // IsConnection reports whether [Host.NextConnection] has returned a number.
@@ -40,20 +41,60 @@ func (h *Host) IsConnection(number uint64) bool { return number <= h.shards.conn
 func (s *Shard) ChangeSlot(ctx context.Context, change shard.ChangeSlot) error {
 	w := make(waiting, 1)
 	change.To = w
-	if err := s.Post(&change, w); err != nil {
-		return err
+	_, err := s.awaitRelease(ctx, &change, w)
+	return err
+}
+
+// AwaitEnd returns an end offset that is inside no Kafka transaction; see [shard.AwaitEnd].
+func (s *Shard) AwaitEnd(ctx context.Context) (uint64, error) {
+	if v := s.View(); v.Unreadable == 0 && v.Staged.Batches == 0 {
+		if err := s.CheckLease(); err != nil {
+			return 0, err
+		}
+		return v.Ceiling, nil
+	}
+	w := make(waiting, 1)
+	a, err := s.awaitRelease(ctx, &shard.AwaitEnd{To: w}, w)
+	return a.Ack.BaseOffset, err
+}
+
+// awaitRelease is like [Shard.Do], for an event whose response may wait for a release.
+func (s *Shard) awaitRelease(ctx context.Context, event shard.Event, w waiting) (shard.Answer, error) {
+	if err := s.Post(event, w); err != nil {
+		return shard.Answer{}, err
 	}
 	select {
 	case a := <-w:
 		if a.Err != nil {
-			return a.Err
+			return shard.Answer{}, a.Err
 		}
-		return nil
-	case <-s.tasks.quit: // a shard with one copy closes without failing the commits that wait for their release
-		return code.New(code.OutcomeUnknown, "shard %d has closed", s.Ref.Shard)
+		return a, nil
+	case <-s.tasks.quit: // a shard with one copy closes without failing the requests that wait for a release
+		return shard.Answer{}, code.New(code.OutcomeUnknown, "shard %d has closed", s.Ref.Shard)
 	case <-ctx.Done():
-		return code.From(ctx.Err()).WithClass(code.ClassUnknown)
+		return shard.Answer{}, code.From(ctx.Err()).WithClass(code.ClassUnknown)
 	}
+}
+
+// OverrunSlots returns the open transactions that must be aborted, because the shard cannot delete its
+// old segments while they last; see [shard.Core.OverrunSlots].
+func (s *Shard) OverrunSlots(ctx context.Context) ([]shard.KafkaProducer, error) {
+	var slots []shard.KafkaProducer
+	err := s.Ask(ctx, func(c *shard.Core) {
+		l := s.log.Load()
+		if l == nil {
+			return
+		}
+		free := int64(math.MaxInt64)
+		if space := s.staging.space; !s.cfg.Memory {
+			free = int64(space.Free()) - int64(space.Reserve())
+		}
+		slots = c.OverrunSlots(l.forCore(), free)
+	})
+	if err != nil { // the function may still run
+		return nil, err
+	}
+	return slots, nil
 }
 
 // staging is the host's part in the release of a shard's staged batches. The shard's loop owns it.

@@ -91,10 +91,11 @@ type Server struct {
 	lists    chan struct{} // limits concurrent large reads
 	draining chan struct{} // closed when the node shuts down
 
-	readAhead cache.Lists
-	surveys   surveys
-	growth    growthWaiters
-	listener  atomic.Pointer[ListenerHandler]
+	readAhead   cache.Lists
+	surveys     surveys
+	growth      growthWaiters
+	listener    atomic.Pointer[ListenerHandler]
+	commitGuard atomic.Pointer[CommitGuard]
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 

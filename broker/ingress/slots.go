@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // brokerCallTimeout limits the wait for a Slot or a ListenerCall. Their senders repeat them.
@@ -34,6 +35,12 @@ type ListenerHandler func(ctx context.Context, request []byte) ([]byte, error)
 // HandleListenerCalls sets the handler of [wire.ListenerCall]. Until then, the frame is refused.
 func (s *Server) HandleListenerCalls(h ListenerHandler) { s.listener.Store(&h) }
 
+// CommitGuard returns an error if a producer's commit must not reach its slot yet. The coordinator repeats it.
+type CommitGuard func(ctx context.Context, ref control.ShardRef, producer uint64) error
+
+// GuardCommits sets the guard of commits in shards where several transactions are open.
+func (s *Server) GuardCommits(g CommitGuard) { s.commitGuard.Store(&g) }
+
 func (c *conn) requireBroker(t wire.Type) error {
 	if !c.fromBroker() {
 		return code.New(code.PermissionDenied, "only brokers may send %s", t)
@@ -54,7 +61,7 @@ func (l *lane) slot(ctx context.Context, f *wire.Slot) (wire.Frame, error) {
 	if refused != nil {
 		return nil, refused
 	}
-	change := shard.ChangeSlot{Producer: f.Producer, Name: f.Name, Epoch: f.Epoch, Number: f.Number, Floor: cfg.Host.NextConnection()}
+	change := shard.ChangeSlot{Producer: f.Producer, Name: f.Name, Epoch: f.Epoch, Number: f.Number}
 	switch f.Op {
 	case wire.SlotOpen:
 		change.State = batch.SlotOpen
@@ -65,6 +72,11 @@ func (l *lane) slot(ctx context.Context, f *wire.Slot) (wire.Frame, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, brokerCallTimeout)
 	defer cancel()
+	if guard := l.conn.srv.commitGuard.Load(); guard != nil && f.Op == wire.SlotCommit && s.View().Staged.Open > 1 {
+		if err := (*guard)(ctx, s.Ref, f.Producer); err != nil {
+			return nil, err
+		}
+	}
 	return frameOrNil(&wire.Done{}, s.ChangeSlot(ctx, change))
 }
 

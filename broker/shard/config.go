@@ -33,8 +33,9 @@ type Config struct {
 	Replicas []string
 	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
 	Forced bool
-	// Floor is above the number of every Kafka connection that was open when the core was created. A
-	// slot that the core replays refuses those, because an earlier leader may have seen them replaced.
+	// Floor is ignored.
+	//
+	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
 	Floor uint64
 
 	DedupWindow time.Duration

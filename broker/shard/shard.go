@@ -62,7 +62,7 @@ type Publish struct {
 	// Epoch is set if the producer is an idempotent Kafka producer.
 	Epoch Epoch
 	// Connection, unless 0, stages the batch in the open transaction of its producer. It is the number of
-	// the producer's Kafka connection; see [Config.Floor].
+	// the producer's Kafka connection. The batch is refused if the producer has used a higher one.
 	Connection uint64
 	// External is set if the producer is an external one, and has proved its id; see [externals].
 	External bool
@@ -337,6 +337,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.lasts.publish(now, ev.ID, eff)
 	case *ChangeSlot:
 		c.slots.change(now, ev, eff)
+	case *AwaitEnd:
+		c.slots.awaitEnd(ev, eff)
 	case *Release:
 		c.slots.release(now, ev, eff)
 	case Time:
@@ -433,6 +435,7 @@ type View struct {
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
 	Placement   Placement
 	Staged      StagedTotals
+	Unreadable  uint64 // records of committed transactions that are not below Ceiling yet
 
 	StoredPlacement batch.Placement // Placement with its flags
 }
@@ -446,6 +449,7 @@ func (c *Core) View() View {
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
 		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
+		Unreadable: c.slots.releases.unreadable(),
 	}
 }
 

@@ -3,7 +3,6 @@
 package shard
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -28,7 +27,9 @@ type ChangeSlot struct {
 	Epoch    uint16 // the producer's epoch from now on
 	Number   uint64 // rises with each transaction of the producer
 	State    batch.SlotState
-	// Floor is above the number of every Kafka connection that is open. An abort needs it.
+	// Floor is ignored.
+	//
+	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
 	Floor uint64
 	To    any
 }
@@ -57,6 +58,7 @@ type StagedTotals struct {
 //   - A slot never ends by itself, and the first outcome of a number stands.
 //   - A batch is staged only in an open slot of its epoch, so every staged batch gets an outcome.
 //   - The log's start never passes a batch that a slot lists.
+//   - Transactions are released whole, in the order of their commit entries.
 //   - Whatever the log's ack setting, a response waits for a majority. Otherwise a failover could
 //     lose one shard's part of a committed transaction.
 type slots struct {
@@ -68,18 +70,19 @@ type slots struct {
 	totals   StagedTotals
 	releases releases
 	newKeys  stagedKeys
-	// floors holds the lowest Kafka connection from which each producer may stage. A client retries on
-	// a new connection, so a request on an older one may belong to an aborted transaction. A slot that
-	// is missing here has [Config.Floor].
-	floors  map[uint64]uint64
-	heldAt  uint64 // the first staged sequence when it last prevented a deletion, or 0
-	evictAt int64  // shard time (us) before which evict does nothing
+	staging  map[uint64]struct{} // the producers whose slots list staged batches
+	// floors holds the newest Kafka connection on which each producer has sent a batch in its epoch. A
+	// client retries on a new connection, so a request on an older one may belong to an aborted transaction.
+	floors    map[uint64]uint64
+	heldBelow uint64 // staged batches below this sequence have prevented a deletion
+	evictAt   int64  // shard time (us) before which evict does nothing
 }
 
 // reset empties the state that a checkpoint replaces.
 func (t *slots) reset() {
 	t.table, t.floors = newTable[uint64, batch.Slot](), map[uint64]uint64{}
 	t.totals, t.releases, t.newKeys = StagedTotals{}, releases{}, stagedKeys{}
+	t.staging = map[uint64]struct{}{}
 }
 
 // releasing reports whether a slot has committed batches that are not released yet.
@@ -92,9 +95,19 @@ func (t *slots) set(sequence uint64, s batch.Slot) {
 	}
 	t.count(&s, 1)
 	t.put(sequence, s.Producer, s)
-	t.releases.track(s.Producer, releasing(&s))
+	t.track(&s)
 	if len(s.Staged) == 0 {
 		t.newKeys.forget(s.Producer)
+	}
+}
+
+// track brings the indexes of the slots up to date with a slot's newest state.
+func (t *slots) track(s *batch.Slot) {
+	t.releases.track(s)
+	if len(s.Staged) == 0 {
+		delete(t.staging, s.Producer)
+	} else {
+		t.staging[s.Producer] = struct{}{}
 	}
 }
 
@@ -108,7 +121,14 @@ func (t *slots) count(s *batch.Slot, sign int) {
 
 // store appends a slot's new state.
 func (t *slots) store(now int64, s batch.Slot, eff *Effects) (sequence uint64) {
-	sequence, s.Since = t.log.beginControl(now, entrySize, eff)
+	sequence, at := t.log.beginControl(now, entrySize, eff)
+	switch was, _ := t.get(s.Producer); {
+	case !releasing(&s):
+		s.Since = at
+	case !releasing(&was.value):
+		// Since orders the releases, also for a later leader, so two commits must not share it.
+		s.Since = max(at, t.releases.latest+1)
+	}
 	t.set(sequence, s)
 	t.log.control(now, eff, s)
 	t.requireMajority()
@@ -132,12 +152,8 @@ func (t *slots) change(now int64, ev *ChangeSlot, eff *Effects) {
 		s = nextSlot(s, ev)
 		sequence = t.store(now, s, eff)
 	}
-	switch {
-	case !known || s.Epoch > was.value.Epoch:
-		// No transaction of this epoch has been here, so no request of one can be late.
-		t.floors[ev.Producer] = 0
-	case ev.State == batch.SlotAborted && ev.Number == s.Number:
-		t.floors[ev.Producer] = max(t.floor(ev.Producer), ev.Floor)
+	if s.Epoch > was.value.Epoch { // another process may have the new epoch, on an older connection
+		delete(t.floors, ev.Producer)
 	}
 	if releasing(&s) && ev.Number == s.Number {
 		t.releases.await(ev.Producer, ev.To, eff)
@@ -178,13 +194,6 @@ func nextSlot(s batch.Slot, ev *ChangeSlot) batch.Slot {
 	s.Window = nil
 	s.Producer, s.Name, s.Number, s.State = ev.Producer, ev.Name, ev.Number, ev.State
 	return s
-}
-
-func (t *slots) floor(producer uint64) uint64 {
-	if floor, ok := t.floors[producer]; ok {
-		return floor
-	}
-	return t.cfg.Floor
 }
 
 // evict forgets the ended slots that have been idle for longer than any request is late. A replay may
@@ -241,7 +250,7 @@ func (t *slots) check(p *Publish, s *batch.Slot, known bool) (*batch.Stored, *co
 		return nil, code.New(code.TakenOver, "producer epoch %d has been replaced by epoch %d", p.Epoch.Number, s.Epoch)
 	case !known || p.Epoch.Number > s.Epoch || s.State != batch.SlotOpen:
 		return nil, code.New(code.Conflict, "the partition is not part of an open transaction of the producer")
-	case p.Connection < t.floor(s.Producer):
+	case p.Connection < t.floors[s.Producer]:
 		return nil, code.New(code.NoLongerOwner, "the batch may belong to an earlier transaction: send it on a new connection")
 	}
 	t.floors[s.Producer] = p.Connection
@@ -310,38 +319,41 @@ func (t *slots) acknowledge(p *Publish, sequence uint64, s *batch.Stored, duplic
 // firstNeeded returns the lowest staged sequence, or limit if that is lower. Pending changes count: a
 // new start is appended after them, and so cannot outlive their rollback.
 func (t *slots) firstNeeded(limit uint64) uint64 {
-	if t.totals.Batches == 0 {
-		return limit
-	}
-	for _, row := range t.rows {
-		if staged := row[len(row)-1].value.Staged; len(staged) > 0 {
-			limit = min(limit, staged[0])
-		}
+	for producer := range t.staging {
+		v, _ := t.get(producer)
+		limit = min(limit, v.value.Staged[0])
 	}
 	return limit
 }
 
 // holdsBelow reports whether a transaction needs a batch below a sequence, and notes that for [Core.Slots].
 func (t *slots) holdsBelow(sequence uint64) bool {
-	first := t.firstNeeded(sequence)
-	if first < sequence {
-		t.heldAt = first
+	holds := t.firstNeeded(sequence) < sequence
+	if holds {
+		t.heldBelow = sequence
 	}
-	return first < sequence
+	return holds
+}
+
+// commit discards what is only needed to roll back the batches below mark.
+func (t *slots) commit(mark uint64) {
+	t.table.commit(mark)
+	t.releases.commit(mark)
 }
 
 // cut rolls back the batches from sequence at onwards.
 func (t *slots) cut(at uint64, err *code.Error, eff *Effects) {
-	t.releases.ends = [2]uint64{min(t.releases.ends[0], at), min(t.releases.ends[1], at)}
+	t.releases.cut(at)
 	if n := len(t.pending); n == 0 || t.pending[n-1].sequence < at {
 		return
 	}
 	t.table.cut(at)
-	t.totals = StagedTotals{}
+	t.totals, t.releases.queue = StagedTotals{}, nil
+	clear(t.staging)
 	for _, producer := range t.table.keys() {
 		v, _ := t.get(producer)
 		t.count(&v.value, 1)
-		t.releases.track(producer, releasing(&v.value))
+		t.track(&v.value)
 	}
 	t.failWaiters(err, eff)
 	t.releases.pause(t.log.lastAppend)
@@ -353,44 +365,6 @@ func (t *slots) entries() []batch.Entry {
 	for _, producer := range t.table.keys() {
 		v, _ := t.get(producer)
 		out = append(out, v.value)
-	}
-	return out
-}
-
-// KafkaProducer describes an idempotent or transactional Kafka producer.
-type KafkaProducer struct {
-	Epoch        Epoch
-	LastSequence uint64
-	LastActive   int64 // us
-	// Slot is nil unless the producer is transactional. It lacks Window and Staged.
-	Slot *batch.Slot
-	// HoldsRetention is set if the slot's staged batches have prevented the deletion of a segment.
-	HoldsRetention bool
-}
-
-// Slots describes the transactional producers, by id. It may show changes that are not committed.
-func (c *Core) Slots() []KafkaProducer {
-	out := make([]KafkaProducer, 0, c.slots.len())
-	for _, producer := range c.slots.table.keys() {
-		v, _ := c.slots.get(producer)
-		s := v.value
-		p := KafkaProducer{Epoch: Epoch{producer, s.Epoch}, LastSequence: s.LastSequence, LastActive: s.Since, Slot: &s}
-		if n := len(s.Window); n > 0 {
-			p.LastActive = s.Window[n-1].AppendTime
-		}
-		p.HoldsRetention = len(s.Staged) > 0 && s.Staged[0] == c.slots.heldAt
-		s.Window, s.Staged = nil, nil
-		out = append(out, p)
-	}
-	return out
-}
-
-// KafkaProducers is like [Core.Slots], followed by the newest epoch of each idempotent producer.
-func (c *Core) KafkaProducers() []KafkaProducer {
-	out := c.Slots()
-	for _, family := range slices.Sorted(maps.Keys(c.producers.families)) {
-		p := c.producers.byID[c.producers.families[family]]
-		out = append(out, KafkaProducer{Epoch: p.epoch, LastSequence: p.newest().sequence, LastActive: p.newest().appendTime})
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
@@ -227,5 +228,80 @@ func TestOnlyIdleEndedSlotsMakeSpaceForNewOnes(t *testing.T) {
 	l.flush()
 	if err, open := l.lastResponse().Err, l.core.View().Staged.Open; err != nil || open != shard.MaxSlots {
 		t.Errorf("%d slots are open, and the newest got %v", open, err)
+	}
+}
+
+// releaseOne serves the pending read with its first batch only, and returns that batch's producer.
+func (l *log) releaseOne(read *shard.ReadStaged) uint64 {
+	staged := read.Batches[0]
+	staged.Batch = bytes.Clone(l.batches[staged.Sequence].Staged())
+	l.step(&shard.Release{Batches: []shard.StagedBatch{staged}})
+	return staged.Producer
+}
+
+func TestTransactionsAreReleasedWholeInTheOrderOfTheirCommits(t *testing.T) {
+	for name, interrupt := range map[string]func(*log){
+		"steadily":        func(*log) {},
+		"by a new leader": func(l *log) { l.rollSegment(); l.reopen() },
+	} {
+		l := newLog(t, shard.Config{})
+		for producer := uint64(1); producer <= 3; producer++ {
+			l.changeSlot(producer, 1, batch.SlotOpen)
+			l.stage(producer, 1)
+			l.stage(producer, 2)
+		}
+		for _, producer := range []uint64{3, 1, 2} { // all at the same time
+			l.changeSlot(producer, 1, batch.SlotCommitted)
+		}
+		l.flush()
+		interrupt(l)
+		l.step(&shard.Release{}) // ends the first read
+		var order []uint64
+		for len(order) < 6 {
+			if got := l.core.View().Unreadable; got != uint64(6-len(order)) {
+				t.Fatalf("%s: %d records are unreadable after the releases %v", name, got, order)
+			}
+			l.now += time.Second.Microseconds()
+			l.step(shard.Time{})
+			order = append(order, l.releaseOne(l.eff.Staged))
+			l.flush()
+			l.step(&shard.Release{})
+		}
+		if !slices.Equal(order, []uint64{3, 3, 1, 1, 2, 2}) {
+			t.Errorf("%s: the batches are released in the order %v", name, order)
+		}
+	}
+}
+
+func TestTransactionOverrunsOnlyIfItKeepsTooMuch(t *testing.T) {
+	const limit, plenty = 1, 1 << 40
+	for name, c := range map[string]struct {
+		due        bool // retention has tried to delete the staged batch
+		kept, free int64
+		full       bool
+		want       int
+	}{
+		"within the allowance":   {true, shard.OverrunAllowance, plenty, false, 0},
+		"beyond it":              {true, shard.OverrunAllowance + 1000, plenty, false, 1},
+		"more than is free":      {true, 10_000, 5000, false, 1},
+		"a follower is full":     {true, 10_000, plenty, true, 1},
+		"nothing is to be freed": {false, 2 * shard.OverrunAllowance, 0, true, 0},
+	} {
+		l := newLog(t, shard.Config{MaxBytes: limit})
+		l.changeSlot(7, 1, batch.SlotOpen)
+		l.stage(7, 1)
+		l.rollSegment()
+		if c.due {
+			l.tickAll()
+		}
+		l.step(shard.Space{Full: c.full})
+		segments := []shard.Segment{{Bytes: 1}, {BaseSequence: uint64(len(l.batches) - 1), Bytes: c.kept}}
+		if got := len(l.core.OverrunSlots(segments, c.free)); got != c.want {
+			t.Errorf("%s: %d transactions must be aborted", name, got)
+		}
+		l.changeSlot(7, 1, batch.SlotCommitted)
+		if len(l.core.OverrunSlots(segments, c.free)) > 0 {
+			t.Errorf("%s: a committed transaction must be aborted", name)
+		}
 	}
 }

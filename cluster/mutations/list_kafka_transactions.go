@@ -8,9 +8,10 @@ func kafkaTransactionRules() []mutation {
 	const (
 		slots, start            = "broker/shard/slots.go", "broker/shard/start.go"
 		coordinator, groupSlots = "kafka/internal/txn/txn.go", "kafka/internal/txn/group_slots.go"
+		readers, system         = "kafka/internal/txn/readers.go", "cluster/tests/kafka"
 	)
 	explorer := byLong("kafka/internal/explore", "TestEveryFaultAtEveryStep")
-	walks := byLong("kafka/internal/explore", "TestManyFaultsAtRandom")
+	partitionDown := by(system, "TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder")
 	return []mutation{
 		{
 			name: "kafka-transaction-retention-passes-staged-batches",
@@ -61,22 +62,10 @@ func kafkaTransactionRules() []mutation {
 			caught: explorer,
 		},
 		{
-			name: "kafka-transaction-new-coordinator-trusts-old-connections",
-			why:  "A late abort or commit would end the next transaction after a failover.",
-			file: coordinator, old: "floor: s.Floor, ", new: "",
-			caught: walks,
-		},
-		{
 			name: "kafka-transaction-shard-stages-late-batches",
 			why:  "A batch of an aborted transaction would be committed with the next.",
-			file: slots, old: "t.floors[ev.Producer] = max(t.floor(ev.Producer), ev.Floor)", new: "",
-			caught: explorer,
-		},
-		{
-			name: "kafka-transaction-new-leader-trusts-old-connections",
-			why:  "A batch of an aborted transaction would be committed with the next after a failover.",
-			file: slots, old: "return t.cfg.Floor", new: "return 0",
-			caught: by("kafka/internal/explore", "TestAbortedBatchArrivesAtANewLeaderDuringTheNextTransaction"),
+			file: slots, old: "case p.Connection < t.floors[s.Producer]:", new: "case false:",
+			caught: by(system, "TestLateRequestsDoNotReachTheNextTransaction"),
 		},
 		{
 			name: "kafka-transaction-group-takes-late-offsets",
@@ -95,6 +84,42 @@ func kafkaTransactionRules() []mutation {
 			why:  "A slot would stay open forever, or lose the batches of a later transaction.",
 			file: slots, old: "later := !known || ev.Number > s.Number", new: "later := !known || ev.Number != s.Number",
 			caught: explorer,
+		},
+		{
+			name: "kafka-transaction-end-offset-ignores-pending-offsets",
+			why:  "A new owner would restore its store without its predecessor's committed records.",
+			file: readers, old: "case s.HasGroup:", new: "case false:",
+			caught: explorer,
+		},
+		{
+			name: "kafka-transaction-end-offset-ignores-decided-commits",
+			why:  "An end offset would miss a commit that has been reported.",
+			file: readers, old: "case s.Commits():", new: "case s.Commits():\n\t\treturn NoWait\n\tcase false:",
+			caught: explorer,
+		},
+		{
+			name: "kafka-transaction-commit-overtakes-an-earlier-one",
+			why:  "A key's older value would be released last.",
+			file: "kafka/transaction_slots.go", old: "t.staging.GuardCommits(t.guardCommit)", new: "",
+			caught: partitionDown,
+		},
+		{
+			name: "kafka-transaction-offsets-lag-behind-a-reported-commit",
+			why:  "A consumer would process the input of a committed transaction again.",
+			file: "kafka/group_offsets.go", old: "!stable && len(pending) > 0 {", new: "false {",
+			caught: partitionDown,
+		},
+		{
+			name: "kafka-transaction-new-leader-releases-by-producer",
+			why:  "A key's older value would be released last after a failover.",
+			file: slots, old: "max(at, t.releases.latest+1)", new: "at",
+			caught: by("broker/shard", "TestTransactionsAreReleasedWholeInTheOrderOfTheirCommits"),
+		},
+		{
+			name: "kafka-transaction-unfinished-id-makes-room",
+			why:  "A committed transaction would lose its decision.",
+			file: "kafka/internal/txncoordinator/tenant_ids.go", old: "t.Record.Transaction.Unfinished() || ", new: "",
+			caught: by("kafka/internal/txncoordinator", "TestOldestFinishedIDsMakeRoomForNewOnes"),
 		},
 	}
 }

@@ -79,8 +79,8 @@ func (t *transactor) begin() {
 
 func (t *transactor) change(state batch.SlotState) func(*host.Host, any) shard.Event {
 	number := t.number
-	return func(h *host.Host, to any) shard.Event {
-		return &shard.ChangeSlot{Producer: t.producer, Name: t.name, Number: number, State: state, Floor: h.NextConnection(), To: to}
+	return func(_ *host.Host, to any) shard.Event {
+		return &shard.ChangeSlot{Producer: t.producer, Name: t.name, Number: number, State: state, To: to}
 	}
 }
 

@@ -23,4 +23,8 @@ type KafkaProducer struct {
 	StagedRecords, StagedBytes uint64
 	// HoldsRetention is set if those bytes have kept the shard from deleting a segment.
 	HoldsRetention bool
+	// LastStaged rises with each batch that the transaction stages in the shard. It is 0 if there is none.
+	LastStaged uint64
+	// Quiet is the time since that batch. It is very long if an earlier leader has staged it.
+	Quiet time.Duration
 }

@@ -200,7 +200,7 @@ func TestLargeTransactionCommitsAcrossAFailover(t *testing.T) {
 	defer sub.Close()
 	leader := c.Leader("t", 0)
 	committed := make(chan error, 1)
-	go func() { committed <- commitPatiently(ctx, p) }()
+	go func() { committed <- commitPatiently(ctx, p, "large") }()
 	var next int64
 	for r, err := range sub.Records(ctx) {
 		must(t, err)
@@ -230,13 +230,13 @@ func TestLargeTransactionCommitsAcrossAFailover(t *testing.T) {
 
 // commitPatiently repeats the commit until it has a result. franz-go gives up if it cannot reach the
 // coordinator that it knows.
-func commitPatiently(ctx context.Context, p *kgo.Client) error {
+func commitPatiently(ctx context.Context, p *kgo.Client, name string) error {
 	id, epoch, err := p.ProducerID(ctx)
 	if err != nil {
 		return err
 	}
 	for ctx.Err() == nil {
-		r, err := (&kmsg.EndTxnRequest{TransactionalID: "large", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(ctx, p)
+		r, err := (&kmsg.EndTxnRequest{TransactionalID: name, ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(ctx, p)
 		if err == nil && r.ErrorCode != kerr.ConcurrentTransactions.Code && !kerr.IsRetriable(kerr.ErrorForCode(r.ErrorCode)) {
 			return kerr.ErrorForCode(r.ErrorCode)
 		}
@@ -246,9 +246,7 @@ func commitPatiently(ctx context.Context, p *kgo.Client) error {
 
 func endOffset(t *testing.T, g *groupClient, topic string) (end int64) {
 	t.Helper()
-	r := &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
-		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}},
-	}}
+	r := endRequest(topic, uncommitted)
 	eventually(t, "the end is listed", func() bool {
 		p := ask[*kmsg.ListOffsetsResponse](g, r).Topics[0].Partitions[0]
 		end = p.Offset

@@ -76,8 +76,9 @@ func (p *rawProducer) add(topic string) int16 {
 }
 
 // batch returns the producer's next batch.
-func (p *rawProducer) batch(values ...string) []byte {
-	b := batchOf(p.at, values...)
+func (p *rawProducer) batch(values ...string) []byte { return transactional(batchOf(p.at, values...)) }
+
+func transactional(b []byte) []byte {
 	b[22] |= 1 << 4 // transactional
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 	return b
@@ -91,6 +92,16 @@ func (p *rawProducer) write(topic string, values ...string) int64 {
 	expectCode(p.tb, "Produce", r.ErrorCode, nil)
 	p.at.sequence += int32(len(values))
 	return r.BaseOffset
+}
+
+// writeKey is like write, for one record that a compacted topic accepts.
+func (p *rawProducer) writeKey(topic string) {
+	p.tb.Helper()
+	expectCode(p.tb, "AddPartitionsToTxn", p.add(topic), nil)
+	record := kmsg.Record{Key: []byte("k"), Value: []byte("v")}
+	record.Length = int32(len(record.AppendTo(nil)) - 1)
+	expectCode(p.tb, "Produce", p.produce(topic, transactional(encodeBatch(p.at, 0, 1, record.AppendTo(nil)))).ErrorCode, nil)
+	p.at.sequence++
 }
 
 func (p *rawProducer) addGroup(group string) {
@@ -131,11 +142,9 @@ func (p *rawProducer) commit() {
 	expectCode(p.tb, "commit", p.end(true), nil)
 }
 
-// abort also replaces the connection, which the partitions and groups would close.
-func (p *rawProducer) abort(s *server) (old *rawProducer) {
+func (p *rawProducer) abort() {
 	p.tb.Helper()
 	expectCode(p.tb, "abort", p.end(false), nil)
-	return p.reconnect(s)
 }
 
 func (p *rawProducer) describe() (state kmsg.DescribeTransactionsResponseTransactionState) {

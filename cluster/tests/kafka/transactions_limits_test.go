@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"margay.dev/cluster/local"
+	"margay.dev/node"
 )
 
 func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
@@ -36,4 +37,12 @@ func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
 	p.write("t", "committed")
 	p.commit()
 	s.expectRecords("t", "committed")
+}
+
+func TestSettingCapsTransactionTimeouts(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.Kafka.MaxTransactionTimeout = time.Hour })
+	p := s.rawProducer("id")
+	p.timeout += time.Millisecond
+	expectCode(t, "InitProducerId", p.init(p.at), kerr.InvalidTransactionTimeout)
 }

@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -56,8 +57,9 @@ func TestTransactionIsInvisibleUntilItsCommit(t *testing.T) {
 
 	p.write("out", "aborted")
 	expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "in", 8), nil)
-	p.abort(s)
+	p.abort() // the connection stays usable, for both records and offsets
 	p.write("out", "d")
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "in", 7), nil)
 	p.commit()
 	s.expectRecords("out", "plain", "a", "b", "c", "d")
 	g.expectOffsets("in/0:7")
@@ -106,7 +108,6 @@ func TestTimeoutAbortsATransaction(t *testing.T) {
 
 	p.timeout = time.Hour
 	expectCode(t, "resume after the timeout", p.init(p.at), nil)
-	p.reconnect(s)
 	p.write("t", "quick")
 	p.commit()
 	s.expectRecords("t", "quick")
@@ -141,14 +142,7 @@ func TestAnotherProcessFindsAndCommitsATransactionAfterARestart(t *testing.T) {
 		t.Errorf("the partition's producers are %+v", active)
 	}
 
-	// The coordinator closes a connection that is older than its memory, and a client then opens another.
-	eventually(t, "the transaction is committed", func() bool {
-		p.reconnect(s)
-		p.send(3, p.endRequest(true))
-		_, _ = p.frame() // the state tells the outcome
-		p.reconnect(s)
-		return p.describe().State == "CompleteCommit"
-	})
+	p.commit()
 	s.expectRecords("t", "a", "b")
 	p.commit()
 	expectCode(t, "abort after the commit", p.end(false), kerr.InvalidTxnState)
@@ -162,29 +156,30 @@ func TestLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p, g := s.rawProducer("id"), s.group("g")
-	expectCode(t, "AddPartitionsToTxn", p.add("t"), nil)
-	p.addGroup("g")
+	p.write("t", "aborted")
 	for _, late := range []func(*rawProducer){
 		func(old *rawProducer) { old.send(3, old.endRequest(false)) },
 		func(old *rawProducer) { old.send(9, produceRequest("t", old.batch("abandoned"))) },
 		func(old *rawProducer) { old.send(3, old.offsetRequest(g, "t", 99)) },
 	} {
-		old := p.abort(s)
-		expectCode(t, "AddPartitionsToTxn", p.add("t"), nil)
-		p.addGroup("g")
+		old := p.reconnect(s)
+		p.abort()
+		p.write("t", "kept")
+		expectCode(t, "TxnOffsetCommit", p.sendOffset(g, "t", 1), nil)
+		old.at = p.at // so that only the connection gives the request away
 		late(old)
 		old.expectClosed()
 	}
-	p.write("t", "kept")
 	p.commit()
 	s.expectRecords("t", "kept")
-	g.expectOffsets("")
+	g.expectOffsets("t/0:1")
 }
 
-// Kafka Streams restores a store from its changelog as soon as it has the assignment.
-func TestNewOwnerWaitsForTheFormerOwnersTransaction(t *testing.T) {
+// Kafka Streams restores a store from its changelog as soon as it has the assignment. The end offsets of
+// earlier releases wait for no transaction.
+func TestNewOwnerWaitsForTheFormerOwnersTransactionDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s := startNode(t, local.KafkaDev)
+	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTransactions })
 	s.createTopic("in", 1)
 	s.createTopic("changelog", 1)
 	for name, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
@@ -197,7 +192,7 @@ func TestNewOwnerWaitsForTheFormerOwnersTransaction(t *testing.T) {
 		expectCode(t, "a commit of the former member", stale.Topics[0].Partitions[0].ErrorCode, kerr.UnknownMemberID)
 
 		assigned := make(chan struct{})
-		s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.OnPartitionsAssigned(whenAssigned(assigned)))...)
+		s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.OnPartitionsAssigned(whenAssigned("in", assigned)))...)
 		eventually(t, "the new member has its partition in the coordinator", func() bool { return s.isStable(name) })
 		select {
 		case <-assigned:
@@ -213,10 +208,10 @@ func TestNewOwnerWaitsForTheFormerOwnersTransaction(t *testing.T) {
 	}
 }
 
-func whenAssigned(assigned chan struct{}) func(context.Context, *kgo.Client, map[string][]int32) {
+func whenAssigned(topic string, assigned chan struct{}) func(context.Context, *kgo.Client, map[string][]int32) {
 	once := sync.OnceFunc(func() { close(assigned) })
 	return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
-		if len(topics["in"]) > 0 {
+		if len(topics[topic]) > 0 {
 			once()
 		}
 	}

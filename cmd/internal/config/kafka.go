@@ -21,6 +21,8 @@ type Kafka struct {
 	DefaultRetention  Duration `yaml:"default_retention" default:"0s" min:"0s" max:"3650d" doc:"retention.ms of a new topic that does not set it: at least 1s, or 0s for no limit. Existing topics keep theirs"`
 
 	SessionTimeout Duration `yaml:"session_timeout" default:"45s" min:"3s" max:"30m" doc:"How long a group member with group.protocol=consumer keeps its partitions without a heartbeat. Classic members choose their own"`
+
+	MaxTransactionTimeout Duration `yaml:"max_transaction_timeout" default:"24h" min:"1s" max:"24h" doc:"Longest transaction.timeout.ms that a producer may ask for. A running producer keeps its timeout"`
 }
 
 func (k *Kafka) check(fault func(format string, args []any, paths ...string)) {
@@ -44,6 +46,6 @@ func (k *Kafka) node() *node.Kafka {
 	return &node.Kafka{
 		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev,
 		CreateTopics: k.CreateTopics, DefaultPartitions: k.DefaultPartitions, DefaultRetention: time.Duration(k.DefaultRetention),
-		SessionTimeout: time.Duration(k.SessionTimeout),
+		SessionTimeout: time.Duration(k.SessionTimeout), MaxTransactionTimeout: time.Duration(k.MaxTransactionTimeout),
 	}
 }

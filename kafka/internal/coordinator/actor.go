@@ -76,7 +76,7 @@ func (a *actor) serve(ctx context.Context) error {
 		case <-a.wake:
 		case <-timer.C:
 			// If the summary differs, it is wrong in the store, and the step corrects it first.
-			// Ended slots keep the group in memory, because loading it closes its producers' connections.
+			// Ended slots keep the group in memory, because loading it forgets its producers' connections.
 			if !a.inUse() && a.transactions.slots.Len() == 0 && a.summary() == a.stored.Summary {
 				if err := a.retire(); err != nil {
 					return err

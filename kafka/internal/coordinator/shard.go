@@ -54,7 +54,6 @@ type Shard struct {
 	store   groupstore.Store
 	index   uint32
 	topics  Topics
-	floor   func() uint64
 	warn    func(msg string, args ...any)
 	launch  func(*actor) // runs it until the shard stops
 	stopped <-chan struct{}
@@ -68,9 +67,9 @@ type Shard struct {
 }
 
 // Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
-// floor returns a number above that of every open connection. The caller must call [Shard.Close].
-func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, floor func() uint64, warn func(msg string, args ...any)) *Shard {
-	s := &Shard{store: store, index: index, topics: topics, floor: floor, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+// The caller must call [Shard.Close].
+func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, warn func(msg string, args ...any)) *Shard {
+	s := &Shard{store: store, index: index, topics: topics, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
 	ctx, s.stop = context.WithCancel(ctx)
 	s.stopped = ctx.Done()
 	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }

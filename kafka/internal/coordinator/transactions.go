@@ -56,7 +56,7 @@ func (a *actor) loadSlots(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	t.slots = txn.LoadGroupSlots(time.Now(), stored, a.shard.floor())
+	t.slots = txn.LoadGroupSlots(time.Now(), stored)
 	a.countSlots()
 	return nil
 }
@@ -94,7 +94,7 @@ func (s *Shard) ChangeSlot(ctx context.Context, n groupstore.Name, transactional
 			return errcode.InvalidCommitOffsetSize
 		}
 		a.exists, a.idle, t.used = true, 0, true
-		for p, o := range t.slots.Change(a.now, transactionalID, c, s.floor()) {
+		for p, o := range t.slots.Change(a.now, transactionalID, c) {
 			a.setOffset(p, &o)
 		}
 		a.countSlots()
@@ -158,18 +158,20 @@ func (a *actor) admitMember(who group.Identity, offsets Offsets) int16 {
 	}
 }
 
-// Offsets returns all committed offsets of a group, and the partitions in which a transaction has a
-// pending one.
-func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, map[groupstore.Partition]bool, int16) {
+// Pending lists the transactions that have a pending offset in each partition.
+type Pending = map[groupstore.Partition][]OpenSlot
+
+// Offsets returns all committed offsets of a group, and the pending ones.
+func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, Pending, int16) {
 	type result struct {
 		offsets Offsets
-		pending map[groupstore.Partition]bool
+		pending Pending
 	}
 	r, code := call(ctx, s, n, func(a *actor, respond func(result)) {
-		pending := map[groupstore.Partition]bool{}
+		pending := Pending{}
 		for slot := range a.transactions.slots.Open {
 			for p := range slot.Offsets {
-				pending[p] = true
+				pending[p] = append(pending[p], OpenSlot{a.name, slot.Name, slot.Change})
 			}
 		}
 		respond(result{maps.Clone(a.offsets), pending})
@@ -206,12 +208,15 @@ func (s *Shard) EachOpenSlot(ctx context.Context, visit func(OpenSlot)) {
 	}
 }
 
+// needsHandover reports whether assignments must wait for pending offsets; see [txn.Handover].
+func (a *actor) needsHandover() bool { return a.transactions.bytes > 0 && !a.shard.store.Fields() }
+
 // holdSync returns a function that sends a classic member its assignment, once the handover has ended.
 func (a *actor) holdSync(ctx context.Context, who group.Identity, respond func(group.SyncResult)) func(group.SyncResult) {
 	return func(result group.SyncResult) {
 		t := &a.transactions
 		var handover txn.Handover
-		if t.bytes > 0 && result.Code == errcode.None && result.ProtocolType == group.ConsumerProtocol {
+		if a.needsHandover() && result.Code == errcode.None && result.ProtocolType == group.ConsumerProtocol {
 			assigned := (&group.Member{Assignment: result.Assignment}).Assigned()
 			handover = t.slots.Handover(who.ID, func(p groupstore.Partition, o groupstore.Offset) bool {
 				return slices.Contains(assigned[o.Topic], int32(p.Shard))
@@ -258,7 +263,7 @@ func (a *actor) reviewHeld() {
 // then repeats its heartbeat, as after a lost response.
 func (a *actor) withhold(member string, result consumergroup.Result) consumergroup.Result {
 	t := &a.transactions
-	if t.bytes == 0 || len(result.Assignment) == 0 {
+	if !a.needsHandover() || len(result.Assignment) == 0 {
 		return result
 	}
 	handover := t.slots.Handover(member, func(p groupstore.Partition, _ groupstore.Offset) bool {

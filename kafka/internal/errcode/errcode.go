@@ -62,6 +62,7 @@ const (
 	FencedLeaderEpoch                  int16 = 74
 	UnknownLeaderEpoch                 int16 = 75
 	UnsupportedCompressionType         int16 = 76
+	OffsetNotAvailable                 int16 = 78
 	MemberIDRequired                   int16 = 79
 	GroupMaxSizeReached                int16 = 81
 	FencedInstanceID                   int16 = 82

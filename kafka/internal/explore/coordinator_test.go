@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/batch"
@@ -24,6 +25,7 @@ type coordinator struct {
 	known   int          // the version that the core has read or written
 	writing *txn.Effects // that wait for their write
 	serving []message    // requests without a response
+	decided message      // the last request whose outcome has been reported as stored
 }
 
 // loadCoordinator replaces the coordinator. Its predecessor's write and calls are still in flight.
@@ -33,7 +35,8 @@ func (w *world) loadCoordinator() {
 		w.respond(m, errcode.NotCoordinator, txn.Identity{})
 	}
 	c.term, c.known, c.writing, c.serving = c.term+1, c.version, nil, nil
-	c.core = txn.Load(now, txn.Start{Record: c.stored, Floor: w.floor(), Seed: uint64(c.term)})
+	w.late.forget(atCoordinator)
+	c.core = txn.Load(now, txn.Start{Record: c.stored, Seed: uint64(c.term)})
 	w.performEffects()
 }
 
@@ -106,6 +109,20 @@ func (w *world) write(m message) {
 	}
 }
 
+// reportEarly responds as the shell does if the participants take long.
+func (w *world) reportEarly() {
+	m := w.coordinator.decided
+	w.producer.attempts[m.attempt].reportedEarly = true
+	w.respond(m, errcode.None, txn.Identity{})
+}
+
+// standing returns what the coordinator reports about a slot's transaction.
+func (w *world) standing(s *batch.Slot) txn.Standing {
+	c := txn.Load(now, txn.Start{Record: w.coordinator.stored})
+	c.Outcome(int64(s.Producer-1), s.Number, nil)
+	return c.Effects().Responses[0].Standing
+}
+
 func (w *world) sendEffects(effects *txn.Effects) {
 	for _, c := range effects.Calls {
 		w.send(message{kind: call, call: c, shard: int(c.Participant.Shard), term: w.coordinator.term})
@@ -117,11 +134,13 @@ func (w *world) sendResponses(responses []txn.Response) {
 	for _, r := range responses {
 		m := r.To.(message)
 		switch {
+		case r.Code == txn.Decided:
+			w.coordinator.decided = m
 		case m.kind != askAbout:
 			w.coordinator.serving = slices.DeleteFunc(w.coordinator.serving, func(x message) bool { return x.id == m.id })
 			w.respond(m, r.Code, r.Identity)
-		case r.Outcome != batch.SlotOpen:
-			change := txn.Change{Identity: m.identity, Number: m.sequence, State: r.Outcome}
+		case r.Standing.Outcome != batch.SlotOpen:
+			change := txn.Change{Identity: m.identity, Number: m.sequence, State: r.Standing.Outcome}
 			w.send(message{kind: call, call: txn.Call{Change: change}, shard: m.shard, term: -1})
 		}
 	}
@@ -139,27 +158,32 @@ type group struct {
 	// The member that takes the input over, like an instance of Kafka Streams with a store in shard 0.
 	successor progress
 	handover  txn.Handover
-	restored  []int // the records of shard 0 that it has read
-	inherited int   // the transactions before this one are its predecessor's
+	awaited   []shard.KafkaProducer // the open slots for which its end offset waits
+	restored  []int                 // the records of shard 0 that it has read
+	inherited int                   // the transactions before this one are its predecessor's
 }
 
 type progress uint8
 
 const (
-	absent progress = iota
-	syncing
+	absent  progress = iota
+	syncing          // it waits for a handover
+	listing          // it asks for the end offset
+	awaitingSlots
+	awaitingRelease
 	fetchingOffsets
 	running
 )
 
 func (w *world) loadGroup() {
-	w.group.slots = txn.LoadGroupSlots(now, w.group.stored, w.floor())
+	w.group.slots = txn.LoadGroupSlots(now, w.group.stored)
+	w.late.forget(atGroup)
 }
 
 func (w *world) stepGroup(m message) {
 	g := &w.group
 	if m.kind == call {
-		for _, offset := range g.slots.Change(now, "id", m.call.Change, w.floor()) {
+		for _, offset := range g.slots.Change(now, "id", m.call.Change) {
 			g.committed = append(g.committed, offset)
 		}
 		m.kind = done
@@ -180,11 +204,37 @@ func (w *world) stepGroup(m message) {
 	}
 }
 
-func (w *world) rebalance() {
+// The ways in which a new member is kept from missing its predecessor's records.
+const (
+	byEndOffset = iota
+	byHandover  // with partitions on an earlier release
+)
+
+func (w *world) rebalance(way int) {
 	g := &w.group
 	g.generation++
-	g.successor, g.inherited = syncing, len(w.producer.attempts)
-	g.handover = g.slots.Handover("second", func(int, int) bool { return true })
+	g.successor, g.inherited = listing, len(w.producer.attempts)
+	if way == byHandover {
+		g.successor, g.handover = syncing, g.slots.Handover("second", func(int, int) bool { return true })
+	}
+}
+
+// openSlots returns the open transactions with staged records in shard 0.
+func (w *world) openSlots() []shard.KafkaProducer {
+	return slices.DeleteFunc(w.shards[0].core.StagedSlots(), func(p shard.KafkaProducer) bool { return p.Slot.State != batch.SlotOpen })
+}
+
+// restore reads shard 0 up to an end offset.
+func (w *world) restore(end shard.Answer) {
+	g := &w.group
+	if end.Err != nil {
+		g.successor = listing
+		return
+	}
+	g.successor, g.restored = fetchingOffsets, slices.Clone(w.shards[0].visible[:end.Ack.BaseOffset])
+	if len(g.restored)%2 != 0 { // each has two records here
+		w.fail("the end offset is inside a transaction")
+	}
 }
 
 // takeOver advances the new member as far as it can.
@@ -192,6 +242,17 @@ func (w *world) takeOver() {
 	g := &w.group
 	if g.successor == syncing && g.slots.Ended(g.handover) {
 		g.successor, g.restored = fetchingOffsets, slices.Clone(w.shards[0].visible)
+	}
+	if g.successor == listing {
+		g.successor = awaitingSlots
+		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait(false) == txn.NoWait })
+	}
+	isAwaited := func(p shard.KafkaProducer) bool {
+		return slices.ContainsFunc(g.awaited, func(a shard.KafkaProducer) bool { return a.Epoch == p.Epoch && a.Slot.Number == p.Slot.Number })
+	}
+	if g.successor == awaitingSlots && !slices.ContainsFunc(w.openSlots(), isAwaited) {
+		g.successor = awaitingRelease
+		w.step(w.shards[0], &shard.AwaitEnd{To: message{kind: listEnd}})
 	}
 	if g.successor != fetchingOffsets {
 		return

@@ -22,6 +22,9 @@ func report(t *testing.T, r explore.Result[action]) {
 	if r.Violation != nil {
 		t.Fatal(r.Violation)
 	}
+	for name := range sharedWithKafka.Range {
+		t.Log("as in Kafka 3.6:", name)
+	}
 }
 
 func TestEveryFaultAtEveryStep(t *testing.T) {
@@ -42,8 +45,8 @@ func TestManyFaultsAtRandom(t *testing.T) {
 	}
 }
 
-// The walks seldom reach this path: two faults and a late arrival, each within a few steps.
-func TestAbortedBatchArrivesAtANewLeaderDuringTheNextTransaction(t *testing.T) {
+// A batch that its producer has repeated needs no floor, which a new leader lacks.
+func TestRepeatedBatchArrivesAtANewLeaderDuringTheNextTransaction(t *testing.T) {
 	w := newWorld(2, 1)
 	must := func(err error) {
 		t.Helper()
@@ -51,19 +54,19 @@ func TestAbortedBatchArrivesAtANewLeaderDuringTheNextTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	proceedToProduce := func() {
-		for w.queue[0].kind != produce {
+	proceedToProduce := func(attempt int) {
+		for w.queue[0].kind != produce || w.queue[0].attempt != attempt {
 			must(w.Apply(action{what: proceed}))
 		}
 	}
-	proceedToProduce()
+	proceedToProduce(1) // which is aborted
 	shard := w.queue[0].shard
-	must(w.Apply(action{what: abandon}))
-	proceedToProduce()
+	must(w.Apply(action{what: delay}))
+	proceedToProduce(2)
 	must(w.Apply(action{crashLosing, shard}))
 	must(w.Apply(action{what: arrive}))
 	must(w.Finish())
-	if !w.producer.finished {
-		t.Fatal("the producer has not finished")
+	if !w.producer.finished || w.excused() {
+		t.Fatalf("the producer has finished: %v; %s", w.producer.finished, w.failure)
 	}
 }

@@ -31,7 +31,8 @@ type partition struct {
 func (w *world) openShard(p *partition) {
 	p.generation++
 	p.now, p.reading = max(p.now, now.UnixMicro()), nil
-	p.core = shard.New(shard.Config{Node: "n1", Generation: p.generation, MaxBytes: 1, Floor: w.floor()})
+	p.core = shard.New(shard.Config{Node: "n1", Generation: p.generation, MaxBytes: 1})
+	w.late.forget(p.index)
 	segments := p.segments()
 	if len(segments) == 0 {
 		return
@@ -82,6 +83,8 @@ func (w *world) perform(p *partition, eff *shard.Effects) {
 		m, ok := a.To.(message)
 		switch {
 		case !ok:
+		case m.kind == listEnd:
+			w.restore(a)
 		case m.kind == produce:
 			w.respond(m, produceCode(a.Err), txn.Identity{})
 		case a.Err == nil:
@@ -121,7 +124,7 @@ func (w *world) serve(p *partition, m message) {
 		c := m.call.Change
 		w.step(p, &shard.ChangeSlot{
 			Producer: uint64(c.Producer) + 1, Name: "id", Epoch: uint16(c.Epoch), Number: c.Number, State: c.State,
-			Floor: w.floor(), To: m,
+			To: m,
 		})
 	case flush:
 		w.flush(p)

@@ -25,7 +25,7 @@ type producer struct {
 }
 
 // attempt is what the producer knows about one of its transactions.
-type attempt struct{ commitSent, acknowledged bool }
+type attempt struct{ commitSent, acknowledged, reportedEarly bool }
 
 func (w *world) connect() {
 	w.connections++

@@ -35,12 +35,13 @@ const (
 	flush     // of a shard
 	readBack  // of a shard's staged batches
 	wakeShard // its timer
+	listEnd   // the new member's request for an end offset
 )
 
 func (k kind) String() string {
 	return [...]string{
 		"InitProducerId", "AddPartitions", "Produce", "AddOffsets", "TxnOffsetCommit", "commit", "abort",
-		"response", "call", "done", "write", "question", "flush", "read", "timer",
+		"response", "call", "done", "write", "question", "flush", "read", "timer", "ListOffsets",
 	}[k]
 }
 
@@ -54,6 +55,7 @@ type message struct {
 	shard      int
 	sequence   uint64 // of a Produce; the transaction's number in a question
 	generation int    // of the group, in a TxnOffsetCommit
+	abandoned  bool   // the producer has aborted instead of repeating it
 	code       int16
 	call       txn.Call
 	term       int         // of the coordinator that made a call or a write; -1 for a slot's own change
@@ -77,6 +79,7 @@ type world struct {
 	coordinator coordinator
 	shards      [2]*partition
 	group       group
+	late        lateRequests
 	failure     string // the first violation
 }
 
@@ -106,9 +109,6 @@ func (w *world) fail(format string, args ...any) {
 }
 
 func (w *world) send(m message) { w.queue = append(w.queue, m) }
-
-// floor is above every open connection.
-func (w *world) floor() uint64 { return w.connections + 1 }
 
 // action is the next step, or a fault.
 type action struct {
@@ -140,11 +140,12 @@ const (
 	failWrite      = "a leader's write fails"
 	applyRetention = "retention deletes what it may"
 	trimAll        = "an operator trims all records"
+	reportEarly    = "the producer learns the outcome before the participants"
 	overdue        = "a slot asks for its outcome"
 )
 
 func (w *world) Actions(to []action) []action {
-	if len(w.queue) == 0 || w.faults == 0 && len(w.delayed) == 0 { // Finish does the rest
+	if w.excused() || len(w.queue) == 0 || w.faults == 0 && len(w.delayed) == 0 { // Finish does the rest
 		return to
 	}
 	for range w.weight {
@@ -170,7 +171,9 @@ func (w *world) Actions(to []action) []action {
 	add(w.coordinator.mayTimeOut(), timeOut, 0)
 	add(true, moveTxn, 0)
 	add(true, moveGroup, 0)
-	add(w.group.generation == 0, rebalance, 0)
+	add(w.coordinator.decided.id == w.producer.request.id && !w.producer.finished, reportEarly, 0)
+	add(w.group.generation == 0, rebalance, byEndOffset)
+	add(w.group.generation == 0, rebalance, byHandover)
 	for i, p := range w.shards {
 		add(true, crashLosing, i)
 		add(len(p.unflushed) > 0, crashKeeping, i)
@@ -197,7 +200,9 @@ func (w *world) Apply(a action) error {
 	case delay:
 		w.delay(w.take())
 	case abandon:
-		w.delayed = append(w.delayed, w.take())
+		m := w.take()
+		m.abandoned = true
+		w.delayed = append(w.delayed, m)
 		w.abandonRequest()
 	case reconnect:
 		w.reconnect()
@@ -210,7 +215,9 @@ func (w *world) Apply(a action) error {
 	case moveGroup:
 		w.loadGroup()
 	case rebalance:
-		w.rebalance()
+		w.rebalance(a.index)
+	case reportEarly:
+		w.reportEarly()
 	default:
 		w.shardFault(a.what, w.shards[a.index])
 	}
@@ -238,6 +245,7 @@ func (w *world) delay(m message) {
 }
 
 func (w *world) deliver(m message) {
+	w.noteArrival(m)
 	switch {
 	case m.kind == response:
 		w.receive(m)
@@ -289,11 +297,13 @@ func (w *world) Check() error {
 			w.fail("transaction %d is visible, but its producer has not committed it", number)
 		case offsets && records < recordsPerAttempt:
 			w.fail("the offsets of transaction %d are visible before its records", number)
-		case a.acknowledged && !offsets:
+		case a.acknowledged && !a.reportedEarly && !offsets:
 			w.fail("transaction %d is acknowledged with %d records and without its offsets", number, records)
 		}
 	}
-	if w.failure != "" {
+	if w.excused() {
+		sharedWithKafka.Store(w.late.window, true)
+	} else if w.failure != "" {
 		return errors.New(w.failure)
 	}
 	return nil
@@ -314,8 +324,8 @@ func (w *world) checkAtRest() {
 	if !w.producer.finished {
 		w.fail("the producer waits forever for its %v", w.producer.request.kind)
 	}
-	for number := range w.producer.attempts {
-		if w.visible(number) > 0 && !slices.Contains(w.group.committed, number) {
+	for number, a := range w.producer.attempts {
+		if (w.visible(number) > 0 || a.acknowledged) && !slices.Contains(w.group.committed, number) {
 			w.fail("transaction %d is torn: it has %d records and no offsets", number, w.visible(number))
 		}
 	}

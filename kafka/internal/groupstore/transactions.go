@@ -65,6 +65,8 @@ type Transactional struct {
 	Fence  Fence
 	// Leader is the generation of the shard's leader, which held its lease after the read.
 	Leader uint64
+	// Written is when the record was stored. Only [Store.EachTransactional] sets it.
+	Written time.Time
 }
 
 // Transactional reads a transactional id. Its key is its own fence.
@@ -97,6 +99,14 @@ func (s Store) WriteTransactional(ctx context.Context, n Name, at Fence, r *txn.
 	return s.publish(ctx, n.Shard(), at, record, []batch.Record{mark})
 }
 
+// DeleteTransactional deletes an id if its key is still at the given fence. Otherwise it fails with
+// code.Conflict. The id must have no unfinished transaction.
+func (s Store) DeleteTransactional(ctx context.Context, n Name, at Fence) error {
+	tombstone := batch.Record{Key: []byte(transactionPrefix + n.path()), Timestamp: time.Now().UnixMicro()}
+	_, err := s.publish(ctx, n.Shard(), at, tombstone, nil)
+	return err
+}
+
 // Unfinished returns a shard's ids whose transaction is ongoing or ending. An empty namespace or tenant
 // matches all.
 func (s Store) Unfinished(ctx context.Context, shard uint32, tenant, namespace string) (all []Name, err error) {
@@ -108,11 +118,11 @@ func (s Store) Unfinished(ctx context.Context, shard uint32, tenant, namespace s
 	return all, err
 }
 
-// EachTransactional calls visit with each of a shard's ids, without Fence and Leader. An empty namespace
+// EachTransactional calls visit with each of a shard's ids, without Leader. An empty namespace
 // or tenant matches all.
 func (s Store) EachTransactional(ctx context.Context, shard uint32, tenant, namespace string, visit func(Transactional)) error {
 	return s.scan(ctx, shard, transactionPrefix+pathPrefix(tenant, namespace), func(e *wire.Entry) (err error) {
-		var t Transactional
+		t := Transactional{Fence: Fence{e.Version(), e.Generation}, Written: time.UnixMicro(e.AppendTime)}
 		if t.Name, err = parseName(strings.TrimPrefix(string(e.Key), transactionPrefix)); err != nil {
 			return err
 		}

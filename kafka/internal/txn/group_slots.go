@@ -35,7 +35,7 @@ const overtaken = -1
 type groupSlot[P comparable, O any] struct {
 	GroupSlot[P, O]
 	since time.Time // of the change, or of loading it
-	floor uint64    // the lowest connection that the producer may use
+	floor uint64    // the newest connection on which the producer has been seen in its epoch
 }
 
 // GroupSlots holds a consumer group's slots, which follow the rules of a shard's. The caller must store
@@ -45,19 +45,19 @@ type GroupSlots[P comparable, O any] struct {
 	unsaved map[int64]bool
 }
 
-// LoadGroupSlots returns the slots of a group. floor is as in [Start].
-func LoadGroupSlots[P comparable, O any](now time.Time, stored []GroupSlot[P, O], floor uint64) *GroupSlots[P, O] {
+// LoadGroupSlots returns the slots of a group.
+func LoadGroupSlots[P comparable, O any](now time.Time, stored []GroupSlot[P, O]) *GroupSlots[P, O] {
 	g := &GroupSlots[P, O]{slots: map[int64]*groupSlot[P, O]{}, unsaved: map[int64]bool{}}
 	for _, s := range stored {
 		s.Ranks = maps.Clone(s.Ranks)
-		g.slots[s.Producer] = &groupSlot[P, O]{s, now, floor}
+		g.slots[s.Producer] = &groupSlot[P, O]{GroupSlot: s, since: now}
 	}
 	return g
 }
 
 // Change opens or ends a slot. It returns the offsets that the caller must commit, and store no later than
-// the slot. floor is above the number of every open connection.
-func (g *GroupSlots[P, O]) Change(now time.Time, name string, c Change, floor uint64) (committed map[P]O) {
+// the slot.
+func (g *GroupSlots[P, O]) Change(now time.Time, name string, c Change) (committed map[P]O) {
 	s, known := g.slots[c.Producer]
 	if !known {
 		s = &groupSlot[P, O]{}
@@ -70,11 +70,8 @@ func (g *GroupSlots[P, O]) Change(now time.Time, name string, c Change, floor ui
 	if decides && c.State == batch.SlotCommitted {
 		committed = g.commit(s)
 	}
-	switch {
-	case !known || c.Epoch > s.Epoch: // no request of this epoch can be late yet
+	if c.Epoch > s.Epoch { // another process may have the new epoch, on an older connection
 		s.floor = 0
-	case c.State == batch.SlotAborted: // the producer may have abandoned a request
-		s.floor = floor
 	}
 	c.Epoch = max(c.Epoch, s.Epoch)
 	s.GroupSlot, s.since = GroupSlot[P, O]{Name: name, Change: c}, now
@@ -210,6 +207,9 @@ func (g *GroupSlots[P, O]) Forget(now time.Time) {
 // Kafka Streams restores a store up to the end of its changelog before it reads the group's offsets. A
 // former owner's staged records are not below that end yet. Without the wait, the new owner would miss
 // them, and still resume after the input that they stem from.
+//
+// It is needed only while some partition's leader may be of a release without [Standing.EndWait]. It
+// also stops the member's other partitions.
 type Handover []Change
 
 // Handover returns the transactions of other members that have pending offsets in the assigned

@@ -71,6 +71,10 @@ type Transaction struct {
 // Unfinished reports whether some participants may still have to learn the outcome.
 func (t *Transaction) Unfinished() bool { return t.State == Ongoing || t.ending() }
 
+func (t *Transaction) is(producer int64, number uint64) bool {
+	return t.State != "" && t.Producer == producer && t.Number == number
+}
+
 func (t *Transaction) ending() bool { return t.State == Committing || t.State == Aborting }
 
 // Op returns what the transaction's participants must do in its state.

@@ -13,17 +13,19 @@
 //  4. It ends the slots. A commit ends the shards before the groups, so that no offset is visible
 //     before the records that were derived from its input.
 //  5. It responds, and stores that the transaction is complete. Only then may the next one begin.
+//     If step 4 takes long, the response comes before its end; see [Decided].
 //
 // These invariants hold:
 //
 //   - Nothing is asked of a participant before it is stored, so a successor asks for the same.
 //   - An error that a client takes for an outcome is returned only if that outcome is stored.
 //   - A request takes effect at once or never. One that has to wait gets [Again] afterwards.
-//   - A request from a connection that its producer has replaced is never applied. Kafka's requests do
-//     not name their transaction, so a late one would act on the next (KAFKA-17754).
+//   - A request is never applied once its producer has been seen on a newer connection. Kafka's requests
+//     do not name their transaction, so a late one would act on the next (KAFKA-17754).
 package txn
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -47,6 +49,9 @@ const (
 	Replaced int16 = -100
 	// Again means that the request had to wait, and should be submitted again if its client still waits.
 	Again int16 = -101
+	// Decided means that the outcome that an End asks for is stored, so the client may be told of success.
+	// Another response follows once the participants have applied it.
+	Decided int16 = -102
 )
 
 // Request identifies the sender of a request.
@@ -57,13 +62,29 @@ type Request struct {
 	To         any // opaque; copied to Response.To
 }
 
-// Response is the single response to a request.
+// Response is the response to a request. Only [Decided] is followed by another.
 type Response struct {
 	To       any
 	Code     int16
-	Identity                 // of an Init
-	Outcome  batch.SlotState // of an Outcome
+	Identity          // of an Init
+	Standing Standing // of an Outcome
 }
+
+// Standing is what a coordinator reports about a transaction. Brokers exchange it as JSON.
+type Standing struct {
+	// Outcome is the state that a slot may take by itself. It is open until the transaction is complete.
+	Outcome batch.SlotState `json:"outcome"`
+	// State is empty if the coordinator does not know the transaction, or is of a release that omits it.
+	State State `json:"state,omitempty"`
+	// HasGroup is set if an unfinished transaction commits a group's offsets.
+	HasGroup bool `json:"has_group,omitempty"`
+}
+
+// Commits reports whether the decision to commit is stored.
+func (s Standing) Commits() bool { return s.State == Committing || s.Outcome == batch.SlotCommitted }
+
+// Aborts reports whether the transaction can no longer commit.
+func (s Standing) Aborts() bool { return s.State == Aborting || s.Outcome == batch.SlotAborted }
 
 // Change opens or ends a transaction's slot in a participant. It may be repeated.
 type Change struct {
@@ -97,13 +118,15 @@ type Start struct {
 	Record *Record // nil if the id is unknown
 	// RolledBack is set if committed writes to the record may have been lost.
 	RolledBack bool
-	// Floor is above the number of every open connection. An earlier coordinator may have seen them replaced.
+	// Floor is the newest connection on which the record's producer and epoch have been seen, or 0.
 	Floor uint64
 	// Seed is random. New producer ids are derived from it.
 	Seed uint64
 	// MaxBytes limits the stored size of a transaction's participants, unless it is 0. A transaction could
 	// never end if the record of its decision were too large to store.
 	MaxBytes int
+	// MaxTimeout is the longest timeout that a producer may ask for. The default is [MaxTimeout].
+	MaxTimeout time.Duration
 }
 
 // Coordinator is the state of one transactional id. It is not safe for concurrent use.
@@ -114,7 +137,8 @@ type Coordinator struct {
 	floor   uint64 // the lowest connection that the producer may use
 	seed    uint64
 
-	maxBytes int // see Start.MaxBytes
+	maxBytes   int           // see Start.MaxBytes
+	maxTimeout time.Duration // see Start.MaxTimeout
 
 	deadline time.Time            // of an ongoing transaction
 	calls    map[Participant]bool // made for the transaction's current state, by key; true once done
@@ -133,6 +157,7 @@ type waiter struct {
 // Load returns the coordinator of an id. A transaction's timeout starts again.
 func Load(now time.Time, s Start) *Coordinator {
 	c := &Coordinator{floor: s.Floor, seed: s.Seed, maxBytes: s.MaxBytes, calls: map[Participant]bool{}}
+	c.maxTimeout = cmp.Or(s.MaxTimeout, MaxTimeout)
 	if s.Record == nil {
 		return c
 	}
@@ -165,8 +190,7 @@ func (c *Coordinator) Record() *Record {
 	return &c.record
 }
 
-// Floor returns the lowest connection that the producer may use. It may serve as [Start.Floor] as long as
-// no other coordinator has loaded the id.
+// Floor returns the lowest connection that the producer may use; see [Start.Floor].
 func (c *Coordinator) Floor() uint64 { return c.floor }
 
 // Effects returns the effects of the events since the last call.
@@ -203,7 +227,7 @@ func (c *Coordinator) Init(r Request, timeout time.Duration) {
 	named := r.Producer >= 0
 	repeated := named && record.Previous != nil && *record.Previous == r.Identity
 	switch {
-	case timeout < MinTimeout || timeout > MaxTimeout:
+	case timeout < MinTimeout || timeout > c.maxTimeout:
 		c.respond(r.To, errcode.InvalidTransactionTimeout)
 		return
 	case !c.exists:
@@ -332,20 +356,32 @@ func (c *Coordinator) End(r Request, commit bool) {
 		c.respond(r.To, errcode.InvalidTxnState)
 		return
 	}
+	if c.undone > 0 {
+		c.respond(r.To, Decided)
+	}
 	c.wait(r.To, errcode.None)
 }
 
-// Outcome tells a slot that has been open for long what to do. A number that the record does not have
-// is one that a rollback has lost, or that all of its participants have ended.
+// Outcome reports the standing of a transaction whose slot is open. A number that the record does not
+// have is one that a rollback has lost, or that all of its participants have ended.
 func (c *Coordinator) Outcome(producer int64, number uint64, to any) {
-	outcome := batch.SlotAborted
-	if t := &c.record.Transaction; t.State != "" && t.Producer == producer && t.Number == number {
-		outcome = t.Op()
+	standing := Standing{Outcome: batch.SlotAborted}
+	if t := &c.record.Transaction; t.is(producer, number) {
+		standing = Standing{Outcome: t.Op(), State: t.State}
+		standing.HasGroup = slices.ContainsFunc(t.Participants, func(p Participant) bool { return p.Group != "" })
 		if t.ending() { // the coordinator's own calls keep the order of step 4, and carry a raised epoch
-			outcome = batch.SlotOpen
+			standing.Outcome = batch.SlotOpen
 		}
 	}
-	c.effects.Responses = append(c.effects.Responses, Response{To: to, Outcome: outcome})
+	c.effects.Responses = append(c.effects.Responses, Response{To: to, Standing: standing})
+}
+
+// Expire aborts a transaction before its timeout, with the same effects. It does nothing if the
+// transaction has been decided.
+func (c *Coordinator) Expire(producer int64, number uint64) {
+	if t := &c.record.Transaction; t.is(producer, number) && t.State == Ongoing {
+		c.fence(true)
+	}
 }
 
 // Due returns when to call [Coordinator.Tick] next, or zero if nothing can time out.

@@ -39,6 +39,7 @@ func finish(c *Coordinator) (calls []Call, responses []Response) {
 func only(t *testing.T, c *Coordinator, want int16) Response {
 	t.Helper()
 	_, responses := finish(c)
+	responses = slices.DeleteFunc(responses, func(r Response) bool { return r.Code == Decided })
 	if len(responses) != 1 || responses[0].Code != want {
 		t.Fatalf("got the responses %+v, want one with code %d", responses, want)
 	}
@@ -98,9 +99,25 @@ func TestRollbackAbortsOnlyWhatIsUndecided(t *testing.T) {
 		only(t, c, errcode.InvalidProducerIDMapping)
 		for number, want := range map[uint64]batch.SlotState{9: want, 10: batch.SlotAborted} {
 			c.Outcome(5, number, nil)
-			if got := only(t, c, errcode.None).Outcome; got != want {
+			if got := only(t, c, errcode.None).Standing.Outcome; got != want {
 				t.Errorf("%s: transaction %d has the outcome %d", state, number, got)
 			}
+		}
+	}
+}
+
+func TestExpireAbortsOnlyTheUndecidedTransactionThatItNames(t *testing.T) {
+	id := Identity{5, 0}
+	for _, c := range []struct {
+		state  State
+		number uint64
+		want   State
+	}{{Ongoing, 9, Aborting}, {Ongoing, 8, Ongoing}, {Committing, 9, Committing}} {
+		stored := &Record{Identity: id, Transaction: Transaction{Identity: id, Number: 9, State: c.state, Participants: partition}}
+		coordinator := Load(now, Start{Record: stored})
+		coordinator.Expire(5, c.number)
+		if got := coordinator.Record().State(); got != c.want {
+			t.Errorf("expiring number %d of a transaction that is %s leaves it %s", c.number, c.state, got)
 		}
 	}
 }
@@ -126,9 +143,9 @@ func TestParticipantsAndWaitingRequestsAreBounded(t *testing.T) {
 }
 
 func TestHandoverIgnoresTheMembersOwnOffsetsAndOtherPartitions(t *testing.T) {
-	g := LoadGroupSlots[int, int](now, nil, 0)
+	g := LoadGroupSlots[int, int](now, nil)
 	open := Change{Identity: Identity{Producer: 5}, Number: 1}
-	g.Change(now, "id", open, 0)
+	g.Change(now, "id", open)
 	g.Add(5, "a", map[int]int{0: 10, 1: 11})
 	is := func(want int) func(int, int) bool { return func(p, _ int) bool { return p == want } }
 	if own, elsewhere, needed := g.Handover("a", is(0)), g.Handover("b", is(2)), g.Handover("b", is(0)); len(own)+len(elsewhere) > 0 || len(needed) != 1 {
@@ -136,7 +153,7 @@ func TestHandoverIgnoresTheMembersOwnOffsetsAndOtherPartitions(t *testing.T) {
 	}
 	g.Supersede(map[int]int{1: 20})
 	open.State = batch.SlotCommitted
-	if committed := g.Change(now, "id", open, 0); len(committed) != 1 || committed[0] != 10 {
+	if committed := g.Change(now, "id", open); len(committed) != 1 || committed[0] != 10 {
 		t.Errorf("the transaction commits %v after a later commit in partition 1", committed)
 	}
 }
@@ -155,9 +172,9 @@ func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
 		"overtaken":        {[]end{{2, commit}, {1, commit}}, map[int]int{0: 20, 1: 31, 2: 12}},
 		"the later aborts": {[]end{{2, abort}, {1, commit}}, map[int]int{0: 10, 1: 31, 2: 12}},
 	} {
-		g := LoadGroupSlots[int, int](now, nil, 0)
+		g := LoadGroupSlots[int, int](now, nil)
 		for _, producer := range []int64{1, 2} {
-			g.Change(now, "id", Change{Identity: Identity{Producer: producer}, Number: 1}, 0)
+			g.Change(now, "id", Change{Identity: Identity{Producer: producer}, Number: 1})
 		}
 		g.Add(1, "a", map[int]int{0: 10, 1: 11, 2: 12})
 		g.Add(2, "a", map[int]int{0: 20, 1: 21})
@@ -167,11 +184,11 @@ func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
 			for _, s := range g.Unsaved() {
 				stored[s.Producer] = s
 			}
-			g = LoadGroupSlots(now, slices.Collect(maps.Values(stored)), 0) // the coordinator fails over
+			g = LoadGroupSlots(now, slices.Collect(maps.Values(stored))) // the coordinator fails over
 			if _, pending := g.Pending(1)[0]; e.producer == 1 && !pending {
 				t.Errorf("%s: a new owner of partition 0 would not wait for the first transaction", name)
 			}
-			maps.Copy(got, g.Change(now, "id", Change{Identity{Producer: e.producer}, 1, e.state}, 0))
+			maps.Copy(got, g.Change(now, "id", Change{Identity{Producer: e.producer}, 1, e.state}))
 		}
 		if !maps.Equal(got, c.want) {
 			t.Errorf("%s: the group has the offsets %v, want %v", name, got, c.want)

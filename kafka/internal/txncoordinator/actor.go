@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/batch"
@@ -88,6 +89,22 @@ func (a *actor) await(ctx context.Context, from <-chan txn.Response) (txn.Respon
 	}
 }
 
+// awaitParticipants waits until a stored decision has been applied, or until limited ends. The result is
+// a success either way: kafkajs reports any other code as a failure, and its user then writes the
+// records again.
+func (a *actor) awaitParticipants(ctx, limited context.Context, from <-chan txn.Response) int16 {
+	earliest := time.After(txn.EarliestReport)
+	if r, err := a.await(limited, from); err == nil && r.Code == errcode.None {
+		return errcode.None
+	}
+	select {
+	case <-earliest:
+		return errcode.None
+	case <-ctx.Done():
+		return errcode.NotCoordinator
+	}
+}
+
 func (a *actor) run(shardCtx context.Context) {
 	s := a.shard
 	ctx, cancel := context.WithCancel(shardCtx)
@@ -96,6 +113,7 @@ func (a *actor) run(shardCtx context.Context) {
 	s.mu.Lock()
 	if s.ids[a.name] == a {
 		delete(s.ids, a.name)
+		a.keepFloor()
 	}
 	s.mu.Unlock()
 	close(a.ended)
@@ -149,10 +167,15 @@ func (a *actor) retire() bool {
 		return false
 	}
 	delete(a.shard.ids, a.name)
-	if a.core.Record() != nil {
-		a.shard.floors.put(a.name, keptFloor{a.core.Floor(), a.fence, a.leader})
-	}
+	a.keepFloor()
 	return true
+}
+
+// keepFloor saves the floor for the id's next actor. The caller holds shard.mu.
+func (a *actor) keepFloor() {
+	if a.core != nil && a.core.Record() != nil {
+		a.shard.floors.put(a.name, keptFloor{a.core.Floor(), a.core.Record().Identity})
+	}
 }
 
 func (a *actor) load(ctx context.Context) error {
@@ -166,14 +189,15 @@ func (a *actor) load(ctx context.Context) error {
 	a.shard.mu.Lock()
 	kept := a.shard.floors.take(a.name)
 	a.shard.mu.Unlock()
-	floor := kept.floor
-	if kept.fence != a.fence || kept.leader != a.leader { // another coordinator would have written the record
-		floor = a.shard.cfg.Floor()
+	var floor uint64
+	if stored.Record != nil && stored.Record.Identity == kept.identity {
+		floor = kept.floor
 	}
 	limits := a.shard.cfg.Store.Limits.Effective()
 	a.core = txn.Load(time.Now(), txn.Start{
 		Record: stored.Record, RolledBack: stored.RolledBack(), Floor: floor, Seed: rand.Uint64(),
-		MaxBytes: min(limits.Record, limits.Batch) / 2, // the rest is for the keys and the other fields
+		MaxTimeout: a.shard.cfg.MaxTimeout,
+		MaxBytes:   min(limits.Record, limits.Batch) / 2, // the rest is for the keys and the other fields
 	})
 	return nil
 }

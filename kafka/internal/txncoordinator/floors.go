@@ -2,20 +2,22 @@
 
 package txncoordinator
 
-import "margay.dev/kafka/internal/groupstore"
+import (
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/txn"
+)
 
 // maxFloors is half of the floors that a shard keeps.
 const maxFloors = 10_000
 
-// keptFloor is the floor of an id that has left the memory, and the stored state to which it belongs.
+// keptFloor is the floor of an id that has left the memory, and the identity to which it belongs.
 type keptFloor struct {
-	floor  uint64
-	fence  groupstore.Fence
-	leader uint64
+	floor    uint64
+	identity txn.Identity
 }
 
-// floors remembers the floors of the ids that were used last. Without one, loading an id closes its
-// producer's connection. The zero value is ready.
+// floors remembers the floors of the ids that were used last. Without one, a late request on
+// a replaced connection is applied. The zero value is ready.
 type floors struct{ newer, older map[groupstore.Name]keptFloor }
 
 func (f *floors) put(n groupstore.Name, kept keptFloor) {
@@ -25,8 +27,7 @@ func (f *floors) put(n groupstore.Name, kept keptFloor) {
 	f.newer[n] = kept
 }
 
-// take removes and returns an id's floor, or the zero value. A floor is valid for one load: the requests
-// after that may raise it without a write.
+// take removes and returns an id's floor, or the zero value.
 func (f *floors) take(n groupstore.Name) keptFloor {
 	kept, found := f.newer[n]
 	if !found {

@@ -17,25 +17,19 @@ import (
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
-
-// TenantIDs limits a tenant's transactional ids in each shard.
-const TenantIDs = 100_000
 
 const (
 	// storeTimeout limits each read and write.
 	storeTimeout = 10 * time.Second
-	// patience is how long a request waits for the participants before its client is asked to repeat it.
-	// It is below the clients' shortest request timeouts.
+	// patience is how long a request waits for the participants before its client is asked to repeat it,
+	// or is told the stored outcome. It is below the clients' shortest request timeouts.
 	patience = 5 * time.Second
 	// maxQueued limits the requests that wait for one id.
 	maxQueued = 256
 	// scanInterval is the pause between two searches for unfinished transactions. scanRetry follows a failure.
 	scanInterval, scanRetry = time.Minute, 250 * time.Millisecond
-	// countInterval is how long a count of a tenant's ids is used.
-	countInterval = time.Minute
 )
 
 // Config configures a [Shard]. All fields are required.
@@ -45,8 +39,8 @@ type Config struct {
 	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
 	// or is known to be deleted. If a limit keeps it from opening a slot, the error is [code.ProducersFull].
 	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) error
-	// Floor returns a number above that of every open connection.
-	Floor func() uint64
+	// MaxTimeout is the longest timeout that a producer may ask for.
+	MaxTimeout time.Duration
 	// Warn logs failures, which can repeat with each request.
 	Warn func(msg string, args ...any)
 }
@@ -60,21 +54,15 @@ type Shard struct {
 	failed  chan struct{} // an actor has ended with an error
 	running sync.WaitGroup
 
-	mu     sync.Mutex
-	ids    map[groupstore.Name]*actor // those in memory; nil once closed
-	counts map[string]count           // by tenant
-	floors floors
-}
-
-// count is a tenant's number of ids.
-type count struct {
-	ids int
-	at  time.Time // when it was read
+	mu      sync.Mutex
+	ids     map[groupstore.Name]*actor // those in memory; nil once closed
+	tenants map[string]*tenantIDs
+	floors  floors
 }
 
 // Start coordinates a shard until ctx ends. The caller must call [Shard.Close].
 func Start(ctx context.Context, cfg Config) *Shard {
-	s := &Shard{cfg: cfg, failed: make(chan struct{}, 1), ids: map[groupstore.Name]*actor{}, counts: map[string]count{}}
+	s := &Shard{cfg: cfg, failed: make(chan struct{}, 1), ids: map[groupstore.Name]*actor{}, tenants: map[string]*tenantIDs{}}
 	ctx, s.stop = context.WithCancel(ctx)
 	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
 	s.running.Go(func() { s.resume(ctx) })
@@ -160,40 +148,6 @@ func (s *Shard) Init(ctx context.Context, n groupstore.Name, current txn.Identit
 	return r.Identity, r.Code
 }
 
-// admitID counts a new id of a tenant, unless that has reached its limit. Concurrent requests can exceed
-// the limit slightly.
-func (s *Shard) admitID(ctx context.Context, tenant string) int16 {
-	s.mu.Lock()
-	c, known := s.counts[tenant]
-	s.mu.Unlock()
-	stale := !known || time.Since(c.at) >= countInterval
-	if stale {
-		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-		defer cancel()
-		ids, err := s.cfg.Store.CountTransactional(ctx, s.cfg.Index, tenant)
-		if err != nil {
-			return errcode.CoordinatorLoadInProgress
-		}
-		c = count{ids, time.Now()}
-	}
-	s.mu.Lock()
-	if !stale {
-		c = s.counts[tenant]
-	}
-	full := c.ids >= TenantIDs
-	if !full {
-		c.ids++
-	}
-	s.counts[tenant] = c
-	s.mu.Unlock()
-	if full {
-		s.cfg.Warn("a tenant has reached its limit of transactional ids: reuse them, as Flink's POOLING strategy does",
-			"tenant", tenant, "limit_per_shard", TenantIDs)
-		return errcode.TransactionalIDAuthorizationFailed
-	}
-	return errcode.None
-}
-
 // Add adds participants to a transaction, and waits until their slots are open. It sets r.To.
 func (s *Shard) Add(ctx context.Context, n groupstore.Name, r txn.Request, participants []txn.Participant) int16 {
 	return s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
@@ -201,35 +155,44 @@ func (s *Shard) Add(ctx context.Context, n groupstore.Name, r txn.Request, parti
 	}).Code
 }
 
-// End commits or aborts a transaction, and waits until all participants have. It sets r.To.
+// End commits or aborts a transaction. It succeeds once the decision is stored, and waits for the
+// participants only as long as its patience lasts. It sets r.To.
 func (s *Shard) End(ctx context.Context, n groupstore.Name, r txn.Request, commit bool) int16 {
 	return s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
 		a.core.End(txn.Request{Identity: r.Identity, Connection: r.Connection, To: to}, commit)
 	}).Code
 }
 
-// Outcome returns the state that an overdue slot must take; see [txn.Coordinator.Outcome].
-func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, producer int64, number uint64) (batch.SlotState, int16) {
-	r := s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) { a.core.Outcome(producer, number, to) })
-	return r.Outcome, r.Code
+// Outcome reports the standing of a transaction; see [txn.Coordinator.Outcome]. With expire, it first
+// aborts the transaction unless that has been decided.
+func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, producer int64, number uint64, expire bool) (txn.Standing, int16) {
+	r := s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
+		if expire {
+			a.core.Expire(producer, number)
+		}
+		a.core.Outcome(producer, number, to)
+	})
+	return r.Standing, r.Code
 }
 
 // request runs apply on an id's actor and waits for its response. While the outcome is in doubt, the
 // code is one that makes every client repeat the request, never one that reports an outcome.
 func (s *Shard) request(ctx context.Context, n groupstore.Name, apply func(context.Context, *actor, chan txn.Response)) txn.Response {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for reloaded := false; ctx.Err() == nil; {
-		to := make(chan txn.Response, 1)
+	for reloaded := false; limited.Err() == nil; {
+		to := make(chan txn.Response, 2) // the actor must never block, and txn.Decided is followed by another
 		a, failure := s.enqueue(n, func(ctx context.Context, a *actor) { apply(ctx, a, to) })
 		if failure != errcode.None {
 			return txn.Response{Code: failure}
 		}
-		r, err := a.await(ctx, to)
+		r, err := a.await(limited, to)
 		switch {
+		case err == nil && r.Code == txn.Decided:
+			return txn.Response{Code: a.awaitParticipants(ctx, limited, to)}
 		case err == nil && r.Code != txn.Again:
 			return r
-		case err == nil, ctx.Err() != nil:
+		case err == nil, limited.Err() != nil:
 		case errors.Is(err, errFenced) && !reloaded:
 			reloaded = true
 		default:

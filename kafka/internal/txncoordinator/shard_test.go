@@ -36,7 +36,6 @@ type rig struct {
 	down      bool   // the participant
 	full      bool   // the participant opens no slot
 	delivered []batch.SlotState
-	floor     uint64
 }
 
 func run(t *testing.T, test func(*rig)) {
@@ -49,15 +48,9 @@ func run(t *testing.T, test func(*rig)) {
 }
 
 func (r *rig) start() {
-	floor := func() uint64 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.floor++
-		return r.floor
-	}
 	r.Shard = Start(r.t.Context(), Config{
 		Store: groupstore.Store{Call: r.call, Limits: r.limits}, Index: id.Shard(),
-		Deliver: r.deliver, Floor: floor, Warn: func(string, ...any) {},
+		Deliver: r.deliver, Warn: func(string, ...any) {},
 	})
 }
 
@@ -98,7 +91,7 @@ func (r *rig) publish(f *wire.Publish, done *wire.Published) error {
 		if version := f.Conditions[0].Version; r.offset == done.BaseOffset && (exists && old.Version() != version || !exists && version != 0) {
 			return code.New(code.Conflict, "the key has changed")
 		}
-		r.keys[string(record.Key)] = wire.Entry{Kind: wire.EntryValue, Key: record.Key, Value: record.Value, Offset: r.offset, Generation: 1}
+		r.keys[string(record.Key)] = wire.Entry{Kind: wire.EntryValue, Key: record.Key, Value: record.Value, Offset: r.offset, Generation: 1, AppendTime: record.Timestamp}
 		if record.Value == nil {
 			delete(r.keys, string(record.Key))
 		}
@@ -141,7 +134,7 @@ func (r *rig) expectDelivered(want ...batch.SlotState) {
 	}
 }
 
-func (r *rig) reconnect() { r.producer.Connection = r.cfg.Floor() }
+func (r *rig) reconnect() { r.producer.Connection++ }
 
 func (r *rig) initialize() {
 	r.t.Helper()
@@ -165,8 +158,7 @@ func TestDecisionInDoubtIsFinishedWithoutItsClient(t *testing.T) {
 		r.set(func() { r.loseAck = true })
 		r.expect("a commit in doubt", r.commit(), errcode.NotCoordinator)
 		r.expectDelivered(batch.SlotOpen, batch.SlotCommitted)
-		r.reconnect()
-		r.expect("its retry", r.commit(), errcode.None)
+		r.expect("its retry on the same connection", r.commit(), errcode.None)
 	})
 }
 
@@ -175,7 +167,9 @@ func TestCommitOutlastsAnUnavailableParticipantAndItsCoordinator(t *testing.T) {
 		r.initialize()
 		r.begin()
 		r.set(func() { r.down = true })
-		r.expect("commit", r.commit(), errcode.ConcurrentTransactions)
+		r.expect("commit", r.commit(), errcode.None)
+		r.expect("its retry", r.commit(), errcode.None)
+		r.expect("the next transaction", r.Add(r.t.Context(), id, r.producer, nil), errcode.ConcurrentTransactions)
 		time.Sleep(time.Hour) // far beyond its timeout
 		r.Close()
 		r.start()
@@ -241,6 +235,41 @@ func TestTenantAtItsLimitKeepsUsingItsIDs(t *testing.T) {
 		time.Sleep(countInterval + time.Millisecond) // an id has expired
 		_, code = r.Init(r.t.Context(), other, txn.Identity{Producer: -1}, time.Minute)
 		r.expect("a new id below the limit", code, errcode.None)
+	})
+}
+
+func TestOldestFinishedIDsMakeRoomForNewOnes(t *testing.T) {
+	run(t, func(r *rig) {
+		named := func(name string) groupstore.Name {
+			return groupstore.Name{Tenant: id.Tenant, Namespace: id.Namespace, Group: name}
+		}
+		initialize := func(name string) int16 {
+			_, code := r.Init(r.t.Context(), named(name), txn.Identity{Producer: -1}, time.Minute)
+			return code
+		}
+		expectStored := func(want ...string) {
+			t.Helper()
+			var got []string
+			_ = r.cfg.Store.EachTransactional(t.Context(), 0, "", "", func(x groupstore.Transactional) { got = append(got, x.Name.Group) })
+			if slices.Sort(got); !slices.Equal(got, want) {
+				t.Fatalf("the ids are %q, want %q", got, want)
+			}
+		}
+		r.initialize()
+		r.begin()
+		r.set(func() { r.down = true })
+		r.expect("commit", r.commit(), errcode.None) // the oldest id stays unfinished
+		for _, name := range []string{"c", "b", "a"} {
+			r.expect(name, initialize(name), errcode.None)
+		}
+		r.set(func() { r.otherIDs = TenantIDs })
+		time.Sleep(MinIdle)
+		r.expect("a new id", initialize("x"), errcode.None)
+		expectStored("a", "b", "billing", "x")
+		r.expect("an id that was due next", initialize("b"), errcode.None)
+		r.expect("another new id", initialize("y"), errcode.None)
+		expectStored("b", "billing", "x", "y")
+		r.expect("a new id while all are in use", initialize("z"), errcode.TransactionalIDAuthorizationFailed)
 	})
 }
 

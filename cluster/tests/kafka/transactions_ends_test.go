@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/cluster/local"
+)
+
+// The isolation levels.
+const (
+	uncommitted int8 = iota
+	committedOnly
+)
+
+func endRequest(topic string, isolation int8) *kmsg.ListOffsetsRequest {
+	return &kmsg.ListOffsetsRequest{ReplicaID: -1, IsolationLevel: isolation, Topics: []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}},
+	}}
+}
+
+// endOf returns the end offset of partition 0. Like a client, it asks again while that is not available.
+func (c *socket) endOf(topic string, isolation int8) int64 {
+	c.tb.Helper()
+	r := endRequest(topic, isolation)
+	c.send(7, r)
+	return c.awaitEnd(r)
+}
+
+// awaitEnd is like endOf, for a request that has been sent.
+func (c *socket) awaitEnd(r *kmsg.ListOffsetsRequest) int64 {
+	c.tb.Helper()
+	for {
+		p := c.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+		if p.ErrorCode != kerr.OffsetNotAvailable.Code {
+			expectCode(c.tb, "ListOffsets", p.ErrorCode, nil)
+			return p.Offset
+		}
+		c.send(7, r)
+	}
+}
+
+// largeRecords is the length of a transaction whose release takes several steps.
+const largeRecords = 12
+
+func (p *rawProducer) writeLarge(topic string) {
+	p.tb.Helper()
+	for range largeRecords {
+		p.write(topic, strings.Repeat("x", 512<<10))
+	}
+}
+
+func TestEndOffsetMovesOverATransactionInOneStep(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	p, reader := s.rawProducer("id"), s.dial()
+	for name, end := range map[string]func() int64{
+		"stable offset": func() int64 { return reader.endOf("t", committedOnly) },
+		"end offset":    func() int64 { return reader.endOf("t", uncommitted) },
+		"fetch's mark":  func() int64 { return reader.fetch("t", int64(p.at.sequence-largeRecords), 0).LastStableOffset },
+	} {
+		for range 3 {
+			p.writeLarge("t")
+			commit := p.endRequest(true)
+			p.send(3, commit)
+			for got := int64(0); got < int64(p.at.sequence); {
+				if got = end(); got%largeRecords != 0 {
+					t.Fatalf("the %s is %d, inside a transaction of %d records", name, got, largeRecords)
+				}
+			}
+			p.receive(commit)
+		}
+	}
+}
+
+func TestEndOffsetIncludesACommitThatAnotherTopicShows(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("small", 1)
+	s.createTopic("large", 1)
+	p, reader := s.rawProducer("id"), s.dial()
+	for round := range int32(3) {
+		p.at.sequence = round * largeRecords
+		p.writeLarge("large")
+		p.at.sequence = round
+		p.write("small", "v")
+		commit := p.endRequest(true)
+		p.send(3, commit)
+		for len(reader.fetch("small", int64(round), time.Second).RecordBatches) == 0 {
+			t.Log("the small part is not readable yet")
+		}
+		if got, want := reader.endOf("large", uncommitted), int64(round+1)*largeRecords; got != want {
+			t.Fatalf("the other topic ends at %d, want %d", got, want)
+		}
+		p.receive(commit)
+	}
+}
+
+// A successor restores its state up to the end offset, and then fetches its group's offsets.
+func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("in", 1)
+	for _, c := range []struct {
+		topic, policy string
+		offsets       bool
+		finish        func(*rawProducer)
+		want          int64
+	}{
+		{"with-offsets", "delete", true, (*rawProducer).commit, 1},
+		{"punctuator", "compact", false, (*rawProducer).commit, 1},
+		{"aborted", "compact", true, (*rawProducer).abort, 0},
+	} {
+		s.createTopic(c.topic, 1, "cleanup.policy", c.policy)
+		p, reader := s.rawProducer(c.topic), s.dial()
+		p.writeKey(c.topic)
+		if c.offsets {
+			expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group(c.topic), "in", 1), nil)
+		}
+		if got := reader.endOf(c.topic, committedOnly); got != 0 {
+			t.Errorf("%s: the stable offset is %d", c.topic, got)
+		}
+		r := endRequest(c.topic, uncommitted)
+		reader.send(7, r)
+		time.Sleep(100 * time.Millisecond) // lets a broker that does not wait respond
+		c.finish(p)
+		if got := reader.awaitEnd(r); got != c.want {
+			t.Errorf("%s: the end offset is %d, want %d", c.topic, got, c.want)
+		}
+	}
+}
+
+func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("events", 1)
+	s.createTopic("table", 1, "cleanup.policy", "compact")
+	reader := s.dial()
+	s.rawProducer("idle").write("events", "open")
+	expectOffset(t, "another producer", reader.produce("events", batchOf(noProducer, "plain")), 0)
+	if got := reader.endOf("events", uncommitted); got != 1 {
+		t.Errorf("the topic ends at %d", got)
+	}
+
+	busy := s.rawProducer("busy")
+	busy.writeKey("table")
+	listed := make(chan struct{})
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer close(listed)
+	writing.Go(func() {
+		for {
+			select {
+			case <-listed:
+				return
+			case <-time.After(10 * time.Millisecond):
+				busy.writeKey("table")
+			}
+		}
+	})
+	if got := reader.endOf("table", uncommitted); got != 0 {
+		t.Errorf("the compacted topic ends at %d", got)
+	}
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/cluster/local"
+)
+
+// These tests cover what a slow or abandoned transaction does to other clients.
+
+func TestOpenTransactionDoesNotStopRetention(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	// The time limit only makes the checks frequent.
+	s.createTopic("t", 1, "retention.bytes", fmt.Sprint(4<<20), "retention.ms", "2000")
+	s.createTopic("quiet", 1, "retention.bytes", fmt.Sprint(4<<20), "retention.ms", "2000")
+	abandoned, slow, other := s.rawProducer("abandoned"), s.rawProducer("slow"), s.dial()
+	abandoned.write("t", "open")
+	slow.write("quiet", "open")
+	large := batchOf(noProducer, strings.Repeat("x", 512<<10))
+	for topic, mib := range map[string]int{"quiet": 16, "t": 80} {
+		for range 2 * mib {
+			expectCode(t, "Produce", other.produce(topic, large).ErrorCode, nil)
+		}
+	}
+	eventually(t, "retention goes on", func() bool { return other.fetch("t", 160, 0).LogStartOffset > 128 })
+	expectCode(t, "commit", abandoned.end(true), kerr.ProducerFenced)
+	expectCode(t, "resume", abandoned.init(abandoned.at), nil)
+	slow.commit()
+}
+
+func TestSurvivorKeepsItsPartitionWhileADeadMembersOffsetsArePending(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("dead", 1)
+	s.createTopic("own", 1)
+	for name, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
+		former, p := s.group(name), s.rawProducer(name)
+		former.join("dead")
+		expectCode(t, "TxnOffsetCommit", p.sendOffset(former, "dead", 0), nil)
+		ask[*kmsg.LeaveGroupResponse](former, &kmsg.LeaveGroupRequest{Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: former.member}}})
+
+		produce := func(topic string) {
+			expectCode(t, "Produce", p.produce(topic, batchOf(noProducer, name)).ErrorCode, nil)
+		}
+		inherited := make(chan struct{})
+		survivor := s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("own"), kgo.RequireStableFetchOffsets(),
+			kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
+			kgo.OnPartitionsAssigned(whenAssigned("dead", inherited)))...)
+		next := func() *kgo.Record {
+			for {
+				if all := poll(t, survivor, 1); string(all[len(all)-1].Value) == name {
+					return all[len(all)-1]
+				}
+			}
+		}
+		produce("own")
+		next()
+		survivor.AddConsumeTopics("dead")
+		select {
+		case <-inherited:
+		case <-within(t).Done():
+			t.Fatalf("%s: the survivor gets no assignment", name)
+		}
+		produce("dead")
+		produce("own")
+		r := next()
+		if r.Topic != "own" {
+			t.Fatalf("%s: the survivor reads a partition whose offset is pending", name)
+		}
+		must(t, survivor.CommitRecords(within(t), r))
+		p.abort()
+		if r := next(); r.Topic != "dead" {
+			t.Errorf("%s: the survivor reads %s again", name, r.Topic)
+		}
+	}
+}
+
+func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	s, c := startGroupCluster(t, local.Embedded)
+	s.createTopic("in", 1)
+	create := createRequest("t", 1)
+	create.Topics[0].ReplicationFactor = 1
+	g := s.group("g", kgo.MetadataMaxAge(500*time.Millisecond))
+	expectCode(t, "CreateTopics", ask[*kmsg.CreateTopicsResponse](g, create).Topics[0].ErrorCode, nil)
+
+	var want []string
+	producers := map[string]*kgo.Client{}
+	for i := range 6 {
+		name := fmt.Sprint("checkpoint-", i)
+		p := s.franz(kgo.TransactionalID(name), kgo.TransactionTimeout(time.Hour), kgo.MetadataMaxAge(500*time.Millisecond),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
+		must(t, p.BeginTransaction())
+		for range 4 {
+			r := &kgo.Record{Topic: "t", Key: []byte(name), Value: make([]byte, 512<<10)}
+			must(t, p.ProduceSync(within(t), r).FirstErr())
+			want = append(want, name)
+		}
+		producers[name] = p
+	}
+	sendOffset(t, producers["checkpoint-0"], "checkpoint-0", g, 7)
+	s.awaitGroupShards(local.Online)
+	only := c.Leader("t", 0)
+	c.Kill(only)
+	var committing errgroup.Group
+	for name, p := range producers {
+		committing.Go(func() error { return commitPatiently(within(t), p, name) })
+	}
+	must(t, committing.Wait())
+
+	// A consumer that does not ask for stable offsets must not get those from before the commit.
+	fetched := make(chan int64, 1)
+	go func() {
+		defer close(fetched)
+		r := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "in", Partitions: []int32{0}}}}
+		for ctx := within(t); ctx.Err() == nil; {
+			if got, err := r.RequestWith(ctx, g.kgo); err == nil && got.ErrorCode == 0 {
+				fetched <- got.Topics[0].Partitions[0].Offset
+				return
+			}
+		}
+	}()
+	time.Sleep(500 * time.Millisecond) // lets a coordinator that does not wait respond
+	c.Start(only)
+	if offset := <-fetched; offset != 7 {
+		t.Errorf("the group's offset is %d after the commit", offset)
+	}
+	if end := endOffset(t, g, "t"); end != int64(len(want)) {
+		t.Errorf("the topic ends at %d after the commits", end)
+	}
+	var got []string
+	for _, r := range s.stored("t") {
+		got = append(got, string(r.Key))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the transactions are stored as %q", got)
+	}
+}
+
+// sendOffset adds an offset in partition 0 of the topic "in" to a client's transaction.
+func sendOffset(t *testing.T, p *kgo.Client, name string, g *groupClient, offset int64) {
+	t.Helper()
+	id, epoch, err := p.ProducerID(within(t))
+	must(t, err)
+	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: name, ProducerID: id, ProducerEpoch: epoch, Group: g.name}
+	commit := (&rawProducer{name: name, at: producerAt{id, epoch, 0}}).offsetRequest(g, "in", offset)
+	sender := &groupClient{tb: t, kgo: p}
+	eventually(t, "the offset is sent", func() bool {
+		return ask[*kmsg.AddOffsetsToTxnResponse](sender, add).ErrorCode == 0 &&
+			ask[*kmsg.TxnOffsetCommitResponse](sender, commit).Topics[0].Partitions[0].ErrorCode == 0
+	})
+}

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package txn
+
+import "time"
+
+// This file holds the rules for requests that meet another producer's open slot. In Kafka, the slot's
+// records would have offsets already, so the request would see them or follow them.
+
+// EarliestReport is the least time between a decision and a success that its client gets before the
+// participants have applied it. A transaction that was seen undecided more recently than this, such as
+// by staging a batch, has not been reported as committed.
+const EarliestReport = time.Second
+
+// EndWait is what an end offset with read_uncommitted waits for, given a transaction with staged records
+// in the partition.
+type EndWait uint8
+
+// The waits.
+const (
+	// NoWait leaves the transaction's records after the end offset.
+	NoWait EndWait = iota
+	// UntilEndOrBatch waits until the slot ends or stages another batch. After another batch, Kafka's
+	// offset would be inside the transaction, so no reader can rely on seeing all of it.
+	UntilEndOrBatch
+	// UntilEnd waits until the slot ends.
+	UntilEnd
+)
+
+// EndWait returns what an end offset of a partition must wait for.
+//
+// A processor restores its state by reading a topic up to the end offset, and then fetches its group's
+// offsets. If its predecessor commits in between, it would resume after input whose effects it has not
+// read. State is kept in compacted topics, or is committed together with offsets. Other undecided
+// transactions may last for hours, and must not delay every reader of their partitions.
+func (s Standing) EndWait(compacted bool) EndWait {
+	switch {
+	case s.Aborts():
+		return NoWait
+	case s.Commits(): // the producer, or a reader of another partition, may know of the commit
+		return UntilEnd
+	case s.HasGroup:
+		return UntilEnd
+	case compacted:
+		return UntilEndOrBatch
+	}
+	return NoWait
+}

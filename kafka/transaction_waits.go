@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/kafka/internal/coordinator"
+	"margay.dev/kafka/internal/txn"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// A decision reaches a transaction's partitions and groups at different times, and its producer may hear
+// of it before any of them. This file keeps other requests from overtaking it. They ask the coordinator
+// of each open slot that they meet, and wait or fail if it has decided to commit.
+
+const (
+	// maxQuestions limits the concurrent questions to coordinators for one partition or group.
+	maxQuestions = 16
+	// The pause between two looks at a partition's open slots doubles between these bounds.
+	minSlotPoll, maxSlotPoll = time.Millisecond, 50 * time.Millisecond
+	// trustUndecided is how long a transaction that was seen undecided is not asked about again. The rest
+	// of [txn.EarliestReport] allows for clocks that run at different rates.
+	trustUndecided = txn.EarliestReport / 2
+)
+
+var errTransactionPending = code.New(code.Unavailable, "another producer's transaction has not ended yet")
+
+// standings asks the coordinators of some slots, and returns the replies in the same order.
+func (t *transactions) standings(ctx context.Context, slots []openSlot) ([]txn.Standing, error) {
+	replies := make([]txn.Standing, len(slots))
+	asking, ctx := errgroup.WithContext(ctx)
+	asking.SetLimit(maxQuestions)
+	for i, s := range slots {
+		asking.Go(func() (err error) {
+			replies[i], err = t.callListener(ctx, listenerCall{ID: s.id, Change: s.call.Change})
+			return err
+		})
+	}
+	return replies, asking.Wait()
+}
+
+// guardCommit refuses a producer's commit in a shard while a transaction that wrote there earlier is
+// committed and has not arrived. Otherwise a key's older value could be released last. The earlier one
+// never waits for the later, so two commits cannot block each other.
+func (t *transactions) guardCommit(ctx context.Context, shard control.ShardRef, producer int64) error {
+	open, err := t.staging.StagingTransactions(ctx, shard)
+	if err != nil {
+		return err
+	}
+	position := slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == producer })
+	var doubtful []openSlot
+	for _, p := range open[:max(position, 0)] {
+		if s, ok := t.partitionSlot(p); ok && p.Quiet >= trustUndecided && !t.undecided.has(s) {
+			doubtful = append(doubtful, s)
+		}
+	}
+	if len(doubtful) == 0 {
+		return nil
+	}
+	askedAt := time.Now()
+	replies, err := t.standings(ctx, doubtful)
+	if err != nil || slices.ContainsFunc(replies, txn.Standing.Commits) {
+		return errTransactionPending
+	}
+	t.undecided.add(doubtful, askedAt)
+	return nil
+}
+
+// undecidedSlots remembers the slots whose transactions were recently seen undecided. The zero value is
+// ready, and safe for concurrent use.
+type undecidedSlots struct {
+	mu      sync.Mutex
+	seenAt  map[openSlot]time.Time
+	sweptAt time.Time
+}
+
+func (u *undecidedSlots) has(s openSlot) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return time.Since(u.seenAt[s]) < trustUndecided
+}
+
+func (u *undecidedSlots) add(slots []openSlot, at time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if time.Since(u.sweptAt) >= trustUndecided {
+		maps.DeleteFunc(u.seenAt, func(_ openSlot, at time.Time) bool { return time.Since(at) >= trustUndecided })
+		u.sweptAt = time.Now()
+	}
+	if u.seenAt == nil {
+		u.seenAt = map[openSlot]time.Time{}
+	}
+	for _, s := range slots {
+		u.seenAt[s] = at
+	}
+}
+
+// awaitedSlot is an open transaction for which an end offset waits.
+type awaitedSlot struct {
+	control.KafkaProducer // as it was when the request arrived
+	wait                  txn.EndWait
+}
+
+// over reports whether the wait has ended, given the transactions that are open now.
+func (a *awaitedSlot) over(open []control.KafkaProducer) bool {
+	i := slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == a.ID && p.Transaction == a.Transaction })
+	return a.wait == txn.NoWait || i < 0 || a.wait == txn.UntilEndOrBatch && open[i].LastStaged != a.LastStaged
+}
+
+// awaitOpenSlots waits for the transactions that an end offset with read_uncommitted must follow; see
+// [txn.Standing.EndWait]. Those that begin later do not count, so a busy partition cannot starve it.
+func (t *transactions) awaitOpenSlots(ctx context.Context, shard control.ShardRef, compacted bool) error {
+	open, err := t.staging.StagingTransactions(ctx, shard)
+	if err != nil || len(open) == 0 {
+		return err
+	}
+	awaited := make([]awaitedSlot, len(open))
+	for i, p := range open {
+		awaited[i] = awaitedSlot{p, txn.UntilEnd} // until its coordinator responds
+	}
+	classified := false
+	for backoff := minSlotPoll; ; backoff = min(2*backoff, maxSlotPoll) {
+		if !classified {
+			classified = t.classify(ctx, awaited, compacted) == nil // a coordinator may be moving
+		}
+		awaited = slices.DeleteFunc(awaited, func(a awaitedSlot) bool { return a.over(open) })
+		if len(awaited) == 0 {
+			return nil
+		}
+		if !pause(ctx, backoff) {
+			return errTransactionPending
+		}
+		if open, err = t.staging.StagingTransactions(ctx, shard); err != nil {
+			return err
+		}
+	}
+}
+
+// classify sets what each slot is awaited for.
+func (t *transactions) classify(ctx context.Context, awaited []awaitedSlot, compacted bool) error {
+	slots := make([]openSlot, len(awaited))
+	for i, a := range awaited {
+		s, ok := t.partitionSlot(a.KafkaProducer)
+		if !ok {
+			return code.New(code.NotFound, "the topic has been deleted")
+		}
+		slots[i] = s
+	}
+	replies, err := t.standings(ctx, slots)
+	if err != nil {
+		return err
+	}
+	for i, standing := range replies {
+		awaited[i].wait = standing.EndWait(compacted)
+	}
+	return nil
+}
+
+// anyCommits reports whether one of a group's open transactions is committed, or may be.
+func (t *transactions) anyCommits(ctx context.Context, open []coordinator.OpenSlot) bool {
+	distinct := slotSet{}
+	for _, s := range open {
+		distinct[groupSlot(s)] = true
+	}
+	replies, err := t.standings(ctx, slices.Collect(maps.Keys(distinct)))
+	return err != nil || slices.ContainsFunc(replies, txn.Standing.Commits)
+}
