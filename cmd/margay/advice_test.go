@@ -141,6 +141,7 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 		{"node invite --token t --address " + waiting.URL, 3, "waiting for its database", "no request was made"},
 		{status + frozen.URL + " --timeout 200ms", 3, "--timeout", "producer"},
 		{status + foreign.URL, 4, "--ca", code.Unauthenticated.Remedy()},
+		{status + foreign.URL + "," + stopped.URL, 3, "margay ca finish", "is running"},
 		{"probe " + stopped.URL, 3, "is running", "margay serve"},
 	} {
 		r := h.run("", strings.Fields(c.line)...)

@@ -93,14 +93,19 @@ func (u *unreachable) Unwrap() error { return u.err }
 
 // distrusted reports whether a server's certificate was refused, though perhaps only that of one of several.
 func distrusted(err error) bool {
-	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) || errors.As(err, new(x509.HostnameError))
+	return errors.As(err, new(x509.UnknownAuthorityError)) ||
+		errors.As(err, new(x509.CertificateInvalidError)) ||
+		errors.As(err, new(x509.HostnameError))
 }
 
 func root(err error) string {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok && !distrusted(err) {
+	if distrusted(err) { // the innermost cause would be that of another address
+		return what(err)
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
 	}
-	if errors.Is(err, context.DeadlineExceeded) && !distrusted(err) {
+	if errors.Is(err, context.DeadlineExceeded) {
 		return "no response in time"
 	}
 	if known, ok := errors.AsType[*code.Error](err); ok && known.Message != "" {
