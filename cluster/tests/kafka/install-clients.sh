@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Kafka clients that TestOtherClients runs: Debian's system-wide, which needs root, and
+# Installs the Kafka clients that the tests run as programs: Debian's system-wide, which needs root, and
 # the rest into the given directory. It needs Go, micromamba, npm and a JDK.
 set -euo pipefail
 dir=$(realpath -m "$1")

@@ -92,12 +92,16 @@ func TestAdminClientOfKafkajs(t *testing.T) {
 func (s *server) script(dir, topic string, argv ...string) *exec.Cmd {
 	s.tb.Helper()
 	cmd := exec.CommandContext(within(s.tb), argv[0], argv[1:]...)
-	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node/node_modules"),
-		"KAFKA_BROKERS="+strings.Join(s.seeds, ","), "KAFKA_TOPIC="+topic)
+	cmd.Env = scriptEnvironment(dir, s.seeds, topic)
 	if s.secure {
 		cmd.Env = append(cmd.Env, "KAFKA_CA="+s.caFile(), "KAFKA_KEY="+s.context.APIKey)
 	}
 	return cmd
+}
+
+func scriptEnvironment(dir string, brokers []string, topic string) []string {
+	return append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node/node_modules"),
+		"KAFKA_BROKERS="+strings.Join(brokers, ","), "KAFKA_TOPIC="+topic)
 }
 
 func (s *server) runExchange(cmd *exec.Cmd, topic string) (codecs, read []string) {
