@@ -257,7 +257,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 	var stored, size int
 	var generation, end uint64
 	var appended int64
-	var expiry bool
+	var silent bool // the subscription omits the silent records that would need a slice
 	if r.current.header.Type == wire.TypeDeliver {
 		b, err := batch.CheckStored(r.rest)
 		if err != nil {
@@ -266,7 +266,7 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 		r.batches.Reset(b)
 		source, stored, size = &r.batches, len(b), len(b)+perRecord*b.Count()
 		generation, end, appended = b.Generation(), b.NextOffset(), b.AppendTime()
-		expiry = b.IsExpired()
+		silent = b.IsSilentExpiry()
 		if b.Compressed() {
 			size += b.PlainSize()
 		}
@@ -278,9 +278,8 @@ func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit 
 		r.slices.Reset(s)
 		source, stored, size = &r.slices, len(s), len(s)+perRecord*s.Count()
 		generation, end, appended = s.Generation(), s.NextOffset(), s.AppendTime()
-		expiry = s.IsExpired()
 	}
-	if expiry { // Kafka writes no tombstone for an expiry, so its offsets are a hole
+	if silent { // Kafka's retention writes no tombstones, so their offsets are a hole
 		r.rest = r.rest[stored:]
 		r.next = max(r.next, end)
 		return true, nil

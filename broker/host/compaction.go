@@ -261,7 +261,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		*size += n
 		ev.Records = append(ev.Records, batch.Carried{
 			Record: c.keep(r), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
-			Origin: origin, Expired: records.IsExpiry(&m), // Kafka consumers must not get an expiry as a deletion
+			Origin: origin, Expired: records.IsExpiry(&m), // or Kafka consumers would get a silent expiry
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
 		ev.StatesOrigin = ev.StatesOrigin || b.StatesOrigin()

@@ -93,6 +93,11 @@ func newConn(s *Server, c session.Conn) *conn {
 	return cn
 }
 
+// servesKafka reports whether the client acts for Kafka's clients, as a listener does.
+func (c *conn) servesKafka() bool {
+	return wire.Features(c.features.Load()).Has(wire.FeatureKafkaProducers)
+}
+
 // addressOf returns the peer's IP address, for the per-address limit.
 func addressOf(a net.Addr) netip.Addr {
 	p, err := netip.ParseAddrPort(a.String())

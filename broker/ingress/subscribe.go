@@ -80,7 +80,7 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 		if refused != nil {
 			return nil, refused
 		}
-		parts = append(parts, stream.Part{Start: st, Shard: s})
+		parts = append(parts, stream.Part{Start: st, Shard: s, ForKafka: l.conn.servesKafka()})
 	}
 	return parts, nil
 }

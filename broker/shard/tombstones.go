@@ -94,7 +94,7 @@ type Deletions struct {
 
 // Add notes the tombstones of a committed batch.
 func (d *Deletions) Add(b batch.Batch) error {
-	// An expiry replaces nothing, because Kafka consumers do not receive it.
+	// An expiry replaces nothing, because Kafka consumers do not receive a silent one.
 	if b.IsExpired() || !b.HasOffsets() && !b.IsCarried() {
 		return nil
 	}

@@ -130,7 +130,9 @@ func (s *Subscription) deliverRelocated(p *part, b batch.Batch, run []keyindex.R
 		}
 		s.passHole(p, at.Offset)
 		expired := rec.TTL > 0 && records.AppendTime()+rec.TTL.Microseconds() <= now
-		if !expired && records.AppendTime() >= p.after && s.sel.Matches(rec.Key) {
+		meta := rec.Meta()
+		silent := p.kafka && records.IsSilentExpiry(&meta)
+		if !expired && !silent && records.AppendTime() >= p.after && s.sel.Matches(rec.Key) {
 			if frame.Slices, err = records.AppendRelocatedSlice(frame.Slices, &rec); err != nil {
 				return host.ReadError(err)
 			}

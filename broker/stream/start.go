@@ -55,7 +55,7 @@ func policyOf(req *wire.Subscribe) fanout.Policy {
 // start positions one part. A part that starts live is registered here. Any other reads history
 // first and joins the hub once it has caught up.
 func (s *Subscription) start(ctx context.Context, p Part, now time.Time) (wire.Started, error) {
-	x := &part{id: p.Start.Shard, shard: p.Shard}
+	x := &part{id: p.Start.Shard, shard: p.Shard, kafka: p.ForKafka}
 	if p.Start.Kind == wire.StartLatest {
 		pos, err := p.Shard.Hub().JoinLatest(s.queue)
 		if err != nil {

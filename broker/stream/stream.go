@@ -35,6 +35,9 @@ type Lane interface {
 type Part struct {
 	Start wire.Start
 	Shard *host.Shard
+	// ForKafka is set if the subscriber is a Kafka listener. It gets no relocated record that is a
+	// [batch.Metas.IsSilentExpiry], because a slice does not state its origin.
+	ForKafka bool
 }
 
 // part is a subscription's position in one shard.
@@ -48,6 +51,7 @@ type part struct {
 	epoch uint64 // of its cursor
 	live  bool
 	done  bool
+	kafka bool // Part.ForKafka
 
 	replay replay
 }

@@ -51,6 +51,11 @@ func (m *Metas) MayBeExpiry(current *Meta) bool {
 	return m.IsExpiry(current) || unmarked && current.Null && current.Timestamp == m.time
 }
 
+// isRoundedExpiry reports whether the tombstone of an expiry is known to be the retention's. Its timestamp
+// is its append time rounded down to a millisecond, while a TTL's is exact. One in a thousand needs no
+// rounding and passes for a TTL's. That is the harmless mistake, because the key is gone either way.
+func isRoundedExpiry(timestamp, appended int64) bool { return timestamp != appended }
+
 // markedDelay returns the delay of a relocated record in a batch without [AttrOrigins].
 func (r *Carried) markedDelay() time.Duration {
 	switch {

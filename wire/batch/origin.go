@@ -76,6 +76,26 @@ func (m *Metas) IsExpiry(current *Meta) bool {
 	return m.expired
 }
 
+// IsSilentExpiry reports whether the current record, whose meta the caller passes, is a tombstone that
+// Kafka consumers must not get, because Kafka's retention writes none. The end of a native TTL is not
+// silent: a consumer could not tell otherwise that the key is gone.
+func (m *Metas) IsSilentExpiry(current *Meta) bool {
+	return m.IsExpiry(current) && isSilent(m.Origin(current), current.Timestamp, m.AppendTime())
+}
+
+// IsSilentExpiry is like [Metas.IsSilentExpiry] for all records of a batch that is not carried.
+func (b Batch) IsSilentExpiry() bool {
+	return b.IsExpired() && isSilent(b.Origin(), b.FirstTimestamp(), b.AppendTime())
+}
+
+// isSilent classifies the tombstone of an expiry.
+func isSilent(origin Origin, timestamp, appended int64) bool {
+	if origin == OriginUnknown {
+		return isRoundedExpiry(timestamp, appended)
+	}
+	return origin != OriginNative
+}
+
 func (m *Metas) hasOrigins() bool { return m.moved != nil && m.moved.hasOrigins }
 
 // Origin is like [Metas.Origin].
@@ -83,6 +103,9 @@ func (r *Reader) Origin(current *Meta) Origin { return r.metas.Origin(current) }
 
 // IsExpiry is like [Metas.IsExpiry].
 func (r *Reader) IsExpiry(current *Meta) bool { return r.metas.IsExpiry(current) }
+
+// IsSilentExpiry is like [Metas.IsSilentExpiry].
+func (r *Reader) IsSilentExpiry(current *Meta) bool { return r.metas.IsSilentExpiry(current) }
 
 // originByte encodes the origin of a relocated record.
 func (r *Carried) originByte() byte {

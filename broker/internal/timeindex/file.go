@@ -16,7 +16,7 @@ import (
 
 const (
 	magic        = "MARGAYTX"
-	version      = 1
+	version      = 2 // version 1 left out the expiries of native TTLs
 	blockSize    = 40
 	checksumSize = 4
 	maxFileBytes = 16 << 20 // far more than the largest segment needs

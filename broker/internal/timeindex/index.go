@@ -104,9 +104,9 @@ func (b *block) part(relocated bool) *bounds {
 // millisOf returns a record's timestamp in Unix milliseconds.
 func millisOf(m *batch.Meta) int64 { return m.Timestamp / 1000 }
 
-// eachRecord calls f for each record of a batch, except the tombstones of expiries, which no client wrote.
+// eachRecord calls f for each record of a batch, except those that Kafka consumers do not get.
 func eachRecord(b batch.Batch, f func(*batch.Metas, *batch.Meta)) error {
-	if b.IsExpired() {
+	if b.IsSilentExpiry() {
 		return nil
 	}
 	var m batch.Meta
@@ -115,7 +115,7 @@ func eachRecord(b batch.Batch, f func(*batch.Metas, *batch.Meta)) error {
 		if err != nil || !ok {
 			return err
 		}
-		if !metas.IsExpiry(&m) {
+		if !metas.IsSilentExpiry(&m) {
 			f(metas, &m)
 		}
 	}
