@@ -26,6 +26,13 @@ import (
 type Operator struct {
 	brokers
 	bounds memo[groupstore.Partition, wire.OffsetsOk]
+	next   memo[position, wire.OffsetsOk] // responses to NextRecord
+}
+
+// position is an offset in a partition.
+type position struct {
+	groupstore.Partition
+	offset uint64
 }
 
 // NewOperator returns an operator that connects on demand, first to the seeds in their order. The
@@ -142,12 +149,36 @@ func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstor
 	}
 	earliest, latest := int64(bounds.Earliest), int64(bounds.Latest)
 	row.Latest = &latest
+	from := earliest
+	if row.Offset != nil {
+		from = max(*row.Offset, earliest)
+	}
+	left := max(latest-from, 0)
+	if left > 0 && o.isEmpty(ctx, logOf(g, row.Topic), p, uint64(from), bounds.Latest) {
+		left = 0 // most clients commit only after a record, so they would never catch up
+	}
 	if row.Offset == nil {
-		row.Uncommitted = latest - earliest
+		row.Uncommitted = left
 	} else {
-		row.Lag = new(max(latest-max(*row.Offset, earliest), 0))
+		row.Lag = &left
 	}
 	return row
+}
+
+// isEmpty reports whether the offsets [from, until) are known to have no record that a consumer would
+// get. They may have expired, or be those of the retention's tombstones.
+func (o *Operator) isEmpty(ctx context.Context, log string, p groupstore.Partition, from, until uint64) bool {
+	// The last offset usually has a record, and all groups share that one request.
+	for _, offset := range []uint64{until - 1, from} {
+		next, err := o.next.get(position{p, offset}, func() (next wire.OffsetsOk, err error) {
+			err = o.call(ctx, log, p.Shard, &wire.NextRecord{Log: p.Log, Shard: p.Shard, From: offset}, &next)
+			return next, err
+		})
+		if err != nil || next.Earliest < until { // a broker of an earlier release refuses the request
+			return false
+		}
+	}
+	return true
 }
 
 // unassigned returns a row for each other partition of the topics in rows. A consumer that starts again

@@ -122,6 +122,8 @@ const (
 
 	TypePlace  Type = 103
 	TypePlaced Type = 104
+
+	TypeNextRecord Type = 105
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -151,6 +153,7 @@ var typeNames = [...]string{
 	TypeGetNewest: "get_newest", TypeListNewest: "list_newest", TypeNewest: "newest",
 	TypeSlot: "slot", TypeListenerCall: "listener_call", TypeListenerReply: "listener_reply",
 	TypePlace: "place", TypePlaced: "placed",
+	TypeNextRecord: "next_record",
 }
 
 // Known reports whether this build knows the type.

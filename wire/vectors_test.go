@@ -251,6 +251,7 @@ func samples() []sample {
 		{"listener_call", 26, &ListenerCall{Body: []byte("{}")}},
 		{"listener_reply", 26, &ListenerReply{Body: []byte("{}")}},
 		{"place", 27, &Place{Log: log, Shard: 2, Op: PlaceUndo}},
+		{"next_record", 28, &NextRecord{Log: log, Shard: 1, From: 41}},
 		{"placed", 27, &Placed{Scattered: true, Unexplained: 4}},
 		{"scatter", 23, &Scatter{Log: log}},
 		{"survey", 23, &Survey{Log: log, Shards: []uint32{0, 3}}},

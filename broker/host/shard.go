@@ -69,6 +69,7 @@ type Shard struct {
 	settings  atomic.Pointer[shardSettings] // changed and not yet applied
 	placement *placementState
 	newest    newestRecords
+	hole      atomic.Pointer[hole] // the last long one that NextRecord found
 	shared    *shared
 	ahead     atomic.Uint64 // sequence after the last batch read by SharedBatch
 	logger    *slog.Logger  // names the log and the shard

@@ -90,7 +90,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
 		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
-		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall:
+		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
+		wire.TypeNextRecord:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -129,6 +130,8 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return reply(l, h, body, &wire.Lookup{}, l.lookup)
 	case wire.TypeOffsets:
 		return reply(l, h, body, &wire.Offsets{}, l.offsets)
+	case wire.TypeNextRecord:
+		return replyAsync(l, h, body, &wire.NextRecord{}, func(f *wire.NextRecord) (wire.Frame, error) { return l.nextRecord(ctx, f) })
 	case wire.TypeTrim:
 		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
 	case wire.TypeProducerState:
@@ -390,21 +393,4 @@ func wireFsync(s string) wire.Fsync {
 		return wire.FsyncNever
 	}
 	return wire.FsyncAlways
-}
-
-func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
-	m := l.conn.srv.cfg.Table.Load()
-	rl, found := m.ByID(router.LogID(f.Log))
-	if err := l.allowOrManage(rl, found, token.Subscribe); err != nil {
-		return nil, err
-	}
-	s, refused := l.led(m, f.Log, f.Shard)
-	if refused != nil {
-		return nil, refused
-	}
-	v := s.View()
-	if err := s.CheckLease(); err != nil {
-		return nil, err
-	}
-	return &wire.OffsetsOk{Shard: f.Shard, Generation: v.Generation, Earliest: v.Earliest, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
 }

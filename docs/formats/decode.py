@@ -852,6 +852,7 @@ FRAMES = {
     102: ("listener_reply", [("body", "rest")]),
     103: ("place", [("log", "log"), ("shard", "I"), ("op", 4)]),
     104: ("placed", [("scattered", "bool"), ("by_kafka", "bool"), ("unexplained", "Q")]),
+    105: ("next_record", [("log", "log"), ("shard", "I"), ("from", "Q")]),
     54: ("count", [("log", "log"), ("shard", "I"), ("filter", "keys")]),
     55: ("counted", SHARD_AS_OF + [("count", "Q")]),
     56: (

@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"margay.dev/client"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -77,4 +80,29 @@ func TestListingOfGroupsSpansPages(t *testing.T) {
 			t.Errorf("log %q: %d groups are listed, want each of %d once, with its offset", log, len(all), len(names))
 		}
 	}
+}
+
+func TestExpiredRecordsAtTheEndAreNoLag(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("stream", 1)
+	s.createTopic("table", 1, "cleanup.policy", "compact,delete", "retention.ms", "1000")
+	ctx, c, native := within(t), s.dial(), s.connect().Publisher("stream")
+	publish := func(ttl time.Duration) {
+		_, err := native.Publish(ctx, client.Record{Value: []byte("v"), TTL: ttl})
+		must(t, err)
+	}
+	publish(0)
+	publish(time.Microsecond)
+	s.writer("table")(0, "k", "v")
+	await.True(t, "the retention's tombstone", func() bool { return c.listOffset("table", -1) == 2 })
+
+	done := s.group("done")
+	expectCode(t, "commit", done.commit("stream", 0, 1), nil)
+	expectCode(t, "commit", done.commit("table", 0, 1), nil)
+	expectCode(t, "commit", s.group("behind").commit("stream", 0, 0), nil)
+	awaitLags(t, s.control, "done", "stream/0:1+0 table/0:1+0")
+	awaitLags(t, s.control, "behind", "stream/0:0+2")
+	publish(0)
+	awaitLags(t, s.control, "done", "stream/0:1+2 table/0:1+0")
 }

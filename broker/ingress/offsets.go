@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+
+	"margay.dev/broker/host"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/token"
+)
+
+func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
+	s, err := l.mayMeasure(f.Log, f.Shard)
+	if err != nil {
+		return nil, err
+	}
+	return frameOrNil(boundsOf(s))
+}
+
+// nextRecord is like offsets, but moves Earliest past the offsets that have no record to deliver.
+func (l *lane) nextRecord(ctx context.Context, f *wire.NextRecord) (wire.Frame, error) {
+	s, err := l.mayMeasure(f.Log, f.Shard)
+	if err != nil {
+		return nil, err
+	}
+	next, err := s.NextRecord(ctx, f.From)
+	if err != nil {
+		return nil, err
+	}
+	bounds, err := boundsOf(s)
+	if err != nil {
+		return nil, err
+	}
+	bounds.Earliest = next
+	return bounds, nil
+}
+
+// mayMeasure returns a shard whose offsets the client may know.
+func (l *lane) mayMeasure(log batch.LogID, shard uint32) (*host.Shard, error) {
+	m := l.conn.srv.cfg.Table.Load()
+	rl, found := m.ByID(router.LogID(log))
+	if err := l.allowOrManage(rl, found, token.Subscribe); err != nil {
+		return nil, err
+	}
+	s, refused := l.led(m, log, shard)
+	if refused != nil {
+		return nil, refused
+	}
+	return s, nil
+}
+
+func boundsOf(s *host.Shard) (*wire.OffsetsOk, error) {
+	v := s.View()
+	if err := s.CheckLease(); err != nil {
+		return nil, err
+	}
+	return &wire.OffsetsOk{Shard: s.Ref.Shard, Generation: v.Generation, Earliest: v.Earliest, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
+}
