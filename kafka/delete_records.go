@@ -4,12 +4,14 @@ package kafka
 
 import (
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 	"margay.dev/wire/token"
 )
 
@@ -48,17 +50,17 @@ func (c *conn) trim(ctx context.Context, t topic, shard uint32, offset int64) (i
 		return -1, partitionError(err)
 	case !topicconfig.PolicyOf(t.Log).Delete:
 		return -1, errcode.New(errcode.PolicyViolation, "the topic's cleanup.policy lacks delete")
-	case t.compacted():
-		// Kafka allows this, and the response has no place for the reason.
-		c.srv.report("DeleteRecords refused: a compacted topic cannot be trimmed; delete keys, or lower retention.ms", "topic", t.name)
-		return -1, errcode.New(errcode.PolicyViolation, "the topic is compacted")
 	case offset == offsetLatest:
 		offset = int64(bounds.Latest)
 	case offset < 0 || offset > int64(bounds.Latest):
 		return -1, errcode.New(errcode.OffsetOutOfRange, "the offset is not in the log")
 	}
 	var trimmed wire.Trimmed
-	if err := c.native.control.call(ctx, &wire.Trim{Log: t.ID, Shard: shard, Kind: wire.StartOffset, At: uint64(offset)}, &trimmed); err != nil {
+	err = c.native.control.call(ctx, &wire.Trim{Log: t.ID, Shard: shard, Kind: wire.StartOffset, At: uint64(offset)}, &trimmed)
+	if errors.Is(err, code.Unsupported) { // the response has no field for the reason
+		c.srv.report("DeleteRecords refused", "topic", t.name, "error", err)
+	}
+	if err != nil {
 		return -1, partitionError(err)
 	}
 	return int64(trimmed.Earliest), nil

@@ -46,8 +46,8 @@ func (s *Shard) FindTimestamp(ctx context.Context, q control.TimeQuery) (m contr
 // relocatedCheck returns the value of [timeindex.Query.Relocated].
 func (s *Shard) relocatedCheck(ctx context.Context) func(offset uint64) (bool, error) {
 	switch {
-	case s.cfg.KeepNewest: // a replay delivers all that is stored
-		return func(uint64) (bool, error) { return true, nil }
+	case s.cfg.KeepNewest: // a replay delivers all that is stored, unless it was trimmed
+		return func(offset uint64) (bool, error) { return offset >= s.View().Trimmed, nil }
 	case s.cfg.KeepUnsettled:
 		return func(offset uint64) (bool, error) {
 			page, err := s.Relocated(ctx, offset, 1)

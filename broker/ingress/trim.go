@@ -28,6 +28,9 @@ func (l *lane) trim(ctx context.Context, f *wire.Trim) (wire.Frame, error) {
 	if refused != nil {
 		return nil, refused
 	}
+	if f.Kind == wire.StartOffset && s.KeepsNewest() && l.conn.servesKafka() {
+		return trimmed(s.TrimKeys(ctx, f.At)) // the listener has checked the cleanup policy
+	}
 	if f.Kind == wire.StartOffset {
 		return trimmed(s.Trim(ctx, f.At))
 	}

@@ -58,7 +58,7 @@ func shorter(a, b time.Duration) time.Duration {
 }
 
 // cleanCache starts the next expiry scan or compaction of a cache. Only one of them runs at a time, so
-// the log's start does not move during a scan.
+// no segment is deleted during a scan.
 func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
 	c.staleLimits = tick.StaleLimits
 	c.log.notePass(now)

@@ -211,7 +211,7 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	}
 	h := c.log.pendingHorizon()
 	if ev.Removed > 0 {
-		h = horizon{max(h.offset, ev.Removed), ev.Head.To}
+		h = h.raise(ev.Removed, ev.Head.To)
 	}
 	c.moveStartAndHorizon(now, ev.Head.To, ByLiveness, h, eff)
 }

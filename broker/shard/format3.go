@@ -44,6 +44,9 @@ func appendFormat3(out []batch.Entry, e batch.Entry) []batch.Entry {
 	case batch.KafkaProducer: // a removal, with fields that a removal does not use
 		return append(out, batch.Producer{ID: e.ID, LastSequence: e.Family, Generation: uint64(e.Epoch)})
 	case batch.Horizon: // log starts, which the real one follows and overrides
+		if e.Trimmed != 0 { // an earlier leader knew the new version, and the trim must not be undone
+			return append(out, e)
+		}
 		out = append(out, batch.LogStart{Offset: e.Offset})
 		for _, p := range e.Passes {
 			out = append(out, batch.LogStart{Offset: p.Offset}, batch.LogStart{Offset: uint64(p.Time)})

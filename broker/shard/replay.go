@@ -14,14 +14,21 @@ import (
 type horizon struct {
 	offset uint64
 	at     LogStart // the log's start after the last such deletion, or a later one
+	// trimmed is the offset below which a trim has deleted a cache's records. No key has its value there.
+	trimmed uint64
+}
+
+// raise returns the horizon after a deletion below offset, which left the log's start at the given position.
+func (h horizon) raise(offset uint64, start LogStart) horizon {
+	return horizon{offset: max(h.offset, offset), at: start, trimmed: h.trimmed}
 }
 
 // startEntries encodes a start, after its horizon and the passes unless those have their defaults.
 func (seq *sequencer) startEntries(start LogStart, h horizon) []batch.Entry {
-	if h.offset == seq.assumedHorizon(start) && len(seq.passes) == 0 {
+	if h.offset == seq.assumedHorizon(start) && len(seq.passes) == 0 && h.trimmed == 0 {
 		return []batch.Entry{batch.LogStart(start)}
 	}
-	return []batch.Entry{batch.Horizon{Offset: h.offset, Passes: seq.passes}, batch.LogStart(start)}
+	return []batch.Entry{batch.Horizon{Offset: h.offset, Passes: seq.passes, Trimmed: h.trimmed}, batch.LogStart(start)}
 }
 
 // assumedHorizon returns the horizon of a start that has none. It errs towards reporting a gap in a
@@ -36,10 +43,11 @@ func (seq *sequencer) assumedHorizon(start LogStart) uint64 {
 // replayStart applies a stored start. h is nil if its batch has no horizon.
 func (seq *sequencer) replayStart(start LogStart, h *batch.Horizon) {
 	seq.start = start
-	seq.horizon = horizon{seq.assumedHorizon(start), start}
+	seq.horizon = horizon{offset: seq.assumedHorizon(start), at: start}
 	seq.passes = nil
 	if h != nil {
 		seq.horizon.offset = h.Offset
+		seq.horizon.trimmed = h.Trimmed
 		seq.passes = h.Passes
 	}
 }
@@ -66,6 +74,9 @@ type RelocatedPage struct {
 // That is a removed tombstone in a cache, and any deleted message in a queue. since is the log's
 // start when the reader last needed nothing that had been deleted, or zero if that is unknown.
 func (p *RelocatedPage) Missed(offset uint64, since LogStart) bool {
+	if offset < p.lost.trimmed { // such a trim need not have moved the start
+		return true
+	}
 	return offset < p.lost.offset && (since.Sequence < p.lost.at.Sequence || since.Offset < p.lost.at.Offset)
 }
 
@@ -73,7 +84,7 @@ func (p *RelocatedPage) Missed(offset uint64, since LogStart) bool {
 // are being indexed, the error is [code.Opening].
 func (c *Core) Relocated(from uint64, limit int) (RelocatedPage, *code.Error) {
 	start := c.log.start
-	page := RelocatedPage{Until: max(from, start.Offset), Start: start, lost: horizon{start.Offset, start}}
+	page := RelocatedPage{Until: max(from, start.Offset), Start: start, lost: horizon{offset: start.Offset, at: start}}
 	if c.cfg.KeepNewest {
 		page.lost = c.log.horizon
 	}
@@ -93,7 +104,7 @@ func (c *Core) Relocated(from uint64, limit int) (RelocatedPage, *code.Error) {
 	}
 	switch {
 	case c.cfg.KeepNewest:
-		c.keys.index.AscendRelocated(from, add)
+		c.keys.index.AscendRelocated(max(from, c.log.horizon.trimmed), add)
 	case c.cfg.KeepUnsettled:
 		c.queue.places.rows.Ascend(from, func(offset uint64, x place) bool {
 			return add(keyindex.Relocated{Offset: offset, Sequence: x.sequence})
@@ -115,7 +126,7 @@ func (c *Core) checkRelocated() *code.Error {
 }
 
 // earliest returns the offset of the oldest record that a replay delivers, or the start's if there
-// is none below it. Until the relocated records are indexed, it returns 0.
+// is none below it. Until the relocated records are indexed, it returns a lower bound.
 func (c *compactor) earliest() uint64 {
 	switch {
 	case c.cfg.KeepNewest && c.keys.ready():
@@ -125,7 +136,7 @@ func (c *compactor) earliest() uint64 {
 			return min(oldest, c.log.start.Offset)
 		}
 	case c.cfg.KeepNewest, c.cfg.KeepUnsettled:
-		return 0
+		return c.log.horizon.trimmed
 	}
 	return c.log.start.Offset
 }
@@ -149,7 +160,7 @@ func (k *keys) started() {
 	}
 	k.index.DropRelocated(k.log.start.Sequence)
 	k.earliest = k.log.start.Offset
-	k.index.AscendRelocated(0, func(oldest keyindex.Relocated) bool {
+	k.index.AscendRelocated(k.log.horizon.trimmed, func(oldest keyindex.Relocated) bool {
 		k.earliest = min(k.earliest, oldest.Offset)
 		return false
 	})

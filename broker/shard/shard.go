@@ -345,6 +345,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.passTime(now, eff)
 	case *Trim:
 		c.compactor.trim(now, ev, eff)
+	case *TrimKeys:
+		c.compactor.trimKeys(now, ev, eff)
 	case Reclaim:
 		c.compactor.freeDiskSpace(now, ev, eff)
 	case RaisePlacement:
@@ -433,6 +435,7 @@ type View struct {
 	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
 	Keys        *keyindex.Index // nil if no index is ready
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
+	Trimmed     uint64          // in a cache, a trim has deleted the records below this offset
 	Placement   Placement
 	Staged      StagedTotals
 	Unreadable  uint64 // records of committed transactions that are not below Ceiling yet
@@ -450,6 +453,7 @@ func (c *Core) View() View {
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
 		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
 		Unreadable: c.slots.releases.unreadable(),
+		Trimmed: c.log.horizon.trimmed,
 	}
 }
 

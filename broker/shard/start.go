@@ -56,7 +56,7 @@ func (Reclaim) shardEvent() {}
 func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects) {
 	h := c.log.pendingHorizon()
 	if cause == ByTrim && c.cfg.KeepUnsettled {
-		h = horizon{to.Offset, to}
+		h = horizon{offset: to.Offset, at: to}
 	}
 	c.moveStartAndHorizon(now, to, cause, h, eff)
 }
@@ -80,7 +80,7 @@ func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h h
 func (c *Core) BeginAt(files LogStart) {
 	if files.Sequence > c.log.start.Sequence {
 		c.log.start = LogStart{files.Sequence, max(files.Offset, c.log.start.Offset)}
-		c.log.horizon = horizon{max(c.log.horizon.offset, c.log.assumedHorizon(c.log.start)), c.log.start}
+		c.log.horizon = c.log.horizon.raise(c.log.assumedHorizon(c.log.start), c.log.start)
 		c.log.needsCheckpoint = true
 	}
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
@@ -131,7 +131,7 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		c.moveStart(now, to, ByTrim, eff)
 	} else if t.Offset > c.pendingEarliest() { // only relocated messages are deleted
 		start := c.log.pendingStart()
-		c.moveStartAndHorizon(now, start, ByTrim, horizon{t.Offset, start}, eff)
+		c.moveStartAndHorizon(now, start, ByTrim, horizon{offset: t.Offset, at: start}, eff)
 	}
 	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.pendingEarliest(), Generation: c.cfg.Generation}}
 	if n := len(c.log.moves); n > 0 {
@@ -141,10 +141,13 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 	eff.Answers = append(eff.Answers, a)
 }
 
-// finishTrim deletes the segments that a trim had to leave for their staged batches, and reports whether
-// it did. Such a trim moved the start's offset further than its sequence.
+// finishTrim deletes the segments that a trim left in a cache, or for their staged batches, and reports
+// whether it did. Such a trim moved the start's offset further than its sequence.
 func (c *compactor) finishTrim(now int64, segments []Segment, eff *Effects) bool {
 	if c.cfg.KeepUnsettled && !c.queue.places.ready {
+		return false
+	}
+	if c.cfg.KeepNewest && (c.compacting || !c.keys.ready()) { // the host is reading those segments
 		return false
 	}
 	start := c.log.pendingStart()

@@ -467,7 +467,11 @@ def read_horizon(c):
     entry = {"type": "horizon", "offset": c.uvarint()}
     n = c.length()
     need(n <= 32, "entry")
-    return entry | {"passes": [{"offset": c.uvarint(), "time": c.varint()} for _ in range(n)]}
+    entry["passes"] = [{"offset": c.uvarint(), "time": c.varint()} for _ in range(n)]
+    if c.left():
+        entry["trimmed"] = c.uvarint()
+        need(entry["trimmed"], "entry")
+    return entry
 
 
 SETTINGS = ("order_by_key", "fair_keys", "paused", "dead_expired")

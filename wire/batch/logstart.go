@@ -29,6 +29,9 @@ type Horizon struct {
 	// trim has deleted the messages below it.
 	Offset uint64
 	Passes []Pass // oldest first
+	// Trimmed is the offset below which a trim has deleted a cache's records, although relocated copies
+	// may still be stored. It is 0 if there was none.
+	Trimmed uint64
 }
 
 // Pass states that the log's start had passed an offset by some time.
@@ -47,6 +50,9 @@ func (e Horizon) AppendTo(dst []byte) []byte {
 	for _, p := range e.Passes {
 		dst = appendVarint(appendUvarint(dst, p.Offset), p.Time)
 	}
+	if e.Trimmed != 0 {
+		dst = appendUvarint(dst, e.Trimmed)
+	}
 	return dst
 }
 
@@ -58,6 +64,12 @@ func parseHorizon(c *cursor) Horizon {
 	}
 	for ; n > 0 && c.err == nil; n-- {
 		e.Passes = append(e.Passes, Pass{Offset: c.uvarint(), Time: c.varint()})
+	}
+	if c.err == nil && c.left() > 0 {
+		e.Trimmed = c.uvarint()
+		if e.Trimmed == 0 { // it has one encoding
+			c.fail(ErrEntry)
+		}
 	}
 	return e
 }

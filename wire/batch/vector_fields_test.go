@@ -16,6 +16,9 @@ func fieldCases() []vectorCase {
 		stored("control_kafka_producer", "the epoch of an idempotent Kafka producer", batch.KafkaProducer{ID: 7, Family: 1 << 62, Epoch: 300}),
 		stored("control_horizon", "a log start with its horizon and two passes",
 			batch.Horizon{Offset: 150, Passes: passes}, batch.LogStart{Sequence: 9, Offset: 400}),
+		stored("control_horizon_trimmed", "the horizon of a trimmed cache",
+			batch.Horizon{Offset: 150, Trimmed: 120}, batch.LogStart{Sequence: 9, Offset: 400}),
+		stored("refused_entry_trimmed", "a horizon omits a trimmed offset of 0", bytesEntry{batch.TypeHorizon, "\x01\x00\x00"}),
 		stored("refused_entry_placement_level", "a placement's level is at most 3", batch.Placement{Level: 4}),
 		stored("refused_entry_placement_flag", "an unknown flag of a placement", bytesEntry{batch.TypePlacement, "\x01\x08"}),
 		stored("refused_entry_kafka_family", "a Kafka producer's family is not 0", batch.KafkaProducer{ID: 7}),
@@ -38,5 +41,9 @@ func horizonMeaning(e batch.Horizon) map[string]any {
 	for _, p := range e.Passes {
 		passes = append(passes, map[string]any{"offset": p.Offset, "time": p.Time})
 	}
-	return map[string]any{"type": "horizon", "offset": e.Offset, "passes": passes}
+	meaning := map[string]any{"type": "horizon", "offset": e.Offset, "passes": passes}
+	if e.Trimmed != 0 {
+		meaning["trimmed"] = e.Trimmed
+	}
+	return meaning
 }
