@@ -84,6 +84,9 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 // Heartbeat returns the broker's current report to the control plane.
 func (b *Broker) Heartbeat() control.Heartbeat { return b.host.Heartbeat() }
 
+// AbsentPeers returns the names of the other brokers that have been silent for nine seconds.
+func (b *Broker) AbsentPeers() []string { return b.host.AbsentPeers() }
+
 // HeartbeatChanged receives a value when a new heartbeat should be sent without delay.
 func (b *Broker) HeartbeatChanged() <-chan struct{} { return b.host.HeartbeatChanged() }
 

@@ -12,6 +12,14 @@ import (
 	"margay.dev/wire/control"
 )
 
+// AbsenceReporter is implemented by a [Broker] that can tell a pause of another broker from a long absence.
+// Without it, a broker leaves the metadata as soon as it is unreachable.
+type AbsenceReporter interface {
+	// Absent returns those of [Broker.Unreachable] that have been silent for as long as Kafka's broker
+	// session lasts, which is nine seconds.
+	Absent() []string
+}
+
 // metadata lists brokers and topics. A topic's id is that of its log.
 func (c *conn) metadata(ctx context.Context, r *kmsg.MetadataRequest) kmsg.Response {
 	out := kmsg.NewPtrMetadataResponse()
@@ -84,11 +92,18 @@ func (c *conn) newTopicView() *topicView {
 	return &topicView{conn: c, catalog: c.srv.catalog, down: c.srv.catalog.down(), leaders: map[string]bool{}}
 }
 
-// brokers lists the brokers that are reachable, or that lead a described partition.
+// brokers lists the brokers that are not absent, or that lead a described partition.
+//
+// A broker that is merely unreachable stays listed, although its leaders move at once. Clients discard
+// their state of a broker that leaves the list, and librdkafka can hang if it then returns.
 func (v *topicView) brokers() []kmsg.MetadataResponseBroker {
+	absent := v.down
+	if reporter, ok := v.conn.srv.cfg.Broker.(AbsenceReporter); ok && len(v.down) > 0 {
+		absent = reporter.Absent()
+	}
 	var all []kmsg.MetadataResponseBroker
 	for _, b := range v.catalog.listeners() {
-		if slices.Contains(v.down, b.name) && !v.leaders[b.name] {
+		if slices.Contains(absent, b.name) && !v.leaders[b.name] {
 			continue // admin clients call every broker in the list
 		}
 		listed := kmsg.MetadataResponseBroker{NodeID: b.id, Host: b.host, Port: b.port}

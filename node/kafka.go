@@ -70,6 +70,9 @@ func (b kafkaBroker) Routes() *router.Table { return b.node.broker.Routes() }
 
 func (b kafkaBroker) Unreachable() []string { return b.node.broker.Heartbeat().Unreachable }
 
+// Absent implements [kafka.AbsenceReporter].
+func (b kafkaBroker) Absent() []string { return b.node.broker.AbsentPeers() }
+
 func (b kafkaBroker) Verify(text string) (*token.Claims, error) {
 	return b.node.broker.VerifyWithGrace(text)
 }

@@ -46,6 +46,22 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 }
 
+// AbsentPeers returns the names of the other brokers that have been silent for nine seconds.
+func (h *Host) AbsentPeers() (names []string) {
+	c := h.cfg.Cluster
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers.Sorted() {
+		if p.Absent() {
+			names = append(names, p.Name())
+		}
+	}
+	return names
+}
+
 // setReport replaces one replica's part of the heartbeat.
 func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	for i := range r.Degraded {

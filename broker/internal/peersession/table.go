@@ -30,6 +30,7 @@ import (
 const (
 	unreachableTicks = 10 // of silence before a peer is reported
 	disconnectTicks  = 20 // of silence before a session is closed
+	absentTicks      = 90 // of silence before a peer is absent; Kafka's broker.session.timeout.ms
 )
 
 // Broker is the local broker. The table calls it with the lock held, so it must not block.
@@ -94,6 +95,9 @@ func (p *Peer) Inbound() *Session { return p.inbound }
 
 // Unreachable reports whether either direction has been silent for a second.
 func (p *Peer) Unreachable() bool { return p.unreachable }
+
+// Absent reports whether either direction has been silent for nine seconds, which is more than a pause.
+func (p *Peer) Absent() bool { return max(p.sincePing, p.sincePong) >= absentTicks }
 
 // CatalogVersion returns the version in the peer's last pong. Earlier releases send zero.
 func (p *Peer) CatalogVersion() uint64 { return p.catalogVersion }

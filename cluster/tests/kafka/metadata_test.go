@@ -5,12 +5,14 @@ package kafka
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -168,4 +170,37 @@ func TestLeaderIsTheFirstReplicaAndEveryReplicaHasASize(t *testing.T) {
 		return len(dir.Topics) == 1 && len(dir.Topics[0].Partitions) == 12 &&
 			slices.ContainsFunc(dir.Topics[0].Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) bool { return p.Size > 0 })
 	})
+}
+
+func TestPausedBrokerLosesItsLeadersAndStaysListed(t *testing.T) {
+	t.Parallel()
+	const session = 9 * time.Second
+	s, brokers := startGroupCluster(t, "")
+	s.createTopic("t", 3)
+	brokers.Await("t", func(d control.ShardDocument) bool { return d.State == control.ShardOnline })
+	c, paused := s.dial(), brokers.Brokers()[1] // c is connected to the first
+	id := control.KafkaBrokerID(paused)
+	request := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{topicNamed("t")}}
+	isListed := func(r *kmsg.MetadataResponse) bool {
+		return slices.ContainsFunc(r.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id })
+	}
+	var r *kmsg.MetadataResponse
+	began := time.Now()
+	brokers.Freeze(paused)
+	defer brokers.Resume(paused)
+	eventually(t, "the broker's replicas are offline, and others lead", func() bool {
+		r = c.call(9, request).(*kmsg.MetadataResponse)
+		partitions := r.Topics[0].Partitions
+		return len(partitions) == 3 && !slices.ContainsFunc(partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == id || !slices.Contains(p.OfflineReplicas, id)
+		})
+	})
+	// On a stalled machine, the session may be over already.
+	if took := time.Since(began); took < session-time.Second && !isListed(r) {
+		t.Errorf("the broker has left the list after %v", took)
+	}
+	if testing.Short() {
+		return
+	}
+	eventually(t, "the broker leaves the list", func() bool { return !isListed(c.call(9, request).(*kmsg.MetadataResponse)) })
 }
