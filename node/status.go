@@ -18,7 +18,7 @@ import (
 // maxClockSkew is how far a shard's time may be ahead of the clock before the status reports it.
 const maxClockSkew = 5 * time.Second
 
-// maxUnwell bounds the shards that a status names.
+// maxUnwell bounds the shards that a status names, and its warnings.
 const maxUnwell = 100
 
 // status is how the node is, from the same checks and metrics that probes and scrapes see.
@@ -31,7 +31,7 @@ func (n *node) status() control.Status {
 	}
 	lost, _ := n.dir.Lost() // the lost_space check reports a failure
 	s.Disk.LostEntries, s.Disk.LostBytes = lost.Entries, lost.Bytes
-	s.Checks = append(s.Checks, n.transactionsCheck()...)
+	s.Warnings = n.transactionWarnings()
 	s.Checks = append(s.Checks, n.retentionCheck()...)
 	s.Verdict = verdict(s.Checks)
 	s.Format = n.formatStatus()

@@ -16,7 +16,7 @@ import (
 const maxTopicsNamed = 10
 
 // retentionCheck names the topics whose retention has kept records because their origin is
-// unknown. Like [node.transactionsCheck], it is not among [node.checks].
+// unknown. It is not among [node.checks], because it names logs and probes need no token.
 func (n *node) retentionCheck() []control.StatusCheck {
 	// A rolling upgrade waits for a healthy status, and old brokers would ignore the operator's decision.
 	if n.broker.Format() < control.FormatFields {

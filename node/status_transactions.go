@@ -16,8 +16,8 @@ import (
 // transaction does so for a moment on a log that is at its size limit.
 const transactionGrace = time.Minute
 
-// transactionsCheck is not among [node.checks], because it names a log and probes need no token.
-func (n *node) transactionsCheck() []control.StatusCheck {
+// transactionWarnings reports the logs whose retention waits for a transaction.
+func (n *node) transactionWarnings() []control.StatusWarning {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // heartbeats wait for the status
 	defer cancel()
 	routes := n.broker.Routes().Load()
@@ -25,21 +25,28 @@ func (n *node) transactionsCheck() []control.StatusCheck {
 		if l, found := routes.ByID(router.LogID(s.Log)); found {
 			return l.Name
 		}
-		return "a deleted log"
+		return ""
 	})
 }
 
-// heldRetention names the oldest transaction that keeps a shard from deleting records. It returns no check
-// if there is none.
-func heldRetention(unfinished []control.KafkaProducer, now time.Time, logOf func(control.ShardRef) string) []control.StatusCheck {
+// heldRetention names, for each log, the oldest transaction that keeps a shard from deleting records. The
+// oldest comes first. logOf returns "" for a deleted log.
+func heldRetention(unfinished []control.KafkaProducer, now time.Time, logOf func(control.ShardRef) string) []control.StatusWarning {
 	holding := slices.DeleteFunc(unfinished, func(p control.KafkaProducer) bool {
 		return !p.HoldsRetention || !p.Open || now.Sub(p.Since) < transactionGrace
 	})
-	if len(holding) == 0 {
-		return nil
+	slices.SortFunc(holding, func(a, b control.KafkaProducer) int { return a.Since.Compare(b.Since) })
+	var warnings []control.StatusWarning
+	named := map[string]bool{}
+	for _, p := range holding {
+		log := logOf(p.Shard)
+		if log == "" || named[log] || len(warnings) == maxUnwell {
+			continue
+		}
+		named[log] = true
+		reason := fmt.Sprintf("Kafka transaction %q has been open for %v and holds back the retention of shard %d of %s; see `margay kafka-transaction list`",
+			p.TransactionalID, now.Sub(p.Since).Truncate(time.Minute), p.Shard.Shard, log)
+		warnings = append(warnings, control.StatusWarning{Name: control.WarningKafkaTransactions, Log: log, Reason: reason})
 	}
-	p := slices.MinFunc(holding, func(a, b control.KafkaProducer) int { return a.Since.Compare(b.Since) })
-	reason := fmt.Sprintf("Kafka transaction %q has been open for %v and holds back the retention of shard %d of %s; see `margay kafka-transaction list`",
-		p.TransactionalID, now.Sub(p.Since).Truncate(time.Minute), p.Shard.Shard, logOf(p.Shard))
-	return []control.StatusCheck{{Name: "kafka_transactions", Advisory: true, Reason: reason}}
+	return warnings
 }

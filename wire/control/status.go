@@ -29,6 +29,8 @@ type Status struct {
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 
+	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, which do not affect the verdict; at most 100"`
+
 	Shards StatusShards `json:"shards"`
 	Disk   StatusDisk   `json:"disk"`
 	Memory StatusMemory `json:"memory"`
@@ -53,6 +55,18 @@ type StatusCheck struct {
 	// Advisory marks a check whose failure degrades the node but leaves it ready.
 	Advisory bool `json:"advisory,omitempty"`
 }
+
+// StatusWarning is a condition of one log that its users must resolve. It leaves the verdict alone, so
+// that no client can hold up an upgrade.
+type StatusWarning struct {
+	Name   string `json:"name"`
+	Log    string `json:"log,omitempty" doc:"The log's full name; absent if a broker of an earlier release reports the condition"`
+	Reason string `json:"reason"`
+}
+
+// WarningKafkaTransactions is the [StatusWarning.Name] for an open transaction that holds back retention.
+// Brokers of release 6567854b report a [StatusCheck] of that name instead.
+const WarningKafkaTransactions = "kafka_transactions"
 
 // StatusShards counts the assigned shards by state and lists those that are not open.
 type StatusShards struct {

@@ -31,6 +31,8 @@ are up, and each broker is listed. The credential must be allowed to manage the 
   degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
   unhealthy  the node is not ready; in a cluster, a shard is not served or the catalog is not writable
 
+A warning concerns one log, and does not affect the verdict.
+
 In a cluster, the command also connects to each control plane instance in the context and, if all
 else is healthy, to each broker's advertised address. A certificate that fails verification, or a
 wrong address, makes the verdict degraded. If no broker responds at all, it only warns, because a
@@ -129,6 +131,9 @@ func (a *app) printStatus(s control.Status) error {
 			what = c.Name + " " + a.Bad("failed") + ": " + c.Reason
 		}
 		rows = append(rows, []string{label(i, "checks"), what})
+	}
+	for i, w := range s.Warnings {
+		rows = append(rows, []string{label(i, "warnings"), w.Reason})
 	}
 	rows = append(rows, a.formatRows(s.Format)...)
 	rows = append(rows,

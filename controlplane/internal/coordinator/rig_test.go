@@ -45,6 +45,9 @@ type rig struct {
 }
 
 type fakeNode struct {
+	checks   []control.StatusCheck
+	warnings []control.StatusWarning
+
 	incarnation          control.Incarnation
 	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
 	length               uint64
@@ -166,7 +169,7 @@ func (r *rig) beat() {
 		}
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
-			status := &control.Status{Time: time.Now().Add(n.ahead)}
+			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings}
 			beat := brokerapi.Report{
 				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),
 				Formats: r.formatsOf(n), Instances: r.instances,

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// maxUnwell bounds the shards that a status names.
+// maxUnwell bounds the shards that a status names, and its warnings.
 const maxUnwell = 100
 
 // ShardStates returns the states of a shard, worst first.
@@ -35,9 +35,14 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		for _, r := range s.live {
 			if r.Status != nil {
 				addStatus(&out, r.Status)
+				out.Warnings = append(out.Warnings, warningsOf(r.Status)...)
 			}
 		}
 	})
+	slices.SortFunc(out.Warnings, func(a, b control.StatusWarning) int {
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Reason, b.Reason))
+	})
+	out.Warnings = out.Warnings[:min(len(out.Warnings), maxUnwell)]
 	var faults []string
 	for _, n := range out.Nodes {
 		out.Addresses = append(out.Addresses, n.Address)
@@ -71,6 +76,21 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		}
 	}
 	return out
+}
+
+// isWarning reports whether a check is the form in which a broker of release 6567854b reports a warning.
+// Counting it as a fault would hold up the upgrade of that broker.
+func isWarning(c control.StatusCheck) bool { return c.Name == control.WarningKafkaTransactions }
+
+// warningsOf returns the warnings in a broker's status.
+func warningsOf(s *control.Status) []control.StatusWarning {
+	warnings := slices.Clone(s.Warnings)
+	for _, c := range s.Checks {
+		if !c.OK && isWarning(c) {
+			warnings = append(warnings, control.StatusWarning{Name: c.Name, Reason: c.Reason})
+		}
+	}
+	return warnings
 }
 
 func check(name string, advisory bool, prefix string, faults []string) control.StatusCheck {

@@ -133,7 +133,7 @@ func (r *report) faults() (faults []string) {
 	}
 	if r.Status != nil {
 		for _, check := range r.Status.Checks {
-			if !check.OK {
+			if !check.OK && !isWarning(check) {
 				faults = append(faults, check.Reason)
 			}
 		}

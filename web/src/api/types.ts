@@ -167,6 +167,7 @@ export interface Status {
   version: string;
   verdict: string;
   checks: { name: string; ok: boolean; reason?: string }[];
+  warnings?: { name: string; log?: string; reason: string }[];
   shards: { states: Record<string, number> };
   connections: number;
   subscriptions: number;

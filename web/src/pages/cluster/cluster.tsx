@@ -23,12 +23,26 @@ export function FailedChecks({ status }: { status?: Status }) {
   );
 }
 
+export function LogWarnings({ status }: { status?: Status }) {
+  if (!status?.warnings?.length) return null;
+  return (
+    <div class="alert warn" role="status">
+      <TriangleAlert />
+      <p>
+        <strong>Some logs need attention</strong>
+        {`\n${status.warnings.map((warning) => warning.reason).join("\n")}`}
+      </p>
+    </div>
+  );
+}
+
 export function ClusterPage({ status, tab }: { status?: Status; tab?: string }) {
   const traffic = useQuery<Traffic>("/v1/traffic?minutes=1");
   return (
     <>
       <PageHeader title="Cluster" subtitle="Brokers, the shards they hold, and what has changed" />
       <FailedChecks status={status} />
+      <LogWarnings status={status} />
       <Brokers load={traffic.data?.nodes} manage />
       <Tabs
         base="#/cluster"

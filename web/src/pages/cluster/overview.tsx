@@ -7,7 +7,7 @@ import { Progress } from "../../ui/feedback";
 import { PageHeader, Stat } from "../../ui/layout";
 import { LargestLogs } from "../logs/list";
 import { Brokers } from "./brokers";
-import { FailedChecks } from "./cluster";
+import { FailedChecks, LogWarnings } from "./cluster";
 import { Events } from "./events";
 import { MainPlots } from "./metrics";
 
@@ -26,6 +26,7 @@ export function OverviewPage({ status }: { status?: Status }) {
         subtitle={status && `Cluster ${status.cluster} · version ${status.version}`}
       />
       <FailedChecks status={status} />
+      <LogWarnings status={status} />
       {traffic.error && <Progress query={traffic} />}
       <div class="stats">
         <Stat
