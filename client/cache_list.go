@@ -185,7 +185,8 @@ type page struct {
 	after   string
 	has     bool // whether after is set
 
-	forgotten int64 // see wire.Newest
+	forgotten int64   // see wire.Newest
+	staged    []int64 // wire.Newest.Staged of the whole page
 }
 
 func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {

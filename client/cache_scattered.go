@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -72,6 +73,15 @@ func isScattered(err *Error) bool {
 type candidate struct {
 	entry     *wire.Entry // nil if the shard has none
 	forgotten int64       // see wire.Newest
+	staged    int64       // its element of wire.Newest.Staged, or 0
+}
+
+// stagedAt returns an element of [wire.Newest.Staged], which may be empty.
+func stagedAt(times []int64, i int) int64 {
+	if len(times) == 0 {
+		return 0
+	}
+	return times[i]
 }
 
 // newestOf returns the record that gives a key its value, or nil if the key has none. candidates has
@@ -94,11 +104,21 @@ func (k *Cache) newestOf(r *route, key string, candidates []candidate) (*wire.En
 	if err := k.checkOrder(r, key, newest, candidates); err != nil {
 		return nil, err
 	}
-	if newest == nil || newest.Kind == wire.EntryDeleted {
+	if newest == nil {
+		return nil, nil
+	}
+	written := newest.AppendTime // the earliest time at which it may have been written
+	if own := slices.IndexFunc(candidates, func(c candidate) bool { return c.entry == newest }); candidates[own].staged != 0 {
+		written = candidates[own].staged
+		if err := k.checkTransaction(r, key, candidates[own], candidates); err != nil {
+			return nil, err
+		}
+	}
+	if newest.Kind == wire.EntryDeleted {
 		return nil, nil
 	}
 	for shard, c := range candidates {
-		if c.entry == nil && c.forgotten >= newest.AppendTime {
+		if c.entry == nil && c.forgotten >= written {
 			return nil, code.New(code.Unsupported, "read key %.200q of %s: %s, "+
 				"and shard %d has since removed old records, which may have replaced or deleted the value of %s: write or delete the key again",
 				key, k.name, r.whyScattered(), shard, time.UnixMicro(newest.AppendTime).UTC().Format(time.RFC3339))
@@ -126,6 +146,27 @@ func (k *Cache) checkOrder(r *route, key string, newest *wire.Entry, candidates 
 		if newest.AppendTime-c.entry.AppendTime < clockDifference.Microseconds() {
 			return code.New(code.Unsupported, "read key %.200q of %s: shards were added to the stream, and two of them stored the key "+
 				"within %v, so their clocks cannot tell which record is newer: write or delete the key again", key, k.name, clockDifference)
+		}
+	}
+	return nil
+}
+
+// checkTransaction refuses a key whose newest record is a Kafka transaction's, if another shard has stored
+// the key since that was open. Each shard releases a transaction at its own pace, so the other record may
+// be the later write, even of the same transaction. The key's home is no evidence either: a producer may
+// use another hash, or learn of added shards at any time.
+func (k *Cache) checkTransaction(r *route, key string, newest candidate, candidates []candidate) *Error {
+	open := newest.staged
+	if r.info.FirstShards != 0 && k.c.router.Clustered() {
+		open -= clockDifference.Microseconds() // as in checkOrder
+	}
+	for _, c := range candidates {
+		if c.entry == nil || c.entry == newest.entry || c.entry.Kind == wire.EntryDeleted && newest.entry.Kind == wire.EntryDeleted {
+			continue
+		}
+		if c.entry.AppendTime >= open {
+			return code.New(code.Unsupported, "read key %.200q of %s: %s, and two shards stored the key during one Kafka transaction, "+
+				"so their order is unknown: write or delete the key again", key, k.name, r.whyScattered())
 		}
 	}
 	return nil
@@ -190,6 +231,7 @@ func (k *Cache) getNewest(ctx context.Context, r *route, keys []string, atLeast 
 				candidates[i] = candidate{forgotten: responses[i].Forgotten}
 				if w := &responses[i].Entries[at]; w.Kind != wire.EntryNone {
 					candidates[i].entry = w
+					candidates[i].staged = stagedAt(responses[i].Staged, at)
 				}
 			}
 			e, ok, err := k.valueOf(r, key, candidates)
@@ -242,6 +284,7 @@ func (k *Cache) listNewest(ctx context.Context, r *route, o *listOptions, yield 
 			p := &l.pages[i]
 			candidates[i] = candidate{forgotten: p.forgotten}
 			if len(p.entries) > 0 && string(p.entries[0].Key) == key {
+				candidates[i].staged = stagedAt(p.staged, len(p.staged)-len(p.entries))
 				candidates[i].entry, p.entries = &p.entries[0], p.entries[1:]
 			}
 		}
@@ -263,6 +306,7 @@ func (l *lister) ask(ctx context.Context, p *page, request *wire.List, response 
 	}
 	response.More, response.Next, response.Entries = newest.More, newest.Next, newest.Entries
 	p.forgotten = newest.Forgotten
+	p.staged = newest.Staged
 	return nil
 }
 

@@ -55,6 +55,8 @@ const (
 	// FeatureGrowth: FlagFirstShards of LogInfo, FlagShardCount of Newest, and Follow at a single node.
 	// A client that offers it notices added shards. Any other cannot use a stream that has grown.
 	FeatureGrowth Features = 1 << 24
+	// FeatureStagedTimes: FlagStagedTimes of Newest.
+	FeatureStagedTimes Features = 1 << 25
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

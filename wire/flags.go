@@ -43,6 +43,8 @@ const (
 	FlagFirstShards uint8 = 1 << 2
 	// FlagShardCount of Newest: the log's number of shards ends the body.
 	FlagShardCount uint8 = 1 << 0
+	// FlagStagedTimes of Newest: a time for each entry follows the entries.
+	FlagStagedTimes uint8 = 1 << 1
 	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
@@ -71,7 +73,7 @@ func (t Type) flags() uint8 {
 	case TypeLogInfo:
 		return FlagKeys | FlagPartitioner | FlagFirstShards
 	case TypeNewest:
-		return FlagShardCount
+		return FlagShardCount | FlagStagedTimes
 	case TypeMessages:
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:

@@ -46,6 +46,10 @@ type Newest struct {
 	// Entries are ordered as in [Got] or [Listed], and all but EntryNone have an AppendTime.
 	// EntryDeleted stands for a tombstone or an expired value.
 	Entries []Entry
+	// Staged is empty, or has a time in Unix microseconds for each entry. It is 0 unless a Kafka
+	// transaction wrote the record. That transaction was still open at that time, and its AppendTime is
+	// only when the shard released it. Flag FlagStagedTimes.
+	Staged []int64
 	// Shards is the log's number of shards if some were added, and otherwise 0. A reader that asks
 	// fewer could miss a key's newest record. Flag FlagShardCount.
 	Shards uint32
@@ -55,11 +59,14 @@ type Newest struct {
 func (*Newest) Type() Type { return TypeNewest }
 
 // Flags returns the flags of the optional parts.
-func (f *Newest) Flags() uint8 {
+func (f *Newest) Flags() (flags uint8) {
 	if f.Shards != 0 {
-		return FlagShardCount
+		flags |= FlagShardCount
 	}
-	return 0
+	if len(f.Staged) > 0 {
+		flags |= FlagStagedTimes
+	}
+	return flags
 }
 
 // Size returns the size of the body.
@@ -67,6 +74,9 @@ func (f *Newest) Size() int {
 	n := 8 + 1 + entriesSize(f.Entries) + shardSize(f.Shards != 0)
 	if f.More {
 		n += stringSize(f.Next)
+	}
+	if len(f.Staged) > 0 {
+		n += 4 + 8*len(f.Staged)
 	}
 	return n
 }
@@ -78,7 +88,14 @@ func (f *Newest) Append(dst []byte) []byte {
 	if f.More {
 		dst = appendString(dst, f.Next)
 	}
-	return appendShard(appendEntries(dst, f.Entries), f.Shards != 0, f.Shards)
+	dst = appendEntries(dst, f.Entries)
+	if len(f.Staged) > 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Staged)))
+	}
+	for _, at := range f.Staged {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(at))
+	}
+	return appendShard(dst, f.Shards != 0, f.Shards)
 }
 
 // Parse reads a body without flags.
@@ -95,6 +112,16 @@ func (f *Newest) ParseFlags(flags uint8, body []byte) error {
 		f.Next = c.string()
 	}
 	f.Entries = c.entries(f.Entries[:0], MaxEntries, kindsOf(EntryNone, EntryValue, EntryDeleted, EntryKey))
+	f.Staged = f.Staged[:0]
+	if flags&FlagStagedTimes != 0 {
+		n := c.count(8)
+		if n == 0 || n != len(f.Entries) {
+			c.fail(ErrValue)
+		}
+		for ; n > 0 && c.err == nil; n-- {
+			f.Staged = append(f.Staged, int64(c.u64()))
+		}
+	}
 	f.Shards = 0
 	if flags&FlagShardCount != 0 {
 		f.Shards = c.shardCount()

@@ -261,6 +261,7 @@ func samples() []sample {
 		{"newest", 24, &Newest{Forgotten: 1_600_000_000_000_000, More: true, Next: "meter/8", Entries: []Entry{
 			value, {Kind: EntryDeleted, Key: []byte("meter/8"), Offset: 501, Generation: 7, AppendTime: 1},
 		}}},
+		{"newest_staged", 24, &Newest{Entries: []Entry{value}, Staged: []int64{1_600_000_000_000_000}, Shards: 7}},
 		{"newest_grown", 24, &Newest{Entries: []Entry{value}, Shards: 7}},
 		{"count", 20, &Count{Log: log, Shard: 1, Filter: Filter{FilterPattern, "meter/+"}}},
 		{"counted", 20, &Counted{Shard: 1, Generation: 7, AsOf: 500, Count: 1 << 40}},
@@ -337,6 +338,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeLogInfo, FlagPartitioner, "partitioner"},
 		{TypeLogInfo, FlagFirstShards, "first_shards"},
 		{TypeNewest, FlagShardCount, "shards"},
+		{TypeNewest, FlagStagedTimes, "staged"},
 		{TypePublish, FlagExternal, "external"},
 		{TypePublish, FlagProbe, "probe"},
 		{TypeGroupCommand, FlagSettings, "settings"},

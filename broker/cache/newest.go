@@ -16,8 +16,9 @@ import (
 // newestView presents a shard's newest records as a [Shard] in which nothing expires, so that a get
 // or list returns tombstones and expired values too.
 type newestView struct {
-	shard *host.Shard
-	index *keyindex.Index
+	shard  *host.Shard
+	index  *keyindex.Index
+	staged *host.StagedTimes
 	// view is fixed, because the index does not follow compaction during a read. A record that is
 	// relocated meanwhile fails the read, instead of counting as absent.
 	view shard.View
@@ -34,11 +35,11 @@ func (v *newestView) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 }
 
 func newestOf(ctx context.Context, s *host.Shard) (*newestView, error) {
-	index, view, err := s.NewestRecords(ctx)
+	index, staged, view, err := s.NewestRecordsWithTimes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &newestView{shard: s, index: index, view: view}, nil
+	return &newestView{shard: s, index: index, staged: staged, view: view}, nil
 }
 
 // GetNewest returns the shard's newest record of as many of the keys, in order, as fit in one
@@ -70,7 +71,7 @@ func ListNewest(ctx context.Context, s *host.Shard, f *wire.List) (*wire.Newest,
 	return v.complete(&wire.Newest{More: page.More, Next: page.Next, Entries: page.Entries}, f.KeysOnly)
 }
 
-// complete sets the kinds of a response's entries, and its Forgotten.
+// complete sets the kinds of a response's entries, its Staged and its Forgotten.
 func (v *newestView) complete(out *wire.Newest, keysOnly bool) (*wire.Newest, error) {
 	now := v.shard.Now()
 	for i := range out.Entries {
@@ -82,10 +83,29 @@ func (v *newestView) complete(out *wire.Newest, keysOnly bool) (*wire.Newest, er
 			e.Kind, e.Value, e.Headers = wire.EntryKey, nil, nil
 		}
 	}
+	out.Staged = v.stagedTimes(out.Entries)
 	forgotten, err := v.shard.Forgotten()
 	if err != nil {
 		return nil, err
 	}
 	out.Forgotten = forgotten
 	return out, nil
+}
+
+// stagedTimes returns the value of [wire.Newest.Staged].
+func (v *newestView) stagedTimes(entries []wire.Entry) (times []int64) {
+	for i := range entries {
+		if entries[i].Kind == wire.EntryNone {
+			continue
+		}
+		at := v.staged.Of(entries[i].Offset)
+		if at == 0 {
+			continue
+		}
+		if times == nil {
+			times = make([]int64, len(entries))
+		}
+		times[i] = at
+	}
+	return times
 }

@@ -30,6 +30,7 @@ type newestRecords struct {
 	scan    logScan
 	memory  *hot.KeyMemory
 	index   *keyindex.Index // nil if there is none
+	staged  stagedTracker   // of the records in index
 	start   shard.LogStart  // the index holds nothing from before it
 	bytes   int64           // as counted in hot.KeyMemory
 	idle    *time.Timer     // drops the index
@@ -40,37 +41,55 @@ type newestRecords struct {
 // view. The entry of a tombstone has expired. While the index is being built, the error is
 // [code.Opening].
 func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View, *code.Error) {
+	index, _, v, err := s.NewestRecordsWithTimes(ctx)
+	return index, v, err
+}
+
+// NewestRecordsWithTimes is like [Shard.NewestRecords]. The times cover every record that the caller
+// finds in the index afterwards.
+func (s *Shard) NewestRecordsWithTimes(ctx context.Context) (*keyindex.Index, *StagedTimes, shard.View, *code.Error) {
 	n := &s.newest
 	if err := n.scan.acquire(ctx); err != nil {
-		return nil, shard.View{}, err
+		return nil, nil, shard.View{}, err
 	}
 	defer n.scan.release()
 	v := s.View()
 	if s.hub.Err() != nil { // nothing would release the memory
-		return nil, v, errScanning()
+		return nil, nil, v, errScanning()
 	}
 	if n.index == nil {
 		if n.memory.Used() > n.memory.Limit() {
-			return nil, v, tooManyKeys(n.memory)
+			return nil, nil, v, tooManyKeys(n.memory)
 		}
 		n.index, n.scan.next = keyindex.New(), 0
+		n.staged = newStagedTracker()
+		n.start = shard.LogStart{}
 		n.idle = time.AfterFunc(newestIdle, n.release)
 	}
 	n.idle.Reset(newestIdle)
-	err := n.scan.advance(&s.log, &v, n.apply)
+	// A trim may leave the start among a transaction's records. Only earlier batches identify those.
+	scanned := v
+	if n.scan.next < v.Start.Sequence {
+		scanned.Start.Sequence = s.log.segmentStart(v.Start.Sequence)
+	}
+	err := n.scan.advance(&s.log, &scanned, n.apply)
 	if err == nil { // only now are the records that compaction has relocated known
 		n.removeBelow(v.Start)
+		n.staged.prune(n.index)
 	}
-	grown := n.index.Bytes() - n.bytes
+	grown := n.index.Bytes() + n.staged.bytes() - n.bytes
 	n.bytes += grown
 	if total := n.memory.Grow(grown); total > n.memory.Limit() && grown > 0 {
 		n.drop()
 		err = tooManyKeys(n.memory)
 	}
-	return n.index, v, err
+	return n.index, n.staged.times, v, err
 }
 
 func (n *newestRecords) apply(b batch.Batch) error {
+	if err := n.staged.apply(b); err != nil { // first, because readers see the index change
+		return err
+	}
 	relocated := relocatedExpiries(b)
 	return keyindex.Each(b, func(m *batch.Meta, e keyindex.Entry) {
 		if m.Null {
@@ -128,6 +147,7 @@ func (n *newestRecords) drop() {
 	n.idle.Stop()
 	n.memory.Release(n.bytes)
 	n.index, n.bytes = nil, 0
+	n.staged = stagedTracker{}
 }
 
 // release frees the index. It waits for at most one slice of a scan.

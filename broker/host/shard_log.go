@@ -85,6 +85,20 @@ func (l *shardLog) readChunk(seq, until uint64) ([]byte, error) {
 	return l.Load().Read(seq, until, keysChunk)
 }
 
+// segmentStart returns the first sequence of the segment that holds a sequence, or that sequence if its
+// segment is gone.
+func (l *shardLog) segmentStart(sequence uint64) uint64 {
+	start := sequence
+	if log := l.Load(); log != nil {
+		for _, s := range log.Segments() {
+			if s.BaseSequence <= sequence {
+				start = s.BaseSequence
+			}
+		}
+	}
+	return start
+}
+
 // indexBatches iterates over a range to build an index. It skips batches that retention deletes
 // meanwhile.
 func (l *shardLog) indexBatches(from, until uint64) *logread.Iterator {

@@ -38,10 +38,19 @@ func placementRules() []mutation {
 			name: "placement-ignore-removed-records",
 			why:  "Compacting a tombstone in one shard would revive the value in another.",
 			file: "client/cache_scattered.go",
-			old:  "c.forgotten >= newest.AppendTime",
+			old:  "c.forgotten >= written",
 			new:  "c.forgotten < 0",
 
 			caught: by(tests, "TestCompactedTombstoneDoesNotReviveAnotherShardsValue"),
+		},
+		{
+			name: "placement-order-a-transaction-by-its-release",
+			why:  "A shard that releases a transaction later would make its older value win.",
+			file: "client/cache_scattered.go",
+			old:  "c.entry.AppendTime >= open",
+			new:  "c.entry.AppendTime >= open && open < 0",
+
+			caught: by(tests, "TestKeyThatMovesWithinATransactionIsNeverReadWrong"),
 		},
 		{
 			name: "placement-guess-the-origin-of-a-misplaced-key",

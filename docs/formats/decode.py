@@ -850,7 +850,11 @@ FRAMES = {
     89: ("scatter", [("log", "log"), ("shards", "numbers")]),
     90: ("survey", [("log", "log"), ("shards", "numbers")]),
     91: ("placement", [("scattered", "bool"), ("missing", "numbers")]),
-    94: ("newest", [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries"), ("shards", "I", 1)]),
+    94: (
+        "newest",
+        [("forgotten", "q"), ("more", "bool"), ("next", "text", "more"), ("entries", "entries")]
+        + [("staged", "sums", 2), ("shards", "I", 1)],
+    ),
     100: ("slot", [("log", "log"), ("shard", "I"), ("op", 2), ("producer", "id"), ("epoch", "H"), ("number", "Q"), ("name", "text")]),
     101: ("listener_call", [("body", "rest")]),
     102: ("listener_reply", [("body", "rest")]),
@@ -1117,6 +1121,7 @@ def read_body(name, flags, raw):
         need(out["start"] == 1 or not (out["offset"] or out["generation"]), "value")
     elif name in ENTRIES_OF:
         need(out.get("shards", 1), "value")
+        need("staged" not in out or 0 < len(out["staged"]) == len(out["entries"]), "value")
         kinds, least = ENTRIES_OF[name]
         need(least <= len(out["entries"]) <= (1024 if name == "got" else 10_000), "value")
         need(all(e["kind"] in kinds for e in out["entries"]), "value")
