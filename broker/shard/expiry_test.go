@@ -65,6 +65,24 @@ func TestRetentionIsDecidedInAppendOrder(t *testing.T) {
 	}
 }
 
+func TestTrimOfACacheIsDecidedInAppendOrder(t *testing.T) {
+	l := cache(t, func(c *shard.Config) { c.Fields = func() bool { return true } })
+	l.produce("a", "old")
+	l.produce("b", "old")
+	l.flush()
+	ev := &shard.TrimKeys{Offset: 2, Keys: [][]byte{[]byte("a"), []byte("b")}, Last: true}
+	l.produce("a", "new")
+	l.step(ev)
+	if trimmed := l.core.View().Trimmed; trimmed != 0 {
+		t.Errorf("the log is trimmed to %d before the commit", trimmed)
+	}
+	l.flush()
+	l.wantValue("a", "new")
+	if got, v := fmt.Sprint(l.expired()), l.core.View(); got != "[b]" || v.Trimmed != 2 {
+		t.Errorf("expired %s and trimmed to %d, want only b, and 2", got, v.Trimmed)
+	}
+}
+
 func TestRetentionThatIsRaisedDuringAScanExpiresNothing(t *testing.T) {
 	l := agedTopic(t)
 	ev := l.judge()

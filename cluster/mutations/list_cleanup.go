@@ -12,6 +12,18 @@ func cleanupRules() []mutation {
 			caught: by("broker/shard", "TestRetentionIsDecidedInAppendOrder"),
 		},
 		{
+			name: "trim-a-key-that-was-written-again",
+			why:  "DeleteRecords would delete a value that is after its offset.",
+			file: "broker/shard/trim_cache.go", old: "known && !n.gone && n.Offset < ev.Offset", new: "known && !n.gone",
+			caught: by("broker/shard", "TestTrimOfACacheIsDecidedInAppendOrder"),
+		},
+		{
+			name: "trim-of-a-cache-is-not-stored",
+			why:  "A restart would bring back the relocated records that DeleteRecords has deleted.",
+			file: "broker/shard/replay.go", old: "seq.horizon.trimmed = h.Trimmed", new: "seq.horizon.trimmed = 0",
+			caught: by("cluster/tests/kafka", "TestDeleteRecordsTrimsACompactedTopic"),
+		},
+		{
 			name: "expire-by-the-old-retention",
 			why:  "A raised retention would still delete by the old value.",
 			file: "broker/shard/expiry.go", old: "ev.rules != c.cfg.Cleanup || c.staleLimits", new: "c.staleLimits",
