@@ -74,6 +74,10 @@ type Config struct {
 	OnChange func(*control.Change)
 	// KafkaEnabled is [ingress.Config.KafkaEnabled]. Set it if the node serves Kafka clients.
 	KafkaEnabled bool
+	// GuardWrites, if set, may delay or refuse a write to a shard in which other transactions are
+	// unfinished. The write is a Kafka producer's commit, or a publish to a cache if producer is -1.
+	// It can be called before the broker is ready, because each shard serves as soon as it is open.
+	GuardWrites func(ctx context.Context, shard control.ShardRef, producer int64) error
 }
 
 // Validate reports every fault of the configuration.
@@ -147,7 +151,7 @@ func New(cfg Config) (*Broker, error) {
 		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
-		KafkaEnabled: cfg.KafkaEnabled,
+		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(),
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/ingress"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
@@ -131,12 +132,15 @@ func (b *Broker) LeastEnd(ref control.ShardRef) uint64 {
 	return v.Ceiling + v.Unreadable
 }
 
-// GuardCommits sets a function that may refuse the commit of a Kafka producer in a shard where several
-// transactions are open. The coordinator repeats a refused commit.
-func (b *Broker) GuardCommits(guard func(ctx context.Context, ref control.ShardRef, producer int64) error) {
-	b.ingress.GuardCommits(func(ctx context.Context, ref control.ShardRef, producer uint64) error {
+// writeGuard adapts [Config.GuardWrites], which may be nil.
+func (c *Config) writeGuard() ingress.WriteGuard {
+	guard := c.GuardWrites
+	if guard == nil {
+		return nil
+	}
+	return func(ctx context.Context, ref control.ShardRef, producer uint64) error {
 		return guard(ctx, ref, kafkaID(producer))
-	})
+	}
 }
 
 func (b *Broker) ledShard(ref control.ShardRef) (*host.Shard, error) {

@@ -46,17 +46,18 @@ type StagingBroker interface {
 	// LeastEnd returns the shard's end offset plus its committed records that are not readable yet, or 0
 	// if that is unknown. It must not block.
 	LeastEnd(shard control.ShardRef) uint64
-	// GuardCommits sets a function that may refuse a producer's commit in a shard where others are open.
-	GuardCommits(guard func(ctx context.Context, shard control.ShardRef, producer int64) error)
 }
 
 // transactions connects the coordinators of transactions to the cluster.
 type transactions struct {
-	srv       *Server
-	broker    TransactionBroker // nil if the broker is none
-	staging   StagingBroker     // nil if the broker is none
-	links     brokerLinks
-	undecided undecidedSlots
+	srv     *Server
+	broker  TransactionBroker // nil if the broker is none
+	staging StagingBroker     // nil if the broker is none
+	links   brokerLinks
+
+	undecided recent[openSlot] // slots whose transactions were seen undecided
+	// clear and blocked hold the shards of caches by the result of their last check for a publish.
+	clear, blocked recent[control.ShardRef]
 
 	enabled   atomic.Bool   // the catalog allows transactions
 	enabling  chan struct{} // held while the control plane is asked; guards the two fields below

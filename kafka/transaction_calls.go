@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/router"
@@ -37,6 +39,9 @@ type listenerCall struct {
 	Change txn.Change      `json:"change"`
 	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
 	Expire bool `json:"expire,omitempty"`
+	// AskSettled makes ID the name of a group, and asks only for [txn.Standing.Settled]. Some releases
+	// ignore it, and report a transaction that they do not know.
+	AskSettled bool `json:"ask_settled,omitempty"`
 }
 
 // receiver returns the group or the transactional id whose coordinator serves the call.
@@ -103,6 +108,10 @@ func (t *transactions) serveListener(ctx context.Context, body []byte) ([]byte, 
 	led, failure := t.srv.groups.ledShard(ctx, call.receiver().Shard())
 	switch {
 	case failure != errcode.None:
+	case call.AskSettled:
+		var described coordinator.Description
+		described, failure = led.Describe(ctx, call.ID)
+		reply.Settled = described.State != group.Preparing && described.State != group.Completing
 	case call.Group != "":
 		failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
 	default:

@@ -33,7 +33,6 @@ func (t *transactions) run(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	if t.staging != nil {
-		t.staging.GuardCommits(t.guardCommit)
 		watching.Go(func() { inRounds(ctx, overrunInterval, t.abortOverrun) })
 	}
 	inRounds(ctx, overdueInterval, t.resolveOverdue)

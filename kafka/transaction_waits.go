@@ -6,19 +6,19 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/kafka/internal/coordinator"
+	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
 // A decision reaches a transaction's partitions and groups at different times, and its producer may hear
-// of it before any of them. This file keeps other requests from overtaking it. They ask the coordinator
+// of it before any of them. This file keeps reads from overtaking it. They ask the coordinator
 // of each open slot that they meet, and wait or fail if it has decided to commit.
 
 const (
@@ -26,12 +26,11 @@ const (
 	maxQuestions = 16
 	// The pause between two looks at a partition's open slots doubles between these bounds.
 	minSlotPoll, maxSlotPoll = time.Millisecond, 50 * time.Millisecond
-	// trustUndecided is how long a transaction that was seen undecided is not asked about again. The rest
-	// of [txn.EarliestReport] allows for clocks that run at different rates.
-	trustUndecided = txn.EarliestReport / 2
+	// classifyInterval is how often a waiting end offset asks again, because a rebalance may have begun.
+	classifyInterval = 500 * time.Millisecond
 )
 
-var errTransactionPending = code.New(code.Unavailable, "another producer's transaction has not ended yet")
+var errTransactionPending = code.New(code.Unavailable, "another producer's transaction has not ended yet").Retry(maxSlotPoll)
 
 // standings asks the coordinators of some slots, and returns the replies in the same order.
 func (t *transactions) standings(ctx context.Context, slots []openSlot) ([]txn.Standing, error) {
@@ -45,62 +44,6 @@ func (t *transactions) standings(ctx context.Context, slots []openSlot) ([]txn.S
 		})
 	}
 	return replies, asking.Wait()
-}
-
-// guardCommit refuses a producer's commit in a shard while a transaction that wrote there earlier is
-// committed and has not arrived. Otherwise a key's older value could be released last. The earlier one
-// never waits for the later, so two commits cannot block each other.
-func (t *transactions) guardCommit(ctx context.Context, shard control.ShardRef, producer int64) error {
-	open, err := t.staging.StagingTransactions(ctx, shard)
-	if err != nil {
-		return err
-	}
-	position := slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == producer })
-	var doubtful []openSlot
-	for _, p := range open[:max(position, 0)] {
-		if s, ok := t.partitionSlot(p); ok && p.Quiet >= trustUndecided && !t.undecided.has(s) {
-			doubtful = append(doubtful, s)
-		}
-	}
-	if len(doubtful) == 0 {
-		return nil
-	}
-	askedAt := time.Now()
-	replies, err := t.standings(ctx, doubtful)
-	if err != nil || slices.ContainsFunc(replies, txn.Standing.Commits) {
-		return errTransactionPending
-	}
-	t.undecided.add(doubtful, askedAt)
-	return nil
-}
-
-// undecidedSlots remembers the slots whose transactions were recently seen undecided. The zero value is
-// ready, and safe for concurrent use.
-type undecidedSlots struct {
-	mu      sync.Mutex
-	seenAt  map[openSlot]time.Time
-	sweptAt time.Time
-}
-
-func (u *undecidedSlots) has(s openSlot) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return time.Since(u.seenAt[s]) < trustUndecided
-}
-
-func (u *undecidedSlots) add(slots []openSlot, at time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if time.Since(u.sweptAt) >= trustUndecided {
-		maps.DeleteFunc(u.seenAt, func(_ openSlot, at time.Time) bool { return time.Since(at) >= trustUndecided })
-		u.sweptAt = time.Now()
-	}
-	if u.seenAt == nil {
-		u.seenAt = map[openSlot]time.Time{}
-	}
-	for _, s := range slots {
-		u.seenAt[s] = at
-	}
 }
 
 // awaitedSlot is an open transaction for which an end offset waits.
@@ -126,10 +69,11 @@ func (t *transactions) awaitOpenSlots(ctx context.Context, shard control.ShardRe
 	for i, p := range open {
 		awaited[i] = awaitedSlot{p, txn.UntilEnd} // until its coordinator responds
 	}
-	classified := false
+	var classifiedAt time.Time
 	for backoff := minSlotPoll; ; backoff = min(2*backoff, maxSlotPoll) {
-		if !classified {
-			classified = t.classify(ctx, awaited, compacted) == nil // a coordinator may be moving
+		// A failure is tried again, because a coordinator may be moving.
+		if time.Since(classifiedAt) >= classifyInterval && t.classify(ctx, awaited, compacted) == nil {
+			classifiedAt = time.Now()
 		}
 		awaited = slices.DeleteFunc(awaited, func(a awaitedSlot) bool { return a.over(open) })
 		if len(awaited) == 0 {
@@ -159,9 +103,24 @@ func (t *transactions) classify(ctx context.Context, awaited []awaitedSlot, comp
 		return err
 	}
 	for i, standing := range replies {
-		awaited[i].wait = standing.EndWait(compacted)
+		wait := standing.EndWait(compacted)
+		if wait == txn.UntilEndOrBatch && t.awaitsAssignment(ctx, slots[i].id) {
+			wait = txn.NoWait
+		}
+		awaited[i].wait = wait
 	}
 	return nil
+}
+
+// awaitsAssignment reports whether a transaction may be unable to end before a rebalance does; see
+// [txn.StreamsGroup]. That includes a group whose coordinator is moving.
+func (t *transactions) awaitsAssignment(ctx context.Context, id groupstore.Name) bool {
+	id.Group = txn.StreamsGroup(id.Group)
+	if id.Group == "" {
+		return false
+	}
+	reply, err := t.callListener(ctx, listenerCall{ID: id, AskSettled: true})
+	return err != nil || !reply.Settled
 }
 
 // anyCommits reports whether one of a group's open transactions is committed, or may be.

@@ -137,7 +137,11 @@ func (k *kafkaListener) configure(d *descriptors, cfg *broker.Config) {
 		d.logs = max(8, d.logs-k.sockets)
 	}
 	cfg.KafkaEnabled = true
-	cfg.OnChange = func(change *control.Change) { k.server.Follow(change) } // open sets server first
+	// open sets server before the broker calls these.
+	cfg.OnChange = func(change *control.Change) { k.server.Follow(change) }
+	cfg.GuardWrites = func(ctx context.Context, shard control.ShardRef, producer int64) error {
+		return k.server.GuardWrite(ctx, shard, producer)
+	}
 }
 
 func (k *kafkaListener) register(cfg *agent.Config) {

@@ -50,7 +50,3 @@ func (b kafkaBroker) AwaitEnd(ctx context.Context, shard control.ShardRef) (uint
 }
 
 func (b kafkaBroker) LeastEnd(shard control.ShardRef) uint64 { return b.node.broker.LeastEnd(shard) }
-
-func (b kafkaBroker) GuardCommits(guard func(context.Context, control.ShardRef, int64) error) {
-	b.node.broker.GuardCommits(guard)
-}

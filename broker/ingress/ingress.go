@@ -75,6 +75,8 @@ type Config struct {
 	// KafkaEnabled makes the first request by key search a log for keys that Kafka producers misplaced
 	// under an earlier release. It also lets Kafka producers exceed the default limits of keys and headers.
 	KafkaEnabled bool
+	// GuardWrites, if set, checks the writes to shards in which other transactions are unfinished.
+	GuardWrites WriteGuard
 }
 
 // Server serves listeners.
@@ -91,11 +93,10 @@ type Server struct {
 	lists    chan struct{} // limits concurrent large reads
 	draining chan struct{} // closed when the node shuts down
 
-	readAhead   cache.Lists
-	surveys     surveys
-	growth      growthWaiters
-	listener    atomic.Pointer[ListenerHandler]
-	commitGuard atomic.Pointer[CommitGuard]
+	readAhead cache.Lists
+	surveys   surveys
+	growth    growthWaiters
+	listener  atomic.Pointer[ListenerHandler]
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 

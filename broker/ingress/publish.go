@@ -93,6 +93,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 			return err
 		}
 	}
+	if err := l.conn.srv.guardPublish(ctx, s, &f); err != nil {
+		return err
+	}
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
 	}

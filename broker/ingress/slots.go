@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -35,11 +36,19 @@ type ListenerHandler func(ctx context.Context, request []byte) ([]byte, error)
 // HandleListenerCalls sets the handler of [wire.ListenerCall]. Until then, the frame is refused.
 func (s *Server) HandleListenerCalls(h ListenerHandler) { s.listener.Store(&h) }
 
-// CommitGuard returns an error if a producer's commit must not reach its slot yet. The coordinator repeats it.
-type CommitGuard func(ctx context.Context, ref control.ShardRef, producer uint64) error
+// WriteGuard returns an error if a write would overtake a committed transaction that has not reached the
+// shard. The write is a producer's commit, or a publish to a cache if producer is 0. Its sender repeats it.
+type WriteGuard func(ctx context.Context, ref control.ShardRef, producer uint64) error
 
-// GuardCommits sets the guard of commits in shards where several transactions are open.
-func (s *Server) GuardCommits(g CommitGuard) { s.commitGuard.Store(&g) }
+// guardPublish keeps a key's new value from being overwritten by the release of an earlier commit. Other
+// logs lose no record by that order, so their publishes never wait.
+func (s *Server) guardPublish(ctx context.Context, to *host.Shard, f *wire.Publish) error {
+	guard := s.cfg.GuardWrites
+	if guard == nil || f.Connection != 0 || !to.KeepsNewest() || to.View().Staged.Batches == 0 {
+		return nil
+	}
+	return guard(ctx, to.Ref, 0)
+}
 
 func (c *conn) requireBroker(t wire.Type) error {
 	if !c.fromBroker() {
@@ -72,8 +81,8 @@ func (l *lane) slot(ctx context.Context, f *wire.Slot) (wire.Frame, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, brokerCallTimeout)
 	defer cancel()
-	if guard := l.conn.srv.commitGuard.Load(); guard != nil && f.Op == wire.SlotCommit && s.View().Staged.Open > 1 {
-		if err := (*guard)(ctx, s.Ref, f.Producer); err != nil {
+	if guard := l.conn.srv.cfg.GuardWrites; guard != nil && f.Op == wire.SlotCommit && s.View().Staged.Open > 1 {
+		if err := guard(ctx, s.Ref, f.Producer); err != nil {
 			return nil, err
 		}
 	}

@@ -453,7 +453,7 @@ func (c *Core) View() View {
 		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
 		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
 		Unreadable: c.slots.releases.unreadable(),
-		Trimmed: c.log.horizon.trimmed,
+		Trimmed:    c.log.horizon.trimmed,
 	}
 }
 

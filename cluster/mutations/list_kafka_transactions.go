@@ -100,7 +100,19 @@ func kafkaTransactionRules() []mutation {
 		{
 			name: "kafka-transaction-commit-overtakes-an-earlier-one",
 			why:  "A key's older value would be released last.",
-			file: "kafka/transaction_slots.go", old: "t.staging.GuardCommits(t.guardCommit)", new: "",
+			file: "kafka/transaction_order.go", old: "open[:max(position, 0)]", new: "open[:0*position]",
+			caught: partitionDown,
+		},
+		{
+			name: "kafka-transaction-end-offset-blocks-a-rebalance",
+			why:  "The transactions of healthy Kafka Streams members would time out.",
+			file: "kafka/transaction_waits.go", old: "return err != nil || !reply.Settled", new: "return err != nil && !reply.Settled",
+			caught: by(system, "TestEndOffsetDoesNotWaitForARebalancingStreamsApplication"),
+		},
+		{
+			name: "kafka-transaction-put-overtakes-a-reported-commit",
+			why:  "A key's new value would be overwritten by an older one.",
+			file: "kafka/transaction_order.go", old: "case t.clear.has(shard):", new: "case true:",
 			caught: partitionDown,
 		},
 		{

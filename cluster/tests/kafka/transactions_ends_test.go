@@ -170,3 +170,37 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 		t.Errorf("the compacted topic ends at %d", got)
 	}
 }
+
+// The leader of a Kafka Streams group asks for end offsets before it assigns tasks. Until then, no member
+// commits.
+func TestEndOffsetDoesNotWaitForARebalancingStreamsApplication(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("changelog", 1, "cleanup.policy", "compact")
+	g, reader := s.group("word-count"), s.dial()
+	g.join("changelog")
+	p := s.rawProducer("word-count-5b0e4c6e-1f0a-4d7b-9c3e-2a8f6d1b7e90-1")
+
+	p.writeKey("changelog")
+	r := endRequest("changelog", uncommitted)
+	reader.send(7, r)
+	time.Sleep(100 * time.Millisecond) // lets a broker that does not wait respond
+	p.commit()
+	if got := reader.awaitEnd(r); got != 1 {
+		t.Errorf("the end offset is %d while the group is stable, want 1", got)
+	}
+
+	p.writeKey("changelog")
+	joined := ask[*kmsg.JoinGroupResponse](g, &kmsg.JoinGroupRequest{
+		Group: g.name, MemberID: g.member, SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000, ProtocolType: "consumer",
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: (&kmsg.ConsumerMemberMetadata{}).AppendTo(nil)}},
+	})
+	expectCode(t, "JoinGroup", joined.ErrorCode, nil)
+	reader.send(7, r)
+	end := reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+	expectCode(t, "ListOffsets during the rebalance", end.ErrorCode, nil)
+	if end.Offset != 1 {
+		t.Errorf("the end offset is %d during the rebalance, want 1", end.Offset)
+	}
+	p.commit()
+}

@@ -55,7 +55,7 @@ func TestSurvivorKeepsItsPartitionWhileADeadMembersOffsetsArePending(t *testing.
 			expectCode(t, "Produce", p.produce(topic, batchOf(noProducer, name)).ErrorCode, nil)
 		}
 		inherited := make(chan struct{})
-		survivor := s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("own"), kgo.RequireStableFetchOffsets(),
+		survivor := s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("own"),
 			kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
 			kgo.OnPartitionsAssigned(whenAssigned("dead", inherited)))...)
 		next := func() *kgo.Record {
@@ -91,7 +91,7 @@ func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	s, c := startGroupCluster(t, local.Embedded)
 	s.createTopic("in", 1)
-	create := createRequest("t", 1)
+	create := createRequest("t", 1, "cleanup.policy", "compact")
 	create.Topics[0].ReplicationFactor = 1
 	g := s.group("g", kgo.MetadataMaxAge(500*time.Millisecond))
 	expectCode(t, "CreateTopics", ask[*kmsg.CreateTopicsResponse](g, create).Topics[0].ErrorCode, nil)
@@ -132,14 +132,22 @@ func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 			}
 		}
 	}()
+	// A value that is written after the commits must not be overwritten by them.
+	var writing errgroup.Group
+	writing.Go(func() error {
+		eager := s.franz(kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }))
+		return eager.ProduceSync(within(t), &kgo.Record{Topic: "t", Key: []byte("plain"), Value: []byte("v")}).FirstErr()
+	})
 	time.Sleep(500 * time.Millisecond) // lets a coordinator that does not wait respond
 	c.Start(only)
 	if offset := <-fetched; offset != 7 {
 		t.Errorf("the group's offset is %d after the commit", offset)
 	}
-	if end := endOffset(t, g, "t"); end != int64(len(want)) {
+	if end := endOffset(t, g, "t"); end < int64(len(want)) {
 		t.Errorf("the topic ends at %d after the commits", end)
 	}
+	must(t, writing.Wait())
+	want = append(want, "plain")
 	var got []string
 	for _, r := range s.stored("t") {
 		got = append(got, string(r.Key))

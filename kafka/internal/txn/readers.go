@@ -2,7 +2,10 @@
 
 package txn
 
-import "time"
+import (
+	"regexp"
+	"time"
+)
 
 // This file holds the rules for requests that meet another producer's open slot. In Kafka, the slot's
 // records would have offsets already, so the request would see them or follow them.
@@ -45,4 +48,20 @@ func (s Standing) EndWait(compacted bool) EndWait {
 		return UntilEndOrBatch
 	}
 	return NoWait
+}
+
+// streamsID matches the transactional ids of Kafka Streams: the application's id, followed by a process
+// and a thread, or by a task.
+var streamsID = regexp.MustCompile(`^(.+)-(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}-\d+|\d+_\d+)$`)
+
+// StreamsGroup returns the group of a transactional id that Kafka Streams has chosen, or "".
+//
+// While that group rebalances, [UntilEndOrBatch] would deadlock: its leader asks for the changelogs' end
+// offsets before it assigns tasks, and its members commit only once they have their assignments. The
+// transactions would time out, and Streams deletes repartitioned input that it has merely read.
+func StreamsGroup(transactionalID string) string {
+	if match := streamsID.FindStringSubmatch(transactionalID); match != nil {
+		return match[1]
+	}
+	return ""
 }

@@ -78,6 +78,8 @@ type Standing struct {
 	State State `json:"state,omitempty"`
 	// HasGroup is set if an unfinished transaction commits a group's offsets.
 	HasGroup bool `json:"has_group,omitempty"`
+	// Settled replies to a question about a group instead. It is set if no rebalance is in progress.
+	Settled bool `json:"settled,omitempty"`
 }
 
 // Commits reports whether the decision to commit is stored.
