@@ -79,7 +79,7 @@ func restrictCodes(response kmsg.Response) {
 			}
 		}
 	case *kmsg.ListOffsetsResponse:
-		e := readCodes(errcode.KafkaStorageError, errcode.UnsupportedVersion, errcode.InvalidRequest)
+		e := readCodes(errcode.KafkaStorageError, errcode.UnsupportedVersion, errcode.InvalidRequest, errcode.OffsetNotAvailable)
 		for _, t := range r.Topics {
 			for i := range t.Partitions {
 				e.apply(&t.Partitions[i].ErrorCode)

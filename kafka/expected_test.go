@@ -54,6 +54,12 @@ func TestPassingFaultsGetCodesThatTheJavaClientRetries(t *testing.T) {
 		}
 	}
 
+	list.Topics[0].Partitions[0].ErrorCode = errcode.OffsetNotAvailable
+	restrictCodes(list)
+	if got := list.Topics[0].Partitions[0].ErrorCode; got != errcode.OffsetNotAvailable {
+		t.Errorf("an end offset that waits for a transaction gets code %d", got)
+	}
+
 	heartbeat.ErrorCode = errcode.FencedInstanceID
 	restrictCodes(heartbeat)
 	if heartbeat.ErrorCode != errcode.FencedInstanceID {

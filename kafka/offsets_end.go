@@ -82,8 +82,8 @@ func (c *conn) reportEnd(ctx context.Context, t topic, end *awaitedEnd, version 
 	case end.late:
 		c.srv.report("an end offset waits for a Kafka transaction; see `margay kafka-transaction list`",
 			"tenant", t.Tenant, "namespace", t.Namespace, "topic", t.name, "partition", out.Partition)
-		if version < 5 { // Kafka's code for clients that lack the other
-			return errcode.LeaderNotAvailable
+		if version < 5 { // lacks the other code
+			return errcode.NotLeaderOrFollower
 		}
 		return errcode.OffsetNotAvailable
 	}
