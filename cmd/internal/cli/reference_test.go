@@ -14,9 +14,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = flag.Bool("update", false, "write the page of the command line anew")
+var update = flag.Bool("update", false, "regenerate docs/reference/cli.md")
 
-// The reference page matches the commands' own help.
+// The reference page lists every command, alias and flag. Scripts depend on those names, so a change
+// that removes one from the page breaks compatibility.
 func TestReferencePage(t *testing.T) {
 	name := filepath.Join("..", "..", "..", "docs", "reference", "cli.md")
 	want := referencePage(newRoot())
@@ -37,37 +38,38 @@ func TestReferencePage(t *testing.T) {
 func referencePage(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# The command line\n\n<!-- Generated from the commands: go test ./internal/cli -run TestReferencePage -update (in cmd). -->\n\n")
-	b.WriteString("What `margay COMMAND --help` prints, on one page.\n")
+	b.WriteString("This page lists every command and flag. `margay COMMAND --help` explains each flag, with its default\nand examples.\n")
 	fence(&b, root.Long)
 	b.WriteString("\nFlags of every command:\n")
 	fence(&b, strings.TrimRight(root.PersistentFlags().FlagUsages(), "\n"))
+	b.WriteString("\n## Commands\n\n| Command | Purpose | Flags |\n| --- | --- | --- |\n")
 	walk(root, func(cmd *cobra.Command) {
 		if cmd == root || cmd.Hidden || cmd.Name() == "help" || cmd.Name() == "completion" {
 			return
 		}
-		fmt.Fprintf(&b, "\n## %s\n\n%s.\n", cmd.CommandPath(), cmd.Short)
-		text := cmd.UseLine()
+		usage := "`" + strings.TrimSuffix(strings.TrimPrefix(cmd.UseLine(), "margay "), " [flags]") + "`"
 		if len(cmd.Aliases) > 0 {
-			text += "\naliases: " + strings.Join(cmd.Aliases, ", ")
+			usage += " (`" + strings.Join(cmd.Aliases, "`, `") + "`)"
 		}
-		if cmd.Long != "" {
-			text += "\n\n" + cmd.Long
-		}
-		text += "\n\n" + cmd.Example
-		cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-			switch f.Name {
-			case "help":
-				f.Hidden = true
-			case "workers":
-				f.DefValue = "0" // hide the default, which is the machine's number of processors
-			}
-		})
-		if flags := strings.TrimRight(cmd.LocalNonPersistentFlags().FlagUsages(), "\n"); flags != "" {
-			text += "\n\n" + flags
-		}
-		fence(&b, text)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", strings.ReplaceAll(usage, "|", `\|`), cmd.Short, flagNames(cmd))
 	})
 	return b.String()
+}
+
+// flagNames lists the flags that cmd does not inherit, each with its short form.
+func flagNames(cmd *cobra.Command) string {
+	var names []string
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden || f.Name == "help" {
+			return
+		}
+		name := "`--" + f.Name + "`"
+		if f.Shorthand != "" {
+			name += "/`-" + f.Shorthand + "`"
+		}
+		names = append(names, name)
+	})
+	return strings.Join(names, " ")
 }
 
 func fence(b *strings.Builder, text string) {
