@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // Get returns the value of a key, or [ErrNotFound]. If the shard is unavailable, Get retries until
@@ -39,9 +39,9 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	wait := k.c.backoff()
+	retry := k.c.backoff()
 	var change leaderChange
-	for backoff.Pause(ctx, change.pause(k.c, err, max(wait.Next(), err.RetryAfter))) {
+	for wait.Sleep(ctx, change.pause(k.c, err, max(retry.Next(), err.RetryAfter))) {
 		e, next := k.get(ctx, key, &o)
 		if next != nil && ctx.Err() != nil {
 			break

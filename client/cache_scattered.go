@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // This file reads a log in which any shard may hold a key's newest record, because a Kafka producer has
@@ -42,7 +42,7 @@ func (r *route) whyScattered() string {
 // onAllShards calls read with r, and again with a new route whenever read fails because the stream has
 // more shards than that.
 func (k *Cache) onAllShards(ctx context.Context, r *route, read func(*route) *Error) *Error {
-	for wait := k.c.backoff(); ; {
+	for retry := k.c.backoff(); ; {
 		if !r.asksAllShards() {
 			r.scattered.Store(new(time.Now()))
 		}
@@ -58,7 +58,7 @@ func (k *Cache) onAllShards(ctx context.Context, r *route, read func(*route) *Er
 		case next.info.Log != r.info.Log:
 			return code.New(code.Deleted, "read %s: the stream was deleted", k.name)
 		case len(next.lanes) == len(r.lanes): // from a broker that is behind
-			backoff.Pause(ctx, wait.Next())
+			wait.Sleep(ctx, retry.Next())
 		}
 		r = next
 	}

@@ -5,6 +5,8 @@ package client
 import (
 	"context"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -31,11 +33,7 @@ func (k *Cache) defaultTTL(ctx context.Context, r *route) uint64 {
 		s = r.ttl.Load()
 	}
 	if s.refreshed != nil && time.Now().Before(s.waitUntil) {
-		select {
-		case <-s.refreshed:
-		case <-time.After(time.Until(s.waitUntil)):
-		case <-ctx.Done():
-		}
+		wait.SleepOrWake(ctx, time.Until(s.waitUntil), s.refreshed)
 	}
 	return r.ttl.Load().micros
 }

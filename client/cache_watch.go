@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/fold"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // ChangeKind is the type of a [Change].
@@ -196,7 +196,7 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 		defer func() { <-w.turn }()
 	case <-ctx.Done():
 	}
-	wait := w.k.c.backoff()
+	retry := w.k.c.backoff()
 	for {
 		if ctx.Err() != nil {
 			return ended(ctx, Refused, "watch %s", w.k.name)
@@ -209,7 +209,7 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 			told, err := w.nextSnapshotEntry(ctx, list, ch)
 			switch {
 			case err != nil && retryable(err):
-				backoff.Pause(ctx, max(wait.Next(), err.RetryAfter))
+				wait.Sleep(ctx, max(retry.Next(), err.RetryAfter))
 			case told || err != nil:
 				return err
 			}
@@ -343,7 +343,7 @@ func (w *Watch) Close() {
 	w.ease(true)
 	w.mu.Unlock()
 	if !again {
-		poke(w.ready)
+		wait.Signal(w.ready)
 		w.k.c.leaveWatchLane(w)
 	}
 }
@@ -363,5 +363,5 @@ func (w *Watch) fail(err *Error) {
 		w.err = err
 	}
 	w.mu.Unlock()
-	poke(w.ready)
+	wait.Signal(w.ready)
 }

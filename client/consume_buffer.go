@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // delivery is a frame of messages, decoded one at a time as the application asks for them.
@@ -154,7 +155,7 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 		return nil, g.err
 	}
 	if g.draining {
-		poke(g.ready) // wake other readers
+		wait.Signal(g.ready) // wake other readers
 		return nil, errClosed("the consumer of " + g.q.name)
 	}
 	b := &g.buffer
@@ -201,12 +202,12 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 		g.started.add(m)
 		g.wakeIsolation()
 		if g.hasSurplus() {
-			poke(g.resweep)
+			wait.Signal(g.resweep)
 		}
 		d.shard.begun = m.deliveryID
 		d.lane.begin()
 		if len(b.queue) > 0 {
-			poke(g.ready) // for another reader
+			wait.Signal(g.ready) // for another reader
 		}
 		return m, nil
 	}
@@ -261,9 +262,9 @@ func (g *Consumer) enqueue(d *delivery) {
 	}
 	b.put(d)
 	if g.hasSurplus() {
-		poke(g.resweep)
+		wait.Signal(g.resweep)
 	}
-	poke(g.ready)
+	wait.Signal(g.ready)
 }
 
 // release releases the messages that the application has not received. They are redelivered at

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // groupChanged adopts a shard's new ack wait and releases its prefetched messages, which the broker
@@ -49,8 +50,8 @@ func (g *Consumer) updateAckWait() {
 			g.ackWait = s.ackWait
 		}
 	}
-	poke(g.resweep)
+	wait.Signal(g.resweep)
 	for h := range g.handlers {
-		poke(h.recheck)
+		wait.Signal(h.recheck)
 	}
 }

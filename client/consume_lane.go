@@ -13,6 +13,7 @@ import (
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -193,7 +194,7 @@ func (g *Consumer) adopt(l *consumeLane) {
 	g.merge, g.mergeAt = false, time.Now().Add(g.cfg.mergeAfter)
 	g.wakeWriters()
 	g.mu.Unlock()
-	poke(g.rest)
+	wait.Signal(g.rest)
 	g.wg.Go(l.run)
 }
 
@@ -321,7 +322,7 @@ func (l *consumeLane) settled() {
 func (l *consumeLane) wakeWriter() {
 	if !l.awake {
 		l.awake = true
-		poke(l.wake)
+		wait.Signal(l.wake)
 	}
 }
 
@@ -372,13 +373,13 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 	}
 	l.shards, l.asked = nil, nil
 	g.wakeWriters()
-	poke(g.rest)
+	wait.Signal(g.rest)
 	final := err != nil && g.final(err)
 	if final {
 		g.fail(err) // before any shard rejoins
 	}
 	g.mu.Unlock()
-	defer poke(g.kick) // report the loss before starting to rejoin
+	defer wait.Signal(g.kick) // report the loss before starting to rejoin
 	if err != nil && g.ctx.Err() == nil {
 		g.c.cfg.logger.Debug("a consume lane was lost", "queue", g.q.name, "group", g.group, "error", err)
 		g.status(Status{Err: err})
@@ -423,7 +424,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 		g.fail(err)
 	}
 	g.mu.Unlock()
-	defer poke(g.kick) // report the loss before starting to rejoin
+	defer wait.Signal(g.kick) // report the loss before starting to rejoin
 	if i >= 0 {
 		g.status(Status{Err: err})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // joinPatience is how long Consume waits for one broker of a cluster. The consumer starts without
@@ -35,7 +36,7 @@ func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.
 		led[i] = g.shards[id]
 	}
 	g.mu.Unlock()
-	poke(g.kick)
+	wait.Signal(g.kick)
 	return target, led
 }
 
@@ -79,7 +80,7 @@ func (g *Consumer) allJoined() bool {
 
 // rejoin makes one attempt to join shards that have no lane.
 func (g *Consumer) rejoin(shards []*consumeShard) {
-	defer poke(g.kick)
+	defer wait.Signal(g.kick)
 	l, shards, err := g.join(g.ctx, shards)
 	if err != nil {
 		if err = g.extendGroup(g.ctx, shards, err); err == nil {

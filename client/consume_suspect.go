@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 // A busy consumer keeps an offered suspect for minPatience at first, so that an idle consumer gets
@@ -75,7 +76,7 @@ func (g *Consumer) declineOffer(s *consumeShard) {
 // wakeIsolation schedules a call of advanceIsolation. The caller holds mu.
 func (g *Consumer) wakeIsolation() {
 	if g.isolation.suspect != nil {
-		poke(g.resweep)
+		wait.Signal(g.resweep)
 	}
 }
 
@@ -151,7 +152,7 @@ func (g *Consumer) acceptOffer(now time.Time) {
 			i.enter(suspectAccepted)
 			d.at, d.offer, d.suspect = now, false, true
 			g.buffer.put(d)
-			poke(g.ready)
+			wait.Signal(g.ready)
 		}
 	}})
 	d.lane.wakeWriter()

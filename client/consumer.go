@@ -15,6 +15,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -160,7 +161,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 	for {
 		shards := g.claimDetached(time.Now())
 		if len(shards) == 0 {
-			if !backoff.Pause(ctx, time.Until(g.nextJoin())) {
+			if !wait.Sleep(ctx, time.Until(g.nextJoin())) {
 				return gaveUp(ctx, cmp.Or(last, ended(ctx, Refused, "consume %s", g.q.name)))
 			}
 			continue
@@ -309,8 +310,8 @@ func (g *Consumer) finish() {
 		close(f.Done)
 	}
 	if len(done) > 0 {
-		poke(g.rest)
-		poke(g.ready)
+		wait.Signal(g.rest)
+		wait.Signal(g.ready)
 		g.wakeIsolation()
 	}
 }
@@ -407,7 +408,7 @@ func (g *Consumer) Drain(ctx context.Context) error {
 	g.release(g.buffer.empty())
 	g.wakeWriters()
 	g.mu.Unlock()
-	for poke(g.ready); ; {
+	for wait.Signal(g.ready); ; {
 		g.mu.Lock()
 		left := g.out
 		g.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // Cursor is the committed position of a durable subscription in one shard.
@@ -131,7 +131,7 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 	opts := []SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart(), givenShardsOnly()}
 	opts = append(opts, filters...)
 	sent := false
-	for wait := c.backoff(); ; {
+	for retry := c.backoff(); ; {
 		s, err := c.Subscribe(ctx, stream, opts...)
 		e := code.From(err)
 		if e == nil {
@@ -140,7 +140,7 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 		switch {
 		case e == nil:
 			return nil
-		case e.Code == ErrTakenOver && backoff.Pause(ctx, wait.Next()): // by a concurrent commit, for example
+		case e.Code == ErrTakenOver && wait.Sleep(ctx, retry.Next()): // by a concurrent commit, for example
 		case sent || e.Class != Fatal || e.Code == ErrTakenOver:
 			unknown := *e
 			return unknown.WithClass(Unknown)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
+	"margay.dev/wire/wait"
 )
 
 // Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
@@ -72,12 +72,12 @@ func (c *Client) awaitDrain(ctx, running context.Context) {
 	defer cancel()
 	responded := func() bool { return true }
 	if deadline, ok := ctx.Deadline(); ok {
-		if early := time.Until(deadline) - drainSlack; early > 0 && backoff.Pause(either, early) {
+		if early := time.Until(deadline) - drainSlack; early > 0 && wait.Sleep(either, early) {
 			responded = c.router.Ping()
 		}
 	}
 	<-either.Done()
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) || responded() {
-		backoff.Pause(running, drainSlack)
+		wait.Sleep(running, drainSlack)
 	}
 }

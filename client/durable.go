@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -323,7 +323,7 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 	s.inbox.lift(true) // the response may be queued after unread deliveries
 	defer s.inbox.lift(false)
-	wait := s.c.backoff()
+	retry := s.c.backoff()
 	for {
 		s.commits.mu.Lock()
 		changed := s.commits.changed
@@ -344,7 +344,7 @@ func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 					return err
 				}
 				if err != nil {
-					backoff.Pause(ctx, max(wait.Next(), err.RetryAfter))
+					wait.Sleep(ctx, max(retry.Next(), err.RetryAfter))
 				}
 			case <-changed:
 			case <-s.gone:

@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // A shard that is added to a stream has no groups. A group that exists in shard 0 counts as existing
@@ -92,7 +93,7 @@ func (g *Consumer) addShards(n int) {
 	}
 	g.together = len(g.shards)
 	g.wakeWriters() // each lane's share of MaxInFlight has changed
-	poke(g.kick)
+	wait.Signal(g.kick)
 }
 
 // extendGroup handles a join of shards that failed with err. If some were added and may lack the

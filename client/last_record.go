@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 // LastRecord is a last will: a record that the cluster publishes if this client disappears.
@@ -149,7 +149,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 // set registers the will, retrying until ctx ends or an error is final. It returns the leader and
 // connection that the will is tied to.
 func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) {
-	wait := l.c.backoff()
+	retry := l.c.backoff()
 	var last *Error
 	for {
 		target, _ := l.c.router.Resolve(ctx, l.request.Log, l.request.Shard)
@@ -171,7 +171,7 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 			return nil, e
 		}
 		last = e
-		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))
+		wait.Sleep(ctx, max(retry.Next(), e.RetryAfter))
 	}
 }
 

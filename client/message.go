@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // MessageID identifies a message within its queue.
@@ -202,9 +203,9 @@ func (g *Consumer) returned(m *Message) {
 		return
 	}
 	g.isolation.patience = 0
-	poke(g.rest)
+	wait.Signal(g.rest)
 	if g.merge {
-		poke(g.kick)
+		wait.Signal(g.kick)
 	}
 }
 

@@ -6,11 +6,11 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -38,7 +38,7 @@ func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogI
 	found := make(chan *leaderLane, 1)
 	search := time.AfterFunc(directPatience, func() {
 		detour := openDetour(ctx, target, log)
-		for detour == nil && backoff.Pause(ctx, detourPause) {
+		for detour == nil && wait.Sleep(ctx, detourPause) {
 			detour = openDetour(ctx, target, log)
 		}
 		found <- detour

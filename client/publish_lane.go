@@ -15,6 +15,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -267,15 +268,7 @@ func (l *lane) wakeWriter(now time.Time) {
 // signal wakes run. The caller holds mu.
 func (l *lane) signal() {
 	l.awake = true
-	l.poke()
-}
-
-// poke wakes run without needing mu.
-func (l *lane) poke() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wake)
 }
 
 // end makes the lane reject new records. Queued ones are still sent, unless fatal is set.

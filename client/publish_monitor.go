@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -70,7 +70,7 @@ func (l *lane) startMonitor() {
 	m := &monitor{lane: l, seen: l.health.stored, progress: time.Now(), candidate: int(l.shard)}
 	l.p.wg.Go(func() {
 		for more := true; more; {
-			more = backoff.Pause(ctx, monitorInterval) && m.check(ctx)
+			more = wait.Sleep(ctx, monitorInterval) && m.check(ctx)
 		}
 	})
 }

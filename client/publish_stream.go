@@ -14,6 +14,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -69,7 +70,7 @@ func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*p
 		return nil, err
 	}
 	if sharded {
-		s.share = l.r.brokers.acquire(s.conn).window.Join(l.poke)
+		s.share = l.r.brokers.acquire(s.conn).window.Join(func() { wait.Signal(l.wake) })
 	}
 	if s.shared == nil {
 		s.wg.Go(s.read)

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
@@ -16,6 +15,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -95,7 +95,7 @@ func (c *caller) wait() { c.wg.Wait() }
 // call sends a request to the leader of its shard, retrying until it succeeds, fails permanently
 // or ctx ends. ctx must have a deadline.
 func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error {
-	wait := c.client.backoff()
+	retry := c.client.backoff()
 	var last *Error
 	var change leaderChange
 	for attempt := 1; ; attempt++ {
@@ -106,7 +106,7 @@ func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error 
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !backoff.Pause(ctx, change.pause(c.client, err, max(wait.Next(), err.RetryAfter))) {
+		if !wait.Sleep(ctx, change.pause(c.client, err, max(retry.Next(), err.RetryAfter))) {
 			return gaveUp(ctx, last)
 		}
 	}

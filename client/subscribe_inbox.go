@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 // entryCost is the overhead charged per entry, so that empty entries are bounded too.
@@ -77,7 +78,7 @@ func (q *inbox) waitForSpace(ctx context.Context, size int64) error {
 		q.mu.Unlock()
 		if ok {
 			if woken {
-				poke(q.space) // another leg may be waiting too
+				wait.Signal(q.space) // another leg may be waiting too
 			}
 			return nil
 		}
@@ -98,7 +99,7 @@ func (q *inbox) lift(up bool) {
 		q.lifted--
 	}
 	q.mu.Unlock()
-	poke(q.space)
+	wait.Signal(q.space)
 }
 
 // discard drops all current and future entries.
@@ -106,7 +107,7 @@ func (q *inbox) discard() {
 	q.mu.Lock()
 	q.closed, q.entries, q.head, q.held = true, nil, 0, 0
 	q.mu.Unlock()
-	poke(q.space)
+	wait.Signal(q.space)
 }
 
 func (q *inbox) put(e entry) {
@@ -119,7 +120,7 @@ func (q *inbox) put(e entry) {
 	q.entries = append(q.entries, e)
 	q.held += e.cost
 	q.mu.Unlock()
-	poke(q.ready)
+	wait.Signal(q.ready)
 }
 
 func (q *inbox) take() (entry, bool) {
@@ -142,16 +143,9 @@ func (q *inbox) take() (entry, bool) {
 		q.entries, q.head = q.entries[:n], 0
 	}
 	q.mu.Unlock()
-	poke(q.space)
+	wait.Signal(q.space)
 	if more {
-		poke(q.ready) // for another reader of the same subscription
+		wait.Signal(q.ready) // for another reader of the same subscription
 	}
 	return e, true
-}
-
-func poke(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // subscribeLeg receives those shards of a subscription that have the same leader. A subscription
@@ -146,7 +146,7 @@ func (s *subscribeLeg) run(st *subscribeStream) {
 // receiveAndResume reads st, which may be nil, and the streams that replace it. It calls finish
 // once all shards have reached the end requested by UntilMark.
 func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Error {
-	wait := s.c.backoff()
+	retry := s.c.backoff()
 	for {
 		if st == nil {
 			if s.finished() && s.cfg.durable == "" {
@@ -187,9 +187,9 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 			return end
 		}
 		if st.useful {
-			wait.Reset()
+			retry.Reset()
 		} else {
-			st.target.Pause(s.receiving, wait.Next())
+			st.target.Pause(s.receiving, retry.Next())
 		}
 		st = nil
 	}
@@ -203,7 +203,7 @@ func (s *subscribeLeg) finished() bool {
 // establish subscribes at each shard's current position, retrying until ctx ends or an error is
 // final. Shards that turn out to have another leader are passed to split.
 func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*subscribeLeg)) (*subscribeStream, *Error) {
-	wait := s.c.backoff()
+	retry := s.c.backoff()
 	start := time.Now()
 	var last *Error
 	var change leaderChange
@@ -233,7 +233,7 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 		if !first && s.c.router.Clustered() && time.Since(start) > leaderChangeTime {
 			aside = s.setAside(aside, e)
 		}
-		backoff.Pause(ctx, change.pause(s.c, e, max(wait.Next(), e.RetryAfter)))
+		wait.Sleep(ctx, change.pause(s.c, e, max(retry.Next(), e.RetryAfter)))
 	}
 }
 

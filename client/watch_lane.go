@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // watchLane holds all watches of one log. Its legs receive each change once, and it dispatches them
@@ -119,7 +120,7 @@ func (l *watchLane) ask(w *Watch) {
 		if leg := l.legs[s]; !leg.queued[w] {
 			leg.queued[w] = true
 			leg.dirty = append(leg.dirty, w)
-			poke(leg.kick)
+			wait.Signal(leg.kick)
 		}
 	}
 }
@@ -130,7 +131,7 @@ func (l *watchLeg) askLater(w *Watch, after time.Duration) {
 		l.retryAt = time.Now().Add(max(l.wait.Next(), after))
 	}
 	l.retries = append(l.retries, w)
-	poke(l.kick)
+	wait.Signal(l.kick)
 }
 
 // quit unregisters the watch from all its shards. The caller holds mu.
@@ -149,7 +150,7 @@ func (l *watchLane) quitSlot(w *Watch, slot int) {
 	delete(l.ids, id)
 	leg := l.legs[w.shards[slot]]
 	leg.unwatch = append(leg.unwatch, id)
-	poke(leg.kick)
+	wait.Signal(leg.kick)
 }
 
 // applyOutcome performs the action that a watch's fold has requested. The caller holds mu.
@@ -189,7 +190,7 @@ func (l *watchLane) touch(w *Watch) {
 func (l *watchLane) wake() {
 	for i, w := range l.touched {
 		w.touched = false
-		poke(w.ready)
+		wait.Signal(w.ready)
 		l.touched[i] = nil
 	}
 	l.touched = l.touched[:0]

@@ -2,7 +2,11 @@
 
 package client
 
-import "time"
+import (
+	"time"
+
+	"margay.dev/wire/wait"
+)
 
 const (
 	// easeWithin is the longest pause if no reader makes progress, and easeAtMost the longest in
@@ -36,7 +40,7 @@ func (w *Watch) ease(gone bool) {
 	if w.crowded {
 		w.crowded = false
 		if w.lane.waited.Add(-1) == 0 {
-			poke(w.lane.eased)
+			wait.Signal(w.lane.eased)
 		}
 	}
 }

@@ -29,6 +29,7 @@ import (
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 // Defaults of an [InstanceConfig].
@@ -278,10 +279,8 @@ func (in *instance) awaitCatalog(ctx context.Context) (opened bool, err error) {
 			}
 			in.setFault(err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, openRetry) {
 			return false, nil
-		case <-time.After(openRetry):
 		}
 	}
 }
@@ -377,10 +376,8 @@ func (in *instance) writable(ctx context.Context) error {
 // monitor keeps readiness and the certificate up to date, until ctx ends.
 func (in *instance) monitor(ctx context.Context) {
 	for failing := false; ; {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, checkInterval) {
 			return
-		case <-time.After(checkInterval):
 		}
 		if err := in.writable(ctx); ctx.Err() == nil {
 			in.setFault(err)

@@ -25,6 +25,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file is a member's part in a rotation of the CA. Package rotation describes the phases.
@@ -105,10 +106,7 @@ func (in *instance) applyAuthority(a trust.Authority) (_ trust.Authority, err er
 		return a, err
 	}
 	s.applied = a.Step
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.changed)
 	in.cfg.Logger.Info("applied the state of the cluster's CA", "phase", a.Phase)
 	return a, nil
 }
@@ -160,10 +158,7 @@ func (in *instance) catchUpAuthority(ctx context.Context) {
 			// After `margay node recover`, a member that missed a rotation has a catalog all by itself.
 			in.fetchAuthority(ctx, s.SilentMembers())
 		}
-		select {
-		case <-time.After(fetchInterval):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, fetchInterval)
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -156,10 +157,7 @@ var ErrRejoin = errors.New("this node must join again")
 
 func (j *joined) observe(instances, brokers []string) {
 	j.view.Store(&clusterView{instances, brokers})
-	select {
-	case j.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(j.changed)
 }
 
 func (j *joined) awaitFirstContact(ctx context.Context) error {

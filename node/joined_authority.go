@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/wire/wait"
 )
 
 // The CAs of a joined node change in a rotation, whereas a [tls.Config] has fixed ones. This file makes
@@ -21,10 +23,7 @@ func (j *joined) authorityChanged() error {
 	if _, err := j.reloadCertificate(); err != nil {
 		return err
 	}
-	select {
-	case j.changed <- struct{}{}: // the node's context lists the CAs
-	default:
-	}
+	wait.Signal(j.changed) // the node's context lists the CAs
 	return j.gateway.refresh()
 }
 

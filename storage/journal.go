@@ -314,13 +314,6 @@ func (j *Journal) Due() <-chan struct{} { return j.due }
 // Added receives a value when entries have been added since the last value was taken.
 func (j *Journal) Added() <-chan struct{} { return j.added }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // WriteBack flushes the segments that depend on the journal, and then frees their frames. It flushes
 // one at a time, so it delays a log by at most one flush of its own segment. Without it, the journal
 // fills up and every log flushes alone. A log whose flush fails is poisoned.

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/wait"
 )
 
 // This file writes the journal. Its methods are called under the io lock.
@@ -94,12 +95,12 @@ func (j *Journal) recordOutcome(f *frame, data uint64) {
 		for i, l := range f.logs {
 			if l != nil {
 				j.logs[f.entries[i].Key] = l
-				signal(j.added)
+				wait.Signal(j.added)
 			}
 		}
 	}
 	if j.ring.Used() > 0 && (f.refused || j.ring.Crowded()) {
-		signal(j.due)
+		wait.Signal(j.due)
 	}
 }
 

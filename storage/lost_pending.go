@@ -14,6 +14,7 @@ import (
 	"margay.dev/storage/internal/lostcopy"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 // This file keeps the copies that are too large for lost/, and deletes them as they are rebuilt.
@@ -45,7 +46,7 @@ func (d *Dir) SetAsideForRebuild(id batch.LogID, shard uint32, generation uint64
 			return err
 		}
 	}
-	defer signal(d.lost.pendingAdded)
+	defer wait.Signal(d.lost.pendingAdded)
 	return d.setAside(id, shard, generation, PendingSuffix)
 }
 

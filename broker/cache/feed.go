@@ -12,6 +12,7 @@ import (
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // feed serves one lane's watches on one shard. It has a single subscription, which selects the
@@ -68,10 +69,7 @@ func (f *feed) put(r request) *code.Error {
 		return f.closed
 	}
 	f.requests = append(f.requests, r)
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(f.wake)
 	return nil
 }
 

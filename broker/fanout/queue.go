@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 // Policy determines what happens when a live queue is full.
@@ -64,20 +65,13 @@ func NewQueue(l Limits, p Policy, s *Selection) *Queue {
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
 // Wake signals [Queue.Ready], even if the queue is empty.
-func (q *Queue) Wake() { q.wake() }
-
-func (q *Queue) wake() {
-	select {
-	case q.ready <- struct{}{}:
-	default:
-	}
-}
+func (q *Queue) Wake() { wait.Signal(q.ready) }
 
 // offer queues items according to the overflow policy, and reports whether the queue stays live.
 func (q *Queue) offer(shard uint32, items []item) (stay bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	defer q.wake()
+	defer wait.Signal(q.ready)
 	for i := range items {
 		it := items[i]
 		if q.fits(&it) {
@@ -206,7 +200,7 @@ func (q *Queue) take(t *Taken, maxBytes int) {
 		t.items = append(t.items, it)
 	}
 	if q.head < len(q.items) {
-		q.wake()
+		wait.Signal(q.ready)
 		return
 	}
 	t.Left, q.left = q.left, nil
@@ -234,7 +228,7 @@ func (q *Queue) end(shard uint32, err error) {
 		q.ended = map[uint32]error{}
 	}
 	q.ended[shard] = err
-	q.wake()
+	wait.Signal(q.ready)
 }
 
 // Depth returns the number of queued records and bytes.

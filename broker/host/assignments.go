@@ -11,6 +11,7 @@ import (
 	"margay.dev/broker/replica"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -85,7 +86,7 @@ func (c *Cluster) wakeHost() {
 	if c.runner.simulated() && len(c.woken) == 0 {
 		c.runner.start(nil, func() {}) // the loop runs after each job
 	}
-	signal(c.woken)
+	wait.Signal(c.woken)
 }
 
 // toAnnounce returns the shards whose assignments a new session needs, in order. The caller holds mu.
@@ -162,13 +163,13 @@ func (h *Host) mergeAssignments() {
 		c.learn(listed)
 		if ahead && c.holdsOrLost(merged) {
 			c.unreported[ref] = c.known[ref]
-			signal(c.changed)
+			wait.Signal(c.changed)
 			continue
 		}
 		_, wasUnreported := c.unreported[ref]
 		delete(c.unreported, ref)
 		if wasUnreported && len(c.unreported) > 0 { // the rest may not have fitted into the last heartbeat
-			signal(c.changed)
+			wait.Signal(c.changed)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -110,7 +111,7 @@ func (f catalogFeed) follow(ctx context.Context, to chan<- *control.Change) erro
 			if backoff == feedFirstBackoff {
 				f.log.Warn("catalog watch failed; keeping the current state and retrying", "error", err)
 			}
-			if !sleep(ctx, backoff) {
+			if !wait.Sleep(ctx, backoff) {
 				return ctx.Err()
 			}
 			backoff = min(backoff*2, feedMaxBackoff)
@@ -131,15 +132,4 @@ func (f catalogFeed) next(ctx context.Context, after uint64) (control.Change, er
 	}
 	s, err := f.plane.Watch(ctx, after)
 	return control.Change{Snapshot: s, Full: true}, err
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -183,11 +183,3 @@ func (c *Cluster) followerSpace(set *control.Replication) (free, full int) {
 	defer c.mu.Unlock()
 	return c.peers.FollowerSpace(set)
 }
-
-// signal wakes the receiver of a channel with capacity one.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

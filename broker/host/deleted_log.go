@@ -12,6 +12,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // A deletion returns once every broker that the control plane hears has applied it. A broker that is
@@ -46,7 +47,7 @@ func (s *Shard) noteUnvouched() error {
 		return nil
 	}
 	return c.unvouched.Add(s.Ref, s.eff.Append[first].Sequence(), func() {
-		signal(c.woken) // so that the host starts to poll
+		wait.Signal(c.woken) // so that the host starts to poll
 		s.inbox.wake.mayBlock()
 	})
 }

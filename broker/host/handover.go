@@ -5,6 +5,8 @@ package host
 import (
 	"context"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -64,7 +66,7 @@ func (c *Cluster) HandOver(ctx context.Context) {
 	c.BeginHandOver()
 	for idle := time.Duration(0); idle < successorWait; idle += handoverPoll {
 		left, moving := c.stillLed()
-		if !left || !sleep(ctx, handoverPoll) {
+		if !left || !wait.Sleep(ctx, handoverPoll) {
 			return
 		}
 		if moving {
@@ -79,7 +81,7 @@ func (c *Cluster) BeginHandOver() {
 	defer c.mu.Unlock()
 	c.stopping = true
 	c.reviewFitness()
-	signal(c.changed)
+	wait.Signal(c.changed)
 }
 
 // stillLed reports whether any shard is led by this broker or needs its vote, and whether any of

@@ -5,6 +5,7 @@ package host
 import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // Heartbeat returns the host's current report to the control plane. It does not touch the disk.
@@ -78,7 +79,7 @@ func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 func (c *Cluster) setReportLocked(ref Ref, r *control.Heartbeat) {
 	urgent := c.reports.Set(ref, r)
 	if urgent {
-		signal(c.changed)
+		wait.Signal(c.changed)
 	}
 }
 

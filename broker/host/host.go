@@ -32,6 +32,7 @@ import (
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // Ref names a shard.
@@ -223,7 +224,7 @@ func (h *Host) Run(ctx context.Context) error {
 		pruner := pendingPruner{store: h.store, cluster: h.cfg.Cluster, copies: h.Copies}
 		g.Go(func() error { return pruner.run(gctx) })
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
-			for sleep(gctx, time.Second) {
+			for wait.Sleep(gctx, time.Second) {
 				h.space.Measure()
 			}
 			return nil

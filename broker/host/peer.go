@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file connects package [peersession] to the transport, and routes messages to the replicas.
@@ -164,7 +165,7 @@ func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
 }
 
 func (b localBroker) ReachabilityChanged(node string, unreachable bool) {
-	signal(b.c.changed)
+	wait.Signal(b.c.changed)
 	if unreachable {
 		b.c.log.Warn("peer is unreachable", "peer", node)
 	} else {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // noteRemnant starts or ends the report on a lost copy's files. It reports whether they have yet to
@@ -46,7 +47,7 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.remnants[ref] = found // the reconciliation removes it if it is no longer wanted
-			signal(c.changed)
+			wait.Signal(c.changed)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file implements [replica.Archive], and reports what is kept in lost/.
@@ -100,7 +101,7 @@ func (c *Cluster) reportKept(loss control.Loss) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.kept = append(c.kept[max(len(c.kept)+1-maxKeptReports, 0):], keptReport{loss, c.cfg.Boot()})
-	signal(c.changed)
+	wait.Signal(c.changed)
 }
 
 // recentlyKept returns the additions to lost/ that a heartbeat reports. The caller holds mu.

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/storage"
+	"margay.dev/wire/wait"
 )
 
 // State is the state of a shard on this broker.
@@ -155,7 +156,7 @@ func (h *Host) noteApplied() {
 		close(h.health.moved)
 		h.health.moved = make(chan struct{})
 		if h.cfg.Cluster != nil {
-			signal(h.cfg.Cluster.changed)
+			wait.Signal(h.cfg.Cluster.changed)
 		}
 	}
 	h.health.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file acts on the verdicts of [diskhealth.Pace], which explains the rules.
@@ -20,7 +21,7 @@ func (c *Cluster) reviewDisk() {
 		c.startDiskTest()
 	}
 	if verdict.SlowChanged {
-		signal(c.changed)
+		wait.Signal(c.changed)
 	}
 	for _, stall := range verdict.Resign {
 		c.depose(stall)
@@ -77,7 +78,7 @@ func (c *Cluster) startDiskTest() {
 	if c.runner.simulated() {
 		c.runner.start(nil, c.runDiskTest)
 	} else {
-		signal(c.testDue) // to keepCounts
+		wait.Signal(c.testDue) // to keepCounts
 	}
 }
 

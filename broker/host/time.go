@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/wire/wait"
 )
 
 // This file connects package [brokertime] to the host.
@@ -39,7 +40,7 @@ func (h *Host) ObserveClock(instance string, t time.Time, roundTrip time.Duratio
 // instead.
 func (h *Host) awaitTime(ctx context.Context) {
 	for h.stepped == nil && !h.time.HasTime() {
-		if !sleep(ctx, brokertime.Poll) {
+		if !wait.Sleep(ctx, brokertime.Poll) {
 			return
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -108,7 +109,7 @@ func (c *conn) growBody(ctx context.Context, held, want, size int64) error {
 //   - Other lanes of the connection are reading bodies but receive nothing. The unread bytes of
 //     waiting lanes can fill the QUIC connection window, and then the bodies that hold the budget
 //     never arrive. Discarding the waiting publishes reopens the window.
-func (c *conn) awaitBudget(ctx context.Context, begun bool, wait func(context.Context) error) error {
+func (c *conn) awaitBudget(ctx context.Context, begun bool, acquire func(context.Context) error) error {
 	waitCtx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -117,13 +118,13 @@ func (c *conn) awaitBudget(ctx context.Context, begun bool, wait func(context.Co
 		defer cancel()
 		for start := time.Now(); !begun || time.Since(start) < budgetTimeout; {
 			reads := c.bodyReads.Load()
-			pause(waitCtx, stallTimeout)
+			wait.Sleep(waitCtx, stallTimeout)
 			if waitCtx.Err() != nil || c.bodyReaders.Load() > 0 && c.bodyReads.Load() == reads {
 				return
 			}
 		}
 	})
-	if wait(waitCtx) != nil {
+	if acquire(waitCtx) != nil {
 		return cmp.Or(ctx.Err(), errBudgetExhausted)
 	}
 	return nil

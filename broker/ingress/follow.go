@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -78,10 +79,7 @@ func (r *routeFeed) apply(f *wire.Follow) error {
 			With(code.DetailLimit, maxFollowed)
 	}
 	r.logs[f.Log] = nil
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.wake)
 	return nil
 }
 

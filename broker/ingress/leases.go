@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -70,7 +71,7 @@ func (l *lane) stopReading() {
 // run ends the readers of shards without a lease, until ctx ends.
 func (r *readers) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause(ctx, leasePoll)
+		wait.Sleep(ctx, leasePoll)
 		for l, why := range r.lapsed() {
 			l.conn.cancelSubscription(l.lane, why)
 		}

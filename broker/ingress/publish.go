@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const retryOpening = 50 * time.Millisecond
@@ -37,7 +38,7 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 		l.release(n)
 		l.conn.srv.metrics.published(outcomeOf(err), 0, len(buf), time.Time{})
 		if l.overQuota.err != nil {
-			defer pause(ctx, refusalPause)
+			defer wait.Sleep(ctx, refusalPause)
 		}
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}

@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // refusalPause is how long a lane is not read after a quota has refused a publish. It bounds the
@@ -48,7 +49,7 @@ func (l *lane) chargePublish(ctx context.Context, s *host.Shard, b batch.Batch, 
 	}
 	l.overQuota = overQuota{}
 	if delay > 0 {
-		pause(ctx, delay)
+		wait.Sleep(ctx, delay)
 	}
 	return nil
 }
@@ -83,11 +84,4 @@ func recordsIn(response wire.Frame) int {
 		return len(f.Messages)
 	}
 	return 1
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // Release c1645427 stored misplaced keys without a Scatter. A survey looks for them: before a shard with
@@ -135,7 +136,7 @@ func (s *Server) survey(ctx context.Context, rl *router.Log) shard.Placement {
 		case !result.reading:
 			return shard.PlacementUnknown
 		}
-		pause(ctx, retrySurvey)
+		wait.Sleep(ctx, retrySurvey)
 	}
 	return shard.PlacementUnknown
 }

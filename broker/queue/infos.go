@@ -14,6 +14,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -30,11 +31,7 @@ func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, 
 		if err != nil || !f.Look || exact(out) || time.Now().After(until) {
 			return out, err
 		}
-		t := time.NewTimer(lookAgain)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !wait.Sleep(ctx, lookAgain) {
 			return nil, context.Cause(ctx)
 		}
 	}

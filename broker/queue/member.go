@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // member is the lane's consumer in one shard.
@@ -107,7 +108,7 @@ func (m *member) Take(_ *host.Shard, h *group.Hand) {
 		l.pool.addUnwritten(-len(h.Items))
 		return
 	}
-	l.signal()
+	wait.Signal(l.wake)
 }
 
 // Gone ends the member because its group was deleted or cannot read the log.
@@ -152,7 +153,7 @@ func (m *member) closed(why *code.Error) {
 	forget()
 	m.credit.leave()
 	m.lane.cfg.Ended(m.id, why)
-	m.lane.signal()
+	wait.Signal(m.lane.wake)
 }
 
 // stop ends delivery from the shard and, if why is not nil, queues a ConsumeEnd frame.

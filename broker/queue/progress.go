@@ -7,6 +7,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
+	"margay.dev/wire/wait"
 )
 
 // Progress queries the group's position in each shard and queues a Progress frame for each
@@ -36,7 +37,7 @@ func (m *member) progress() {
 			l.replies = wire.AppendFrame(l.replies, 0, &f)
 		}
 		l.mu.Unlock()
-		l.signal()
+		wait.Signal(l.wake)
 	})
 	ev.To = to
 	if m.shard.Post(ev, to) != nil {

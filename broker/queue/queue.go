@@ -150,14 +150,6 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 	return ok, nil
 }
 
-// signal wakes Serve.
-func (l *Lane) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
-
 // Ready receives a value when [Lane.Step] may have work.
 func (l *Lane) Ready() <-chan struct{} { return l.wake }
 

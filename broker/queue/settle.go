@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -44,7 +45,7 @@ func (l *Lane) respond(corr uint64, messages int, f wire.Frame) {
 		l.replyWeight += weight(messages)
 	}
 	l.mu.Unlock()
-	l.signal()
+	wait.Signal(l.wake)
 }
 
 // Refuse responds to a request with an error.
@@ -187,7 +188,7 @@ func (l *Lane) Leave() {
 		}
 	}
 	l.mu.Unlock()
-	l.signal()
+	wait.Signal(l.wake)
 }
 
 // leaveAll posts an orderly leave to each shard and reports whether it must be called again.
@@ -197,7 +198,7 @@ func (l *Lane) leaveAll() (again bool) {
 			l.mu.Lock()
 			m.gone()
 			l.mu.Unlock()
-			l.signal()
+			wait.Signal(l.wake)
 		})
 		again = again || !told
 	}

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client/internal/backoff"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // logs manages the logs of one preset and resolves short names.
@@ -26,7 +27,7 @@ type logs struct {
 func (c *Client) logs(preset string) logs { return logs{c, preset, c.http.Logs(preset)} }
 
 func (s logs) ensure(ctx context.Context, spec control.LogSpec) (*control.LogDocument, error) {
-	wait := backoff.Backoff{
+	retry := backoff.Backoff{
 		Rand: backoff.NewRand(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))), Base: 50 * time.Millisecond, Cap: 2 * time.Second,
 	}
 	for {
@@ -34,11 +35,7 @@ func (s logs) ensure(ctx context.Context, spec control.LogSpec) (*control.LogDoc
 		if err == nil || code.From(err).Class == code.ClassFatal || ctx.Err() != nil {
 			return d, err
 		}
-		t := time.NewTimer(max(wait.Next(), code.From(err).RetryAfter))
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !wait.Sleep(ctx, max(retry.Next(), code.From(err).RetryAfter)) {
 			return nil, err
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go/testutils/simnet"
+
+	"margay.dev/wire/wait"
 )
 
 // Weather sets how a network treats packets. With the zero value, each arrives immediately, once
@@ -204,10 +206,7 @@ func (h *host) add(p simnet.Packet, at time.Time) {
 	h.count++
 	heap.Push(&h.queue, arrival{p, at, h.count})
 	h.mu.Unlock()
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(h.wake)
 }
 
 // next returns the packet that is due, or the time until one is.

@@ -15,6 +15,7 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file holds the faults and checks of the catalog that joined nodes replicate.
@@ -227,10 +228,8 @@ func retry(ctx context.Context, call func(context.Context) error) (last error) {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryInterval) {
 			return last
-		case <-time.After(retryInterval):
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"margay.dev/node/faults"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file holds the faults that only a cluster of the store [Joined] has.
@@ -208,10 +209,8 @@ func (c *Cluster) spawnIsolated(ctx context.Context, p *process) error {
 	if _, err := p.spawn(ctx); err != nil {
 		return err
 	}
-	select {
-	case <-time.After(isolation):
-		return setAll(0)
-	case <-ctx.Done():
+	if !wait.Sleep(ctx, isolation) {
 		return ctx.Err()
 	}
+	return setAll(0)
 }

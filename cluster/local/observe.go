@@ -18,6 +18,7 @@ import (
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -102,10 +103,8 @@ func poll(ctx context.Context, what string, check func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("wait for %s: %w: %w", what, ctx.Err(), last)
-		case <-time.After(pollInterval):
 		}
 	}
 }

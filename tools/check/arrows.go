@@ -24,7 +24,7 @@ var arrows = []arrow{
 	// level 0
 	{"wire", nil},
 	{"router", nil},
-	{"storage", []string{"wire/batch"}},
+	{"storage", []string{"wire/batch", "wire/wait"}},
 	// level 1: never each other
 	{"client", []string{"wire", "router"}},
 	{"broker", []string{"wire", "router", "storage"}},
@@ -73,7 +73,7 @@ var bans = []ban{
 	},
 	{
 		folders: []string{"wire"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/await", "wire/code"}, // code turns the errors of context and os into ours
+		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
 	},

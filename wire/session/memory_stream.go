@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // pipe is one direction of an in-memory lane. The reader copies straight from the writer's slice.
@@ -24,20 +25,13 @@ func newPipe() *pipe {
 	return &pipe{readable: make(chan struct{}, 1), drained: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // fail sets the errors of later reads and writes. A nil error changes nothing, and the first wins.
 func (p *pipe) fail(readErr, writeErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.readErr == nil && readErr != nil {
 		p.readErr = readErr
-		notify(p.readable)
+		wait.Signal(p.readable)
 	}
 	if p.writeErr == nil && writeErr != nil {
 		p.writeErr = writeErr
@@ -61,7 +55,7 @@ func (s *memoryStream) Read(dst []byte) (int, error) {
 		if err == nil && len(p.offered) > 0 {
 			n = copy(dst, p.offered)
 			if p.offered = p.offered[n:]; len(p.offered) == 0 {
-				notify(p.drained)
+				wait.Signal(p.drained)
 			}
 		}
 		p.mu.Unlock()
@@ -88,7 +82,7 @@ func (s *memoryStream) Write(src []byte, _ bool) (int, error) {
 	}
 	p.offered = src
 	p.mu.Unlock()
-	notify(p.readable)
+	wait.Signal(p.readable)
 	limit := s.conn.shared.cfg.WriteTimeout
 	timer := time.NewTimer(limit)
 	defer timer.Stop()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -157,7 +158,7 @@ func (c *tlsConn) AcceptLane(ctx context.Context) (*Lane, error) {
 		if len(c.arrived) > 0 {
 			s := c.arrived[0]
 			if c.arrived = c.arrived[1:]; len(c.arrived) > 0 {
-				wake(c.arrival)
+				wait.Signal(c.arrival)
 			}
 			c.state.Unlock()
 			return newLane(c.shared, s), nil
@@ -169,13 +170,6 @@ func (c *tlsConn) AcceptLane(ctx context.Context) (*Lane, error) {
 		case <-ctx.Done():
 			return nil, convert("accept lane", ctx.Err())
 		}
-	}
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -266,7 +260,7 @@ func (c *tlsConn) offer(s *tlsStream) {
 	defer c.state.Unlock()
 	if c.err == nil {
 		c.arrived = append(c.arrived, s)
-		wake(c.arrival)
+		wait.Signal(c.arrival)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -115,11 +116,7 @@ func (l *tlsListener) listen() {
 		}
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 		l.cfg.Logger.Warn("cannot accept a TCP connection", "cause", err, "retry_in", pause)
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-l.ctx.Done():
-			t.Stop()
+		if !wait.Sleep(l.ctx, pause) {
 			return
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 // ExitError is an error that ends the program with this exit code and no message.
@@ -41,10 +43,8 @@ func Progress(w io.Writer) func(format string, args ...any) {
 
 // Sleep waits until d has passed or ctx ends.
 func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
+	if !wait.Sleep(ctx, d) {
 		return ctx.Err()
 	}
+	return nil
 }

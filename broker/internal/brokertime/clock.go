@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/timekeeper"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -253,10 +254,7 @@ func (c *Clock) reportWrong(ahead time.Duration) {
 	} else {
 		c.cfg.Logger.Info("the wall clock agrees with the broker's time again")
 	}
-	select {
-	case c.cfg.Changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.cfg.Changed)
 }
 
 func (c *Clock) logConfirmation(was, is timekeeper.State) {

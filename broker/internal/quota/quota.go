@@ -18,6 +18,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -66,10 +67,7 @@ func (s *Set) Update(quotas map[string]control.Quota) {
 		next[name].setQuota(q)
 	}
 	s.scopes.Store(&next)
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.changed)
 }
 
 // Run samples the usage until ctx ends. Stored returns the bytes in the shards that this broker

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"sync/atomic"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 // Rates are averaged over between trafficSamples-1 and trafficSamples intervals.
@@ -55,9 +57,7 @@ func (s *Set) trafficOf(log string) *logTraffic {
 // SampleTraffic maintains the rates of [Set.Traffic] until ctx ends. It forgets deleted logs.
 func (s *Set) SampleTraffic(ctx context.Context, exists func(log string) bool) {
 	for {
-		select {
-		case <-time.After(trafficInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, trafficInterval) {
 			return
 		}
 		s.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/meter"
 	"margay.dev/storage"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -60,7 +61,7 @@ func New(h Host, rate int64, interval time.Duration, log *slog.Logger, r prometh
 
 // Run scrubs until ctx ends, and then returns nil.
 func (s *Scrubber) Run(ctx context.Context) error {
-	for pause := min(s.interval, firstPass); s.rate > 0 && sleep(ctx, pause); pause = s.interval {
+	for pause := min(s.interval, firstPass); s.rate > 0 && wait.Sleep(ctx, pause) && ctx.Err() == nil; pause = s.interval {
 		s.pass(ctx)
 	}
 	return nil
@@ -78,7 +79,7 @@ func (s *Scrubber) pass(ctx context.Context) {
 		}
 		err := storage.Walk(c.Log, 0, math.MaxUint64, func(_ uint64, run []byte) error {
 			s.bytes.Add(float64(len(run)))
-			sleep(ctx, time.Duration(int64(max(len(run), minCharge))*int64(time.Second)/s.rate))
+			wait.Sleep(ctx, time.Duration(int64(max(len(run), minCharge))*int64(time.Second)/s.rate))
 			return ctx.Err()
 		})
 		log := s.log.With("log", c.Ref.Log, "shard", c.Ref.Shard, "error", err)
@@ -94,13 +95,4 @@ func (s *Scrubber) pass(ctx context.Context) {
 		}
 	}
 	s.passes.Inc()
-}
-
-// sleep waits for d and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

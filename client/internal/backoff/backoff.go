@@ -5,7 +5,6 @@
 package backoff
 
 import (
-	"context"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -66,15 +65,3 @@ func (b *Backoff) Next() time.Duration {
 
 // Reset forgets the failures.
 func (b *Backoff) Reset() { b.failures = 0 }
-
-// Pause waits, and reports whether ctx is still alive.
-func Pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

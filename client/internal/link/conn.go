@@ -15,6 +15,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 // Correlation ids of the control lane.
@@ -67,10 +68,7 @@ func (c *Conn) Draining() bool { return c.draining.Load() }
 
 // Reauthenticate renews the token now, after the broker has rejected it.
 func (c *Conn) Reauthenticate() {
-	select {
-	case c.reauth <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.reauth)
 }
 
 func (l *Link) handshake(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, error) {
@@ -259,26 +257,20 @@ func (c *Conn) keepFresh(ctx context.Context) {
 	if cred == nil {
 		return
 	}
-	wait := backoff.Backoff{Rand: c.link.cfg.Rand, Base: minRefresh, Cap: 5 * time.Second}
+	retry := backoff.Backoff{Rand: c.link.cfg.Rand, Base: minRefresh, Cap: 5 * time.Second}
 	corr := corrReauth
 	for {
-		timer := time.NewTimer(c.refreshIn())
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !wait.SleepOrWake(ctx, c.refreshIn(), c.reauth) {
 			return
-		case <-c.reauth:
-		case <-timer.C:
 		}
-		timer.Stop()
 		err := c.refresh(ctx, cred, corr)
 		corr++
 		if err == nil {
-			wait.Reset()
+			retry.Reset()
 			continue
 		}
 		c.link.cfg.Logger.Warn("cannot renew the credential of a connection", "address", c.Address, "error", err)
-		if !backoff.Pause(ctx, wait.Next()) {
+		if !wait.Sleep(ctx, retry.Next()) {
 			return
 		}
 	}

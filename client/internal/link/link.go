@@ -17,6 +17,7 @@ import (
 	"margay.dev/client/internal/backoff"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -178,7 +179,7 @@ func (l *Link) Close() {
 
 func (l *Link) search(ctx context.Context, a *attempt) {
 	defer a.cancel()
-	wait := backoff.Backoff{Rand: l.cfg.Rand, Base: backoffBase, Cap: backoffCap}
+	retry := backoff.Backoff{Rand: l.cfg.Rand, Base: backoffBase, Cap: backoffCap}
 	addresses := l.cfg.Addresses
 	start := l.cfg.Rand.IntN(len(addresses))
 	for try := 0; ; try++ {
@@ -199,7 +200,7 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 		l.mu.Unlock()
 		l.cfg.Logger.Debug("no connection to a broker", "try", try+1, "error", err)
 		// After a dial, the pacer delays the next one.
-		if !dialed && !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
+		if !dialed && !wait.Sleep(ctx, max(retry.Next(), err.RetryAfter)) {
 			l.finish(a, nil, err)
 			return
 		}

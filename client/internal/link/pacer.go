@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // forgetAfter is how long after its pause an address that nobody has dialed starts with a new backoff.
@@ -48,7 +49,7 @@ func (p *Pacer) dial(ctx context.Context, address string, rng *backoff.Rand, con
 		return nil, err
 	}
 	var conn *Conn
-	if pause <= 0 || backoff.Pause(ctx, pause) {
+	if pause <= 0 || wait.Sleep(ctx, pause) {
 		conn, err = connect()
 	} else {
 		err = errAbandoned(ctx, address)

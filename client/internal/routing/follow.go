@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -76,14 +77,11 @@ func (r *Router) watchSeed(lane *session.Lane) {
 
 func (f *follower) send(request wire.Follow) {
 	f.outbox = wire.AppendFrame(f.outbox, 0, &request)
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(f.wake)
 }
 
 func (r *Router) runFollower(f *follower) {
-	wait := backoff.Backoff{Rand: r.cfg.Rand, Base: 50 * time.Millisecond, Cap: time.Second}
+	retry := backoff.Backoff{Rand: r.cfg.Rand, Base: 50 * time.Millisecond, Cap: time.Second}
 	for r.ctx.Err() == nil {
 		if !r.Clustered() {
 			r.cfg.Logger.Debug("stopped following shard counts", "error", r.follow(f, seeds))
@@ -96,7 +94,7 @@ func (r *Router) runFollower(f *follower) {
 		f.address, f.connected, f.outbox = "", false, nil
 		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
 		r.mu.Unlock()
-		if backoff.Pause(r.ctx, wait.Next()) && isolated && r.Clustered() {
+		if wait.Sleep(r.ctx, retry.Next()) && isolated && r.Clustered() {
 			if lane := r.discover(r.ctx); lane != nil { // every address may have changed
 				lane.Reset(code.Cancelled)
 			}

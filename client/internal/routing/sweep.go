@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/link"
+	"margay.dev/wire/wait"
 )
 
 // After a route has changed, the router looks for unused connections sweepRounds times.
@@ -38,7 +38,7 @@ func (r *Router) startSweep() {
 }
 
 func (r *Router) sweep() {
-	for more := true; more && backoff.Pause(r.ctx, sweepInterval); {
+	for more := true; more && wait.Sleep(r.ctx, sweepInterval); {
 		for _, c := range r.conns() {
 			c.CloseIfUnused()
 		}

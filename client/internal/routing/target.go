@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // Target is the broker that serves some shards of a log, until one of them moves.
@@ -75,7 +75,7 @@ func (t *Target) Context(ctx context.Context) (context.Context, context.CancelFu
 func (t *Target) Pause(ctx context.Context, d time.Duration) {
 	ctx, cancel := t.Context(ctx)
 	defer cancel()
-	backoff.Pause(ctx, d)
+	wait.Sleep(ctx, d)
 }
 
 // OnMove calls f in a new goroutine for each shard whose leader changes or has already changed.

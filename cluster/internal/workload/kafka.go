@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/cluster/history"
 	"margay.dev/cluster/internal/topichistory"
+	"margay.dev/wire/wait"
 )
 
 // The kinds of topic in a [Kafka] workload.
@@ -96,10 +97,8 @@ func (k *Kafka) retry(ctx context.Context, do func(*kgo.Client) error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, kafkaBackoff) {
 			return err
-		case <-time.After(kafkaBackoff):
 		}
 	}
 }

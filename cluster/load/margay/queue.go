@@ -14,6 +14,7 @@ import (
 	"margay.dev/cluster/load"
 	"margay.dev/router/hash"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // ackWait is longer than any run, so that nothing is redelivered.
@@ -165,10 +166,7 @@ func (r *consumer) signal(closing bool) {
 		r.closing = true
 		r.mu.Unlock()
 	}
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.wake)
 }
 
 // reap waits for the settlements, oldest first. Later ones usually complete with it.

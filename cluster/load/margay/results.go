@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/load"
+	"margay.dev/wire/wait"
 )
 
 // results tracks pending publishes or puts, with a lane for each shard. A shard responds in order.
@@ -58,14 +59,7 @@ func (l *lane) add(f client.Future, at int64) {
 	first := len(l.pending) == 1
 	l.mu.Unlock()
 	if first {
-		l.signal()
-	}
-}
-
-func (l *lane) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
+		wait.Signal(l.wake)
 	}
 }
 
@@ -111,7 +105,7 @@ func (a *results) close() {
 		l.mu.Lock()
 		l.closed = true
 		l.mu.Unlock()
-		l.signal()
+		wait.Signal(l.wake)
 	}
 	a.all.Wait()
 }

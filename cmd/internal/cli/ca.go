@@ -16,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -108,10 +109,8 @@ func (a *app) changeCA(ctx context.Context, c *control.Client, begin func(contex
 	waiting, cancel := context.WithTimeout(ctx, phaseWait)
 	defer cancel()
 	for s.Phase == control.CADistributing || s.Phase == control.CASwitching || len(s.Pending) > 0 {
-		select {
-		case <-waiting.Done():
+		if !wait.Sleep(waiting, phasePoll) {
 			return unfinishedPhase(s, err)
-		case <-time.After(phasePoll):
 		}
 		var next control.CAStatus
 		if next, err = c.CA(waiting); err == nil { // a node may be restarting

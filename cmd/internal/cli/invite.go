@@ -16,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // foundingWait bounds the wait for a single node to return as a cluster.
@@ -84,10 +85,8 @@ func awaitVoter(ctx context.Context, c *control.Client) bool {
 		if slices.ContainsFunc(nodes, func(n control.NodeDocument) bool { return n.Voter && n.State == control.NodeUp }) {
 			return true
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
 			return false
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

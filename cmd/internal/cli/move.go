@@ -18,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -50,9 +51,7 @@ func (a *app) awaitMoves(ctx context.Context, poll func() (remaining int, moves 
 			a.Warn("%s", line)
 			reported, reportedAt = line, time.Now()
 		}
-		select {
-		case <-time.After(movePoll):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, movePoll) {
 			return &exit.Error{Err: ctx.Err(), Data: "the moves continue", Do: "follow them with `margay move list`"}
 		}
 	}

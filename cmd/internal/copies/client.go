@@ -16,6 +16,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -65,10 +66,8 @@ func (c *Client) address(ctx context.Context, broker string, refresh bool) (stri
 func (c *Client) Retry(ctx context.Context, try func(again bool) error) error {
 	err := try(false)
 	for deadline := time.Now().Add(c.Wait); temporary(err) && time.Now().Before(deadline); {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryPause) {
 			return ctx.Err()
-		case <-time.After(retryPause):
 		}
 		err = try(true)
 	}

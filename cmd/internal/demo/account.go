@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"margay.dev/client"
+	"margay.dev/wire/wait"
 )
 
 // spot is a record's position.
@@ -43,10 +44,7 @@ func (a *account) promise(line int, ack client.Ack) error {
 	if ack.Duplicate {
 		a.recognized++
 	}
-	select {
-	case a.changed <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.changed)
 	return nil
 }
 

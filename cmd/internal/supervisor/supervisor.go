@@ -23,6 +23,7 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/wait"
 )
 
 // Names in a cluster's directory. The lock file also marks the directory as a cluster's.
@@ -113,9 +114,7 @@ func Run(ctx context.Context, cfg local.Config, ready func() error) (err error) 
 		return err
 	}
 	for err = ready(); err == nil && ctx.Err() == nil; {
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
+		if wait.Sleep(ctx, time.Second) {
 			_, err = os.Stat(file) // without it, no command could ever end the cluster
 		}
 	}

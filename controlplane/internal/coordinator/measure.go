@@ -11,6 +11,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // measureWait bounds the wait for the brokers' reports. It exceeds a broker's own wait for a shard.
@@ -117,10 +118,7 @@ func (c *Coordinator) measurePoll(ctx context.Context, from caller, poll brokera
 	if err != nil || round != poll.Round {
 		return round, err
 	}
-	select {
-	case <-next:
-	case <-time.After(brokerapi.PollWait):
-	case <-ctx.Done():
+	if !wait.SleepOrWake(ctx, brokerapi.PollWait, next) {
 		return 0, ctx.Err()
 	}
 	round, _ = c.measurements.currentRound()

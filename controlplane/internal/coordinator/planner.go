@@ -14,6 +14,7 @@ import (
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -50,16 +51,8 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 		}
 		failing = err != nil
 		announced = c.withdrawAbandoned(ctx, announced, abandonedAfter)
-		pause(ctx, rest, nil)
-		pause(ctx, planInterval, changed)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	case <-wake:
+		wait.Sleep(ctx, rest)
+		wait.SleepOrWake(ctx, planInterval, changed)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // voteWait bounds the wait for the votes that show which survivor has the most recent log.
@@ -24,7 +25,7 @@ const voteWait = 3 * time.Second
 
 // PromoteShard describes a forced promotion, and applies it if r.Force is set.
 func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard uint32, r control.PromoteRequest) (out control.Promotion, err error) {
-	for began := time.Now(); ; pause(ctx, retryPause, nil) {
+	for began := time.Now(); ; wait.Sleep(ctx, retryPause) {
 		err = c.operate(ctx, func(_ *store.Tx, s *survey) ([]election.Decision, error) {
 			out = control.Promotion{}
 			a, err := s.findShard(log, shard)

@@ -9,6 +9,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -29,7 +30,7 @@ func (c *Coordinator) awaitTakeover(ctx context.Context, from caller, replaces s
 	if err := c.store.Refresh(ctx); err != nil {
 		return err
 	}
-	for began := time.Now(); ; pause(ctx, takeoverPoll, nil) {
+	for began := time.Now(); ; wait.Sleep(ctx, takeoverPoll) {
 		all, mayRun := c.fleet(), false
 		c.store.Cached(func(st *store.State) { mayRun = c.displaces(st, all, from, replaces) })
 		switch last := all[from.node]; {

@@ -21,6 +21,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -50,10 +51,8 @@ func Join(ctx context.Context, t Token, describe func(localIP string) Request) (
 		if !mayPass || time.Since(began) > joinWait {
 			return Welcome{}, errors.Join(failures...)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, joinRetry) {
 			return Welcome{}, ctx.Err()
-		case <-time.After(joinRetry):
 		}
 	}
 }

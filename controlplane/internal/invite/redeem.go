@@ -18,6 +18,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // Path is where a member's instance redeems invitations.
@@ -97,10 +98,7 @@ func (s *Service) Redeem(ctx context.Context, r Request) (w Welcome, err error) 
 		if !mayPass || time.Since(began) > silenceWait {
 			break
 		}
-		select {
-		case <-ctx.Done(): // Transact reports it
-		case <-time.After(silencePoll):
-		}
+		wait.Sleep(ctx, silencePoll) // Transact reports it
 	}
 	if err != nil {
 		return Welcome{}, err

@@ -14,6 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -125,11 +127,7 @@ func race(ctx context.Context, hosts []*pgx.ConnConfig, dial func(context.Contex
 	errs, failed := make(hostErrors, len(hosts)), make(chan struct{}, len(hosts))
 	for i, host := range hosts {
 		if i > 0 {
-			select {
-			case <-failed:
-			case <-time.After(nextHostDelay):
-			case <-ctx.Done():
-			}
+			wait.SleepOrWake(ctx, nextHostDelay, failed)
 		}
 		if errs[i] = ctx.Err(); errs[i] != nil {
 			continue

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -21,12 +22,10 @@ const (
 func (db *DB) Follow(ctx context.Context, s *store.Store) {
 	for {
 		db.listen(ctx, s)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, reconnectPause) {
 			return
-		case <-time.After(reconnectPause):
-			_ = s.Refresh(ctx) // a standby refuses LISTEN
 		}
+		_ = s.Refresh(ctx) // a standby refuses LISTEN
 	}
 }
 

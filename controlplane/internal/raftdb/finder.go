@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"margay.dev/wire/wait"
 )
 
 // This file finds members whose addresses have changed. Raft's configuration holds the addresses, and only
@@ -129,7 +131,7 @@ func (db *DB) missesMembers() bool {
 // findMembers greets the known addresses whenever members are missing, until ctx ends.
 func (db *DB) findMembers(ctx context.Context) {
 	warnAt := time.Now().Add(searchWarnAfter)
-	for ; ctx.Err() == nil; pause(ctx, findInterval) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, findInterval) {
 		if !db.missesMembers() {
 			warnAt = time.Now().Add(searchWarnAfter)
 			continue

@@ -5,9 +5,10 @@ package raftdb
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
+
+	"margay.dev/wire/wait"
 )
 
 // followers is the lower part of [transport]. It numbers the leader's requests, and records the latest one that each
@@ -96,10 +97,7 @@ func (db *DB) verifyLeader(ctx context.Context, term uint64) error {
 		if confirmed {
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-time.After(retryPause): // without a majority, Raft steps down when its lease ends
-		case <-ctx.Done():
+		if !wait.SleepOrWake(ctx, retryPause, changed) { // without a majority, Raft steps down when its lease ends
 			return ctx.Err()
 		}
 	}

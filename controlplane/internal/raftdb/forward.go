@@ -20,6 +20,7 @@ import (
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -85,7 +86,7 @@ func (db *DB) attempt(ctx context.Context, req request) (response, error) {
 	watcher.Go(func() { // a frozen leader never responds
 		defer cancel()
 		for ctx.Err() == nil && db.stillLeads(leader) {
-			pause(ctx, 2*retryPause)
+			wait.Sleep(ctx, 2*retryPause)
 		}
 	})
 	if string(leader) == db.o.Self.ID {

@@ -26,6 +26,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -179,7 +180,7 @@ func (call lazy) Error() error { return call().Error() }
 
 // AwaitCopy waits for a few seconds until a leader has reached this member, now or in an earlier run.
 func (db *DB) AwaitCopy(ctx context.Context) error {
-	for began := time.Now(); db.raft.LastIndex() == 0; pause(ctx, retryPause) {
+	for began := time.Now(); db.raft.LastIndex() == 0; wait.Sleep(ctx, retryPause) {
 		if ctx.Err() != nil || time.Since(began) > leaderWait {
 			return fmt.Errorf("%w: its leader has not reached this node at %s", catalog.ErrUnavailable, db.o.Self.Address)
 		}
@@ -252,16 +253,9 @@ func (db *DB) askLeader(ctx context.Context, req request) (res response, sent bo
 			db.failingSince.Store(&began)
 			return res, sent, err
 		}
-		pause(ctx, retryPause<<min(attempt, 2))
+		wait.Sleep(ctx, retryPause<<min(attempt, 2))
 	}
 	return res, sent, ctx.Err()
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 // Follow refreshes s whenever this member has applied a commit that s lacks, until ctx ends.
@@ -269,7 +263,7 @@ func (db *DB) Follow(ctx context.Context, s *store.Store) {
 	for ctx.Err() == nil {
 		head, changed := db.machine.watch()
 		if head.Version > s.Head().Version && s.Refresh(ctx) != nil {
-			pause(ctx, electionTimeout)
+			wait.Sleep(ctx, electionTimeout)
 			continue
 		}
 		select {

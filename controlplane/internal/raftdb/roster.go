@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -107,7 +109,7 @@ func (r *roster) seats(members []Member, servers []raft.Server, leader string, n
 // makes the changes, and the others report to it.
 func (db *DB) Manage(ctx context.Context, members func(context.Context) ([]Member, error)) {
 	db.roster.reset(time.Now())
-	for ; ctx.Err() == nil; pause(ctx, reportInterval) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, reportInterval) {
 		if db.raft.State() == raft.Leader && !db.transport.sidelined() {
 			db.reconcile(ctx, members)
 			db.leaveIfUnreachable(ctx)
@@ -141,7 +143,7 @@ func (db *DB) leaveIfUnreachable(ctx context.Context) {
 
 // keepSound repairs the machine whenever it is broken, until ctx ends.
 func (db *DB) keepSound(ctx context.Context) {
-	for ; ctx.Err() == nil; pause(ctx, reportInterval) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, reportInterval) {
 		if fault := db.machine.fault(); fault != nil && db.repair(ctx) {
 			db.o.Logger.Error("replaced this node's copy of the catalog with the leader's; was a node restored from a snapshot?", "cause", fault)
 		}

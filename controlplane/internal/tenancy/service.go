@@ -19,6 +19,7 @@ import (
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // Buffered records are stored, and expired ones deleted, upkeepDelay after any activity. Without
@@ -56,13 +57,11 @@ type Condition func(etag string) error
 func (s *Service) Run(ctx context.Context) {
 	active := time.Now()
 	for failing := false; ; {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, upkeepDelay) {
 			if !failing { // an unreachable database must not delay the shutdown
 				_ = s.Flush(context.WithoutCancel(ctx)) // there is no later attempt
 			}
 			return
-		case <-time.After(upkeepDelay):
 		}
 		changed := s.Store.Changed()
 		err := s.Upkeep(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // takeoverPause is the time before a cursor is opened again, after another request took it over.
@@ -67,9 +68,7 @@ func (in *readInput) atCursor(ctx context.Context, c *call, start client.Subscri
 		if !errors.Is(err, code.TakenOver) {
 			return nil, err
 		}
-		select {
-		case <-time.After(takeoverPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, takeoverPause) {
 			return nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // takeoverMemory is how long commits report that a tail was taken over. The caller may have many
@@ -55,10 +56,7 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 			time.AfterFunc(takeoverMemory, func() { g.holders.Delete(text) })
 			return
 		}
-		select {
-		case <-time.After(g.cfg.holderLinger):
-		case <-g.stopping.Done():
-		}
+		wait.Sleep(g.stopping, g.cfg.holderLinger)
 		g.holders.Delete(text)
 	})
 	f := recordFeed(sub)

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // expiryMargin is how long a lease outlasts its claims. Closing the consumer releases messages without
@@ -90,10 +91,7 @@ func (l *lease) awaitExpiry(ctx context.Context, messages []*client.Message) {
 		if left == 0 {
 			return
 		}
-		select {
-		case <-time.After(left):
-		case <-l.extended:
-		case <-ctx.Done():
+		if !wait.SleepOrWake(ctx, left, l.extended) {
 			return
 		}
 	}
@@ -102,10 +100,7 @@ func (l *lease) awaitExpiry(ctx context.Context, messages []*client.Message) {
 // extend extends the claim, and the lease with it.
 func (r *receipt) extend(ctx context.Context, by time.Duration) error {
 	err := r.message.Extend(ctx, by)
-	select {
-	case r.lease.extended <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.lease.extended)
 	return err
 }
 

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -70,10 +72,8 @@ func (m *memoryGuard) run(ctx context.Context) {
 	samples := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	var collected, warned time.Time
 	for shed, pause := 0, memorySample; ; {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		// Only a collection updates the live size, and an idle process triggers none.
 		if shed > 0 || m.full() && time.Since(collected) >= time.Second {

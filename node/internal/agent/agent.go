@@ -24,6 +24,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // ErrRejected marks failures that retrying cannot fix: the broker and the control plane have
@@ -213,27 +214,10 @@ func (a *Agent) retry(ctx context.Context, in *instance, step func() error, fina
 			a.log.Warn("control-plane instance is unavailable; retrying", "url", in.url, "error", err)
 		}
 		backoff = min(max(2*backoff, minBackoff), maxBackoff)
-		if err := pause(ctx, backoff, nil); err != nil {
+		wait.Sleep(ctx, backoff)
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-	}
-}
-
-// pause waits for d or a value from wake. It returns the error of ctx.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
-	select {
-	case <-time.After(d):
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
-}
-
-// signal puts a value into a channel of capacity one, unless it holds one.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // catalog is the broker's copy of the catalog. It is safe for concurrent use.
@@ -94,7 +95,7 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	close(c.changed)
 	c.changed = make(chan struct{})
 	if urgent {
-		signal(c.urgent)
+		wait.Signal(c.urgent)
 	}
 }
 

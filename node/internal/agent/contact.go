@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 // contactSaveInterval is how often the time of the last contact is saved.
@@ -43,7 +45,8 @@ func (a *Agent) saveContact(path string) {
 
 func (a *Agent) keepContactSaved(ctx context.Context) error {
 	for {
-		if err := pause(ctx, contactSaveInterval, nil); err != nil {
+		wait.Sleep(ctx, contactSaveInterval)
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		if a.InContact() {

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // promiseInterval is how often the broker's promises are compared with the catalog.
@@ -78,7 +79,7 @@ func (a *Agent) promisesAhead() []control.Promise {
 // catalog was lost or is older than its replicas. It ignores a promise that is ahead only briefly.
 func (a *Agent) watchPromises(ctx context.Context) error {
 	var ahead []control.Promise
-	for pause(ctx, promiseInterval, nil) == nil {
+	for wait.Sleep(ctx, promiseInterval) && ctx.Err() == nil {
 		if len(a.catalog.exceeding(ahead)) > 0 && a.CatalogCurrent() {
 			if err := a.anyInstance(func(in *instance) error { return a.recover(ctx, in) }); err != nil {
 				a.log.Warn("cannot report generations that the catalog lacks; retrying", "shards", len(ahead), "error", err)

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -69,7 +70,7 @@ func (a *Agent) Rejected() bool {
 
 func (a *Agent) wakeHeartbeats() {
 	for _, in := range a.instances() {
-		signal(in.wake)
+		wait.Signal(in.wake)
 	}
 }
 
@@ -117,7 +118,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			a.shareQuotas(receipt.Usage)
 		}
 		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
-			_ = pause(ctx, minHeartbeatGap, nil) // checked below
+			wait.Sleep(ctx, minHeartbeatGap) // checked below
 		}
 		// A shard that has just opened recovers within milliseconds, which the broker does not signal.
 		if interval = min(2*interval, brokerapi.HeartbeatInterval); len(r.Degraded) > degraded {
@@ -126,7 +127,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if degraded = len(r.Degraded); degraded == 0 {
 			interval = brokerapi.HeartbeatInterval
 		}
-		if err := pause(ctx, interval-time.Since(sent), in.wake); err != nil {
+		wait.SleepOrWake(ctx, interval-time.Since(sent), in.wake)
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 	}
@@ -160,7 +162,8 @@ func (a *Agent) sampleStatus(ctx context.Context) error {
 		if a.sample.Store(&s); s.status != nil && (before == nil || before.Verdict != s.status.Verdict) {
 			a.wakeHeartbeats()
 		}
-		if err := pause(ctx, interval, nil); err != nil {
+		wait.Sleep(ctx, interval)
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"golang.org/x/sync/errgroup"
+
+	"margay.dev/wire/wait"
 )
 
 // instances returns the control-plane instances. The caller must not modify the result.
@@ -30,7 +32,7 @@ func (a *Agent) SetInstances(urls []string) error {
 		}
 	}
 	a.known.Store(&next)
-	signal(a.knownChanged)
+	wait.Signal(a.knownChanged)
 	return nil
 }
 

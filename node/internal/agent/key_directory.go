@@ -15,6 +15,7 @@ import (
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 // keyDirectory is the broker's copy of the hashed API keys and the roles. It is safe for concurrent use.
@@ -56,7 +57,7 @@ func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at ti
 		d.edits++
 	}
 	d.head, d.confirmed = c.Head, at
-	signal(d.received)
+	wait.Signal(d.received)
 }
 
 // merge reports whether it changed the map. The catalog also rewrites a key to record its last use,

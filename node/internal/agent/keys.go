@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 // KeysFileName is the saved [keyDirectory] in the data directory, in the form of [FileName]. Its
@@ -54,7 +55,7 @@ func (a *Agent) followKeys(ctx context.Context, in *instance) error {
 			continue
 		}
 		// The poll of the catalog resolves refusals, and reports an instance that is down.
-		_ = pause(ctx, keysRetry, nil) // the loop checks ctx
+		wait.Sleep(ctx, keysRetry) // the loop checks ctx
 		if !reported && ctx.Err() == nil && time.Since(in.lastCurrent()) < keysRetry {
 			a.log.Warn("cannot get the hashed API keys, so Kafka logins need the control plane; upgrade it if it is older than this broker",
 				"url", in.url, "error", err)
@@ -116,6 +117,6 @@ func (a *Agent) keepKeysSaved(ctx context.Context, saved uint64) error {
 		if stopping != nil {
 			return stopping
 		}
-		_ = pause(ctx, 4*time.Since(began), nil) // saving takes at most a fifth of a core
+		wait.Sleep(ctx, 4*time.Since(began)) // saving takes at most a fifth of a core
 	}
 }

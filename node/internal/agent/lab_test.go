@@ -19,6 +19,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const patience = 30 * time.Second
@@ -170,7 +171,7 @@ func (b *fakeBroker) with(f func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f()
-	signal(b.changed)
+	wait.Signal(b.changed)
 }
 
 func (b *fakeBroker) follow(ctx context.Context) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -35,11 +36,11 @@ func (a *Agent) sendMeasurements(ctx context.Context, in *instance, m measurer) 
 		var round uint64
 		if err := a.call(ctx, in, brokerapi.MeasurePath, a.catalog.position(), poll, &round); err != nil {
 			poll = brokerapi.MeasurePoll{}
-			_ = pause(ctx, maxBackoff, nil) // the loop checks ctx
+			wait.Sleep(ctx, maxBackoff) // the loop checks ctx
 			continue
 		}
 		if poll.Report = nil; round != poll.Round || time.Since(measured) > measureInterval {
-			_ = pause(ctx, time.Until(rested), nil) // the loop checks ctx
+			wait.Sleep(ctx, time.Until(rested)) // the loop checks ctx
 			measured = time.Now()
 			poll = brokerapi.MeasurePoll{Round: round, Report: m.Measure(ctx)}
 			rested = time.Now().Add(min(measureRest*time.Since(measured), maxMeasureRest))

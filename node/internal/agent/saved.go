@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // FileName is the saved catalog in the data directory: a line with the format version and the
@@ -106,8 +107,8 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 		if stopping != nil {
 			return stopping
 		}
-		_ = pause(ctx, min(time.Since(began), saveGap), nil) // wait reports the end
-		_ = pause(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent)
+		wait.Sleep(ctx, min(time.Since(began), saveGap)) // wait reports the end
+		wait.SleepOrWake(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent)
 	}
 }
 
