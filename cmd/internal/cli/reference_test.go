@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,8 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate docs/reference/cli.md")
 
-// The reference page lists every command, alias and flag. Scripts depend on those names, so a change
-// that removes one from the page breaks compatibility.
+// The reference page lists the commands with their usage lines and summaries.
 func TestReferencePage(t *testing.T) {
 	name := filepath.Join("..", "..", "..", "docs", "reference", "cli.md")
 	want := referencePage(newRoot())
@@ -38,38 +38,72 @@ func TestReferencePage(t *testing.T) {
 func referencePage(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# The command line\n\n<!-- Generated from the commands: go test ./internal/cli -run TestReferencePage -update (in cmd). -->\n\n")
-	b.WriteString("This page lists every command and flag. `margay COMMAND --help` explains each flag, with its default\nand examples.\n")
+	b.WriteString("This page lists the commands. `margay COMMAND --help` gives their flags, defaults and examples.\n")
 	fence(&b, root.Long)
 	b.WriteString("\nFlags of every command:\n")
 	fence(&b, strings.TrimRight(root.PersistentFlags().FlagUsages(), "\n"))
-	b.WriteString("\n## Commands\n\n| Command | Purpose | Flags |\n| --- | --- | --- |\n")
+	b.WriteString("\n## Commands\n\n| Command | Purpose |\n| --- | --- |\n")
 	walk(root, func(cmd *cobra.Command) {
-		if cmd == root || cmd.Hidden || cmd.Name() == "help" || cmd.Name() == "completion" {
+		onlyGroups := cmd.HasSubCommands() && !cmd.HasAvailableLocalFlags()
+		if cmd == root || onlyGroups || !isListed(cmd) {
 			return
 		}
-		usage := "`" + strings.TrimSuffix(strings.TrimPrefix(cmd.UseLine(), "margay "), " [flags]") + "`"
-		if len(cmd.Aliases) > 0 {
-			usage += " (`" + strings.Join(cmd.Aliases, "`, `") + "`)"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", strings.ReplaceAll(usage, "|", `\|`), cmd.Short, flagNames(cmd))
+		usage := strings.TrimSuffix(strings.TrimPrefix(cmd.UseLine(), "margay "), " [flags]")
+		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(usage, "|", `\|`), cmd.Short)
 	})
 	return b.String()
 }
 
-// flagNames lists the flags that cmd does not inherit, each with its short form.
-func flagNames(cmd *cobra.Command) string {
-	var names []string
+func isListed(cmd *cobra.Command) bool {
+	return !cmd.Hidden && cmd.Name() != "help" && cmd.Name() != "completion"
+}
+
+// Scripts depend on the names of commands, aliases and flags. testdata/names.txt lists them all, and
+// -update does not rewrite it, so a name cannot disappear unnoticed.
+func TestNamesStayValid(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join("testdata", "names.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pinned := map[string][]string{}
+	for line := range strings.Lines(string(text)) {
+		if !strings.HasPrefix(line, "#") {
+			path, names, _ := strings.Cut(line, ":")
+			pinned[path] = strings.Fields(names)
+		}
+	}
+	walk(newRoot(), func(cmd *cobra.Command) {
+		path := cmd.CommandPath()
+		want, ok := pinned[path]
+		delete(pinned, path)
+		if !ok && !isListed(cmd) {
+			return
+		}
+		got := aliasesAndFlags(cmd)
+		slices.Sort(want)
+		if !ok || !slices.Equal(got, want) {
+			t.Errorf("%s has %q, but testdata/names.txt lists %q: add new names there, and remove none", path, got, want)
+		}
+	})
+	for path := range pinned {
+		t.Errorf("%s no longer exists", path)
+	}
+}
+
+// aliasesAndFlags returns the aliases of cmd and the visible flags that it does not inherit, sorted.
+func aliasesAndFlags(cmd *cobra.Command) []string {
+	names := slices.Clone(cmd.Aliases)
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" {
 			return
 		}
-		name := "`--" + f.Name + "`"
+		names = append(names, "--"+f.Name)
 		if f.Shorthand != "" {
-			name += "/`-" + f.Shorthand + "`"
+			names = append(names, "-"+f.Shorthand)
 		}
-		names = append(names, name)
 	})
-	return strings.Join(names, " ")
+	slices.Sort(names)
+	return names
 }
 
 func fence(b *strings.Builder, text string) {
