@@ -42,14 +42,14 @@ func referencePage(root *cobra.Command) string {
 	fence(&b, root.Long)
 	b.WriteString("\nFlags of every command:\n")
 	fence(&b, strings.TrimRight(root.PersistentFlags().FlagUsages(), "\n"))
-	b.WriteString("\n## Commands\n\n| Command | Purpose |\n| --- | --- |\n")
+	b.WriteString("\n## Commands\n\n")
 	walk(root, func(cmd *cobra.Command) {
 		onlyGroups := cmd.HasSubCommands() && !cmd.HasAvailableLocalFlags()
 		if cmd == root || onlyGroups || !isListed(cmd) {
 			return
 		}
 		usage := strings.TrimSuffix(strings.TrimPrefix(cmd.UseLine(), "margay "), " [flags]")
-		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(usage, "|", `\|`), cmd.Short)
+		fmt.Fprintf(&b, "- `%s`: %s\n", usage, cmd.Short)
 	})
 	return b.String()
 }
