@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/newestindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire"
@@ -18,7 +19,7 @@ import (
 type newestView struct {
 	shard  *host.Shard
 	index  *keyindex.Index
-	staged *host.StagedTimes
+	staged *newestindex.StagedTimes
 	// view is fixed, because the index does not follow compaction during a read. A record that is
 	// relocated meanwhile fails the read, instead of counting as absent.
 	view shard.View

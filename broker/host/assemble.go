@@ -9,7 +9,14 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/groupread"
 	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/newestindex"
+	"margay.dev/broker/internal/placement"
+	"margay.dev/broker/internal/shardkeys"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/internal/staging"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
@@ -61,23 +68,32 @@ type loopLinks struct {
 	lease  *lease // nil for a shard with one copy
 }
 
+// reportDamage implements [shardlog.Log.OnDamage] for a replicated shard.
+func (l loopLinks) reportDamage() (takeover bool) {
+	l.wake.signal() // the replica reports and repairs it
+	return len(l.lease.replicas().Members) != 1
+}
+
 // newShard returns a shard with an empty core.
 func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, links loopLinks) *Shard {
 	store, opts := f.store, f.store.options(ref, l)
 	logger := store.logger.With("log", ref.Log, "name", l.FullName(), "shard", ref.Shard)
 	s := &Shard{
 		Ref: ref, cfg: f.config(l, generation), lease: links.lease, shared: f.shared, logger: logger, metrics: store.metrics,
-		inbox:     inbox{shard: ref.Shard, wake: links.wake, lease: links.lease},
-		clock:     f.time.NewShardClock(),
-		placement: newPlacementState(ref.Shard, l.FullName(), store.logger),
-		newest:    newestRecords{scan: newLogScan(), memory: f.keyMemory},
+		inbox: inbox{shard: ref.Shard, wake: links.wake, lease: links.lease},
+		clock: f.time.NewShardClock(),
 	}
 	s.watch = links.watch
-	s.tasks = tasks{runner: store.runner, inbox: &s.inbox, quit: make(chan struct{})}
-	s.log = shardLog{
-		opening: f.openings.Add(1), hot: f.hot, slots: f.indexing, quit: s.tasks.quit, clock: store.clock,
-		damage: links.damage, lease: links.lease, wake: links.wake,
+	s.tasks = shardloop.NewTasks(store.runner, &s.inbox)
+	s.log = shardlog.Log{
+		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: f.hot, Permits: f.indexing, Quit: s.tasks.Quit(), Clock: store.clock,
+		Damage: links.damage,
 	}
+	if links.lease != nil {
+		s.log.OnDamage = links.reportDamage
+	}
+	s.placement = placement.New(l.FullName(), &s.log, &s.view, &s.inbox, store.logger)
+	s.newest = newestindex.New(&s.log, &s.view, f.keyMemory)
 	s.writer = logWriter{
 		ref: ref, cfg: &s.cfg, opts: opts, log: &s.log, store: store, logger: logger,
 		schedule: flushSchedule{interval: l.FsyncInterval},
@@ -85,24 +101,25 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.retention = retention{
 		ref: ref, cfg: &s.cfg, dir: opts.Dir, log: &s.log, store: store, guard: f.guard, watch: links.watch, logger: logger,
 	}
-	s.keys = keyState{
-		cfg: &s.cfg, opts: &s.writer.opts, log: &s.log, tasks: &s.tasks, memory: f.keyMemory, logger: logger, saveEvery: f.saveKeys,
+	s.keys = shardkeys.State{
+		Config: &s.cfg, Options: &s.writer.opts, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,
+		Memory: f.keyMemory, Logger: logger, SaveEvery: f.saveKeys,
 	}
-	s.groups = groupReader{log: &s.log, tasks: &s.tasks, logger: logger}
-	s.staging = staging{log: &s.log, tasks: &s.tasks, space: store.space, logger: logger}
+	s.groups = groupread.Reader{Log: &s.log, Tasks: s.tasks, Logger: logger}
+	s.staging = staging.Stage{Config: &s.cfg, Log: &s.log, Inbox: &s.inbox, Tasks: s.tasks, Space: store.space, Logger: logger}
 	if c := f.guard.cluster; c != nil {
 		s.hold.notes = c.heldTime
 	}
-	s.times = timeindex.New(indexedLog{&s.log}, opts)
+	s.times = timeindex.New(shardlog.Indexed{Log: &s.log}, opts)
 
-	s.cfg.Read = s.log.readRecord
+	s.cfg.Read = s.log.ReadRecord
 	s.cfg.Fields = func() bool { return f.format() >= control.FormatFields }
 	if links.lease != nil {
 		set := links.lease.replicas()
 		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
 	}
 	s.core = shard.New(s.cfg)
-	if store.runner.simulated() {
+	if store.runner.Simulated() {
 		s.inbox.simulated = s.core
 	}
 	return s

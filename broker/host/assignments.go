@@ -83,8 +83,8 @@ func (c *Cluster) hear(a control.Assignment) {
 
 // wakeHost makes the host's loop run. The caller holds mu.
 func (c *Cluster) wakeHost() {
-	if c.runner.simulated() && len(c.woken) == 0 {
-		c.runner.start(nil, func() {}) // the loop runs after each job
+	if c.runner.Simulated() && len(c.woken) == 0 {
+		c.runner.Start(nil, func() {}) // the loop runs after each job
 	}
 	wait.Signal(c.woken)
 }

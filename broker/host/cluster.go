@@ -15,6 +15,8 @@ import (
 	"margay.dev/broker/internal/lineage"
 	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/internal/promise"
+	"margay.dev/broker/internal/rolelog"
+	"margay.dev/broker/internal/shardloop"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -92,8 +94,8 @@ type brokerResources struct {
 	space   *diskspace.Space
 	disk    *diskhealth.Monitor
 	metrics *metrics
-	roles   *roleLog
-	runner  *runner
+	roles   *rolelog.Log
+	runner  *shardloop.Runner
 	woken   chan struct{} // wakes the host's loop
 }
 
@@ -147,7 +149,7 @@ func (c *Cluster) Tick() {
 	}
 	c.time.Review(c.peers.Len())
 	c.reviewDisk()
-	c.roles.writeIfDue(c.log, c.ticks)
+	c.roles.WriteIfDue(c.log, c.ticks)
 	c.reviewFitness() // after the time and the disk, on which it depends
 	c.peers.Tick(c.ping)
 }

@@ -30,8 +30,8 @@ func (f *cycleFlush) add(log storage.Log, done func()) {
 	f.mu.Unlock()
 	switch runner := f.store.runner; {
 	case !first: // the run that is due for the first takes this one too
-	case runner.simulated(): // a simulation has no cycles
-		runner.start(nil, f.run)
+	case runner.Simulated(): // a simulation has no cycles
+		runner.Start(nil, f.run)
 	default: // the caller's turn may go on to wait for this flush
 		f.scheduler.EnsureCycle()
 	}
@@ -77,7 +77,7 @@ func (f *cycleFlush) flushTogether(requests []flushRequest) {
 	began, skipped := st.clock(), make([]bool, len(requests))
 	st.dir.Journal().FlushLogs(disks, func(i int) {
 		skipped[i] = true
-		st.runner.start(st.workers, func() { f.flushAlone(requests[i]) })
+		st.runner.Start(st.workers, func() { f.flushAlone(requests[i]) })
 	})
 	took := st.clock().Sub(began)
 	for i, r := range requests {

@@ -41,7 +41,7 @@ func (h *Host) Copies() (all []Copy) {
 func (h *Host) ReportDamage(ref Ref, damage *storage.CorruptError) {
 	h.health.mu.Lock()
 	if s := h.health.open[ref]; s != nil {
-		s.log.damage.Store(damage)
+		s.log.Damage.Store(damage)
 	}
 	h.health.mu.Unlock()
 	if c := h.cfg.Cluster; c != nil {

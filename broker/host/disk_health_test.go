@@ -76,9 +76,9 @@ func TestHungDiskIsReported(t *testing.T) {
 
 func TestFailingExpiryIsNotRetriedInATightLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, l := faultfs.Wrap(memfs.New(nil)), hosttest.Log(keeps)
-		h := hold(t, hosttest.Start(t, fs, hosttest.NewPlane(l)), l)
-		if _, err := h.send(batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Second}); err != nil {
+		fs, l := faultfs.Wrap(memfs.New(nil)), hosttest.Log(hosttest.KeepNewest)
+		h := hosttest.Hold(t, hosttest.Start(t, fs, hosttest.NewPlane(l)), l)
+		if _, err := h.Send(batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Second}); err != nil {
 			t.Fatal(err)
 		}
 		readOnly := &faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Err: syscall.EROFS}

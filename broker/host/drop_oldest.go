@@ -18,7 +18,7 @@ func (r *retention) dropsOldest() bool {
 
 // reclaim returns the event that frees the missing bytes, and some more for the next batches.
 func (r *retention) reclaim(missing int64) shard.Reclaim {
-	return shard.Reclaim{Segments: r.log.Load().forCore(), Bytes: missing + r.store.space.Ahead()}
+	return shard.Reclaim{Segments: r.log.Load().ForCore(), Bytes: missing + r.store.space.Ahead()}
 }
 
 // justDropped reports whether the reports of free space may predate the last deletion.

@@ -42,7 +42,7 @@ func (st *logStore) dropSegments(watch *diskhealth.Watch, l storage.Log, dir str
 		}
 		if s.Bytes >= largeSegment && st.space.Missing(int64(st.space.Reserve())+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
 			if release := st.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
-				defer st.runner.start(st.workers, release)
+				defer st.runner.Start(st.workers, release)
 			}
 		}
 	}

@@ -55,12 +55,12 @@ func TestDeletedSegmentsAreFreedInTheBackground(t *testing.T) {
 			disk := &slowFreeing{FS: memfs.New(rand.New(rand.NewPCG(1, 1))), free: tc.free, resume: make(chan struct{})}
 			defer close(disk.resume)
 			l := hosttest.Log(func(l *control.Log) { l.SegmentBytes, l.MaxBytes = 5<<20, 10<<20 })
-			h := hold(t, hosttest.Start(t, disk, hosttest.NewPlane(l)), l)
+			h := hosttest.Hold(t, hosttest.Start(t, disk, hosttest.NewPlane(l)), l)
 			hosttest.Eventually(t, "six segments to be deleted", func() bool {
-				if _, err := h.put("k", strings.Repeat("x", 1<<20)); err != nil {
+				if _, err := h.Put("k", strings.Repeat("x", 1<<20)); err != nil {
 					t.Fatal(err)
 				}
-				state, _ := h.s.LogState()
+				state, _ := h.Shard.LogState()
 				return state.StartOffset >= 30 && disk.blocked.Load() >= tc.held
 			})
 			if n := disk.blocked.Load(); n != tc.held {

@@ -125,3 +125,17 @@ func (c *Cluster) sendResign(a control.Assignment) {
 		}
 	}
 }
+
+// Observe implements [replica.Observer].
+func (e replicaEnv) Observe(event replica.Event) {
+	r := e.r
+	// A member that is cut off from the leader polls every second, for as long as that lasts.
+	if event.Kind == replica.DeclinedPoll {
+		if slices.Contains(r.declined, event) {
+			return
+		}
+		r.declined = slices.DeleteFunc(r.declined, func(old replica.Event) bool { return old.Peer == event.Peer })
+		r.declined = append(r.declined, event)
+	}
+	r.roles.Add(r.Ref, r.settings.FullName(), event)
+}

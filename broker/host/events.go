@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 
+	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
 )
@@ -31,31 +32,7 @@ func (f Func) Answered(a shard.Answer) { f(a) }
 // needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
 // one write and flush, after the publishes of the same round.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
-	return s.inbox.post(event, to)
-}
-
-// waiting is a Waiter that one goroutine waits on.
-type waiting chan shard.Answer
-
-// Answered sends the response to the waiting goroutine.
-func (w waiting) Answered(a shard.Answer) { w <- a }
-
-// Do posts an event and waits for its response. If ctx ends first, the outcome is unknown: the event
-// stays queued, and may take effect or be refused.
-func (s *Shard) Do(ctx context.Context, event func(to any) shard.Event) (shard.Answer, error) {
-	w := make(waiting, 1)
-	if err := s.Post(event(w), w); err != nil {
-		return shard.Answer{}, err
-	}
-	select {
-	case a := <-w:
-		if a.Err != nil {
-			return shard.Answer{}, a.Err
-		}
-		return a, nil
-	case <-ctx.Done():
-		return shard.Answer{}, code.From(ctx.Err()).WithClass(code.ClassUnknown)
-	}
+	return s.inbox.Post(event, to)
 }
 
 // sizeOfEvent returns the bytes that an event counts against the inbox limit.
@@ -126,4 +103,10 @@ func (s *Shard) refuseQueued(why *code.Error, match func(shard.Event) bool) {
 	for _, ask := range asks {
 		ask(s.core)
 	}
+}
+
+// Do posts an event and waits for its response. If ctx ends first, the outcome is unknown: the event
+// stays queued, and may take effect or be refused.
+func (s *Shard) Do(ctx context.Context, event func(to any) shard.Event) (shard.Answer, error) {
+	return shardloop.Do(ctx, &s.inbox, event)
 }

@@ -26,5 +26,5 @@ func (s *Shard) Export(emit func(file string, data []byte) error) error {
 		return mark, nil
 	}, emit)
 	s.metrics.deletedBytes.Add(float64(freed))
-	return s.log.check(err)
+	return s.log.Check(err)
 }

@@ -25,7 +25,9 @@ import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/rolelog"
 	"margay.dev/broker/internal/scheduler"
+	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -105,14 +107,14 @@ type Host struct {
 	log         *slog.Logger
 	metrics     *metrics
 	disk        *diskhealth.Monitor
-	roles       roleLog
+	roles       rolelog.Log
 	descriptors *diskspace.Descriptors
 	space       *diskspace.Space
 	sessions    Sessions
 	store       *logStore
 	scheduler   *scheduler.Scheduler // steps the replicas
 	shards      *shardFactory
-	runner      runner
+	runner      shardloop.Runner
 	keyMemory   *hot.KeyMemory
 	time        *brokertime.Clock
 
@@ -212,7 +214,7 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 // Run may also end by itself, with [ErrRolledBack].
 func (h *Host) Run(ctx context.Context) error {
 	h.space.Measure()
-	defer h.roles.write(h.log) // the last events are those of the stop
+	defer h.roles.Write(h.log) // the last events are those of the stop
 	defer h.workers.Wait()
 	defer h.scheduler.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *control.Change)

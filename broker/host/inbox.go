@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
 )
@@ -40,10 +41,10 @@ func (s *Shard) Submit(r *Request) *code.Error {
 }
 
 // Ask runs f on the shard's loop, where the core may be read.
-func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error { return s.inbox.ask(ctx, f) }
+func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error { return s.inbox.Ask(ctx, f) }
 
-// ask implements [Shard.Ask].
-func (in *inbox) ask(ctx context.Context, f func(*shard.Core)) error {
+// Ask implements [shardloop.Inbox].
+func (in *inbox) Ask(ctx context.Context, f func(*shard.Core)) error {
 	done := make(chan error, 1)
 	ask := func(c *shard.Core) {
 		if err := in.lease.check(); err != nil { // on the loop, because the wait for it may be long
@@ -88,8 +89,8 @@ func (in *inbox) addPublish(r *Request) *code.Error {
 	return nil
 }
 
-// post implements [Shard.Post].
-func (in *inbox) post(event shard.Event, to Waiter) *code.Error {
+// Post implements [shardloop.Inbox].
+func (in *inbox) Post(event shard.Event, to shardloop.Waiter) *code.Error {
 	if err := in.admit(event); err != nil {
 		return err
 	}

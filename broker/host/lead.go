@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/broker/internal/shardkeys"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -150,7 +151,7 @@ func (r *Replica) startFlush(s *Shard) {
 	}
 	s.writer.schedule.reset()
 	// As a task of the shard, so that the flush has ended before the replica follows another leader.
-	ended := s.tasks.begin()
+	ended := s.tasks.Begin()
 	r.log.startFlush(func() {
 		r.wake.signal()
 		ended()
@@ -294,7 +295,7 @@ func (r *Replica) startLeading(generation uint64) error {
 		r.leading.Store(0)
 		return fmt.Errorf("write the new leader's first batch: %s", r.store.faultText(err))
 	}
-	s.keys.warm = r.standby.take(r.keyMemory) // last, so that a failure leaves the follower its index
+	s.keys.Warm = r.standby.Take(r.keyMemory) // last, so that a failure leaves the follower its index
 	r.leader = s
 	r.store.metrics.promotions.Inc()
 	return nil
@@ -326,11 +327,11 @@ func (r *Replica) stopLeading() {
 	if why.Code == code.ShuttingDown { // otherwise the index stays in memory, and the election must not wait
 		s.saveKeysAtClose()
 	}
-	r.standby = s.keys.toStandby(s.view.Load())
-	if r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
-		r.standby = standby{}
+	r.standby = s.keys.ToStandby(s.view.Load())
+	if r.standby.Next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
+		r.standby = shardkeys.Standby{}
 	}
-	if r.standby.index != nil {
-		r.standby.count(r.keyMemory)
+	if r.standby.Index != nil {
+		r.standby.Count(r.keyMemory)
 	}
 }

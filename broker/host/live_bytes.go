@@ -20,7 +20,7 @@ func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 		return v.Keys.LiveBytes(), nil
 	case s.cfg.KeepUnsettled && v.Groups > 0:
 		var unsettled int64
-		if err := s.Ask(ctx, func(c *shard.Core) { unsettled = c.UnsettledBytes(s.log.Load().forCore()) }); err != nil {
+		if err := s.Ask(ctx, func(c *shard.Core) { unsettled = c.UnsettledBytes(s.log.Load().ForCore()) }); err != nil {
 			return 0, err
 		}
 		return unsettled, nil

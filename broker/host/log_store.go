@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/shardloop"
 	"margay.dev/storage"
 	"margay.dev/storage/commit"
 	"margay.dev/storage/vfs"
@@ -36,7 +37,7 @@ type logStore struct {
 	clock       func() time.Time
 
 	freeing *semaphore.Weighted // bounds the deleted segments that are still open
-	runner  *runner
+	runner  *shardloop.Runner
 	workers *sync.WaitGroup // of the host, because freeing a segment may outlast its shard
 }
 

@@ -273,7 +273,7 @@ func (h *Host) closeAll() {
 // spawn runs work in the background and then the function that it returns on the host's loop.
 func (h *Host) spawn(work func() (result func())) {
 	h.running++
-	h.runner.start(&h.workers, func() {
+	h.runner.Start(&h.workers, func() {
 		result := work()
 		h.inLoop(func() {
 			h.running--

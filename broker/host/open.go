@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -59,7 +60,7 @@ func (s *Shard) start() {
 	v := s.View()
 	s.startClock(v.LastAppend)
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
-	s.retention.nextTick = s.log.clock()
+	s.retention.nextTick = s.log.Clock()
 }
 
 // recovered replays a log that is already open.
@@ -78,7 +79,7 @@ func (s *Shard) attach(l storage.Log) error {
 			return err
 		}
 	}
-	s.log.Store(&logBox{l})
+	s.log.Store(&shardlog.Stored{Log: l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
 	s.core.Repaired(repair.DeletedOffsets(l))

@@ -40,10 +40,8 @@ func fieldsOfType(root reflect.Type, types ...reflect.Type) (found []string) {
 // Calls run one way: from the host to a replica, to its shard, and to the shard's parts.
 func TestNoPartHoldsTheWhole(t *testing.T) {
 	host, replica, shard := reflect.TypeFor[Host](), reflect.TypeFor[Replica](), reflect.TypeFor[Shard]()
-	// These parts are reached through interfaces or closures, which the search cannot follow.
-	hidden := []reflect.Type{
-		reflect.TypeFor[compaction](), reflect.TypeFor[expiryScan](), reflect.TypeFor[indexedLog](), reflect.TypeFor[repairedLog](),
-	}
+	// This part is reached through an interface, which the search cannot follow.
+	hidden := []reflect.Type{reflect.TypeFor[repairedLog]()}
 	for _, root := range append(hidden, shard) {
 		if found := fieldsOfType(root, host, replica, shard); found != nil {
 			t.Errorf("%v hold the whole; give a part of %s only what it uses", found, root.Name())

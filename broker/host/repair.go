@@ -45,9 +45,9 @@ func (r *Replica) noteRepaired() {
 		return
 	}
 	r.log.repaired = false
-	r.standby.due = time.Time{}
+	r.standby.Due = time.Time{}
 	if r.leader != nil {
-		r.leader.log.repaired()
+		r.leader.log.Repaired()
 	}
 }
 

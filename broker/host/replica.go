@@ -12,6 +12,8 @@ import (
 
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/rolelog"
+	"margay.dev/broker/internal/shardkeys"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -55,7 +57,7 @@ type Replica struct {
 	log         replicaLog
 	leader      *Shard     // nil unless the replica leads
 	leadership  leadership // valid while it does
-	standby     standby
+	standby     shardkeys.Standby
 	repair      *repair.Repairer
 	awaitsFlush bool          // the turn is suspended; see [Host.stepReplica]
 	due         time.Duration // when the core must advance; zero if it waits for events
@@ -71,7 +73,7 @@ type replicaResources struct {
 	shards    *shardFactory
 	keyMemory *hot.KeyMemory // counts the standby
 	sessions  *Sessions
-	roles     *roleLog
+	roles     *rolelog.Log
 }
 
 // assignment is a replicated shard's settings, leader and members, from the catalog or a peer.
@@ -295,7 +297,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 	for _, in := range inbox {
 		in.release()
 	}
-	r.standby.take(r.keyMemory)
+	r.standby.Take(r.keyMemory)
 	r.repair.Close()
 	if r.log.poisoned() { // records the length at which the next opening must truncate
 		r.log.closePoisoned()
@@ -320,8 +322,8 @@ func (r *Replica) Pause() time.Duration {
 	}
 	if r.leader != nil {
 		d = min(d, r.leaderPause(r.leader))
-	} else if r.standby.behind {
-		d = min(d, r.standby.due.Sub(r.store.clock()))
+	} else if r.standby.Behind {
+		d = min(d, r.standby.Due.Sub(r.store.clock()))
 	}
 	return max(d, time.Millisecond)
 }

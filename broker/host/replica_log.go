@@ -14,6 +14,7 @@ import (
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -208,7 +209,7 @@ func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
 	if end := l.State().End; sequence+1 == end.Length || sequence == end.Length && asked < sequence {
 		return end.Generation, nil
 	}
-	batches, err := l.read(sequence, sequence+1, readOne)
+	batches, err := l.read(sequence, sequence+1, shardlog.ReadOne)
 	if err != nil {
 		return 0, err
 	}

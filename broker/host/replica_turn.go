@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/shardkeys"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -114,7 +115,10 @@ func (r *Replica) endTurn() {
 	if r.leader != nil {
 		r.lead()
 	} else if r.settings.Keep == control.KeepNewest {
-		r.standby.catchUp(&r.log, r.keyMemory, r.core.Mark())
+		r.standby.CatchUp(r.store.clock(), shardkeys.FollowerLog{
+			Start: r.log.State().Start, Mark: r.core.Mark(), Readable: r.log.disk != nil && r.log.damaged == nil,
+			PastGap: r.log.PastGap, Read: r.log.read,
+		}, r.keyMemory)
 	}
 	r.repair.AdvanceCheck(r.assigned.Replication.Move, r.leader != nil)
 	r.checkLog() // again, because nothing else would wake the replica for a fault of this turn

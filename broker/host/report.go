@@ -82,7 +82,7 @@ func (h *Host) Report() Report {
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {
 			r.ClockSkew = max(r.ClockSkew, open.Skew())
-			if err := open.log.damage.Load(); err != nil {
+			if err := open.log.Damage.Load(); err != nil {
 				s.State, s.Reason = Quarantined, h.store.faultText(err)
 			}
 		}

@@ -10,7 +10,9 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/expiry"
 	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/control"
 )
@@ -28,7 +30,7 @@ type retention struct {
 	ref    Ref
 	cfg    *shard.Config
 	dir    string // of the log
-	log    *shardLog
+	log    *shardlog.Log
 	store  *logStore
 	guard  *limitGuard
 	watch  *diskhealth.Watch
@@ -41,7 +43,7 @@ type retention struct {
 	spaceAt    time.Time // when to check again whether it must
 	doubted    bool      // the operator was told of records whose retention is in doubt
 
-	producers segmentProducers // kept between expiry scans
+	producers expiry.Producers // Kafka producers that the last expiry scan found, for the next one
 	unknown   atomic.Int64     // see [Shard.RecordsOfUnknownOrigin], which any goroutine may call
 }
 
@@ -72,7 +74,7 @@ func (r *retention) tick() (event shard.Tick, due bool) {
 	}
 	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0
 	stale := limited && !c.Memory && r.guard.limitsSuspended() // memory is too scarce to keep more meanwhile
-	return shard.Tick{Segments: l.forCore(), StaleLimits: stale}, true
+	return shard.Tick{Segments: l.ForCore(), StaleLimits: stale}, true
 }
 
 // tickSoon makes the next step apply retention.
@@ -117,13 +119,13 @@ func (r *retention) drop(below uint64) {
 		return
 	}
 	r.dropFailed = false
-	repair.ForgetDeleted(r.log.damage, l)
+	repair.ForgetDeleted(r.log.Damage, l)
 	r.store.metrics.deletedBytes.Add(float64(n))
 }
 
 // expiryScanned takes note of the end of an expiry scan, and reports the records of unknown origin that
 // it has kept.
-func (r *retention) expiryScanned(scan *shard.ExpiryScan, err error, producers segmentProducers) {
+func (r *retention) expiryScanned(scan *shard.ExpiryScan, err error, producers expiry.Producers) {
 	r.tickSoon() // compaction has waited for the scan
 	r.producers = producers
 	if err != nil || scan.Rules() != r.cfg.Cleanup { // the core has discarded its progress too
@@ -177,16 +179,4 @@ func (r *retention) diskFilled() shard.Space {
 func (r *retention) setFull(full bool) shard.Space {
 	r.full, r.spaceAt = full, r.store.clock().Add(spaceInterval)
 	return shard.Space{Full: full}
-}
-
-// forCore describes the log's segments for the core.
-func (l *logBox) forCore() []shard.Segment {
-	infos := l.Segments()
-	segs := make([]shard.Segment, 0, len(infos))
-	for _, i := range infos {
-		segs = append(segs, shard.Segment{
-			BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, FirstAppendTime: i.FirstAppendTime, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes,
-		})
-	}
-	return segs
 }

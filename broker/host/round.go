@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/compaction"
+	"margay.dev/broker/internal/expiry"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -54,7 +56,7 @@ func (s *Shard) step(r *round) {
 	if tick, due := s.retention.tick(); due {
 		s.core.Step(r.now, tick, &s.eff)
 	}
-	if limit, changed := s.keys.count(s.core.KeyBytes()); changed {
+	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
 		s.core.Step(r.now, limit, &s.eff)
 	}
 }
@@ -76,7 +78,7 @@ func (s *Shard) append(now int64) error {
 		return err
 	}
 	bytes, rolled := s.writer.count(s.eff.Append)
-	s.keys.wrote(bytes)
+	s.keys.Wrote(bytes)
 	if rolled {
 		s.retention.tickSoon() // a sealed segment may be more than retention allows
 	}
@@ -131,7 +133,7 @@ func (s *Shard) deliver() {
 	s.fanOut()
 	s.startReads()
 	s.deliverToGroups()
-	s.keys.saveIfDue(s.view.Load(), s.core)
+	s.keys.SaveIfDue(s.view.Load(), s.core)
 	s.retention.moved(s.eff.Moves)
 	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
 		s.retention.drop(s.eff.Drop)
@@ -143,10 +145,10 @@ func (s *Shard) deliver() {
 func (s *Shard) publishView() {
 	v := s.core.View()
 	if was := s.view.Load(); was == nil || *was != v {
-		s.placement.observe(v.Placement)
+		s.placement.Observe(v.Placement)
 		s.view.Store(&v)
 		if s.lease == nil { // a replica's log keeps the space, because that must outlast its leadership
-			s.staging.promise(v.Staged.Bytes)
+			s.staging.Promise(v.Staged.Bytes)
 		}
 	}
 }
@@ -195,25 +197,25 @@ func (s *Shard) fanOut() {
 // background, so that publishes do not wait for them.
 func (s *Shard) startReads() {
 	if s.eff.Keys != nil {
-		s.keys.build(s.eff.Keys)
+		s.keys.Build(s.eff.Keys)
 	}
 	if s.eff.Places != nil {
-		s.groups.buildPlaces(s.eff.Places)
+		s.groups.BuildPlaces(s.eff.Places)
 	}
 	if s.eff.Reclaim != nil {
-		c := &compaction{
-			cfg: &s.cfg, log: &s.log, view: &s.view, inbox: &s.inbox, tasks: &s.tasks,
-			logger: s.logger, metrics: s.metrics, oldest: *s.eff.Reclaim,
-		}
-		c.start()
+		compaction.Start(compaction.Shard{
+			Config: &s.cfg, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks, Logger: s.logger, Relocated: s.metrics.relocated,
+		}, *s.eff.Reclaim)
 	}
 	if s.eff.Staged != nil {
-		s.staging.read(s.eff.Staged, s.View().Start.Sequence)
+		s.staging.Read(s.eff.Staged, s.View().Start.Sequence)
 	}
 	if s.eff.Expiry != nil {
-		e := &expiryScan{log: &s.log, tasks: &s.tasks, retention: &s.retention, logger: s.logger, scan: s.eff.Expiry, view: s.View()}
-		e.producers, s.retention.producers = s.retention.producers, segmentProducers{}
-		s.tasks.start(e.run)
+		producers := s.retention.producers
+		s.retention.producers = expiry.Producers{} // the scan owns them until it ends
+		expiry.Start(expiry.Shard{
+			Log: &s.log, View: s.View(), Tasks: s.tasks, Logger: s.logger, Done: s.retention.expiryScanned,
+		}, s.eff.Expiry, producers)
 	}
 }
 
@@ -224,4 +226,21 @@ func (s *Shard) endRound(r *round) {
 	for _, ask := range r.asks {
 		ask(s.core)
 	}
+}
+
+// recoverSums fills in the counter values for a retried increment by reading the stored batch.
+//
+// If that batch cannot be read, as after compaction, the retry is acknowledged without sums, which the
+// client reports at once. It must not fail: the client would resend it until its timeout, ahead of its
+// other writes.
+func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
+	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
+		return
+	}
+	sums, err := s.log.SumsAt(a.Ack.BaseOffset, &r.Publish)
+	if err != nil {
+		s.logger.Debug("the sum of a retried increment cannot be read", "offset", a.Ack.BaseOffset, "error", err)
+		return
+	}
+	a.Ack.Sums = sums
 }

@@ -10,6 +10,14 @@ import (
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/groupread"
+	"margay.dev/broker/internal/logsearch"
+	"margay.dev/broker/internal/newestindex"
+	"margay.dev/broker/internal/placement"
+	"margay.dev/broker/internal/shardkeys"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/internal/staging"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
@@ -59,17 +67,17 @@ type Shard struct {
 
 	// Safe for concurrent use.
 	inbox     inbox
-	log       shardLog
+	log       shardlog.Log
 	lease     *lease // nil for a shard with one copy
-	tasks     tasks
+	tasks     *shardloop.Tasks
 	hub       *fanout.Hub
 	times     *timeindex.Index
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
-	settings  atomic.Pointer[shardSettings] // changed and not yet applied
-	placement *placementState
-	newest    newestRecords
-	hole      atomic.Pointer[hole] // the last long one that NextRecord found
+	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil
+	placement *placement.Tracker
+	newest    *newestindex.Index
+	holes     logsearch.Holes
 	shared    *shared
 	ahead     atomic.Uint64 // sequence after the last batch read by SharedBatch
 	logger    *slog.Logger  // names the log and the shard
@@ -83,9 +91,9 @@ type loopState struct {
 	touched   []Replier // lanes with responses to send
 	writer    logWriter
 	retention retention
-	keys      keyState
-	groups    groupReader
-	staging   staging
+	keys      shardkeys.State
+	groups    groupread.Reader
+	staging   staging.Stage
 	hold      timeHold
 	watch     *diskhealth.Watch // shared with the replica, if any
 }
@@ -108,7 +116,7 @@ func (s *Shard) Pause() time.Duration {
 	if w.readOnly() {
 		return spaceInterval
 	}
-	now := s.log.clock()
+	now := s.log.Clock()
 	d := s.retention.pause(now)
 	if w.schedule.dirty() && s.cfg.Fsync == shard.FsyncInterval {
 		d = min(d, w.schedule.due().Sub(now))
@@ -127,37 +135,14 @@ func (s *Shard) Pause() time.Duration {
 
 // release refuses what is left in a closed shard's inbox, and ends its readers and background work.
 func (s *Shard) release(why *code.Error) {
-	close(s.tasks.quit)
+	s.tasks.Stop()
 	s.refuseQueued(why, func(shard.Event) bool { return true })
 	s.publishView()
-	s.staging.promise(0)
+	s.staging.Promise(0)
 	s.hub.Close(why)
-	s.tasks.running.Wait() // they read the log, which the caller may now close or truncate
+	s.tasks.Wait() // they read the log, which the caller may now close or truncate
 	s.times.Close()
-	s.keys.release()
-	s.newest.release()
+	s.keys.Release()
+	s.newest.Release()
 	s.core.Close()
-}
-
-// Read returns consecutive committed batches starting at seq. They may alias buf.
-func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
-	l := s.log.Load()
-	if l == nil {
-		return nil, nil
-	}
-	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)
-	return batches, s.log.check(err)
-}
-
-// Find returns the sequence of the batch that holds offset.
-func (s *Shard) Find(offset uint64) (uint64, error) { return s.log.find(offset) }
-
-// FindTime returns the first offset appended at or after t (us).
-func (s *Shard) FindTime(t int64) (uint64, error) {
-	l := s.log.Load()
-	if l == nil {
-		return 0, nil
-	}
-	offset, err := l.FindTime(t)
-	return offset, s.log.check(err)
 }

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/shardlog"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -62,7 +63,7 @@ func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 // it was deleted, the error is [storage.ErrDropped]. Sequential calls read ahead.
 func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	c := s.shared
-	if x := c.get(sharedKey{s.log.opening, seq}); x != nil {
+	if x := c.get(sharedKey{s.log.Opening, seq}); x != nil {
 		return x, nil
 	}
 	ahead := s.ahead.Load() == seq
@@ -72,7 +73,7 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 			return nil, err
 		}
 		s.ahead.Store(seq + 1)
-		return c.put(sharedKey{s.log.opening, seq}, trimCapacity(b)), nil
+		return c.put(sharedKey{s.log.Opening, seq}, trimCapacity(b)), nil
 	}
 	l := s.log.Load()
 	if l == nil {
@@ -80,18 +81,18 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	}
 	chunk, err := l.ReadTo(nil, seq, max(seq+1, s.hub.Sequence()), readAhead)
 	if err != nil {
-		return nil, dropped(s.log.check(err))
+		return nil, shardlog.Dropped(s.log.Check(err))
 	}
 	if len(chunk) == 0 {
 		return nil, storage.ErrDropped
 	}
-	first, next := c.putChunk(s.log.opening, seq, trimCapacity(chunk))
+	first, next := c.putChunk(s.log.Opening, seq, trimCapacity(chunk))
 	s.ahead.Store(next)
 	return first, nil
 }
 
 // KeptBatch is like [Shard.SharedBatch], but returns nil if the batch is not cached.
-func (s *Shard) KeptBatch(seq uint64) *Shared { return s.shared.get(sharedKey{s.log.opening, seq}) }
+func (s *Shard) KeptBatch(seq uint64) *Shared { return s.shared.get(sharedKey{s.log.Opening, seq}) }
 
 // trimCapacity copies b if it has much spare capacity, so that a small batch does not pin a large buffer.
 func trimCapacity[B ~[]byte](b B) B {

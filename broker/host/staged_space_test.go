@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -24,7 +25,7 @@ func (x *trio) changeSlot(state batch.SlotState) {
 func (x *trio) stage(n uint64) bool {
 	x.t.Helper()
 	x.sent++
-	request := stagedRequest(x.t, x.answers, x.sent, 7)
+	request := hosttest.StagedRequest(x.t, x.answers, x.sent, 7)
 	builder := batch.NewBuilder(batch.Limits{})
 	_ = builder.Add(batch.Record{Value: make([]byte, 32<<10)}) // within every limit
 	request.Publish.Batch, _ = builder.Build(7, n, batch.None)

@@ -62,7 +62,7 @@ func (c *Cluster) depose(stall diskhealth.Stall) {
 	}
 	r.wake.signal()
 	c.sendResign(a)
-	c.roles.add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
+	c.roles.Add(r.Ref, r.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
 }
 
 // testDiskForPeer starts a disk test unless one is running or has just ended. The caller holds mu.
@@ -75,8 +75,8 @@ func (c *Cluster) testDiskForPeer() {
 
 // startDiskTest runs the test in the background, because the caller holds mu and the disk may hang.
 func (c *Cluster) startDiskTest() {
-	if c.runner.simulated() {
-		c.runner.start(nil, c.runDiskTest)
+	if c.runner.Simulated() {
+		c.runner.Start(nil, c.runDiskTest)
 	} else {
 		wait.Signal(c.testDue) // to keepCounts
 	}

@@ -23,7 +23,7 @@ type Stepped struct {
 // NewStepped returns a host for a simulation. cfg should set the simulation's clocks.
 func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
-	x.h.stepped, x.h.runner.queue = x, &x.jobs
+	x.h.stepped, x.h.runner.Queue = x, &x.jobs
 	x.h.space.Measure()
 	return x
 }

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
+	"margay.dev/broker/shard"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/batch"
@@ -96,23 +97,23 @@ func TestSingleNodeIgnoresAStepOfItsClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var ahead atomic.Int64
-				l, fs := hosttest.Log(keeps), memfs.New(rand.New(rand.NewPCG(1, 1)))
+				l, fs := hosttest.Log(hosttest.KeepNewest), memfs.New(rand.New(rand.NewPCG(1, 1)))
 				plane := hosttest.NewPlane(l)
 				clocks := func(c *host.Config) {
 					c.Clock, c.Wall = time.Now, func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 				}
 				r := hosttest.Start(t, fs, plane, clocks)
-				h := hold(t, r, l)
+				h := hosttest.Hold(t, r, l)
 				put := func(key string) {
 					t.Helper()
-					if _, err := h.send(batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1, TTL: time.Minute}); err != nil {
+					if _, err := h.Send(batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1, TTL: time.Minute}); err != nil {
 						t.Fatal(err)
 					}
 				}
 				want := func(key string, present bool) {
 					t.Helper()
-					e, ok := h.keys().Get([]byte(key))
-					if v := h.s.View(); (ok && v.Holds(e, h.s.Now())) != present {
+					e, ok := h.Keys().Get([]byte(key))
+					if v := h.Shard.View(); (ok && v.Holds(e, h.Shard.Now())) != present {
 						t.Fatalf("key %s is present: %t", key, !present)
 					}
 				}
@@ -130,7 +131,7 @@ func TestSingleNodeIgnoresAStepOfItsClock(t *testing.T) {
 				}
 				r.Stop()
 				r = hosttest.Start(t, fs, plane, clocks)
-				h = hold(t, r, l)
+				h = hosttest.Hold(t, r, l)
 				put("during")
 				time.Sleep(10 * time.Second)
 				ahead.Store(0)
@@ -147,5 +148,60 @@ func TestSingleNodeIgnoresAStepOfItsClock(t *testing.T) {
 				r.Stop()
 			})
 		})
+	}
+}
+
+// A key that expired while the shard had no leader is absent at once, and its tombstone is written
+// automatically.
+func TestKeysThatExpiredWithoutALeader(t *testing.T) {
+	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
+	l := hosttest.Log(hosttest.KeepNewest)
+	p := hosttest.NewPlane(l)
+	r := hosttest.Start(t, fs, p)
+	h := hosttest.Hold(t, r, l)
+	h.Correlation++
+	q := hosttest.RequestOf(t, h.Answers, h.Correlation, batch.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: 1, TTL: time.Hour})
+	if _, err := hosttest.Ask(t, h.Shard, h.Answers, q); err != nil {
+		t.Fatal(err)
+	}
+	r.Stop()
+	r = hosttest.Start(t, fs, p, func(c *host.Config) {
+		c.Wall = func() time.Time { return time.Now().Add(2 * time.Hour) }
+	})
+	h = hosttest.Hold(t, r, l)
+	hosttest.Eventually(t, "the tombstone", func() bool { return h.Shard.View().Ceiling == 2 })
+	if _, ok := h.Keys().Get([]byte("k")); ok {
+		t.Fatal("the expired key is still in the index")
+	}
+}
+
+// A key that was reported as absent stays absent if the clock steps back, for readers and writers.
+func TestExpiryWithAClockThatGoesBack(t *testing.T) {
+	var ahead atomic.Int64
+	l := hosttest.Log(hosttest.KeepNewest)
+	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l), func(c *host.Config) {
+		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	})
+	h := hosttest.Hold(t, r, l)
+	h.Correlation++
+	q := hosttest.RequestOf(t, h.Answers, h.Correlation, batch.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: 1, TTL: time.Hour})
+	if _, err := hosttest.Ask(t, h.Shard, h.Answers, q); err != nil {
+		t.Fatal(err)
+	}
+	e, ok := h.Keys().Get([]byte("k"))
+	if v := h.Shard.View(); !ok || !v.Holds(e, h.Shard.Now()) {
+		t.Fatal("the key is absent before its expiry")
+	}
+	ahead.Store(int64(2 * time.Hour))
+	v := h.Shard.View()
+	if v.Holds(e, h.Shard.Now()) {
+		t.Fatal("the key is present after its expiry")
+	}
+	ahead.Store(0)
+	if v.Holds(e, h.Shard.Now()) {
+		t.Fatal("the key reappeared after the clock stepped back")
+	}
+	if _, err := h.Put("k", "w", func(r *host.Request) { r.Publish.Conditions = []shard.Condition{{}} }); err != nil {
+		t.Fatalf("conditional create of the expired key: %v", err)
 	}
 }

@@ -64,7 +64,7 @@ func TestBrokerThatStartsAlonePostponesACommitWhoseRecordsWouldExpireEarly(t *te
 	x := restartAloneAndAhead(t, 0, func(x *trio) {
 		x.changeSlot(batch.SlotOpen)
 		x.sent++
-		request, builder := stagedRequest(t, x.answers, x.sent, 7), batch.NewBuilder(batch.Limits{})
+		request, builder := hosttest.StagedRequest(t, x.answers, x.sent, 7), batch.NewBuilder(batch.Limits{})
 		_ = builder.Add(batch.Record{Value: []byte("v"), TTL: time.Minute}) // within every limit
 		request.Publish.Batch, _ = builder.Build(7, 1, batch.None)
 		x.want(x.shard(x.a).Submit(request) == nil, "the batch was refused")

@@ -12,13 +12,11 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -48,17 +46,6 @@ func putBatch(t *testing.T, s *host.Shard, a *hosttest.Answers, corr uint64, rec
 		return ok || refused != nil
 	})
 	return refused
-}
-
-// stagedRequest returns the first publish of a transactional producer.
-func stagedRequest(t *testing.T, a *hosttest.Answers, corr, producer uint64) *host.Request {
-	t.Helper()
-	builder := batch.NewBuilder(batch.Limits{})
-	_ = builder.Add(batch.Record{Value: hosttest.Value(corr)}) // within every limit
-	request := hosttest.Request(t, a, corr, hosttest.Value(corr))
-	request.Publish.Batch, _ = builder.Build(producer, 1, batch.None)
-	request.Publish.Connection = 1
-	return request
 }
 
 func segmentsOf(t *testing.T, r *hosttest.Rig, s *host.Shard) []string {
@@ -256,37 +243,5 @@ func TestTrimInsideAReadersBatch(t *testing.T) {
 	told := out.Told(t)
 	if len(told) == 0 || told[0].Type != wire.TypeGap || told[0].From != 1 || told[0].To != 3 || told[0].Gap != wire.GapRetention {
 		t.Fatalf("received %+v, want the gap first", told)
-	}
-}
-
-// A read of a scattered log must not take an older value in another shard for a trimmed key's newest.
-func TestForgottenCoversATrimThatATransactionHoldsBack(t *testing.T) {
-	l := hosttest.Log(func(*control.Log) {})
-	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
-	s, a := r.Shard(l.ID, 0), hosttest.NewAnswers()
-	publish := func(request *host.Request) (ack shard.Ack) {
-		t.Helper()
-		if err := s.Submit(request); err != nil {
-			t.Fatal(err)
-		}
-		hosttest.Eventually(t, "an acknowledgement", func() (ok bool) {
-			a.Mu.Lock()
-			defer a.Mu.Unlock()
-			ack, ok = a.Acks[request.Correlation]
-			return ok
-		})
-		return ack
-	}
-	if err := s.ChangeSlot(hosttest.Within(t), shard.ChangeSlot{Producer: 7, Name: "id", Number: 1}); err != nil {
-		t.Fatal(err)
-	}
-	staged := publish(stagedRequest(t, a, 1, 7))
-	hosttest.Eventually(t, "a later time", func() bool { return s.Now() > staged.AppendTime })
-	trimmed := publish(hosttest.Request(t, a, 2, hosttest.Value(2)))
-	if _, err := s.Trim(hosttest.Within(t), 1); err != nil {
-		t.Fatal(err)
-	}
-	if forgotten, err := s.Forgotten(); err != nil || forgotten < trimmed.AppendTime {
-		t.Errorf("the shard has forgotten up to %d (%v), but a record of %d is trimmed", forgotten, err, trimmed.AppendTime)
 	}
 }

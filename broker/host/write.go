@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -20,7 +21,7 @@ type logWriter struct {
 	ref    Ref
 	cfg    *shard.Config
 	opts   storage.Options
-	log    *shardLog
+	log    *shardlog.Log
 	store  *logStore
 	logger *slog.Logger
 
@@ -37,7 +38,7 @@ func (w *logWriter) create() error {
 		return nil
 	}
 	if w.cfg.Memory {
-		w.log.Store(&logBox{storage.NewMemory(w.opts)})
+		w.log.Store(&shardlog.Stored{Log: storage.NewMemory(w.opts)})
 		return nil
 	}
 	d, err := w.store.create(w.opts)
@@ -45,7 +46,7 @@ func (w *logWriter) create() error {
 		w.store.disk.NoteWrite(w.ref, err)
 		return err
 	}
-	w.log.Store(&logBox{d})
+	w.log.Store(&shardlog.Stored{Log: d})
 	return nil
 }
 

@@ -54,7 +54,7 @@ func (l *lane) place(ctx context.Context, f *wire.Place) (wire.Frame, error) {
 func applyPlace(ctx context.Context, s *host.Shard, op wire.PlaceOp, home func(key []byte) uint32) (strays shard.Strays, err error) {
 	switch op {
 	case wire.PlaceInspect:
-		found, refused := s.Strays(ctx, home)
+		found, refused := s.PlacementTracker().Strays(ctx, home)
 		if refused != nil {
 			return strays, refused
 		}
@@ -62,11 +62,11 @@ func applyPlace(ctx context.Context, s *host.Shard, op wire.PlaceOp, home func(k
 	case wire.PlaceScatter:
 		err = s.RaisePlacement(ctx, shard.PlacementScattered)
 	case wire.PlaceConfirm:
-		err = s.ChangePlacement(ctx, shard.PlaceFoundHome)
+		err = s.PlacementTracker().Change(ctx, shard.PlaceFoundHome)
 	case wire.PlaceReview:
-		err = s.ChangePlacement(ctx, shard.PlaceReview)
+		err = s.PlacementTracker().Change(ctx, shard.PlaceReview)
 	case wire.PlaceUndo:
-		err = s.ChangePlacement(ctx, shard.PlaceUndo)
+		err = s.PlacementTracker().Change(ctx, shard.PlaceUndo)
 	}
 	return strays, err
 }
@@ -79,7 +79,7 @@ func (s *Server) declareAfterReview(ctx context.Context, m *router.Map, target *
 		return nil
 	}
 	home := homeIn(infoOf(rl))
-	missing, made := target.Undeclared()
+	missing, made := target.PlacementTracker().Undeclared()
 	unaware := func(key []byte) bool {
 		at := home(key)
 		return at != target.Ref.Shard && (!made || slices.Contains(missing, at))
@@ -91,11 +91,11 @@ func (s *Server) declareAfterReview(ctx context.Context, m *router.Map, target *
 	defer cancel()
 	// This shard goes first. Another may not be reviewed yet, and store a declaration that an undo would
 	// erase. That undo then inspects this shard later, and stops.
-	if err := target.ChangePlacement(ctx, shard.PlaceDeclare); err != nil {
+	if err := target.PlacementTracker().Change(ctx, shard.PlaceDeclare); err != nil {
 		return code.New(code.Unavailable, "declare the log's keys scattered: %v", err).Retry(retryDeclare) // the batch is not stored
 	}
 	missing, made = s.declareEverywhere(ctx, rl).Missing, true
-	target.SetUndeclared(missing)
+	target.PlacementTracker().SetUndeclared(missing)
 	if anyKey(b, unaware) {
 		return code.New(code.Unavailable, "shards %v must learn that their keys are stored elsewhere", missing).Retry(retryDeclare)
 	}
@@ -118,7 +118,7 @@ func anyKey(b batch.Batch, match func(key []byte) bool) bool {
 // Released clients keep asking every shard once they have been refused. keys is nil for a list.
 func (s *Server) hideStrays(read *host.Shard, keys [][]byte, response *wire.Newest) {
 	info := logOf(s.cfg.Table.Load(), read.Ref.Log)
-	if !read.Reviewed() || read.Placement().Scattered() || info == nil || keysMoved(info) {
+	if !read.PlacementTracker().Reviewed() || read.Placement().Scattered() || info == nil || keysMoved(info) {
 		return
 	}
 	response.Forgotten = 0 // no record of this shard can have replaced another shard's

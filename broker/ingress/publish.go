@@ -88,7 +88,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 			return err
 		}
 	}
-	checksKeys := features.Has(wire.FeatureKafkaProducers) && s.Reviewed()
+	checksKeys := features.Has(wire.FeatureKafkaProducers) && s.PlacementTracker().Reviewed()
 	if checksKeys {
 		if err := l.conn.srv.declareAfterReview(ctx, m, s, b); err != nil {
 			return err

@@ -105,7 +105,7 @@ func errCannotScatter(rl *router.Log) *code.Error {
 
 // declare is the work of a Scatter in one shard.
 func declare(ctx context.Context, s *host.Shard) (scattered bool, err error) {
-	return true, s.ChangePlacement(ctx, shard.PlaceDeclare)
+	return true, s.PlacementTracker().Change(ctx, shard.PlaceDeclare)
 }
 
 func (s *Server) declareEverywhere(ctx context.Context, rl *router.Log) placementResult {

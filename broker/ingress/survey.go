@@ -86,7 +86,7 @@ func (c *conn) surveyed(ctx context.Context, s *host.Shard) (found shard.Placeme
 	}
 	// A shard that has never been written has no files, and a read must not create them.
 	if s.View().Length > 0 {
-		s.NoteSurvey(last.found)
+		s.PlacementTracker().NoteSurvey(last.found)
 	}
 	return last.found, last.running && !last.repeat
 }
@@ -161,7 +161,7 @@ func searchOf(info *control.Log) shardWork {
 			return false, err
 		}
 		if strays {
-			s.NoteSurvey(shard.PlacementScattered)
+			s.PlacementTracker().NoteSurvey(shard.PlacementScattered)
 		}
 		return strays, nil
 	}

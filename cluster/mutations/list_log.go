@@ -31,7 +31,7 @@ func logRules() []mutation {
 		{
 			name: "read-from-the-log-beyond-the-mark",
 			why:  "S4: reads of history must stop at the high-water mark.",
-			file: "broker/host/shard.go",
+			file: "broker/host/reads.go",
 			old:  "	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)\n",
 			new:  "	batches, err := l.ReadTo(buf, seq, l.State().Length, limit)\n",
 			also: []edit{{ // or the reader would wait for the hub to reach its position

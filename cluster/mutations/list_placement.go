@@ -28,7 +28,7 @@ func placementRules() []mutation {
 		{
 			name: "placement-take-a-relocated-expiry-for-a-deletion",
 			why:  "The expiry of an old value would hide the newer one in another shard.",
-			file: "broker/host/newest_records.go",
+			file: "broker/internal/newestindex/newestindex.go",
 			old:  "if metas.MayBeExpiry(&m) {",
 			new:  "if false {",
 

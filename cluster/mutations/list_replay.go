@@ -53,7 +53,7 @@ func replayRules() []mutation {
 		{
 			name: "replay-without-retained-tombstones",
 			why:  "A slow Kafka consumer would keep deleted keys.",
-			file: "broker/host/compaction.go",
+			file: "broker/internal/compaction/compaction.go",
 			old:  "if c.oldest.RetainsTombstoneOf(origin, offset, appended) {",
 			new:  "if false {",
 
@@ -62,7 +62,7 @@ func replayRules() []mutation {
 		{
 			name: "replay-from-a-snapshot-without-tombstones",
 			why:  "After a restart, a replay would skip retained tombstones without a gap.",
-			file: "broker/host/key_snapshots.go",
+			file: "broker/internal/shardkeys/snapshots.go",
 			old:  "return x.TombstoneBytes() == 0",
 			new:  "return x != nil",
 

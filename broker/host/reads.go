@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+
+	"margay.dev/broker/internal/logsearch"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// This file has the reads of a shard. Any goroutine may call them.
+
+// Read returns consecutive committed batches starting at seq. They may alias buf.
+func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
+	l := s.log.Load()
+	if l == nil {
+		return nil, nil
+	}
+	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)
+	return batches, s.log.Check(err)
+}
+
+// Find returns the sequence of the batch that holds offset.
+func (s *Shard) Find(offset uint64) (uint64, error) { return s.log.Find(offset) }
+
+// FindTime returns the first offset appended at or after t (us).
+func (s *Shard) FindTime(t int64) (uint64, error) {
+	l := s.log.Load()
+	if l == nil {
+		return 0, nil
+	}
+	offset, err := l.FindTime(t)
+	return offset, s.log.Check(err)
+}
+
+// Batch returns the batch at seq, which must be committed. The result may alias buf and must not be
+// modified. If the batch was deleted, the error is [storage.ErrDropped].
+func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) { return s.log.Batch(buf, seq) }
+
+// KeepsNewest reports whether the log is compacted by key, so that no key's current value is
+// deleted.
+func (s *Shard) KeepsNewest() bool { return s.cfg.KeepNewest }
+
+// Compacted reports whether the log is a cache or a queue, whose records may be relocated.
+func (s *Shard) Compacted() bool { return s.cfg.KeepNewest || s.cfg.KeepUnsettled }
+
+// Relocated calls [shard.Core.Relocated] on the shard's loop.
+func (s *Shard) Relocated(ctx context.Context, from uint64, limit int) (*shard.RelocatedPage, error) {
+	var page shard.RelocatedPage
+	var refused *code.Error
+	if err := s.Ask(ctx, func(c *shard.Core) { page, refused = c.Relocated(from, limit) }); err != nil {
+		return nil, err
+	}
+	if refused != nil {
+		return nil, refused.With(code.DetailShard, uint64(s.Ref.Shard))
+	}
+	return &page, nil
+}
+
+// FindRelocated reads the record of b with the given offset. It usually follows the last one read.
+func FindRelocated(records *batch.Reader, b batch.Batch, offset uint64, rec *batch.Record) error {
+	return logsearch.FindRelocated(records, b, offset, rec)
+}
+
+// FindRelocatedTime continues a [Shard.FindTime] that ended at the log's start, at offset end. It
+// returns an offset up to which all records were appended before t (us).
+func (s *Shard) FindRelocatedTime(ctx context.Context, t int64, end uint64) (uint64, error) {
+	return logsearch.RelocatedTime(ctx, s, t, end)
+}
+
+// FindTimestamp returns the committed record that a query selects, if there is one. It reads the log on
+// the caller's goroutine. The first search indexes the log, and a later one continues that if ctx ends.
+// The caller must check the lease afterwards.
+func (s *Shard) FindTimestamp(ctx context.Context, q control.TimeQuery) (m control.TimeMatch, found bool, err error) {
+	if s.log.Load() == nil {
+		return m, false, nil
+	}
+	if s.cfg.Memory {
+		return m, false, code.New(code.BadRequest, "search by timestamp: the log is in memory")
+	}
+	return logsearch.Timestamp(ctx, s, s.times, q)
+}
+
+// NextRecord returns the offset of the first record from an offset on that a Kafka consumer would get,
+// or the end of the log. A long search stops short; see [logsearch.Holes.NextRecord].
+func (s *Shard) NextRecord(ctx context.Context, from uint64) (uint64, error) {
+	return s.holes.NextRecord(ctx, s, from)
+}
+
+// ReadError converts a storage error into an error for clients.
+func ReadError(err error) *code.Error { return shardlog.ReadError(err) }

@@ -1,0 +1,323 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package compaction reads the oldest segment of a cache or a queue in the background, and has the
+// shard's core relocate the live records. The core decides when to compact, and deletes the segment.
+package compaction
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/wire/batch"
+)
+
+const (
+	compactRead   = 1 << 20   // size of one read of the oldest segment
+	relocateBytes = 256 << 10 // most bytes relocated in one step; a publish waits for the whole step
+	deletionReads = 4         // most reads past the oldest segment in search of newer tombstones
+
+	lookTimeout   = time.Minute      // longest wait for the core's list of live messages
+	notWorthAgain = 10 * time.Minute // delay before a segment with few expired records is checked again
+)
+
+var errNotWorth = errors.New("too few records of the oldest segment have expired")
+
+// Shard is what a compaction uses of its shard.
+type Shard struct {
+	Config    *shard.Config
+	Log       *shardlog.Log
+	View      *atomic.Pointer[shard.View]
+	Inbox     shardloop.Inbox
+	Tasks     *shardloop.Tasks
+	Logger    *slog.Logger
+	Relocated interface{ Add(records float64) } // counts the relocated records
+}
+
+// compaction is the progress through one segment.
+// Each part commits before the next is read, so publishes interleave with it.
+type compaction struct {
+	Shard
+
+	oldest    shard.ReclaimHead
+	batches   *logread.Iterator // position in the oldest segment
+	skip      int               // records of the next batch that are already handled
+	relocated int64             // bytes that the relocated records took in the oldest segment
+	removed   uint64            // offset after the last tombstone that was not relocated
+
+	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
+
+	needed    *shard.LiveMessages    // a queue's unsettled messages in the segment; nil for a cache
+	deletions *shard.Deletions       // later tombstones; nil until a tombstone is to be relocated
+	producers shard.KafkaProducerIDs // Kafka producers named in a cache's batches so far
+
+	// These buffers are reused once a part has committed. Garbage would start collections, which
+	// scan the whole key index and delay publishes.
+	part  shard.Carry
+	arena []byte // keys and values of part
+}
+
+// Start starts compacting the oldest segment, and posts [shard.Carried] at the end. Only the shard's
+// loop may call it.
+func Start(s Shard, oldest shard.ReclaimHead) {
+	c := &compaction{Shard: s, oldest: oldest}
+	c.batches = c.segment()
+	c.Tasks.Start(c.next)
+}
+
+// next posts the next live records, or the end of the compaction.
+func (c *compaction) next() {
+	ev, err := &shard.Carry{}, c.look()
+	if err == nil {
+		ev, err = c.collect()
+	}
+	switch {
+	case errors.Is(err, shardlog.ErrClosing), errors.Is(err, errNotWorth):
+		c.end(err)
+		return
+	case err != nil:
+		c.Logger.Error("compacting the oldest segment failed", "sequence", c.batches.Sequence(), "error", err)
+		c.end(err)
+		return
+	case len(ev.Records) == 0:
+		c.end(nil)
+		return
+	}
+	share := c.share(ev)
+	to := shardloop.Func(func(a shard.Answer) {
+		if a.Err != nil {
+			c.Tasks.Resume(func() { c.end(a.Err) })
+			return
+		}
+		c.relocated += share
+		c.Relocated.Add(float64(a.Ack.Count))
+		c.Tasks.Resume(c.next)
+	})
+	ev.To = to
+	c.Tasks.Post(ev, to)
+}
+
+func (c *compaction) end(err error) {
+	done := shard.Carried{Head: c.oldest, Carried: c.relocated, Removed: c.removed, Err: err}
+	if errors.Is(err, errNotWorth) {
+		done.Again = notWorthAgain
+		if c.nextExpiry != 0 {
+			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.oldest.AsOf)*time.Microsecond)
+		}
+	}
+	c.Tasks.Post(done, shardloop.Discard{})
+}
+
+// collect gathers up to relocateBytes of live records. It returns none at the end of the segment.
+func (c *compaction) collect() (*shard.Carry, error) {
+	ev := &c.part
+	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
+	var size int64
+	for size < relocateBytes && c.batches.Fill() {
+		for b := range c.batches.Chunk() {
+			if size >= relocateBytes {
+				break
+			}
+			done, err := c.pick(b, ev, &size)
+			if err != nil || !done { // the next call continues with this batch
+				return ev, err
+			}
+			c.skip = 0
+		}
+	}
+	return ev, c.batches.Err()
+}
+
+// look asks the core which of a queue's messages are live. The core checks again when it relocates
+// them.
+func (c *compaction) look() error {
+	if !c.Config.KeepUnsettled || c.needed != nil {
+		return nil
+	}
+	if c.oldest.Expired {
+		if worth, err := c.expired(); err != nil || !worth {
+			return errors.Join(err, errNotWorth)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
+	defer cancel()
+	return c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
+}
+
+// expired reports whether at least half of the segment's records have expired.
+func (c *compaction) expired() (worth bool, err error) {
+	gone, all := 0, 0
+	it := c.segment()
+	for b := range it.All() {
+		if b.IsControl() {
+			continue
+		}
+		all += b.Count()
+		var m batch.Meta
+		for metas := b.Metas(); b.Scheduled(); {
+			ok, err := metas.Next(&m)
+			if err != nil {
+				return false, err
+			}
+			if !ok {
+				break
+			}
+			switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
+			case m.TTL <= 0:
+			case expires <= c.oldest.AsOf:
+				gone++
+			case c.nextExpiry == 0 || expires < c.nextExpiry:
+				c.nextExpiry = expires
+			}
+		}
+	}
+	return all == 0 || 2*gone >= all, it.Err()
+}
+
+// share returns the records' size in the old segment. Small records are larger once relocated.
+func (c *compaction) share(ev *shard.Carry) (n int64) {
+	if c.needed != nil {
+		for i := range ev.Records {
+			n += int64(ev.Records[i].PayloadSize() + 64)
+		}
+		return n
+	}
+	keys := c.View.Load().Keys
+	if keys == nil {
+		return 0
+	}
+	for i := range ev.Records {
+		if e, ok := keys.Get(ev.Records[i].Key); ok && e.Sequence == ev.Sequence[i] {
+			n += int64(e.Size)
+		}
+	}
+	return n
+}
+
+// segment returns an iterator over the oldest segment, with a read buffer of its own.
+func (c *compaction) segment() *logread.Iterator {
+	var buf []byte
+	read := func(seq, until uint64) ([]byte, error) {
+		if c.Tasks.Closing() {
+			return nil, shardlog.ErrClosing
+		}
+		if buf == nil && !c.Config.Memory { // a memory log returns its own bytes
+			buf = make([]byte, min(compactRead, c.oldest.Bytes))
+		}
+		return c.Log.Load().ReadTo(buf, seq, until, compactRead)
+	}
+	return logread.New(logread.Source{Read: read}, c.oldest.From.Sequence, c.oldest.To.Sequence)
+}
+
+// pick collects the live records of a batch and reports whether it reached the batch's end.
+func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done bool, err error) {
+	switch {
+	case b.IsControl() && c.needed == nil:
+		return true, c.producers.Add(b)
+	case b.IsControl():
+		return true, nil
+	}
+	keys := c.View.Load().Keys
+	if keys == nil && c.needed == nil { // without either, every record would look dead
+		return false, shardlog.ErrClosing
+	}
+	live := func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64) bool {
+		if c.needed != nil {
+			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
+		}
+		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
+			if c.oldest.RetainsTombstoneOf(origin, offset, appended) {
+				return !c.laterDeletions().Replaced(m.Key, offset)
+			}
+			c.removed = max(c.removed, offset+1)
+		}
+		return m.Key != nil && !m.Null && shard.Live(keys, m.Key, offset, b.Sequence())
+	}
+	var m batch.Meta
+	found := false // the metadata comes first, so that a batch without live records is not decompressed
+	for metas := b.Metas(); !found; {
+		ok, err := metas.Next(&m)
+		if err != nil {
+			return false, err
+		}
+		if !ok {
+			return true, nil
+		}
+		found = live(&m, c.refine(metas.Origin(&m), b), metas.Offset(), metas.AppendTime())
+	}
+	records := b.Records()
+	for i := 0; ; i++ {
+		var r batch.Record
+		ok, err := records.Next(&r)
+		if err != nil || !ok {
+			return err == nil, err
+		}
+		m = r.Meta()
+		origin := c.refine(records.Origin(&m), b)
+		if i < c.skip || !live(&m, origin, records.Offset(), records.AppendTime()) {
+			continue
+		}
+		n := int64(r.PayloadSize() + 64)
+		if *size > 0 && *size+n > relocateBytes {
+			c.skip = i
+			return false, nil
+		}
+		*size += n
+		ev.Records = append(ev.Records, batch.Carried{
+			Record: c.keep(r), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
+			Origin: origin, Expired: records.IsExpiry(&m), // or Kafka consumers would get a silent expiry
+		})
+		ev.Sequence = append(ev.Sequence, b.Sequence())
+		ev.StatesOrigin = ev.StatesOrigin || b.StatesOrigin()
+	}
+}
+
+// refine adds what the segment's control batches prove to the origin of a record of b. Relocation loses
+// the producer, so the record has to state it from then on.
+func (c *compaction) refine(origin batch.Origin, b batch.Batch) batch.Origin {
+	return c.producers.Refine(origin, b, c.oldest.Rules())
+}
+
+// laterDeletions returns the tombstones from the current batch to shortly after the segment's end. If a
+// read fails, it returns those found so far, which only makes the compaction keep more.
+func (c *compaction) laterDeletions() *shard.Deletions {
+	if c.deletions != nil {
+		return c.deletions
+	}
+	c.deletions = &shard.Deletions{}
+	committed := c.View.Load().Mark // a rollback could remove a later tombstone
+	buf := make([]byte, compactRead)
+	it := logread.New(logread.Source{
+		Read:  func(seq, until uint64) ([]byte, error) { return c.Log.Load().ReadTo(buf, seq, until, compactRead) },
+		OnGap: func(*storage.GapError) bool { return false },
+	}, c.batches.Sequence(), committed)
+	for extra := 0; extra < deletionReads && !c.Tasks.Closing() && it.Fill(); {
+		if it.Sequence() >= c.oldest.To.Sequence {
+			extra++
+		}
+		for b := range it.Chunk() {
+			if c.deletions.Add(b) != nil {
+				return c.deletions
+			}
+		}
+	}
+	return c.deletions
+}
+
+// keep copies a record out of the read buffer. Nil and empty keys and values stay distinct.
+func (c *compaction) keep(r batch.Record) batch.Record {
+	if len(r.Headers) > 0 || len(r.Key) == 0 || len(r.Value) == 0 {
+		return r.Clone()
+	}
+	key, value := len(c.arena), len(c.arena)+len(r.Key)
+	c.arena = append(append(c.arena, r.Key...), r.Value...)
+	r.Key, r.Value = c.arena[key:value], c.arena[value:]
+	return r
+}

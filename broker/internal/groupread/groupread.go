@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package groupread reads a shard's log for its consumer groups, in the background: the batches that a
+// group is about to deliver, and the positions of the messages that compaction has relocated.
+package groupread
+
+import (
+	"errors"
+	"log/slog"
+	"time"
+
+	"margay.dev/broker/group"
+	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/wire/code"
+)
+
+// scanBytes is the size of one read of the log for a consumer group.
+const scanBytes = 1 << 20
+
+// Reader reads one shard's log. Only the shard's loop may call its methods.
+type Reader struct {
+	Log    *shardlog.Log
+	Tasks  *shardloop.Tasks
+	Logger *slog.Logger
+}
+
+// Scan reads part of the log below mark and posts the result.
+func (g *Reader) Scan(x group.Scan, mark uint64) {
+	g.Tasks.Start(func() {
+		if g.Tasks.Closing() {
+			return
+		}
+		done := &shard.GroupsScanned{}
+		done.Scan = x
+		if err := g.readBatches(done, mark); err != nil {
+			done.Err = shardlog.ReadError(g.Log.Check(err))
+			if !errors.Is(err, storage.ErrDropped) { // the group then continues at the new log start
+				g.Logger.Error("reading the log for a consumer group failed", "offset", x.From, "error", err)
+			}
+		}
+		g.Tasks.Post(done, shardloop.Discard{})
+	})
+}
+
+// readBatches reads committed batches, starting at the scan's offset.
+func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
+	into.Next = into.Scan.From
+	seq, err := g.Log.Find(into.Scan.From)
+	if err != nil {
+		return err
+	}
+	l := g.Log.Load()
+	if l == nil {
+		return storage.ErrDropped
+	}
+	it := logread.New(logread.Source{
+		Read: func(seq, until uint64) ([]byte, error) { return l.Read(seq, until, scanBytes) },
+		OnGap: func(gap *storage.GapError) bool {
+			if gap.ToOffset > into.Next {
+				into.Lost = append(into.Lost, group.Span{From: max(gap.FromOffset, into.Next), To: gap.ToOffset})
+				into.Next = gap.ToOffset
+			}
+			return true
+		},
+	}, seq, mark)
+	for it.Fill() {
+		for b := range it.Chunk() {
+			into.Next = max(into.Next, b.NextOffset())
+			into.Batches = append(into.Batches, b)
+		}
+		if into.Next > into.Scan.From { // a chunk of control batches alone would not advance the group
+			break
+		}
+	}
+	return it.Err()
+}
+
+// BuildPlaces finds, in the background, the messages that compaction relocated.
+func (g *Reader) BuildPlaces(b *shard.BuildPlaces) {
+	g.Tasks.Start(func() {
+		began := g.Log.Clock()
+		built := shard.PlacesBuilt{Build: b, Err: g.readPlaces(b)}
+		if built.Err != nil && built.Err.Code != code.Opening {
+			g.Logger.Error("indexing relocated messages failed", "error", built.Err)
+		} else if took := g.Log.Clock().Sub(began); took > time.Second {
+			g.Logger.Info("indexed relocated messages", "took", took)
+		}
+		g.Tasks.Post(built, shardloop.Discard{})
+	})
+}
+
+func (g *Reader) readPlaces(b *shard.BuildPlaces) *code.Error {
+	it := g.Log.IndexBatches(b.From, b.Until)
+	for x := range it.All() {
+		if err := b.Add(x); err != nil {
+			return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)
+		}
+	}
+	return g.Log.IndexError(it.Err())
+}

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package logsearch
+
+import (
+	"context"
+	"sync/atomic"
+
+	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/shardlog"
+	"margay.dev/wire/batch"
+)
+
+const (
+	nextRecordRead   = 32 << 10 // bytes of one read; the first batch usually ends the search
+	nextRecordBudget = 8 << 20  // bytes after which a search stops short
+	nextRecordPage   = 256      // relocated records that are looked up at once
+)
+
+// hole is the offsets [from, until), of which Kafka consumers get no record. That stays true, because
+// nothing brings an expired or deleted record back.
+type hole struct{ from, until uint64 }
+
+// Log is a shard whose batches can be read in order.
+type Log interface {
+	Shard
+	// Find returns the sequence of the batch that holds offset.
+	Find(offset uint64) (uint64, error)
+	// Read returns about limit bytes of committed batches, starting at seq.
+	Read(buf []byte, seq uint64, limit int) ([]byte, error)
+}
+
+// Holes remembers the last long hole that a search has found in one shard. The zero value is ready, and
+// safe for concurrent use.
+type Holes struct{ last atomic.Pointer[hole] }
+
+// NextRecord returns the offset of the first record from an offset on that a Kafka consumer would get,
+// or the end of the log. If it has read nextRecordBudget in vain, it returns how far it got, and the
+// next call continues there.
+func (h *Holes) NextRecord(ctx context.Context, s Log, from uint64) (uint64, error) {
+	end := s.View().Ceiling
+	search := recordSearch{shard: s, next: from}
+	known := h.last.Load()
+	for !search.found && search.next < end && search.read < nextRecordBudget {
+		if known != nil && known.from <= search.next && search.next < known.until {
+			from = min(from, known.from)
+			search.next = known.until
+			continue
+		}
+		if err := search.step(ctx); err != nil {
+			return 0, err
+		}
+	}
+	// A cheap search must not displace the progress through a long hole.
+	if search.read >= nextRecordBudget/8 {
+		h.last.Store(&hole{from, search.next})
+	}
+	return min(search.next, end), nil
+}
+
+// recordSearch is the progress of a [Holes.NextRecord].
+type recordSearch struct {
+	shard Log
+	next  uint64 // first offset that may have a record
+	found bool   // next has a record
+	read  int    // bytes read so far
+}
+
+// step reads some records from next on.
+func (r *recordSearch) step(ctx context.Context) error {
+	switch start := r.shard.View().Start.Offset; {
+	case r.next >= start:
+		return r.readLog()
+	case r.shard.Compacted():
+		return r.readRelocated(ctx)
+	default:
+		r.next = start
+		return nil
+	}
+}
+
+func (r *recordSearch) readLog() error {
+	sequence, err := r.shard.Find(r.next)
+	if err != nil {
+		return shardlog.ReadError(err)
+	}
+	chunk, err := r.shard.Read(nil, sequence, nextRecordRead)
+	if err != nil {
+		return shardlog.ReadError(err)
+	}
+	r.read += max(len(chunk), nextRecordRead) // so that empty reads end too
+	for b := range logread.Batches(chunk) {
+		if !b.HasOffsets() {
+			continue
+		}
+		if err := r.find(b, b.NextOffset()); err != nil || r.found {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *recordSearch) readRelocated(ctx context.Context) error {
+	page, err := r.shard.Relocated(ctx, r.next, nextRecordPage)
+	if err != nil {
+		return err
+	}
+	for _, at := range page.Records {
+		r.next = at.Offset
+		if r.read >= nextRecordBudget {
+			return nil
+		}
+		b, err := r.shard.Batch(nil, at.Sequence)
+		if err != nil {
+			return shardlog.ReadError(err)
+		}
+		r.read += len(b)
+		if err := r.find(b, at.Offset+1); err != nil || r.found {
+			return err
+		}
+	}
+	r.next = page.Until
+	return nil
+}
+
+// find moves next to the first record of b before the offset until that is delivered, or else to until.
+func (r *recordSearch) find(b batch.Batch, until uint64) error {
+	now := r.shard.Now()
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		ok, err := metas.Next(&m)
+		if err != nil {
+			return shardlog.ReadError(err)
+		}
+		if !ok {
+			r.next = max(r.next, until)
+			return nil
+		}
+		inRange := metas.Offset() >= r.next && metas.Offset() < until
+		expired := m.TTL > 0 && metas.AppendTime()+m.TTL.Microseconds() <= now
+		if inRange && !expired && !metas.IsSilentExpiry(&m) {
+			r.next = metas.Offset()
+			r.found = true
+			return nil
+		}
+	}
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shardkeys
+
+import (
+	"errors"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage/keyindex"
+	"margay.dev/storage/vfs"
+)
+
+const (
+	// saveAtClose is the number of new log bytes that makes a snapshot at shutdown worthwhile.
+	saveAtClose = 256 << 10
+	// The index's memory use varies between runs, and would make a simulation irreproducible. So savedKey
+	// is a fixed estimate of one key's bytes in a snapshot.
+	savedKey = 120
+)
+
+// load starts the index from a follower's index or from a snapshot that matches the log. It
+// returns the first sequence still to be read. An unusable snapshot is ignored.
+func (k *State) load(b *shard.BuildKeys) (from uint64) {
+	if k.Config.Memory || !k.Config.KeepNewest {
+		return b.From
+	}
+	if warm := k.Warm; warm.Index != nil {
+		k.Warm = Standby{}
+		if b.From <= warm.Next && warm.Next <= b.Until {
+			b.Index = warm.Index
+			return warm.Next
+		}
+	}
+	index, meta, err := keyindex.Load(k.Options.FS, k.Options.Dir, k.Options.ID, k.Options.Shard)
+	switch {
+	case errors.Is(err, vfs.ErrNotExist):
+		return b.From
+	case err != nil:
+		k.Logger.Warn("the key index snapshot is unusable; reading the whole log", "error", err)
+		return b.From
+	case !b.Agrees(meta.Generation, meta.Sequence): // it may hold batches that were truncated since
+		return b.From
+	}
+	b.Index = index
+	return meta.Sequence
+}
+
+// Wrote counts bytes appended to the log.
+func (k *State) Wrote(n int64) { k.unsaved += n }
+
+// SaveIfDue writes a snapshot in the background if the log has grown enough since the last one.
+func (k *State) SaveIfDue(v *shard.View, core *shard.Core) {
+	// The threshold grows with the index, so that snapshots write at most half as much as the log.
+	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(k.SaveEvery, 2*savedKey*int64(v.Keys.Len())) {
+		return
+	}
+	k.unsaved = 0
+	if !fitsSnapshot(v.Keys) {
+		return
+	}
+	k.saving.Store(true)
+	shot, meta := v.Keys.Snapshot(), k.meta(v, core)
+	k.Tasks.Start(func() {
+		defer k.saving.Store(false)
+		k.save(shot, meta)
+	})
+}
+
+func (k *State) saves() bool { return k.Config.KeepNewest && !k.Config.Memory }
+
+// fitsSnapshot reports whether a snapshot would restore all of an index. Relocated tombstones can
+// only be found by reading the log.
+func fitsSnapshot(x *keyindex.Index) bool { return x.TombstoneBytes() == 0 }
+
+func (k *State) meta(v *shard.View, core *shard.Core) keyindex.Meta {
+	return keyindex.Meta{Log: k.Options.ID, Shard: k.Options.Shard, Generation: core.GenerationAt(v.Mark), Sequence: v.Mark, Offset: v.Ceiling}
+}
+
+func (k *State) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
+	began := k.Log.Clock()
+	if err := keyindex.Save(k.Options.FS, k.Options.Dir, meta, shot); err != nil {
+		k.Logger.Warn("writing the key index snapshot failed; the next opening reads more of the log", "error", err)
+	} else if took := k.Log.Clock().Sub(began); took > 5*time.Second {
+		k.Logger.Info("wrote a snapshot of the keys", "took", took)
+	}
+}
+
+// SaveAtClose writes a snapshot so that the next opening reads less of the log.
+func (k *State) SaveAtClose(v *shard.View, core *shard.Core) {
+	if v.Keys == nil || !k.saves() || k.unsaved < min(saveAtClose, k.SaveEvery) {
+		return
+	}
+	if fitsSnapshot(v.Keys) {
+		k.save(v.Keys.Snapshot(), k.meta(v, core))
+	}
+}
