@@ -8,12 +8,16 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/fetch"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/user"
 )
 
 const (
@@ -22,8 +26,6 @@ const (
 	idleTimeout = 10 * time.Minute
 	// transferTimeout limits the time to receive a request that has begun, or to send a response.
 	transferTimeout = 30 * time.Second
-	// requestTimeout limits the work for a request, also if it asks for longer.
-	requestTimeout = 30 * time.Second
 	// closeGrace is how long a closing connection may take to send the responses that are ready.
 	closeGrace = 250 * time.Millisecond
 )
@@ -34,59 +36,51 @@ const (
 type conn struct {
 	srv    *Server
 	socket net.Conn
-	number uint64 // rises in the order in which the broker accepts connections
 	in     *bufio.Reader
 	queue  chan pending // from the reader to the responder
-	budget budget
-	// stop closes the connection. A cause that wraps errLogin or errRequest is logged.
+	budget *memory.Budget
+	// stop closes the connection. A cause that wraps errLogin or [protocol.ErrRefused] is logged.
 	stop context.CancelCauseFunc
 	// running holds the goroutines that end with the connection's context.
 	running sync.WaitGroup
 
 	login loginState // owned by the reader
-	// user and native are set by the login, before any handler runs.
-	user   *user
-	native *native
+	user  *user.User // completed by the login, before any handler runs
+	handlers
 
-	producer  producer
-	scattered scatteredTopics
-
-	// Owned by the responder.
-	fetcher   fetcher
-	positions positions
-	current   *charge // of the request that is being served
 	// skipped is set once a request has been left without its response, which only happens while the
 	// connection closes. Clients would fail on a later response, whose correlation id is out of order.
+	// Only the responder uses it.
 	skipped bool
 }
 
 // pending is a request that awaits its turn to respond.
 type pending struct {
 	correlation int32
-	charge      charge
+	charge      memory.Charge
 	// respond returns the response, or nil if there is none.
 	respond func() kmsg.Response
 }
 
-// Causes for closing a connection that the operator should hear of.
-var (
-	errLogin   = errors.New("login failed")
-	errRequest = errors.New("request refused")
-)
-
-func refuse(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", errRequest, fmt.Sprintf(format, args...))
-}
+// errLogin closes a connection, and is logged.
+var errLogin = errors.New("login failed")
 
 func newConn(s *Server, socket net.Conn, loggedIn func()) *conn {
 	if s.cfg.TLS != nil {
 		socket = tls.Server(socket, s.cfg.TLS)
 	}
-	return &conn{
-		srv: s, socket: socket, number: s.transactions.nextConnection(), in: bufio.NewReader(socket), queue: make(chan pending, maxPending),
-		budget: budget{shared: s.requestBytes}, fetcher: fetcher{wake: make(chan struct{}, 1)},
+	c := &conn{
+		srv: s, socket: socket, in: bufio.NewReader(socket), queue: make(chan pending, maxPending),
+		budget: memory.NewBudget(s.requestBytes), user: user.New(s.catalog),
 		login: loginState{deadline: time.Now().Add(s.cfg.LoginTimeout), succeeded: loggedIn},
 	}
+	c.user.Remote = socket.RemoteAddr().String()
+	c.user.Host = hostOf(socket.RemoteAddr())
+	if broker, ok := s.cfg.Broker.(TransactionBroker); ok {
+		c.user.Connection = broker.NextConnection()
+	}
+	c.handlers = c.newHandlers()
+	return c
 }
 
 // serve runs until the client leaves, the broker closes the native connection, or server ends.
@@ -112,22 +106,21 @@ func (c *conn) serve(server context.Context) {
 	<-responded
 	// The responder has ended, so its state is safe to use. The native connection had to outlive it,
 	// for the batches that were still in flight.
-	c.abandonLosses()
-	if c.native != nil {
-		c.closeProducers(context.WithoutCancel(ctx))
-		c.native.close()
+	c.fetcher.Close()
+	if c.loggedIn() {
+		c.producer.Close(context.WithoutCancel(ctx))
+		c.user.Link.Close()
 	}
-	c.fetcher.closeIdle(0)
 	c.running.Wait()
 	c.ended(context.Cause(ctx))
 }
 
 func (c *conn) ended(cause error) {
-	remote := c.socket.RemoteAddr().String()
+	remote := c.user.Remote
 	reason := "request"
 	if errors.Is(cause, errLogin) {
 		reason = "login"
-	} else if !errors.Is(cause, errRequest) {
+	} else if !errors.Is(cause, protocol.ErrRefused) {
 		c.srv.log.Debug("Kafka connection closed", "remote", remote, "cause", cause)
 		return
 	}
@@ -138,42 +131,42 @@ func (c *conn) ended(cause error) {
 // respondAll runs until the queue is closed. It continues after a failed write, because produced
 // batches must be seen through and budget must be released.
 func (c *conn) respondAll() {
-	sweep := time.NewTicker(readerIdle / 2)
+	sweep := time.NewTicker(fetch.SweepInterval)
 	defer sweep.Stop()
 	for {
 		select {
 		case <-sweep.C:
-			c.fetcher.closeIdle(readerIdle)
+			c.fetcher.Sweep()
 		case p, ok := <-c.queue:
 			if !ok {
 				return
 			}
-			c.current = &p.charge
+			c.budget.Serve(&p.charge)
 			response := p.respond()
 			if response != nil && !c.skipped {
 				if err := c.send(p.correlation, response); err != nil {
 					c.stop(err)
 				}
 			}
-			c.budget.release(&p.charge)
-			c.fetcher.prepare()
+			c.budget.ReleaseCurrent()
+			c.fetcher.Prepare()
 		}
 	}
 }
 
 func (c *conn) send(correlation int32, r kmsg.Response) error {
-	buf := getBuffer(c.fetcher.responseSize())
-	defer putBuffer(buf)
+	buf := memory.GetBuffer(c.fetcher.ResponseSize())
+	defer memory.PutBuffer(buf)
 	b := binary.BigEndian.AppendUint32(append(*buf, 0, 0, 0, 0), uint32(correlation))
 	// ApiVersions keeps the old header, because the client does not know the broker's versions yet.
 	if r.IsFlexible() && r.Key() != kmsg.ApiVersions.Int16() {
 		b = append(b, 0) // no tags
 	}
 	*buf = r.AppendTo(b)
-	c.fetcher.recycle()
+	c.fetcher.Recycle()
 	binary.BigEndian.PutUint32(*buf, uint32(len(*buf)-4))
-	c.srv.fetchBytes.add(len(*buf)) // a client that does not read keeps the buffer in use
-	defer c.srv.fetchBytes.add(-len(*buf))
+	c.srv.fetchBytes.Add(len(*buf)) // a client that does not read keeps the buffer in use
+	defer c.srv.fetchBytes.Add(-len(*buf))
 	return c.write(*buf)
 }
 
@@ -198,10 +191,8 @@ func (c *conn) drain() {
 	<-reached
 }
 
-// timeoutOf converts a request's timeout. Clients send zero or less if they have none.
-func timeoutOf(millis int32) time.Duration {
-	if millis <= 0 {
-		return requestTimeout
-	}
-	return min(time.Duration(millis)*time.Millisecond, requestTimeout)
+// closeAsReplaced closes the connection with [protocol.ErrReplaced]. Only the responder calls it.
+func (c *conn) closeAsReplaced() {
+	c.skipped = true
+	c.stop(protocol.ErrReplaced)
 }

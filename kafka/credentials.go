@@ -14,8 +14,10 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -88,7 +90,7 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 
 // awaitThrottle waits until a host may have another key exchanged.
 func (l *logins) awaitThrottle(ctx context.Context, host string) error {
-	if !pause(ctx, l.throttle(host, time.Now())) {
+	if !wait.Sleep(ctx, l.throttle(host, time.Now())) {
 		return errors.New("too many logins from this address have failed")
 	}
 	return nil
@@ -99,8 +101,8 @@ func (l *logins) throttle(host string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	debt, ok := l.debts[host]
-	if wait := debt.Sub(now) - failureBurst*failureCost; ok && wait > 0 {
-		return wait
+	if left := debt.Sub(now) - failureBurst*failureCost; ok && left > 0 {
+		return left
 	}
 	return 0
 }
@@ -246,9 +248,9 @@ func (c *credential) exchange(ctx context.Context) error {
 	return nil
 }
 
-// controlPlane returns a client that acts for the user. The caller closes it.
-func (u *user) controlPlane() (*control.Client, error) {
-	cfg := u.credential.plane
-	cfg.Timeout = requestTimeout
+// controlPlane returns a client that acts with the key. The caller closes it.
+func (c *credential) controlPlane() (*control.Client, error) {
+	cfg := c.plane
+	cfg.Timeout = protocol.RequestTimeout
 	return control.NewClient(cfg)
 }

@@ -8,16 +8,17 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/wire"
+	"margay.dev/kafka/internal/link"
+	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -35,22 +36,15 @@ const (
 )
 
 type loginState struct {
-	step      int
-	deadline  time.Time
-	clientID  string
-	succeeded func()
+	step       int
+	deadline   time.Time
+	clientID   string
+	succeeded  func()
+	credential *credential // does not change once the login is done
 }
 
-// user is the identity of a connection that has logged in.
-type user struct {
-	tenant, namespace string
-	clientID          string // of the login request, shortened
-	credential        *credential
-	current           atomic.Pointer[token.Claims]
-}
-
-// claims returns the grants of the token that the broker accepted last.
-func (u *user) claims() *token.Claims { return u.current.Load() }
+// loggedIn may be called by the reader, or after the reader has ended.
+func (c *conn) loggedIn() bool { return c.login.step == loginDone }
 
 // deniedError is a failed login that the client should not retry.
 type deniedError string
@@ -128,81 +122,74 @@ func (c *conn) plainLogin(ctx context.Context, message []byte) error {
 	if !strings.HasPrefix(key, control.APIKeyPrefix) {
 		return deniedError("the password must be an API key, which starts with " + control.APIKeyPrefix)
 	}
-	return c.logIn(ctx, &user{tenant: tenant, namespace: namespace}, key)
+	return c.logIn(ctx, tenant, namespace, key)
 }
 
 func (c *conn) devLogin(ctx context.Context, clientID string) error {
 	c.login.deadline = time.Now().Add(c.srv.cfg.LoginTimeout) // the connection may have been idle
 	c.login.clientID = clientID
-	if err := c.logIn(ctx, &user{tenant: control.DefaultTenant, namespace: control.DefaultNamespace}, c.srv.cfg.DevKey); err != nil {
+	if err := c.logIn(ctx, control.DefaultTenant, control.DefaultNamespace, c.srv.cfg.DevKey); err != nil {
 		return fmt.Errorf("%w: %w", errLogin, err)
 	}
 	return nil
 }
 
 // logIn opens the native connection and keeps it authenticated until ctx ends.
-func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
+func (c *conn) logIn(ctx context.Context, tenant, namespace, key string) (err error) {
 	timed, cancel := context.WithDeadline(ctx, c.login.deadline)
 	defer cancel()
 	if c.srv.dev() {
-		u.credential = localCredential(c.srv.cfg.ControlPlane, key, c.srv.cfg.DevToken())
+		c.login.credential = localCredential(c.srv.cfg.ControlPlane, key, c.srv.cfg.DevToken())
 	} else {
-		u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr()))
+		c.login.credential, err = c.srv.logins.credential(timed, key, c.user.Host)
 	}
 	if err != nil {
 		return err
 	}
-	u.clientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")
-	n, err := c.srv.dial(timed, c.socket.RemoteAddr(), fmt.Sprintf("kafka %.64s", u.clientID))
+	u := c.user
+	u.Tenant, u.Namespace = tenant, namespace
+	u.ControlPlane = c.login.credential.controlPlane
+	u.ClientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")
+	n, err := c.openForUser(timed)
 	if err != nil {
 		return err
 	}
-	presented, err := c.srv.authenticate(timed, n, u)
-	if err == nil && !u.hasGrants() {
-		err = deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.tenant, u.namespace))
+	presented, err := c.authenticate(timed, n)
+	if err == nil && !u.HasGrants() {
+		err = deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.Tenant, u.Namespace))
 	}
 	if err != nil {
-		n.close()
+		n.Close()
 		return err
 	}
-	c.user = u
-	c.native = n
+	u.Link = n
 	c.login.step = loginDone
 	c.login.succeeded()
 	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, presented)) })
 	return nil
 }
 
-func (u *user) hasGrants() bool {
-	for _, a := range topicActions() {
-		if u.claims().AllowsSome(a, u.tenant, u.namespace) {
-			return true
-		}
-	}
-	return false
-}
-
 // authenticate presents the user's token to the broker, and returns it.
-func (s *Server) authenticate(ctx context.Context, n *native, u *user) (issuedToken, error) {
+func (c *conn) authenticate(ctx context.Context, n *link.Conn) (issuedToken, error) {
 	rejected := ""
 	for {
-		t, err := u.credential.token(ctx, rejected)
+		t, err := c.login.credential.token(ctx, rejected)
 		if err != nil {
 			return issuedToken{}, err
 		}
 		var claims *token.Claims
-		err = n.control.call(ctx, &wire.Auth{Token: t.text}, &wire.AuthOk{})
+		err = n.Authenticate(ctx, t.text)
 		if err == nil {
-			claims, err = s.cfg.Broker.Verify(t.text)
+			claims, err = c.srv.cfg.Broker.Verify(t.text)
 		}
 		switch {
 		case err == nil:
-			u.current.Store(claims)
+			c.user.SetClaims(claims)
 			return t, nil
 		case errors.Is(err, code.Unauthenticated) && rejected == "":
 			rejected = t.text // a change of roles revokes tokens, although the key stays valid
 		case errors.Is(err, code.Opening): // the signing key is new, and the broker will learn of it
-			if !pause(ctx, 50*time.Millisecond) {
+			if !wait.Sleep(ctx, 50*time.Millisecond) {
 				return issuedToken{}, err
 			}
 		default:
@@ -218,12 +205,12 @@ func (c *conn) keepAuthenticated(ctx context.Context, current issuedToken) error
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-c.native.conn.Done():
-			return c.native.conn.Err()
+		case <-c.user.Link.Session.Done():
+			return c.user.Link.Session.Err()
 		case <-time.After(max(time.Until(current.renewAt), renewalRetry)):
 		}
-		timed, cancel := context.WithTimeout(ctx, requestTimeout)
-		next, err := c.srv.authenticate(timed, c.native, c.user)
+		timed, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
+		next, err := c.authenticate(timed, c.user.Link)
 		cancel()
 		if err == nil {
 			current = next

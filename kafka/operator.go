@@ -10,8 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/link"
+	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -24,10 +27,13 @@ import (
 // The methods that change a group call allow with the full name of each affected log, and return its
 // error before they change anything.
 type Operator struct {
-	brokers
-	bounds memo[groupstore.Partition, wire.OffsetsOk]
-	next   memo[position, wire.OffsetsOk] // responses to NextRecord
+	brokers link.Router
+	bounds  link.Memo[groupstore.Partition, wire.OffsetsOk]
+	next    link.Memo[position, wire.OffsetsOk] // responses to NextRecord
 }
+
+// leaderWait is how long after its start an operator repeats the requests that brokers refuse.
+const leaderWait = time.Second
 
 // position is an offset in a partition.
 type position struct {
@@ -38,19 +44,19 @@ type position struct {
 // NewOperator returns an operator that connects on demand, first to the seeds in their order. The
 // token must grant read and write on [control.KafkaGroupsLog], and subscribe on the topics.
 func NewOperator(seeds []string, token string, dial func(ctx context.Context, address string) (session.Conn, error)) *Operator {
-	return &Operator{brokers: brokers{seeds: seeds, token: token, dial: dial, retryUntil: time.Now().Add(leaderWait)}}
+	return &Operator{brokers: link.Router{Seeds: seeds, Token: token, Dial: dial, RetryUntil: time.Now().Add(leaderWait)}}
 }
 
 // Close closes the connections. No other method may be running.
-func (o *Operator) Close() { o.close() }
+func (o *Operator) Close() { o.brokers.Close() }
 
 func (o *Operator) store(ctx context.Context) (groupstore.Store, error) {
-	info, err := o.lookup(ctx, control.KafkaGroupsLog)
+	info, err := o.brokers.Lookup(ctx, control.KafkaGroupsLog)
 	if err != nil {
 		return groupstore.Store{}, err
 	}
 	return groupstore.Store{Log: info.Log, Call: func(ctx context.Context, shard uint32, request, response wire.Frame) error {
-		return o.call(ctx, control.KafkaGroupsLog, shard, request, response)
+		return o.brokers.Call(ctx, control.KafkaGroupsLog, shard, request, response)
 	}}, nil
 }
 
@@ -73,18 +79,18 @@ func (o *Operator) Group(ctx context.Context, tenant, namespace, name string) (c
 }
 
 func logOf(g *groupstore.Group, topicName string) string {
-	return control.FullName(g.Name.Tenant, g.Name.Namespace, storedName(topicName))
+	return control.FullName(g.Name.Tenant, g.Name.Namespace, catalog.StoredName(topicName))
 }
 
 // deleted reports whether the log of a partition is certainly gone. Its name may be in use again.
 func (o *Operator) deleted(ctx context.Context, log string, p groupstore.Partition) bool {
-	info, err := o.lookup(ctx, log)
+	info, err := o.brokers.Lookup(ctx, log)
 	return errors.Is(err, code.NotFound) || err == nil && info.Log != p.Log
 }
 
 func (o *Operator) boundsOf(ctx context.Context, log string, p groupstore.Partition) (wire.OffsetsOk, error) {
-	return o.bounds.get(p, func() (bounds wire.OffsetsOk, err error) {
-		err = o.call(ctx, log, p.Shard, &wire.Offsets{Log: p.Log, Shard: p.Shard}, &bounds)
+	return o.bounds.Get(p, func() (bounds wire.OffsetsOk, err error) {
+		err = o.brokers.Call(ctx, log, p.Shard, &wire.Offsets{Log: p.Log, Shard: p.Shard}, &bounds)
 		return bounds, err
 	})
 }
@@ -94,7 +100,7 @@ func (o *Operator) boundsOf(ctx context.Context, log string, p groupstore.Partit
 func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.KafkaGroup {
 	doc := control.KafkaGroup{
 		Tenant: g.Name.Tenant, Namespace: g.Name.Namespace, Name: g.Name.Group, State: control.KafkaGroupRebalancing,
-		Protocol: protocolOf(g.Summary), ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
+		Protocol: protocol.ProtocolOf(g.Summary), ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
 		Members: []control.KafkaMember{}, Offsets: []control.KafkaOffset{},
 	}
 	switch g.Summary.State {
@@ -142,7 +148,7 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 
 // measure completes a row with the bounds of its partition, if the leader responds.
 func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstore.Partition, row control.KafkaOffset) control.KafkaOffset {
-	row.Log, row.Shard = storedName(row.Topic), p.Shard
+	row.Log, row.Shard = catalog.StoredName(row.Topic), p.Shard
 	bounds, err := o.boundsOf(ctx, logOf(g, row.Topic), p)
 	if err != nil {
 		return row
@@ -170,8 +176,8 @@ func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstor
 func (o *Operator) isEmpty(ctx context.Context, log string, p groupstore.Partition, from, until uint64) bool {
 	// The last offset usually has a record, and all groups share that one request.
 	for _, offset := range []uint64{until - 1, from} {
-		next, err := o.next.get(position{p, offset}, func() (next wire.OffsetsOk, err error) {
-			err = o.call(ctx, log, p.Shard, &wire.NextRecord{Log: p.Log, Shard: p.Shard, From: offset}, &next)
+		next, err := o.next.Get(position{p, offset}, func() (next wire.OffsetsOk, err error) {
+			err = o.brokers.Call(ctx, log, p.Shard, &wire.NextRecord{Log: p.Log, Shard: p.Shard, From: offset}, &next)
 			return next, err
 		})
 		if err != nil || next.Earliest < until { // a broker of an earlier release refuses the request
@@ -189,7 +195,7 @@ func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map
 		topics[row.Topic] = true
 	}
 	for topicName := range topics {
-		info, err := o.lookup(ctx, logOf(g, topicName))
+		info, err := o.brokers.Lookup(ctx, logOf(g, topicName))
 		if err != nil { // the rows of the topic have no bounds either, which shows the failure
 			continue
 		}
@@ -209,7 +215,7 @@ func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, member 
 		if !control.ValidKafkaName(topicName) {
 			continue
 		}
-		info, err := o.lookup(ctx, logOf(g, topicName))
+		info, err := o.brokers.Lookup(ctx, logOf(g, topicName))
 		for _, shard := range partitions {
 			if err == nil && shard >= 0 && int(shard) < len(info.Shards) {
 				p := groupstore.Partition{Log: info.Log, Shard: uint32(shard)}
@@ -228,7 +234,7 @@ func (o *Operator) Delete(ctx context.Context, tenant, namespace, name string, a
 		return err
 	}
 	return store.Delete(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name}, func(topicName string) error {
-		return allow(control.FullName(tenant, namespace, storedName(topicName)))
+		return allow(control.FullName(tenant, namespace, catalog.StoredName(topicName)))
 	})
 }
 
@@ -236,7 +242,7 @@ func (o *Operator) Delete(ctx context.Context, tenant, namespace, name string, a
 // setting of r.Log, and may be empty. If the group has members, Reset fails with code.Conflict, unless
 // it is a dry run.
 func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r control.KafkaReset, kafkaName string, allow func(log string) error) (doc control.KafkaGroup, err error) {
-	if kafkaName != "" && storedName(kafkaName) == r.Log { // otherwise it is another log's topic; see topicOf
+	if kafkaName != "" && catalog.StoredName(kafkaName) == r.Log { // otherwise it is another log's topic; see catalog.TopicOf
 		r.Log = kafkaName
 	}
 	to, err := control.ParseStart(r.To, time.Now().UTC())
@@ -292,7 +298,7 @@ func (o *Operator) toReset(ctx context.Context, g *groupstore.Group, r control.K
 		if err := allow(log); err != nil {
 			return nil, err
 		}
-		info, err := o.lookup(ctx, log)
+		info, err := o.brokers.Lookup(ctx, log)
 		if err != nil {
 			return nil, err
 		}
@@ -323,8 +329,8 @@ func (o *Operator) position(ctx context.Context, log string, p groupstore.Partit
 	case to.Kind == control.StartAtOffset:
 		return int64(to.Offset), nil
 	case to.Kind == control.StartAtTime:
-		err = o.atLeader(ctx, log, p.Shard, func(n *native) (err error) {
-			offset, _, err = n.findTime(ctx, control.ShardRef(p), to.Time.UnixMilli())
+		err = o.brokers.AtLeader(ctx, log, p.Shard, func(n *link.Conn) (err error) {
+			offset, _, err = n.FindTime(ctx, control.ShardRef(p), to.Time.UnixMilli())
 			return err
 		})
 		if err != nil || offset >= 0 {

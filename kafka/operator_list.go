@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -40,7 +41,7 @@ func (o *Operator) Groups(ctx context.Context, match func(tenant, namespace stri
 	stored, err := onEachShard(ctx, o, func(store groupstore.Store, shard uint32) ([]*groupstore.Group, error) {
 		return store.ReadMatching(ctx, shard, match)
 	})
-	all = forEachGroup(stored, func(g *groupstore.Group) control.KafkaGroup { return o.describe(ctx, g) })
+	all = protocol.ForEachGroup(stored, func(g *groupstore.Group) control.KafkaGroup { return o.describe(ctx, g) })
 	slices.SortFunc(all, func(a, b control.KafkaGroup) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
@@ -67,7 +68,7 @@ func (o *Operator) Named(ctx context.Context, tenant, namespace string, names []
 		group control.KafkaGroup
 		err   error
 	}
-	results := forEachGroup(names, func(name string) (r result) {
+	results := protocol.ForEachGroup(names, func(name string) (r result) {
 		r.group, r.err = o.Group(ctx, tenant, namespace, name)
 		return r
 	})

@@ -67,7 +67,7 @@ func errByKafka(log string) error {
 // place applies one operation to all shards of a log, and combines their responses.
 func (o *Operator) place(ctx context.Context, log string, op wire.PlaceOp) (control.KeyPlacement, error) {
 	all := control.KeyPlacement{Keys: control.KeysHome}
-	info, err := o.lookup(ctx, log)
+	info, err := o.brokers.Lookup(ctx, log)
 	if err != nil {
 		return all, err
 	}
@@ -77,7 +77,7 @@ func (o *Operator) place(ctx context.Context, log string, op wire.PlaceOp) (cont
 	running.SetLimit(maxPlacing)
 	for i := range responses {
 		running.Go(func() error {
-			failures[i] = o.call(ctx, log, uint32(i), &wire.Place{Log: info.Log, Shard: uint32(i), Op: op}, &responses[i])
+			failures[i] = o.brokers.Call(ctx, log, uint32(i), &wire.Place{Log: info.Log, Shard: uint32(i), Op: op}, &responses[i])
 			return nil
 		})
 	}

@@ -7,8 +7,10 @@ import (
 	"context"
 	"slices"
 
+	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -35,7 +37,7 @@ func readTransactions(ctx context.Context, store groupstore.Store, names []group
 		groupstore.Transactional
 		err error
 	}
-	results := forEachGroup(names, func(n groupstore.Name) (r result) {
+	results := protocol.ForEachGroup(names, func(n groupstore.Name) (r result) {
 		r.Transactional, r.err = store.Transactional(ctx, n)
 		return r
 	})
@@ -72,7 +74,7 @@ func describeTransaction(n groupstore.Name, r *txn.Record) control.KafkaTransact
 		}
 	}
 	for topicName, count := range shards {
-		doc.Topics = append(doc.Topics, control.KafkaTransactionTopic{Log: storedName(topicName), Topic: topicName, Shards: count})
+		doc.Topics = append(doc.Topics, control.KafkaTransactionTopic{Log: catalog.StoredName(topicName), Topic: topicName, Shards: count})
 	}
 	slices.SortFunc(doc.Topics, func(a, b control.KafkaTransactionTopic) int { return cmp.Compare(a.Log, b.Log) })
 	slices.Sort(doc.Groups)

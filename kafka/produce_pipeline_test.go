@@ -87,7 +87,7 @@ func withPipeline(t *testing.T, test func(*pipeline)) {
 			p.client.Close()
 			running.Wait()
 			p.Close()
-			if !p.server.transcodeBytes.TryAcquire(p.server.cfg.RequestBytes) {
+			if !p.server.produce.TranscodeBytes.TryAcquire(p.server.cfg.RequestBytes) {
 				t.Error("the connection has not returned its memory")
 			}
 		}()

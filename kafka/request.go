@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -13,6 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/cursor"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/produce"
+	"margay.dev/kafka/internal/protocol"
 )
 
 const (
@@ -29,7 +33,7 @@ type request struct {
 	correlation  int32
 	clientID     []byte
 	body         []byte
-	charge       charge
+	charge       memory.Charge
 }
 
 // readAll dispatches requests until the connection must close, and returns the reason.
@@ -40,7 +44,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		}
 	}
 	for ctx.Err() == nil {
-		if c.budget.borrowed.Load() > maxBorrowed { // one connection must not take the shared budget
+		if c.budget.Overdrawn() { // one connection must not take the shared budget
 			c.drain()
 		}
 		var r request
@@ -48,7 +52,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		if err == nil && r.Request != nil {
 			err = c.dispatch(ctx, &r)
 		}
-		c.budget.release(&r.charge) // unless the responder has taken it over
+		c.budget.Release(&r.charge) // unless the responder has taken it over
 		if err != nil {
 			return err
 		}
@@ -66,11 +70,11 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	c.readWithin(transferTimeout)
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	limit := int(min(produceRequest, c.srv.cfg.RequestBytes/2))
-	if c.user == nil && !c.srv.dev() {
+	if !c.loggedIn() && !c.srv.dev() {
 		limit = smallRequest // a client that has not logged in must not hold much memory
 	}
 	if size < requestHead || size > limit {
-		return refuse("a frame of %d bytes is not between %d and %d; check the client's security protocol", size, requestHead, limit)
+		return protocol.Refuse("a frame of %d bytes is not between %d and %d; check the client's security protocol", size, requestHead, limit)
 	}
 	if c.login.step == expectBareToken {
 		plain, err := c.readBody(ctx, size, &r.charge)
@@ -89,9 +93,9 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	switch {
 	// A client may try an ApiVersions that is too new. It gets an error that lists the versions.
 	case !known || version < a.minVersion || version > a.maxVersion && key != kmsg.ApiVersions.Int16():
-		return refuse("%s (key %d) version %d is not supported", kmsg.NameForKey(key), key, version)
+		return protocol.Refuse("%s (key %d) version %d is not supported", kmsg.NameForKey(key), key, version)
 	case size > a.maxSize:
-		return refuse("%s of %d bytes exceeds the limit of %d", kmsg.NameForKey(key), size, a.maxSize)
+		return protocol.Refuse("%s of %d bytes exceeds the limit of %d", kmsg.NameForKey(key), size, a.maxSize)
 	}
 	rest, err := c.readBody(ctx, size-requestHead, &r.charge)
 	if err != nil {
@@ -109,7 +113,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	in.Flexible = r.IsFlexible()
 	in.SkipTags()
 	if in.Bad {
-		return refuse("the header of %s is malformed", kmsg.NameForKey(key))
+		return protocol.Refuse("the header of %s is malformed", kmsg.NameForKey(key))
 	}
 	r.body = in.Rest
 	return nil
@@ -117,7 +121,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 
 func (c *conn) readWithin(d time.Duration) {
 	deadline := c.login.deadline // requests before the login do not extend it
-	if c.user != nil || c.srv.dev() {
+	if c.loggedIn() || c.srv.dev() {
 		deadline = time.Now().Add(d)
 	}
 	_ = c.socket.SetReadDeadline(deadline) // a failure shows in the read
@@ -125,12 +129,12 @@ func (c *conn) readWithin(d time.Duration) {
 
 // readBody reads size bytes. It allocates and charges in proportion to the bytes that have arrived,
 // so a false size costs little.
-func (c *conn) readBody(ctx context.Context, size int, to *charge) ([]byte, error) {
+func (c *conn) readBody(ctx context.Context, size int, to *memory.Charge) ([]byte, error) {
 	var body []byte
 	for len(body) < size {
 		have := len(body)
 		want := min(size, max(16*have, smallRequest))
-		if err := c.budget.reserve(ctx, to, want-have); err != nil {
+		if err := c.budget.Reserve(ctx, to, want-have); err != nil {
 			return nil, err
 		}
 		body = append(make([]byte, 0, want), body...)[:want]
@@ -143,7 +147,7 @@ func (c *conn) readBody(ctx context.Context, size int, to *charge) ([]byte, erro
 
 func (r *request) decode() error {
 	if err := r.ReadFrom(r.body); err != nil {
-		return refuse("%s version %d is malformed: %v", kmsg.NameForKey(r.Key()), r.GetVersion(), err)
+		return protocol.Refuse("%s version %d is malformed: %v", kmsg.NameForKey(r.Key()), r.GetVersion(), err)
 	}
 	return nil
 }
@@ -152,7 +156,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 	switch key := kmsg.Key(r.Key()); {
 	case key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
 		return c.sasl(ctx, r)
-	case c.user != nil: // logged in
+	case c.loggedIn():
 	case !c.srv.dev():
 		return fmt.Errorf("%w: the client sent %s first; configure SASL/PLAIN", errLogin, key.Name())
 	default:
@@ -164,7 +168,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 		// The reader submits batches, so that they do not wait for the responses to earlier requests.
 		return c.produce(ctx, r)
 	}
-	if err := c.budget.reserve(ctx, &r.charge, decodeFactor*len(r.body)); err != nil {
+	if err := c.budget.Reserve(ctx, &r.charge, decodeFactor*len(r.body)); err != nil {
 		return err
 	}
 	if err := r.decode(); err != nil {
@@ -176,9 +180,35 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 			c.skipped = true
 			return nil
 		}
-		response := handle(c, ctx, decoded)
+		response := handle(&c.handlers, ctx, decoded)
 		response.SetVersion(decoded.GetVersion())
 		restrictCodes(response)
+		return response
+	})
+	return nil
+}
+
+// produce submits a request's batches, and leaves it to the responder to await them.
+func (c *conn) produce(ctx context.Context, raw *request) error {
+	r := raw.Request.(*kmsg.ProduceRequest)
+	entries, ok := produce.Decode(r, raw.body)
+	if !ok {
+		return protocol.Refuse("Produce version %d is malformed, or has more than %d topics and partitions", r.Version, produce.MaxEntries)
+	}
+	if err := c.budget.Reserve(ctx, &raw.charge, entries*produce.EntryBytes); err != nil {
+		return err
+	}
+	await, err := c.producer.Submit(ctx, r, entries)
+	if err != nil {
+		return err
+	}
+	c.enqueue(raw, func() kmsg.Response {
+		response, err := await()
+		if errors.Is(err, protocol.ErrReplaced) {
+			c.closeAsReplaced()
+		} else if err != nil {
+			c.stop(err)
+		}
 		return response
 	})
 	return nil
@@ -187,5 +217,5 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 // enqueue passes a request and its charge to the responder.
 func (c *conn) enqueue(r *request, respond func() kmsg.Response) {
 	c.queue <- pending{correlation: r.correlation, charge: r.charge, respond: respond}
-	r.charge = charge{}
+	r.charge = memory.Charge{}
 }

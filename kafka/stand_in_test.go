@@ -73,7 +73,7 @@ func TestRelayNeverGetsAStandInToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &conn{srv: &Server{}, user: &user{credential: key}}
+	c := &conn{srv: &Server{}, login: loginState{credential: key}}
 	if got, err := c.clusterToken(t.Context()); err == nil {
 		t.Errorf("a key that was first used in the outage got the token %q", got.text)
 	}

@@ -10,25 +10,25 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-report-an-unknown-outcome-as-refused",
 			why:  "A producer would conclude that a stored batch is missing.",
-			file: "kafka/native.go",
+			file: "kafka/internal/protocol/errors.go",
 			old:  "		out.Code = errcode.RequestTimedOut\n",
 			new:  "		out.Code = errcode.NotLeaderOrFollower\n",
 
-			caught: by("kafka", "TestUnknownOutcomeIsNeverRefusedOrResent"),
+			caught: by("kafka/internal/produce", "TestUnknownOutcomeIsNeverRefusedOrResent"),
 		},
 		{
 			name: "kafka-blame-the-successor-of-a-failed-batch",
 			why:  "A sequence error makes a producer start a new epoch, and store its retries twice.",
-			file: "kafka/chain.go",
+			file: "kafka/internal/produce/chain.go",
 			old:  "		return c.failure\n",
 			new:  "		return partitionError(err)\n",
 
-			caught: by("kafka", "TestSuccessorInheritsRetriableFailure"),
+			caught: by("kafka/internal/produce", "TestSuccessorInheritsRetriableFailure"),
 		},
 		{
 			name: "kafka-leave-an-unknown-outcome-to-a-plain-producer",
 			why:  "Its retry would get a new sequence, and be stored twice.",
-			file: "kafka/produce_results.go",
+			file: "kafka/internal/produce/results.go",
 			old:  "	case p.uncertain && mayPass(err) &&",
 			new:  "	case false && mayPass(err) &&",
 
@@ -37,11 +37,11 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-begin-a-producer-with-any-batch",
 			why:  "The batch would overtake a predecessor, whose retry would then be refused.",
-			file: "kafka/chain.go",
+			file: "kafka/internal/produce/chain.go",
 			old:  "code.ProducerUnknown && c.isOldest(l):",
 			new:  "code.ProducerUnknown:",
 
-			caught: by("kafka", "TestUnknownProducerBeginsOnlyWithItsOldestBatch"),
+			caught: by("kafka/internal/produce", "TestUnknownProducerBeginsOnlyWithItsOldestBatch"),
 		},
 		{
 			name: "kafka-accept-a-replaced-epoch",
@@ -83,7 +83,7 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-continue-a-position-in-another-log",
 			why:  "A consumer would skip the first records of a topic that was created again.",
-			file: "kafka/fetch.go",
+			file: "kafka/internal/fetch/fetch.go",
 			old:  "	if certain {\n",
 			new:  "	if !certain {\n",
 
@@ -101,7 +101,7 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-move-the-position-past-prepared-records",
 			why:  "A consumer would skip the records that were converted for its next fetch.",
-			file: "kafka/partition_reader.go",
+			file: "kafka/internal/fetch/partition_reader.go",
 			old:  "	r.moveTo(sent, next)\n",
 			new:  "	r.moveTo(sent, max(next, r.next))\n",
 
@@ -110,11 +110,11 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-take-a-retry-for-the-next-wrap",
 			why:  "A retry would get another sequence than its original.",
-			file: "kafka/chain.go",
-			old:  "		previous -= sequenceSpace\n",
+			file: "kafka/internal/produce/chain.go",
+			old:  "		previous -= protocol.SequenceSpace\n",
 			new:  "		previous += 0\n",
 
-			caught: by("kafka", "TestSequencesContinueAcrossTheWrap"),
+			caught: by("kafka/internal/produce", "TestSequencesContinueAcrossTheWrap"),
 		},
 	}, slices.Concat(kafkaGroupRules(), kafkaTransactionRules(), placementRules())...)
 }

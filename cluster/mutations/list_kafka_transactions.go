@@ -100,25 +100,25 @@ func kafkaTransactionRules() []mutation {
 		{
 			name: "kafka-transaction-commit-overtakes-an-earlier-one",
 			why:  "A key's older value would be released last.",
-			file: "kafka/transaction_order.go", old: "open[:max(position, 0)]", new: "open[:0*position]",
+			file: "kafka/internal/txnservice/order.go", old: "open[:max(position, 0)]", new: "open[:0*position]",
 			caught: partitionDown,
 		},
 		{
 			name: "kafka-transaction-end-offset-blocks-a-rebalance",
 			why:  "The transactions of healthy Kafka Streams members would time out.",
-			file: "kafka/transaction_waits.go", old: "return err != nil || !reply.Settled", new: "return err != nil && !reply.Settled",
+			file: "kafka/internal/txnservice/waits.go", old: "return err != nil || !reply.Settled", new: "return err != nil && !reply.Settled",
 			caught: by(system, "TestEndOffsetDoesNotWaitForARebalancingStreamsApplication"),
 		},
 		{
 			name: "kafka-transaction-put-overtakes-a-reported-commit",
 			why:  "A key's new value would be overwritten by an older one.",
-			file: "kafka/transaction_order.go", old: "case t.clear.has(shard):", new: "case true:",
+			file: "kafka/internal/txnservice/order.go", old: "case t.clear.has(shard):", new: "case true:",
 			caught: partitionDown,
 		},
 		{
 			name: "kafka-transaction-offsets-lag-behind-a-reported-commit",
 			why:  "A consumer would process the input of a committed transaction again.",
-			file: "kafka/group_offsets.go", old: "!stable && len(pending) > 0 {", new: "false {",
+			file: "kafka/internal/groupapi/offsets.go", old: "!stable && len(pending) > 0 {", new: "false {",
 			caught: partitionDown,
 		},
 		{

@@ -10,9 +10,9 @@ func placementRules() []mutation {
 		{
 			name: "placement-store-a-misplaced-key-unannounced",
 			why:  "The key's home shard would go on returning its old value.",
-			file: "kafka/placement.go",
-			old:  "if t.Shards == 1 || t.refusesMisplaced() ||",
-			new:  "if t.Shards >= 1 || t.refusesMisplaced() ||",
+			file: "kafka/internal/produce/placement.go",
+			old:  "if t.Shards == 1 || refusesMisplaced(t) ||",
+			new:  "if t.Shards >= 1 || refusesMisplaced(t) ||",
 
 			caught: by(tests, "TestReadsByKeySeeWhatKcatOverwrote"),
 		},

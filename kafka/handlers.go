@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/kafka/internal/admin"
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/fetch"
+	"margay.dev/kafka/internal/groupapi"
+	"margay.dev/kafka/internal/groupshards"
+	"margay.dev/kafka/internal/metadata"
+	"margay.dev/kafka/internal/produce"
+	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/txnapi"
+	"margay.dev/kafka/internal/txnservice"
+	"margay.dev/wire/control"
+)
+
+// This file connects the packages that serve requests to each other, and to the broker.
+
+// services is the state that the handlers of all connections share.
+type services struct {
+	catalog      *catalog.Catalog
+	groups       *groupshards.Shards
+	transactions *txnservice.Service
+	produce      *produce.Service
+	fetch        *fetch.Service
+	admin        *admin.Service
+}
+
+// newServices calls no method of the broker, which may not exist yet.
+func (s *Server) newServices() services {
+	cfg := &s.cfg
+	// Each of these is nil if the broker lacks it.
+	historian, _ := cfg.Broker.(Historian)
+	timestamps, _ := cfg.Broker.(TimestampFinder)
+	transactional, _ := cfg.Broker.(TransactionBroker)
+	staging, _ := cfg.Broker.(StagingBroker)
+	var copyBytes func() map[control.ShardRef]int64
+	if sizer, ok := cfg.Broker.(CopySizer); ok {
+		copyBytes = sizer.CopyBytes
+	}
+
+	var all services
+	all.catalog = catalog.New(control.Node{ID: cfg.Node, KafkaAddress: cfg.Address}, cfg.Broker, historian)
+	all.groups = groupshards.New(groupshards.Config{
+		Catalog: all.catalog, Report: s.report, CreateCache: cfg.Groups.CreateCache, Open: s.openForGroups,
+		Limits: cfg.Limits, MaxTransactionTimeout: cfg.MaxTransactionTimeout,
+	})
+	all.transactions = txnservice.New(txnservice.Config{
+		Catalog: all.catalog, Groups: all.groups, Report: s.report, Broker: transactional, Staging: staging, Dial: s.openForTransactions,
+	})
+	all.produce = &produce.Service{
+		Catalog: all.catalog, Report: s.report,
+		Transcoder: records.NewTranscoder(cfg.Limits), TranscodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
+	}
+	all.fetch = &fetch.Service{
+		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Timestamps: timestamps,
+		FetchBytes: s.fetchBytes, Skipped: s.metrics.skipped,
+	}
+	all.admin = admin.New(admin.Config{
+		Catalog: all.catalog, Report: s.report, MaxBatch: cfg.Limits.Effective().Batch, Dev: s.dev(), CreatesOnUse: s.createsOnUse(),
+		Partitions: cfg.Topics.Partitions, Retention: cfg.Topics.Retention, ShardBytes: cfg.Broker.ShardBytes, CopyBytes: copyBytes,
+	})
+	return all
+}
+
+func (s *Server) createsOnUse() bool { return s.dev() || s.cfg.Topics.CreateOnUse }
+
+// handlers serve the requests of one connection.
+type handlers struct {
+	producer     *produce.Producer
+	fetcher      *fetch.Fetcher
+	metadata     *metadata.Handler
+	admin        *admin.Handler
+	groups       *groupapi.Handler
+	transactions *txnapi.Handler
+}
+
+func (c *conn) newHandlers() handlers {
+	s := c.srv
+	var h handlers
+	h.producer = s.produce.NewProducer(c.user, c.drain, c.openRelay)
+	h.fetcher = s.fetch.NewFetcher(c.user)
+	h.admin = s.admin.NewHandler(c.user, h.fetcher.Learn)
+
+	h.metadata = &metadata.Handler{User: c.user, Catalog: s.catalog, Cluster: s.cfg.Cluster, Report: s.report}
+	if reporter, ok := s.cfg.Broker.(AbsenceReporter); ok {
+		h.metadata.Absent = reporter.Absent
+	}
+	if s.createsOnUse() {
+		h.metadata.CreateMissing = h.admin.CreateMissing
+	}
+
+	h.groups = &groupapi.Handler{
+		User: c.user, Budget: c.budget, Catalog: s.catalog, Groups: s.groups, Transactions: s.transactions,
+		Report: s.report, SessionTimeout: s.cfg.SessionTimeout,
+	}
+	if dialer, ok := s.cfg.Groups.(PeerDialer); ok {
+		h.groups.DialBroker = dialer.DialBroker
+	}
+
+	h.transactions = &txnapi.Handler{
+		User: c.user, Budget: c.budget, Catalog: s.catalog, Groups: s.groups, Transactions: s.transactions,
+		Offsets: h.groups, Report: s.report, CloseAsReplaced: c.closeAsReplaced,
+	}
+	if broker, ok := s.cfg.Broker.(TransactionBroker); ok {
+		h.transactions.Producers = broker.KafkaProducers
+	}
+	return h
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package fetch serves the requests of consumers to a partition's leader: Fetch, ListOffsets and
+// OffsetForLeaderEpoch. A connection's [Fetcher] keeps a subscription for each partition, so that
+// consecutive fetches continue where the last one ended. A fetch runs these steps:
+//
+//  1. Check each partition: the grant, the log that the position is from, the leader and its epoch.
+//  2. Attach the partition's [partitionReader]. If there is none at the requested offset, open one,
+//     with a native subscription. A goroutine of that [link.Subscription] queues frames ahead.
+//  3. Collect: convert the queued frames to Kafka batches, up to the limits. Wait for more frames,
+//     and repeat until the response has its minimum size, is full, has an error or is due.
+//  4. Record in [positions] where the consumer may continue. Encode and send the response.
+//  5. Prepare: convert the records of the next fetch, while the client decodes this response.
+//
+// Invariants:
+//
+//   - Only the connection's responder touches the fetcher and its readers. A subscription's
+//     goroutine touches only its own queue, and signals wake.
+//   - The request's offset decides what is sent. A reader is only a cache, and is replaced if the
+//     consumer is elsewhere. Prepared records do not move its position until a fetch takes them.
+//   - Subscriptions deliver only committed records, so no response holds others.
+//   - A partition's response has records or an error, never both. An error that follows records is
+//     left to the next fetch.
+//   - A fetch never waits for memory. If [memory.Fetch] is exhausted, responses get smaller.
+package fetch
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/user"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const (
+	// maxFetchBytes limits a response, apart from its first batch. A connection prepares as much for
+	// its next response, and queues as much again. It also holds one frame per partition.
+	maxFetchBytes = 8 << 20
+	// scarceFetchBytes replaces maxFetchBytes while the server's [memory.Fetch] is exhausted.
+	scarceFetchBytes = 256 << 10
+	// maxReadAhead limits the bytes that are read ahead for one partition.
+	maxReadAhead = 1 << 20
+	// readerIdle is how long a partition's reader outlives its last fetch. The broker would end a
+	// subscription that is not read after 30 s.
+	readerIdle = 15 * time.Second
+	// SweepInterval is how often a connection should call [Fetcher.Sweep].
+	SweepInterval = readerIdle / 2
+	// recheckEvery is how often a reader confirms that the broker still holds the shard's lease. A
+	// consumer of a deposed leader would otherwise get empty responses, and never look for the new one.
+	recheckEvery = time.Second
+	// backlogWait is the least wait for records that are stored, but not yet read.
+	backlogWait = 100 * time.Millisecond
+)
+
+// Service is what the fetchers of all connections share. Only Timestamps may be nil.
+type Service struct {
+	Catalog    *catalog.Catalog
+	Ends       Ends
+	Timestamps TimestampFinder
+	FetchBytes *memory.Fetch
+	Skipped    prometheus.Counter // counts the lost or unreadable offsets that consumers pass
+	Report     protocol.Report
+
+	abandoned abandonedLosses
+}
+
+// Ends finds the end offsets of partitions that may have transactions.
+type Ends interface {
+	// AffectEnds reports whether there may be any. Otherwise AwaitEnd must not be called.
+	AffectEnds() bool
+	// AwaitEnd returns an end offset that is inside no transaction. stable is set for read_committed.
+	AwaitEnd(ctx context.Context, shard control.ShardRef, stable, compacted bool) (uint64, error)
+	// LeastEnd returns an offset that a shard is sure to reach, or 0. It does not block.
+	LeastEnd(shard control.ShardRef) uint64
+}
+
+// TimestampFinder is kafka.TimestampFinder.
+type TimestampFinder interface {
+	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
+}
+
+// NewFetcher returns the fetcher of one connection, which the caller must close.
+func (s *Service) NewFetcher(u *user.User) *Fetcher {
+	return &Fetcher{Service: s, user: u, wake: make(chan struct{}, 1)}
+}
+
+// Fetcher is the fetch state of a connection. Only the connection's responder may use it.
+type Fetcher struct {
+	*Service
+	user      *user.User
+	positions positions
+
+	wake    chan struct{} // signals that a subscription has a new frame, or has ended
+	readers map[control.ShardRef]*partitionReader
+	notices map[loss]int16 // the last error code sent for each loss that is not passed yet
+	fetches uint64         // number of the latest fetch
+	last    *fetching      // the completed fetch that prepare continues; nil at other times
+}
+
+// Close closes all readers, once the connection has closed.
+func (fr *Fetcher) Close() {
+	fr.abandonLosses()
+	fr.closeIdle(0)
+}
+
+// Sweep closes the readers of the partitions that the consumer has left. Call it every [SweepInterval].
+func (fr *Fetcher) Sweep() { fr.closeIdle(readerIdle) }
+
+// Learn records that the connection now uses the offsets of a log. It reports whether the earlier ones
+// under that name came from another log.
+func (fr *Fetcher) Learn(topicName string, log batch.LogID) (replaced bool) {
+	return fr.positions.learn(topicName, log)
+}
+
+// closeIdle closes the readers that have not been used for d.
+func (fr *Fetcher) closeIdle(d time.Duration) {
+	for ref, r := range fr.readers {
+		if time.Since(r.used) >= d {
+			fr.closeReader(ref)
+		}
+	}
+}
+
+func (fr *Fetcher) closeReader(ref control.ShardRef) {
+	if r := fr.readers[ref]; r != nil {
+		r.close()
+		delete(fr.readers, ref)
+	}
+}
+
+// ResponseSize estimates the size of the response to encode, if that is a fetch's.
+func (fr *Fetcher) ResponseSize() int {
+	const perPartition = 64
+	if fr.last == nil {
+		return 0
+	}
+	return fr.last.size + perPartition*(len(fr.last.parts)+16)
+}
+
+// Recycle frees the buffers of a response that has been encoded.
+func (fr *Fetcher) Recycle() {
+	if fr.last != nil {
+		for _, p := range fr.last.parts {
+			p.records.Release()
+		}
+	}
+}
+
+// Prepare converts the records for the next fetch, while the client decodes the last response.
+// Clients send one fetch at a time, so the two would otherwise alternate.
+func (fr *Fetcher) Prepare() {
+	last := fr.last
+	if last == nil {
+		return
+	}
+	fr.last = nil
+	left := last.limit
+	for _, p := range last.parts {
+		if p.reader != nil && !last.FetchBytes.Exhausted() {
+			left -= p.reader.prepare(left)
+		}
+	}
+}

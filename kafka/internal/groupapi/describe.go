@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groupapi
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/coordinator"
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// stateDead is how Kafka describes a group that does not exist.
+const stateDead = "Dead"
+
+// DescribeGroups describes groups of either protocol in the terms of the classic one.
+func (h *Handler) DescribeGroups(ctx context.Context, r *kmsg.DescribeGroupsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrDescribeGroupsResponse()
+	out.Groups = protocol.ForEachGroup(protocol.Distinct(r.Groups), func(id string) kmsg.DescribeGroupsResponseGroup {
+		g := h.describeGroup(ctx, id)
+		if r.IncludeAuthorizedOperations && g.ErrorCode == errcode.None {
+			g.AuthorizedOperations = h.User.GroupOperations()
+		}
+		return g
+	})
+	return out
+}
+
+func (h *Handler) describeGroup(ctx context.Context, id string) kmsg.DescribeGroupsResponseGroup {
+	var d coordinator.Description
+	shard, name, code := h.Coordinator(ctx, id, token.Subscribe, token.Manage)
+	if code == errcode.None {
+		d, code = shard.Describe(ctx, name)
+	}
+	g := kmsg.NewDescribeGroupsResponseGroup()
+	g.Group, g.ErrorCode, g.ProtocolType = id, code, d.ProtocolType
+	if code == errcode.None {
+		g.State = cmp.Or(d.State, stateDead)
+	}
+	if d.OfConsumers {
+		describeAsClassic(&g, d.Membership)
+		return g
+	}
+	for _, m := range d.Members {
+		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: protocol.OrNull(m.InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host}
+		if d.State == group.Stable {
+			g.Protocol, member.ProtocolMetadata, member.MemberAssignment = d.Protocol, m.Metadata(d.Protocol), m.Assignment
+		}
+		g.Members = append(g.Members, member)
+	}
+	return g
+}
+
+// ListGroups lists the groups that this broker coordinates. Clients ask every broker.
+func (h *Handler) ListGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.Response {
+	out := kmsg.NewPtrListGroupsResponse()
+	if !h.User.MayUseGroups(token.Subscribe, token.Manage) {
+		return out
+	}
+	states, types := newFilter(r.StatesFilter), newFilter(r.TypesFilter)
+	for i := range uint32(control.KafkaGroupsShards) {
+		var all []groupstore.Listed
+		shard, code := h.Groups.Coordinator(ctx, i)
+		if code == errcode.None {
+			all, code = shard.List(ctx, h.User.Tenant, h.User.Namespace)
+		}
+		if code != errcode.None && code != errcode.NotCoordinator {
+			out.ErrorCode, out.Groups = code, nil
+			break
+		}
+		for _, g := range all {
+			listed := kmsg.ListGroupsResponseGroup{
+				Group: g.Name.Group, ProtocolType: g.Summary.ProtocolType, GroupState: g.Summary.State, GroupType: protocol.ProtocolOf(g.Summary),
+			}
+			if states.accepts(listed.GroupState) && types.accepts(listed.GroupType) {
+				out.Groups = append(out.Groups, listed)
+			}
+		}
+	}
+	return out
+}
+
+// filter is a set of names whose case does not matter. If it is empty, it accepts all.
+type filter map[string]bool
+
+func newFilter(names []string) filter {
+	f := filter{}
+	for _, name := range names {
+		f[strings.ToLower(strings.TrimSpace(name))] = true
+	}
+	return f
+}
+
+func (f filter) accepts(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
+
+// DeleteGroups deletes groups without members, with their offsets.
+func (h *Handler) DeleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrDeleteGroupsResponse()
+	out.Groups = protocol.ForEachGroup(protocol.Distinct(r.Groups), func(id string) kmsg.DeleteGroupsResponseGroup {
+		shard, name, code := h.Coordinator(ctx, id, token.Subscribe, token.Manage)
+		if code == errcode.None {
+			code = shard.Delete(ctx, name, h.User.MayUseOffsets)
+		}
+		return kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code}
+	})
+	return out
+}

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package groupapi serves the requests of consumer groups. It checks grants, and converts between Kafka's
+// messages and the calls of package coordinator, which holds the groups.
+package groupapi
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/coordinator"
+	"margay.dev/kafka/internal/groupshards"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/txnservice"
+	"margay.dev/kafka/internal/user"
+	"margay.dev/wire/session"
+	"margay.dev/wire/token"
+)
+
+// Handler serves one user. Only DialBroker may be nil.
+type Handler struct {
+	User         *user.User
+	Budget       *memory.Budget
+	Catalog      *catalog.Catalog
+	Groups       *groupshards.Shards
+	Transactions *txnservice.Service
+	Report       protocol.Report
+	// SessionTimeout is that of the members with group.protocol=consumer.
+	SessionTimeout time.Duration
+	// DialBroker is kafka.PeerDialer.DialBroker.
+	DialBroker func(ctx context.Context, address string) (session.Conn, error)
+}
+
+// Coordinator returns a group's coordinator if it runs here and the user has one of the actions.
+func (h *Handler) Coordinator(ctx context.Context, id string, actions ...token.Action) (*coordinator.Shard, groupstore.Name, int16) {
+	n, refusal := h.User.GroupName(id, actions...)
+	if refusal != nil {
+		return nil, n, refusal.Code
+	}
+	shard, code := h.Groups.Coordinator(ctx, n.Shard())
+	return shard, n, code
+}

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+// Lane matches the responses on one lane to their requests. It is safe for concurrent use.
+type Lane struct {
+	lane  *session.Lane
+	ended chan struct{}
+
+	mu      sync.Mutex
+	last    uint64
+	waiting map[uint64]chan response
+}
+
+type response struct {
+	header wire.Header
+	body   []byte
+}
+
+// Call is a request in flight. Its owner must call Wait once.
+type Call struct {
+	caller      *Lane
+	correlation uint64
+	response    chan response
+}
+
+// Pending reports whether k is a request in flight, and not the zero value.
+func (k Call) Pending() bool { return k.caller != nil }
+
+func (c *Lane) receive() {
+	for {
+		h, err := c.lane.ReadHeader()
+		if err != nil {
+			return
+		}
+		body, err := c.lane.AppendBody(nil)
+		if err != nil {
+			return
+		}
+		if to := c.forget(h.Corr); to != nil {
+			to <- response{h, body}
+		}
+	}
+}
+
+func (c *Lane) forget(correlation uint64) chan response {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	to := c.waiting[correlation]
+	delete(c.waiting, correlation)
+	return to
+}
+
+// Start sends a request. It blocks while the broker does not read the lane, at most until writeGrace
+// after ctx ends. A frame cannot be abandoned halfway, so the lane ends then. Wait reports that, like
+// any other failure.
+func (c *Lane) Start(ctx context.Context, request wire.Frame) Call {
+	c.mu.Lock()
+	c.last++
+	k := Call{c, c.last, make(chan response, 1)}
+	c.waiting[k.correlation] = k.response
+	c.mu.Unlock()
+	var written atomic.Bool
+	defer written.Store(true)
+	abandon := func() {
+		if !written.Load() {
+			c.lane.Reset(code.Timeout)
+		}
+	}
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(writeGrace, abandon) })()
+	if p, ok := request.(*wire.Publish); ok {
+		_ = c.lane.Write(p.AppendHead(nil, k.correlation), p.Batch)
+	} else {
+		_ = c.lane.Write(wire.AppendFrame(nil, k.correlation, request))
+	}
+	return k
+}
+
+// Wait parses the response into out. If none arrives, the error has the class unknown.
+func (k Call) Wait(ctx context.Context, out wire.Frame) *code.Error {
+	select {
+	case r := <-k.response:
+		return r.parse(out)
+	case <-ctx.Done():
+	case <-k.caller.ended:
+	}
+	waiting := k.caller.forget(k.correlation)
+	if waiting == nil {
+		// The receiver has claimed the call, and is about to deliver. A known outcome is better.
+		return (<-k.response).parse(out)
+	}
+	return code.New(code.OutcomeUnknown, "the broker did not respond in time")
+}
+
+func (r response) parse(out wire.Frame) *code.Error {
+	var refusal wire.Error
+	switch {
+	case r.header.Type == out.Type() && wire.ParseFrame(r.header, out, r.body) == nil:
+		return nil
+	case r.header.Type == wire.TypeError && refusal.Parse(r.body) == nil:
+		return refusal.Err()
+	}
+	return code.New(code.Internal, "cannot read the broker's %s frame", r.header.Type)
+}
+
+// Call sends a request and waits for its response. The error is a *code.Error.
+func (c *Lane) Call(ctx context.Context, request, out wire.Frame) error {
+	if err := c.Start(ctx, request).Wait(ctx, out); err != nil {
+		return err
+	}
+	return nil
+}
+
+// writeGrace keeps a request that is cancelled or late from ending a lane that the broker is reading.
+const writeGrace = 500 * time.Millisecond

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package link speaks Margay's own protocol to brokers, for the Kafka listener and its operator.
+package link
+
+import (
+	"context"
+	"sync"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/session"
+)
+
+// Features includes routing, without which the broker would forward publishes to other leaders.
+const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
+	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth
+
+// Conn is a connection to a broker in Margay's own protocol.
+type Conn struct {
+	Session session.Conn
+	// Control is the first lane. It serves every request other than publishes and subscriptions.
+	Control *Lane
+	// Writes is the lane for publishes, so that reads proceed while a write waits for memory. It is nil
+	// until [Conn.OpenWrites].
+	Writes  *Lane
+	running sync.WaitGroup
+}
+
+// Open starts the protocol on a connection, and presents a token. If it fails, it closes the connection.
+func Open(ctx context.Context, conn session.Conn, client string, offered wire.Features, token string) (*Conn, error) {
+	n, err := Greet(ctx, conn, client, offered)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.Authenticate(ctx, token); err != nil {
+		n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+// Greet is like [Open], but leaves it to the caller to authenticate.
+func Greet(ctx context.Context, conn session.Conn, client string, offered wire.Features) (*Conn, error) {
+	conn.SetMaxFrame(wire.MaxFrame)
+	n := &Conn{Session: conn}
+	lane, err := session.Greet(ctx, conn, client, offered)
+	if err != nil {
+		n.Close()
+		return nil, err
+	}
+	n.Control = n.startCaller(lane)
+	return n, nil
+}
+
+// Authenticate presents a token, which replaces any earlier one.
+func (n *Conn) Authenticate(ctx context.Context, token string) error {
+	return n.Control.Call(ctx, &wire.Auth{Token: token}, &wire.AuthOk{})
+}
+
+// OpenWrites opens the lane for publishes.
+func (n *Conn) OpenWrites(ctx context.Context) error {
+	lane, err := n.Session.OpenLane(ctx)
+	if err == nil {
+		n.Writes = n.startCaller(lane)
+	}
+	return err
+}
+
+// Offsets returns the readable range of a shard.
+func (n *Conn) Offsets(ctx context.Context, log batch.LogID, shard uint32) (bounds wire.OffsetsOk, err error) {
+	err = n.Control.Call(ctx, &wire.Offsets{Log: log, Shard: shard}, &bounds)
+	return bounds, err
+}
+
+// Close ends the connection, and waits for its goroutines.
+func (n *Conn) Close() {
+	_ = n.Session.Close(0, "") // the connection ends either way
+	n.running.Wait()
+}
+
+// startCaller begins to read a lane's responses. If the lane fails, the connection closes.
+func (n *Conn) startCaller(lane *session.Lane) *Lane {
+	c := &Lane{lane: lane, waiting: map[uint64]chan response{}, ended: make(chan struct{})}
+	n.running.Go(func() {
+		c.receive()
+		_ = n.Session.Close(0, "") // the connection ends either way
+		lane.Reset(0)
+		close(c.ended)
+	})
+	return c
+}

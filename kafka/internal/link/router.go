@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
+)
+
+const (
+	// brokerWait limits a connection attempt or read. A broker that exceeds it is not asked
+	// again, so that the others can still respond within the REST request's time.
+	brokerWait = 1500 * time.Millisecond
+	// leaderRetry is the pause before a refused request is repeated.
+	leaderRetry = 50 * time.Millisecond
+)
+
+// Router sends requests to the leaders of shards, for the duration of one request of a user. It remembers
+// routes and failed connections. It is safe for concurrent use.
+type Router struct {
+	Seeds      []string // addresses of the brokers that Lookup asks, in this order
+	Token      string
+	Dial       func(ctx context.Context, address string) (session.Conn, error)
+	RetryUntil time.Time // until when refused requests are repeated
+
+	links Memo[string, *Conn]         // by address
+	logs  Memo[string, *wire.LogInfo] // by full name
+}
+
+// Close ends the connections. It must not run concurrently with other methods.
+func (b *Router) Close() {
+	for _, link := range b.links.results {
+		if n, err := link(); err == nil {
+			n.Close()
+		}
+	}
+}
+
+// Conn returns the connection to an address, which it opens at most once.
+func (b *Router) Conn(ctx context.Context, address string) (*Conn, error) {
+	n, err := b.links.Get(address, func() (*Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, brokerWait)
+		defer cancel()
+		conn, err := b.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return Open(ctx, conn, "margay-controlplane", Features, b.Token)
+	})
+	if err == nil {
+		err = n.Session.Err()
+	}
+	if err != nil {
+		return nil, code.New(code.Unavailable, "connect to broker %s: %s", address, code.From(err).Message)
+	}
+	return n, nil
+}
+
+// ask sends one request. Only a write can have an unknown outcome.
+func ask(ctx context.Context, n *Conn, request, response wire.Frame) error {
+	if request.Type() == wire.TypePublish {
+		return n.Control.Call(ctx, request, response)
+	}
+	ctx, cancel := context.WithTimeout(ctx, brokerWait)
+	defer cancel()
+	err := n.Control.Call(ctx, request, response)
+	if errors.Is(err, code.OutcomeUnknown) {
+		_ = n.Session.Close(code.Timeout, "no response in time") // it is of no further use either way
+		return code.New(code.Unavailable, "broker %s did not respond in time", n.Session.RemoteAddr())
+	}
+	return err
+}
+
+func refused(err error) bool { return err != nil && code.From(err).Class == code.ClassRefused }
+
+// Lookup finds a log through the first broker that can tell.
+func (b *Router) Lookup(ctx context.Context, name string) (*wire.LogInfo, error) {
+	return b.logs.Get(name, func() (*wire.LogInfo, error) {
+		for {
+			var err error = code.New(code.Unavailable, "no broker is registered")
+			for _, seed := range b.Seeds {
+				var n *Conn
+				var info wire.LogInfo
+				n, err = b.Conn(ctx, seed)
+				if err == nil {
+					err = ask(ctx, n, &wire.Lookup{Name: name}, &info)
+				}
+				if !refused(err) {
+					return &info, err
+				}
+			}
+			if !b.mayRetry(ctx) {
+				return nil, err
+			}
+		}
+	})
+}
+
+func (b *Router) mayRetry(ctx context.Context) bool {
+	return time.Now().Before(b.RetryUntil) && wait.Sleep(ctx, leaderRetry)
+}
+
+// AtLeader runs do with the connection to a shard's leader. After a refusal it finds the leader again.
+func (b *Router) AtLeader(ctx context.Context, name string, shard uint32, do func(*Conn) error) error {
+	for {
+		info, err := b.Lookup(ctx, name)
+		if err != nil {
+			return err
+		}
+		n, err := b.linkLeader(ctx, info, name, shard)
+		if err == nil {
+			err = do(n)
+		}
+		if !refused(err) { // a write of unknown outcome must not be repeated
+			return err
+		}
+		if !b.mayRetry(ctx) {
+			return err
+		}
+		b.logs.forget(name)
+	}
+}
+
+func (b *Router) linkLeader(ctx context.Context, info *wire.LogInfo, name string, shard uint32) (*Conn, error) {
+	if int(shard) >= len(info.Shards) || info.Shards[shard].Address == "" {
+		return nil, code.New(code.Unavailable, "shard %d of %s has no leader", shard, name)
+	}
+	return b.Conn(ctx, info.Shards[shard].Address)
+}
+
+// Call sends a request to a shard's leader, as [Router.AtLeader] does.
+func (b *Router) Call(ctx context.Context, name string, shard uint32, request, response wire.Frame) error {
+	return b.AtLeader(ctx, name, shard, func(n *Conn) error { return ask(ctx, n, request, response) })
+}

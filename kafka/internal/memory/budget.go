@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package memory bounds the memory of Kafka requests and responses, and pools their buffers.
+package memory
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/kafka/internal/protocol"
+)
+
+const (
+	// allowance is the memory for pending requests that a connection has to itself. Small requests
+	// therefore proceed while other connections exhaust the shared budget.
+	allowance = 256 << 10
+	// maxBorrowed is the share of the server's budget above which a connection reads no new request.
+	maxBorrowed = 16 << 20
+	// budgetTimeout limits the wait for the shared budget, which partly read requests may all hold.
+	budgetTimeout = 10 * time.Second
+)
+
+// Budget accounts for the memory of one connection's pending requests.
+type Budget struct {
+	shared        *semaphore.Weighted
+	own, borrowed atomic.Int64
+	current       *Charge // of the request that the responder is serving; only the responder uses it
+}
+
+// NewBudget returns a connection's budget, which borrows from the server's beyond its allowance.
+func NewBudget(shared *semaphore.Weighted) *Budget { return &Budget{shared: shared} }
+
+// Overdrawn reports whether the connection has borrowed so much that it must read no new request.
+func (b *Budget) Overdrawn() bool { return b.borrowed.Load() > maxBorrowed }
+
+// Serve makes c the charge of the current request, to which the three methods below refer.
+func (b *Budget) Serve(c *Charge) { b.current = c }
+
+// ReleaseCurrent releases the current request's charge. Further calls do nothing.
+func (b *Budget) ReleaseCurrent() { b.Release(b.current) }
+
+// CurrentBorrows reports whether the current request holds some of the shared budget.
+func (b *Budget) CurrentBorrows() bool { return b.current.borrowed > 0 }
+
+// Borrow adds size bytes of the shared budget to the current request, if they are available now.
+func (b *Budget) Borrow(size int) bool {
+	n := int64(size)
+	if !b.shared.TryAcquire(n) {
+		return false
+	}
+	b.borrowed.Add(n)
+	b.current.borrowed += n
+	return true
+}
+
+// Charge is the part of a budget that one request holds.
+type Charge struct{ own, borrowed int64 }
+
+// Reserve adds size bytes to a charge. Only the connection's reader calls it.
+func (b *Budget) Reserve(ctx context.Context, to *Charge, size int) error {
+	n := int64(size)
+	if b.own.Load()+n <= allowance { // the responder only lowers own, so the sum stays within it
+		b.own.Add(n)
+		to.own += n
+		return nil
+	}
+	if !b.shared.TryAcquire(n) {
+		wait, cancel := context.WithTimeout(ctx, budgetTimeout)
+		defer cancel()
+		if err := b.shared.Acquire(wait, n); err != nil {
+			return protocol.Refuse("the memory for pending Kafka requests is exhausted")
+		}
+	}
+	b.borrowed.Add(n)
+	to.borrowed += n
+	return nil
+}
+
+// Release returns a charge to the budget, and empties it.
+func (b *Budget) Release(c *Charge) {
+	b.own.Add(-c.own)
+	if c.borrowed > 0 {
+		b.borrowed.Add(-c.borrowed)
+		b.shared.Release(c.borrowed)
+	}
+	*c = Charge{}
+}

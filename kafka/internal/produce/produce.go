@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package produce serves Produce. A request takes these steps:
+//
+//  1. The connection's reader calls [Decode] and [Producer.Submit]. Each batch is checked, numbered in its
+//     [chain], transcoded and sent to its shard. The reader does not wait for the result, so the
+//     connection's later requests are in flight too.
+//  2. The connection's responder awaits the results in order. It resends a batch if the client could not
+//     safely do so itself; see [Producer.prepareResend].
+package produce
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/link"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/user"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+const (
+	maxChains = 16_384 // per connection
+	// maxInvalidRecords bounds the records that one response names as invalid.
+	maxInvalidRecords = 1000
+)
+
+// Service is what the producers of all connections share. All fields are required.
+type Service struct {
+	Catalog        *catalog.Catalog
+	Transcoder     *records.Transcoder
+	TranscodeBytes *semaphore.Weighted // bounds the memory for transcoding
+	Report         protocol.Report
+}
+
+// Producer is the produce state of a connection.
+type Producer struct {
+	*Service
+	user *user.User
+	// drain waits until the connection's earlier requests have their responses.
+	drain func()
+
+	// Owned by the reader.
+	chains map[chainKey]*chain
+	// incomplete is set once a batch is missing from the chains, although its producer may retry it.
+	incomplete bool
+
+	// stalled is set when a batch fails. The reader then lets the pipeline empty, because batches that
+	// follow a missing one would all be refused and resent.
+	stalled   atomic.Bool
+	scattered scatteredTopics
+	// relay is a second connection to the listener's broker, on which that broker forwards publishes to
+	// their leader. It reveals the outcome of a batch after the lead has moved. Most producers never open it.
+	relay     *link.Kept
+	openRelay func(context.Context) (*link.Conn, error)
+}
+
+// NewProducer returns the producer of one connection, which the caller must close. drain must wait until
+// the connection's earlier requests have their responses. openRelay must open a connection of the user,
+// with its lane for writes, on which the broker forwards publishes.
+func (s *Service) NewProducer(u *user.User, drain func(), openRelay func(context.Context) (*link.Conn, error)) *Producer {
+	return &Producer{Service: s, user: u, drain: drain, chains: map[chainKey]*chain{}, relay: link.NewKept(), openRelay: openRelay}
+}
+
+// publish is one partition's batch on its way to the shard.
+type publish struct {
+	topic     catalog.Topic
+	shard     uint32
+	records   records.Produced // kept for a resend, because its transcoding can be much larger
+	chain     *chain           // nil if the batch is unreadable or unauthorized
+	numbering numbering
+	stamp     int64 // the broker's time at the first attempt, in Unix milliseconds
+	lane      *link.Lane
+	call      link.Call      // the latest attempt, until its response has been received
+	stored    wire.Published // the response to the latest attempt, unless it failed
+	failure   *code.Error    // why the latest attempt failed
+	// uncertain is set if the batch may be stored, and a retry by its producer would store it again.
+	uncertain bool
+	refusal   *errcode.Error // set if the batch has failed and is not sent again
+	invalid   []kmsg.ProduceResponseTopicPartitionErrorRecord
+}
+
+// Submit submits the batches of a request that [Decode] has found the given number of entries in. Only
+// the connection's reader calls it. The responder must then call await, for the requests in their order.
+// It returns the response, or nil if there is none. After an error of either, the connection must close.
+func (pr *Producer) Submit(ctx context.Context, r *kmsg.ProduceRequest, entries int) (await func() (kmsg.Response, error), _ error) {
+	if pr.user.Link.Writes == nil {
+		if err := pr.user.Link.OpenWrites(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if pr.stalled.Load() {
+		pr.drain()
+		pr.stalled.Store(false)
+	}
+	if r.Acks == 0 { // the client may leave as soon as it has sent the request
+		ctx = context.WithoutCancel(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, protocol.TimeoutOf(r.TimeoutMillis))
+	publishes := make([]publish, 0, entries)
+	invalid := 0
+	for _, asked := range r.Topics {
+		t, lookup := pr.user.Topic(asked.Topic, token.Publish, token.Write)
+		for _, part := range asked.Partitions {
+			p := publish{topic: t, shard: uint32(part.Partition), lane: pr.user.Link.Writes, refusal: checkProduce(r)}
+			if p.refusal == nil {
+				p.refusal = pr.submit(ctx, &p, asked.Topic, lookup, part.Records)
+			}
+			if p.chain == nil {
+				pr.incomplete = true
+			}
+			invalid += len(p.invalid)
+			if invalid > maxInvalidRecords {
+				p.invalid = nil
+			}
+			publishes = append(publishes, p)
+		}
+	}
+	return func() (kmsg.Response, error) {
+		defer cancel()
+		return pr.produced(ctx, r, publishes)
+	}, nil
+}
+
+func checkProduce(r *kmsg.ProduceRequest) *errcode.Error {
+	switch {
+	case r.Version < 3:
+		return errcode.New(errcode.UnsupportedVersion, "message formats 0 and 1 are not supported: upgrade the client, or raise its protocol version")
+	case r.Acks < -1 || r.Acks > 1:
+		return errcode.New(errcode.InvalidRequiredAcks, "acks must be 0, 1 or all")
+	}
+	return nil
+}
+
+// submit numbers a batch and sends it to its shard. lookup is the error of finding p.topic.
+func (pr *Producer) submit(ctx context.Context, p *publish, name string, lookup *errcode.Error, data []byte) (refusal *errcode.Error) {
+	// A batch that its producer will retry must join its chain even if it is refused below. Its
+	// successors then inherit its error; see [chain.judge].
+	if lookup != nil && !lookup.Retriable() {
+		return lookup
+	}
+	p.records, refusal = records.Check(data)
+	if refusal != nil {
+		return refusal
+	}
+	ch := pr.chainOf(name, p.shard, p.records)
+	p.chain = ch
+	p.numbering = numbering{base: p.records.BaseSequence(), resends: ch.resends.Load()}
+	p.numbering.soleRoute = !pr.incomplete && pr.Catalog.BrokerCount() <= 1
+	if refusal := pr.Catalog.CheckLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
+		return refusal
+	}
+	if p.records.Transactional() && pr.user.Connection == 0 { // the batch would be stored at once
+		return errcode.New(errcode.InvalidTxnState, "this broker cannot store transactions")
+	}
+	if refusal := p.checkSize(); refusal != nil {
+		return refusal
+	}
+	generation := p.topic.Routes[p.shard].Generation
+	if ch.idempotent && (ch.log != p.topic.ID || ch.generation != generation) {
+		// Kafka's sequences wrap, and the shard's do not. The producer may have written through another
+		// connection or leader, so only the shard knows how often they have wrapped.
+		timed, cancel := context.WithTimeout(ctx, protocol.LookupTimeout)
+		defer cancel()
+		var last wire.ProducerLast
+		if err := pr.user.Link.Control.Call(timed, &wire.ProducerState{Log: p.topic.ID, Shard: p.shard, Producer: ch.producer}, &last); err != nil {
+			return protocol.PartitionError(err)
+		}
+		ch.last = last.LastSequence
+	}
+	ch.log, ch.generation = p.topic.ID, generation
+	p.numbering.previous, p.numbering.sequence = ch.number(p.records.BaseSequence(), p.records.Count())
+	if refusal := pr.sendBatch(ctx, p); refusal != nil {
+		return refusal // the next batch must not name one that was never sent
+	}
+	ch.last = p.numbering.sequence
+	return nil
+}
+
+func (pr *Producer) chainOf(name string, shard uint32, b records.Produced) *chain {
+	key := chainKey{topic: name, shard: shard, transactional: b.Transactional()}
+	if b.ProducerID() >= 0 {
+		key.producer = producerOf(b.ProducerID(), b.ProducerEpoch())
+	}
+	ch := pr.chains[key]
+	if ch == nil {
+		if len(pr.chains) >= maxChains {
+			clear(pr.chains) // the shards have all that correctness needs
+			pr.incomplete = true
+		}
+		ch = &chain{producer: key.producer, idempotent: key.producer != 0}
+		if !ch.idempotent {
+			ch.producer = max(rand.Uint64(), 1) // zero would turn the shard's deduplication off
+		}
+		if key.transactional { // a slot outlives its epochs
+			ch.producer = protocol.SlotProducer(b.ProducerID())
+		}
+		pr.chains[key] = ch
+	}
+	return ch
+}
+
+// sendBatch transcodes a batch and starts p.call.
+func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
+	working := p.records.WorkingMemory()
+	if err := pr.TranscodeBytes.Acquire(ctx, working); err != nil { // also if ctx has ended already
+		return errcode.New(errcode.RequestTimedOut, "the batch could not be submitted in time")
+	}
+	buf := memory.GetBuffer(len(p.records))
+	defer memory.PutBuffer(buf)
+	to := records.Target{Producer: p.chain.producer, Sequence: p.numbering.sequence, Now: time.Now().UnixMilli() * 1000, Invalid: p.blame}
+	if p.topic.Compacted() {
+		to.CheckKey = func(key []byte) *errcode.Error { return pr.checkKey(p.topic, p.shard, key) }
+	}
+	p.applyTimestampRules(&to)
+	b, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
+	kept := min(int64(len(b)), working) // the write may wait for a quota
+	pr.TranscodeBytes.Release(working - kept)
+	defer pr.TranscodeBytes.Release(kept)
+	if refusal != nil {
+		return refusal
+	}
+	*buf = b
+	if refusal := pr.placeKeys(ctx, p.topic, p.shard, b); refusal != nil {
+		return refusal
+	}
+	deadline, _ := ctx.Deadline()
+	request := &wire.Publish{
+		Log: p.topic.ID, Shard: p.shard, Previous: p.numbering.follows(), Batch: b,
+		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)), // zero would mean the default
+	}
+	if p.chain.idempotent {
+		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
+		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
+	}
+	if p.records.Transactional() {
+		request.Connection = pr.user.Connection
+	}
+	p.call = p.lane.Start(ctx, request)
+	return nil
+}
+
+// blame names a record in the response. The Java client then tells it from the rest of its batch.
+func (p *publish) blame(index int32, why *errcode.Error) {
+	p.invalid = append(p.invalid, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: index, ErrorMessage: &why.Message})
+}
+
+// Close closes the relay, and lets the shards forget the producers that the connection made up.
+// Idempotent producers stay, because they retry on other connections.
+func (pr *Producer) Close(ctx context.Context) {
+	pr.relay.Close()
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for key, ch := range pr.chains {
+		if !ch.idempotent && ch.last > 0 && ctx.Err() == nil {
+			request := &wire.ProducerClose{Log: ch.log, Shard: key.shard, Producer: ch.producer}
+			_ = pr.user.Link.Control.Call(ctx, request, &wire.Done{}) // otherwise it expires
+		}
+	}
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package protocol holds the limits, errors and conversions that the handlers of all Kafka requests share.
+package protocol
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/control"
+)
+
+const (
+	// RequestTimeout limits the work for a request, also if it asks for longer.
+	RequestTimeout = 30 * time.Second
+	// LookupTimeout limits a question to a shard while the connection's later requests wait.
+	LookupTimeout = 5 * time.Second
+	// EndPatience is how long a request for offsets waits for transactions. It is below the clients'
+	// shortest request timeouts.
+	EndPatience = 8 * time.Second
+	// SequenceSpace is where Kafka's sequence numbers wrap to zero.
+	SequenceSpace = 1 << 31
+	// OffsetLatest stands for a partition's end offset in ListOffsets and DeleteRecords.
+	OffsetLatest = -1
+)
+
+// Report logs an event that clients can cause. It may drop the event if there are many.
+type Report = func(msg string, args ...any)
+
+// TimeoutOf converts a request's timeout. Clients send zero or less if they have none.
+func TimeoutOf(millis int32) time.Duration {
+	if millis <= 0 {
+		return RequestTimeout
+	}
+	return min(time.Duration(millis)*time.Millisecond, RequestTimeout)
+}
+
+// OrEmpty converts a nullable string.
+func OrEmpty(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// OrNull converts a string to a nullable one.
+func OrNull(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+// Distinct removes repeats and keeps the order. A short request could otherwise ask for a large
+// result many times.
+func Distinct[T comparable](all []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(all, func(v T) bool {
+		repeated := seen[v]
+		seen[v] = true
+		return repeated
+	})
+}
+
+// ForEachGroup serves the groups of a request concurrently, and returns the results in order. Loading
+// a group takes a flushed write, and concurrent writes share a flush.
+func ForEachGroup[G, R any](groups []G, serve func(G) R) []R {
+	results := make([]R, len(groups))
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(len(groups), groupWorkers) {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(groups)); i = next.Add(1) - 1 {
+				results[i] = serve(groups[i])
+			}
+		})
+	}
+	workers.Wait()
+	return results
+}
+
+// groupWorkers is how many groups of one request are served at once.
+const groupWorkers = 64
+
+// ProtocolOf returns a group's value of group.protocol.
+func ProtocolOf(s groupstore.Summary) string {
+	if s.Consumer {
+		return control.KafkaProtocolConsumer
+	}
+	return control.KafkaProtocolClassic
+}
+
+// SlotProducer returns the producer id of a transactional producer's batches and slots. Kafka's 0 is a
+// valid id, but a shard's is not.
+func SlotProducer(id int64) uint64 { return uint64(id) + 1 }

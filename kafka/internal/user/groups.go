@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package user
+
+import (
+	"slices"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/token"
+)
+
+// MayUseGroups reports whether the user has one of the actions on some topic of the namespace. A grant
+// that is limited to some keys cannot fetch, and so does not count.
+func (u *User) MayUseGroups(actions ...token.Action) bool {
+	whole := token.Claims{Grants: slices.DeleteFunc(slices.Clone(u.Claims().Grants), func(g token.Grant) bool { return len(g.Keys) > 0 })}
+	return slices.ContainsFunc(actions, func(a token.Action) bool { return whole.AllowsSome(a, u.Tenant, u.Namespace) })
+}
+
+// MayUseOffsets reports whether the user may read and change a group's offsets in a topic.
+func (u *User) MayUseOffsets(topicName string) bool {
+	name, claims := u.FullName(topicName), u.claimsFor(topicName)
+	return claims.AllowsKey(token.Subscribe, name, nil) || claims.Allows(token.Manage, name)
+}
+
+// GroupName checks a group's name, and that the user has one of the actions.
+func (u *User) GroupName(id string, actions ...token.Action) (groupstore.Name, *errcode.Error) {
+	n := groupstore.Name{Tenant: u.Tenant, Namespace: u.Namespace, Group: id}
+	switch {
+	case !u.MayUseGroups(actions...):
+		return n, errcode.New(errcode.GroupAuthorizationFailed, "the API key does not grant subscribe on any topic in %s/%s", u.Tenant, u.Namespace)
+	case !group.ValidName(id):
+		return n, errcode.New(errcode.InvalidGroupID, "a group's name must be 1 to %d bytes of UTF-8", group.MaxName)
+	}
+	return n, nil
+}
+
+// MayUseTransactions reports whether the user has one of the actions, or may produce, on some topic of
+// the namespace.
+func (u *User) MayUseTransactions(actions ...token.Action) bool {
+	for _, a := range append(actions, token.Publish, token.Write) {
+		if u.Claims().AllowsSome(a, u.Tenant, u.Namespace) {
+			return true
+		}
+	}
+	return false
+}
+
+// TransactionalName checks a transactional id, and that the user may produce or has one of the actions.
+func (u *User) TransactionalName(id string, actions ...token.Action) (groupstore.Name, *errcode.Error) {
+	n := groupstore.Name{Tenant: u.Tenant, Namespace: u.Namespace, Group: id}
+	switch {
+	case !u.MayUseTransactions(actions...):
+		return n, errcode.New(errcode.TransactionalIDAuthorizationFailed, "the API key does not grant publish on any topic in %s/%s", u.Tenant, u.Namespace)
+	case !group.ValidName(id):
+		return n, errcode.New(errcode.InvalidRequest, "transactional.id must be 1 to %d bytes of UTF-8", group.MaxName)
+	}
+	return n, nil
+}
