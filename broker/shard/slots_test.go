@@ -250,7 +250,8 @@ func TestTransactionsAreReleasedWholeInTheOrderOfTheirCommits(t *testing.T) {
 			l.stage(producer, 1)
 			l.stage(producer, 2)
 		}
-		for _, producer := range []uint64{3, 1, 2} { // all at the same time
+		for _, producer := range []uint64{3, 1, 2} {
+			l.now-- // undoes the tick of the step, so that all commit at the same time
 			l.changeSlot(producer, 1, batch.SlotCommitted)
 		}
 		l.flush()
