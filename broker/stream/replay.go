@@ -38,9 +38,6 @@ func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error)
 			return err
 		}
 	}
-	if err := p.checkTrimmed(p.next); err != nil { // after the lookup, which skips trimmed records
-		return err
-	}
 	buf := chunks.Get().(*[readChunk]byte)
 	defer chunks.Put(buf)
 	for read := 0; len(r.page.Records) > 0; {
@@ -73,20 +70,6 @@ func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error)
 	v := p.shard.View()
 	s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
 	return nil
-}
-
-// checkTrimmed refuses a Kafka consumer's position in the trimmed part of a cache, as Kafka does. Other
-// readers get a gap instead.
-func (p *part) checkTrimmed(offset uint64) error {
-	if !p.kafka {
-		return nil
-	}
-	v := p.shard.View()
-	if offset >= v.Trimmed {
-		return nil
-	}
-	v.Start.Offset = v.Earliest
-	return v.OutOfRange(offset)
 }
 
 // sameBatch returns the leading records that are stored in one batch.

@@ -106,9 +106,6 @@ func (x *part) startFresh(ctx context.Context, from uint64, start shard.LogStart
 }
 
 func (s *Subscription) startAt(ctx context.Context, x *part, offset, generation uint64) error {
-	if err := x.checkTrimmed(offset); err != nil {
-		return err
-	}
 	var refused *code.Error
 	if err := x.shard.Ask(ctx, func(c *shard.Core) { refused = c.CheckReplay(offset, generation) }); err != nil {
 		return err

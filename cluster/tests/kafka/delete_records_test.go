@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -55,7 +56,13 @@ func TestDeleteRecordsTrimsACompactedTopic(t *testing.T) {
 		if first := s.stored("t")[0].Offset; int64(first) < offset {
 			t.Errorf("%s: a native replay begins at %d, want at least %d", when, first, offset)
 		}
-		expectCode(t, when+": a fetch before the start", c.fetch("t", offset-1, 0).ErrorCode, kerr.OffsetOutOfRange)
+		// A group that has read everything may have committed before silent expiries. A reset to the
+		// latest offset would skip new records.
+		before := c.fetch("t", offset-1, time.Second)
+		expectCode(t, when+": a fetch before the start", before.ErrorCode, nil)
+		if len(before.RecordBatches) == 0 {
+			t.Errorf("%s: a fetch before the start gets nothing", when)
+		}
 	}
 
 	if got := c.deleteRecords("t", 101); got.ErrorCode != 0 || got.LowWatermark != 101 {
