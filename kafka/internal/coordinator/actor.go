@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/kafka/internal/actors"
 	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
@@ -18,20 +19,15 @@ import (
 // linger is how long a group without members stays in memory after its last request.
 const linger = time.Minute
 
-var (
-	errFenced = errors.New("another writer has changed the group")
-	errUnused = errors.New("the group is not in use")
-)
+// event runs on an actor's goroutine.
+type event func(*actor)
 
 // actor owns the memory of one group. It applies requests to the memory at once, and sends their
 // responses after it has stored the changes. If that fails, it ends, which discards the memory.
 type actor struct {
-	shard *Shard
-	name  groupstore.Name
-	queue []func(*actor) // guarded by shard.mu
-	wake  chan struct{}
-	ended chan struct{}
-	cause error // set before ended is closed
+	shard   *Shard
+	name    groupstore.Name
+	mailbox *actors.Mailbox[event]
 
 	stored groupstore.Head // as last read or written
 
@@ -50,19 +46,6 @@ type actor struct {
 	responses []func()                                    // not sent yet
 }
 
-func (a *actor) run(ctx context.Context) {
-	s := a.shard
-	a.cause = a.serve(ctx)
-	s.mu.Lock()
-	if s.groups[a.name] == a {
-		delete(s.groups, a.name)
-	}
-	s.mu.Unlock()
-	close(a.ended)
-	s.report(ctx, a.cause, "cannot read or store a Kafka group; its clients will retry",
-		"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group)
-}
-
 func (a *actor) serve(ctx context.Context) error {
 	if err := a.load(ctx); err != nil {
 		return err
@@ -73,13 +56,13 @@ func (a *actor) serve(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-a.wake:
+		case <-a.mailbox.Wake():
 		case <-timer.C:
 			// If the summary differs, it is wrong in the store, and the step corrects it first.
 			// Ended slots keep the group in memory, because loading it forgets its producers' connections.
 			if !a.inUse() && a.transactions.slots.Len() == 0 && a.summary() == a.stored.Summary {
-				if err := a.retire(); err != nil {
-					return err
+				if a.mailbox.Retire() {
+					return actors.ErrUnused
 				}
 			}
 		}
@@ -87,8 +70,8 @@ func (a *actor) serve(ctx context.Context) error {
 			return err
 		}
 		if !a.exists { // or requests for made-up names could fill the memory
-			if err := a.retire(); err != nil {
-				return err
+			if a.mailbox.Retire() {
+				return actors.ErrUnused
 			}
 		}
 		if a.inUse() {
@@ -103,17 +86,6 @@ func (a *actor) serve(ctx context.Context) error {
 func (a *actor) inUse() bool {
 	members, _ := a.core.Size()
 	return members > 0
-}
-
-// retire removes the actor from its shard and returns errUnused, unless requests are waiting.
-func (a *actor) retire() error {
-	a.shard.mu.Lock()
-	defer a.shard.mu.Unlock()
-	if len(a.queue) > 0 {
-		return nil
-	}
-	delete(a.shard.groups, a.name)
-	return errUnused
 }
 
 // load follows rule 1.
@@ -166,10 +138,7 @@ func (a *actor) dropMembersAfterRollback(ctx context.Context) error {
 // step serves the waiting requests and the timeouts. The requests come first, because a heartbeat
 // may have waited for the previous write.
 func (a *actor) step(ctx context.Context) error {
-	a.shard.mu.Lock()
-	requests := a.queue
-	a.queue = nil
-	a.shard.mu.Unlock()
+	requests := a.mailbox.Take()
 	a.now, a.changed = time.Now(), map[groupstore.Partition]*groupstore.Offset{}
 	// A commit has resolved its topics by now, so the histories are at least as recent as its logs.
 	a.follow()
@@ -216,7 +185,7 @@ func (a *actor) commit(ctx context.Context) error {
 	}
 	current, err := a.shard.store.Head(ctx, a.name)
 	if err == nil && (current.Fence != a.stored.Fence || current.Leader != a.stored.Leader) {
-		return errFenced
+		return actors.ErrFenced
 	}
 	return err
 }
@@ -225,7 +194,7 @@ func (a *actor) write(ctx context.Context, c groupstore.Change) (err error) {
 	a.stored.Summary = c.Summary
 	a.stored.Fence, err = a.shard.store.Write(ctx, a.name, a.stored.Fence, c)
 	if errors.Is(err, code.Conflict) {
-		return errFenced
+		return actors.ErrFenced
 	}
 	return err
 }

@@ -20,14 +20,14 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
+	"margay.dev/kafka/internal/actors"
 	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
-	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -55,24 +55,29 @@ type Shard struct {
 	index   uint32
 	topics  Topics
 	warn    func(msg string, args ...any)
-	launch  func(*actor) // runs it until the shard stops
+	groups  *actors.Set[*actor, event] // those in memory
 	stopped <-chan struct{}
 	stop    context.CancelFunc
 	scanned chan struct{} // closed once the ledger has every group
 	running sync.WaitGroup
 	ledger  ledger
-
-	mu     sync.Mutex
-	groups map[groupstore.Name]*actor // those in memory; nil once closed
 }
 
 // Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
 // The caller must call [Shard.Close].
 func Start(ctx context.Context, store groupstore.Store, index uint32, topics Topics, warn func(msg string, args ...any)) *Shard {
-	s := &Shard{store: store, index: index, topics: topics, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+	s := &Shard{store: store, index: index, topics: topics, warn: warn, scanned: make(chan struct{})}
 	ctx, s.stop = context.WithCancel(ctx)
 	s.stopped = ctx.Done()
-	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
+	s.groups = actors.NewSet(ctx, actors.Config[*actor, event]{
+		MaxQueued: maxQueued,
+		New:       func(n groupstore.Name, m *actors.Mailbox[event]) *actor { return &actor{shard: s, name: n, mailbox: m} },
+		Serve:     func(ctx context.Context, a *actor) error { return a.serve(ctx) },
+		Ended: func(ctx context.Context, a *actor, cause error) {
+			s.report(ctx, cause, "cannot read or store a Kafka group; its clients will retry",
+				"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group)
+		},
+	})
 	s.running.Go(func() { s.maintain(ctx) })
 	return s
 }
@@ -80,9 +85,7 @@ func Start(ctx context.Context, store groupstore.Store, index uint32, topics Top
 // Close fails the waiting requests and discards all memory.
 func (s *Shard) Close() {
 	s.stop()
-	s.mu.Lock()
-	s.groups = nil
-	s.mu.Unlock()
+	s.groups.Close()
 	s.running.Wait()
 }
 
@@ -92,11 +95,11 @@ func (s *Shard) Close() {
 func (s *Shard) maintain(ctx context.Context) {
 	loaded := sync.OnceFunc(func() { close(s.scanned) })
 	for agedAt := time.Now(); ; {
-		wait := scanInterval
+		pause := scanInterval
 		all, err := s.list(ctx, "", "")
 		if err != nil {
 			s.report(ctx, err, "cannot list the Kafka groups of a shard", "shard", s.index)
-			wait = scanRetry
+			pause = scanRetry
 		} else {
 			s.restore(all)
 			loaded()
@@ -105,10 +108,8 @@ func (s *Shard) maintain(ctx context.Context) {
 			s.ageEmpty(ctx, all)
 			agedAt = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
-		case <-time.After(wait):
 		}
 	}
 }
@@ -126,19 +127,16 @@ func (s *Shard) ageEmpty(ctx context.Context, all []groupstore.Listed) {
 
 // report logs a failure, unless it is part of a normal change of the leader or the group.
 func (s *Shard) report(ctx context.Context, err error, msg string, args ...any) {
-	expected := []error{errUnused, errFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
-	if ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+	if actors.IsFault(ctx, err) {
 		s.warn(msg, append(args, "error", err)...)
 	}
 }
 
 func (s *Shard) restore(all []groupstore.Listed) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ledger.refresh(all, func(n groupstore.Name) bool { return s.groups[n] != nil })
+	s.ledger.refresh(all, s.groups.Has)
 	for _, l := range all {
-		if (l.Summary.Members > 0 || l.Summary.Transactions > 0) && s.groups != nil {
-			s.actor(l.Name)
+		if l.Summary.Members > 0 || l.Summary.Transactions > 0 {
+			s.groups.Start(l.Name)
 		}
 	}
 }
@@ -158,30 +156,17 @@ func (s *Shard) List(ctx context.Context, tenant, namespace string) ([]groupstor
 	return all, errcode.None
 }
 
-// actor returns a group's actor, which it starts if necessary. The caller holds mu.
-func (s *Shard) actor(n groupstore.Name) *actor {
-	a := s.groups[n]
-	if a == nil {
-		a = &actor{shard: s, name: n, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-		s.groups[n] = a
-		s.launch(a)
-	}
-	return a
-}
-
-var errBusy = errors.New("too many requests are waiting")
-
 // call runs a request on a group's actor and waits for its response. The request may respond later,
 // during another request or a timeout. If another writer has changed the group, it runs once more.
 func call[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(a *actor, respond func(T))) (T, int16) {
 	result, err := callOnce(ctx, s, n, request)
-	if errors.Is(err, errFenced) {
+	if errors.Is(err, actors.ErrFenced) {
 		result, err = callOnce(ctx, s, n, request)
 	}
 	switch {
 	case err == nil:
 		return result, errcode.None
-	case errors.Is(err, errBusy):
+	case errors.Is(err, actors.ErrBusy):
 		return result, errcode.CoordinatorNotAvailable
 	}
 	return result, errcode.NotCoordinator // every client finds the coordinator again and retries
@@ -205,39 +190,11 @@ func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request f
 		}
 	}
 	response := make(chan T, 1)
-	a, err := s.enqueue(n, func(a *actor) {
+	mailbox, err := s.groups.Send(n, func(a *actor) {
 		request(a, func(result T) { a.responses = append(a.responses, func() { response <- result }) })
 	})
 	if err != nil {
 		return none, err
 	}
-	select {
-	case result := <-response:
-		return result, nil
-	case <-ctx.Done():
-		return none, ctx.Err()
-	case <-a.ended:
-		if len(response) > 0 { // it was stored before the actor ended
-			return <-response, nil
-		}
-		return none, a.cause
-	}
-}
-
-func (s *Shard) enqueue(n groupstore.Name, request func(*actor)) (*actor, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.groups == nil {
-		return nil, context.Canceled
-	}
-	a := s.actor(n)
-	if len(a.queue) >= maxQueued {
-		return nil, errBusy
-	}
-	a.queue = append(a.queue, request)
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-	return a, nil
+	return actors.Await(ctx, mailbox, response)
 }

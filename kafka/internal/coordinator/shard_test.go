@@ -295,9 +295,7 @@ func TestUnusedGroupsTakeNoMemoryOrKeys(t *testing.T) {
 	withRig(t, func(r *rig) {
 		inMemory := func() int {
 			synctest.Wait()
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return len(r.groups)
+			return len(r.groups.All())
 		}
 		r.code("heartbeat", r.Heartbeat(r.t.Context(), readers, outside), errcode.UnknownMemberID)
 		if r.expectOffset(0); inMemory()+r.keys() != 0 {

@@ -188,10 +188,7 @@ type OpenSlot struct {
 
 // EachOpenSlot calls visit with the open slots of the shard's groups. It omits a group that fails.
 func (s *Shard) EachOpenSlot(ctx context.Context, visit func(OpenSlot)) {
-	s.mu.Lock()
-	actors := slices.Collect(maps.Values(s.groups))
-	s.mu.Unlock()
-	for _, a := range actors {
+	for _, a := range s.groups.All() {
 		if !a.hasOpenSlots.Load() {
 			continue
 		}

@@ -9,11 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/actors"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -29,23 +30,15 @@ const (
 	warnInterval = 30 * time.Second
 )
 
-var (
-	errFenced = errors.New("another writer has changed the transactional id")
-	errUnused = errors.New("the transactional id is not in use")
-)
-
 // event runs on an actor's goroutine.
 type event func(context.Context, *actor)
 
 // actor owns the memory of one transactional id. If it cannot store a change, it ends, which discards
 // the memory.
 type actor struct {
-	shard *Shard
-	name  groupstore.Name
-	queue []event // guarded by shard.mu
-	wake  chan struct{}
-	ended chan struct{}
-	cause error // set before ended is closed
+	shard   *Shard
+	name    groupstore.Name
+	mailbox *actors.Mailbox[event]
 
 	core   *txn.Coordinator
 	fence  groupstore.Fence // as last read or written
@@ -61,67 +54,14 @@ type calls struct {
 	running sync.WaitGroup
 }
 
-// post queues an event. The caller holds shard.mu.
-func (a *actor) post(e event) {
-	a.queue = append(a.queue, e)
-	signal(a.wake)
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// await returns a request's response, or why there is none.
-func (a *actor) await(ctx context.Context, from <-chan txn.Response) (txn.Response, error) {
-	select {
-	case r := <-from:
-		return r, nil
-	case <-ctx.Done():
-		return txn.Response{}, ctx.Err()
-	case <-a.ended:
-		if len(from) > 0 {
-			return <-from, nil
-		}
-		return txn.Response{}, a.cause
-	}
-}
-
-// awaitParticipants waits until a stored decision has been applied, or until limited ends. The result is
-// a success either way: kafkajs reports any other code as a failure, and its user then writes the
-// records again.
-func (a *actor) awaitParticipants(ctx, limited context.Context, from <-chan txn.Response) int16 {
-	earliest := time.After(txn.EarliestReport)
-	if r, err := a.await(limited, from); err == nil && r.Code == errcode.None {
-		return errcode.None
-	}
-	select {
-	case <-earliest:
-		return errcode.None
-	case <-ctx.Done():
-		return errcode.NotCoordinator
-	}
-}
-
-func (a *actor) run(shardCtx context.Context) {
+// ended runs after serve has returned.
+func (a *actor) ended(shardCtx context.Context, cause error) {
 	s := a.shard
-	ctx, cancel := context.WithCancel(shardCtx)
-	a.cause = a.serve(ctx)
-	cancel()
-	s.mu.Lock()
-	if s.ids[a.name] == a {
-		delete(s.ids, a.name)
-		a.keepFloor()
-	}
-	s.mu.Unlock()
-	close(a.ended)
 	a.calls.running.Wait()
-	if !errors.Is(a.cause, errUnused) {
-		signal(s.failed)
+	if !errors.Is(cause, actors.ErrUnused) {
+		wait.Signal(s.failed)
 	}
-	s.report(shardCtx, a.cause, "cannot read or store a Kafka transaction; its producer will retry", a.attributes()...)
+	s.report(shardCtx, cause, "cannot read or store a Kafka transaction; its producer will retry", a.attributes()...)
 }
 
 func (a *actor) attributes(more ...any) []any {
@@ -140,8 +80,8 @@ func (a *actor) serve(ctx context.Context) error {
 		}
 		record := a.core.Record()
 		unused := record == nil || timedOut && !record.Transaction.Unfinished()
-		if unused && a.retire() {
-			return errUnused
+		if unused && a.mailbox.Retire() {
+			return actors.ErrUnused
 		}
 		if due := a.core.Due(); due.IsZero() {
 			timer.Reset(linger)
@@ -151,28 +91,18 @@ func (a *actor) serve(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-a.wake:
+		case <-a.mailbox.Wake():
 			timedOut = false
 		case <-timer.C:
-			timedOut = len(a.wake) == 0 // otherwise the id is in use, and must stay in memory
+			timedOut = len(a.mailbox.Wake()) == 0 // otherwise the id is in use, and must stay in memory
 		}
 	}
 }
 
-// retire removes the actor from its shard, unless requests are waiting.
-func (a *actor) retire() bool {
+// keepFloor saves the floor for the id's next actor.
+func (a *actor) keepFloor() {
 	a.shard.mu.Lock()
 	defer a.shard.mu.Unlock()
-	if len(a.queue) > 0 {
-		return false
-	}
-	delete(a.shard.ids, a.name)
-	a.keepFloor()
-	return true
-}
-
-// keepFloor saves the floor for the id's next actor. The caller holds shard.mu.
-func (a *actor) keepFloor() {
 	if a.core != nil && a.core.Record() != nil {
 		a.shard.floors.put(a.name, keptFloor{a.core.Floor(), a.core.Record().Identity})
 	}
@@ -205,11 +135,7 @@ func (a *actor) load(ctx context.Context) error {
 // step applies the waiting events and the timeout, and performs their effects. The events come first,
 // because a commit may have waited for the previous write.
 func (a *actor) step(ctx context.Context, poll bool) error {
-	a.shard.mu.Lock()
-	events := a.queue
-	a.queue = nil
-	a.shard.mu.Unlock()
-	for _, e := range events {
+	for _, e := range a.mailbox.Take() {
 		e(ctx, a)
 	}
 	timedOut := a.core.Tick(time.Now())
@@ -244,7 +170,7 @@ func (a *actor) store(ctx context.Context, record *txn.Record) error {
 	if record == nil {
 		current, err := store.Transactional(ctx, a.name)
 		if err == nil && (current.Fence != a.fence || current.Leader != a.leader) {
-			return errFenced
+			return actors.ErrFenced
 		}
 		return err
 	}
@@ -252,7 +178,7 @@ func (a *actor) store(ctx context.Context, record *txn.Record) error {
 	a.fence, err = store.WriteTransactional(ctx, a.name, a.fence, record)
 	// A write in another generation may have been preceded by a rollback, or by another coordinator.
 	if errors.Is(err, code.Conflict) || err == nil && a.fence.Generation != a.leader {
-		return errFenced
+		return actors.ErrFenced
 	}
 	return err
 }
@@ -297,9 +223,7 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 			a.warnOfCall("a Kafka transaction waits for a partition or group", call, err)
 			warnAt = time.Now().Add(warnInterval)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -307,9 +231,7 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 
 // finishCall passes a call's result to the core, on the actor's goroutine.
 func (a *actor) finishCall(call txn.Call, result func(*txn.Coordinator, txn.Call)) {
-	a.shard.mu.Lock()
-	defer a.shard.mu.Unlock()
-	a.post(func(_ context.Context, a *actor) { result(a.core, call) })
+	a.mailbox.Post(func(_ context.Context, a *actor) { result(a.core, call) })
 }
 
 func (a *actor) warnOfCall(msg string, call txn.Call, err error) {

@@ -10,14 +10,14 @@ package txncoordinator
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
+	"margay.dev/kafka/internal/actors"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/txn"
-	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -49,22 +49,27 @@ type Config struct {
 // for concurrent use. They return Kafka's error codes, or [txn.Replaced].
 type Shard struct {
 	cfg     Config
-	launch  func(*actor) // runs it until the shard stops
+	ids     *actors.Set[*actor, event] // those in memory
 	stop    context.CancelFunc
 	failed  chan struct{} // an actor has ended with an error
 	running sync.WaitGroup
 
 	mu      sync.Mutex
-	ids     map[groupstore.Name]*actor // those in memory; nil once closed
 	tenants map[string]*tenantIDs
 	floors  floors
 }
 
 // Start coordinates a shard until ctx ends. The caller must call [Shard.Close].
 func Start(ctx context.Context, cfg Config) *Shard {
-	s := &Shard{cfg: cfg, failed: make(chan struct{}, 1), ids: map[groupstore.Name]*actor{}, tenants: map[string]*tenantIDs{}}
+	s := &Shard{cfg: cfg, failed: make(chan struct{}, 1), tenants: map[string]*tenantIDs{}}
 	ctx, s.stop = context.WithCancel(ctx)
-	s.launch = func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
+	s.ids = actors.NewSet(ctx, actors.Config[*actor, event]{
+		MaxQueued: maxQueued + txn.MaxParticipants,
+		New:       func(n groupstore.Name, m *actors.Mailbox[event]) *actor { return &actor{shard: s, name: n, mailbox: m} },
+		Serve:     func(ctx context.Context, a *actor) error { return a.serve(ctx) },
+		Removed:   (*actor).keepFloor,
+		Ended:     func(ctx context.Context, a *actor, cause error) { a.ended(ctx, cause) },
+	})
 	s.running.Go(func() { s.resume(ctx) })
 	return s
 }
@@ -72,9 +77,7 @@ func Start(ctx context.Context, cfg Config) *Shard {
 // Close fails the waiting requests and discards all memory.
 func (s *Shard) Close() {
 	s.stop()
-	s.mu.Lock()
-	s.ids = nil
-	s.mu.Unlock()
+	s.ids.Close()
 	s.running.Wait()
 }
 
@@ -84,15 +87,9 @@ func (s *Shard) resume(ctx context.Context) {
 		if err := s.loadUnfinished(ctx); err != nil {
 			s.report(ctx, err, "cannot list the Kafka transactions of a shard", "shard", s.cfg.Index)
 		} else {
-			select {
-			case <-s.failed:
-			case <-time.After(scanInterval):
-			case <-ctx.Done():
-			}
+			wait.SleepOrWake(ctx, scanInterval, s.failed)
 		}
-		select {
-		case <-time.After(scanRetry):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, scanRetry) {
 			return
 		}
 	}
@@ -105,33 +102,17 @@ func (s *Shard) loadUnfinished(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, n := range names {
-		if s.ids != nil {
-			s.actor(n)
-		}
+		s.ids.Start(n)
 	}
 	return nil
 }
 
 // report logs a failure, unless it is part of a normal change of the leader or the id.
 func (s *Shard) report(ctx context.Context, err error, msg string, args ...any) {
-	expected := []error{errUnused, errFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
-	if ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+	if actors.IsFault(ctx, err) {
 		s.cfg.Warn(msg, append(args, "error", err)...)
 	}
-}
-
-// actor returns an id's actor, which it starts if necessary. The caller holds mu.
-func (s *Shard) actor(n groupstore.Name) *actor {
-	a := s.ids[n]
-	if a == nil {
-		a = &actor{shard: s, name: n, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-		s.ids[n] = a
-		s.launch(a)
-	}
-	return a
 }
 
 // Init serves InitProducerId; see [txn.Coordinator.Init].
@@ -182,18 +163,21 @@ func (s *Shard) request(ctx context.Context, n groupstore.Name, apply func(conte
 	defer cancel()
 	for reloaded := false; limited.Err() == nil; {
 		to := make(chan txn.Response, 2) // the actor must never block, and txn.Decided is followed by another
-		a, failure := s.enqueue(n, func(ctx context.Context, a *actor) { apply(ctx, a, to) })
-		if failure != errcode.None {
-			return txn.Response{Code: failure}
+		mailbox, err := s.ids.Send(n, func(ctx context.Context, a *actor) { apply(ctx, a, to) })
+		if errors.Is(err, actors.ErrBusy) {
+			break
 		}
-		r, err := a.await(limited, to)
+		if err != nil {
+			return txn.Response{Code: errcode.NotCoordinator}
+		}
+		r, err := actors.Await(limited, mailbox, to)
 		switch {
 		case err == nil && r.Code == txn.Decided:
-			return txn.Response{Code: a.awaitParticipants(ctx, limited, to)}
+			return txn.Response{Code: awaitParticipants(ctx, limited, mailbox, to)}
 		case err == nil && r.Code != txn.Again:
 			return r
 		case err == nil, limited.Err() != nil:
-		case errors.Is(err, errFenced) && !reloaded:
+		case errors.Is(err, actors.ErrFenced) && !reloaded:
 			reloaded = true
 		default:
 			return txn.Response{Code: errcode.NotCoordinator}
@@ -202,18 +186,18 @@ func (s *Shard) request(ctx context.Context, n groupstore.Name, apply func(conte
 	return txn.Response{Code: errcode.ConcurrentTransactions}
 }
 
-// enqueue passes an event to an id's actor. Events apply in order, so a request whose caller has given
-// up cannot follow its own retry.
-func (s *Shard) enqueue(n groupstore.Name, e event) (*actor, int16) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ids == nil {
-		return nil, errcode.NotCoordinator
+// awaitParticipants waits until a stored decision has been applied, or until limited ends. The result is
+// a success either way: kafkajs reports any other code as a failure, and its user then writes the
+// records again.
+func awaitParticipants(ctx, limited context.Context, mailbox *actors.Mailbox[event], from <-chan txn.Response) int16 {
+	earliest := time.After(txn.EarliestReport)
+	if r, err := actors.Await(limited, mailbox, from); err == nil && r.Code == errcode.None {
+		return errcode.None
 	}
-	a := s.actor(n)
-	if len(a.queue) >= maxQueued+txn.MaxParticipants {
-		return nil, errcode.ConcurrentTransactions
+	select {
+	case <-earliest:
+		return errcode.None
+	case <-ctx.Done():
+		return errcode.NotCoordinator
 	}
-	a.post(e)
-	return a, errcode.None
 }

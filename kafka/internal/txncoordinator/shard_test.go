@@ -212,11 +212,9 @@ func TestIdleIDLeavesTheMemoryAndKeepsItsFloor(t *testing.T) {
 		r.begin()
 		r.expect("commit", r.commit(), errcode.None)
 		time.Sleep(2*linger + time.Millisecond)
-		r.Shard.mu.Lock()
-		if len(r.ids) > 0 {
+		if r.ids.Has(id) {
 			r.t.Error("an idle id stays in memory")
 		}
-		r.Shard.mu.Unlock()
 		r.expect("a late request", r.Add(r.t.Context(), id, replaced, nil), txn.Replaced)
 		r.begin()
 	})
