@@ -106,8 +106,20 @@ func kafkaTransactionRules() []mutation {
 		{
 			name: "kafka-transaction-end-offset-blocks-a-rebalance",
 			why:  "The transactions of healthy Kafka Streams members would time out.",
-			file: "kafka/internal/txnservice/waits.go", old: "return err != nil || !reply.Settled", new: "return err != nil && !reply.Settled",
+			file: "kafka/internal/txnservice/waits.go", old: "if err != nil || !reply.Settled {", new: "if err != nil && !reply.Settled {",
 			caught: by(system, "TestEndOffsetDoesNotWaitForARebalancingStreamsApplication"),
+		},
+		{
+			name: "kafka-transaction-idle-sink-blocks-end-offsets",
+			why:  "No consumer could start at the end of a compacted topic.",
+			file: readers, old: "case compacted && s.HadGroup:", new: "case compacted:",
+			caught: by(system, "TestEndOffsetDoesNotWaitForALongTransactionOfASink"),
+		},
+		{
+			name: "kafka-transaction-end-offset-passes-a-paused-processor",
+			why:  "Its successor would resume after input whose state it lacks.",
+			file: readers, old: "case compacted && s.HadGroup:", new: "case false:",
+			caught: by(system, "TestEndOffsetOfStateWaitsForThePredecessor"),
 		},
 		{
 			name: "kafka-transaction-put-overtakes-a-reported-commit",

@@ -111,16 +111,24 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 	s.createTopic("in", 1)
 	for _, c := range []struct {
 		topic, policy string
+		earlier       bool // the id has committed offsets before
 		offsets       bool
 		finish        func(*rawProducer)
 		want          int64
 	}{
-		{"with-offsets", "delete", true, (*rawProducer).commit, 1},
-		{"punctuator", "compact", false, (*rawProducer).commit, 1},
-		{"aborted", "compact", true, (*rawProducer).abort, 0},
+		{"with-offsets", "delete", false, true, (*rawProducer).commit, 1},
+		{"aborted", "compact", false, true, (*rawProducer).abort, 0},
+		{"paused-processor", "compact", true, false, func(p *rawProducer) {
+			time.Sleep(3 * time.Second) // longer than the wait for a producer that is no processor
+			p.commit()
+		}, 1},
 	} {
 		s.createTopic(c.topic, 1, "cleanup.policy", c.policy)
 		p, reader := s.rawProducer(c.topic), s.dial()
+		if c.earlier {
+			expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group(c.topic), "in", 0), nil)
+			p.commit()
+		}
 		p.writeKey(c.topic)
 		if c.offsets {
 			expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group(c.topic), "in", 1), nil)
@@ -150,7 +158,14 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 		t.Errorf("the topic ends at %d", got)
 	}
 
+	s.rawProducer("idle in the table").writeKey("table")
+	r := endRequest("table", uncommitted)
+	reader.send(7, r)
+	expectCode(t, "an idle transaction", reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode, nil)
+
 	busy := s.rawProducer("busy")
+	expectCode(t, "TxnOffsetCommit", busy.sendOffset(s.group("g"), "events", 0), nil) // makes it a processor
+	busy.commit()
 	busy.writeKey("table")
 	listed := make(chan struct{})
 	var writing sync.WaitGroup

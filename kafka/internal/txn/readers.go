@@ -5,15 +5,40 @@ package txn
 import (
 	"regexp"
 	"time"
+
+	"margay.dev/wire/batch"
 )
 
 // This file holds the rules for requests that meet another producer's open slot. In Kafka, the slot's
 // records would have offsets already, so the request would see them or follow them.
 
+// Standing is what a coordinator reports about a transaction. Brokers exchange it as JSON.
+type Standing struct {
+	// Outcome is the state that a slot may take by itself. It is open until the transaction is complete.
+	Outcome batch.SlotState `json:"outcome"`
+	// State is empty if the coordinator does not know the transaction, or is of a release that omits it.
+	State State `json:"state,omitempty"`
+	// HasGroup is set if an unfinished transaction commits a group's offsets.
+	HasGroup bool `json:"has_group,omitempty"`
+	// HadGroup is set if the coordinator remembers a transaction of the id that did. That is not stored.
+	HadGroup bool `json:"had_group,omitempty"`
+	// Settled replies to a question about a group instead. It is set if no rebalance is in progress.
+	Settled bool `json:"settled,omitempty"`
+}
+
+// Commits reports whether the decision to commit is stored.
+func (s Standing) Commits() bool { return s.State == Committing || s.Outcome == batch.SlotCommitted }
+
+// Aborts reports whether the transaction can no longer commit.
+func (s Standing) Aborts() bool { return s.State == Aborting || s.Outcome == batch.SlotAborted }
+
 // EarliestReport is the least time between a decision and a success that its client gets before the
 // participants have applied it. A transaction that was seen undecided more recently than this, such as
 // by staging a batch, has not been reported as committed.
 const EarliestReport = time.Second
+
+// LongestPause is how long a processor is expected to take between its last record and its offsets.
+const LongestPause = 2 * time.Second
 
 // EndWait is what an end offset with read_uncommitted waits for, given a transaction with staged records
 // in the partition.
@@ -23,6 +48,8 @@ type EndWait uint8
 const (
 	// NoWait leaves the transaction's records after the end offset.
 	NoWait EndWait = iota
+	// UntilPause is like UntilEndOrBatch, but also ends once the slot has staged nothing for [LongestPause].
+	UntilPause
 	// UntilEndOrBatch waits until the slot ends or stages another batch. After another batch, Kafka's
 	// offset would be inside the transaction, so no reader can rely on seeing all of it.
 	UntilEndOrBatch
@@ -35,7 +62,8 @@ const (
 // A processor restores its state by reading a topic up to the end offset, and then fetches its group's
 // offsets. If its predecessor commits in between, it would resume after input whose effects it has not
 // read. State is kept in compacted topics, or is committed together with offsets. Other undecided
-// transactions may last for hours, and must not delay every reader of their partitions.
+// transactions may last for hours, and must not delay every reader of their partitions. A processor
+// sends its offsets last, so its first transaction looks like any other, and gets only a short wait.
 func (s Standing) EndWait(compacted bool) EndWait {
 	switch {
 	case s.Aborts():
@@ -44,8 +72,10 @@ func (s Standing) EndWait(compacted bool) EndWait {
 		return UntilEnd
 	case s.HasGroup:
 		return UntilEnd
-	case compacted:
+	case compacted && s.HadGroup:
 		return UntilEndOrBatch
+	case compacted:
+		return UntilPause
 	}
 	return NoWait
 }
@@ -54,9 +84,10 @@ func (s Standing) EndWait(compacted bool) EndWait {
 // and a thread, or by a task.
 var streamsID = regexp.MustCompile(`^(.+)-(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}-\d+|\d+_\d+)$`)
 
-// StreamsGroup returns the group of a transactional id that Kafka Streams has chosen, or "".
+// StreamsGroup returns the group of a transactional id that Kafka Streams has chosen, or "". Streams
+// can commit state without offsets, so it needs [UntilEndOrBatch] in its compacted topics.
 //
-// While that group rebalances, [UntilEndOrBatch] would deadlock: its leader asks for the changelogs' end
+// While the group rebalances, that wait would deadlock: the group's leader asks for the changelogs' end
 // offsets before it assigns tasks, and its members commit only once they have their assignments. The
 // transactions would time out, and Streams deletes repartitioned input that it has merely read.
 func StreamsGroup(transactionalID string) string {

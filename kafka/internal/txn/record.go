@@ -4,6 +4,7 @@ package txn
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -119,4 +120,8 @@ func (r *Record) Fence() bool {
 	r.Epoch++
 	r.Previous = nil
 	return true
+}
+
+func (t *Transaction) hasGroup() bool {
+	return slices.ContainsFunc(t.Participants, func(p Participant) bool { return p.Group != "" })
 }

@@ -70,24 +70,6 @@ type Response struct {
 	Standing Standing // of an Outcome
 }
 
-// Standing is what a coordinator reports about a transaction. Brokers exchange it as JSON.
-type Standing struct {
-	// Outcome is the state that a slot may take by itself. It is open until the transaction is complete.
-	Outcome batch.SlotState `json:"outcome"`
-	// State is empty if the coordinator does not know the transaction, or is of a release that omits it.
-	State State `json:"state,omitempty"`
-	// HasGroup is set if an unfinished transaction commits a group's offsets.
-	HasGroup bool `json:"has_group,omitempty"`
-	// Settled replies to a question about a group instead. It is set if no rebalance is in progress.
-	Settled bool `json:"settled,omitempty"`
-}
-
-// Commits reports whether the decision to commit is stored.
-func (s Standing) Commits() bool { return s.State == Committing || s.Outcome == batch.SlotCommitted }
-
-// Aborts reports whether the transaction can no longer commit.
-func (s Standing) Aborts() bool { return s.State == Aborting || s.Outcome == batch.SlotAborted }
-
 // Change opens or ends a transaction's slot in a participant. It may be repeated.
 type Change struct {
 	Identity                 // the producer's from now on
@@ -133,11 +115,12 @@ type Start struct {
 
 // Coordinator is the state of one transactional id. It is not safe for concurrent use.
 type Coordinator struct {
-	record  Record
-	exists  bool
-	unsaved bool
-	floor   uint64 // the lowest connection that the producer may use
-	seed    uint64
+	record   Record
+	exists   bool
+	unsaved  bool
+	floor    uint64 // the lowest connection that the producer may use
+	seed     uint64
+	hadGroup bool // see [Standing.HadGroup]
 
 	maxBytes   int           // see Start.MaxBytes
 	maxTimeout time.Duration // see Start.MaxTimeout
@@ -314,6 +297,7 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 	}
 	if len(added) > 0 {
 		t.Participants, c.unsaved = slices.Concat(t.Participants, added), true
+		c.hadGroup = c.hadGroup || t.hasGroup()
 		c.call(added)
 	}
 	c.retryRefused(participants)
@@ -369,8 +353,7 @@ func (c *Coordinator) End(r Request, commit bool) {
 func (c *Coordinator) Outcome(producer int64, number uint64, to any) {
 	standing := Standing{Outcome: batch.SlotAborted}
 	if t := &c.record.Transaction; t.is(producer, number) {
-		standing = Standing{Outcome: t.Op(), State: t.State}
-		standing.HasGroup = slices.ContainsFunc(t.Participants, func(p Participant) bool { return p.Group != "" })
+		standing = Standing{Outcome: t.Op(), State: t.State, HasGroup: t.hasGroup(), HadGroup: c.hadGroup}
 		if t.ending() { // the coordinator's own calls keep the order of step 4, and carry a raised epoch
 			standing.Outcome = batch.SlotOpen
 		}

@@ -56,7 +56,13 @@ type awaitedSlot struct {
 // over reports whether the wait has ended, given the transactions that are open now.
 func (a *awaitedSlot) over(open []control.KafkaProducer) bool {
 	i := slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == a.ID && p.Transaction == a.Transaction })
-	return a.wait == txn.NoWait || i < 0 || a.wait == txn.UntilEndOrBatch && open[i].LastStaged != a.LastStaged
+	switch {
+	case a.wait == txn.NoWait || i < 0:
+		return true
+	case a.wait == txn.UntilEnd:
+		return false
+	}
+	return open[i].LastStaged != a.LastStaged || a.wait == txn.UntilPause && open[i].Quiet >= txn.LongestPause
 }
 
 // AffectEnds reports whether an end offset may have to wait for transactions.
@@ -128,24 +134,25 @@ func (t *Service) classify(ctx context.Context, awaited []awaitedSlot, compacted
 		return err
 	}
 	for i, standing := range replies {
-		until := standing.EndWait(compacted)
-		if until == txn.UntilEndOrBatch && t.awaitsAssignment(ctx, slots[i].id) {
-			until = txn.NoWait
+		awaited[i].wait = standing.EndWait(compacted)
+		if w := awaited[i].wait; w == txn.UntilPause || w == txn.UntilEndOrBatch {
+			awaited[i].wait = t.adjustForStreams(ctx, slots[i].id, w)
 		}
-		awaited[i].wait = until
 	}
 	return nil
 }
 
-// awaitsAssignment reports whether a transaction may be unable to end before a rebalance does; see
-// [txn.StreamsGroup]. That includes a group whose coordinator is moving.
-func (t *Service) awaitsAssignment(ctx context.Context, id groupstore.Name) bool {
+// adjustForStreams replaces the usual wait for a transaction of Kafka Streams; see [txn.StreamsGroup].
+func (t *Service) adjustForStreams(ctx context.Context, id groupstore.Name, usual txn.EndWait) txn.EndWait {
 	id.Group = txn.StreamsGroup(id.Group)
 	if id.Group == "" {
-		return false
+		return usual
 	}
 	reply, err := t.callListener(ctx, listenerCall{ID: id, AskSettled: true})
-	return err != nil || !reply.Settled
+	if err != nil || !reply.Settled { // if the group's coordinator is moving, the members may be joining too
+		return txn.NoWait
+	}
+	return txn.UntilEndOrBatch
 }
 
 // AnyCommits reports whether one of a group's open transactions is committed, or may be.
