@@ -56,7 +56,7 @@ type getGroup struct {
 	keys  [][]byte
 	live  int // callers that still wait; under the getter's mu
 	sent  bool
-	held  bool // its first caller is yielding to others
+	held  bool // the group's first caller is yielding to other callers
 	lane  *requestLane
 	timer *time.Timer
 

@@ -170,14 +170,14 @@ type lister struct {
 	pages  []page
 	limit  uint32
 	begun  bool
-	onPage func(l *lister, slot int, ok *wire.Listed) *Error // may refuse a page
+	onPage func(l *lister, ordinal int, ok *wire.Listed) *Error // may refuse a page
 
 	scattered bool // the pages hold each shard's newest records, including tombstones
 }
 
 // page is a list's position in one shard.
 type page struct {
-	slot    int // its number among the list's shards
+	ordinal int // the shard's position among the list's shards
 	shard   uint32
 	entries []wire.Entry // not yet returned
 	buffer  []wire.Entry // the whole page, reused for the next
@@ -193,7 +193,7 @@ func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {
 	l := &lister{k: k, r: r, o: *o, pages: make([]page, len(shards))}
 	l.limit = uint32(max(listPage/len(shards), minPage))
 	for i, s := range shards {
-		l.pages[i] = page{slot: i, shard: s, more: true, has: o.after, after: o.afterKey}
+		l.pages[i] = page{ordinal: i, shard: s, more: true, has: o.after, after: o.afterKey}
 	}
 	return l
 }
@@ -258,7 +258,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 		return code.New(code.Protocol, "list: the broker's page ends at key %.100q, but its continuation key is %.100q", last, ok.Next)
 	}
 	if l.onPage != nil {
-		if err := l.onPage(l, p.slot, &ok); err != nil {
+		if err := l.onPage(l, p.ordinal, &ok); err != nil {
 			return err
 		}
 	}

@@ -202,11 +202,11 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 	if !m.w.cfg.filter.Matches([]byte(key)) {
 		return code.New(code.BadRequest, "mirror %s: key %.200q does not match the mirror's selector", m.w.k.name, key)
 	}
-	slot, _ := m.w.slot(m.w.r.shardOf(key))
+	ordinal, _ := m.w.ordinal(m.w.r.shardOf(key))
 	for {
 		m.mu.Lock()
 		e, _ := m.tree.Get(key)
-		if m.next == nil && e.Version >= version || m.applied[slot] >= version {
+		if m.next == nil && e.Version >= version || m.applied[ordinal] >= version {
 			m.mu.Unlock()
 			return nil
 		}

@@ -73,7 +73,7 @@ func isScattered(err *Error) bool {
 type candidate struct {
 	entry     *wire.Entry // nil if the shard has none
 	forgotten int64       // see wire.Newest
-	staged    int64       // its element of wire.Newest.Staged, or 0
+	staged    int64       // the record's element of wire.Newest.Staged, or 0
 }
 
 // stagedAt returns an element of [wire.Newest.Staged], which may be empty.

@@ -22,7 +22,7 @@ type ttlSetting struct {
 	micros    uint64
 	checked   time.Time
 	refreshed chan struct{} // non-nil during a lookup, and closed after it
-	waitUntil time.Time     // until then, writes wait for the lookup
+	waitUntil time.Time     // writes wait for the lookup until this time
 }
 
 // defaultTTL returns the cache's default TTL in microseconds.

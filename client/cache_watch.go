@@ -67,14 +67,14 @@ type Watch struct {
 	r      *route
 	lane   *watchLane
 	cfg    watchConfig
-	shards []uint32 // by slot
+	shards []uint32 // by ordinal
 	// ready signals that there may be a change to read. turn admits one reader at a time.
 	ready, turn chan struct{}
 
 	// Guarded by lane.mu.
-	ids     []uint64 // the broker's watch ids, by slot; 0 for none
+	ids     []uint64 // the broker's watch ids, by ordinal; 0 for none
 	touched bool
-	lost    map[int]struct{} // the slots whose shard has ended or refused the watch
+	lost    map[int]struct{} // the ordinals whose shard has ended or refused the watch
 
 	// Lock lane.mu before mu.
 	mu      sync.Mutex
@@ -287,18 +287,18 @@ func (w *Watch) nextSnapshotEntry(ctx context.Context, list *lister, ch *Change)
 
 // page records a snapshot page before its entries are delivered. A page older than the watch came
 // from a stale broker and is requested again.
-func (w *Watch) page(list *lister, slot int, ok *wire.Listed) *Error {
+func (w *Watch) page(list *lister, ordinal int, ok *wire.Listed) *Error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.list != list { // there was a reset
 		return nil
 	}
-	if !w.fold.Listed(slot, ok.Next, !ok.More, ok.AsOf) {
+	if !w.fold.Listed(ordinal, ok.Next, !ok.More, ok.AsOf) {
 		return code.New(code.Unavailable, "watch %s: the broker sent a snapshot older than changes that were already delivered", w.k.name)
 	}
 	for i := range ok.Entries {
 		if e := &ok.Entries[i]; e.Offset >= ok.AsOf {
-			w.fold.Newer(slot, string(e.Key), e.Offset)
+			w.fold.Newer(ordinal, string(e.Key), e.Offset)
 		}
 	}
 	return nil
@@ -348,8 +348,8 @@ func (w *Watch) Close() {
 	}
 }
 
-// slot returns a shard's index in the watch, and false if the watch does not cover it.
-func (w *Watch) slot(shard uint32) (int, bool) {
+// ordinal returns a shard's index in the watch, and false if the watch does not cover it.
+func (w *Watch) ordinal(shard uint32) (int, bool) {
 	if w.cfg.filter.Kind == wire.FilterExact {
 		return 0, w.shards[0] == shard
 	}

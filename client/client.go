@@ -72,7 +72,7 @@ type Client struct {
 	consumers     map[*Consumer]struct{}
 	watchLanes    map[batch.LogID]*watchLane
 
-	lasts   sync.WaitGroup // of last records
+	lasts   sync.WaitGroup // goroutines that maintain last wills
 	mirrors sync.WaitGroup
 }
 

@@ -19,16 +19,16 @@ type RecordOption interface{ applyRecord(o *recordOptions) }
 type recordOptions struct {
 	conditional bool
 	version     uint64
-	generation  uint64       // of the expected version; 0 if unknown
+	generation  uint64       // generation of the expected version; 0 if unknown
 	log         *batch.LogID // the only log that may store the record; nil for any
 	sequenced   bool
 	sequence    uint64
-	derive      wire.DeriveOp // of caches
-	dedupID     string        // of a cache's write, which copies it to the record
-	apart       bool          // in a batch of its own
-	awaited     bool          // its caller waits for the outcome
-	attempt     *Attempt      // of an external producer's write
-	probe       bool          // only asks whether the record is a duplicate
+	derive      wire.DeriveOp // how the broker derives a cache's value from the previous one
+	dedupID     string        // dedup id of a cache's write, which copies it to the record
+	apart       bool          // the record must be in a batch of its own
+	awaited     bool          // the caller waits for the record's outcome
+	attempt     *Attempt      // set for a write of an external producer
+	probe       bool          // the write only asks whether the record is a duplicate
 	// Values that With copies into the record, if set.
 	givenDelay, givenTTL *time.Duration
 	givenPriority        *uint8

@@ -171,20 +171,20 @@ func sooner(a, b time.Time) time.Time {
 type startedMessages []*Message
 
 func (s *startedMessages) add(m *Message) {
-	if m.slot == 0 {
+	if m.startedPos == 0 {
 		*s = append(*s, m)
-		m.slot = len(*s)
+		m.startedPos = len(*s)
 	}
 }
 
 func (s *startedMessages) remove(m *Message) {
-	if m.slot == 0 {
+	if m.startedPos == 0 {
 		return
 	}
 	all, n := *s, len(*s)-1
 	last := all[n]
-	all[m.slot-1], last.slot = last, m.slot
-	all[n], m.slot = nil, 0
+	all[m.startedPos-1], last.startedPos = last, m.startedPos
+	all[n], m.startedPos = nil, 0
 	*s = all[:n]
 }
 

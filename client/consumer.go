@@ -76,7 +76,7 @@ type Consumer struct {
 	ackWait     time.Duration // the shortest of the shards
 	shards      []*consumeShard
 	lanes       map[*consumeLane]struct{}
-	wait        backoff.Backoff // for rejoining after a connection failure
+	wait        backoff.Backoff // delays rejoining after a connection failure
 	book        *settle.Book
 	buffer      messageBuffer
 	started     startedMessages
@@ -90,7 +90,7 @@ type consumeShard struct {
 	lane    *consumeLane // nil while there is none
 	claims  settle.Claims
 	ackWait time.Duration // 0 until the shard is first joined
-	damaged bool          // it last ended as quarantined and has delivered nothing since
+	damaged bool          // the shard last ended as quarantined and has delivered nothing since
 	// begun is the highest delivery number that the application has received on this lane, and told
 	// the highest reported to the broker.
 	begun, told uint64

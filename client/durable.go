@@ -80,12 +80,12 @@ type commits struct {
 	next      uint64
 	waiting   map[uint64]*pendingCommit
 	stored    map[uint32]uint64
-	cuts      map[uint32][]truncation // of each shard, in order
+	cuts      map[uint32][]truncation // each shard's truncations, in order
 }
 
 // truncation is a loss of records that a subscription had received.
 type truncation struct {
-	offset uint64 // of the first lost record
+	offset uint64 // offset of the first lost record
 	// generation is the newest that the subscription knew of before. The records that replace the
 	// lost ones have a later generation.
 	generation uint64

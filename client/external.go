@@ -58,7 +58,7 @@ type ExternalWrite struct {
 	Acks []BatchAck
 	Err  error
 
-	flights []*flight // one for each of Acks
+	flights []*flight // the batch of each element of Acks
 }
 
 // External returns a new writer for the named log. The name is not looked up until the first write.

@@ -60,9 +60,9 @@ type Message struct {
 
 	// Under Consumer.mu.
 	op         wire.SettleOp // 0 until it is settled
-	slot       int           // position in Consumer.started, from 1; 0 if absent
+	startedPos int           // position in Consumer.started, from 1; 0 if absent
 	settlement Settlement
-	extended   time.Time // until when the claim was extended; zero when it was not
+	extended   time.Time // when the extended claim ends; zero if it was not extended
 }
 
 func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Message {
@@ -225,7 +225,7 @@ type Settlement struct {
 	m     *Message
 	f     *settle.Flight
 	index uint32
-	err   *Error // it was not accepted
+	err   *Error // why the settlement was not accepted, or nil
 }
 
 // Wait returns nil once the settlement is durable. If ctx ends first, the error has class

@@ -95,7 +95,7 @@ type publisherConfig struct {
 	anonymous       bool
 	external        bool // each write has an [Attempt]
 	producerName    string
-	producer        uint64 // of a publisher with a name
+	producer        uint64 // id derived from ProducerName; zero if unnamed
 	batchBytes      int64  // up to which a batch grows; 0 for batchBytes
 }
 

@@ -40,7 +40,7 @@ type partialReads struct {
 	skipped func(shard uint32, cause error)
 
 	mu   sync.Mutex
-	down map[logShard]outage // so that consecutive reads wait for a shard only once
+	down map[logShard]outage // known outages, so that consecutive reads wait for a shard only once
 }
 
 type logShard struct {

@@ -18,7 +18,7 @@ import (
 //  3. It may also if all its callers still wait, because later records are then concurrent with it.
 type mobility struct {
 	number    uint64      // the value of route.batches when the batch began
-	pinned    bool        // it has a settlement, or a record that must go to this shard
+	pinned    bool        // the batch has a settlement, or a record that must go to this shard
 	unawaited atomic.Bool // a caller has continued without the outcome
 }
 

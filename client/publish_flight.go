@@ -18,7 +18,7 @@ import (
 // flight is one batch, from its first record until its outcome is known. The futures of its records
 // all point to it, so they need no allocation.
 type flight struct {
-	item item // its place in the lane's order
+	item item // the batch's position in the lane's order
 	// lane changes only if the batch leaves an unavailable shard.
 	lane atomic.Pointer[lane]
 	mobility
@@ -50,7 +50,7 @@ type flight struct {
 
 	// done is closed when ack or err is final.
 	done chan struct{}
-	ack  Ack // of the first record
+	ack  Ack // acknowledgement of the first record
 	err  *Error
 	// heard is set once a failure has been returned to the application. Flush reports the others.
 	heard atomic.Bool
@@ -155,7 +155,7 @@ func (f *flight) failure() error {
 type Future struct {
 	f     *flight
 	index uint32
-	err   *Error // it was not accepted
+	err   *Error // why the record was not accepted, or nil
 }
 
 // Wait returns the acknowledgement. If ctx ends first, the error has class [Unknown] and wraps the

@@ -80,7 +80,7 @@ type lane struct {
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
 	fullSince time.Time
-	change    leaderChange // since a batch was last stored
+	change    leaderChange // progress of a change of leader, since a batch was last stored
 	health    laneHealth
 	expiry    expiry
 
@@ -368,7 +368,7 @@ func (l *lane) next(s *publishStream) step {
 	if wasHeld {
 		defer func() {
 			if !l.held {
-				s.share.Cancel(now) // the batch may have left without using the slot
+				s.share.Cancel(now) // the batch may have left without using the permit
 			}
 		}()
 	}

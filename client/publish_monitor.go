@@ -41,7 +41,7 @@ type laneHealth struct {
 	stored       uint64         // number of batches
 	proven       bool           // the stream has stored a batch, and the shard has not been down since
 	refused      bool           // the last response reported the shard as down, or is long overdue
-	damagedSince time.Time      // of the first report of a quarantine since a batch was stored
+	damagedSince time.Time      // when a quarantine was first reported since a batch was last stored
 	holdsSticky  bool           // route.sticky advances once the lane is proven
 	lastAdded    uint64         // the value of route.batches when the lane last took a record
 

@@ -19,7 +19,7 @@ type redirect struct {
 	queued chan struct{} // closed when the records are queued on the new log, or cannot be
 
 	mu      sync.Mutex
-	flights []*flight // in order within each shard
+	flights []*flight // the refused batches, in order within each shard
 	sealed  bool      // no more flights are accepted
 }
 

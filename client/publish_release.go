@@ -40,7 +40,7 @@ type sweeper struct {
 
 // publisherUse is when a publisher was last used, as precisely as the sweeps can tell.
 type publisherUse struct {
-	recent atomic.Bool // since the last sweep
+	recent atomic.Bool // the publisher was used since the last sweep
 	at     time.Time
 }
 
@@ -169,7 +169,7 @@ type handles[T any] struct {
 
 type handle[T any] struct {
 	value  weak.Pointer[T]
-	cancel func() // of the publisher's context, which the client's would otherwise keep
+	cancel func() // cancels the publisher's context, which the client's context would otherwise keep
 }
 
 // get returns the handle with the given name. If there is none, it stores the result of create.

@@ -35,7 +35,7 @@ type Publisher struct {
 	gate     chan struct{} // serializes lookups
 	mu       sync.Mutex
 	closed   bool
-	routes   []*route // including dropped ones, which Flush and Close must cover
+	routes   []*route // all routes, including dropped ones, which Flush and Close must cover
 }
 
 // route is a resolved log with a lane for each shard.

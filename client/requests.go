@@ -36,11 +36,11 @@ type caller struct {
 	lends bool
 
 	mu    sync.Mutex
-	lanes map[string]*laneSlot // by broker address
+	lanes map[string]*laneEntry // by broker address
 }
 
-// laneSlot holds the request lane to one broker.
-type laneSlot struct {
+// laneEntry holds the request lane to one broker.
+type laneEntry struct {
 	lane    atomic.Pointer[requestLane]
 	opening chan struct{} // held while a lane is opened
 }
@@ -88,7 +88,7 @@ func putBody(b []byte) {
 	}
 }
 
-func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[string]*laneSlot{}} }
+func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[string]*laneEntry{}} }
 
 func (c *caller) wait() { c.wg.Wait() }
 
@@ -199,22 +199,22 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 		return nil, err
 	}
 	c.mu.Lock()
-	slot := c.lanes[target.Address]
-	if slot == nil {
-		slot = &laneSlot{opening: make(chan struct{}, 1)}
-		c.lanes[target.Address] = slot
+	cached := c.lanes[target.Address]
+	if cached == nil {
+		cached = &laneEntry{opening: make(chan struct{}, 1)}
+		c.lanes[target.Address] = cached
 	}
 	c.mu.Unlock()
-	if l := slot.lane.Load(); l.usable(conn) {
+	if l := cached.lane.Load(); l.usable(conn) {
 		return l, nil
 	}
 	select {
-	case slot.opening <- struct{}{}:
-		defer func() { <-slot.opening }()
+	case cached.opening <- struct{}{}:
+		defer func() { <-cached.opening }()
 	case <-ctx.Done():
 		return nil, unavailable("open lane", ctx.Err())
 	}
-	if l := slot.lane.Load(); l.usable(conn) {
+	if l := cached.lane.Load(); l.usable(conn) {
 		return l, nil
 	}
 	l := &requestLane{conn: conn, pending: map[uint64]waiter{}, lends: c.lends}
@@ -222,7 +222,7 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 		return nil, unavailable("open lane", err)
 	}
 	c.wg.Go(l.read)
-	slot.lane.Store(l)
+	cached.lane.Store(l)
 	return l, nil
 }
 

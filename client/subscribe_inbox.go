@@ -27,7 +27,7 @@ type entry struct {
 	kind  entryKind
 	shard *shardState
 	batch batch.Batch
-	slice batch.Slice // in place of a batch
+	slice batch.Slice // some records of a batch, if the broker sent no whole batch
 	// The offsets [from, to) are the records to deliver, or the gap. Progress uses only to.
 	from, to   uint64
 	generation uint64

@@ -47,8 +47,8 @@ type subscribeConfig struct {
 	partial bool // the chosen shards make a [position] partial
 
 	kind          wire.StartKind
-	at            uint64            // of StartTime
-	offsets       map[uint32]uint64 // of StartOffset
+	at            uint64            // the argument of StartTime
+	offsets       map[uint32]uint64 // the arguments of StartOffset, by shard
 	position      *position
 	starts        int // number of options that set the start
 	shards        []uint32

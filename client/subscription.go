@@ -42,12 +42,12 @@ type Subscription struct {
 	resumed bool // read-only once the subscription is created
 
 	commits commits
-	holder  atomic.Pointer[wire.Holder] // of a durable subscription, once it has opened its name
+	holder  atomic.Pointer[wire.Holder] // a durable subscription's holder, once it has opened its name
 
 	turn    sync.Mutex // held by the reader for one record; guards what follows and the reader's side of the shards
 	current entry
 	records batch.Reader
-	sliced  batch.SliceReader // in place of records while current is a slice
+	sliced  batch.SliceReader // replaces records while current is a slice
 	reading bool
 	broken  *Error // a decoding error, which ends the subscription
 	// holdings are the returned records of a durable subscription that do not count as read yet.

@@ -58,8 +58,8 @@ type watchLane struct {
 
 // watchRef is a watch of one shard.
 type watchRef struct {
-	w    *Watch
-	slot int
+	w       *Watch
+	ordinal int
 }
 
 // joinWatchLane adds a watch to its log's lane, creating the lane if necessary.
@@ -137,27 +137,27 @@ func (l *watchLeg) askLater(w *Watch, after time.Duration) {
 // quit unregisters the watch from all its shards. The caller holds mu.
 func (l *watchLane) quit(w *Watch) {
 	for i := range w.ids {
-		l.quitSlot(w, i)
+		l.quitShard(w, i)
 	}
 }
 
-func (l *watchLane) quitSlot(w *Watch, slot int) {
-	id := w.ids[slot]
+func (l *watchLane) quitShard(w *Watch, ordinal int) {
+	id := w.ids[ordinal]
 	if id == 0 {
 		return
 	}
-	w.ids[slot] = 0
+	w.ids[ordinal] = 0
 	delete(l.ids, id)
-	leg := l.legs[w.shards[slot]]
+	leg := l.legs[w.shards[ordinal]]
 	leg.unwatch = append(leg.unwatch, id)
 	wait.Signal(leg.kick)
 }
 
 // applyOutcome performs the action that a watch's fold has requested. The caller holds mu.
-func (l *watchLane) applyOutcome(w *Watch, slot int, o fold.Outcome) {
+func (l *watchLane) applyOutcome(w *Watch, ordinal int, o fold.Outcome) {
 	switch o {
 	case fold.FellBehind:
-		l.quitSlot(w, slot)
+		l.quitShard(w, ordinal)
 	case fold.MustReset:
 		l.quit(w)
 		w.mu.Lock()
@@ -255,17 +255,17 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 		return // already unregistered
 	}
 	delete(l.ids, id)
-	ref.w.ids[ref.slot] = 0
+	ref.w.ids[ref.ordinal] = 0
 	l.touch(ref.w)
 	switch {
 	case err.Code == code.Cut || err.Code == code.OutOfRange:
-		l.applyOutcome(ref.w, ref.slot, fold.MustReset)
+		l.applyOutcome(ref.w, ref.ordinal, fold.MustReset)
 	case err.Class == Fatal && !connectionFault(err):
 		ref.w.fail(err)
 	default:
 		w := ref.w
 		w.mu.Lock()
-		w.fold.Ended(ref.slot, l.at[w.shards[ref.slot]])
+		w.fold.Ended(ref.ordinal, l.at[w.shards[ref.ordinal]])
 		w.trouble = err
 		w.mu.Unlock()
 		l.askLater(w, err.RetryAfter)
@@ -275,7 +275,7 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 		if w.lost == nil {
 			w.lost = map[int]struct{}{}
 		}
-		w.lost[ref.slot] = struct{}{}
+		w.lost[ref.ordinal] = struct{}{}
 	}
 }
 

@@ -114,7 +114,7 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 		if err := f.Parse(body); err != nil {
 			return err
 		}
-		l.step(f.ID, func(w *Watch, slot int) fold.Outcome { return w.fold.Done(slot) })
+		l.step(f.ID, func(w *Watch, ordinal int) fold.Outcome { return w.fold.Done(ordinal) })
 	default:
 		return l.takeNote(h, body)
 	}
@@ -157,16 +157,16 @@ func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 }
 
 // step applies f to the watch with the given id, if it is still registered. The caller holds mu.
-func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
+func (l *watchLane) step(id uint64, f func(w *Watch, ordinal int) fold.Outcome) {
 	ref, ok := l.ids[id]
 	if !ok {
 		return
 	}
 	ref.w.mu.Lock()
-	o := f(ref.w, ref.slot)
+	o := f(ref.w, ref.ordinal)
 	ref.w.mu.Unlock()
 	l.touch(ref.w)
-	l.applyOutcome(ref.w, ref.slot, o)
+	l.applyOutcome(ref.w, ref.ordinal, o)
 }
 
 func (l *watchLeg) takeWatched(f *wire.Watched) {
@@ -177,16 +177,16 @@ func (l *watchLeg) takeWatched(f *wire.Watched) {
 	if f.Now != 0 {
 		l.clocks.set(f.Shard, f.Now)
 	}
-	l.step(f.ID, func(w *Watch, slot int) fold.Outcome {
+	l.step(f.ID, func(w *Watch, ordinal int) fold.Outcome {
 		w.trouble = nil
-		if _, lost := w.lost[slot]; lost {
-			delete(w.lost, slot)
+		if _, lost := w.lost[ordinal]; lost {
+			delete(w.lost, ordinal)
 			l.reportConnected(w) // does nothing while the leg is not up
 		}
-		if w.fold.SnapshotAtRisk(slot, f.LastLoss, w.list != nil) {
+		if w.fold.SnapshotAtRisk(ordinal, f.LastLoss, w.list != nil) {
 			return fold.MustReset
 		}
-		return w.fold.Watched(slot, f.From, f.Generation, f.How)
+		return w.fold.Watched(ordinal, f.From, f.Generation, f.How)
 	})
 	if l.up {
 		return
@@ -209,10 +209,10 @@ func (l *watchLane) reportConnected(w *Watch) {
 func (l *watchLane) takeEntries(f *wire.WatchEntries) {
 	for i := range f.Entries {
 		e := &f.Entries[i]
-		l.step(f.ID, func(w *Watch, slot int) fold.Outcome {
+		l.step(f.ID, func(w *Watch, ordinal int) fold.Outcome {
 			c := newChange(e.Key, e.Value, e.Headers)
 			c.Kind, c.Offset, c.Generation, c.AppendTime, c.Expires = fold.Kind(e.Kind), e.Offset, e.Generation, e.AppendTime, e.Expires
-			o := w.fold.History(slot, c)
+			o := w.fold.History(ordinal, c)
 			l.crowd(w)
 			return o
 		})
@@ -222,16 +222,16 @@ func (l *watchLane) takeEntries(f *wire.WatchEntries) {
 
 func (l *watchLane) takeGap(f *wire.Gap) {
 	for w := range l.watches {
-		slot, ok := w.slot(f.Shard)
+		ordinal, ok := w.ordinal(f.Shard)
 		if !ok {
 			continue
 		}
 		w.mu.Lock()
-		o := w.fold.Gap(slot, f.To)
+		o := w.fold.Gap(ordinal, f.To)
 		w.mu.Unlock()
 		if o != fold.GoOn {
 			l.touch(w)
-			l.applyOutcome(w, slot, o)
+			l.applyOutcome(w, ordinal, o)
 		}
 	}
 	if f.To > l.at[f.Shard].Offset {
@@ -249,7 +249,7 @@ func (l *watchLeg) takeEnd(f *wire.WatchEnd) {
 		return
 	}
 	for id, ref := range l.ids {
-		if ref.w.shards[ref.slot] == f.Shard {
+		if ref.w.shards[ref.ordinal] == f.Shard {
 			l.ended(id, err)
 		}
 	}
@@ -324,7 +324,7 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 		}
 		var c *fold.Change
 		l.index.Each(rec.Key, func(w *Watch) {
-			slot, of := w.slot(shard)
+			ordinal, of := w.ordinal(shard)
 			if !of {
 				return
 			}
@@ -332,11 +332,11 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 				c = src.change(&rec, records.Offset(), before)
 			}
 			w.mu.Lock()
-			o := w.fold.Live(slot, c)
+			o := w.fold.Live(ordinal, c)
 			l.crowd(w)
 			w.mu.Unlock()
 			l.touch(w)
-			l.applyOutcome(w, slot, o)
+			l.applyOutcome(w, ordinal, o)
 		})
 		l.relieve()
 		before = src.end.Generation

@@ -40,7 +40,7 @@ const (
 // authorityState is what an instance knows of rotations.
 type authorityState struct {
 	members atomic.Pointer[[]string]         // the addresses to fetch steps from
-	saved   atomic.Pointer[trust.Authority]  // as in authorityFile
+	saved   atomic.Pointer[trust.Authority]  // the authority that authorityFile holds
 	service atomic.Pointer[rotation.Service] // nil until the catalog is open
 	changed chan struct{}                    // holds a value once a step was applied, which must then be reported
 

@@ -56,7 +56,7 @@ type RestoreConfig struct {
 type RestorePlan struct {
 	cfg  RestoreConfig
 	sets map[control.ShardRef][]string
-	sum  []byte // of the backup's id and the sets
+	sum  []byte // hash of the backup's id and the replica sets
 }
 
 // PlanRestore returns the plan for a configuration.

@@ -37,7 +37,7 @@ type keyPair struct {
 	ca      []byte
 	roots   *x509.CertPool // nil for the system's
 	current atomic.Pointer[tls.Certificate]
-	expires atomic.Pointer[time.Time] // of the current chain
+	expires atomic.Pointer[time.Time] // when the current certificate chain expires
 }
 
 // load reads the CA and the certificate for the first time.

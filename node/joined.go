@@ -43,8 +43,8 @@ const (
 type joined struct {
 	*member
 	dir      *controlplane.Member
-	hosts    []string         // of the certificate
-	wall     func() time.Time // without injected faults
+	hosts    []string         // the names and addresses in the certificate
+	wall     func() time.Time // the wall clock, without injected faults
 	renewing sync.Mutex
 	gateway  followingFrontend
 

@@ -62,7 +62,7 @@ type member struct {
 	Cluster
 	node  *node
 	cert  *identity.Node
-	leaf  *x509.Certificate // as loaded at the start
+	leaf  *x509.Certificate // the broker's certificate, as loaded at the start
 	reset [32]byte
 	peers peerNetwork
 	agent *agent.Agent

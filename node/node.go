@@ -37,9 +37,9 @@ type Config struct {
 	Listen, HTTP string // host:port; port 0 takes a free one
 	NoTCP        bool   // clients over QUIC only; otherwise over TLS too, on the TCP port of the same number
 	Logger       *slog.Logger
-	Level        *slog.LevelVar // of Logger; nil: it cannot be changed while the node runs
+	Level        *slog.LevelVar // the level of Logger; if nil, it cannot be changed while the node runs
 	Version      string
-	Grace        time.Duration // of an orderly shutdown; default 1 s
+	Grace        time.Duration // time allowed for an orderly shutdown; default 1 s
 	Wall         func() time.Time
 	// Steady is the clock that time passes by if Wall steps; see [broker.Config.Steady]. If both are
 	// nil, it is the monotonic clock. If only Wall is set, its steps are followed.
@@ -100,7 +100,7 @@ type Sockets interface {
 type Info struct {
 	Address string          // advertised to clients
 	Listen  string          // the address that is bound
-	TCP     bool            // it takes clients over TLS on the TCP port of the same number too
+	TCP     bool            // the node also accepts clients over TLS, on the TCP port of the same number
 	HTTP    string          // base URL of probes, metrics and a single node's control plane
 	Kafka   string          // advertised to Kafka clients; empty without [Config.Kafka]
 	Context control.Context // how to reach it; holds the API key
@@ -148,7 +148,7 @@ type node struct {
 	serving   []session.Listener
 	broker    *broker.Broker
 	registry  *prometheus.Registry
-	perLog    *prometheus.Registry // too costly to gather for each status
+	perLog    *prometheus.Registry // metrics of each log, which are too costly to gather for each status
 	health    *health
 	id        storage.Identity
 	started   time.Time

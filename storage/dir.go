@@ -28,7 +28,7 @@ type Dir struct {
 	fs    vfs.FS
 	path  string
 	lock  io.Closer
-	stamp stamp // as of this start
+	stamp stamp // the directory's stamp as of this start
 	saved *savedStamp
 	lost  *lostDir
 

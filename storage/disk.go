@@ -37,7 +37,7 @@ type Disk struct {
 	gaps          []Gap
 	flushed       uint64
 	flushedOffset uint64
-	bytes         int64 // of all segment files
+	bytes         int64 // total size of the segment files
 	mayHold       bool  // see [Disk.HoldSmallAppends]
 	lastShared    bool  // the journal served the last FlushShared that had work
 	poison        error
@@ -57,7 +57,7 @@ type seg struct {
 	// The remaining fields are set only for the newest segment.
 	h        *handle
 	sparse   segment.Sparse
-	linked   bool  // its directory entry is durable
+	linked   bool  // the segment's directory entry is durable
 	reserved int64 // end of the last attempted preallocation
 	granted  int64 // end of the last successful preallocation
 	zeroed   int64 // end of the zeros written ahead; none remain if it is below Size

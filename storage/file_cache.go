@@ -46,9 +46,9 @@ type Files struct {
 	limit         int
 	mu            sync.Mutex
 	open          map[fileKey]*list.Element
-	recent        list.List // of *openFile, most recently used first
+	recent        list.List // holds *openFile, most recently used first
 	forgot        uint64    // counts evictions of files that are changed or removed
-	buffers       sync.Pool // of *[]byte
+	buffers       sync.Pool // holds *[]byte
 	positionCache positionCache
 }
 

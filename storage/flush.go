@@ -37,8 +37,8 @@ func (l *Disk) flush() (uint64, error) {
 	l.mu.Unlock()
 	defer h.release()
 	if l.journaled {
-		l.o.Journal.slots <- struct{}{}
-		defer func() { <-l.o.Journal.slots }()
+		l.o.Journal.permits <- struct{}{}
+		defer func() { <-l.o.Journal.permits }()
 	}
 
 	if err := h.file.Sync(); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // indexCache keeps the entries of the sealed segments that were searched last. It is guarded by Disk.mu.
 type indexCache struct {
-	slots [2]struct {
+	cells [2]struct {
 		base    uint64
 		entries []segment.Entry
 	}
@@ -20,7 +20,7 @@ type indexCache struct {
 }
 
 func (c *indexCache) get(base uint64) []segment.Entry {
-	for _, s := range c.slots {
+	for _, s := range c.cells {
 		if s.base == base && s.entries != nil {
 			return s.entries
 		}
@@ -30,14 +30,14 @@ func (c *indexCache) get(base uint64) []segment.Entry {
 
 func (c *indexCache) put(base uint64, entries []segment.Entry) {
 	c.forget(base)
-	c.slots[c.next].base, c.slots[c.next].entries = base, entries
-	c.next = (c.next + 1) % len(c.slots)
+	c.cells[c.next].base, c.cells[c.next].entries = base, entries
+	c.next = (c.next + 1) % len(c.cells)
 }
 
 func (c *indexCache) forget(base uint64) {
-	for i := range c.slots {
-		if c.slots[i].base == base {
-			c.slots[i].entries = nil
+	for i := range c.cells {
+		if c.cells[i].base == base {
+			c.cells[i].entries = nil
 		}
 	}
 }
@@ -45,17 +45,17 @@ func (c *indexCache) forget(base uint64) {
 // hints caches the positions where recent reads ended, because most reads are sequential. It is
 // guarded by Disk.mu.
 type hints struct {
-	slots [16]hint
+	cells [16]hint
 	next  int
 }
 
 type hint struct {
 	seq uint64
-	pos int64 // of the batch of this sequence; 0 for none
+	pos int64 // file position of the batch with this sequence; 0 for none
 }
 
 func (h *hints) at(seq uint64) int64 {
-	for _, s := range h.slots {
+	for _, s := range h.cells {
 		if s.seq == seq && s.pos != 0 {
 			return s.pos
 		}
@@ -67,8 +67,8 @@ func (h *hints) put(seq uint64, pos int64) {
 	if h.at(seq) != 0 {
 		return
 	}
-	h.slots[h.next] = hint{seq, pos}
-	h.next = (h.next + 1) % len(h.slots)
+	h.cells[h.next] = hint{seq, pos}
+	h.next = (h.next + 1) % len(h.cells)
 }
 
 // maxIndexBytes bounds the memory that reading an index file can allocate.

@@ -57,10 +57,10 @@ type Scheduler interface {
 
 // JournalStats describes the work of a [Journal].
 type JournalStats struct {
-	Flushes uint64 // of the journal's file
+	Flushes uint64 // number of flushes of the journal's file
 	Entries uint64 // flushes of logs that the journal served
 	Refused uint64 // flushes of logs that it could not serve, because it was full or failed
-	Bytes   uint64 // of the frames that a start would replay
+	Bytes   uint64 // size of the frames that a start would replay
 }
 
 // Journal makes the appends of many logs durable with one flush. Segments remain the log: the
@@ -82,9 +82,9 @@ type Journal struct {
 	o       JournalOptions
 	lastRun uint64 // the start count of the run that last used the directory
 
-	due   chan struct{} // see [Journal.Due]
-	added chan struct{} // see [Journal.Added]
-	slots chan struct{} // see maxSegmentFlushes
+	due     chan struct{} // see [Journal.Due]
+	added   chan struct{} // see [Journal.Added]
+	permits chan struct{} // see maxSegmentFlushes
 
 	flushing atomic.Int32 // logs in FlushShared
 	credit   atomic.Int32 // see sharingCredit
@@ -149,7 +149,7 @@ func newJournal(d *Dir) *Journal {
 		lastRun: d.Starts(),
 		due:     make(chan struct{}, 1),
 		added:   make(chan struct{}, 1),
-		slots:   make(chan struct{}, maxSegmentFlushes),
+		permits: make(chan struct{}, maxSegmentFlushes),
 		io:      newIOLock(),
 		ring:    journal.NewRing(journal.Header{}),
 		logs:    map[journal.Key]*Disk{},

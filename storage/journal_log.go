@@ -150,7 +150,7 @@ type pendingEntry struct {
 	journal.Entry
 	log *Disk
 	seg *seg
-	end segment.Cursor // of the log after these bytes
+	end segment.Cursor // the log's position after these bytes
 }
 
 // pendingEntry returns the entry that would flush the log, if there is one. The caller holds the

@@ -97,13 +97,13 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 type opening struct {
 	l       *Disk
 	replay  func(batch.Batch) error
-	bases   []uint64 // of the segment files, ascending
-	indexes []uint64 // of the index files
+	bases   []uint64 // base sequences of the segment files, ascending
+	indexes []uint64 // base sequences of the index files
 	temps   []string
 	drop    []uint64 // segments to remove, newest first
 	scan    segment.Scan
 	verdict recovery.Verdict
-	size    int64 // of the newest file that stays
+	size    int64 // size of the newest file that is kept
 	file    *progressFile
 	sealed  []*seg
 	rebuilt []*segment.Index

@@ -21,7 +21,7 @@ type view struct {
 	segment.Summary
 	h       *handle
 	sealed  bool
-	entries []segment.Entry // of the newest segment only
+	entries []segment.Entry // index entries; set only for the newest segment
 	epoch   uint64
 	hint    int64 // position of the batch that the view was taken for; 0 when unknown
 }

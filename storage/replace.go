@@ -21,7 +21,7 @@ var ErrNotHeld = errors.New("the copy does not hold this segment")
 // Piece identifies a batch of a sealed segment in every copy of a shard. Copies have the same
 // segments, with each batch at the same position.
 type Piece struct {
-	Base     uint64 // of the segment
+	Base     uint64 // base sequence of the segment
 	Sequence uint64
 	Position int64
 	// Anchor is the base of a later segment, and Generation is that of its first batch. Two copies
@@ -111,7 +111,7 @@ func (l *Disk) mayOwn(f vfs.File, size int64, base uint64) bool {
 // [ReadPiece] returns on other copies. It changes no segment before [Replacement.Install]. It is not
 // safe for concurrent use.
 type Replacement struct {
-	l       *Disk // only for its paths and files
+	l       *Disk // the log, used only for its paths and files
 	file    vfs.File
 	anchor  Piece
 	limit   uint64 // base of the next segment file that exists, or the start of the gap before it

@@ -74,20 +74,20 @@ type Log interface {
 
 // State describes a log at one moment.
 type State struct {
-	StartSequence uint64 // of the first batch that is kept
+	StartSequence uint64 // sequence of the first batch that is kept
 	StartOffset   uint64
 	Length        uint64 // sequence after the last batch
 	NextOffset    uint64
-	Generation    uint64 // of the last batch
+	Generation    uint64 // generation of the last batch
 	Flushed       uint64 // length that is flushed
 	FlushedOffset uint64 // next offset at that length
 
 	LastAppendTime   int64
 	OldestAppendTime int64
 
-	Bytes           int64 // of all segment files
-	SegmentBytes    int64 // of the newest segment, excluding its checkpoint
-	CheckpointBytes int64 // of the newest segment's checkpoint
+	Bytes           int64 // total size of the segment files
+	SegmentBytes    int64 // size of the newest segment, excluding its checkpoint
+	CheckpointBytes int64 // size of the newest segment's checkpoint
 	Segments        int
 
 	// NeedsCheckpoint means that the next batch must start a checkpoint: the log is empty, or its tail is a gap that a
@@ -103,7 +103,7 @@ type SegmentInfo struct {
 	NextSequence    uint64
 	BaseOffset      uint64
 	NextOffset      uint64
-	Generation      uint64 // of the last batch
+	Generation      uint64 // generation of the last batch
 	FirstAppendTime int64
 	LastAppendTime  int64 // the highest
 	Bytes           int64

@@ -18,11 +18,11 @@ import (
 // feed serves one lane's watches on one shard. It has a single subscription, which selects the
 // union of their filters, and also sends each watch's initial snapshot or history.
 type feed struct {
-	w     *Watcher
-	id    uint32
-	shard *host.Shard
-	slots chan struct{} // semaphore: one slot per pending request
-	wake  chan struct{}
+	w       *Watcher
+	id      uint32
+	shard   *host.Shard
+	permits chan struct{} // semaphore: one permit per pending request
+	wake    chan struct{}
 
 	mu       sync.Mutex
 	requests []request
@@ -42,7 +42,7 @@ type feed struct {
 
 func newFeed(w *Watcher, id uint32, s *host.Shard) *feed {
 	return &feed{
-		w: w, id: id, shard: s, slots: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
+		w: w, id: id, shard: s, permits: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
 		watches: map[*watch]struct{}{}, counts: map[wire.Filter]int{}, touched: map[wire.Filter]int{},
 	}
 }
@@ -50,11 +50,11 @@ func newFeed(w *Watcher, id uint32, s *host.Shard) *feed {
 // ask queues a request. It blocks while too many are pending.
 func (f *feed) ask(r request) *code.Error {
 	select {
-	case f.slots <- struct{}{}:
+	case f.permits <- struct{}{}:
 	case <-f.w.over:
 		return errLaneClosed()
 	}
-	r.slot = true
+	r.permit = true
 	return f.put(r)
 }
 
@@ -63,8 +63,8 @@ func (f *feed) put(r request) *code.Error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed != nil {
-		if r.slot {
-			<-f.slots
+		if r.permit {
+			<-f.permits
 		}
 		return f.closed
 	}
@@ -80,8 +80,8 @@ func (f *feed) take() []request {
 	f.requests = nil
 	f.mu.Unlock()
 	for i := range rs {
-		if rs[i].slot {
-			<-f.slots
+		if rs[i].permit {
+			<-f.permits
 		}
 	}
 	return rs

@@ -41,7 +41,7 @@ func TestFeedEndsWithItsLastWatch(t *testing.T) {
 	})
 }
 
-// A lane has a limit on watches. A watch that ends frees its slot.
+// A lane has a limit on watches. A watch that ends no longer counts.
 func TestWatchesOfALaneAreBounded(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		l := b.watcher()

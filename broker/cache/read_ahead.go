@@ -40,12 +40,12 @@ type Lists struct {
 	mu     sync.Mutex
 	idle   map[listPosition]*readAhead
 	active int   // read-aheads, idle or in use
-	bytes  int64 // that they have reserved
+	bytes  int64 // memory that the lists have reserved
 }
 
 // listPosition identifies the next request of a list.
 type listPosition struct {
-	shard  Shard // of one generation, in which an offset always has the same record
+	shard  Shard // one generation of the shard, in which an offset always has the same record
 	filter wire.Filter
 	after  string
 }

@@ -71,7 +71,7 @@ type watch struct {
 	how      wire.WatchHow
 	revoked  bool   // the token no longer allows it and its end is queued; guarded by Watcher.mu
 	over     bool   // ended: nothing more is sent
-	catching bool   // its snapshot or history is incomplete
+	catching bool   // the watch's snapshot or history is incomplete
 	offset   uint64 // requested start, then the next offset of its history
 	gen      uint64 // generation of the record before the requested start
 	from     uint64
@@ -79,11 +79,11 @@ type watch struct {
 
 // request asks a feed to start or end a watch.
 type request struct {
-	watch *watch
-	end   bool
-	slot  bool        // it holds one of feed.slots
-	corr  uint64      // correlation id of an Unwatch
-	why   *code.Error // why it ends; nil when its client asked for it
+	watch  *watch
+	end    bool
+	permit bool        // the request holds one of feed.permits
+	corr   uint64      // correlation id of an Unwatch
+	why    *code.Error // why it ends; nil when its client asked for it
 }
 
 // NewWatcher creates the watcher of a lane. The watcher ends when ctx does, and reports the

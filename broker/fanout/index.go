@@ -16,7 +16,7 @@ type Index[T comparable] struct {
 	all      []T
 	exact    map[string][]T
 	prefixes map[string][]T
-	lengths  []int       // of the prefixes, ascending
+	lengths  []int       // lengths of the prefixes, ascending
 	ofLength map[int]int // how many prefixes there are of each length
 	topics   *topic[T]
 }

@@ -33,9 +33,9 @@ const (
 // [Cluster.mu] guards the fields.
 type assignments struct {
 	known      map[Ref]control.Assignment
-	unmerged   map[Ref]bool               // changed since the loop last looked
-	unreported map[Ref]control.Assignment // of shards whose copy this broker holds or has lost
-	reported   int                        // index of the next of those to report
+	unmerged   map[Ref]bool               // shards whose assignment has changed since the host's loop last merged them
+	unreported map[Ref]control.Assignment // assignments to report, for shards whose copy this broker holds or has lost
+	reported   int                        // index of the next assignment to report
 }
 
 // loadAssignments starts from the records in the promise file.
@@ -223,9 +223,9 @@ func (c *Cluster) lostUnrecorded(a control.Assignment) bool {
 
 // recordLoss stores that a closed copy is lost, so that it does not vote after a restart with an older
 // catalog.
-func (h *Host) recordLoss(s *slot, a control.Assignment) {
+func (h *Host) recordLoss(s *shardEntry, a control.Assignment) {
 	record := replica.Record{
 		Assignment: a.WithoutPlan(), Copy: a.Expand().Replication.Copy(h.cfg.Node), Lost: "the copy was excluded from the replica set",
 	}
-	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.cfg.Cluster.storeRecord(a.Ref(), record) }, slot{})
+	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.cfg.Cluster.storeRecord(a.Ref(), record) }, shardEntry{})
 }

@@ -25,7 +25,7 @@ const (
 // catalog is the host's copy of the control plane's catalog. The host's loop owns it.
 type catalog struct {
 	version   uint64
-	current   bool // it lists this process, so it is no older than anything an earlier one saw
+	current   bool // the catalog lists this process, so it is no older than any that an earlier process saw
 	logs      map[batch.LogID]*catalogLog
 	addresses map[string]string    // client address by node
 	dirty     map[batch.LogID]bool // logs to reconcile
@@ -35,11 +35,11 @@ type catalog struct {
 // catalogLog is one log and its assignments.
 type catalogLog struct {
 	log         *control.Log         // replaced, never modified
-	listed      []control.Assignment // as the catalog has them
-	assignments []control.Assignment // merged with those that leaders have written since
-	absent      bool                 // no longer in the catalog; the entry goes once its shards are closed
+	listed      []control.Assignment // assignments as the catalog lists them
+	assignments []control.Assignment // listed, merged with the assignments that leaders have written since
+	absent      bool                 // the catalog no longer lists the log; this entry is removed once its shards are closed
 	deletedAt   uint64               // the first version that marks it as deleted, or zero
-	removed     bool                 // deleted, and its files are gone
+	removed     bool                 // the log is deleted, and its files are gone
 }
 
 func (l *catalogLog) live() bool { return !l.absent && !l.log.Deleted }

@@ -62,24 +62,24 @@ type Cluster struct {
 	changed         chan struct{} // a heartbeat is due
 	doubts                        // set by [New]
 
-	catalogVersion atomic.Uint64 // the latest that the host has received
+	catalogVersion atomic.Uint64 // latest catalog version that the host has received
 	switched       atomic.Bool   // some shard elects its leader
 
 	mu         sync.Mutex
 	peers      *peersession.Table
 	replicas   map[Ref]*Replica
 	reports    heartbeat.Reports
-	remnants   map[Ref]control.Remnant // of the copies that count as lost
-	leaderless []control.Resignation   // from findLeaderless
+	remnants   map[Ref]control.Remnant // what remains on disk of each copy that counts as lost
+	leaderless []control.Resignation   // shards whose leader is connected but does not replicate; see findLeaderless
 	kept       []keptReport
 	ticks      int
 	unfit      string        // the last disk fault
 	unfitUntil int           // the tick at which that fault stops counting
 	stopping   bool          // the broker is handing over its shards
-	copiedTill time.Duration // the copy rate is used up until then
+	copiedTill time.Duration // time on the lease clock until which the copy rate is used up
 	self       fitness
 	needsTime  bool         // a replica waits for the broker's first time
-	abandoned  map[Ref]bool // from resignAbandoned
+	abandoned  map[Ref]bool // shards that this process should lead and does not; see resignAbandoned
 	pace       *diskhealth.Pace
 	testDue    chan struct{} // a disk test is due
 	assignments

@@ -15,7 +15,7 @@ type cycleFlush struct {
 	scheduler *scheduler.Scheduler // calls run; unused in a simulation
 
 	mu       sync.Mutex
-	requests []flushRequest // at most one for each replica
+	requests []flushRequest // flushes requested in this cycle, at most one for each replica
 }
 
 type flushRequest struct {

@@ -88,12 +88,12 @@ func (h *Host) keepUnvouched(l *control.Log) (done bool) {
 		if h.stopping { // closeAll waits for the work in flight, so none may begin
 			return false
 		}
-		s := &slot{changing: true}
-		h.slots[ref] = s
+		s := &shardEntry{changing: true}
+		h.entries[ref] = s
 		h.spawn(func() func() {
 			err := h.keepTail(ref, l, from)
 			return func() {
-				delete(h.slots, ref)
+				delete(h.entries, ref)
 				if err == nil {
 					h.catalog.dirty[l.ID] = true
 					return

@@ -10,8 +10,8 @@ import (
 
 // doubts lists the shards that this broker wrote without a confirmation.
 type doubts struct {
-	heldTime  *doubt.Set // of its clock, by first offset; see [timeHold]
-	unvouched *doubt.Set // that their logs exist, by first sequence; see [Shard.noteUnvouched]
+	heldTime  *doubt.Set // shards written while the clock was unconfirmed, with the first offset; see [timeHold]
+	unvouched *doubt.Set // shards written while their log may have been deleted, with the first sequence; see [Shard.noteUnvouched]
 }
 
 // Names of the [doubt.Set] files in the data directory.

@@ -12,7 +12,7 @@ import (
 // next flush is due.
 type flushSchedule struct {
 	interval time.Duration
-	oldest   time.Time // of the writes that did not request a flush; zero if there are none
+	oldest   time.Time // time of the oldest unflushed write that requested no flush; zero if there is none
 	records  int64     // written since the last flush of a shard with one copy
 }
 

@@ -30,7 +30,7 @@ type handover struct {
 	successor string
 	done      bool      // the successor and a majority have the whole log
 	holding   bool      // new requests stay in the inbox
-	until     time.Time // the end of the hold, or of the pause after it
+	until     time.Time // when the hold ends, or the pause that follows it
 }
 
 // handOver stops taking requests if there is a successor. It is done once that replica and a

@@ -119,8 +119,8 @@ type Host struct {
 	time        *brokertime.Clock
 
 	stepped *Stepped      // set if a simulation drives the host instead of Run
-	results chan func()   // of background work, to be run by the loop
-	woken   chan struct{} // by the cluster, which must not wait for the loop
+	results chan func()   // results of background work, which the host's loop runs
+	woken   chan struct{} // signaled by the cluster, which must not wait for the host's loop
 	workers sync.WaitGroup
 	health  health
 	format  atomic.Int64 // see [Host.Format]
@@ -131,7 +131,7 @@ type Host struct {
 type loop struct {
 	catalog  catalog
 	routes   *router.Map
-	slots    map[Ref]*slot
+	entries  map[Ref]*shardEntry
 	retries  map[batch.LogID]time.Time // when to reconcile a log again
 	opening  int                       // shards with one copy that are being opened
 	running  int                       // background tasks whose result is outstanding
@@ -142,7 +142,7 @@ type loop struct {
 const (
 	defaultReserve    = 8 << 20
 	defaultGroupBytes = 256 << 20
-	defaultFlushSlots = 16
+	defaultFlushLimit = 16
 
 	defaultSealedFiles = 256
 	firstBackoff       = 500 * time.Millisecond
@@ -176,7 +176,7 @@ func New(cfg Config) *Host {
 		cfg.KeyBytes = defaultKeyBytes
 	}
 	if cfg.FlushSlots <= 0 {
-		cfg.FlushSlots = defaultFlushSlots
+		cfg.FlushSlots = defaultFlushLimit
 	}
 	h := &Host{
 		cfg: cfg, log: cfg.Logger,
@@ -185,7 +185,7 @@ func New(cfg Config) *Host {
 		health:    health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
 		loop: loop{
 			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
-			routes:  router.New(0, cfg.Node, nil), slots: map[Ref]*slot{}, retries: map[batch.LogID]time.Time{},
+			routes:  router.New(0, cfg.Node, nil), entries: map[Ref]*shardEntry{}, retries: map[batch.LogID]time.Time{},
 		},
 	}
 	h.trackDisk()

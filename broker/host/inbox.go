@@ -16,8 +16,8 @@ import (
 // inbox queues the work for a shard's loop. It is safe for concurrent use, but only the loop may
 // drain it.
 type inbox struct {
-	shard uint32 // for errors
-	wake  waker  // of the loop; a leader shares its replica's
+	shard uint32 // the shard's index, for errors
+	wake  waker  // wakes the shard's loop; a leader shares its replica's
 	lease *lease // nil for a shard with one copy
 	// simulated is the core in a simulation, where waiting for the loop would block the only goroutine.
 	simulated *shard.Core
@@ -26,10 +26,10 @@ type inbox struct {
 	publishes []*Request
 	events    []posted
 	asks      []func(*shard.Core)
-	bytes     int         // of publishes and events
+	bytes     int         // size of the queued publishes and events
 	closed    *code.Error // why new work is refused
 
-	last round // its slices are reused
+	last round // the previous round, whose slices are reused
 }
 
 // Submit queues a publish. It never blocks; it returns an error if the inbox is full.

@@ -44,10 +44,10 @@ const (
 
 // leadership is a replica's progress as the leader of one generation. The replica's loop owns it.
 type leadership struct {
-	since      time.Time // of the promotion
+	since      time.Time // when the replica was promoted
 	serving    bool      // the opening batch is committed
 	suspended  bool      // the last turn found no lease
-	progress   time.Time // of the last commit, or the last time nothing was pending
+	progress   time.Time // when a batch last committed, or nothing was last pending
 	resign     string    // why another replica should take over
 	replicated uint64    // length on a majority at the last turn
 	flushTo    uint64    // length that must be flushed

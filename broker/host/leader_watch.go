@@ -11,7 +11,7 @@ import (
 
 // leaderWatch is what a follower knows about the leader that the catalog names.
 type leaderWatch struct {
-	name       string // of the log
+	name       string // the log's full name
 	serving    bool   // this replica leads, and its opening has committed
 	leader     string
 	successor  string

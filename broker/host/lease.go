@@ -15,7 +15,7 @@ import (
 type lease struct {
 	ref        Ref
 	generation uint64
-	cluster    *Cluster // its sessions hold the followers' grants
+	cluster    *Cluster // holds the sessions in which followers grant the lease
 	set        atomic.Pointer[leasedSet]
 	deposed    atomic.Bool // the leader has stopped
 	stalled    atomic.Bool // nothing has committed for commitTimeout
@@ -25,7 +25,7 @@ type lease struct {
 // changes, an election can do without the members that granted it.
 type leasedSet struct {
 	*control.Replication
-	leaseEnd atomic.Int64 // as last computed, on the lease clock
+	leaseEnd atomic.Int64 // when the lease ends on the lease clock, as last computed
 }
 
 func (l *lease) replicas() *control.Replication { return l.set.Load().Replication }

@@ -38,7 +38,7 @@ type logStore struct {
 
 	freeing *semaphore.Weighted // bounds the deleted segments that are still open
 	runner  *shardloop.Runner
-	workers *sync.WaitGroup // of the host, because freeing a segment may outlast its shard
+	workers *sync.WaitGroup // the host's goroutines; freeing a segment may outlast its shard
 }
 
 // newLogStore returns a store without its metrics, whose gauges read it.

@@ -17,17 +17,17 @@ import (
 	"margay.dev/wire/control"
 )
 
-// slot is the host loop's state for one shard that this broker holds or is assigned.
-type slot struct {
-	shard   *Shard // open for clients, or closing
+// shardEntry is the host loop's state for one shard that this broker holds or is assigned.
+type shardEntry struct {
+	shard   *Shard // a shard that is open for clients or closing, or nil
 	damaged error
 
-	replica *Replica // of a replicated shard, which opens and closes shard by itself
+	replica *Replica // a replicated shard's copy, which opens and closes shard by itself
 	waiting string   // why the replica cannot open its log
 
-	changing bool // the record or the files of a closed copy
-	removed  bool // the files of a retired copy
-	reading  bool // the files of a lost copy
+	changing bool // background work is changing the record or the files of a closed copy
+	removed  bool // the files of a retired copy have been removed
+	reading  bool // background work is reading the files of a lost copy
 
 	// Of a shard with one copy.
 	config  *control.Log // the settings that shard runs with
@@ -36,7 +36,7 @@ type slot struct {
 	kept    storage.Log // a memory log between two openings
 }
 
-func (s *slot) inUse() bool {
+func (s *shardEntry) inUse() bool {
 	return s.shard != nil || s.replica != nil || s.opening || s.changing || s.reading
 }
 
@@ -149,7 +149,7 @@ func (h *Host) apply(ctx context.Context) {
 			if due := h.reconcile(ref, l); due {
 				toOpen = append(toOpen, ref)
 			}
-			inUse = inUse || h.slots[ref] != nil
+			inUse = inUse || h.entries[ref] != nil
 			h.noteHealth(ref, l)
 		}
 		if l.live() {
@@ -183,9 +183,9 @@ func (h *Host) apply(ctx context.Context) {
 
 // reconcile starts, updates or stops one shard. It reports whether a shard with one copy is due to open.
 func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
-	s, a := h.slots[ref], l.assignments[ref.Shard]
+	s, a := h.entries[ref], l.assignments[ref.Shard]
 	if s == nil {
-		s = &slot{}
+		s = &shardEntry{}
 	}
 	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
 	retired := l.live() && h.catalog.current && !assigned && isRetired(h.cfg.Node, l.listed[ref.Shard], a)
@@ -200,10 +200,10 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.kept = nil
 	}
 	if !assigned && !retired && !unread && !lost && !s.inUse() {
-		delete(h.slots, ref)
+		delete(h.entries, ref)
 		return false
 	}
-	h.slots[ref] = s
+	h.entries[ref] = s
 	switch {
 	case !l.live():
 		s.close(code.New(code.Deleted, "the log was deleted"))
@@ -245,7 +245,7 @@ func shuttingDown() *code.Error {
 	return code.New(code.ShuttingDown, "the node is shutting down").Retry(time.Second)
 }
 
-func (s *slot) close(why *code.Error) {
+func (s *shardEntry) close(why *code.Error) {
 	if s.replica != nil {
 		s.replica.close(why)
 	} else if s.shard != nil {
@@ -257,7 +257,7 @@ func (s *slot) close(why *code.Error) {
 // their logs do not exist, which they treat as permanent.
 func (h *Host) stop() {
 	h.stopping = true
-	for _, s := range h.slots {
+	for _, s := range h.entries {
 		s.close(shuttingDown())
 	}
 }
@@ -282,9 +282,9 @@ func (h *Host) spawn(work func() (result func())) {
 	})
 }
 
-// changeClosed runs work for a closed copy in the background. If it succeeds, the slot becomes done.
+// changeClosed runs work for a closed copy in the background. If it succeeds, the entry becomes done.
 // Otherwise the log is reconciled again after a pause.
-func (h *Host) changeClosed(s *slot, ref Ref, what string, work func() error, done slot) {
+func (h *Host) changeClosed(s *shardEntry, ref Ref, what string, work func() error, done shardEntry) {
 	if h.cfg.Clock().Before(s.retry.at) {
 		h.retryAt(ref.Log, s.retry.at)
 		return

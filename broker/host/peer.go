@@ -229,7 +229,7 @@ func (n network) LastPing(id replica.Session) time.Duration {
 
 const (
 	defaultCopyRate = 128 << 20
-	copyBurst       = 20 * time.Millisecond // of unused rate that may be made up for
+	copyBurst       = 20 * time.Millisecond // how much unused time at the copy rate a later burst may use
 )
 
 func (n network) Pace(bytes int) time.Duration {

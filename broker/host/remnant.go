@@ -32,7 +32,7 @@ func (h *Host) noteRemnant(ref Ref, l *catalogLog) (unread bool) {
 
 // readRemnant finds the end of a closed, lost copy. A copy that does not open counts as empty,
 // because it could not lead either.
-func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
+func (h *Host) readRemnant(ref Ref, s *shardEntry, l *control.Log) {
 	s.reading = true
 	h.spawn(func() func() {
 		defer h.disk.BeginRecovery()()

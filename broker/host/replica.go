@@ -36,7 +36,7 @@ type Replica struct {
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
 	stalledIn  atomic.Uint64 // a generation that it must stop leading; see [Cluster.depose]
-	active     atomic.Bool   // it leads, or is preparing to
+	active     atomic.Bool   // the replica leads, or is preparing to
 	granted    atomic.Bool   // a congested session may be waiting for it to send
 
 	// Guarded by Cluster.mu.
@@ -44,14 +44,14 @@ type Replica struct {
 	shown Copy
 
 	mu     sync.Mutex
-	next   *assignment // the newest from the catalog or a peer
+	next   *assignment // the newest assignment from the catalog or a peer
 	inbox  []received  // bounded by the transport
 	closed *code.Error
 
 	// Owned by the turns, which never overlap.
-	given       assignment // the last passed to the core
+	given       assignment // the assignment last passed to the core
 	assignment             // what the core acts on, which may be newer
-	successor   string     // to which the leader is handing over
+	successor   string     // the node to which the leader is handing over
 	core        *replica.Core
 	env         replica.Env
 	log         replicaLog
@@ -62,7 +62,7 @@ type Replica struct {
 	awaitsFlush bool          // the turn is suspended; see [Host.stepReplica]
 	due         time.Duration // when the core must advance; zero if it waits for events
 	reported    replicaStatus
-	declined    []replica.Event // the last logged for each peer
+	declined    []replica.Event // the last declined poll that was logged for each peer
 }
 
 // replicaResources is what a replica uses of its broker.
@@ -111,7 +111,7 @@ type replicaEnv struct {
 func (e replicaEnv) StartLeading(generation uint64) error { return e.r.startLeading(generation) }
 func (e replicaEnv) StopLeading()                         { e.r.stopLeading() }
 
-func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
+func (h *Host) startReplica(s *shardEntry, l *control.Log, a control.Assignment) {
 	c := h.cfg.Cluster
 	r := &Replica{Ref: a.Ref(), wake: newWaker(), replicaResources: replicaResources{
 		node: h.cfg.Node, cluster: c, store: h.store, shards: h.shards, keyMemory: h.keyMemory, sessions: &h.sessions, roles: &h.roles,
@@ -138,7 +138,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 		r.wake.task = h.scheduler.Add(func() (time.Duration, bool) { return h.stepReplica(r) })
 	}
 	r.next = &assignment{l, a}
-	*s = slot{replica: r}
+	*s = shardEntry{replica: r}
 	c.mu.Lock()
 	c.replicas[r.Ref] = r
 	c.mu.Unlock()
@@ -153,7 +153,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 
 func (h *Host) noteStatus(ref Ref, status replicaStatus) {
 	h.inLoop(func() {
-		s := h.slots[ref]
+		s := h.entries[ref]
 		s.shard, s.waiting, h.catalog.dirty[ref.Log] = status.serving, status.waiting, true
 		if status.lost != "" {
 			s.damaged = errors.New(status.lost)
@@ -163,7 +163,7 @@ func (h *Host) noteStatus(ref Ref, status replicaStatus) {
 
 // reapReplica removes a replica whose last turn has ended. The shard may reopen with one copy.
 func (h *Host) reapReplica(r *Replica) {
-	*h.slots[r.Ref], h.catalog.dirty[r.Ref.Log] = slot{kept: r.log.disk, retry: retryOpen{cut: r.log.retry.cut}}, true
+	*h.entries[r.Ref], h.catalog.dirty[r.Ref.Log] = shardEntry{kept: r.log.disk, retry: retryOpen{cut: r.log.retry.cut}}, true
 }
 
 func (r *Replica) assign(l *control.Log, a control.Assignment) {

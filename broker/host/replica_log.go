@@ -24,7 +24,7 @@ import (
 const (
 	// shipBytes is the size of one message of batches. A larger batch travels alone.
 	shipBytes         = 512 << 10
-	replicaMaxBackoff = 4 * time.Second // between attempts to open a replica's log
+	replicaMaxBackoff = 4 * time.Second // longest delay between attempts to open a replica's log
 )
 
 var errFlushFailed = errors.New("a flush of the log failed")

@@ -25,7 +25,7 @@ const (
 
 type keptReport struct {
 	control.Loss
-	at time.Duration // on the lease clock
+	at time.Duration // when the report was made, on the lease clock
 }
 
 func (e replicaEnv) GenerationEnd(generation uint64) control.Position {

@@ -36,7 +36,7 @@ func (s State) String() string { return stateNames[s] }
 // Unwell is a shard that is not open, or is open but cannot write.
 type Unwell struct {
 	Ref    Ref
-	Log    string // its full name
+	Log    string // the log's full name
 	State  State
 	Reason string
 }
@@ -52,15 +52,15 @@ type Report struct {
 	ClockError  time.Duration  // how far the wall clock is ahead of [Host.Time], or zero if they agree
 	DiskFull    bool
 	DiskSlow    bool   // the disk has recently stalled while those of other brokers did not
-	Free        uint64 // bytes of the disk
-	Reserve     uint64 // below which records are refused
+	Free        uint64 // free bytes on the disk
+	Reserve     uint64 // records are refused if fewer bytes than this are free
 	Unknown     int    // shard directories that the catalog does not know; kept
 }
 
 // health is what the host's loop publishes for other goroutines.
 type health struct {
 	mu      sync.Mutex
-	shards  map[Ref]Unwell // that this broker is to lead or that are faulty, including the open ones
+	shards  map[Ref]Unwell // state of each shard that this broker is to lead or that is faulty, even if it is open
 	open    map[Ref]*Shard
 	unknown int           // shard directories that are not in the catalog
 	loaded  bool          // a catalog has been applied
@@ -115,7 +115,7 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	}
 	delete(h.health.shards, ref)
 	delete(h.health.open, ref)
-	s, a := h.slots[ref], l.assignments[ref.Shard]
+	s, a := h.entries[ref], l.assignments[ref.Shard]
 	if s == nil || !h.assigned(l, a) {
 		h.disk.NoteWrite(ref, nil) // no later write would clear its last failure
 		return
@@ -129,7 +129,7 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	}
 }
 
-func (s *slot) state(dir *storage.Dir) (State, string) {
+func (s *shardEntry) state(dir *storage.Dir) (State, string) {
 	switch {
 	case s.shard != nil:
 		return Open, ""

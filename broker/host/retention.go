@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	maxTick       = 10 * time.Second // between retention checks
+	maxTick       = 10 * time.Second // longest interval between retention checks
 	minTick       = 100 * time.Millisecond
 	spaceInterval = diskspace.Interval
-	dropAgain     = time.Second // between two tries to remove segments
+	dropAgain     = time.Second // delay after a failed attempt to remove segments
 )
 
 // retention schedules a shard's retention checks, deletes its segments, and tracks whether its disk
@@ -29,7 +29,7 @@ const (
 type retention struct {
 	ref    Ref
 	cfg    *shard.Config
-	dir    string // of the log
+	dir    string // the log's directory
 	log    *shardlog.Log
 	store  *logStore
 	guard  *limitGuard
@@ -40,7 +40,7 @@ type retention struct {
 	dropFailed bool      // segments below the start could not be removed
 	dropped    time.Time // when a deletion for a full disk last committed
 	full       bool      // the core refuses records
-	spaceAt    time.Time // when to check again whether it must
+	spaceAt    time.Time // when to check the free space again
 	doubted    bool      // the operator was told of records whose retention is in doubt
 
 	producers expiry.Producers // Kafka producers that the last expiry scan found, for the next one

@@ -30,7 +30,7 @@ func isRetired(node string, listed, newest control.Assignment) bool {
 
 // removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
 // copy that is merely not assigned to this broker is never deleted (S11).
-func (h *Host) removeRetired(s *slot, a control.Assignment) {
+func (h *Host) removeRetired(s *shardEntry, a control.Assignment) {
 	record, allowed := h.cfg.Cluster.promises.Get(a.Ref()).Retire(h.cfg.Node, a)
 	switch {
 	case s.removed:
@@ -45,7 +45,7 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 				}
 			}
 			return h.removeCopy(a, l)
-		}, slot{removed: true})
+		}, shardEntry{removed: true})
 	}
 }
 

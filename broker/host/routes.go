@@ -16,7 +16,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 	for i := range r.Shards {
 		a := l.assignments[i]
 		route := router.Shard{Leader: a.Leader, Address: h.catalog.addresses[a.Leader], Generation: a.Generation}
-		switch s := h.slots[a.Ref()]; {
+		switch s := h.entries[a.Ref()]; {
 		case s == nil || !h.assigned(l, a):
 		case s.replica != nil: // a local fault leads to an election, so clients are not told of it
 			if s.shard != nil && s.shard.lease.generation == a.Generation {

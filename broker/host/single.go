@@ -36,7 +36,7 @@ func (r *retryOpen) later(now time.Time, limit time.Duration, why error) {
 }
 
 // reconcileSingle applies a log's settings to a shard and reports whether the shard is due to open.
-func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
+func (h *Host) reconcileSingle(ref Ref, s *shardEntry, l *control.Log) (open bool) {
 	switch {
 	case s.shard != nil:
 		if applied := h.shards.update(s.shard, s.config, l); applied {
@@ -129,7 +129,7 @@ func (h *Host) openWith(ctx context.Context, refs []Ref, lead func(context.Conte
 }
 
 func (h *Host) openAt(ref Ref, generation uint64) {
-	s := h.slots[ref]
+	s := h.entries[ref]
 	l, cut, kept := s.config, s.retry.cut, s.kept
 	s.kept = nil
 	h.spawn(func() func() {
@@ -139,8 +139,8 @@ func (h *Host) openAt(ref Ref, generation uint64) {
 	})
 }
 
-func (h *Host) endOpening(ref Ref) *slot {
-	s := h.slots[ref]
+func (h *Host) endOpening(ref Ref) *shardEntry {
+	s := h.entries[ref]
 	s.opening, h.catalog.dirty[ref.Log] = false, true
 	h.opening--
 	return s
@@ -184,7 +184,7 @@ func isNewer(err error) bool {
 // reap removes a shard whose goroutine has returned. If its flush failed, it reopens after a pause,
 // truncated to the length known to be durable.
 func (h *Host) reap(ended *Shard) {
-	s := h.slots[ended.Ref]
+	s := h.entries[ended.Ref]
 	s.shard, h.catalog.dirty[ended.Ref.Log] = nil, true
 	l := ended.log.Load()
 	if l != nil && ended.cfg.Memory {

@@ -75,8 +75,8 @@ func (x *Stepped) Work(ctx context.Context) error {
 
 // Shards returns the shards with one copy that are open or closing, in order.
 func (x *Stepped) Shards() []*Shard {
-	all := make([]*Shard, 0, len(x.h.slots))
-	for _, s := range x.h.slots {
+	all := make([]*Shard, 0, len(x.h.entries))
+	for _, s := range x.h.entries {
 		if s.shard != nil && s.replica == nil {
 			all = append(all, s.shard)
 		}
@@ -102,7 +102,7 @@ func (x *Stepped) Stop() { x.h.stop() }
 // Replicas returns the host's copies of replicated shards, in order.
 func (x *Stepped) Replicas() []*Replica {
 	var all []*Replica
-	for _, s := range x.h.slots {
+	for _, s := range x.h.entries {
 		if s.replica != nil {
 			all = append(all, s.replica)
 		}

@@ -12,7 +12,7 @@ import (
 // waker asks for a turn of a replica, or of a shard with one copy. It is safe for concurrent use.
 type waker struct {
 	c    chan struct{}   // holds a value while a turn is wanted
-	task *scheduler.Task // of a replica; nil in a simulation, which polls instead
+	task *scheduler.Task // schedules a replica's turns; nil in a simulation, which polls instead
 }
 
 func newWaker() waker { return waker{c: make(chan struct{}, 1)} }

@@ -27,7 +27,7 @@ type logWriter struct {
 
 	schedule flushSchedule
 	made     bool      // the data directory records that the shard has held records
-	failure  error     // of a flush; the shard must close
+	failure  error     // error of a failed flush, after which the shard must close
 	refused  bool      // the latest write to the disk failed
 	probeAt  time.Time // when to check again whether a read-only disk is writable
 }

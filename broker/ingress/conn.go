@@ -52,31 +52,31 @@ type conn struct {
 	features      atomic.Uint64 // negotiated in the handshake
 	subs          atomic.Int64
 	async         atomic.Int64  // requests being served on their own goroutines
-	watches       atomic.Int64  // of all its lanes
+	watches       atomic.Int64  // number of watches on all of the connection's lanes
 	followed      atomic.Int64  // logs whose routes it follows
-	published     atomic.Uint64 // bytes
+	published     atomic.Uint64 // bytes that the connection has published
 	connected     time.Time
 
 	// A lane's first publish reads these three, so they are adjacent.
 	claims       atomic.Pointer[token.Claims] // written under mu
 	mu           sync.Mutex                   // guards the fields below
-	publishRules token.Rules                  // of claims
+	publishRules token.Rules                  // the publish rules of claims
 
 	expiry  *time.Timer
 	control *session.Lane
-	cancels map[*session.Lane]context.CancelCauseFunc   // of subscriptions
+	cancels map[*session.Lane]context.CancelCauseFunc   // ends the subscription on each lane
 	granted map[*session.Lane]func(*token.Claims) error // rechecks a subscription against a new token
 	open    map[*session.Lane]struct{}
 	lasts   map[lastKey]struct{}
 	closing *code.Error
 	lanes   sync.WaitGroup
-	client  string // from Hello
+	client  string // the client's name, from its Hello
 	charged string // the tenant whose quota counts the connection, if any
 	doubt   router.Doubt
-	evicted bool // it is being closed already
+	evicted bool // the connection is already being closed
 
-	token     string                   // kept only if publishes may have to be forwarded
-	upstreams map[string]*upstreamSlot // by address
+	token     string                    // kept only if publishes may have to be forwarded
+	upstreams map[string]*upstreamEntry // by address
 
 	oldRouter        atomic.Bool            // see [mayIgnoreRedirects]
 	ignoresRedirects atomic.Bool            // set by [conn.noteRefusal]
@@ -87,7 +87,7 @@ func newConn(s *Server, c session.Conn) *conn {
 	cn := &conn{
 		srv: s, c: c, addr: addressOf(c.RemoteAddr()), inflight: semaphore.NewWeighted(s.cfg.InFlightConnection), cancels: map[*session.Lane]context.CancelCauseFunc{},
 		granted: map[*session.Lane]func(*token.Claims) error{}, open: map[*session.Lane]struct{}{},
-		upstreams: map[string]*upstreamSlot{}, connected: s.cfg.Wall(),
+		upstreams: map[string]*upstreamEntry{}, connected: s.cfg.Wall(),
 	}
 	cn.named()
 	return cn

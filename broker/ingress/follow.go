@@ -41,8 +41,8 @@ type routeFeed struct {
 	wake chan struct{}
 
 	mu      sync.Mutex
-	logs    map[batch.LogID]*wire.Routes // as last sent; the map is nil once the feed has ended
-	brokers *wire.Brokers                // as last sent
+	logs    map[batch.LogID]*wire.Routes // routes last sent for each log; the map is nil once the feed has ended
+	brokers *wire.Brokers                // the list of brokers last sent
 }
 
 // follow adds a log to the lane's route feed, or removes it.

@@ -27,7 +27,7 @@ type relay struct {
 	from     *lane
 	to       *session.Lane
 	upstream *upstream
-	slots    chan struct{} // one per publish in flight
+	permits  chan struct{} // holds a value for each publish in flight
 
 	mu      sync.Mutex
 	next    uint64
@@ -106,7 +106,7 @@ func (l *lane) relayTo(ctx context.Context, ref host.Ref, address string) (*rela
 	if err != nil {
 		return nil, err
 	}
-	r := &relay{from: l, to: to, upstream: u, slots: make(chan struct{}, maxForwarded), pending: map[uint64]uint64{}}
+	r := &relay{from: l, to: to, upstream: u, permits: make(chan struct{}, maxForwarded), pending: map[uint64]uint64{}}
 	if l.relays == nil {
 		l.relays = map[host.Ref]*relay{}
 	}
@@ -128,10 +128,10 @@ func (r *relay) working() bool {
 	return r.pending != nil
 }
 
-// register waits for a free slot and returns the correlation id to use towards the leader.
+// register waits for a free permit and returns the correlation id to use towards the leader.
 func (r *relay) register(clientCorr uint64) (corr uint64, ok bool) {
 	select {
-	case r.slots <- struct{}{}:
+	case r.permits <- struct{}{}:
 	case <-r.to.Done():
 		return 0, false
 	}
@@ -179,7 +179,7 @@ func (r *relay) relayResponses(address string) {
 		if !ok {
 			return
 		}
-		<-r.slots
+		<-r.permits
 		h.Corr = corr
 		r.from.sendBytes(append(wire.AppendHeader(nil, h), body...))
 		// A broker that names the dialed address as the leader's is not the broker of that address.

@@ -55,10 +55,10 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 		return nil
 	}
 	return l.async(h.Corr, func() {
-		if !l.acquireReadSlot(ctx) {
+		if !l.acquireReadPermit(ctx) {
 			return
 		}
-		defer l.releaseReadSlot()
+		defer l.releaseReadPermit()
 		x := commandOf(&f)
 		if err := checkRead(s, l.readFor(ctx, s, &f, x)); err != nil {
 			l.sendError(h.Corr, code.From(err))
@@ -196,10 +196,10 @@ func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNi
 // asyncRead asynchronously serves a read that may be large or slow.
 func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, respond func() (wire.Frame, error)) error {
 	return l.async(corr, func() {
-		if !l.acquireReadSlot(ctx) {
+		if !l.acquireReadPermit(ctx) {
 			return
 		}
-		defer l.releaseReadSlot()
+		defer l.releaseReadPermit()
 		f, err := respond()
 		if err = checkRead(s, err); err != nil {
 			l.sendError(corr, code.From(err))

@@ -84,7 +84,7 @@ type Server struct {
 	cfg      Config
 	log      *slog.Logger
 	inflight *semaphore.Weighted
-	held     atomic.Int64 // of inflight
+	held     atomic.Int64 // bytes currently taken from inflight
 	partial  *partialBodies
 	metrics  *metrics
 	brokers  atomic.Pointer[[]string]

@@ -203,7 +203,7 @@ func one(t *testing.T, size int) batch.Batch {
 }
 
 // O1: a connection over a limit is refused with that limit's name. Existing connections continue,
-// and closing one frees its slot.
+// and a closed one no longer counts.
 func TestAdmission(t *testing.T) {
 	for name, edit := range map[string]func(*ingress.Config){
 		"in total":         func(c *ingress.Config) { c.MaxConnections = 2 },
@@ -224,7 +224,7 @@ func TestAdmission(t *testing.T) {
 			}
 			f.want(lane, &wire.Ping{}, &wire.Pong{})
 			_ = first.Close(0, "")
-			hosttest.Eventually(t, "the first connection's slot to be freed", func() bool { return f.server.Connections() == 1 })
+			hosttest.Eventually(t, "the first connection to stop counting", func() bool { return f.server.Connections() == 1 })
 			f.client()
 		})
 	}

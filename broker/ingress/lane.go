@@ -35,7 +35,7 @@ type lane struct {
 	routes    *routeFeed
 	relays    map[host.Ref]*relay
 	overQuota overQuota
-	lastShard uint32 // of the previous publish
+	lastShard uint32 // shard of the previous publish
 
 	mu  sync.Mutex
 	out []byte // responses collected until Flush

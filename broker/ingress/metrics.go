@@ -84,7 +84,7 @@ type metrics struct {
 
 	mu    sync.Mutex
 	live  map[*stream.Subscription]struct{}
-	lanes map[*queue.Lane]struct{} // of consumers
+	lanes map[*queue.Lane]struct{} // the open consume lanes
 }
 
 func newMetrics(s *Server) *metrics {

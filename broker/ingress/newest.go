@@ -49,10 +49,10 @@ func (l *lane) listNewest(ctx context.Context, h wire.Header, body []byte) error
 }
 
 func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind int, keys [][]byte, read func() (*wire.Newest, error)) {
-	if !l.acquireReadSlot(ctx) {
+	if !l.acquireReadPermit(ctx) {
 		return
 	}
-	defer l.releaseReadSlot()
+	defer l.releaseReadPermit()
 	response, err := metered(l, s, read)
 	if err == nil {
 		l.conn.srv.hideStrays(s, keys, response)

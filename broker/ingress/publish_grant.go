@@ -17,10 +17,10 @@ type granted struct {
 	claims  *token.Claims
 	id      batch.LogID
 	err     error
-	limited bool // to some keys
+	limited bool // the grant covers only some keys
 	account quota.Account
-	name    string      // of the log; only for publishes
-	rules   token.Rules // of claims; only for publishes
+	name    string      // the log's name; set only for publishes
+	rules   token.Rules // the publish rules of claims; set only for publishes
 }
 
 // mayPublish checks the publish grant, usually from the cache.

@@ -89,10 +89,10 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 			}
 		}
 		if len(g.asks.Keys) > fewKeys {
-			if !l.acquireReadSlot(ctx) {
+			if !l.acquireReadPermit(ctx) {
 				return
 			}
-			defer l.releaseReadSlot()
+			defer l.releaseReadPermit()
 		}
 		_ = l.got(ctx, h.Corr, s, g) // fails only if the lane is broken
 	})
@@ -139,10 +139,10 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	return l.async(h.Corr, func() {
-		if !l.acquireReadSlot(ctx) {
+		if !l.acquireReadPermit(ctx) {
 			return
 		}
-		defer l.releaseReadSlot()
+		defer l.releaseReadPermit()
 		f.Limit = l.pageLimit(s, f.Limit)
 		pager := pagers.Get().(*cache.Pager)
 		defer pagers.Put(pager)
@@ -170,10 +170,10 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	return l.async(h.Corr, func() {
-		if !l.acquireReadSlot(ctx) {
+		if !l.acquireReadPermit(ctx) {
 			return
 		}
-		defer l.releaseReadSlot()
+		defer l.releaseReadPermit()
 		response, err := metered(l, s, func() (*wire.Counted, error) { return cache.Count(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
@@ -202,8 +202,8 @@ func (l *lane) asyncUpTo(limit int, corr uint64, work func()) error {
 	return nil
 }
 
-// acquireReadSlot waits for a slot for a large read. It returns false if the connection has ended.
-func (l *lane) acquireReadSlot(ctx context.Context) bool {
+// acquireReadPermit waits for a permit for a large read. It returns false if the connection has ended.
+func (l *lane) acquireReadPermit(ctx context.Context) bool {
 	select {
 	case l.lists <- struct{}{}:
 	case <-ctx.Done():
@@ -218,7 +218,7 @@ func (l *lane) acquireReadSlot(ctx context.Context) bool {
 	}
 }
 
-func (l *lane) releaseReadSlot() {
+func (l *lane) releaseReadPermit() {
 	<-l.conn.srv.lists
 	<-l.lists
 }

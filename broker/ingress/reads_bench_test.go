@@ -24,16 +24,16 @@ func BenchmarkGets(b *testing.B) {
 	for i := range frames {
 		frames[i] = wire.AppendFrame(nil, uint64(i), f.ask(names[i]))
 	}
-	slots := make(chan struct{}, window)
+	permits := make(chan struct{}, window)
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
 		var batch []byte
 		for i := 0; i < b.N; {
-			slots <- struct{}{}
+			permits <- struct{}{}
 			batch = append(batch[:0], frames[i%keys]...)
-			for i++; i < b.N && len(slots) < window; i++ { // send all that the window allows together
-				slots <- struct{}{}
+			for i++; i < b.N && len(permits) < window; i++ { // send all that the window allows together
+				permits <- struct{}{}
 				batch = append(batch, frames[i%keys]...)
 			}
 			if err := l.Write(batch); err != nil {
@@ -53,7 +53,7 @@ func BenchmarkGets(b *testing.B) {
 		if body, err = l.AppendBody(body[:0]); err != nil || h.Type != wire.TypeGot {
 			b.Fatal(h.Type, err)
 		}
-		<-slots
+		<-permits
 	}
 	<-sent
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "gets/s")

@@ -25,7 +25,7 @@ import (
 // asks the operator. The others commit the result, so they are read only once.
 
 const (
-	retrySurvey = 10 * time.Millisecond // for a request that waits for a survey
+	retrySurvey = 10 * time.Millisecond // retry delay for a request that waits for a survey
 	// surveyAgain is the pause after a survey that could not reach every shard.
 	surveyAgain = 10 * time.Second
 )
@@ -44,9 +44,9 @@ type surveys struct {
 }
 
 type survey struct {
-	routes  *router.Log // when it began
+	routes  *router.Log // the log's routes when the survey began
 	running bool
-	repeat  bool // it has the same routes as an incomplete one, so requests do not wait for it
+	repeat  bool // an incomplete survey had the same routes, so requests do not wait for this one
 	ended   time.Time
 	found   shard.Placement // unknown if it was incomplete
 }

@@ -23,8 +23,8 @@ type upstream struct {
 	misdirected atomic.Bool
 }
 
-// upstreamSlot holds a client's upstream to one broker.
-type upstreamSlot struct {
+// upstreamEntry holds a client's upstream to one broker.
+type upstreamEntry struct {
 	lock    chan struct{}
 	current *upstream
 }
@@ -32,34 +32,34 @@ type upstreamSlot struct {
 // upstreamTo returns the client's upstream to a broker, dialing or reauthenticating as needed.
 func (c *conn) upstreamTo(ctx context.Context, address string) (*upstream, error) {
 	c.mu.Lock()
-	token, slot := c.token, c.upstreams[address]
-	if slot == nil {
-		slot = &upstreamSlot{lock: make(chan struct{}, 1)}
-		c.upstreams[address] = slot
+	token, cached := c.token, c.upstreams[address]
+	if cached == nil {
+		cached = &upstreamEntry{lock: make(chan struct{}, 1)}
+		c.upstreams[address] = cached
 	}
 	c.mu.Unlock()
 	select {
-	case slot.lock <- struct{}{}:
-		defer func() { <-slot.lock }()
+	case cached.lock <- struct{}{}:
+		defer func() { <-cached.lock }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if slot.current == nil || slot.current.conn.Err() != nil || slot.current.misdirected.Load() {
-		slot.close()
+	if cached.current == nil || cached.current.conn.Err() != nil || cached.current.misdirected.Load() {
+		cached.close()
 		conn, err := c.srv.cfg.Peers.Dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
-		slot.current = &upstream{conn: conn, features: wire.Features(c.features.Load())}
+		cached.current = &upstream{conn: conn, features: wire.Features(c.features.Load())}
 	}
-	if err := slot.current.authenticate(ctx, token); err != nil {
-		slot.close()
+	if err := cached.current.authenticate(ctx, token); err != nil {
+		cached.close()
 		return nil, err
 	}
-	return slot.current, nil
+	return cached.current, nil
 }
 
-func (s *upstreamSlot) close() {
+func (s *upstreamEntry) close() {
 	if s.current != nil {
 		_ = s.current.conn.Close(code.Closed, "")
 		s.current = nil

@@ -143,10 +143,10 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeWithin)
 	defer cancel()
 	var (
-		wg   sync.WaitGroup
-		open = map[*host.Shard]bool{}
-		out  = map[*host.Shard][]groupStats{}
-		slot = make(chan struct{}, scrapeAtOnce)
+		wg     sync.WaitGroup
+		open   = map[*host.Shard]bool{}
+		out    = map[*host.Shard][]groupStats{}
+		permit = make(chan struct{}, scrapeAtOnce)
 	)
 	for _, s := range m.shards() {
 		if s.View().Groups == 0 {
@@ -154,9 +154,9 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 			continue
 		}
 		open[s] = true
-		slot <- struct{}{}
+		permit <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-slot }()
+			defer func() { <-permit }()
 			if list, err := shardStats(ctx, s); err == nil {
 				m.mu.Lock()
 				m.latest[s] = list

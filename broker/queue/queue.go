@@ -86,7 +86,7 @@ type Lane struct {
 	replies     []byte            // encoded responses to write
 	replyWeight int64             // their weight in requests
 	asking      int               // unanswered requests
-	ends        []wire.ConsumeEnd // to be written
+	ends        []wire.ConsumeEnd // end frames that have yet to be written
 	closed      bool              // nothing is written any more
 	leaving     bool              // the consumer sent Leave
 	staying     int               // members that have not left yet

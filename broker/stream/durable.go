@@ -33,7 +33,7 @@ type durable struct {
 
 // notes queues commit responses for Serve to send, because a lane has one writer.
 type notes struct {
-	slots chan struct{} // one per pending commit
+	permits chan struct{} // holds a value for each pending commit
 
 	mu     sync.Mutex
 	frames []byte
@@ -171,7 +171,7 @@ func (s *Subscription) Refuse(ctx context.Context, corr uint64, why *code.Error)
 
 func (n *notes) take(ctx context.Context) bool {
 	select {
-	case n.slots <- struct{}{}:
+	case n.permits <- struct{}{}:
 		return true
 	case <-ctx.Done():
 		return false
@@ -216,7 +216,7 @@ func (c *commit) shardDone(err *code.Error) {
 	}
 }
 
-// note queues a response for Serve, which frees its slot on taking it.
+// note queues a response for Serve, which frees its permit on taking it.
 func (s *Subscription) note(frame []byte) {
 	s.notes.mu.Lock()
 	s.notes.frames = append(s.notes.frames, frame...)
@@ -234,7 +234,7 @@ func (s *Subscription) takeNotes() {
 	s.notes.mu.Unlock()
 	s.out = append(s.out, frames...)
 	for range ready {
-		<-s.notes.slots
+		<-s.notes.permits
 	}
 }
 

@@ -48,7 +48,7 @@ type part struct {
 	next  uint64 // next offset to deliver
 	after int64  // batches appended before this time are skipped
 	until uint64 // offset to stop at, if the subscription has an end
-	epoch uint64 // of its cursor
+	epoch uint64 // the epoch of the subscription's cursor
 	live  bool
 	done  bool
 	kafka bool // Part.ForKafka
@@ -92,7 +92,7 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 	policy := policyOf(req)
 	s := &Subscription{
 		lane: lane, ends: req.UntilMark, stop: policy, byID: make(map[uint32]*part, len(parts)),
-		notes: notes{slots: make(chan struct{}, maxCommits)},
+		notes: notes{permits: make(chan struct{}, maxCommits)},
 	}
 	s.sel = fanout.NewSelection(req.Filters)
 	s.queue = fanout.NewQueue(fanout.Limits{Records: int(req.QueueRecords), Bytes: int(req.QueueBytes)}, policy, s.sel)

@@ -11,7 +11,7 @@ import (
 // throttle pauses deliveries while a quota is exhausted. Commits and progress reports continue.
 type throttle struct {
 	account quota.Account
-	bytes   int         // that the current step may take from one source; 0 while paused
+	bytes   int         // most bytes that the current step may take from one source; 0 while paused
 	resume  *time.Timer // nil before the first pause
 }
 

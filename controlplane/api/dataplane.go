@@ -50,7 +50,7 @@ type LogReaders interface {
 }
 
 const (
-	// brokerTimeout bounds a request that goes to the brokers, including its wait for a slot. It is
+	// brokerTimeout bounds a request that goes to the brokers, including its wait for a permit. It is
 	// below [control.DefaultTimeout], so that the caller learns the cause.
 	brokerTimeout = 4 * time.Second
 	// maxBrokerRequests is the number of such requests that run concurrently.
@@ -62,7 +62,7 @@ const (
 // dataRoutes serves the operations that need the brokers.
 type dataRoutes struct {
 	*API
-	slots chan struct{}
+	permits chan struct{}
 }
 
 func (a *API) registerDataPlane() {
@@ -92,8 +92,8 @@ func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	select {
-	case d.slots <- struct{}{}:
-		defer func() { <-d.slots }()
+	case d.permits <- struct{}{}:
+		defer func() { <-d.permits }()
 	case <-ctx.Done():
 		return d.fail(ctx, code.New(code.Overloaded, "too many requests are waiting for the brokers").Retry(time.Second))
 	}

@@ -18,11 +18,11 @@ type Round struct {
 	Records uint64
 }
 
-// Committer shares flush slots among logs. A flush blocks an operating system thread, and a disk
-// gains little from more than about sixteen at once. Further callers wait for a slot, which blocks
+// Committer shares flush permits among logs. A flush blocks an operating system thread, and a disk
+// gains little from more than about sixteen at once. Further callers wait for a permit, which blocks
 // only their goroutines. The flush then covers anything appended during the wait.
 type Committer struct {
-	slots chan struct{}
+	permits chan struct{}
 	// Observe, if set before the first flush, is called after each successful flush, in the
 	// flushing goroutine. Its counts are exact if only one goroutine at a time flushes each log.
 	Observe func(Round)
@@ -31,17 +31,17 @@ type Committer struct {
 // DefaultSlots suits one solid-state disk: sixteen files flushed in parallel reach about five times the rate of one.
 const DefaultSlots = 16
 
-// New returns a Committer with the given number of slots, or [DefaultSlots] if slots is not
+// New returns a Committer with the given number of permits, or [DefaultSlots] if permits is not
 // positive.
-func New(slots int) *Committer {
-	if slots <= 0 {
-		slots = DefaultSlots
+func New(permits int) *Committer {
+	if permits <= 0 {
+		permits = DefaultSlots
 	}
-	return &Committer{slots: make(chan struct{}, slots)}
+	return &Committer{permits: make(chan struct{}, permits)}
 }
 
-// Flush flushes the log in the calling goroutine as soon as a slot is free, and returns the flushed
-// length. A log that shares a flush of its [storage.Journal] needs no slot.
+// Flush flushes the log in the calling goroutine as soon as a permit is free, and returns the flushed
+// length. A log that shares a flush of its [storage.Journal] needs no permit.
 func (c *Committer) Flush(log Log) (uint64, error) {
 	if c.Observe == nil {
 		return c.flush(log)
@@ -60,8 +60,8 @@ func (c *Committer) Flush(log Log) (uint64, error) {
 
 func (c *Committer) flush(log Log) (uint64, error) {
 	alone := func() (uint64, error) {
-		c.slots <- struct{}{}
-		defer func() { <-c.slots }()
+		c.permits <- struct{}{}
+		defer func() { <-c.permits }()
 		return log.Flush()
 	}
 	if disk, ok := log.(*storage.Disk); ok {

@@ -36,7 +36,7 @@ func (s *slow) Flush() (uint64, error) {
 }
 
 func TestFlushIsBoundedAndObserved(t *testing.T) {
-	const slots, logs = 3, 12
+	const permits, logs = 3, 12
 	var (
 		mu        sync.Mutex
 		now, most int
@@ -44,7 +44,7 @@ func TestFlushIsBoundedAndObserved(t *testing.T) {
 		wg        sync.WaitGroup
 	)
 	entered, release := make(chan struct{}, logs), make(chan struct{})
-	c := commit.New(slots)
+	c := commit.New(permits)
 	c.Observe = func(r commit.Round) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -62,12 +62,12 @@ func TestFlushIsBoundedAndObserved(t *testing.T) {
 		})
 	}
 	for range logs {
-		<-entered // a flush that holds a slot
+		<-entered // a flush that holds a permit
 		release <- struct{}{}
 	}
 	wg.Wait()
-	if most > slots {
-		t.Errorf("%d flushes at once with %d slots", most, slots)
+	if most > permits {
+		t.Errorf("%d flushes at once with %d permits", most, permits)
 	}
 	if len(rounds) != logs || rounds[0] != (commit.Round{Batches: 3, Records: 40}) {
 		t.Errorf("rounds %v", rounds)

@@ -11,7 +11,7 @@ import "math/bits"
 //	           + 16 for its pointer in a tree node that is at least half full
 //	           + 16 for the expiry tree, if it expires
 //	           + 32 for the tree by offset, if compaction has relocated its record
-//	per slot   12, with 1.25 to 1.6 slots per key
+//	per cell   12, with 1.25 to 1.6 cells per key
 //	once       4 KiB
 //
 // That is 79 to 131 bytes in addition to the key. While a snapshot is open, changed entries are
@@ -28,7 +28,7 @@ const (
 func (x *Index) Bytes() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return baseBytes + x.keyBytes + int64(x.items.slots)*slotBytes +
+	return baseBytes + x.keyBytes + int64(x.items.cells)*cellBytes +
 		int64(x.items.count)*(itemBytes+orderBytes) + int64(x.due.Len())*orderBytes +
 		int64(x.relocated.byOffset.Len())*relocatedBytes
 }

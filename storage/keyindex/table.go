@@ -12,7 +12,7 @@ type table struct {
 	seed  maphash.Seed
 	parts [parts]part
 	count int
-	slots int // of all parts
+	cells int // of all parts
 }
 
 // part is a hash table with linear probing.
@@ -25,8 +25,8 @@ type part struct {
 const (
 	partBits  = 6
 	parts     = 1 << partBits
-	minSlots  = 8
-	slotBytes = 12
+	minCells  = 8
+	cellBytes = 12
 )
 
 func newTable() table { return table{seed: maphash.MakeSeed()} }
@@ -34,7 +34,7 @@ func newTable() table { return table{seed: maphash.MakeSeed()} }
 func (t *table) at(key string) (*part, uint32)      { return t.place(maphash.String(t.seed, key)) }
 func (t *table) atBytes(key []byte) (*part, uint32) { return t.place(maphash.Bytes(t.seed, key)) }
 
-// place selects a part by the upper bits of h and returns the lower bits. Zero marks an empty slot,
+// place selects a part by the upper bits of h and returns the lower bits. Zero marks an empty cell,
 // so it becomes 1.
 func (t *table) place(h uint64) (*part, uint32) {
 	return &t.parts[h>>(64-partBits)], max(1, uint32(h))
@@ -70,7 +70,7 @@ func (t *table) getBytes(key []byte) *item {
 func (t *table) add(it *item) {
 	p, h := t.at(it.key)
 	if p.count >= len(p.hashes)*4/5 {
-		t.slots += p.grow()
+		t.cells += p.grow()
 	}
 	p.put(h, it)
 	p.count++
@@ -88,8 +88,8 @@ func (t *table) remove(it *item) {
 	p.remove(p.find(h, it))
 	p.count--
 	t.count--
-	if len(p.hashes) > minSlots && p.count < len(p.hashes)/3 {
-		t.slots += p.resize(len(p.hashes) / 2)
+	if len(p.hashes) > minCells && p.count < len(p.hashes)/3 {
+		t.cells += p.resize(len(p.hashes) / 2)
 	}
 }
 
@@ -102,7 +102,7 @@ func (p *part) next(i int) int {
 	return i
 }
 
-// distance is how many steps lead from one slot to another.
+// distance is how many steps lead from one cell to another.
 func (p *part) distance(from, to int) int {
 	if to < from {
 		to += len(p.hashes)
@@ -126,7 +126,7 @@ func (p *part) put(h uint32, it *item) {
 	p.hashes[i], p.items[i] = h, it
 }
 
-// remove empties a slot and shifts later entries back so that probing still finds them.
+// remove empties a cell and shifts later entries back so that probing still finds them.
 func (p *part) remove(hole int) {
 	for i := p.next(hole); p.hashes[i] != 0; i = p.next(i) {
 		if p.distance(p.home(p.hashes[i]), i) >= p.distance(hole, i) {
@@ -137,9 +137,9 @@ func (p *part) remove(hole int) {
 	p.hashes[hole], p.items[hole] = 0, nil
 }
 
-func (p *part) grow() int { return p.resize(max(minSlots, len(p.hashes)+len(p.hashes)/4)) }
+func (p *part) grow() int { return p.resize(max(minCells, len(p.hashes)+len(p.hashes)/4)) }
 
-// resize moves everything into a table of n slots and returns how many were added.
+// resize moves everything into a table of n cells and returns how many were added.
 func (p *part) resize(n int) int {
 	old := *p
 	p.hashes, p.items = make([]uint32, n), make([]*item, n)

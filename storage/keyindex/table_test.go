@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestCollidingHashesSurviveRemovals tests one part with hashes that fall on few slots:
+// TestCollidingHashesSurviveRemovals tests one part with hashes that fall on few cells:
 // at both ends, so that runs wrap around, and close together, so that runs merge.
 func TestCollidingHashesSurviveRemovals(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -39,17 +39,17 @@ func TestCollidingHashesSurviveRemovals(t *testing.T) {
 				order = append(order[:i:i], order[i+1:]...)
 			},
 			"": func(t *rapid.T) {
-				slots := 0
+				cells := 0
 				for i, h := range p.hashes {
 					if (h == 0) != (p.items[i] == nil) {
-						t.Fatalf("slot %d is half empty", i)
+						t.Fatalf("cell %d is half empty", i)
 					}
 					if h != 0 {
-						slots++
+						cells++
 					}
 				}
-				if slots != len(there) {
-					t.Fatalf("%d slots are taken by %d items", slots, len(there))
+				if cells != len(there) {
+					t.Fatalf("%d cells are taken by %d items", cells, len(there))
 				}
 				for it, h := range there {
 					for i := p.home(h); p.items[i] != it; i = p.next(i) {
@@ -71,10 +71,10 @@ func TestTableGrowsAndShrinksWithItsKeys(t *testing.T) {
 		it := &item{key: fmt.Sprint(i)}
 		tab.add(it)
 		items[it.key] = it
-		if tab.slots > 2*tab.count+parts*minSlots {
-			t.Fatalf("%d slots for %d keys", tab.slots, tab.count)
+		if tab.cells > 2*tab.count+parts*minCells {
+			t.Fatalf("%d cells for %d keys", tab.cells, tab.count)
 		}
-		most = tab.slots
+		most = tab.cells
 	}
 	for i := range 19_900 {
 		key := fmt.Sprint(i)
@@ -89,11 +89,11 @@ func TestTableGrowsAndShrinksWithItsKeys(t *testing.T) {
 			t.Fatalf("key %q is not found", key)
 		}
 	}
-	slots := 0
+	cells := 0
 	for i := range tab.parts {
-		slots += len(tab.parts[i].hashes)
+		cells += len(tab.parts[i].hashes)
 	}
-	if slots != tab.slots || slots > most/10 || tab.count != len(items) {
-		t.Fatalf("%d slots, counted as %d, for %d keys, counted as %d; %d at most", slots, tab.slots, len(items), tab.count, most)
+	if cells != tab.cells || cells > most/10 || tab.count != len(items) {
+		t.Fatalf("%d cells, counted as %d, for %d keys, counted as %d; %d at most", cells, tab.cells, len(items), tab.count, most)
 	}
 }

@@ -23,7 +23,7 @@ func benchPingPong(b *testing.B, tr transport) {
 			l := open(b, br.connect(Config{}))
 			frame := wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: 240, Corr: 1})
 			frame = append(frame, make([]byte, 240)...)
-			slots := make(chan struct{}, inFlight)
+			permits := make(chan struct{}, inFlight)
 			var reader sync.WaitGroup
 			b.ReportAllocs()
 			b.ResetTimer()
@@ -33,11 +33,11 @@ func benchPingPong(b *testing.B, tr transport) {
 						b.Error(err)
 						return
 					}
-					<-slots
+					<-permits
 				}
 			})
 			for range b.N {
-				slots <- struct{}{}
+				permits <- struct{}{}
 				if err := l.Send(frame); err != nil {
 					b.Fatal(err)
 				}

@@ -29,7 +29,7 @@ type pathMonitor struct {
 	// detect is false if the connection never raises its packet size.
 	detect  bool
 	armed   atomic.Bool
-	written atomic.Uint64 // since the last sample
+	written atomic.Uint64 // bytes written since the last sample
 
 	mu       sync.Mutex
 	timer    *time.Timer

@@ -383,7 +383,7 @@ func testConnectionLimits(t *testing.T, tr transport) {
 		t.Error("the refusal is not counted")
 	}
 	_ = first.Close(0, "")
-	await.True(t, "a connection slot to be freed", func() bool {
+	await.True(t, "a connection to stop counting", func() bool {
 		c, err := b.dial(ctx, Config{})
 		if err == nil {
 			_ = c.Close(0, "")

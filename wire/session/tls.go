@@ -33,10 +33,10 @@ type tlsConn struct {
 	tls *tls.Conn
 	// peer is the verified certificate of the other side, or nil.
 	peer *x509.Certificate
-	// join dials a lane's TCP connection, and is nil on the server. slots has one element for each
+	// join dials a lane's TCP connection, and is nil on the server. permits has one element for each
 	// lane that counts against the server's limit.
-	join  func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
-	slots chan struct{}
+	join    func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
+	permits chan struct{}
 	// release frees the listener's or dialer's resources for the session.
 	release func()
 
@@ -85,11 +85,11 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 		return nil, code.New(code.Unsupported, "open lane: over TLS, only the client side of a connection can open lanes")
 	}
 	select {
-	case c.slots <- struct{}{}:
+	case c.permits <- struct{}{}:
 	case <-c.life.Done():
 		return nil, c.Err()
 	case <-ctx.Done():
-		if len(c.slots) == cap(c.slots) {
+		if len(c.permits) == cap(c.permits) {
 			return nil, openError(atLaneLimit(ctx.Err()))
 		}
 		return nil, openError(ctx.Err())
@@ -120,8 +120,8 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	return newLane(c.shared, s), nil
 }
 
-// notOpened frees the slot of a lane that failed to open. If the server may know the lane, it sends
-// a reset instead, and the server's msgDone frees the slot.
+// notOpened frees the permit of a lane that failed to open. If the server may know the lane, it sends
+// a reset instead, and the server's msgDone frees the permit.
 func (c *tlsConn) notOpened(number uint64, err error) error {
 	c.state.Lock()
 	delete(c.opening, number)
@@ -277,10 +277,10 @@ func (c *tlsConn) forget(s *tlsStream) {
 	}
 }
 
-// done frees the slot of a lane that the server no longer counts. Called with state held.
+// done frees the permit of a lane that the server no longer counts. Called with state held.
 func (c *tlsConn) done(number uint64) {
 	if _, held := c.held[number]; held {
 		delete(c.held, number)
-		<-c.slots
+		<-c.permits
 	}
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// maxDials limits the lanes of one session that are dialed concurrently.
 	maxDials = 16
-	// mostSlots is the highest lane limit that a server may announce.
-	mostSlots = 1 << 20
+	// maxLaneLimit is the highest lane limit that a server may announce.
+	maxLaneLimit = 1 << 20
 )
 
 // NetDial opens a TCP connection or a substitute for one.
@@ -88,12 +88,12 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if response.lane == 0 || response.lane > mostSlots {
+	if response.lane == 0 || response.lane > maxLaneLimit {
 		raw.kill()
 		return nil, code.New(code.Protocol, "the server announced an invalid limit of %d lanes", response.lane)
 	}
 	c := newTLSConn(d.cfg, id, raw, t)
-	c.slots = make(chan struct{}, response.lane)
+	c.permits = make(chan struct{}, response.lane)
 	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
 		select {
 		case d.dials <- struct{}{}:

@@ -303,7 +303,7 @@ func TestDeadPeer(t *testing.T) {
 }
 
 // Beyond MaxSockets a lane is refused with a reason. Existing lanes continue, and closing some
-// frees their slots.
+// stops counting them.
 func TestSocketsAreBounded(t *testing.T) {
 	var stats Stats
 	b := overTLS.listen(t, Config{MaxSockets: 16, Stats: &stats}, echo)
@@ -331,7 +331,7 @@ func TestSocketsAreBounded(t *testing.T) {
 		}
 		_ = l.Close()
 	}
-	await.True(t, "a socket slot to be freed", func() bool {
+	await.True(t, "a socket to stop counting", func() bool {
 		l, err := c.OpenLane(t.Context())
 		if err == nil {
 			_ = l.Close()

@@ -138,7 +138,7 @@ func (c *tlsConn) take(m message) error {
 	case msgReset, msgStop:
 		if s != nil {
 			s.hear(m)
-			// The lane never arrived or has already ended, so its slot is free.
+			// The lane never arrived or has already ended, so its permit is free.
 		} else if !client && m.kind == msgReset {
 			c.post(message{kind: msgDone, lane: m.lane})
 		}

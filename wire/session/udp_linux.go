@@ -28,9 +28,9 @@ type groConn struct {
 	tried  bool     // GRO was requested
 	buf    []byte   // nil unless GRO is on
 	run    datagram // the unread packets; the control messages apply to all
-	size   int      // of each packet in the run; the last may be shorter
+	size   int      // size of each packet in the run; the last may be shorter
 	sender sockaddr
-	addr   *net.UDPAddr // of sender; never modified, because quic-go keeps it
+	addr   *net.UDPAddr // sender as a UDP address; never modified, because quic-go keeps it
 }
 
 // withOffload wraps pc if it is a plain UDP socket. Other types may intercept reads.

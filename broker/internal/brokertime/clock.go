@@ -37,7 +37,7 @@ const (
 type Config struct {
 	Wall     func() time.Time
 	Interval func() time.Time     // measures intervals
-	Steady   func() time.Time     // on which the time runs; default Interval
+	Steady   func() time.Time     // the clock that advances the broker's time; default Interval
 	Boot     func() time.Duration // counts while the machine is suspended; optional
 	Logger   *slog.Logger
 	// InCluster means that the broker starts without a time, and compares its clock with others.

@@ -60,13 +60,13 @@ type Monitor struct {
 	watches map[*Watch]struct{}
 
 	mu     sync.Mutex
-	failed map[control.ShardRef]error // until a write succeeds or the shard is removed
+	failed map[control.ShardRef]error // each shard's write error, kept until a write succeeds or the shard is removed
 }
 
 // New returns a monitor of a healthy disk.
 func New(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg, started: cfg.Clock(), watches: map[*Watch]struct{}{}, failed: map[control.ShardRef]error{}}
-	m.recoveries.slots = make(chan struct{}, maxRecoveries)
+	m.recoveries.permits = make(chan struct{}, maxRecoveries)
 	return m
 }
 

@@ -197,8 +197,9 @@ func isStall(took time.Duration, set *control.Replication, serving bool, peers m
 		switch {
 		case !isPeer || !set.Counts(node): // includes this broker
 		case took >= HungAfter && !disk.Known:
-			// The others may reach it, and a leader that is blocked has nothing to lose. One that is only
-			// slow has: an election that needs its vote is slower still.
+			// This member's disk is unknown. If it is down, an election needs the leader's own vote, which
+			// waits for the same slow disk and takes longer than staying. So the member counts only once the
+			// leader's disk hangs: that leader serves nothing, and the others may still reach the member.
 			better++
 		case disk.keepsUp(took) && (took >= HungAfter || !disk.Unfit):
 			// Without the last condition, the lead would circle among brokers that stall in turn.
@@ -250,8 +251,8 @@ func (p *Pace) EndTest() {
 
 // stallRecord decides from a broker's stalls whether it is slow. Times are on [Monitor.uptime].
 type stallRecord struct {
-	lost           time.Duration // to stalls, less what has been forgiven
-	stalls         int           // since the record was last clean
+	lost           time.Duration // time spent in stalls, less what has been forgiven
+	stalls         int           // number of stalls since the record was last clean
 	lastStall      time.Duration // when a stall was last seen
 	slowUntil      time.Duration
 	probationUntil time.Duration

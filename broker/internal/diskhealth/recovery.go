@@ -12,22 +12,22 @@ import (
 
 // recoveries are the logs that are being recovered or waiting for it.
 type recoveries struct {
-	slots    chan struct{} // holds one value for each log that is being recovered
+	permits  chan struct{} // holds one value for each log that is being recovered
 	advanced atomic.Int64  // the uptime at which any recovery last made progress
 
 	mu      sync.Mutex
-	pending int       // logs that hold a slot or wait for one
+	pending int       // logs that hold a permit or wait for one
 	logged  time.Time // when the series began or was last logged
 }
 
 // BeginRecovery waits until another log may be replayed, and returns the function that ends the replay.
 func (m *Monitor) BeginRecovery() (end func()) {
 	m.countRecoveries(1)
-	m.recoveries.slots <- struct{}{}
+	m.recoveries.permits <- struct{}{}
 	began := m.cfg.Clock()
 	return func() {
 		m.cfg.Recovered(m.cfg.Clock().Sub(began))
-		<-m.recoveries.slots
+		<-m.recoveries.permits
 		m.noteRecoveryProgress()
 		m.countRecoveries(-1)
 	}

@@ -83,7 +83,7 @@ func (w *Watch) wait(now time.Duration) wait {
 	if began := w.turn.Load(); began != 0 {
 		longest.recovering = w.recovering.Load()
 		if longest.recovering {
-			// Recoveries queue for a few slots, so the progress of any of them counts for all.
+			// Recoveries queue for a few permits, so the progress of any of them counts for all.
 			began = max(began, w.monitor.recoveries.advanced.Load())
 		}
 		longest.took = now - time.Duration(began)

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	batchSlots = 2048
+	batchCells = 2048
 	maxBatch   = 17 << 10 // largest cached batch; the cache holds at most 34 MiB
 )
 
 // Batches is a lock-free, direct-mapped cache of verified batches that are often read by key.
 // Committed batches never change, so it needs no invalidation.
-type Batches struct{ slots [batchSlots]batchSlot }
+type Batches struct{ cells [batchCells]batchCell }
 
-type batchSlot struct {
+type batchCell struct {
 	kept   atomic.Pointer[cachedBatch]
 	missed atomic.Uint64 // hash of the last miss; a batch is cached on its second read
 }
@@ -28,16 +28,16 @@ type cachedBatch struct {
 	batch             batch.Batch
 }
 
-// slot hashes a batch to its slot. The opening number identifies the shard.
-func (c *Batches) slot(opening, sequence uint64) (*batchSlot, uint64) {
+// cell hashes a batch to its cell. The opening number identifies the shard.
+func (c *Batches) cell(opening, sequence uint64) (*batchCell, uint64) {
 	x := (opening<<40 ^ sequence) * 0x9e3779b97f4a7c15
-	return &c.slots[x>>53], x | 1 // never zero, which is an unused slot
+	return &c.cells[x>>53], x | 1 // never zero, which is an unused cell
 }
 
 // Get returns a cached batch, or nil.
 func (c *Batches) Get(opening, sequence uint64) batch.Batch {
-	slot, _ := c.slot(opening, sequence)
-	if k := slot.kept.Load(); k != nil && k.opening == opening && k.sequence == sequence {
+	cell, _ := c.cell(opening, sequence)
+	if k := cell.kept.Load(); k != nil && k.opening == opening && k.sequence == sequence {
 		return k.batch
 	}
 	return nil
@@ -49,9 +49,9 @@ func (c *Batches) Offer(opening, sequence uint64, b batch.Batch) {
 	if len(b) > maxBatch {
 		return
 	}
-	slot, x := c.slot(opening, sequence)
-	previous := slot.missed.Swap(x)
+	cell, x := c.cell(opening, sequence)
+	previous := cell.missed.Swap(x)
 	if previous == x {
-		slot.kept.Store(&cachedBatch{opening, sequence, bytes.Clone(b)})
+		cell.kept.Store(&cachedBatch{opening, sequence, bytes.Clone(b)})
 	}
 }

@@ -33,8 +33,8 @@ func TestHotBatches(t *testing.T) {
 			}
 		}
 	}
-	if kept < batchSlots/2 || kept > batchSlots {
-		t.Fatalf("%d of %d slots are used", kept, batchSlots)
+	if kept < batchCells/2 || kept > batchCells {
+		t.Fatalf("%d of %d cells are used", kept, batchCells)
 	}
 	h.Offer(99, 1, of(99, 1))
 	if h.Get(99, 1) != nil {

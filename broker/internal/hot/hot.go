@@ -23,8 +23,8 @@ const (
 	// MaxValue is the size of the largest cached value, including its headers.
 	MaxValue = 4 << 10
 
-	slots      = 1<<17 - 1 // a prime, so that evenly spaced offsets do not collide
-	tableBytes = slots * 12
+	cells      = 1<<17 - 1 // a prime, so that evenly spaced offsets do not collide
+	tableBytes = cells * 12
 	valueBytes = 80 // size of a Value
 )
 
@@ -32,10 +32,10 @@ const (
 // may have different records at the same offsets.
 type ID struct{ Opening, Offset uint64 }
 
-// slot returns the record's slot, and a tag that tells apart most records with that slot.
-func (id ID) slot() (slot int, tag uint32) {
+// cell returns the record's cell, and a tag that tells apart most records with that cell.
+func (id ID) cell() (cell int, tag uint32) {
 	h := id.Opening*0x9e3779b97f4a7c15 + id.Offset
-	return int(h % slots), uint32(h/slots)<<1 | 1
+	return int(h % cells), uint32(h/cells)<<1 | 1
 }
 
 // Value is the part of a record that the key index does not hold.
@@ -55,12 +55,12 @@ type Values struct {
 	bytes atomic.Int64
 
 	mu     sync.Mutex // serializes changes
-	victim int        // next slot to evict
+	victim int        // next cell to evict
 }
 
 type table struct {
-	values [slots]atomic.Pointer[Value]
-	missed [slots]uint32 // tag of the last record offered; guarded by mu
+	values [cells]atomic.Pointer[Value]
+	missed [cells]uint32 // tag of the last record offered; guarded by mu
 }
 
 // Bytes returns the memory that the cache holds.
@@ -72,8 +72,8 @@ func (c *Values) Get(id ID) *Value {
 	if t == nil {
 		return nil
 	}
-	slot, _ := id.slot()
-	if v := t.values[slot].Load(); v != nil && v.ID == id {
+	cell, _ := id.cell()
+	if v := t.values[cell].Load(); v != nil && v.ID == id {
 		return v
 	}
 	return nil
@@ -92,17 +92,17 @@ func (c *Values) Offer(v Value, limit int64) {
 		c.table.Store(t)
 		c.bytes.Store(tableBytes)
 	}
-	slot, tag := v.slot()
-	if t.missed[slot] != tag {
-		t.missed[slot] = tag
+	cell, tag := v.cell()
+	if t.missed[cell] != tag {
+		t.missed[cell] = tag
 		return
 	}
 	kept := v
 	kept.Headers, kept.Data = bytes.Clone(v.Headers), bytes.Clone(v.Data)
-	c.evict(t, slot)
+	c.evict(t, cell)
 	c.evictDownTo(t, limit-kept.size())
 	c.bytes.Add(kept.size())
-	t.values[slot].Store(&kept)
+	t.values[cell].Store(&kept)
 }
 
 // Shrink evicts values until the cache holds at most limit bytes.
@@ -120,18 +120,18 @@ func (c *Values) Shrink(limit int64) {
 	c.evictDownTo(c.table.Load(), limit)
 }
 
-// evictDownTo empties slots round-robin. The limit must be at least tableBytes.
+// evictDownTo empties cells round-robin. The limit must be at least tableBytes.
 func (c *Values) evictDownTo(t *table, limit int64) {
 	for c.Bytes() > limit {
 		c.evict(t, c.victim)
-		c.victim = (c.victim + 1) % slots
+		c.victim = (c.victim + 1) % cells
 	}
 }
 
-func (c *Values) evict(t *table, slot int) {
-	if v := t.values[slot].Load(); v != nil {
-		t.values[slot].Store(nil)
-		t.missed[slot] = 0
+func (c *Values) evict(t *table, cell int) {
+	if v := t.values[cell].Load(); v != nil {
+		t.values[cell].Store(nil)
+		t.missed[cell] = 0
 		c.bytes.Add(-v.size())
 	}
 }

@@ -21,10 +21,10 @@ func TestValueIsCopiedOnSecondOffer(t *testing.T) {
 	if got := c.Get(v.ID); got == nil || string(got.Headers) != "h" || string(got.Data) != "d" {
 		t.Fatalf("got %+v", got)
 	}
-	if c.Get(ID{1, 7 + slots}) != nil {
-		t.Error("another offset with the same slot was a hit")
+	if c.Get(ID{1, 7 + cells}) != nil {
+		t.Error("another offset with the same cell was a hit")
 	}
-	for opening := range uint64(4 * slots) {
+	for opening := range uint64(4 * cells) {
 		if opening != 1 && c.Get(ID{opening, 7}) != nil {
 			t.Fatalf("opening %d sees the value of opening 1", opening)
 		}
@@ -63,7 +63,7 @@ func TestLimitHoldsUnderConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 	held := int64(tableBytes)
-	for i := range slots {
+	for i := range cells {
 		if v := c.table.Load().values[i].Load(); v != nil {
 			held += v.size()
 		}

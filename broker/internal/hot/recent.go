@@ -15,7 +15,7 @@ const recentBytes = 32 << 20
 type Recent[B any] struct {
 	mu    sync.Mutex
 	at    map[recentKey]*list.Element
-	order list.List // of *recentEntry[B], the newest first
+	order list.List // holds *recentEntry[B], the newest first
 	bytes int
 }
 

@@ -21,7 +21,7 @@ import (
 
 const maxSize = 256 << 20
 
-var slots = [2]string{"promises.0", "promises.1"}
+var fileNames = [2]string{"promises.0", "promises.1"}
 
 // Entry is the state of one shard. It outlives the shard's copy.
 type Entry struct {
@@ -42,8 +42,8 @@ type Store struct {
 	intact  [2]bool
 
 	mu      sync.Mutex
-	stored  map[control.ShardRef]*record // in the files
-	next    map[control.ShardRef]*record // for the next write
+	stored  map[control.ShardRef]*record // the records that are in the files
+	next    map[control.ShardRef]*record // the records for the next write
 	counter uint64                       // counts changes to next
 }
 
@@ -53,8 +53,8 @@ func Open(fs vfs.FS, dir string) (*Store, error) {
 	s := &Store{fs: fs, dir: dir, writing: make(chan struct{}, 1), stored: map[control.ShardRef]*record{}}
 	var damage error
 	var counters [2]uint64
-	for i, slot := range slots {
-		name := path.Join(dir, slot)
+	for i, fileName := range fileNames {
+		name := path.Join(dir, fileName)
 		data, err := vfs.ReadFile(fs, name, maxSize)
 		if errors.Is(err, vfs.ErrNotExist) {
 			continue
@@ -160,7 +160,7 @@ func (s *Store) save(counter uint64) error {
 // write replaces one file. A shard must be able to elect its leader on a full disk to free space, so
 // in that case the file is overwritten in place. That is safe while the other file is intact.
 func (s *Store) write(i int, data []byte) error {
-	name := path.Join(s.dir, slots[i])
+	name := path.Join(s.dir, fileNames[i])
 	err := vfs.WriteFile(s.fs, name, pad(data))
 	if err == nil {
 		s.intact[i] = true

@@ -15,7 +15,7 @@ import (
 // limit. Its scope's lock guards it.
 type bucket struct {
 	limiter *rate.Limiter
-	used    float64 // since the last call of demand
+	used    float64 // tokens used since the last call of demand
 }
 
 // setRate changes the rate per second and keeps any debt. Zero removes the limit.

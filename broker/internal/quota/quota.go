@@ -36,12 +36,12 @@ type Set struct {
 	changed  chan struct{}
 	refusals []prometheus.Counter // by kind
 	delays   prometheus.Counter
-	traffic  sync.Map // of *logTraffic, by the log's full name
+	traffic  sync.Map // maps a log's full name to its *logTraffic
 
 	mu        sync.Mutex
 	connected map[string]int64 // by tenant
 	usage     []brokerapi.Usage
-	sampled   time.Time // of the latest samples of traffic
+	sampled   time.Time // when traffic was last sampled
 }
 
 // NewSet returns a set without quotas. The registerer may be nil.

@@ -35,9 +35,9 @@ type scope struct {
 	mu       sync.Mutex
 	limits   [kinds]int64
 	buckets  [rates]bucket
-	stored   int64             // in the shards led here, as last measured
-	admitted int64             // bytes of publishes since then
-	others   []brokerapi.Usage // one for each other broker that uses the quota
+	stored   int64             // bytes in the shards that this broker leads, as last measured
+	admitted int64             // bytes of publishes admitted since that measurement
+	others   []brokerapi.Usage // usage of each other broker that shares the quota
 }
 
 func (s *scope) setQuota(q control.Quota) {

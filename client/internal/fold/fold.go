@@ -105,12 +105,12 @@ type covered struct {
 // since.
 type item struct {
 	change        *Change
-	slot          int
+	ordinal       int
 	since, before uint64
 	skipped       int
 }
 
-// Watch is not safe for concurrent use. It identifies its shards by slots, numbered from 0.
+// Watch is not safe for concurrent use. It identifies its shards by ordinals, numbered from 0.
 type Watch struct {
 	limit  int64
 	shards []shard
@@ -137,7 +137,7 @@ func New(limit int64, conflate bool, shards int, starts []Start) *Watch {
 }
 
 // State returns the state of a shard.
-func (w *Watch) State(slot int) State { return w.shards[slot].state }
+func (w *Watch) State(ordinal int) State { return w.shards[ordinal].state }
 
 // Placed reports whether every shard's start offset is known.
 func (w *Watch) Placed() bool {
@@ -150,18 +150,18 @@ func (w *Watch) Placed() bool {
 }
 
 // Base returns a placed shard's start offset. Every later list reflects the changes below it.
-func (w *Watch) Base(slot int) uint64 { return w.shards[slot].base }
+func (w *Watch) Base(ordinal int) uint64 { return w.shards[ordinal].base }
 
 // Ask marks a shard as requested and returns its start. If ok is false, the watch starts now.
-func (w *Watch) Ask(slot int) (at Start, ok bool) {
-	s := &w.shards[slot]
+func (w *Watch) Ask(ordinal int) (at Start, ok bool) {
+	s := &w.shards[ordinal]
 	s.state = Asked
 	return Start{Offset: s.next, Generation: s.generation}, s.placed
 }
 
 // Watched processes the response to a Watch request.
-func (w *Watch) Watched(slot int, from, generation uint64, how wire.WatchHow) Outcome {
-	s := &w.shards[slot]
+func (w *Watch) Watched(ordinal int, from, generation uint64, how wire.WatchHow) Outcome {
+	s := &w.shards[ordinal]
 	switch {
 	case s.state != Asked:
 		return GoOn
@@ -179,16 +179,16 @@ func (w *Watch) Watched(slot int, from, generation uint64, how wire.WatchHow) Ou
 		s.state = Replay
 		return GoOn
 	}
-	return w.live(slot)
+	return w.live(ordinal)
 }
 
 // History processes a change from before the live position.
-func (w *Watch) History(slot int, c *Change) Outcome {
-	s := &w.shards[slot]
+func (w *Watch) History(ordinal int, c *Change) Outcome {
+	s := &w.shards[ordinal]
 	if s.state != Replay || c.Offset < s.next {
 		return GoOn
 	}
-	if !w.push(slot, c, s.generation) {
+	if !w.push(ordinal, c, s.generation) {
 		return w.fallBehind(s, c.Offset, s.generation)
 	}
 	s.next, s.generation = c.Offset+1, c.Generation
@@ -196,16 +196,16 @@ func (w *Watch) History(slot int, c *Change) Outcome {
 }
 
 // Done records that a shard's history is complete.
-func (w *Watch) Done(slot int) Outcome {
-	if w.shards[slot].state != Replay {
+func (w *Watch) Done(ordinal int) Outcome {
+	if w.shards[ordinal].state != Replay {
 		return GoOn
 	}
-	return w.live(slot)
+	return w.live(ordinal)
 }
 
 // live switches a shard to live and queues the held changes.
-func (w *Watch) live(slot int) Outcome {
-	s := &w.shards[slot]
+func (w *Watch) live(ordinal int) Outcome {
+	s := &w.shards[ordinal]
 	s.state = Live
 	if s.from > s.next {
 		s.next, s.generation = s.from, s.fromGeneration
@@ -215,7 +215,7 @@ func (w *Watch) live(slot int) Outcome {
 	for _, c := range hold {
 		w.held -= c.cost()
 		if c.Offset >= s.next {
-			w.append(slot, c, c.Before)
+			w.append(ordinal, c, c.Before)
 			s.next, s.generation = c.Offset+1, c.Generation
 		}
 	}
@@ -226,8 +226,8 @@ func (w *Watch) live(slot int) Outcome {
 }
 
 // Live processes a live change.
-func (w *Watch) Live(slot int, c *Change) Outcome {
-	s := &w.shards[slot]
+func (w *Watch) Live(ordinal int, c *Change) Outcome {
+	s := &w.shards[ordinal]
 	switch s.state {
 	case Asked, Replay:
 		if !s.missed && (!s.placed || c.Offset >= s.next) && (s.state == Asked || c.Offset >= s.from) {
@@ -237,7 +237,7 @@ func (w *Watch) Live(slot int, c *Change) Outcome {
 		if c.Offset < s.next {
 			return GoOn
 		}
-		if !w.push(slot, c, c.Before) {
+		if !w.push(ordinal, c, c.Before) {
 			return w.fallBehind(s, c.Offset, c.Before)
 		}
 		s.next, s.generation = c.Offset+1, c.Generation
@@ -271,8 +271,8 @@ func (w *Watch) drop(s *shard) {
 
 // Ended records that a shard's watch was lost or ended by the broker. If it was live, all changes
 // below at have arrived.
-func (w *Watch) Ended(slot int, at Start) {
-	s := &w.shards[slot]
+func (w *Watch) Ended(ordinal int, at Start) {
+	s := &w.shards[ordinal]
 	if s.state == Live && at.Offset > s.next {
 		s.next, s.generation = at.Offset, at.Generation
 	}
@@ -283,8 +283,8 @@ func (w *Watch) Ended(slot int, at Start) {
 }
 
 // Gap records that a shard's live changes below the given offset are permanently missing.
-func (w *Watch) Gap(slot int, to uint64) Outcome {
-	s := &w.shards[slot]
+func (w *Watch) Gap(ordinal int, to uint64) Outcome {
+	s := &w.shards[ordinal]
 	if s.state == Asked || (s.state == Replay || s.state == Live) && s.from < to {
 		return MustReset
 	}
@@ -313,7 +313,7 @@ func (w *Watch) CanCatchUp() bool {
 }
 
 // CatchUp makes lagging shards idle once the buffer is half empty, and calls each for them.
-func (w *Watch) CatchUp(each func(slot int)) {
+func (w *Watch) CatchUp(each func(ordinal int)) {
 	if !w.Eased() {
 		return
 	}
@@ -328,8 +328,8 @@ func (w *Watch) CatchUp(each func(slot int)) {
 // Listed records a snapshot page, so that live changes that it already reflects are dropped. Pages
 // must arrive in key order. It returns false for a page older than the watch, which could lack
 // changes.
-func (w *Watch) Listed(slot int, upTo string, last bool, asOf uint64) bool {
-	s := &w.shards[slot]
+func (w *Watch) Listed(ordinal int, upTo string, last bool, asOf uint64) bool {
+	s := &w.shards[ordinal]
 	if !s.placed || asOf < s.base {
 		return false
 	}
@@ -346,8 +346,8 @@ func (w *Watch) Listed(slot int, upTo string, last bool, asOf uint64) bool {
 
 // Newer records a snapshot entry at or above its page's asOf, written while the page was being
 // read. That change also arrives live.
-func (w *Watch) Newer(slot int, key string, offset uint64) {
-	s := &w.shards[slot]
+func (w *Watch) Newer(ordinal int, key string, offset uint64) {
+	s := &w.shards[ordinal]
 	if s.newer == nil {
 		s.newer = map[string]uint64{}
 	}
@@ -378,14 +378,14 @@ func (s *shard) inSnapshot(c *Change, inOrder bool) bool {
 
 // Position returns where another watch would resume: before the first unread change. at is the
 // lane's position in the shard.
-func (w *Watch) Position(slot int, at Start) Start {
-	s := &w.shards[slot]
+func (w *Watch) Position(ordinal int, at Start) Start {
+	s := &w.shards[ordinal]
 	pos := Start{Offset: s.next, Generation: s.generation}
 	if s.state == Live && at.Offset > s.next {
 		pos = at
 	}
 	for _, it := range w.queue[w.head:] {
-		if it.slot == slot && it.since < pos.Offset {
+		if it.ordinal == ordinal && it.since < pos.Offset {
 			pos = Start{Offset: it.since, Generation: it.before}
 		}
 	}
@@ -395,8 +395,8 @@ func (w *Watch) Position(slot int, at Start) Start {
 // SnapshotAtRisk reports whether a loss at the start of the given generation may have removed
 // changes that only the snapshot reflects. The broker checks only the position of the live changes.
 // If listing is set, more pages may still arrive from the previous leader.
-func (w *Watch) SnapshotAtRisk(slot int, generation uint64, listing bool) bool {
-	s := &w.shards[slot]
+func (w *Watch) SnapshotAtRisk(ordinal int, generation uint64, listing bool) bool {
+	s := &w.shards[ordinal]
 	ahead := listing || s.asOf > s.next || len(s.newer) > 0 && s.newest >= s.next
 	return s.placed && ahead && s.fromGeneration < generation
 }

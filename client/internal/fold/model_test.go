@@ -93,9 +93,9 @@ func change(x record) *Change {
 }
 
 // ask starts watching a shard at the broker.
-func (r *rig) ask(slot int) {
-	at, placed := r.w.Ask(slot)
-	l, f := &r.logs[slot], &r.feeds[slot]
+func (r *rig) ask(ordinal int) {
+	at, placed := r.w.Ask(ordinal)
+	l, f := &r.logs[ordinal], &r.feeds[ordinal]
 	if !f.on {
 		*f = feed{on: true, next: l.end()}
 	}
@@ -107,30 +107,30 @@ func (r *rig) ask(slot int) {
 	case placed && at.Offset < from:
 		how = wire.HowHistory
 	}
-	r.asked[slot]++
-	id := r.asked[slot]
+	r.asked[ordinal]++
+	id := r.asked[ordinal]
 	send := func(f func() Outcome) {
 		r.control = append(r.control, func(r *rig) {
-			if r.asked[slot] == id {
-				r.does(slot, f())
+			if r.asked[ordinal] == id {
+				r.does(ordinal, f())
 			}
 		})
 	}
-	send(func() Outcome { return r.w.Watched(slot, from, 1, how) })
+	send(func() Outcome { return r.w.Watched(ordinal, from, 1, how) })
 	if how != wire.HowHistory {
 		return
 	}
 	for _, x := range l.records[at.Offset:from] {
-		send(func() Outcome { return r.w.History(slot, change(x)) })
+		send(func() Outcome { return r.w.History(ordinal, change(x)) })
 	}
-	send(func() Outcome { return r.w.Done(slot) })
+	send(func() Outcome { return r.w.Done(ordinal) })
 }
 
 // does performs the watch's outcome.
-func (r *rig) does(slot int, o Outcome) {
+func (r *rig) does(ordinal int, o Outcome) {
 	switch o {
 	case FellBehind:
-		r.asked[slot]++
+		r.asked[ordinal]++
 	case MustReset:
 		for i := range r.logs {
 			r.asked[i]++
@@ -143,16 +143,16 @@ func (r *rig) does(slot int, o Outcome) {
 }
 
 // deliver sends the next live record of a shard, which read receives.
-func (r *rig) deliver(slot int) {
-	l, f := &r.logs[slot], &r.feeds[slot]
+func (r *rig) deliver(ordinal int) {
+	l, f := &r.logs[ordinal], &r.feeds[ordinal]
 	if !f.on || f.next == l.end() {
 		return
 	}
 	x := l.records[f.next]
 	f.next++
 	f.frames = append(f.frames, func(r *rig) {
-		r.does(slot, r.w.Live(slot, change(x)))
-		r.lane[slot] = Start{Offset: x.offset + 1, Generation: 1}
+		r.does(ordinal, r.w.Live(ordinal, change(x)))
+		r.lane[ordinal] = Start{Offset: x.offset + 1, Generation: 1}
 	})
 }
 
@@ -211,7 +211,7 @@ func (r *rig) take() bool {
 	if r.listing {
 		return false
 	}
-	c, slot, skipped, ok := r.w.Take()
+	c, ordinal, skipped, ok := r.w.Take()
 	if !ok {
 		return false
 	}
@@ -223,7 +223,7 @@ func (r *rig) take() bool {
 		r.fail("key %s: got offset %d after all changes below %d were reported", c.Key, c.Offset, next)
 	}
 	between := 0
-	for _, x := range r.logs[slot].records {
+	for _, x := range r.logs[ordinal].records {
 		if x.key == c.Key && x.offset >= next && x.offset < c.Offset {
 			between++
 		}

@@ -3,7 +3,7 @@
 package fold
 
 // push queues a change if it fits.
-func (w *Watch) push(slot int, c *Change, before uint64) bool {
+func (w *Watch) push(ordinal int, c *Change, before uint64) bool {
 	others := w.held // excluding the change that c replaces
 	if it := w.waiting(c.Key); it != nil {
 		others -= it.change.cost()
@@ -11,13 +11,13 @@ func (w *Watch) push(slot int, c *Change, before uint64) bool {
 	if others > 0 && others+c.cost() > w.limit {
 		return false
 	}
-	w.append(slot, c, before)
+	w.append(ordinal, c, before)
 	return true
 }
 
 // append queues a change regardless of the limit. With conflation it replaces the key's queued
 // change.
-func (w *Watch) append(slot int, c *Change, before uint64) {
+func (w *Watch) append(ordinal int, c *Change, before uint64) {
 	if it := w.waiting(c.Key); it != nil {
 		w.held += c.cost() - it.change.cost()
 		it.change = c
@@ -27,7 +27,7 @@ func (w *Watch) append(slot int, c *Change, before uint64) {
 	if w.newest != nil {
 		w.newest[c.Key] = w.taken + uint64(len(w.queue)-w.head)
 	}
-	w.queue = append(w.queue, item{change: c, slot: slot, since: c.Offset, before: before})
+	w.queue = append(w.queue, item{change: c, ordinal: ordinal, since: c.Offset, before: before})
 	w.held += c.cost()
 }
 
@@ -47,7 +47,7 @@ func (w *Watch) Crowded() bool { return w.held > w.limit-w.limit/4 }
 func (w *Watch) Eased() bool { return w.held <= w.limit/2 }
 
 // Take returns the next change and the number of older changes that it replaced.
-func (w *Watch) Take() (c *Change, slot, skipped int, ok bool) {
+func (w *Watch) Take() (c *Change, ordinal, skipped int, ok bool) {
 	for w.head < len(w.queue) {
 		it := w.queue[w.head]
 		w.queue[w.head] = item{}
@@ -58,10 +58,10 @@ func (w *Watch) Take() (c *Change, slot, skipped int, ok bool) {
 			delete(w.newest, it.change.Key)
 		}
 		w.compact()
-		s := &w.shards[it.slot]
+		s := &w.shards[it.ordinal]
 		seen := s.inSnapshot(it.change, w.newest == nil || len(w.queue) == 0 && len(s.hold) == 0 && s.next >= s.asOf)
 		if !seen {
-			return it.change, it.slot, it.skipped, true
+			return it.change, it.ordinal, it.skipped, true
 		}
 	}
 	return nil, 0, 0, false

@@ -88,7 +88,7 @@ type attempt struct {
 	cancel  context.CancelFunc
 	waiters int
 	conn    *Conn
-	err     *code.Error // of the last try; final once done is closed
+	err     *code.Error // error of the last try; final once done is closed
 }
 
 // New returns a link that has no connection yet.

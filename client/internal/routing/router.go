@@ -48,9 +48,9 @@ type linkKey struct {
 // Router is safe for concurrent use.
 type Router struct {
 	cfg    link.Config
-	seed   *link.Link    // for requests
-	hello  *wire.HelloOk // of the first connection
-	scheme string        // of the first connection; prefixed to the addresses that brokers report
+	seed   *link.Link    // the link on which the router sends its requests
+	hello  *wire.HelloOk // the broker's greeting on the first connection
+	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
 	grown      atomic.Bool // see [Router.notice]
 	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]

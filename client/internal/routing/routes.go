@@ -21,7 +21,7 @@ const (
 type logRoutes struct {
 	shards   map[uint32]*shardRoute
 	version  uint64 // highest catalog version at which the log was seen
-	count    int    // of shards
+	count    int    // number of shards
 	followed bool
 	deleted  bool
 	changed  chan struct{} // closed and replaced when a leader changes

@@ -4,12 +4,12 @@
 // batch costs a broker about the same for one record as for fifty. If the broker is busy, records
 // therefore collect in the client and share a batch, instead of queueing in the broker.
 //
-//  1. A shard takes a slot for each such batch. If none is free, the shards wait in FIFO order.
-//     They go on as a group, which shares writes and flushes, once several slots are free.
+//  1. A shard takes a permit for each such batch. If none is free, the shards wait in FIFO order.
+//     They go on as a group, which shares writes and flushes, once several permits are free.
 //  2. The limit grows by one for each fast response, and shrinks by one for each slow one. A
 //     response is fast if it takes at most about twice the least latency. Distance therefore opens
 //     the window, and queueing closes it.
-//  3. A slot stops counting once it is overdue, so a stalled shard does not hold up the others.
+//  3. A permit stops counting once it is overdue, so a stalled shard does not hold up the others.
 //  4. If no response has confirmed the least latency for a while, the window returns to its minimum
 //     and measures again, because the path may have become longer.
 package window
@@ -21,24 +21,24 @@ import (
 )
 
 const (
-	// The minimum limit is a slot for every second shard, within these bounds.
-	minSlots, maxMinSlots = 8, 32
-	// slotsPerShard bounds the limit. A shard has no more batches in flight.
-	slotsPerShard = 4
+	// The minimum limit is a permit for every second shard, within these bounds.
+	minPermits, maxMinPermits = 8, 32
+	// permitsPerShard bounds the limit. A shard has no more batches in flight.
+	permitsPerShard = 4
 	// slack is the jitter that does not count as queueing.
 	slack = time.Millisecond
-	// patience is how long a slot counts, in addition to four times the least latency.
+	// patience is how long a permit counts, in addition to four times the least latency.
 	patience = 50 * time.Millisecond
 	// remeasure is how long the least latency is kept without a confirmation.
 	remeasure = 2 * time.Second
 )
 
-// Window is the set of slots for one broker. The zero value is ready, and safe for concurrent use.
+// Window is the set of permits for one broker. The zero value is ready, and safe for concurrent use.
 type Window struct {
 	mu      sync.Mutex
 	shares  int
-	extra   int     // slots above the minimum
-	held    []*slot // those that count, oldest first
+	extra   int       // permits above the minimum
+	held    []*permit // the permits that count against the limit, oldest first
 	waiting []*Share
 	timer   *time.Timer
 	armed   bool
@@ -48,9 +48,9 @@ type Window struct {
 	confirmed time.Time
 }
 
-type slot struct {
+type permit struct {
 	taken  time.Time
-	ticket uint64 // of its batch
+	ticket uint64 // ticket of the batch that uses the permit
 }
 
 // Share is one shard's use of a window.
@@ -60,12 +60,12 @@ type Share struct {
 
 	// Guarded by w.mu.
 	queued  bool
-	granted *slot // reserved and not yet used
-	slots   []*slot
+	granted *permit // reserved and not yet used
+	permits []*permit
 }
 
 // Join adds a shard, which must call [Share.Leave]. The window calls wake when it has reserved a
-// slot for the waiting shard. wake must not block or call the window.
+// permit for the waiting shard. wake must not block or call the window.
 func (w *Window) Join(wake func()) *Share {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -74,16 +74,16 @@ func (w *Window) Join(wake func()) *Share {
 }
 
 // minimum is the least limit. It leaves several shards per flush, and more than one shard can hold.
-func (w *Window) minimum() int { return min(max(w.shares/2, minSlots), maxMinSlots) }
+func (w *Window) minimum() int { return min(max(w.shares/2, minPermits), maxMinPermits) }
 
 func (w *Window) limit() int { return w.minimum() + w.extra }
 
 func (w *Window) full() bool { return len(w.held) >= w.limit() }
 
-// reopens reports whether enough slots are free for the waiting shards to go as a group.
+// reopens reports whether enough permits are free for the waiting shards to go as a group.
 func (w *Window) reopens() bool { return len(w.held) <= w.limit()-w.minimum()/2 }
 
-// Reserve reports whether the shard has a slot for its next batch. If so, the caller must call
+// Reserve reports whether the shard has a permit for its next batch. If so, the caller must call
 // [Share.Sent] or [Share.Cancel]. Otherwise the shard waits until it is woken or cancels.
 func (s *Share) Reserve(now time.Time) bool {
 	w := s.w
@@ -100,15 +100,15 @@ func (s *Share) Reserve(now time.Time) bool {
 	return s.granted != nil
 }
 
-// Sent assigns the reserved slot to the batch with the ticket.
+// Sent assigns the reserved permit to the batch with the ticket.
 func (s *Share) Sent(ticket uint64) {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
 	s.granted.ticket = ticket
-	s.slots, s.granted = append(s.slots, s.granted), nil
+	s.permits, s.granted = append(s.permits, s.granted), nil
 }
 
-// Cancel ends the shard's wait, and frees a slot that it has reserved and not used.
+// Cancel ends the shard's wait, and frees a permit that it has reserved and not used.
 func (s *Share) Cancel(now time.Time) {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *Share) cancel() {
 	s.queued, s.granted = false, nil
 }
 
-// Answered frees the slot of the batch with the ticket, if it has one. Only a stored batch adjusts
+// Answered frees the permit of the batch with the ticket, if it has one. Only a stored batch adjusts
 // the limit, because a refusal takes a shorter path. It does nothing on a nil Share.
 func (s *Share) Answered(ticket uint64, stored bool, now time.Time) {
 	if s == nil {
@@ -133,27 +133,27 @@ func (s *Share) Answered(ticket uint64, stored bool, now time.Time) {
 	w := s.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	i := slices.IndexFunc(s.slots, func(x *slot) bool { return x.ticket == ticket })
+	i := slices.IndexFunc(s.permits, func(x *permit) bool { return x.ticket == ticket })
 	if i < 0 {
 		return
 	}
 	if stored {
-		w.adjust(s.slots[i].taken, now)
+		w.adjust(s.permits[i].taken, now)
 	}
-	w.held, s.slots = remove(w.held, s.slots[i]), slices.Delete(s.slots, i, i+1)
+	w.held, s.permits = remove(w.held, s.permits[i]), slices.Delete(s.permits, i, i+1)
 	w.advance(now)
 }
 
-// Leave frees all of the shard's slots. Call it once.
+// Leave frees all of the shard's permits. Call it once.
 func (s *Share) Leave(now time.Time) {
 	w := s.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s.cancel()
-	for _, x := range s.slots {
+	for _, x := range s.permits {
 		w.held = remove(w.held, x)
 	}
-	s.slots = nil
+	s.permits = nil
 	w.advance(now)
 	if w.shares--; w.shares == 0 && w.armed {
 		w.armed = !w.timer.Stop()
@@ -176,19 +176,19 @@ func (w *Window) adjust(taken, now time.Time) {
 	case now.Sub(w.confirmed) > remeasure+4*w.least && len(w.waiting) > 0:
 		w.extra, w.least, w.since = 0, 0, now
 	case latency <= 2*w.least+slack:
-		w.extra = min(w.extra+1, slotsPerShard*w.shares)
+		w.extra = min(w.extra+1, permitsPerShard*w.shares)
 	default:
 		w.extra = max(w.extra-1, 0)
 	}
 }
 
 func (w *Window) reserve(s *Share, now time.Time) {
-	s.granted = &slot{taken: now}
+	s.granted = &permit{taken: now}
 	w.held = append(w.held, s.granted)
 }
 
-// advance passes free and overdue slots to the waiting shards. If some still wait, it sets the timer
-// for the next slot to become overdue.
+// advance passes free and overdue permits to the waiting shards. If some still wait, it sets the timer
+// for the next permit to become overdue.
 func (w *Window) advance(now time.Time) {
 	overdue := patience + 4*w.least
 	for open := false; len(w.waiting) > 0; {

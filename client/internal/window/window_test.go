@@ -26,7 +26,7 @@ func join(w *Window, n int) []shard {
 	return shards
 }
 
-// send waits for a slot and returns how long that took.
+// send waits for a permit and returns how long that took.
 func (s shard) send() time.Duration {
 	begin := time.Now()
 	if !s.Reserve(begin) {
@@ -109,7 +109,7 @@ func TestLinkThatBecomesLongerFills(t *testing.T) {
 	})
 }
 
-func TestStalledShardsReleaseTheirSlots(t *testing.T) {
+func TestStalledShardsReleaseTheirPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := new(Window)
 		shards := join(w, 100)
@@ -129,7 +129,7 @@ func TestStalledShardsReleaseTheirSlots(t *testing.T) {
 	})
 }
 
-func TestUnusedSlotsPassToTheWaitingShards(t *testing.T) {
+func TestUnusedPermitsPassToTheWaitingShards(t *testing.T) {
 	var w Window
 	shards, now := join(&w, 100), time.Now().Add(time.Hour) // the timer finds nothing overdue
 	n := w.minimum()
@@ -143,11 +143,11 @@ func TestUnusedSlotsPassToTheWaitingShards(t *testing.T) {
 		s.Cancel(now)
 	}
 	if shards[n+1].Reserve(now) {
-		t.Error("a shard reserved a slot before enough were free for a group")
+		t.Error("a shard reserved a permit before enough were free for a group")
 	}
 	shards[0].Sent(1)
 	shards[0].Leave(now)
 	if !shards[n+1].Reserve(now) || !shards[n+2].Reserve(now) {
-		t.Error("shards that cancelled or left kept their slots")
+		t.Error("shards that cancelled or left kept their permits")
 	}
 }

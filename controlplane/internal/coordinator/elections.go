@@ -29,7 +29,7 @@ type elector struct {
 	head     store.Head
 	links    string
 	reported []control.ShardRef
-	waiting  map[control.ShardRef]time.Time // since when an election has waited for a fit candidate
+	waiting  map[control.ShardRef]time.Time // when each election began to wait for a fit candidate
 }
 
 // Run reacts to heartbeats and catalog changes until ctx ends. It stores all decisions of one round

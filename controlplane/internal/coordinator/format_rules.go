@@ -46,7 +46,7 @@ func limitOf(name string, r control.FormatRange) formatLimit {
 type formatView struct {
 	st   *store.State
 	live fleet
-	own  control.FormatRange // of this instance
+	own  control.FormatRange // format versions that this instance supports
 }
 
 // isNew reports whether the cluster has yet to get its first log.

@@ -37,11 +37,11 @@ var errBehind = errors.New("has not confirmed the change")
 type growth struct {
 	c       *Coordinator
 	name    catalog.Name
-	version uint64 // that the log must have; 0 for any
+	version uint64 // version that the log must have; 0 for any
 	change  func(*control.Log) error
 
 	wanted int         // the new number of shards; 0 if the request adds none
-	log    control.Log // as last stored
+	log    control.Log // the log as last stored
 }
 
 // Grow is like [catalog.Logs.Update], but change may add shards.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	maxNamedShards = 10 // in a refusal
+	maxNamedShards = 10 // most shards that a refusal names
 	maxDrainMoves  = 100
 )
 

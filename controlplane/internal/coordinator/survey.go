@@ -24,7 +24,7 @@ type survey struct {
 	brokers   map[string]placement.Broker
 	all, live fleet
 	view      *election.View
-	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
+	degraded  map[control.ShardRef]control.DegradedShard // degraded shards, as their leaders report them
 	closed    map[replica]control.StatusShard
 	denials   map[string]string
 	voters    []string // see [Coordinator.Voters]

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	joinWait    = 30 * time.Second // for a member that responds
+	joinWait    = 30 * time.Second // how long a join retries until a member responds
 	joinRetry   = 250 * time.Millisecond
 	dialTimeout = 3 * time.Second
 	callTimeout = 15 * time.Second

@@ -35,7 +35,7 @@ type Request struct {
 	Secret  []byte `json:"secret"`
 	ID      string `json:"id"`             // random, and new with each process
 	Name    string `json:"name,omitempty"` // if empty, the cluster chooses
-	Address string `json:"address"`        // of the new member's instance
+	Address string `json:"address"`        // address of the new member's instance
 	// Formats is the range of the node's release. It is zero in 6567854b, the first that can join.
 	Formats control.FormatRange `json:"formats,omitzero"`
 	// Key is the node's public key. It is required from format version 4.

@@ -36,7 +36,7 @@ var ErrMalformed = errors.New("the invitation is incomplete or mistyped: copy th
 
 // Token is an invitation as its holder has it. Printing one shows only its id.
 type Token struct {
-	fingerprint [sha256.Size]byte // of the CA's certificate
+	fingerprint [sha256.Size]byte // SHA-256 of the CA's certificate
 	secret      [secretBytes]byte
 	addresses   []string
 }

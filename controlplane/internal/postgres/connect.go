@@ -42,8 +42,8 @@ type connector struct {
 	source Source
 
 	mu      sync.Mutex
-	server  *server // of the latest connection; nil before the first
-	hang    error   // of the latest attempt, if it timed out
+	server  *server // the server of the latest connection; nil before the first
+	hang    error   // error of the latest attempt, if it timed out
 	hangEnd time.Time
 }
 

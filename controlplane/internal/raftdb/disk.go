@@ -36,8 +36,8 @@ type disk struct {
 	beforeWrite func() error // [Options.BeforeWrite]
 
 	writing sync.Mutex                // held for a whole write, with its repetitions
-	began   atomic.Pointer[time.Time] // of the write in progress, or nil
-	failed  atomic.Pointer[time.Time] // of the latest write if it failed, or nil
+	began   atomic.Pointer[time.Time] // when the write in progress began, or nil
+	failed  atomic.Pointer[time.Time] // when the latest write failed; nil if it succeeded
 }
 
 func newDisk(s raftStore, closed <-chan struct{}, log *slog.Logger) *disk {

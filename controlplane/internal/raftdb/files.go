@@ -34,7 +34,7 @@ const (
 type files struct {
 	bolt      *raftbolt.BoltStore
 	snapshots *raft.FileSnapshotStore
-	members   membershipAt // after the last entry, when the files were opened
+	members   membershipAt // the membership after the last entry, when the files were opened
 }
 
 func damaged(dir string, cause error) error {

@@ -147,7 +147,7 @@ func (db *DB) findMembers(ctx context.Context) {
 // greeting is the result of greeting one address.
 type greeting struct {
 	address string
-	id      string // of the member that has the address; empty if err is set
+	id      string // id of the member that has the address; empty if err is set
 	err     error
 }
 

@@ -86,7 +86,7 @@ type gate struct {
 	// stored is the membership at the end of the log, as of the start. The machine begins at the last
 	// snapshot, which may be from long before a removal, and moves on only once there is a leader.
 	stored     atomic.Pointer[membershipAt]
-	lastLogged atomic.Int64 // in Unix nanoseconds
+	lastLogged atomic.Int64 // when the gate last logged, in Unix nanoseconds
 }
 
 func newGate(o Options, m *machine, stored membershipAt) *gate {

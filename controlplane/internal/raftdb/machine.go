@@ -54,7 +54,7 @@ type rowID struct{ kind, key string }
 
 type storedRow struct {
 	value   []byte
-	version uint64 // of the commit that wrote it
+	version uint64 // version of the commit that wrote the row
 }
 
 // machine is the replicated state: the rows and the head. It implements raft.FSM.
@@ -63,7 +63,7 @@ type machine struct {
 
 	mu      sync.Mutex
 	era     uint64 // rises with each [Recover]
-	index   uint64 // of the last command
+	index   uint64 // Raft index of the last command
 	head    store.Head
 	rows    map[rowID]storedRow
 	broken  error         // why a command could not be applied; the rows are then out of date

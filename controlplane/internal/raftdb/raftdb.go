@@ -45,8 +45,8 @@ const (
 type Member struct {
 	ID       string // random; it identifies the directory
 	Address  string // host:port at which [DB.Serve] is served
-	Draining bool   // it is to give up its vote
-	Starting bool   // its first start may still fail, so it gets no vote yet
+	Draining bool   // the member is to lose its vote
+	Starting bool   // the member's first start may still fail, so it gets no vote yet
 }
 
 // Options configure a [DB]. All fields but Seeds and BeforeWrite are required.

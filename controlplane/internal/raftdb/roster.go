@@ -34,8 +34,8 @@ type report struct {
 // roster holds the reports that this member has received as the leader.
 type roster struct {
 	mu    sync.Mutex
-	since time.Time            // when it was last seen not to lead
-	heard time.Time            // of the latest report, or else since
+	since time.Time            // when this member was last seen not to lead
+	heard time.Time            // when the latest report arrived, or else the value of since
 	fit   map[string]time.Time // when each member last proved to be fit
 }
 

@@ -18,8 +18,8 @@ type seat struct {
 	added  bool // the configuration lists it, at its current address
 	voter  bool
 	leader bool
-	fit    bool // it follows this leader and has nearly all of the log
-	absent bool // it has been unfit for long enough to be replaced
+	fit    bool // the member follows this leader and has nearly all of the log
+	absent bool // the member has been unfit for long enough to be replaced
 }
 
 type action int

@@ -34,7 +34,7 @@ type backlog struct {
 	mu      sync.Mutex
 	entries [2][]control.AuditEntry // by class
 	uses    map[string]time.Time    // by key id
-	waiter  chan struct{}           // from notEmpty, or nil
+	waiter  chan struct{}           // the channel that notEmpty has returned, or nil
 }
 
 // notEmpty returns a channel that is closed once the backlog holds anything. It serves one caller.

@@ -19,7 +19,7 @@ import (
 
 const (
 	defaultKeyLife = 365 * 24 * time.Hour
-	maxKeys        = 250_000 // per tenant
+	maxKeys        = 250_000 // most keys of one tenant
 	maxKeyRoles    = 32
 )
 

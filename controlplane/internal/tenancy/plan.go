@@ -32,10 +32,10 @@ type plan struct {
 	service *Service
 	state   *store.State
 	options ApplyOptions
-	brokers int // that accept new shards
+	brokers int // number of brokers that accept new shards
 
 	seen     map[string]bool // kinds and full names in the manifest
-	newLogs  int             // of the current tenant
+	newLogs  int             // number of logs that the plan creates for the current tenant
 	steps    []step
 	problems []*code.Error
 }

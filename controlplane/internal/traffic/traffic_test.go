@@ -76,7 +76,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	if p := h.Window(at(3*3600), time.Hour).Points; len(p) != maxPoints || !near(p[7].RecordsIn, 100) {
 		t.Errorf("an hour has %d points: %+v", len(p), p)
 	}
-	if len(h.slots) > 1831 || len(h.latest) != 1 {
-		t.Errorf("kept %d slots and %d brokers", len(h.slots), len(h.latest))
+	if len(h.buckets) > 1831 || len(h.latest) != 1 {
+		t.Errorf("kept %d buckets and %d brokers", len(h.buckets), len(h.latest))
 	}
 }

@@ -42,7 +42,7 @@ type call struct {
 	session *session
 	log     string // the full name of the log in the path
 	body    []byte
-	charged int64 // to the memory budgets, for body
+	charged int64 // bytes charged to the memory budgets for body
 
 	operation, peer string
 	began           time.Time

@@ -74,8 +74,8 @@ type Gateway struct {
 	router   *chi.Mux
 	api      huma.API
 	pool     *pool
-	receipts sync.Map // of *receipt, by its text
-	holders  sync.Map // of *holder, by its text
+	receipts sync.Map // maps a receipt's text to its *receipt
+	holders  sync.Map // maps a holder's text to its *holder
 	bodies   *semaphore.Weighted
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
 	readers  chan struct{}       // one element for each open reader

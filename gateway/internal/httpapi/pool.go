@@ -31,7 +31,7 @@ const (
 	grantsLife = 5 * time.Second
 )
 
-// pool shares one client among the requests with the same credential. A credential takes a slot only
+// pool shares one client among the requests with the same credential. A credential is pooled only
 // after a broker has accepted it, so invalid ones cannot evict valid ones. The pool caches no
 // authorization: brokers check every operation, and end the connections of a revoked credential.
 type pool struct {

@@ -82,7 +82,7 @@ type search struct {
 	log      string
 	newest   bool
 	filters  []wire.Filter
-	text     []byte // in lower case
+	text     []byte // the text to find, in lower case
 	deadline time.Time
 	missing  []uint32 // the shards that are left out, in order
 	// records and bytes are a shard's share.

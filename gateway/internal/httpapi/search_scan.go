@@ -24,7 +24,7 @@ type scan struct {
 	pending        []uint64 // the position before each match that is not in the page
 	matches        []match
 	matchBytes     int
-	last           rank // of the record nearest to reached
+	last           rank // rank of the record nearest to reached
 	records, bytes int  // read so far
 	// restricted is true if the credential may read only some keys, so that the broker must filter.
 	restricted bool

@@ -36,7 +36,7 @@ type event struct {
 
 // readyData is the data of a tail's first event.
 type readyData struct {
-	Holder string `json:"holder,omitempty"` // of an exclusive tail
+	Holder string `json:"holder,omitempty"` // set only for an exclusive tail
 }
 
 // sink sends events to a caller. A call fails if the caller stalls.

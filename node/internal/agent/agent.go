@@ -81,7 +81,7 @@ type Agent struct {
 
 	saved          atomic.Uint64 // the version of the catalog on disk; 0 until this process has saved it
 	saveAttempted  atomic.Uint64 // see [Agent.SaveAttempted]
-	earlierContact time.Time     // with the control plane, before this process
+	earlierContact time.Time     // last contact with the control plane before this process started
 }
 
 const (

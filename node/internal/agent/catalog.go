@@ -21,7 +21,7 @@ type catalog struct {
 	urgent chan struct{}                  // signalled by changes that should be saved without delay
 
 	mu      sync.Mutex
-	common  control.Snapshot // without logs and assignments
+	common  control.Snapshot // the catalog without its logs and assignments
 	logs    map[batch.LogID]control.Log
 	shards  map[control.ShardRef]control.Assignment
 	changed chan struct{} // closed and replaced on every change

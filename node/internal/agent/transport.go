@@ -32,7 +32,7 @@ var (
 
 const (
 	callTimeout = 3 * time.Second
-	bulkTimeout = 30 * time.Second // for requests that wait, or may carry the whole catalog
+	bulkTimeout = 30 * time.Second // timeout of requests that wait, or may carry the whole catalog
 )
 
 // instance is one control-plane process.
@@ -41,8 +41,8 @@ type instance struct {
 	wake    chan struct{}           // triggers a heartbeat
 	contact atomic.Pointer[contact] // never nil
 	vouched atomic.Pointer[contact] // see [instance.vouch]
-	stale   atomic.Bool             // its latest response had control.StaleHeader
-	rejects atomic.Bool             // its latest heartbeat failed with [ErrRejected]
+	stale   atomic.Bool             // the instance's latest response had control.StaleHeader
+	rejects atomic.Bool             // the latest heartbeat to the instance failed with [ErrRejected]
 }
 
 // contact is the result of the latest heartbeat that an instance accepted.
@@ -50,7 +50,7 @@ type contact struct {
 	sent    time.Time
 	version uint64
 	skew    time.Duration
-	formats control.FormatRange // of the instance
+	formats control.FormatRange // format versions that the instance supports
 	// confirmed is set if most clocks agree with the broker's, so that any skew is the instance's.
 	confirmed bool
 	stale     bool // the response had control.StaleHeader

@@ -22,17 +22,25 @@ from ._types import Json, Message
 logger = logging.getLogger("margay")
 
 _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
-_MAX_IN_FLIGHT = 4  # requests that settle, and as many that extend
+_MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
 MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
 
 # Times are in seconds.
 DEFAULT_GRACE = 30.0
-_PREFETCH = 0.25  # of work that is fetched ahead, at the recent pace
-_MAX_IDLE = 1.0  # that a message waits for a handler before other workers get it
-_SETTLE_LINGER = 0.05  # that results wait for a settlement in flight
-_SETTLE_FOR = 10.0  # of retries; after that the messages are redelivered
-_SUSPECT_POLL = 1.0  # after which a busy worker checks whether another has taken a waiting suspect
-_OLD_GATEWAY_FOR = 60.0  # for which a worker omits the parameter that a gateway did not know
+# A worker fetches ahead as many messages as it has recently finished in this time.
+_PREFETCH = 0.25
+# A message that was fetched ahead stays claimed while all handlers are busy, although another
+# worker may be idle. So the worker releases it once it has waited this long for a handler.
+_MAX_IDLE = 1.0
+# While a settlement is in flight, new results wait up to this long to share the next request.
+_SETTLE_LINGER = 0.05
+# How long a failed settlement is retried. After that, its messages are redelivered.
+_SETTLE_FOR = 10.0
+# A busy worker stops receiving while a suspect waits, but another worker may take that suspect. So
+# it checks again after this time.
+_SUSPECT_POLL = 1.0
+# An old gateway refuses the parameter `busy`. The worker then omits it for this long.
+_OLD_GATEWAY_FOR = 60.0
 # A stopping worker waits for its receive. If it aborted that, the messages in the response would
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
