@@ -23,7 +23,7 @@ import (
 // api describes one kind of request.
 type api struct {
 	minVersion, maxVersion int16
-	// maxSize limits the request's bytes. Decoding multiplies them; see decodeFactor.
+	// maxSize limits the request's encoded bytes. Decoded, it takes up to decodeFactor times as much.
 	maxSize int
 	// handle returns the response, without a version. It runs after the connection's earlier requests
 	// have their responses, and may wait. Its context ends when the connection closes. It is nil for

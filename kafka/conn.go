@@ -37,7 +37,7 @@ type conn struct {
 	srv    *Server
 	socket net.Conn
 	in     *bufio.Reader
-	queue  chan pending // from the reader to the responder
+	queue  chan pending // requests that the reader has passed to the responder, in their order
 	budget *memory.Budget
 	// stop closes the connection. A cause that wraps errLogin or [protocol.ErrRefused] is logged.
 	stop context.CancelCauseFunc
@@ -48,9 +48,9 @@ type conn struct {
 	user  *user.User // completed by the login, before any handler runs
 	handlers
 
-	// skipped is set once a request has been left without its response, which only happens while the
-	// connection closes. Clients would fail on a later response, whose correlation id is out of order.
-	// Only the responder uses it.
+	// skipped stops all further responses. If a request gets no response, clients fail on the next
+	// one, whose correlation id is out of order. The responder therefore sets skipped when it omits
+	// a response because the connection is closing. Only the responder uses it.
 	skipped bool
 }
 
@@ -149,11 +149,13 @@ func (c *conn) respondAll() {
 				}
 			}
 			c.budget.ReleaseCurrent()
-			c.fetcher.Prepare()
+			c.fetcher.Prepare() // does nothing unless the request was a Fetch
 		}
 	}
 }
 
+// send encodes and writes a response. A Fetch's response refers to the fetcher's buffers, so those
+// are recycled only after the encoding. For any other response, the calls of the fetcher do nothing.
 func (c *conn) send(correlation int32, r kmsg.Response) error {
 	buf := memory.GetBuffer(c.fetcher.ResponseSize())
 	defer memory.PutBuffer(buf)

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	maxCredentials = 4096 // cached tokens, and hosts whose failures are remembered
+	// maxCredentials limits the cached tokens, and separately the hosts whose failed logins are remembered.
+	maxCredentials = 4096
 	// A host may fail failureBurst logins at once, and one more per failureCost. Beyond that, its
 	// keys wait before they are sent to the control plane.
 	failureBurst = 10
@@ -39,7 +40,7 @@ type logins struct {
 
 	mu     sync.Mutex
 	cached map[[sha256.Size]byte]*credential
-	debts  map[string]time.Time // by host, when its failed logins will be paid off
+	debts  map[string]time.Time // by host, when its failed logins stop counting; each adds failureCost
 }
 
 func newLogins(plane control.ClientConfig, keys KeyVerifier) *logins {
@@ -121,10 +122,10 @@ func (l *logins) charge(host string, now time.Time) {
 type credential struct {
 	plane control.ClientConfig
 	keys  KeyVerifier
-	turn  chan struct{} // held during an exchange; guards the fields below
+	turn  chan struct{} // a lock, held while the key is exchanged for a token; guards the fields below
 
-	latest   issuedToken // from the control plane
-	failure  error       // of the last exchange
+	latest   issuedToken // the newest token that the control plane has issued
+	failure  error       // why the last exchange failed
 	failedAt time.Time
 }
 
@@ -136,7 +137,7 @@ func localCredential(plane control.ClientConfig, key, token string) *credential 
 
 type issuedToken struct {
 	text    string
-	renewAt time.Time // on the local clock
+	renewAt time.Time // when to get a new token, on the local clock
 	// standInUntil is when a stand-in token ends. It is zero for a token of the control plane.
 	standInUntil time.Time
 }

@@ -43,12 +43,12 @@ type Server struct {
 	metrics *metrics
 
 	requestBytes *semaphore.Weighted // bounds the memory of pending requests
-	fetchBytes   *memory.Fetch
+	fetchBytes   *memory.Fetch       // counts the memory of responses and of records read ahead
 
 	mu        sync.Mutex
-	open      int            // connections
+	open      int            // number of open connections
 	anonymous map[string]int // connections that have not logged in, by host
-	loggedAt  time.Time      // of the last message about a faulty client
+	loggedAt  time.Time      // when a message about a faulty client was last logged
 }
 
 // maxAnonymous limits the connections from one host that have not logged in.

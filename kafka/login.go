@@ -30,8 +30,8 @@ const (
 // The steps of a login.
 const (
 	expectHandshake    = iota
-	expectAuthenticate // after version 1 of the handshake
-	expectBareToken    // after version 0, whose tokens have no request header
+	expectAuthenticate // SaslHandshake had version 1, so SaslAuthenticate follows
+	expectBareToken    // SaslHandshake had version 0, so a SASL token follows without a request header
 	loginDone
 )
 

@@ -165,7 +165,8 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 		}
 	}
 	if r.Key() == kmsg.Produce.Int16() {
-		// The reader submits batches, so that they do not wait for the responses to earlier requests.
+		// On the responder, a batch would wait for the responses to all earlier requests. The reader
+		// therefore submits it.
 		return c.produce(ctx, r)
 	}
 	if err := c.budget.Reserve(ctx, &r.charge, decodeFactor*len(r.body)); err != nil {

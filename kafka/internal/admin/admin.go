@@ -41,10 +41,11 @@ type Config struct {
 	Dev bool
 	// CreatesOnUse is set if Metadata requests create topics.
 	CreatesOnUse bool
-	// Partitions and retention are the defaults of new topics.
+	// Partitions and Retention are the defaults of new topics.
 	Partitions int
 	Retention  time.Duration
-	// ShardBytes and CopyBytes are the methods of kafka.Broker and kafka.CopySizer.
+	// ShardBytes returns the size of a shard that the broker leads, and CopyBytes those of all its
+	// copies. CopyBytes is nil if the broker is no kafka.CopySizer.
 	ShardBytes func(context.Context, control.ShardRef) (int64, error)
 	CopyBytes  func() map[control.ShardRef]int64
 }

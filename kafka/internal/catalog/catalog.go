@@ -59,8 +59,8 @@ type Catalog struct {
 	fields        atomic.Bool // the cluster has reached [control.FormatFields]
 
 	mu          sync.Mutex
-	brokers     []Broker // replaced, never modified
-	total       int      // brokers, including those without a Kafka listener
+	brokers     []Broker // the brokers with a Kafka listener; the slice is replaced, never modified
+	total       int      // number of brokers, including those without a Kafka listener
 	replicas    map[batch.LogID]map[uint32]*control.Replication
 	unreachable []string
 	probedAt    time.Time

@@ -13,7 +13,7 @@ import (
 // Topic is a log on disk, as of one routing snapshot.
 type Topic struct {
 	*control.Log
-	TopicName string // as Kafka clients spell it
+	TopicName string // the name that Kafka clients use, which may differ from the log's
 	Routes    []router.Shard
 }
 

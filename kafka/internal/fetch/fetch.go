@@ -28,8 +28,8 @@ type fetching struct {
 	*Fetcher
 	parts     []*fetchPart
 	size      int   // bytes of records collected
-	limit     int   // maximum of size, apart from a first batch
-	requested int32 // the client's limit
+	limit     int   // the most bytes of records to collect; only a first batch may exceed it
+	requested int32 // the client's limit for the whole response, in bytes
 	readAhead int   // bytes that each partition's subscription may queue
 	byID      bool  // the request gives topic ids instead of names
 	backlog   bool  // a partition has records at or after the requested offset
@@ -157,8 +157,8 @@ func (f *fetching) findTopic(asked *kmsg.FetchRequestTopic) (catalog.Topic, *err
 
 // check returns the error code for a partition that this broker must not read.
 //
-// A position in a deleted log is refused first, even if the topic is missing or led elsewhere. Any
-// other code would send the consumer to the next leader, which cannot know where the position is from.
+// Another broker cannot know that a consumer's position is from a deleted log, and would serve it. Such
+// a position is therefore refused first, before any code that sends the consumer to another leader.
 func (f *fetching) check(p *fetchPart, lookup *errcode.Error) int16 {
 	var current batch.LogID
 	if lookup == nil {
@@ -182,7 +182,8 @@ func (f *fetching) fail(p *fetchPart, refusal int16) {
 	p.reader = nil
 	p.out.ErrorCode = refusal
 	f.failed = true
-	// If the mark equals its position, librdkafka 2.0 reports the end of the partition instead of the error.
+	// If the high-water mark equals the consumer's position, librdkafka 2.0 reports the end of the
+	// partition instead of the error. The offsets are therefore reported as unknown.
 	p.out.HighWatermark, p.out.LastStableOffset, p.out.LogStartOffset = -1, -1, -1
 }
 
@@ -302,7 +303,7 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 	p.next = r.next
 	f.size = others + p.size()
 	f.full = f.full || full
-	// It is never before the consumer's position, or the lag would be negative.
+	// A high-water mark before the consumer's position would make its lag negative.
 	mark := int64(max(r.mark, r.next, f.Ends.LeastEnd(p.ref)))
 	p.out.HighWatermark = mark
 	p.out.LastStableOffset = mark

@@ -39,22 +39,24 @@ import (
 )
 
 const (
-	// maxFetchBytes limits a response, apart from its first batch. A connection prepares as much for
-	// its next response, and queues as much again. It also holds one frame per partition.
+	// maxFetchBytes limits a response, apart from its first batch. A connection holds up to as much
+	// again in records that are converted for its next response, and again in queued frames. It also
+	// holds one frame per partition.
 	maxFetchBytes = 8 << 20
 	// scarceFetchBytes replaces maxFetchBytes while the server's [memory.Fetch] is exhausted.
 	scarceFetchBytes = 256 << 10
 	// maxReadAhead limits the bytes that are read ahead for one partition.
 	maxReadAhead = 1 << 20
-	// readerIdle is how long a partition's reader outlives its last fetch. The broker would end a
-	// subscription that is not read after 30 s.
+	// readerIdle is how long a partition's reader outlives its last fetch. The broker ends a
+	// subscription that is not read for 30 s, so the reader is closed before that.
 	readerIdle = 15 * time.Second
 	// SweepInterval is how often a connection should call [Fetcher.Sweep].
 	SweepInterval = readerIdle / 2
-	// recheckEvery is how often a reader confirms that the broker still holds the shard's lease. A
-	// consumer of a deposed leader would otherwise get empty responses, and never look for the new one.
+	// A consumer of a deposed leader would get empty responses, and never look for the new leader. A
+	// partition's reader therefore confirms every recheckEvery that the broker holds the shard's lease.
 	recheckEvery = time.Second
-	// backlogWait is the least wait for records that are stored, but not yet read.
+	// A fetch that does not wait would miss stored records that its subscription has not delivered
+	// yet. If there are any, it waits for them for up to backlogWait, even if it asked for less.
 	backlogWait = 100 * time.Millisecond
 )
 
@@ -80,7 +82,7 @@ type Ends interface {
 	LeastEnd(shard control.ShardRef) uint64
 }
 
-// TimestampFinder is kafka.TimestampFinder.
+// TimestampFinder searches a shard that the broker leads by timestamp. It repeats kafka.TimestampFinder.
 type TimestampFinder interface {
 	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
 }
@@ -98,9 +100,9 @@ type Fetcher struct {
 
 	wake    chan struct{} // signals that a subscription has a new frame, or has ended
 	readers map[control.ShardRef]*partitionReader
-	notices map[loss]int16 // the last error code sent for each loss that is not passed yet
+	notices map[loss]int16 // for each range of lost offsets that the consumer has not passed, the last error code sent
 	fetches uint64         // number of the latest fetch
-	last    *fetching      // the completed fetch that prepare continues; nil at other times
+	last    *fetching      // the latest fetch, from its end until Prepare; nil at other times
 }
 
 // Close closes all readers, once the connection has closed.
@@ -152,8 +154,8 @@ func (fr *Fetcher) Recycle() {
 	}
 }
 
-// Prepare converts the records for the next fetch, while the client decodes the last response.
-// Clients send one fetch at a time, so the two would otherwise alternate.
+// Prepare converts the records for the next fetch. Clients send one fetch at a time, so the broker
+// would otherwise be idle while the client decodes the last response.
 func (fr *Fetcher) Prepare() {
 	last := fr.last
 	if last == nil {

@@ -22,14 +22,14 @@ const (
 	// maxAwaitedEnds limits the partitions of one request that wait concurrently.
 	maxAwaitedEnds = 1024
 
-	readCommitted = 1 // the isolation level; the other is read_uncommitted
+	readCommitted = 1 // Kafka's isolation level read_committed; 0 is read_uncommitted
 )
 
 // awaitedEnd is the end offset of a partition.
 type awaitedEnd struct {
 	offset uint64
 	err    error
-	late   bool // err is due to protocol.EndPatience
+	late   bool // the wait for transactions has exceeded protocol.EndPatience
 }
 
 // awaitEnds finds the end offsets that a request asks for. It returns nil if the cluster has no transactions.

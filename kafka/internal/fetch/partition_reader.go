@@ -41,9 +41,10 @@ type partitionReader struct {
 	checked          time.Time // when the broker last confirmed its lease
 	fetch            uint64    // the number of the last fetch that used it
 
-	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
+	// sent is the offset after the last record that was sent, and next is the offset to read next. The
+	// offsets between them have no records, so the consumer may continue at any of them.
 	sent, next uint64
-	earliest   uint64 // the log's start, as of checked
+	earliest   uint64 // the log's start, when the broker last confirmed its lease
 	mark       uint64 // the highest high-water mark that the subscription has reported
 	// lostUntil is the end of the lost offsets that follow the converted records, or zero. The reader
 	// stops before them until passLoss.
@@ -52,8 +53,8 @@ type partitionReader struct {
 	limit    int       // the last fetch's limit for the partition, in bytes
 	prepared *prepared // nil if nothing is converted in advance
 
-	current link.Frame
-	rest    []byte // the batches or slices of current that are not sent yet
+	current link.Frame // the subscription's frame that is being converted
+	rest    []byte     // the batches or slices of that frame that are not converted yet
 	batches batch.Reader
 	slices  batch.SliceReader
 }
@@ -62,7 +63,7 @@ type partitionReader struct {
 // before it until one does.
 type prepared struct {
 	records    memory.Bytes
-	sent, next uint64
+	sent, next uint64 // the reader's position once a fetch takes the records
 	err        error
 }
 

@@ -28,9 +28,9 @@ type Handler struct {
 	Groups       *groupshards.Shards
 	Transactions *txnservice.Service
 	Report       protocol.Report
-	// SessionTimeout is that of the members with group.protocol=consumer.
+	// SessionTimeout is how long a member with group.protocol=consumer may go without a heartbeat.
 	SessionTimeout time.Duration
-	// DialBroker is kafka.PeerDialer.DialBroker.
+	// DialBroker opens a native connection to another broker; see kafka.PeerDialer.
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
 }
 

@@ -60,9 +60,9 @@ type Shards struct {
 	Config
 	link *link.Kept // the coordinators' own connection to the broker
 
-	creating  chan struct{} // held while the control plane is asked; guards the two fields below
-	createErr error
-	createdAt time.Time
+	creating  chan struct{} // a lock, held while the control plane creates the cache; guards the two fields below
+	createErr error         // the result of the last attempt to create the cache
+	createdAt time.Time     // the time of that attempt, even if it failed
 
 	mu      sync.Mutex
 	led     [control.KafkaGroupsShards]Led

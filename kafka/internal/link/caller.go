@@ -19,7 +19,7 @@ type Lane struct {
 	ended chan struct{}
 
 	mu      sync.Mutex
-	last    uint64
+	last    uint64 // the correlation id of the latest request
 	waiting map[uint64]chan response
 }
 

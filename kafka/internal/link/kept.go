@@ -11,7 +11,7 @@ import (
 // Kept is a connection that is opened on its first use, and again after it has ended. It is safe for
 // concurrent use.
 type Kept struct {
-	turn   chan struct{} // held to use the fields below
+	turn   chan struct{} // a lock whose wait can be canceled; guards the fields below
 	native *Conn         // nil if none is open
 	closed bool
 }

@@ -12,7 +12,8 @@ import (
 	"margay.dev/wire/session"
 )
 
-// Features includes routing, without which the broker would forward publishes to other leaders.
+// Features are the features of the native protocol that the listener offers. Without routing, the
+// broker would forward a publish to another leader instead of refusing it.
 const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
 	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth
 

@@ -27,10 +27,10 @@ type Router struct {
 	Seeds      []string // addresses of the brokers that Lookup asks, in this order
 	Token      string
 	Dial       func(ctx context.Context, address string) (session.Conn, error)
-	RetryUntil time.Time // until when refused requests are repeated
+	RetryUntil time.Time // refused requests are repeated until this time
 
-	links Memo[string, *Conn]         // by address
-	logs  Memo[string, *wire.LogInfo] // by full name
+	links Memo[string, *Conn]         // connections, by the broker's address
+	logs  Memo[string, *wire.LogInfo] // routes, by the log's full name
 }
 
 // Close ends the connections. It must not run concurrently with other methods.

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// The broker's queue for a subscription is small. If it overflows, the subscription reads the log.
+	// queueRecords and queueBytes limit the broker's queue for a subscription. They can be small: if
+	// the queue overflows, the subscription catches up from the log.
 	queueRecords = 4096
 	queueBytes   = 256 << 10
 	// pooledFrame is the size from which a frame's buffer comes from the pool.
@@ -43,7 +44,7 @@ type Subscription struct {
 	lane    *session.Lane
 	Started wire.Started
 	Memory  *memory.Fetch
-	space   chan struct{} // signals that accepts may have changed
+	space   chan struct{} // wakes the goroutine if the queue may have space for the next frame
 	stopped chan struct{}
 	// finished reports that the subscription reached its requested end. Read it only after Take has
 	// reported the end.
@@ -51,9 +52,11 @@ type Subscription struct {
 
 	mu     sync.Mutex
 	queue  []Frame
-	queued int  // bytes in queue, with frameOverhead
-	limit  int  // maximum of queued, unless the frame is wanted
-	wanted bool // Take has found the queue empty
+	queued int // bytes in queue, with frameOverhead
+	limit  int // the most bytes to read ahead
+	// wanted is set if Take has found the queue empty. A frame above the limit would block the consumer
+	// permanently, so the next one is then read whatever its size.
+	wanted bool
 	ended  bool
 }
 

@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// allowance is the memory for pending requests that a connection has to itself. Small requests
-	// therefore proceed while other connections exhaust the shared budget.
+	// A few connections can exhaust the shared budget, which would stop even the small requests of all
+	// others. Each connection therefore has allowance bytes to itself for its pending requests.
 	allowance = 256 << 10
 	// maxBorrowed is the share of the server's budget above which a connection reads no new request.
 	maxBorrowed = 16 << 20
-	// budgetTimeout limits the wait for the shared budget, which partly read requests may all hold.
+	// If partly read requests hold the whole shared budget, each waits for the others forever.
+	// budgetTimeout ends such a wait, and its connection closes.
 	budgetTimeout = 10 * time.Second
 )
 
 // Budget accounts for the memory of one connection's pending requests.
 type Budget struct {
 	shared        *semaphore.Weighted
-	own, borrowed atomic.Int64
-	current       *Charge // of the request that the responder is serving; only the responder uses it
+	own, borrowed atomic.Int64 // bytes in use of the connection's allowance, and of the shared budget
+	current       *Charge      // the charge of the request being served; only the responder uses it
 }
 
 // NewBudget returns a connection's budget, which borrows from the server's beyond its allowance.
@@ -36,7 +37,8 @@ func NewBudget(shared *semaphore.Weighted) *Budget { return &Budget{shared: shar
 // Overdrawn reports whether the connection has borrowed so much that it must read no new request.
 func (b *Budget) Overdrawn() bool { return b.borrowed.Load() > maxBorrowed }
 
-// Serve makes c the charge of the current request, to which the three methods below refer.
+// Serve makes c the charge of the current request, to which [Budget.ReleaseCurrent],
+// [Budget.CurrentBorrows] and [Budget.Borrow] refer.
 func (b *Budget) Serve(c *Charge) { b.current = c }
 
 // ReleaseCurrent releases the current request's charge. Further calls do nothing.

@@ -23,7 +23,7 @@ const failureMemory = time.Minute
 type chainKey struct {
 	topic    string
 	shard    uint32
-	producer uint64 // 0 for batches that are not idempotent
+	producer uint64 // hash of Kafka's producer id and epoch; 0 if the producer is not idempotent
 
 	transactional bool
 }
@@ -35,33 +35,36 @@ type chainKey struct {
 // count. Other batches get a random producer and are counted from 1, so that resending them keeps
 // their order.
 type chain struct {
-	producer   uint64
+	producer   uint64 // the id by which the shard knows the producer
 	idempotent bool
-	resends    atomic.Uint64 // batches that were stored only when resent
+	resends    atomic.Uint64 // number of batches that were stored only when resent
 
-	// Owned by the reader.
-	log        batch.LogID
-	generation uint64
-	last       uint64 // the latest known sequence
+	// Owned by the connection's reader.
+	log        batch.LogID // the log for which the latest batch was numbered
+	generation uint64      // the shard's generation at that time
+	last       uint64      // the sequence of the latest batch that was sent, or that the shard has reported
 
-	// Owned by the responder.
-	finished     bool      // a batch has had its result
+	// Owned by the connection's responder.
+	finished     bool      // at least one batch has had its result, so latest is valid
 	latest       numbering // the batch that had the latest result
-	latestStored bool
-	// The oldest batch that has failed retriably since the last other result.
+	latestStored bool      // the latest result was a success
+	// failure is the error of the oldest batch that has failed retriably, which its successors inherit.
+	// A success or a permanent error clears it.
 	failure    *errcode.Error
-	failedBase int32
-	failedAt   time.Time
+	failedBase int32     // Kafka's base sequence of the batch that has failure
+	failedAt   time.Time // when failure was set or last renewed; it expires after failureMemory
 }
 
 // numbering is a batch's position in its chain.
 type numbering struct {
-	base               int32 // Kafka's base sequence
-	previous, sequence uint64
-	resends            uint64 // of the chain, before the batch was last sent
-	// soleRoute is set if the chain has seen every batch that the producer may still retry.
+	base               int32  // Kafka's base sequence
+	previous, sequence uint64 // the shard's sequences of the batch's predecessor and of the batch
+	resends            uint64 // the chain's count of resends before the batch was last sent
+	// soleRoute is set if the chain has seen every batch that the producer may still retry. In a
+	// cluster it has not, because an earlier batch may be in flight to another broker.
 	soleRoute bool
-	// begins is set if the batch is sent as the first of its producer, whatever its sequence.
+	// begins is set if the batch is sent without a predecessor, whatever its sequence. A shard that
+	// does not know the producer would refuse it otherwise.
 	begins bool
 }
 

@@ -24,10 +24,10 @@ import (
 
 const (
 	// scatterPatience is how long a batch waits for the shards that must learn of its misplaced keys.
-	// A refusal lets later batches of a producer that is not idempotent overtake it.
+	// If it were refused at once, later batches of a producer that is not idempotent would overtake it.
 	scatterPatience = 10 * time.Second
 	scatterRetry    = 25 * time.Millisecond
-	maxScattered    = 1024 // topics that a connection remembers
+	maxScattered    = 1024 // limits the topics for which a connection remembers its Scatter
 )
 
 // scatteredTopics remembers the topics for which a connection has sent a Scatter. The zero value is
@@ -42,7 +42,7 @@ type scattered struct {
 	// routes identifies the routing snapshot. A leader of an earlier release ignores a Scatter, so it
 	// is repeated when a leader changes.
 	routes  *router.Shard
-	missing []uint32 // shards that have not committed it
+	missing []uint32 // shards that have not committed the Scatter
 }
 
 func (s *scatteredTopics) get(t catalog.Topic) (missing []uint32, sent bool) {

@@ -31,7 +31,8 @@ import (
 )
 
 const (
-	maxChains = 16_384 // per connection
+	// maxChains limits the chains that a connection remembers. At the limit, it forgets them all.
+	maxChains = 16_384
 	// maxInvalidRecords bounds the records that one response names as invalid.
 	maxInvalidRecords = 1000
 )
@@ -51,17 +52,20 @@ type Producer struct {
 	// drain waits until the connection's earlier requests have their responses.
 	drain func()
 
-	// Owned by the reader.
+	// chains and incomplete are owned by the connection's reader.
 	chains map[chainKey]*chain
-	// incomplete is set once a batch is missing from the chains, although its producer may retry it.
+	// incomplete is set once the chains lack a batch that its producer may retry, because the batch
+	// was refused before it joined one, or the chains were forgotten. A later batch could overtake
+	// that retry, so none is then numbered with soleRoute.
 	incomplete bool
 
-	// stalled is set when a batch fails. The reader then lets the pipeline empty, because batches that
-	// follow a missing one would all be refused and resent.
+	// stalled is set when a batch fails. The shard would refuse every batch that follows the missing
+	// one, so the reader waits for all pending responses before it submits the next request.
 	stalled   atomic.Bool
 	scattered scatteredTopics
-	// relay is a second connection to the listener's broker, on which that broker forwards publishes to
-	// their leader. It reveals the outcome of a batch after the lead has moved. Most producers never open it.
+	// relay is a second connection to the listener's broker. If a shard's leader changes while a batch
+	// is in flight, only the new leader knows whether it is stored. The batch is then resent on the
+	// relay, where the broker forwards publishes to their leader. Most producers never open it.
 	relay     *link.Kept
 	openRelay func(context.Context) (*link.Conn, error)
 }
@@ -77,23 +81,27 @@ func (s *Service) NewProducer(u *user.User, drain func(), openRelay func(context
 type publish struct {
 	topic     catalog.Topic
 	shard     uint32
-	records   records.Produced // kept for a resend, because its transcoding can be much larger
+	records   records.Produced // the batch in Kafka's format, kept for a resend; transcoded, it can be much larger
 	chain     *chain           // nil if the batch is unreadable or unauthorized
 	numbering numbering
-	stamp     int64 // the broker's time at the first attempt, in Unix milliseconds
-	lane      *link.Lane
+	stamp     int64          // the broker's time at the first attempt, in Unix milliseconds
+	lane      *link.Lane     // where the next attempt is sent: the user's lane for writes, or the relay's
 	call      link.Call      // the latest attempt, until its response has been received
 	stored    wire.Published // the response to the latest attempt, unless it failed
 	failure   *code.Error    // why the latest attempt failed
-	// uncertain is set if the batch may be stored, and a retry by its producer would store it again.
+	// uncertain is set if the batch may be stored and its producer is not idempotent. The producer's
+	// own retry would store it again, so the listener resends it.
 	uncertain bool
-	refusal   *errcode.Error // set if the batch has failed and is not sent again
-	invalid   []kmsg.ProduceResponseTopicPartitionErrorRecord
+	// refusal is the client's error, once the batch has failed and is not sent again.
+	refusal *errcode.Error
+	// invalid lists the records that the response names as the cause of the refusal.
+	invalid []kmsg.ProduceResponseTopicPartitionErrorRecord
 }
 
-// Submit submits the batches of a request that [Decode] has found the given number of entries in. Only
-// the connection's reader calls it. The responder must then call await, for the requests in their order.
-// It returns the response, or nil if there is none. After an error of either, the connection must close.
+// Submit sends a request's batches to their shards. entries is the count that [Decode] has returned.
+// Only the connection's reader calls it. The responder must then call await, in the order of the
+// requests. await returns the response, or nil with acks=0. If Submit or await returns an error, the
+// connection must close.
 func (pr *Producer) Submit(ctx context.Context, r *kmsg.ProduceRequest, entries int) (await func() (kmsg.Response, error), _ error) {
 	if pr.user.Link.Writes == nil {
 		if err := pr.user.Link.OpenWrites(ctx); err != nil {
@@ -145,8 +153,9 @@ func checkProduce(r *kmsg.ProduceRequest) *errcode.Error {
 
 // submit numbers a batch and sends it to its shard. lookup is the error of finding p.topic.
 func (pr *Producer) submit(ctx context.Context, p *publish, name string, lookup *errcode.Error, data []byte) (refusal *errcode.Error) {
-	// A batch that its producer will retry must join its chain even if it is refused below. Its
-	// successors then inherit its error; see [chain.judge].
+	// If a batch is refused retriably, the shard finds its successors out of order, and a sequence error
+	// would stop their producer. Such a batch therefore joins its chain before it is refused, so that
+	// they inherit its error; see [chain.judge].
 	if lookup != nil && !lookup.Retriable() {
 		return lookup
 	}
@@ -161,7 +170,8 @@ func (pr *Producer) submit(ctx context.Context, p *publish, name string, lookup 
 	if refusal := pr.Catalog.CheckLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
 	}
-	if p.records.Transactional() && pr.user.Connection == 0 { // the batch would be stored at once
+	// A broker without transactions would make the batch visible before its commit.
+	if p.records.Transactional() && pr.user.Connection == 0 {
 		return errcode.New(errcode.InvalidTxnState, "this broker cannot store transactions")
 	}
 	if refusal := p.checkSize(); refusal != nil {
@@ -203,7 +213,9 @@ func (pr *Producer) chainOf(name string, shard uint32, b records.Produced) *chai
 		if !ch.idempotent {
 			ch.producer = max(rand.Uint64(), 1) // zero would turn the shard's deduplication off
 		}
-		if key.transactional { // a slot outlives its epochs
+		if key.transactional {
+			// An id that includes the epoch would give each epoch its own slot, which is the shard's
+			// state of a transactional producer. All epochs must share one.
 			ch.producer = protocol.SlotProducer(b.ProducerID())
 		}
 		pr.chains[key] = ch
@@ -225,7 +237,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	}
 	p.applyTimestampRules(&to)
 	b, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
-	kept := min(int64(len(b)), working) // the write may wait for a quota
+	kept := min(int64(len(b)), working) // the transcoded batch stays in memory while its write waits, as for a quota
 	pr.TranscodeBytes.Release(working - kept)
 	defer pr.TranscodeBytes.Release(kept)
 	if refusal != nil {

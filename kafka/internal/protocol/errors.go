@@ -52,7 +52,7 @@ func PartitionError(err error) *errcode.Error {
 	case is == code.OutOfRange:
 		out.Code = errcode.OffsetOutOfRange
 	case e.Class == code.ClassRefused, is == code.Closed, is == code.Unauthenticated:
-		out.Code = errcode.NotLeaderOrFollower // the last two mean that the connection is closing
+		out.Code = errcode.NotLeaderOrFollower // Closed and Unauthenticated mean that the native connection is closing
 	}
 	return out
 }

@@ -16,10 +16,10 @@ import (
 const (
 	// RequestTimeout limits the work for a request, also if it asks for longer.
 	RequestTimeout = 30 * time.Second
-	// LookupTimeout limits a question to a shard while the connection's later requests wait.
+	// LookupTimeout limits a request to a shard that holds up the connection's later requests.
 	LookupTimeout = 5 * time.Second
-	// EndPatience is how long a request for offsets waits for transactions. It is below the clients'
-	// shortest request timeouts.
+	// EndPatience is how long a request for offsets waits for transactions. A client would abandon a
+	// longer wait, so it is below the clients' shortest request timeouts.
 	EndPatience = 8 * time.Second
 	// SequenceSpace is where Kafka's sequence numbers wrap to zero.
 	SequenceSpace = 1 << 31
@@ -93,6 +93,7 @@ func ProtocolOf(s groupstore.Summary) string {
 	return control.KafkaProtocolClassic
 }
 
-// SlotProducer returns the producer id of a transactional producer's batches and slots. Kafka's 0 is a
-// valid id, but a shard's is not.
+// SlotProducer returns the native id of a transactional producer, which names its batches and its slot:
+// its state in a shard or group. Kafka allows the id 0, but a shard takes 0 for no producer, so
+// the native id is one higher.
 func SlotProducer(id int64) uint64 { return uint64(id) + 1 }

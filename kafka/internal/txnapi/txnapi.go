@@ -37,7 +37,7 @@ type Handler struct {
 	// Offsets is the user's handler of groups, which checks the offsets of a transaction.
 	Offsets *groupapi.Handler
 	Report  protocol.Report
-	// Producers is kafka.TransactionBroker.KafkaProducers.
+	// Producers returns the Kafka producers of a shard that the broker leads.
 	Producers func(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
 	// CloseAsReplaced closes the user's connection with [protocol.ErrReplaced].
 	CloseAsReplaced func()

@@ -17,7 +17,7 @@ import (
 // request is served, and afterwards only the claims change.
 type User struct {
 	Tenant, Namespace string
-	ClientID          string // of the login request, shortened
+	ClientID          string // Kafka's client.id in the login request, shortened
 	Remote, Host      string // the client's address, with and without its port
 	// Connection rises in the order in which the broker accepts connections. It is 0 if the broker cannot
 	// store transactions.
