@@ -48,7 +48,7 @@ func newAPIs() map[int16]api {
 		kmsg.ApiVersions.Int16():      {maxVersion: 3, maxSize: smallRequest},
 		kmsg.SASLHandshake.Int16():    {maxVersion: 1, maxSize: smallRequest},
 		kmsg.SASLAuthenticate.Int16(): {maxVersion: 2, maxSize: smallRequest},
-		kmsg.Produce.Int16():          {maxVersion: 9, maxSize: produceRequest},
+		kmsg.Produce.Int16():          {maxVersion: 9, maxSize: produceRequest}, // see [conn.produce]
 	}
 
 	fetcherOf := func(h *handlers) *fetch.Fetcher { return h.fetcher }

@@ -20,7 +20,7 @@ func kafkaRules() []mutation {
 			name: "kafka-blame-the-successor-of-a-failed-batch",
 			why:  "A sequence error makes a producer start a new epoch, and store its retries twice.",
 			file: "kafka/internal/produce/chain.go",
-			old:  "		return c.failure\n",
+			old:  "		return c.inherited\n",
 			new:  "		return partitionError(err)\n",
 
 			caught: by("kafka/internal/produce", "TestSuccessorInheritsRetriableFailure"),

@@ -26,30 +26,30 @@ import (
 // fetching is a fetch in progress.
 type fetching struct {
 	*Fetcher
-	parts     []*fetchPart
-	size      int   // bytes of records collected
-	limit     int   // the most bytes of records to collect; only a first batch may exceed it
-	requested int32 // the client's limit for the whole response, in bytes
-	readAhead int   // bytes that each partition's subscription may queue
-	byID      bool  // the request gives topic ids instead of names
-	backlog   bool  // a partition has records at or after the requested offset
-	full      bool  // the response can take no more records
-	failed    bool  // a partition has an error or has diverged, which is reported without delay
+	parts         []*fetchPart
+	size          int   // bytes of records collected
+	responseLimit int   // the most bytes of records to collect; only a first batch may exceed it
+	requested     int32 // the client's limit for the whole response, in bytes
+	readAhead     int   // bytes that each partition's subscription may queue
+	byID          bool  // the request gives topic ids instead of names
+	backlog       bool  // a partition has records at or after the requested offset
+	full          bool  // the response can take no more records
+	failed        bool  // a partition has an error or has diverged, which is reported without delay
 }
 
 // fetchPart is one partition of a fetch.
 type fetchPart struct {
-	topic    catalog.Topic
-	name     catalog.PartitionName
-	asked    *kmsg.FetchRequestTopicPartition
-	ref      control.ShardRef
-	offset   uint64 // the requested position
-	next     uint64 // the consumer's position after this response
-	limit    int    // the client's limit for the partition, in bytes
-	out      *kmsg.FetchResponseTopicPartition
-	reader   *partitionReader // nil once the partition has nothing more to add
-	records  memory.Bytes
-	reopened bool // this fetch has already replaced a reader that ended
+	topic          catalog.Topic
+	name           catalog.PartitionName
+	asked          *kmsg.FetchRequestTopicPartition
+	ref            control.ShardRef
+	offset         uint64 // the requested position
+	next           uint64 // the consumer's position after this response
+	partitionLimit int    // the client's limit for the partition, in bytes
+	out            *kmsg.FetchResponseTopicPartition
+	reader         *partitionReader // nil once the partition has nothing more to add
+	records        memory.Bytes
+	reopened       bool // this fetch has already replaced a reader that ended
 }
 
 func (p *fetchPart) size() int { return p.records.Size() }
@@ -109,9 +109,9 @@ func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Respons
 
 // startFetch lays out the response and finds a reader for each partition.
 func (fr *Fetcher) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) *fetching {
-	f := &fetching{Fetcher: fr, byID: r.Version >= 13, requested: r.MaxBytes, limit: min(int(r.MaxBytes), maxFetchBytes)}
+	f := &fetching{Fetcher: fr, byID: r.Version >= 13, requested: r.MaxBytes, responseLimit: min(int(r.MaxBytes), maxFetchBytes)}
 	if fr.FetchBytes.Exhausted() {
-		f.limit = min(f.limit, scarceFetchBytes)
+		f.responseLimit = min(f.responseLimit, scarceFetchBytes)
 	}
 	fr.fetches++
 	if fr.readers == nil {
@@ -131,7 +131,7 @@ func (fr *Fetcher) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *km
 			part := &asked.Partitions[i]
 			p := &fetchPart{
 				topic: t, name: catalog.PartitionName{Topic: name, Partition: part.Partition}, asked: part,
-				offset: uint64(part.FetchOffset), limit: int(part.PartitionMaxBytes), out: &results[i],
+				offset: uint64(part.FetchOffset), partitionLimit: int(part.PartitionMaxBytes), out: &results[i],
 			}
 			p.out.Default()
 			p.out.Partition = part.Partition
@@ -251,7 +251,7 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 	if f.diverges(ctx, p) {
 		return
 	}
-	limit := min(p.limit, int(f.requested))
+	limit := min(p.partitionLimit, int(f.requested))
 	if r == nil || !r.continues(p.offset, limit) {
 		f.closeReader(p.ref)
 		var err error
@@ -282,7 +282,7 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 	p.reader = r
 	r.fetch = f.fetches
 	r.used = time.Now()
-	r.limit = limit
+	r.lastLimit = limit
 	f.backlog = f.backlog || r.mark > p.offset
 	r.appendTimestamps = p.topic.AppendTimestamps
 	r.sub.SetLimit(f.readAhead)
@@ -337,12 +337,12 @@ func (f *fetching) fits(p *fetchPart, others, size int) bool {
 	switch {
 	case others+own == 0: // a first batch may exceed the limits, or a large one would block its consumer
 		return true
-	case others+own+size > f.limit:
+	case others+own+size > f.responseLimit:
 		return false
 	case own == 0: // likewise for the partition's own limit
 		return true
 	}
-	return own+size <= p.limit
+	return own+size <= p.partitionLimit
 }
 
 // meetLoss fails or passes a partition whose next offsets are lost; see lossNotice.

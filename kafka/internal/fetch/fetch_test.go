@@ -15,10 +15,10 @@ func TestOnlyAFirstBatchExceedsTheLimits(t *testing.T) {
 		"over the partition's":      {0, 60, 50, false},
 		"within both":               {10, 50, 50, true},
 	} {
-		p := &fetchPart{limit: 100}
+		p := &fetchPart{partitionLimit: 100}
 		buf := p.records.Grow(c.own)
 		*buf = (*buf)[:c.own]
-		if got := (&fetching{limit: 1000}).fits(p, c.others, c.size); got != c.want {
+		if got := (&fetching{responseLimit: 1000}).fits(p, c.others, c.size); got != c.want {
 			t.Errorf("%s: fits is %v", name, got)
 		}
 	}

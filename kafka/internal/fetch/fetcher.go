@@ -162,7 +162,7 @@ func (fr *Fetcher) Prepare() {
 		return
 	}
 	fr.last = nil
-	left := last.limit
+	left := last.responseLimit
 	for _, p := range last.parts {
 		if p.reader != nil && !last.FetchBytes.Exhausted() {
 			left -= p.reader.prepare(left)

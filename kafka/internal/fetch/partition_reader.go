@@ -50,8 +50,8 @@ type partitionReader struct {
 	// stops before them until passLoss.
 	lostUntil uint64
 
-	limit    int       // the last fetch's limit for the partition, in bytes
-	prepared *prepared // nil if nothing is converted in advance
+	lastLimit int       // the last fetch's limit for the partition, in bytes
+	prepared  *prepared // nil if nothing is converted in advance
 
 	current link.Frame // the subscription's frame that is being converted
 	rest    []byte     // the batches or slices of that frame that are not converted yet
@@ -108,7 +108,7 @@ func (r *partitionReader) continues(offset uint64, limit int) bool {
 		return false
 	}
 	// Prepared records are sent whole, so they may exceed a limit that has been lowered.
-	return r.prepared == nil || limit >= r.limit
+	return r.prepared == nil || limit >= r.lastLimit
 }
 
 // moveTo sets the reader's position.
@@ -127,7 +127,7 @@ func (r *partitionReader) prepare(budget int) int {
 	sent, next := r.sent, r.next
 	_, p.err = r.read(&p.records, func(size int) bool {
 		have := p.records.Size()
-		return have+size <= budget && (have == 0 || have+size <= r.limit)
+		return have+size <= budget && (have == 0 || have+size <= r.lastLimit)
 	})
 	if p.records.Size() == 0 && p.err == nil {
 		p.records.Release()

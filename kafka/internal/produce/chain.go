@@ -48,9 +48,9 @@ type chain struct {
 	finished     bool      // at least one batch has had its result, so latest is valid
 	latest       numbering // the batch that had the latest result
 	latestStored bool      // the latest result was a success
-	// failure is the error of the oldest batch that has failed retriably, which its successors inherit.
+	// inherited is the error of the oldest batch that has failed retriably, which its successors inherit.
 	// A success or a permanent error clears it.
-	failure    *errcode.Error
+	inherited  *errcode.Error
 	failedBase int32     // Kafka's base sequence of the batch that has failure
 	failedAt   time.Time // when failure was set or last renewed; it expires after failureMemory
 }
@@ -60,17 +60,17 @@ type numbering struct {
 	base               int32  // Kafka's base sequence
 	previous, sequence uint64 // the shard's sequences of the batch's predecessor and of the batch
 	resends            uint64 // the chain's count of resends before the batch was last sent
-	// soleRoute is set if the chain has seen every batch that the producer may still retry. In a
+	// seesAllRetries is set if the chain has seen every batch that the producer may still retry. In a
 	// cluster it has not, because an earlier batch may be in flight to another broker.
-	soleRoute bool
-	// begins is set if the batch is sent without a predecessor, whatever its sequence. A shard that
+	seesAllRetries bool
+	// asFirst is set if the batch is sent without a predecessor, whatever its sequence. A shard that
 	// does not know the producer would refuse it otherwise.
-	begins bool
+	asFirst bool
 }
 
 // follows returns the sequence that the shard must have stored last.
 func (l *numbering) follows() uint64 {
-	if l.begins {
+	if l.asFirst {
 		return 0
 	}
 	return l.previous
@@ -121,17 +121,17 @@ func (c *chain) judge(l *numbering, err *code.Error, now time.Time) *errcode.Err
 			l.previous = stored
 			return nil
 		}
-	case l.begins: // the shard has learned of the producer meanwhile
-		l.begins = false
+	case l.asFirst: // the shard has learned of the producer meanwhile
+		l.asFirst = false
 		return nil
 	case l.resends != resends: // a predecessor has been stored since this attempt was sent
 		l.resends = resends
 		return nil
 	case err.Code == code.ProducerUnknown && c.isOldest(l):
-		l.begins = true
+		l.asFirst = true
 		return nil
 	case c.hasFailure(now) && precedes(c.failedBase, l.base):
-		return c.failure
+		return c.inherited
 	case err.Code == code.ProducerUnknown:
 		// Clients retry in order, so the batch that they send next is their oldest.
 		return errcode.New(errcode.NotLeaderOrFollower, "the partition has none of the producer's earlier batches: retry from the oldest that is not acknowledged")
@@ -145,7 +145,7 @@ func (c *chain) judge(l *numbering, err *code.Error, now time.Time) *errcode.Err
 func (c *chain) isOldest(l *numbering) bool {
 	switch {
 	case !c.finished: // in a cluster, a predecessor may be in flight to another broker
-		return l.soleRoute
+		return l.seesAllRetries
 	case !precedes(c.latest.base, l.base): // the client has gone back to retry
 		return true
 	}
@@ -154,7 +154,7 @@ func (c *chain) isOldest(l *numbering) bool {
 }
 
 func (c *chain) hasFailure(now time.Time) bool {
-	return c.failure != nil && now.Sub(c.failedAt) < failureMemory
+	return c.inherited != nil && now.Sub(c.failedAt) < failureMemory
 }
 
 // finish records the result that the client gets for a batch.
@@ -164,10 +164,10 @@ func (c *chain) finish(l numbering, result *errcode.Error, now time.Time) {
 	c.latestStored = result == nil
 	switch {
 	case result == nil || !result.Retriable(): // no retry will follow, so successors inherit nothing
-		c.failure = nil
-	case result == c.failure: // inherited
+		c.inherited = nil
+	case result == c.inherited: // the batch has only repeated its predecessor's error
 	case !c.hasFailure(now) || precedes(l.base, c.failedBase):
-		c.failure = result
+		c.inherited = result
 		c.failedBase = l.base
 		c.failedAt = now
 	default: // an older batch is still the one that its successors wait for

@@ -61,9 +61,9 @@ func TestUnknownProducerBeginsOnlyWithItsOldestBatch(t *testing.T) {
 	var ch *chain
 	// begins reports whether a batch of ten records is sent as its producer's first. It then fails with
 	// result, or is stored.
-	begins := func(base int32, soleRoute bool, result *errcode.Error) bool {
+	begins := func(base int32, seesAllRetries bool, result *errcode.Error) bool {
 		t.Helper()
-		l := numbering{base: base, previous: uint64(base), sequence: uint64(base) + 10, soleRoute: soleRoute}
+		l := numbering{base: base, previous: uint64(base), sequence: uint64(base) + 10, seesAllRetries: seesAllRetries}
 		if refusal := ch.judge(&l, code.New(code.ProducerUnknown, "unknown"), time.Now()); refusal != nil {
 			if !refusal.Retriable() {
 				t.Fatalf("batch %d: %v", base, refusal)

@@ -54,10 +54,10 @@ type Producer struct {
 
 	// chains and incomplete are owned by the connection's reader.
 	chains map[chainKey]*chain
-	// incomplete is set once the chains lack a batch that its producer may retry, because the batch
+	// missesBatches is set once the chains lack a batch that its producer may retry, because the batch
 	// was refused before it joined one, or the chains were forgotten. A later batch could overtake
-	// that retry, so none is then numbered with soleRoute.
-	incomplete bool
+	// that retry, so none is then numbered with seesAllRetries.
+	missesBatches bool
 
 	// stalled is set when a batch fails. The shard would refuse every batch that follows the missing
 	// one, so the reader waits for all pending responses before it submits the next request.
@@ -126,7 +126,7 @@ func (pr *Producer) Submit(ctx context.Context, r *kmsg.ProduceRequest, entries 
 				p.refusal = pr.submit(ctx, &p, asked.Topic, lookup, part.Records)
 			}
 			if p.chain == nil {
-				pr.incomplete = true
+				pr.missesBatches = true
 			}
 			invalid += len(p.invalid)
 			if invalid > maxInvalidRecords {
@@ -166,7 +166,7 @@ func (pr *Producer) submit(ctx context.Context, p *publish, name string, lookup 
 	ch := pr.chainOf(name, p.shard, p.records)
 	p.chain = ch
 	p.numbering = numbering{base: p.records.BaseSequence(), resends: ch.resends.Load()}
-	p.numbering.soleRoute = !pr.incomplete && pr.Catalog.BrokerCount() <= 1
+	p.numbering.seesAllRetries = !pr.missesBatches && pr.Catalog.BrokerCount() <= 1
 	if refusal := pr.Catalog.CheckLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
 	}
@@ -207,7 +207,7 @@ func (pr *Producer) chainOf(name string, shard uint32, b records.Produced) *chai
 	if ch == nil {
 		if len(pr.chains) >= maxChains {
 			clear(pr.chains) // the shards have all that correctness needs
-			pr.incomplete = true
+			pr.missesBatches = true
 		}
 		ch = &chain{producer: key.producer, idempotent: key.producer != 0}
 		if !ch.idempotent {
