@@ -156,7 +156,7 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 		case h == nil:
 			return false, nil
 		case ctx.Err() != nil: // h may be from after the end of the consumer's grant
-			return false, nil
+			return false, nil //nolint:nilerr // the end of the lane is no failure to write
 		case over:
 			l.pool.addUnwritten(-len(h.Items))
 			l.popDelivery()
