@@ -42,6 +42,7 @@ func (w *world) inject(kind string, n *node) {
 		}
 	case clockStep:
 		w.setSkew(w.skew + time.Duration(oneOf(w.rng, 1, 1, 1, 4))*w.between(-30*time.Second, 30*time.Second))
+		w.undoClockStep() // a cache may be in the middle of opening
 	case breakConns:
 		for _, c := range w.conns {
 			if !c.down.dead && w.chance(2) {
