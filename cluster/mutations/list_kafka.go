@@ -21,7 +21,7 @@ func kafkaRules() []mutation {
 			why:  "A sequence error makes a producer start a new epoch, and store its retries twice.",
 			file: "kafka/internal/produce/chain.go",
 			old:  "		return c.inherited\n",
-			new:  "		return partitionError(err)\n",
+			new:  "		return protocol.PartitionError(err)\n",
 
 			caught: by("kafka/internal/produce", "TestSuccessorInheritsRetriableFailure"),
 		},

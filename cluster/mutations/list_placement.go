@@ -39,7 +39,7 @@ func placementRules() []mutation {
 			why:  "Compacting a tombstone in one shard would revive the value in another.",
 			file: "client/cache_scattered.go",
 			old:  "c.forgotten >= written",
-			new:  "c.forgotten < 0",
+			new:  "c.forgotten >= written && c.forgotten < 0",
 
 			caught: by(tests, "TestCompactedTombstoneDoesNotReviveAnotherShardsValue"),
 		},
