@@ -58,7 +58,9 @@ func (Time) shardEvent()           {}
 type last struct {
 	grace time.Duration
 	batch batch.Batch
-	ended bool // in a removal: it was published, not cleared
+	// ended is set in a pending removal if the session is gone. The will is then due if the removal is
+	// rolled back.
+	ended bool
 }
 
 // lasts is a shard's table of last wills. The published batch itself removes the entry, by its
@@ -158,6 +160,9 @@ func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
 // publish appends a session's last will, which removes it from the table.
 func (t *lasts) publish(now int64, id uint64, eff *Effects) {
 	is, ok := t.get(id)
+	if row := t.rows[id]; !ok && len(row) > 0 { // the session has cleared its will, but that write may fail
+		row[len(row)-1].value.ended = true
+	}
 	if !ok || t.log.lost != nil {
 		return
 	}
@@ -242,8 +247,8 @@ func (t *lasts) unset(sequence, id uint64, ended bool) {
 	}
 }
 
-// cut rolls back the batches from sequence at onwards. A will whose publication is rolled back is
-// retried at again (us).
+// cut rolls back the batches from sequence at onwards. A will that returns although its session is gone
+// is published at again (us).
 func (t *lasts) cut(at uint64, again int64) {
 	for _, p := range t.pending {
 		if v, _ := t.newest(p.key); v.value.ended && v.sequence >= at {

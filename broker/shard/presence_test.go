@@ -176,3 +176,24 @@ func TestLastWillsAreBounded(t *testing.T) {
 	l.step(shard.Space{Full: true})
 	set(8, records(t, 8, 1, 1), code.StorageFull)
 }
+
+// The session ends while its request to clear the will is pending. If that write then fails, no client
+// is left to repeat the request, and nothing else would end the will before the next restart.
+func TestLastWillIsPublishedIfItsClearingFailsAfterTheSessionEnded(t *testing.T) {
+	for lost, want := range map[bool]int{true: 1, false: 0} {
+		l := newLog(t, shard.Config{})
+		l.setLast(7)
+		l.step(&shard.ClearLast{ID: 7})
+		if lost {
+			l.step(shard.ConnectionLost{ID: 7})
+		}
+		l.eff.Append = nil // the write fails
+		l.step(shard.WriteFailed{Err: code.New(code.Unavailable, "the disk refused a write")})
+		l.collect()
+		l.now += time.Minute.Microseconds()
+		l.passTime()
+		if got := l.published(7); got != want {
+			t.Errorf("the session has ended: %v; the will was published %d times, want %d", lost, got, want)
+		}
+	}
+}
