@@ -94,10 +94,11 @@ var limitsTestedElsewhere = map[string]string{
 	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
 	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
 
-	"cluster/tests/kafka TestTransactionalIDAndTimeoutLimits":            "MaxSlotName MinTimeout MaxTimeout",
-	"kafka/internal/txn TestParticipantsAndWaitingRequestsAreBounded":    "MaxParticipants",
-	"kafka/internal/txncoordinator TestTenantAtItsLimitKeepsUsingItsIDs": "TenantIDs",
-	"broker/shard TestOnlyIdleEndedSlotsMakeSpaceForNewOnes":             "MaxSlots",
+	"cluster/tests/kafka TestTransactionalIDAndTimeoutLimits":               "MaxSlotName MinTimeout MaxTimeout",
+	"kafka/internal/txn TestParticipantsAndWaitingRequestsAreBounded":       "MaxParticipants",
+	"kafka/internal/txncoordinator TestTenantAtItsLimitKeepsUsingItsIDs":    "TenantIDs",
+	"kafka/internal/txncoordinator TestOldestFinishedIDsMakeRoomForNewOnes": "MinIdle",
+	"broker/shard TestOnlyIdleEndedSlotsMakeSpaceForNewOnes":                "MaxSlots",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of pages.

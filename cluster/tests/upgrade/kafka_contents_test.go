@@ -178,7 +178,7 @@ func fillTable(t *testing.T, s site, k *kgo.Client, format control.Format) (all 
 	createTopic(t, k, tableTopic, 1, map[string]string{
 		"cleanup.policy": "compact", "segment.bytes": "4096", "delete.retention.ms": fmt.Sprint(century.Milliseconds()),
 	})
-	if format >= control.FormatTransactions { // Kafka consumers must not get the tombstone of an expiry
+	if format >= control.FormatTransactions { // tableHolds expects the tombstone of this expiry
 		conn := s.connect(t)
 		_, err := conn.Cache(tableTopic).Put(within(t), "expired", []byte("x"), client.TTL(time.Millisecond))
 		must(t, err)
@@ -256,6 +256,12 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 func tableHolds(t *testing.T, s site, written []heldRecord) {
 	t.Helper()
 	got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(tableTopic)), written)
+	if written[0].Offset > 0 { // a native key has expired, whose tombstone release 6567854b withheld
+		if got[0].key() != "expired" || got[0].Offset != 1 {
+			t.Errorf("%s begins with %.40v, want the tombstone of the expired key", tableTopic, got[0])
+		}
+		got = got[1:]
+	}
 	newest := map[string]heldRecord{}
 	for _, r := range written {
 		newest[r.key()] = r
