@@ -189,7 +189,7 @@ func deliveryRules() []mutation {
 			old:  "		if renewed, err := s.certs.Renew(); err != nil {\n",
 			new:  "		if renewed, err := false, error(nil); err != nil {\n",
 
-			caught: by("cluster/bubble", "TestCertificatesOverYears"),
+			caught: byLong("cluster/bubble", "TestCertificatesOverYears"),
 		},
 	}
 }
