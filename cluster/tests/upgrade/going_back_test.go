@@ -50,7 +50,9 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 				r.replace(name, *released)
 			}
 			r.check()
-			kafkaHolds(t, siteOf(r.Cluster), meanwhile, false)
+			returned := siteOf(r.Cluster)
+			returned.released = true
+			kafkaHolds(t, returned, meanwhile, false)
 		})
 	}
 }

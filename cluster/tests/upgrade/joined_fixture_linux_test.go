@@ -35,7 +35,7 @@ func (o *outsider) site(machines []*machine) site {
 	for _, m := range machines {
 		seeds = append(seeds, m.ip+":9092")
 	}
-	return site{*o.cc, o.kafkaLogin(seeds)}
+	return site{context: *o.cc, kafka: o.kafkaLogin(seeds)}
 }
 
 func TestWriteFixturesOfJoinedNodes(t *testing.T) {

@@ -256,11 +256,12 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 func tableHolds(t *testing.T, s site, written []heldRecord) {
 	t.Helper()
 	got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(tableTopic)), written)
-	if written[0].Offset > 0 { // a native key has expired, whose tombstone release 6567854b withheld
-		if got[0].key() != "expired" || got[0].Offset != 1 {
-			t.Errorf("%s begins with %.40v, want the tombstone of the expired key", tableTopic, got[0])
-		}
+	switch {
+	case written[0].Offset == 0: // no native key has expired
+	case got[0].key() == "expired" && got[0].Offset == 1:
 		got = got[1:]
+	case !s.released: // release 6567854b withholds that tombstone
+		t.Errorf("%s begins with %.40v, want the tombstone of the expired key", tableTopic, got[0])
 	}
 	newest := map[string]heldRecord{}
 	for _, r := range written {

@@ -24,8 +24,9 @@ const (
 
 // site is a node or a cluster of any kind, as its clients see it.
 type site struct {
-	context control.Context
-	kafka   []kgo.Opt // the seeds and any login; nil without a listener
+	context  control.Context
+	kafka    []kgo.Opt // the seeds and any login; nil without a listener
+	released bool      // a released binary serves it
 }
 
 func siteOf(c *cluster.Cluster) site {
@@ -49,7 +50,7 @@ func startKafkaNode(t *testing.T, binary string) (*process.Process, site) {
 	address := freeAddress(t)
 	args := []string{"--kafka-dev", "--set", "kafka.listen=" + address, "--set", longSessionSetting}
 	p := process.Start(t, process.Config{Binary: binary, Args: args})
-	return p, site{p.Context(), []kgo.Opt{kgo.SeedBrokers(address)}}
+	return p, site{context: p.Context(), kafka: []kgo.Opt{kgo.SeedBrokers(address)}}
 }
 
 func (s site) connect(t *testing.T) *client.Client {

@@ -67,7 +67,7 @@ func TestReleases(t *testing.T) {
 			})
 			holds(t, n.Context(), n.Connect(), want)
 			cursorResumes(t, n.Connect(), want)
-			kafkaHolds(t, site{n.Context(), []kgo.Opt{kgo.SeedBrokers(address)}}, want.Kafka, false)
+			kafkaHolds(t, site{context: n.Context(), kafka: []kgo.Opt{kgo.SeedBrokers(address)}}, want.Kafka, false)
 		})
 	}
 }
