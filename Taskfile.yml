@@ -232,6 +232,15 @@ tasks:
     cmds:
       - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -count=1 ./cmd/internal/deploytest {{.CLI_ARGS}}
 
+  test-containers:
+    desc: build the image, and run it under Docker and a kubelet; needs root, and installs Debian and conda-forge packages
+    deps: [build]
+    env: { MARGAY_TEST_CONTAINERS: "{{.ROOT_DIR}}/bin/margay" }
+    cmds:
+      - deploy/install-tools.sh
+      - deploy/install-engines.sh
+      - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -timeout 60m -v ./cmd/internal/deploytest {{.CLI_ARGS}}
+
   test-replicated:
     desc: run the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
@@ -252,11 +261,12 @@ tasks:
       - task: peers
 
   weekly:
-    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `mutations` and `long`); takes hours and needs root
+    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `test-containers`, `mutations` and `long`); takes hours and needs root
     cmds:
       - task: test-bench
       - task: compat-all
       - task: test-kafka-clients
+      - task: test-containers
       - task: mutations
       - task: long
 

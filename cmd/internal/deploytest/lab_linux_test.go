@@ -131,7 +131,7 @@ func (l *lab) newHost() *host {
 // because "netns 1" refers to it.
 func serveOffMainThread(calls chan func()) {
 	runtime.LockOSThread()
-	if unix.Gettid() == 1 {
+	if unix.Gettid() == os.Getpid() {
 		go serveOffMainThread(calls)
 		return // the runtime parks a main thread that is still locked
 	}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package deploytest
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const publicRoots = "/etc/ssl/certs/ca-certificates.crt"
+
+// standIn replaces a public image in the private engine, which cannot pull. It consists of busybox
+// and files of this machine.
+type standIn struct {
+	name    string
+	paths   []string          // copied to the same place, following symbolic links
+	scripts map[string]string // executable files, by path
+	config  []string          // Dockerfile instructions
+}
+
+// load imports the stand-in, unless the engine has one with the same description.
+func (s standIn) load(t *testing.T, e *engine) {
+	digest := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, s)))
+	have, _ := e.docker("image", "inspect", "--format", `{{index .Config.Labels "stand-in"}}`, s.name)
+	if strings.TrimSpace(have) == digest {
+		return
+	}
+
+	root := t.TempDir()
+	check(os.Chmod(root, 0o755))
+	busybox := write(root+"/bin/busybox", read(must(exec.LookPath("busybox"))), 0o755)
+	for applet := range strings.FieldsSeq(must(output(exec.Command(busybox, "--list")))) {
+		if applet != "busybox" {
+			check(os.Symlink("busybox", root+"/bin/"+applet))
+		}
+	}
+	directory(root+"/tmp", 0, 0, os.ModeSticky|0o777)
+	for path, text := range s.scripts {
+		write(root+path, text, 0o755)
+	}
+	archive := containersDir + "/stand-in.tar"
+	defer os.Remove(archive)
+	must(output(exec.Command("tar", "-cf", archive, "-C", root, ".")))
+	add := exec.Command("tar", "-rf", archive, "--dereference", "--hard-dereference", "--files-from=-")
+	add.Stdin = strings.NewReader(strings.Join(s.paths, "\n"))
+	must(output(add))
+
+	args := []string{"import", "--change", "LABEL stand-in=" + digest}
+	for _, instruction := range s.config {
+		args = append(args, "--change", instruction)
+	}
+	must(e.docker(append(args, archive, s.name)...))
+}
+
+// importGo loads a stand-in for the Go image. Its module proxy is a copy of those parts of the
+// machine's module cache that the two trees need.
+func (e *engine) importGo(t *testing.T) {
+	goCommand := func(dir string, args ...string) string {
+		cmd := exec.Command("go", args...)
+		cmd.Dir = dir
+		return strings.TrimSpace(must(output(cmd)))
+	}
+	root, cache := goCommand(checkout, "env", "GOROOT"), goCommand(checkout, "env", "GOMODCACHE")
+	proxy := cache + "/cache/download"
+
+	var paths []string
+	for _, tree := range []string{checkout, releasedTree()} {
+		// Listing the packages also downloads their modules.
+		const template = `{{with .Module}}{{if not .Main}}{{.GoMod}}{{end}}{{end}}`
+		for goMod := range strings.FieldsSeq(goCommand(tree, "list", "-deps", "-f", template, "./cmd/margay")) {
+			paths = append(paths, strings.TrimSuffix(goMod, ".mod")+".zip")
+		}
+	}
+	// Go reads the go.mod files of many more modules than it compiles. They are small.
+	check(filepath.WalkDir(proxy, func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".mod") || strings.HasSuffix(path, ".info") {
+			paths = append(paths, path)
+		}
+		return err
+	}))
+	slices.Sort(paths)
+
+	standIn{
+		name:  goImage(),
+		paths: append(slices.Compact(paths), root, publicRoots),
+		config: []string{
+			"ENV PATH=" + root + "/bin:/bin HOME=/root GOPATH=/go GOPROXY=file://" + proxy + " GOSUMDB=off",
+			"LABEL go=" + goCommand(checkout, "env", "GOVERSION"),
+		},
+	}.load(t, e)
+}
