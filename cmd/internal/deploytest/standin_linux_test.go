@@ -79,8 +79,8 @@ func (e *engine) importGo(t *testing.T) {
 		}
 	}
 	// Go reads the go.mod files of many more modules than it compiles. They are small.
-	check(filepath.WalkDir(proxy, func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".mod") || strings.HasSuffix(path, ".info") {
+	check(filepath.WalkDir(proxy, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() && slices.Contains([]string{".mod", ".info"}, filepath.Ext(path)) {
 			paths = append(paths, path)
 		}
 		return err
