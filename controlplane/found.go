@@ -16,7 +16,7 @@ import (
 
 // This file turns a single node's control plane into the first member of a cluster:
 //
-//  1. The first invitation commits together with the node's row as a member.
+//  1. The first invitation, or [Server.BeginFounding], commits the node's row as a member.
 //  2. The node stops its broker and its API.
 //  3. [Server.Found] copies the catalog and the CA into a member's directory.
 //
@@ -33,19 +33,34 @@ func (s *Server) invitations() *invite.Service {
 	return &invite.Service{
 		Store: s.store, Wall: s.cfg.Wall,
 		Authority: func() ([]byte, error) { return s.certs.ExportCA(), nil },
-		Founder: func(ctx context.Context) (store.NamedMember, error) {
-			if m := s.founder(); m.ID != "" { // earlier tokens have its address
-				return store.NamedMember{Name: s.cfg.Node, Member: m}, nil
-			}
-			address, err := s.cfg.MemberAddress(ctx)
-			if err != nil {
-				return store.NamedMember{}, code.New(code.Conflict, "this node cannot become a cluster: %w", err)
-			}
-			return store.NamedMember{Name: s.cfg.Node, Member: store.Member{ID: newMemberID(), Address: address}}, nil
-		},
+		Founder:   s.firstMember,
 		// The request's context ends once its response is written.
 		Founded: func(ctx context.Context) { context.AfterFunc(ctx, s.cfg.Invited) },
 	}
+}
+
+// firstMember returns the node as a cluster's first member, or why it cannot become that.
+func (s *Server) firstMember(ctx context.Context) (store.NamedMember, error) {
+	if m := s.founder(); m.ID != "" { // earlier tokens have its address
+		return store.NamedMember{Name: s.cfg.Node, Member: m}, nil
+	}
+	address, err := s.cfg.MemberAddress(ctx)
+	if err != nil {
+		return store.NamedMember{}, code.New(code.Conflict, "this node cannot become a cluster: %w", err)
+	}
+	return store.NamedMember{Name: s.cfg.Node, Member: store.Member{ID: newMemberID(), Address: address}}, nil
+}
+
+// BeginFounding makes [Server.Found] due without an invitation. It needs [Config.MemberAddress].
+func (s *Server) BeginFounding(ctx context.Context) error {
+	first, err := s.firstMember(ctx)
+	if err != nil {
+		return err
+	}
+	return s.store.Transact(ctx, func(tx *store.Tx) error {
+		tx.PutMember(first.Name, first.Member)
+		return nil
+	})
 }
 
 func (s *Server) founder() (m store.Member) {
@@ -53,7 +68,7 @@ func (s *Server) founder() (m store.Member) {
 	return m
 }
 
-// Founding reports whether the node has created an invitation, so that [Server.Found] is due.
+// Founding reports whether [Server.Found] is due.
 func (s *Server) Founding() bool { return s.founder().ID != "" }
 
 // Found closes the server and creates the directory of a cluster's first member, for [OpenMember].

@@ -13,6 +13,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/invite"
+	"margay.dev/controlplane/internal/peers"
 	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/controlplane/internal/store"
@@ -28,6 +29,8 @@ type MemberConfig struct {
 	Address string
 	// Seeds are further host:port addresses at which to look for members that have moved.
 	Seeds []string
+	// SecretFile, if set, holds the secret with which peers join without an invitation.
+	SecretFile string
 	// Dial opens TCP connections to the other members. It is optional.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// BeforeWrite, if set, is called before each write to the catalog's log. It lets a local cluster make
@@ -121,6 +124,7 @@ func (in *instance) serveMembers(mux *http.ServeMux) {
 		in.replica.Serve(w, r, from)
 	})
 	mux.HandleFunc("GET "+rotation.Path, in.serveAuthority)
+	mux.Handle("POST "+peers.Path, peers.MemberHandler(in.cfg.Name, peers.SecretFile(in.cfg.Joined.SecretFile)))
 	mux.HandleFunc("POST "+invite.Path, func(w http.ResponseWriter, r *http.Request) {
 		if join := in.front.join.Load(); join != nil {
 			(*join).ServeHTTP(w, r)
@@ -192,7 +196,7 @@ func (in *instance) invitations(c *coordinator.Coordinator) *invite.Service {
 	}
 	return &invite.Service{
 		Store: in.store, Wall: in.cfg.Wall, Authority: in.authority, Silent: c.Silent, Needing: c.Needing,
-		Sponsor: &invite.Sponsor{Name: in.cfg.Name, Key: in.key},
+		Sponsor: &invite.Sponsor{Name: in.cfg.Name, Key: in.key}, IsPeer: peers.SecretFile(in.cfg.Joined.SecretFile).Proves,
 	}
 }
 

@@ -18,7 +18,7 @@ const probeBytes = 256 << 10
 func (n *node) checkCanServe(ctx context.Context) (controlAddress string, err error) {
 	trial := &node{cfg: n.cfg}
 	cfg := &trial.cfg
-	if cfg.Membership.DefaultListen && !cfg.Membership.Invitation.Loopback() { // as in newJoined
+	if m := cfg.Membership; m.DefaultListen && m.Invitation != nil && !m.Invitation.Loopback() { // as in newJoined
 		cfg.Listen = withPort("0.0.0.0:0", cfg.Listen)
 	}
 	trial.role, trial.listeners = &standalone{node: trial}, newListeners(trial)

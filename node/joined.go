@@ -54,6 +54,8 @@ type joined struct {
 	key            atomic.Pointer[string] // the API key of the node's context
 	changed        chan struct{}          // holds a value once view is newer than its uses
 	serving        atomic.Bool            // node.front and node.broker are set
+	awaitedNodes   atomic.Int64           // as in node, until the cluster has had that size
+	probe          *replicaProbe
 }
 
 // clusterView lists the host:port of each instance and of each broker.
@@ -75,6 +77,8 @@ func newJoined(n *node, dir *controlplane.Member) *joined {
 	j.verifyInstances, j.verifyBrokers = new(verifier), new(verifier)
 	j.view.Store(&clusterView{instances: dir.Addresses()})
 	j.key.Store(new(""))
+	j.awaitedNodes.Store(int64(n.awaitedNodes))
+	j.probe = &replicaProbe{member: j.member, catalog: j.catalogCaughtUp}
 	host := currentHost(cfg, dir)
 	if cfg.Membership.DefaultListen && !isLoopback(host) {
 		cfg.Listen = withPort("0.0.0.0:0", cfg.Listen)
@@ -128,7 +132,7 @@ func (j *joined) startInstance(ctx context.Context) error {
 		MaxFormat: n.cfg.MaxFormat,
 		Joined: &controlplane.MemberConfig{
 			Member: j.dir, Address: j.address, Changed: j.observe, Wrap: j.withGateway, WrapConnections: descriptorLimit() / 8,
-			Verifier: j.verifyInstances.set, AuthorityChanged: j.authorityChanged, Seeds: m.seeds(j.address),
+			Verifier: j.verifyInstances.set, AuthorityChanged: j.authorityChanged, Seeds: m.seeds(j.address), SecretFile: m.SecretFile,
 		},
 		Ready: func(info controlplane.InstanceInfo) {
 			in.info = info
@@ -268,6 +272,9 @@ func errNoCatalog() *code.Error {
 func (j *joined) catalogCaughtUp(ctx context.Context) error {
 	select {
 	case <-j.instance.ready:
+		if err := j.checkFormed(); err != nil {
+			return err
+		}
 		return j.instance.info.CaughtUp(ctx)
 	default:
 		return errNoCatalog()
@@ -276,10 +283,9 @@ func (j *joined) catalogCaughtUp(ctx context.Context) error {
 
 // api serves the REST API of the node's instance.
 func (j *joined) api() http.Handler {
-	probe := &replicaProbe{member: j.member, catalog: j.catalogCaughtUp}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/readyz/replicas" {
-			probe.ServeHTTP(w, r)
+			j.probe.ServeHTTP(w, r)
 			return
 		}
 		select {

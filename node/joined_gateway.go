@@ -11,8 +11,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// withGateway adds the node's frontend and profiles to the port of its instance. Contexts list that port of
-// every member, whereas the HTTP port is on loopback by default.
+// withGateway adds the node's frontend, profiles and probe to the port of its instance. Contexts list that port
+// of every member, whereas the HTTP port is on loopback by default.
 func (j *joined) withGateway(instance http.Handler) http.Handler {
 	profiles := http.NewServeMux()
 	j.node.profiles(profiles)
@@ -25,6 +25,10 @@ func (j *joined) withGateway(instance http.Handler) http.Handler {
 		switch {
 		case strings.HasPrefix(path, "/debug/pprof/") && j.serving.Load(): // the broker verifies the token
 			profiles.ServeHTTP(w, r)
+		case path == "/readyz/replicas" && j.serving.Load():
+			j.probe.ServeHTTP(w, r)
+		case path == "/readyz/replicas":
+			writeProblem(w, code.New(code.Unavailable, "the node is starting"), "")
 		case j.node.cfg.Frontend == nil, !isData && !isFrontendPage(path):
 			instance.ServeHTTP(w, r)
 		case j.serving.Load():

@@ -13,12 +13,9 @@ import (
 	"time"
 
 	"margay.dev/controlplane"
-	"margay.dev/node/internal/agent"
-	"margay.dev/storage"
-	"margay.dev/wire/code"
 )
 
-// ErrJoin is wrapped by the error of a node that cannot join a cluster with its invitation.
+// ErrJoin is wrapped by the error of a node that cannot join a cluster with its invitation or its peers.
 var ErrJoin = errors.New("cannot join the cluster")
 
 // ErrEmpty is wrapped by the error of a node that [Membership.NoCreate] keeps from starting.
@@ -33,6 +30,11 @@ type Membership struct {
 	// Invitation, if set, makes a node with an empty directory join a cluster. It has no effect on a
 	// member of that cluster, and any other directory is refused.
 	Invitation *controlplane.Invitation
+	// Peers, if set, are the nodes that form the cluster, with the secret in SecretFile and no invitation.
+	// An address without a port has that of this node's instance. The node advertises the entry with its
+	// Name, which is then required. If SecretFile does not exist, it is created with a random secret.
+	Peers      []controlplane.Peer
+	SecretFile string
 	// NoCreate refuses an empty directory, such as an unmounted volume, unless the node joins a cluster.
 	NoCreate bool
 	// ControlListen is the TCP address of the node's control-plane instance. The default is
@@ -60,6 +62,13 @@ func MemberDir(dir string) string { return filepath.Join(dir, "member") }
 // runWithMembership runs a node that may be, or may become, a member of a cluster.
 func runWithMembership(ctx context.Context, cfg Config) error {
 	cfg.Membership = new(*cfg.Membership)
+	awaitedNodes := 0
+	if peers := len(cfg.Membership.Peers); peers > 0 {
+		cfg.applyPeers()
+		if missing(MemberDir(cfg.Dir)) {
+			awaitedNodes = min(peers, formedNodes)
+		}
+	}
 	if stopping := cfg.Stopping; stopping != nil {
 		cfg.Stopping = func(shards int) {
 			if ctx.Err() != nil { // becoming a cluster is not a shutdown
@@ -68,11 +77,14 @@ func runWithMembership(ctx context.Context, cfg Config) error {
 		}
 	}
 	for postponed := false; ; {
-		n := &node{cfg: cfg, postponed: postponed}
+		n := &node{cfg: cfg, postponed: postponed, awaitedNodes: awaitedNodes}
 		err := n.run(ctx)
 		single, ok := n.role.(*standalone)
 		if err != nil || !ok || !single.invited.Load() || ctx.Err() != nil {
 			return err
+		}
+		if single.foundErr != nil && len(cfg.Membership.Peers) > 0 { // its peers would wait, while it served alone
+			return fmt.Errorf("found the cluster: %w", single.foundErr)
 		}
 		if postponed = single.foundErr != nil; postponed {
 			n.cfg.Logger.Error("cannot become a cluster; trying again at the next invitation or start", "error", single.foundErr)
@@ -140,7 +152,8 @@ func (n *node) probePorts(ctx context.Context) (string, error) {
 // memberAddress implements [controlplane.Config.MemberAddress].
 func (n *node) memberAddress(ctx context.Context) (string, error) {
 	host := hostOf(n.address)
-	if isLoopback(host) != isLoopback(hostOf(n.cfg.Listen)) {
+	// With peers, clients may reach a container through a port that is published on loopback.
+	if len(n.cfg.Membership.Peers) == 0 && isLoopback(host) != isLoopback(hostOf(n.cfg.Listen)) {
 		return "", fmt.Errorf("it listens on %s but advertises %s: restart it with --listen 0.0.0.0:PORT and --advertise HOST", n.cfg.Listen, host)
 	}
 	bound, err := n.probePorts(ctx)
@@ -150,13 +163,21 @@ func (n *node) memberAddress(ctx context.Context) (string, error) {
 	return advertised(cmp.Or(n.cfg.Membership.ControlAdvertise, host), bound, ""), nil
 }
 
-// chooseRole sets the role of a node with a [Membership]. It first redeems the invitation, if that is due.
+// chooseRole sets the role of a node with a [Membership]. It first joins the cluster, if that is due.
 func (n *node) chooseRole(ctx context.Context) error {
 	invitation := n.cfg.Membership.Invitation
 	m, err := controlplane.OpenMember(MemberDir(n.cfg.Dir))
+	hasPeers := len(n.cfg.Membership.Peers) > 0
+	if err == nil && hasPeers {
+		err = n.checkSecret(m != nil)
+	}
 	switch {
-	case err != nil || m == nil && invitation == nil:
+	case err != nil || m == nil && invitation == nil && !hasPeers:
 		return err
+	case m == nil && hasPeers:
+		if m, err = n.findCluster(ctx); m == nil { // a founder starts as a single node
+			return err
+		}
 	case m == nil:
 		if m, err = n.join(ctx); err != nil {
 			return err
@@ -181,51 +202,4 @@ func (c *Config) chosenHost() string {
 		return hostOf(c.Listen)
 	}
 	return hostOf(c.Advertise)
-}
-
-// join redeems the invitation and creates the member's directory. Until then it writes nothing.
-func (n *node) join(ctx context.Context) (*controlplane.Member, error) {
-	cfg := &n.cfg
-	name, err := n.checkEmpty()
-	if err != nil {
-		return nil, err
-	}
-	bound, err := n.checkCanServe(ctx)
-	if err != nil {
-		return nil, err
-	}
-	admission, err := cfg.Membership.Invitation.Redeem(ctx, name, func(localIP string) string {
-		return advertised(cmp.Or(cfg.Membership.ControlAdvertise, cfg.chosenHost(), localIP), bound, "")
-	})
-	if refusal, ok := errors.AsType[*code.Error](err); ok && refusal.Class == code.ClassFatal {
-		err = errors.New(refusal.Message) // without the advice for clients
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrJoin, err)
-	}
-	dir, err := storage.OpenDir(cfg.FS, cfg.Dir, storage.Identity{Node: admission.Name, Cluster: admission.Cluster})
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(admission.Install(MemberDir(cfg.Dir)), dir.Close()); err != nil {
-		return nil, err
-	}
-	cfg.Logger.Info("admitted to the cluster", "node", admission.Name, "cluster", admission.Cluster)
-	return controlplane.OpenMember(MemberDir(cfg.Dir))
-}
-
-// checkEmpty refuses a directory with data, and returns the name to ask for. An interrupted join
-// leaves at most an identity, whose name then applies.
-func (n *node) checkEmpty() (name string, err error) {
-	dir := n.cfg.Dir
-	id, err := storage.ReadIdentity(n.cfg.FS, dir)
-	switch shards, _ := n.cfg.FS.List(filepath.Join(dir, "shards")); { // there may be no such folder
-	case errors.Is(err, storage.ErrNotExist):
-		return n.cfg.Membership.Name, nil
-	case err != nil:
-		return "", err
-	case len(shards) > 0 || !missing(n.controlDir()) || !missing(dir, agent.FileName):
-		return "", fmt.Errorf("%w: %s holds the data of node %s; join with an empty directory (--data)", ErrJoin, dir, id.Node)
-	}
-	return id.Node, nil
 }

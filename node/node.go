@@ -153,8 +153,9 @@ type node struct {
 	id        storage.Identity
 	started   time.Time
 
-	restart   context.CancelFunc // ends this run of a node that is to become a cluster
-	postponed bool               // the previous run failed to do so
+	restart      context.CancelFunc // ends this run of a node that is to become a cluster
+	postponed    bool               // the previous run failed to do so
+	awaitedNodes int                // if this process began with peers but no cluster, the size at which that has formed
 }
 
 // role is the part of a node that differs between a single node and a cluster's broker.

@@ -37,7 +37,8 @@ type standalone struct {
 	foundErr error       // why it did not
 }
 
-// errFounding ends the start of a node that was stopped between its first invitation and becoming a cluster.
+// errFounding ends the start of a node that founds a cluster of peers, or that was stopped between its
+// first invitation and becoming a cluster.
 var errFounding = errors.New("the node is becoming a cluster")
 
 func (n *node) controlDir() string { return filepath.Join(n.cfg.Dir, "control") }
@@ -98,6 +99,11 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 	}
 	if s.control, err = controlplane.New(ctx, plane); err != nil {
 		return err
+	}
+	if m := n.cfg.Membership; m != nil && len(m.Peers) > 0 { // see findCluster
+		if err := s.control.BeginFounding(ctx); err != nil {
+			return err
+		}
 	}
 	if n.cfg.Membership != nil && s.control.Founding() && !n.postponed {
 		s.found()

@@ -4,7 +4,7 @@ package main
 
 // joinRules are the rules for invitations and for the catalog of joined nodes.
 func joinRules() []mutation {
-	const raftdb, invite = "controlplane/internal/raftdb", "controlplane/internal/invite"
+	const raftdb, invite, peers = "controlplane/internal/raftdb", "controlplane/internal/invite", "controlplane/internal/peers"
 	return []mutation{
 		{
 			name: "vote-for-a-wiped-member", why: "The earlier member's votes and entries are forgotten.",
@@ -38,7 +38,7 @@ func joinRules() []mutation {
 		},
 		{
 			name: "send-the-secret-to-anyone-with-the-ca-certificate", why: "That certificate is public.",
-			file: invite + "/join.go", old: "VerifyConnection: t.verify}", new: "VerifyConnection: nil}",
+			file: invite + "/join.go", old: "Dial(ctx, address, t.verify)", new: "Dial(ctx, address, nil)",
 			caught: by(invite, "TestSecretIsSentOnlyToAMemberUnderTheCA"),
 		},
 		{
@@ -50,6 +50,21 @@ func joinRules() []mutation {
 			name: "replace-a-member-with-a-last-copy", why: "Its volume may only be unmounted, and would be refused permanently.",
 			file: invite + "/redeem.go", old: "return m.Name, s.checkReplacement(st, m.Name)", new: "return m.Name, nil",
 			caught: by(invite, "TestMemberWhoseCopiesAreNeededIsNotReplaced"),
+		},
+		{
+			name: "found-without-a-silent-peer", why: "It may be a member, so a node without its volume would found a second cluster.",
+			file: peers + "/rule.go", old: "return r.err.Error()", new: `return ""`,
+			caught: by(peers, "TestClusterIsFoundedOnceAndOnlyIfAllOthersAreEmpty"),
+		},
+		{
+			name: "found-after-meeting-a-member", why: "Volumes that are lost one after another would end in an empty cluster.",
+			file: peers + "/search.go", old: "s.metMember.Store(true)", new: "s.metMember.Store(false)",
+			caught: by(peers, "TestNodeThatHasMetAMemberIsNoLongerEmpty"),
+		},
+		{
+			name: "trust-any-greeting", why: "Any server at a peer's address could claim to be empty, or hand out its own CA.",
+			file: peers + "/greet.go", old: "responder, header); err != nil {", new: "responder, header); false {",
+			caught: by(peers, "TestGreetingNeedsTheSecretOnBothEndsOfOneConnection"),
 		},
 	}
 }

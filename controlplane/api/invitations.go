@@ -81,6 +81,10 @@ func (a *API) redeem(w http.ResponseWriter, r *http.Request, attempts *limiter) 
 		Actor: "invitation/" + in.InvitationID(), Tenant: control.DefaultTenant, Address: req.address,
 		Action: "join-node", Resource: control.InvitationsPath + "/" + in.InvitationID(), Result: control.AuditOK, RequestID: req.id,
 	}
+	if isPeer := a.cfg.Invitations.IsPeer; isPeer != nil && isPeer(r) {
+		in.FromPeer = true
+		req.intent.Entry.Actor, req.intent.Entry.Resource = "peer-secret", "/v1/nodes"
+	}
 	welcome, err := a.cfg.Invitations.Redeem(store.WithIntent(r.Context(), &req.intent), in)
 	if err == nil || errors.Is(err, catalog.ErrUnavailable) { // an outage judges nothing
 		attempts.refund(req.address)

@@ -5,3 +5,8 @@ data: /var/lib/margay/serve/data
 listen: 127.0.0.1:7420
 http: 127.0.0.1:7421
 # advertise: margay.example.com
+
+# To form a cluster, listen on 0.0.0.0 and give every host these settings and the same secret.
+# cluster:
+#   peers: [a.example.com, b.example.com, c.example.com]
+#   secret_file: /etc/margay/secret

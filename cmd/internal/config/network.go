@@ -33,6 +33,8 @@ type Cluster struct {
 	CopyRate      Size     `yaml:"copy_rate" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
 	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long after its expiry a token is still accepted while the control plane is unreachable; 0s disables this"`
 
+	Peers            Peers     `yaml:"peers" flag:"peers" unset:"none" doc:"All nodes that form a cluster with the secret, each as HOST or HOST:PORT of its control port. A node's name is its host's first label; write NAME=HOST for another"`
+	SecretFile       string    `yaml:"secret_file" flag:"secret-file" unset:"none" doc:"File with the secret that cluster.peers share, of at least 32 characters. If it does not exist, it is created with a random one"`
 	Seeds            Endpoints `yaml:"seeds" flag:"seeds" unset:"none" doc:"HOST or HOST:PORT of other joined nodes, for a node that knows none of their current addresses. The default port is that of cluster.control_listen"`
 	ControlListen    Address   `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
 	ControlAdvertise Endpoint  `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
@@ -128,6 +130,9 @@ func (c *Config) checkNetwork(fault func(format string, args []any, paths ...str
 		fault("tls.ca needs tls.cert", nil, "tls.ca")
 	case t.Cert != "" && len(t.Names) > 0:
 		fault("tls.names cannot add names to your own certificate", nil, "tls.names", "tls.cert")
+	}
+	if (len(c.Cluster.Peers) == 0) != (c.Cluster.SecretFile == "") {
+		fault("cluster.peers and cluster.secret_file must be set together", nil, "cluster.peers", "cluster.secret_file")
 	}
 	if name := c.Cluster.Name; name != "" && !control.ValidName(name) {
 		fault("a broker's name must be %s", []any{control.NameRule}, "cluster.name")

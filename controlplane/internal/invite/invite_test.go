@@ -72,7 +72,7 @@ func (r *rig) redeem(t Token, id, name, host string) (Welcome, error) {
 
 func (r *rig) refuses(cause string, t Token, id, name, host string) {
 	r.t.Helper()
-	if w, err := r.redeem(t, id, name, host); err == nil || !isRefusal(err) || !strings.Contains(err.Error(), cause) || !reflect.DeepEqual(w, Welcome{}) {
+	if w, err := r.redeem(t, id, name, host); err == nil || !IsRefusal(err) || !strings.Contains(err.Error(), cause) || !reflect.DeepEqual(w, Welcome{}) {
 		r.t.Errorf("want %q, got %v", cause, err)
 	}
 }
@@ -153,7 +153,7 @@ func TestEndedInvitationAdmitsNobody(t *testing.T) {
 	r.now = r.now.Add(time.Hour)
 	r.refuses("expired", expired, "id2", "c", "c.example")
 	r.refuses("does not know", Token{}, "id2", "a", "c.example")
-	if _, err := r.Redeem(t.Context(), Request{ID: "id2", Address: "c.example:1"}); !isRefusal(err) {
+	if _, err := r.Redeem(t.Context(), Request{ID: "id2", Address: "c.example:1"}); !IsRefusal(err) {
 		t.Errorf("no secret: %v", err)
 	}
 	export, err := r.Store.Export(t.Context())

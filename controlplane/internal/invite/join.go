@@ -3,33 +3,24 @@
 package invite
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"slices"
 	"time"
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
 const (
 	joinWait    = 30 * time.Second // how long a join retries until a member responds
 	joinRetry   = 250 * time.Millisecond
-	dialTimeout = 3 * time.Second
 	callTimeout = 15 * time.Second
-	maxWelcome  = 1 << 20
 )
 
 var errFingerprint = errors.New("the server's CA does not have the invitation's fingerprint, so the secret was not sent")
@@ -42,7 +33,7 @@ func Join(ctx context.Context, t Token, describe func(localIP string) Request) (
 		mayPass := false
 		for _, address := range t.addresses {
 			w, err := t.redeemAt(ctx, address, describe)
-			if err == nil || isRefusal(err) {
+			if err == nil || IsRefusal(err) {
 				return w, err
 			}
 			failures = append(failures, fmt.Errorf("%s: %w", address, err))
@@ -57,8 +48,8 @@ func Join(ctx context.Context, t Token, describe func(localIP string) Request) (
 	}
 }
 
-// isRefusal reports whether every member would give the same response.
-func isRefusal(err error) bool {
+// IsRefusal reports whether every member would give the same response.
+func IsRefusal(err error) bool {
 	return slices.ContainsFunc([]code.Code{code.Unauthenticated, code.PermissionDenied, code.AlreadyExists, code.BadRequest},
 		func(c code.Code) bool { return errors.Is(err, c) })
 }
@@ -84,43 +75,11 @@ func (t Token) verify(s tls.ConnectionState) error {
 func (t Token) redeemAt(ctx context.Context, address string, describe func(string) Request) (w Welcome, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	dialer := tls.Dialer{
-		NetDialer: &net.Dialer{Timeout: dialTimeout},
-		// VerifyConnection replaces the default check, and runs before the handshake completes.
-		Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: t.verify},
-	}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := Dial(ctx, address, t.verify)
 	if err != nil {
 		return w, err
 	}
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the outcome is known by then
-	local, _, _ := net.SplitHostPort(conn.LocalAddr().String())
-	r := describe(local)
-	r.Secret, r.Formats = t.secret[:], control.SupportedFormats(0)
-	body, err := json.Marshal(r)
-	if err != nil {
-		return w, err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+Path, bytes.NewReader(body))
-	if err != nil {
-		return w, err
-	}
-	if err := req.Write(conn); err != nil {
-		return w, err
-	}
-	res, err := http.ReadResponse(bufio.NewReader(conn), req)
-	if err != nil {
-		return w, err
-	}
-	defer res.Body.Close()
-	reply := json.NewDecoder(io.LimitReader(res.Body, maxWelcome))
-	if res.StatusCode == http.StatusOK {
-		err = reply.Decode(&w)
-		return w, err
-	}
-	var p control.ProblemDocument
-	if reply.Decode(&p) != nil {
-		return w, errors.New(res.Status)
-	}
-	return w, p.Err()
+	r := describe(conn.LocalIP())
+	r.Secret = t.secret[:]
+	return conn.Join(ctx, r)
 }

@@ -40,6 +40,8 @@ type Request struct {
 	Formats control.FormatRange `json:"formats,omitzero"`
 	// Key is the node's public key. It is required from format version 4.
 	Key string `json:"key,omitempty"`
+	// FromPeer is set by the member if the node has proved the peers' secret. It then needs no invitation.
+	FromPeer bool `json:"-"`
 }
 
 // InvitationID returns the public id that belongs to the secret.
@@ -89,9 +91,13 @@ func (s *Service) Redeem(ctx context.Context, r Request) (w Welcome, err error) 
 	if err != nil {
 		return w, err
 	}
+	admit := s.admitInvited
+	if r.FromPeer {
+		admit = s.admitPeer
+	}
 	for began := time.Now(); ; {
 		err = s.Store.Transact(ctx, func(tx *store.Tx) (err error) {
-			w, err = s.admit(tx, r)
+			w, err = admit(tx, r)
 			return err
 		})
 		mayPass := errors.Is(err, errRunning) || errors.Is(err, errNeeded)
@@ -107,7 +113,8 @@ func (s *Service) Redeem(ctx context.Context, r Request) (w Welcome, err error) 
 	return w, nil
 }
 
-func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
+// admitInvited uses the request's invitation.
+func (s *Service) admitInvited(tx *store.Tx, r Request) (w Welcome, err error) {
 	id := r.InvitationID()
 	record := tx.Invitations.Of("")[id]
 	// Only the holder of the secret learns anything about the invitation or the cluster.
@@ -118,6 +125,27 @@ func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
 	if i.Admitted, err = otherUses(tx.State, i, r.Address, s.Wall()); err != nil {
 		return w, err
 	}
+	if w, err = s.admit(tx, r, "invitation "+id); err != nil {
+		return w, err
+	}
+	i.Admitted = append(i.Admitted, store.Admission{Name: w.Name, ID: r.ID, Address: r.Address})
+	tx.Invitations.Put(tx, "", id, record)
+	return w, nil
+}
+
+// admitPeer lets a node take the name of the member at its address. That member may have been named
+// before it had peers, and no operator is there to correct the request.
+func (s *Service) admitPeer(tx *store.Tx, r Request) (Welcome, error) {
+	for _, m := range tx.Members() {
+		if m.Address == r.Address {
+			r.Name = m.Name
+		}
+	}
+	return s.admit(tx, r, "the peers' secret")
+}
+
+// admit adds a node whose credential has been checked.
+func (s *Service) admit(tx *store.Tx, r Request, credential string) (w Welcome, err error) {
 	// A member that cannot read the catalog would use up the invitation, and might replace a silent one.
 	formats := cmp.Or(r.Formats, control.FormatRange{Min: control.FormatBase, Max: control.FormatTransactions})
 	if err := formats.Check(tx.RequiredFormat()); err != nil {
@@ -136,13 +164,11 @@ func (s *Service) admit(tx *store.Tx, r Request) (w Welcome, err error) {
 		}
 	}
 	w.Members = append(w.Members, r.Address)
-	i.Admitted = append(i.Admitted, store.Admission{Name: w.Name, ID: r.ID, Address: r.Address})
-	tx.Invitations.Put(tx, "", id, record)
 	if err := s.enroll(tx, r, &w); err != nil {
 		return w, err
 	}
 	tx.Record(control.Event{
-		Kind: control.EventRegistered, Node: w.Name, Message: fmt.Sprintf("invitation %s admitted %s at %s", id, w.Name, r.Address),
+		Kind: control.EventRegistered, Node: w.Name, Message: fmt.Sprintf("%s admitted %s at %s", credential, w.Name, r.Address),
 	})
 	return w, nil
 }

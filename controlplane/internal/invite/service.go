@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -37,6 +38,8 @@ type Service struct {
 	// Needing names the shards that would lose their majority or last copy with a node's data
 	// directory, or returns "". Only [Service.Redeem] needs it.
 	Needing func(st *store.State, name string) string
+	// IsPeer, if set, reports whether a request has proved the peers' secret.
+	IsPeer func(*http.Request) bool
 
 	// Founder is set on a single node. It returns the node as a cluster's first member, or why it
 	// cannot become that. Founded is called after the commit that lists the member.

@@ -59,8 +59,10 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
 		}
 	}
-	if fl := flags.Lookup("seeds"); fl != nil && fl.Changed {
-		given = append(given, config.Flag{Name: "--seeds", Path: "cluster.seeds", Value: fl.Value.String()})
+	for _, name := range []string{"seeds", "peers", "secret-file"} {
+		if fl := flags.Lookup(name); fl != nil && fl.Changed {
+			given = append(given, config.Flag{Name: "--" + name, Path: "cluster." + strings.ReplaceAll(name, "-", "_"), Value: fl.Value.String()})
+		}
 	}
 	if fl := flags.Lookup("kafka-dev"); fl != nil && fl.Changed {
 		given = append(given, config.Flag{Name: "--kafka-dev", Path: "kafka.dev", Value: fl.Value.String()})

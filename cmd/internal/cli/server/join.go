@@ -35,7 +35,9 @@ func (f *joinFlags) define(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.token, "join", "", "join a cluster with this token from \"margay node invite\"")
 	flags.StringVar(&f.file, "join-file", "", "file with that token, which keeps it out of the process list")
-	flags.String("name", "", "name of a new node (default: a random one)")
+	flags.String("name", "", "name of a new node (default: a random one, or the host's name with --peers)")
+	flags.String("peers", "", "[NAME=]HOST[:PORT] of all nodes that form a cluster, with commas between them")
+	flags.String("secret-file", "", "file with the secret that the peers share; created if it does not exist")
 	flags.String("seeds", "", "HOST[:PORT] of other nodes, with commas between them, if all their addresses have changed")
 	flags.BoolVar(&f.noCreate, "no-create", false, "refuse an empty data directory, unless the node joins a cluster")
 	command.FromEnvironment(flags, "join", "join-file")
@@ -89,6 +91,9 @@ func (a *app) membership(r *config.Result, f *joinFlags) (m *node.Membership, er
 	m.DefaultListen = slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "listen" && s.From == config.Default })
 	m.NoCreate = f.noCreate
 	m.Invitation, err = f.invitation(r.Config.Data, a.Getenv("HOME"))
+	if err == nil && len(m.Peers) > 0 {
+		err = checkPeers(r.Config, m)
+	}
 	return m, err
 }
 

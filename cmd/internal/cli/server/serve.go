@@ -68,10 +68,15 @@ With --join, a node with an empty data directory joins the cluster of the node t
 --listen is given, it listens on all interfaces, and advertises the address by which it reached that
 node. The same command restarts it, with or without the token.
 
+With --peers and --secret-file, nodes with the same command line form a cluster, and need no
+invitation. A node with an empty directory joins any peer that is a member, and replaces its earlier
+self. A new cluster is founded only once every peer has started and reports that it is empty.
+
 ` + serverHelp,
 		Example: `  margay serve
   margay serve --config margay.yaml --data ./data
-  margay serve --join-file ./token`,
+  margay serve --join-file ./token
+  margay serve --name a --peers a.example,b.example,c.example --secret-file ./secret`,
 		Args:        refuseArguments,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -180,7 +185,7 @@ func warnOfUnused(log *slog.Logger, r *config.Result) {
 	}
 	warn("ignoring gateway settings, because a broker has no gateway; use the flags of `margay gateway`", "gateway.")
 	warn("ignoring settings of joined nodes; use the flags of `margay controlplane`",
-		"cluster.control_", "cluster.heal_after", "cluster.rebalance_after", "cluster.max_moves", "cluster.seeds")
+		"cluster.control_", "cluster.heal_after", "cluster.rebalance_after", "cluster.max_moves", "cluster.seeds", "cluster.peers", "cluster.secret_file")
 }
 
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
@@ -273,7 +278,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, node.ErrRejoin):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the node is not running; its records are unchanged",
-			Do: "move " + data + " away, and start the node with a token from `margay node invite`; keep that directory until `margay status` is healthy",
+			Do: "move " + data + " away, and start the node with --peers or a token from `margay node invite`; keep that directory until `margay status` is healthy",
 		}
 	case errors.Is(err, node.ErrRejected):
 		return &exit.Error{
