@@ -6,11 +6,16 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 GOARCH=$TARGETARCH \
-    go build -trimpath -ldflags "-s -X main.commit=$COMMIT" -o /margay ./cmd/margay
+    go build -trimpath -ldflags "-s -X main.commit=$COMMIT" -o /margay ./cmd/margay && \
+    mkdir /doc && cp LICENSE /doc && \
+    CGO_ENABLED=0 go run -trimpath ./cmd/internal/notices /margay > /doc/THIRD_PARTY_NOTICES
+# The license of the public roots. Only a base image derived from Debian has this file.
+RUN file=/usr/share/doc/ca-certificates/copyright; [ ! -e $file ] || cp $file /doc/ca-certificates.copyright
 RUN mkdir /empty
 
 FROM scratch
 COPY --from=build /margay /usr/local/bin/margay
+COPY --from=build /doc /usr/share/doc/margay
 # Public roots, for Postgres servers and OpenID Connect issuers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 # A new Docker volume takes the owner of the directory that it is mounted on.

@@ -40,6 +40,10 @@ contents:
   - src: ../LICENSE
     dst: /usr/share/doc/margay/copyright
     file_info: *readable
+  - src: ${NOTICES}
+    dst: /usr/share/doc/margay/THIRD_PARTY_NOTICES
+    expand: true
+    file_info: *readable
 scripts:
   postinstall: scripts/postinst
   preremove: scripts/prerm

@@ -4,10 +4,16 @@ import { readFileSync } from "node:fs";
 import { defineConfig, type Plugin } from "vite";
 import manifest from "./package.json" with { type: "json" };
 
-/** Ships the licences of the bundled packages, none of which has dependencies of its own. */
+/** Ships the licences of the bundled packages. Each must be a direct dependency. */
 const licenses: Plugin = {
   name: "licenses",
   generateBundle() {
+    for (const id of this.getModuleIds()) {
+      const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(id)?.[1];
+      if (name && !(name in manifest.dependencies)) {
+        this.error(`${name} is bundled without its licence; add it to the dependencies`);
+      }
+    }
     const notices = Object.entries(manifest.dependencies).map(([name, version]) => {
       const text = readFileSync(`node_modules/${name}/LICENSE`, "utf8");
       return `== ${name} ${version} ==\n\n${text.replaceAll("\r", "").trim()}\n`;

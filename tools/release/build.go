@@ -28,6 +28,9 @@ var completions = map[string]string{
 	"powershell": "completions/margay.ps1",
 }
 
+// noticesFile holds the licenses of the third-party code and data in a binary.
+const noticesFile = "THIRD_PARTY_NOTICES"
+
 // builder compiles binaries into work and packages them into dist.
 type builder struct {
 	src        *source
@@ -44,6 +47,9 @@ func (b *builder) build(ctx context.Context, targets []target) error {
 	for _, t := range targets {
 		fmt.Println("building", t)
 		binary, err := b.compile(ctx, t)
+		if err == nil {
+			err = b.writeNotices(ctx, binary)
+		}
 		if err == nil {
 			err = b.writeArchive(t, binary)
 		}
@@ -70,6 +76,17 @@ func (b *builder) compile(ctx context.Context, t target) (string, error) {
 	return binary, err
 }
 
+// noticesOf returns the path of a binary's notices. Each platform links different packages.
+func noticesOf(binary string) string { return filepath.Join(filepath.Dir(binary), noticesFile) }
+
+func (b *builder) writeNotices(ctx context.Context, binary string) error {
+	text, err := command(ctx, b.src.root, host.env(), "go", "run", "-trimpath", "./cmd/internal/notices", binary)
+	if err != nil {
+		return err
+	}
+	return writeFile(noticesOf(binary), []byte(text))
+}
+
 func (b *builder) writeCompletions(ctx context.Context) error {
 	binary, err := b.compile(ctx, host)
 	if err != nil {
@@ -89,7 +106,7 @@ func (b *builder) writeCompletions(ctx context.Context) error {
 
 // writeArchive writes an archive with one top-level directory, named like the archive.
 func (b *builder) writeArchive(t target, binary string) error {
-	sources := map[string]string{filepath.Base(binary): binary}
+	sources := map[string]string{filepath.Base(binary): binary, noticesFile: noticesOf(binary)}
 	for _, name := range []string{"LICENSE", "README.md", "CHANGELOG.md"} {
 		sources[name] = filepath.Join(b.src.root, name)
 	}
@@ -133,7 +150,7 @@ func (b *builder) writeArchive(t target, binary string) error {
 func (b *builder) writeDeb(t target, binary string) error {
 	dir := filepath.Join(b.src.root, "packaging")
 	vars := map[string]string{
-		"VERSION": b.src.version, "ARCH": t.arch, "BINARY": binary,
+		"VERSION": b.src.version, "ARCH": t.arch, "BINARY": binary, "NOTICES": noticesOf(binary),
 		"COMPLETIONS": filepath.Join(b.work, "completions"),
 	}
 	expand := func(name string) string { return vars[name] }

@@ -76,6 +76,7 @@ func TestInstall(t *testing.T) {
 	t.Run("archive", func(t *testing.T) {
 		u := newUser(t, "DIST="+dist)
 		u.follow("From an archive")
+		u.checkNotices("margay_*/margay", "margay_*")
 		contains(t, u.run("margay_*/margay version; rm -r margay_*"), released)
 		u.run("margay demo --cluster")
 	})
@@ -84,6 +85,7 @@ func TestInstall(t *testing.T) {
 		u := newUser(t, "DIST="+dist)
 		u.run(`dpkg-deb --raw-extract "$DIST"/*.deb .`)
 		contains(t, u.run("margay version"), released)
+		u.checkNotices("usr/bin/margay", "usr/share/doc/margay")
 		if !testing.Short() {
 			u.run("mkdir empty; cd empty; margay demo --cluster")
 		}
@@ -94,6 +96,39 @@ func TestInstall(t *testing.T) {
 		u.run(`for script in postinst prerm postrm; do sh -n DEBIAN/$script; done`)
 		u.runUnits()
 	})
+}
+
+// checkNotices compares the notices in dir with the modules that Go reports for the binary.
+func (u *user) checkNotices(binary, dir string) {
+	u.t.Helper()
+	notices := u.run("cat " + dir + "/" + noticesFile)
+	want := []string{
+		"\nGo standard library go1.", "--- src/vendor/golang.org/x/net/LICENSE ---",
+		"--- zstd/internal/xxhash/LICENSE.txt ---", "The fiat-crypto Authors",
+		"== preact ", "SIL OPEN FONT LICENSE", "Federal Aviation",
+		"go mod download -json github.com/hashicorp/raft@v",
+	}
+	modules := u.run("go version -m " + binary + ` | awk '$1 == "dep" && $3 != "(devel)" { print $2 "@" $3 }'`)
+	contains(u.t, modules, "github.com/quic-go/quic-go@")
+	// The user's own module cache may be empty.
+	list := append([]string{"go", "list", "-m", "-f", "{{.Path}} {{.Version}} {{.Dir}}"}, strings.Fields(modules)...)
+	for line := range strings.Lines(must(command(u.t.Context(), checkout, host.env(), list...))) {
+		fields := strings.SplitN(strings.TrimSpace(line), " ", 3)
+		path, version, root := fields[0], fields[1], fields[2]
+		want = append(want, "\n"+path+" "+version+"\n")
+		for _, name := range append(must(filepath.Glob(root+"/LICENSE*")), must(filepath.Glob(root+"/NOTICE*"))...) {
+			text := strings.TrimSpace(strings.ReplaceAll(read(name), "\r\n", "\n"))
+			want = append(want, text)
+			if strings.Contains(text, "Mozilla Public License") {
+				want = append(want, "go mod download -json "+path+"@"+version+"\n")
+			}
+		}
+	}
+	for _, part := range want {
+		if !strings.Contains(notices, part) {
+			u.t.Errorf("%s/%s lacks %.200q", dir, noticesFile, part)
+		}
+	}
 }
 
 // createModule writes a module that holds the README's example.
@@ -169,6 +204,7 @@ func TestEveryTargetBuildsReproducibly(t *testing.T) {
 		}
 		built := u.run("go version -m " + top + "/margay*")
 		contains(t, built, "GOOS="+target.os+"\n", "GOARCH="+target.arch+"\n", "CGO_ENABLED=0")
+		u.checkNotices(top+"/margay*", top)
 		if target.hasDeb() {
 			contains(t, u.run(`dpkg-deb --field "$DIST"/*_`+target.arch+".deb"), "Architecture: "+target.arch)
 		}
