@@ -75,6 +75,9 @@ type InstanceConfig struct {
 	Wall func() time.Time
 	// DataPlane lets the API serve consumer groups, cursors and connections. It is optional.
 	DataPlane api.DataPlane
+	// Gateways lists the HTTPS URLs of the cluster's gateways. The Python and TypeScript clients move
+	// there if their context lists only the control plane. It is optional.
+	Gateways []string
 	// Ready, if set, is called once the catalog is open and the API is served.
 	Ready func(InstanceInfo)
 	// BrokersChanged, if set, is called with the brokers' client addresses before Ready, and

@@ -57,6 +57,38 @@ func TestGatewaysOverTLS(t *testing.T) {
 	}
 }
 
+func TestOnlyTheControlPlaneNamesGateways(t *testing.T) {
+	h := newHome(t)
+	h.ok("cert", "cp1")
+	for _, bad := range []string{"http://web:7424", "web:7424", "https://", "https://me@web", "https://web?a"} {
+		got := h.run("", "controlplane", "--listen", "127.0.0.1:0", "--data", "catalog", "--gateways", bad)
+		if got.code != 2 || !strings.Contains(got.err, "--gateways") {
+			t.Errorf("%s: exit %d\n%s", bad, got.code, got.err)
+		}
+	}
+	const named = "https://a.invalid:7424,https://b.invalid"
+	h.env = append(h.env, "MARGAY_GATEWAYS="+named)
+	plane := h.start("controlplane", "--listen", "127.0.0.1:0", "--data", "catalog", "--write-context", "admin.yaml")
+	plane.await(plane.out, "is ready")
+	k, err := control.LoadContext(h.path("admin.yaml"))
+	h.must(err)
+	gateway := h.start("gateway", "--listen", "127.0.0.1:0", "--brokers", "b1.invalid", "--controlplane", k.HTTP, "--ca", "certs/ca.crt", "-o", "raw")
+	gateway.await(gateway.out, "\n")
+
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(k.CA))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	for url, want := range map[string]string{k.HTTP: named, strings.TrimSpace(gateway.out.String()): ""} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/v1/unknown", nil)
+		resp, err := transport.RoundTrip(req)
+		h.must(err)
+		resp.Body.Close()
+		if got := resp.Header.Get(control.GatewaysHeader); resp.StatusCode != http.StatusNotFound || got != want {
+			t.Errorf("%s: %s names the gateways %q, want %q", url, resp.Status, got, want)
+		}
+	}
+}
+
 func allowsOrigin(t *testing.T, gateway, origin string) bool {
 	t.Helper()
 	req, _ := http.NewRequestWithContext(t.Context(), http.MethodOptions, gateway+"/v1/tenants/t/namespaces/n/streams/s/records", nil)

@@ -62,6 +62,8 @@ type Config struct {
 	Rotation *rotation.Service // if nil, a rotation of the CA is refused
 	// CA returns the PEM certificates that each token lists, or "". It may be nil.
 	CA func() string
+
+	Gateways []string // URLs for [control.GatewaysHeader]; if empty, the header is omitted
 }
 
 // API is the HTTP handler.
@@ -80,6 +82,9 @@ type API struct {
 func New(cfg Config) (*API, error) {
 	a := &API{cfg: cfg, logins: newLimiter(), refusals: newLimiter(), router: chi.NewMux()}
 	a.router.NotFound(func(w http.ResponseWriter, r *http.Request) {
+		if len(cfg.Gateways) > 0 {
+			w.Header().Set(control.GatewaysHeader, strings.Join(cfg.Gateways, ","))
+		}
 		writeProblem(w, control.NewProblem(code.New(code.NotFound, "no such path: %.200q", r.URL.Path), requestID(r.Context())))
 	})
 	a.router.MethodNotAllowed(a.methodNotAllowed)

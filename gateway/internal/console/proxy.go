@@ -57,7 +57,7 @@ func NewProxy(instances []string, ca []byte, log *slog.Logger) (http.Handler, er
 		}
 	}
 	p.forward = httputil.ReverseProxy{
-		Rewrite: p.rewrite, ErrorHandler: p.fail, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		Rewrite: p.rewrite, ModifyResponse: hideGateways, ErrorHandler: p.fail, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		Transport: &http.Transport{
 			TLSClientConfig: trust, ForceAttemptHTTP2: true, MaxConnsPerHost: 64, IdleConnTimeout: time.Minute,
 			DialContext: (&net.Dialer{Timeout: control.DefaultTimeout}).DialContext, TLSHandshakeTimeout: control.DefaultTimeout,
@@ -88,6 +88,12 @@ func (p *proxy) rewrite(r *httputil.ProxyRequest) {
 	for _, name := range []string{"Cookie", "Connection", "Upgrade"} {
 		r.Out.Header.Del(name)
 	}
+}
+
+// hideGateways keeps a client at this gateway. It may be unable to reach those that the control plane names.
+func hideGateways(res *http.Response) error {
+	res.Header.Del(control.GatewaysHeader)
+	return nil
 }
 
 // choose returns an instance that is ready, or else one that responds: without its database, an

@@ -21,7 +21,9 @@ Connect = Callable[..., margay.Client]
 
 # These files do not depend on the kind of server, or need one kind.
 collect_ignore = (
-    ["test_config.py", "test_network.py", "test_docs.py"] if JOINED else ["test_joined.py"]
+    ["test_config.py", "test_network.py", "test_docs.py", "test_separate.py"]
+    if JOINED
+    else ["test_joined.py"]
 )
 
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { blameOf, MargayError } from "./errors.js";
+import { blameOf, gatewaysOf, MargayError } from "./errors.js";
 export const backoffMs = (failures) => Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
 /** The attempts of one call, or of one connection of a subscription. */
 export class Attempts {
@@ -63,11 +63,15 @@ export class Attempts {
             this.#distrust = error.message;
         else if (blame === "down" && this.#distrust)
             error.message += `; also ${this.#distrust}`;
-        if (blame === "no gateway")
+        if (blame === "no gateway") {
             gateways.addSpare();
+            // Only a verified server may decide where the key goes.
+            if (this.#url.startsWith("https:"))
+                gateways.direct(gatewaysOf(error));
+        }
         if (blame === "no gateway" || blame === "untrusted") {
             this.#misfits = (this.#misfits ?? new Set()).add(this.#url);
-            error.retryable = this.#misfits.size < gateways.urls.length;
+            error.retryable = gateways.anyBesides(this.#misfits);
         }
         if (blame !== "failing")
             this.#pin = undefined;
@@ -82,7 +86,7 @@ export class Attempts {
         }
         if (error.code === "unavailable" && !session.gateways.reached) {
             // A wrong address must not take a minute to show.
-            return error.retryable && (this.#failed?.size ?? Infinity) < session.gateways.urls.length;
+            return error.retryable && !!this.#failed && session.gateways.anyBesides(this.#failed);
         }
         return error.retryable;
     }

@@ -25,6 +25,8 @@ export declare class MargayError extends Error {
  */
 export type Blame = "failing" | "down" | "untrusted" | "no gateway";
 export declare const blameOf: (error: MargayError) => Blame | undefined;
+/** Returns the URLs to which a control plane directs its clients, with commas between them. */
+export declare const gatewaysOf: (error: MargayError) => string;
 /** The context file, the environment or an option does not describe a usable connection. */
 export declare class ConfigError extends Error {
     readonly name = "ConfigError";

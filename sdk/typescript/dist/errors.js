@@ -22,6 +22,9 @@ export class MargayError extends Error {
 }
 const blames = new WeakMap();
 export const blameOf = (error) => blames.get(error);
+const namedGateways = new WeakMap();
+/** Returns the URLs to which a control plane directs its clients, with commas between them. */
+export const gatewaysOf = (error) => namedGateways.get(error) ?? "";
 /** The context file, the environment or an option does not describe a usable connection. */
 export class ConfigError extends Error {
     name = "ConfigError";
@@ -51,12 +54,14 @@ export function duration(ms, name) {
     }
     return `${ms.toFixed(3)}ms`;
 }
+const noGatewayHint = "; the address may be a control plane's rather than a gateway's: pass a gateway" +
+    " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
 export function fromProblem(problem) {
     const unknown = problem.class === "unknown";
     // A batch that was partly stored is unknown, even if the rest can never succeed.
     const transient = problem.status >= 500 || problem.status === 429;
     const noGateway = problem.detail.startsWith("no such path");
-    let hint = noGateway ? "; the address may be a control plane's rather than a gateway's" : "";
+    let hint = noGateway ? noGatewayHint : "";
     if (problem.detail === "validation failed" && problem.errors) {
         hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
     }
@@ -88,6 +93,7 @@ export function fromResponse(status, headers, body) {
             blames.set(error, "failing");
     }
     error.retryAfterMs = Number(headers.get("Retry-After")) * 1000 || 0;
+    namedGateways.set(error, headers.get("Margay-Gateways") ?? "");
     return error;
 }
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */

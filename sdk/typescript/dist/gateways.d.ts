@@ -20,4 +20,8 @@ export declare class Gateways {
     leave(url: string): void;
     /** Adds the loopback address of a joined node whose release has a gateway only there. */
     addSpare(): void;
+    /** Replaces the control plane's URLs with the gateways with TLS that it names, once. */
+    direct(header: string): void;
+    /** Reports whether some gateway is not among these. */
+    anyBesides(urls: Set<string>): boolean;
 }

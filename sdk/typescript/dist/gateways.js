@@ -20,6 +20,14 @@ function parseUrls(address, allowPlain = false) {
         return url.href.replace(/\/+$/, "");
     });
 }
+function namedGateways(header) {
+    try {
+        return [...new Set(parseUrls(header, true))].filter((url) => url.startsWith("https:"));
+    }
+    catch {
+        return []; // the caller reports the control plane's own error
+    }
+}
 /**
  * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
  * value tells whether the context's node runs on this machine.
@@ -33,6 +41,8 @@ export class Gateways {
     reached = false;
     /** For the case that none of the others is a gateway. */
     #spare = [];
+    /** Whether a control plane has replaced the URLs. */
+    #directed = false;
     constructor(options) {
         const urls = [...new Set(parseUrls(options.url, options.allowPlain))];
         let plain = [];
@@ -55,5 +65,19 @@ export class Gateways {
     /** Adds the loopback address of a joined node whose release has a gateway only there. */
     addSpare() {
         this.urls.push(...this.#spare.splice(0));
+    }
+    /** Replaces the control plane's URLs with the gateways with TLS that it names, once. */
+    direct(header) {
+        const urls = namedGateways(header);
+        if (urls.length === 0 || this.#directed)
+            return;
+        this.urls = urls;
+        this.url = urls[0];
+        this.reached = false;
+        this.#directed = true;
+    }
+    /** Reports whether some gateway is not among these. */
+    anyBesides(urls) {
+        return this.urls.some((url) => !urls.has(url));
     }
 }

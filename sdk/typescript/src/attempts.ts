@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { blameOf, MargayError } from "./errors.js";
+import { blameOf, gatewaysOf, MargayError } from "./errors.js";
 import type { Call, Session } from "./session.js";
 
 export const backoffMs = (failures: number) =>
@@ -67,10 +67,14 @@ export class Attempts {
     // A dead address must not hide that the live ones have another CA.
     if (blame === "untrusted") this.#distrust = error.message;
     else if (blame === "down" && this.#distrust) error.message += `; also ${this.#distrust}`;
-    if (blame === "no gateway") gateways.addSpare();
+    if (blame === "no gateway") {
+      gateways.addSpare();
+      // Only a verified server may decide where the key goes.
+      if (this.#url.startsWith("https:")) gateways.direct(gatewaysOf(error));
+    }
     if (blame === "no gateway" || blame === "untrusted") {
       this.#misfits = (this.#misfits ?? new Set<string>()).add(this.#url);
-      error.retryable = this.#misfits.size < gateways.urls.length;
+      error.retryable = gateways.anyBesides(this.#misfits);
     }
     if (blame !== "failing") this.#pin = undefined;
     gateways.leave(this.#url);
@@ -85,7 +89,7 @@ export class Attempts {
     }
     if (error.code === "unavailable" && !session.gateways.reached) {
       // A wrong address must not take a minute to show.
-      return error.retryable && (this.#failed?.size ?? Infinity) < session.gateways.urls.length;
+      return error.retryable && !!this.#failed && session.gateways.anyBesides(this.#failed);
     }
     return error.retryable;
   }

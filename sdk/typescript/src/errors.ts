@@ -37,6 +37,11 @@ const blames = new WeakMap<MargayError, Blame>();
 
 export const blameOf = (error: MargayError) => blames.get(error);
 
+const namedGateways = new WeakMap<MargayError, string>();
+
+/** Returns the URLs to which a control plane directs its clients, with commas between them. */
+export const gatewaysOf = (error: MargayError) => namedGateways.get(error) ?? "";
+
 /** The context file, the environment or an option does not describe a usable connection. */
 export class ConfigError extends Error {
   override readonly name = "ConfigError";
@@ -81,12 +86,16 @@ export interface Problem {
   errors?: { path: string; message: string }[];
 }
 
+const noGatewayHint =
+  "; the address may be a control plane's rather than a gateway's: pass a gateway" +
+  " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
+
 export function fromProblem(problem: Problem): MargayError {
   const unknown = problem.class === "unknown";
   // A batch that was partly stored is unknown, even if the rest can never succeed.
   const transient = problem.status >= 500 || problem.status === 429;
   const noGateway = problem.detail.startsWith("no such path");
-  let hint = noGateway ? "; the address may be a control plane's rather than a gateway's" : "";
+  let hint = noGateway ? noGatewayHint : "";
   if (problem.detail === "validation failed" && problem.errors) {
     hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
   }
@@ -114,6 +123,7 @@ export function fromResponse(status: number, headers: Headers, body: string): Ma
     if (status >= 500) blames.set(error, "failing");
   }
   error.retryAfterMs = Number(headers.get("Retry-After")) * 1000 || 0;
+  namedGateways.set(error, headers.get("Margay-Gateways") ?? "");
   return error;
 }
 

@@ -24,6 +24,14 @@ function parseUrls(address: string, allowPlain = false): string[] {
   });
 }
 
+function namedGateways(header: string): string[] {
+  try {
+    return [...new Set(parseUrls(header, true))].filter((url) => url.startsWith("https:"));
+  } catch {
+    return []; // the caller reports the control plane's own error
+  }
+}
+
 /**
  * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
  * value tells whether the context's node runs on this machine.
@@ -39,6 +47,8 @@ export class Gateways {
   reached = false;
   /** For the case that none of the others is a gateway. */
   #spare: string[] = [];
+  /** Whether a control plane has replaced the URLs. */
+  #directed = false;
 
   constructor(options: { url: string; allowPlain?: boolean; [fromContext]?: Origin | undefined }) {
     const urls = [...new Set(parseUrls(options.url, options.allowPlain))];
@@ -62,5 +72,20 @@ export class Gateways {
   /** Adds the loopback address of a joined node whose release has a gateway only there. */
   addSpare() {
     this.urls.push(...this.#spare.splice(0));
+  }
+
+  /** Replaces the control plane's URLs with the gateways with TLS that it names, once. */
+  direct(header: string) {
+    const urls = namedGateways(header);
+    if (urls.length === 0 || this.#directed) return;
+    this.urls = urls;
+    this.url = urls[0] as string;
+    this.reached = false;
+    this.#directed = true;
+  }
+
+  /** Reports whether some gateway is not among these. */
+  anyBesides(urls: Set<string>): boolean {
+    return this.urls.some((url) => !urls.has(url));
   }
 }

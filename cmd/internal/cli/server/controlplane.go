@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -64,6 +65,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.StringVar(&f.instance.PostgresFile, "postgres-file", "", "file with that URL, read again for each new connection")
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+command.DefaultHTTPPort, "address to listen on")
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
+	flags.StringSliceVar(&f.instance.Gateways, "gateways", nil, "HTTPS URLs of the gateways, to which the Python and TypeScript clients are directed")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
 	flags.StringVar(&f.brokerCA, "broker-ca", "", "PEM file with the brokers' tls.ca, if they have one")
 	flags.BoolVar(&f.instance.RestoreAdminKey, "restore-admin-key", false, "make the admin key valid again if it was revoked")
@@ -75,7 +77,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
 	flags.IntVar((*int)(&f.instance.MaxFormat), "max-format", 0, maxFormatUsage)
 	trustedProxiesFlag(flags, &f.proxies)
-	command.FromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "max-format", "postgres", "postgres-file", "log-level", "log-format")
+	command.FromEnvironment(flags, "gateways", "heal-after", "rebalance-after", "max-moves", "max-format", "postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
 
@@ -118,6 +120,14 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 			return cfg, errors.New("--advertise: want https://HOST:PORT")
 		}
 		f.advertise[i] = "https://" + host
+	}
+	for i, address := range cfg.Gateways {
+		// Clients send their keys there, so they accept nothing else.
+		u, err := url.Parse(strings.TrimSpace(address))
+		if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(address, "?#") {
+			return cfg, errors.New("--gateways: want https://HOST:PORT")
+		}
+		cfg.Gateways[i] = u.String()
 	}
 	cfg.DataPlane, err = f.dataPlane()
 	return cfg, errors.Join(err, cfg.Validate())

@@ -112,6 +112,14 @@ def resolve(options: Options) -> Config:
     )
 
 
+def named_gateways(header: str) -> list[Address]:
+    """Returns the gateways that a control plane names. It omits those without TLS."""
+    try:
+        return [_address(url) for url in _parse_urls(header, True) if url.scheme == "https"]
+    except ConfigError:
+        return []
+
+
 def _is_this_machine(host: str) -> bool:
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]

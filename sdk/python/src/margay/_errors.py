@@ -39,6 +39,7 @@ class MargayError(Exception):
         self.retry_after = 0.0
         self._local = False  # the cause may lie with this gateway, so that another may succeed
         self._misfit = False  # the address is not that of a usable gateway
+        self._gateways = ""  # the URLs to which a control plane directs its clients
 
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
@@ -89,7 +90,10 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
         error.message += ": " + "; ".join(faults)
     if error.message.startswith("no such path"):
         error._misfit = True
-        error.message += "; the address may be a control plane's rather than a gateway's"
+        error.message += (
+            "; the address may be a control plane's rather than a gateway's: pass a gateway"
+            " as url or MARGAY_ADDRESS, or start the control plane with --gateways"
+        )
     return error
 
 
@@ -107,6 +111,7 @@ def from_response(response: Response) -> MargayError:
         error._local = status >= 500
     if (wait := response.headers.get("Retry-After", "")).isdecimal():
         error.retry_after = int(wait)
+    error._gateways = response.headers.get("Margay-Gateways", "")
     return error
 
 

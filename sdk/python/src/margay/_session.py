@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
-from ._config import Config, check_token
+from ._config import Config, check_token, named_gateways
 from ._errors import MargayError, from_network, from_response
 from ._http import Address, NetworkError, Request, Response
 
@@ -74,6 +74,7 @@ class Session:
         self.addresses = config.addresses
         self.address = config.addresses[0]  # the one in use
         self.reached = False  # a gateway has responded
+        self._directed = False  # a control plane has replaced the addresses
 
     def token(self) -> str:
         token = self.config.token
@@ -82,12 +83,22 @@ class Session:
     def leave(self, address: Address) -> None:
         """Moves on from a gateway that failed, unless another request has done so."""
         if address is self.address:
-            addresses = self.addresses
-            self.address = addresses[(addresses.index(address) + 1) % len(addresses)]
+            addresses = self.addresses  # another thread may have replaced them
+            index = addresses.index(address) if address in addresses else -1
+            self.address = addresses[(index + 1) % len(addresses)]
 
     def add_spare(self) -> None:
         """Adds the loopback address of a joined node whose release has a gateway only there."""
-        self.addresses = self.config.addresses + self.config.spare
+        if not self._directed:
+            self.addresses = self.config.addresses + self.config.spare
+
+    def direct(self, gateways: list[Address]) -> None:
+        """Replaces the control plane's addresses with the gateways that it names, once."""
+        if gateways and not self._directed:
+            self.addresses = gateways
+            self.address = gateways[0]
+            self.reached = False
+            self._directed = True
 
 
 class Attempts:
@@ -173,6 +184,8 @@ class Attempts:
             self._misfits.add(self._address)
             if not unreachable:  # a member has responded, and has no gateway at this port
                 session.add_spare()
+            if self._address.tls:  # only a verified server may decide where the key goes
+                session.direct(named_gateways(error._gateways))
             error.retryable = not self._misfits.issuperset(session.addresses)
         if unreachable or error.code == "shutting_down":
             self._pin = None
