@@ -30,6 +30,7 @@ x-controlplane: &controlplane
   environment:
     MARGAY_POSTGRES: postgres://margay@postgres/margay?sslmode=disable
     PGPASSWORD: &password ${POSTGRES_PASSWORD:?set it in deploy/compose/.env}
+    MARGAY_GATEWAYS: https://gateway-tls:7434
     # For commands that run in the container.
     MARGAY_CONTEXT: /var/lib/margay/admin.yaml
     MARGAY_CA: /var/lib/margay/certs/ca.crt
@@ -105,6 +106,25 @@ services:
       <<: *check
       test: [CMD, margay, probe, "http://127.0.0.1:7424/readyz"]
 
+  # For the Python and TypeScript clients, which send a context's key only over TLS.
+  gateway-tls:
+    <<: *margay
+    restart: unless-stopped
+    command:
+      - gateway
+      - --listen=0.0.0.0:7434
+      - --tls-cert=/var/lib/margay/certs/gateway-tls.crt
+      - --tls-key=/var/lib/margay/certs/gateway-tls.key
+      - --brokers=b1:7420,b2:7430,b3:7440
+      - --controlplane=https://cp1:7421,https://cp2:7431
+      - --ca=/var/lib/margay/certs/ca.crt
+    ports: ["127.0.0.1:7434:7434"]
+    volumes: ["gateway-tls:/var/lib/margay:ro"]
+    depends_on: { <<: *cluster, gateway-tls-cert: *done }
+    healthcheck:
+      <<: *check
+      test: [CMD, margay, probe, --ca=/var/lib/margay/certs/ca.crt, "https://127.0.0.1:7434/readyz"]
+
   postgres:
     image: postgres:17
     restart: unless-stopped
@@ -168,6 +188,10 @@ services:
     <<: *cert
     command: [cp2, --role=controlplane]
     volumes: ["ca:/var/lib/margay-ca:ro", "cp2:/var/lib/margay"]
+  gateway-tls-cert:
+    <<: *cert
+    command: [gateway-tls, --role=gateway]
+    volumes: ["ca:/var/lib/margay-ca:ro", "gateway-tls:/var/lib/margay"]
   metrics-key:
     <<: *margay
     command: [key, create, prometheus, --grant=metrics, --expires-in=0, --key-out=/var/lib/margay/metrics.key]
@@ -183,6 +207,7 @@ volumes:
   b3:
   cp1:
   cp2:
+  gateway-tls:
   postgres:
   prometheus:
   grafana:

@@ -8,6 +8,6 @@ scrape_configs:
     tls_config: { ca_file: /trust/ca.crt }
     authorization: { credentials_file: /var/lib/margay/metrics.key }
     static_configs:
-      - targets: ["b1:7423", "b2:7423", "b3:7423", "cp1:7421", "cp2:7431"]
+      - targets: ["b1:7423", "b2:7423", "b3:7423", "cp1:7421", "cp2:7431", "gateway-tls:7434"]
       - targets: ["gateway:7424"]
         labels: { __scheme__: http }

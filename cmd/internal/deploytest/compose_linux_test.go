@@ -156,6 +156,7 @@ func TestComposeCluster(t *testing.T) {
 		p := &project{lab: l, running: map[string]*container{}}
 		check(json.Unmarshal([]byte(must(loadCompose())), p))
 		p.awaitHealthy("gateway")
+		p.awaitHealthy("gateway-tls")
 		monitor, cli := prometheus{l, p.up("prometheus").ip}, p.up("cp1")
 		for _, args := range []string{
 			"stream create orders --shards 3", "pub orders first", "cache create prices", "put prices tea 3", "get prices tea",
@@ -168,8 +169,9 @@ func TestComposeCluster(t *testing.T) {
 		p.checkPublished("tcp", append(strings.Split(app.HTTP, ","), app.Addresses...))
 		readFirst := func() { l.awaitRecord("http://"+p.up("gateway").ip+":7424", app.APIKey, nil, "first") }
 		readFirst()
+		p.checkPublished("tcp", []string{l.readThroughNamedGateway(app, "first")})
 
-		monitor.awaitData("sum(up) == 6")
+		monitor.awaitData("sum(up) == 7")
 		monitor.checkDashboard(func() { cli.margay("pub orders more") })
 		monitor.checkRuleSelectors()
 		// The excluded alerts depend on the machine's speed and disk.
@@ -189,6 +191,7 @@ func TestComposeCluster(t *testing.T) {
 			}
 		}
 		p.up("metrics-key").wait()
+		p.awaitHealthy("gateway-tls")
 		readFirst()
 		monitor.awaitData(quiet)
 	})

@@ -4,8 +4,10 @@ package deploytest
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"margay.dev/wire/await"
+	"margay.dev/wire/control"
 )
 
 const repository = "../../../"
@@ -192,4 +195,27 @@ func (l *lab) awaitRecord(gateway, key string, trust *tls.Config, value string) 
 		}
 		return err
 	})
+}
+
+// readThroughNamedGateway reads a record as the Python and TypeScript clients do: from the gateway
+// that the context's control plane names, with the context's CA. It returns the gateway's URL.
+func (l *lab) readThroughNamedGateway(app *control.Context, value string) string {
+	l.Helper()
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(app.CA))
+	locate := func(url string) (string, *tls.Config) {
+		name, port, _ := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
+		return "https://" + l.names[name] + ":" + port, &tls.Config{RootCAs: roots, ServerName: name}
+	}
+	plane, trust := locate(strings.Split(app.HTTP, ",")[0])
+	web := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}}
+	res := must(web.Get(plane + "/v1/tenants/default/namespaces/default/streams/orders/records"))
+	res.Body.Close()
+	named := res.Header.Get(control.GatewaysHeader)
+	if named == "" {
+		l.Fatalf("the control plane responds with %s, and names no gateway", res.Status)
+	}
+	gateway, trust := locate(named)
+	l.awaitRecord(gateway, app.APIKey, trust, value)
+	return named
 }
