@@ -1,5 +1,6 @@
 #!/bin/sh
-# Replaces the outdated control plane pods of a release, and then its brokers, one at a time.
+# Replaces the outdated pods of a release, one at a time: its joined nodes, or else its control plane
+# pods and then its brokers.
 #
 # Usage: update.sh RELEASE [KUBECTL_FLAG...]
 #
@@ -44,7 +45,7 @@ ready() {
 
 healthy() {
   for each in $pods; do ready "$each" || return 1; done
-  k exec "$release-controlplane-0" -- margay status
+  k exec "$first-0" -- margay status
 }
 
 evict() {
@@ -54,9 +55,14 @@ evict() {
 
 replaced() { [ "$(revision "$1")" = "$2" ] && ready "$1"; }
 
-namespace=$(field "statefulset/$release-broker" .metadata.namespace)
+joined=$(k get "statefulset/$release-node" --ignore-not-found -o name)
+sets="$release-controlplane $release-broker"
+[ -z "$joined" ] || sets=$release-node
+first=${sets%% *}
+
+namespace=$(field "statefulset/$first" .metadata.namespace)
 pods=
-for set in "$release-controlplane" "$release-broker"; do
+for set in $sets; do
   strategy=$(field "statefulset/$set" .spec.updateStrategy.type)
   if [ "$strategy" != OnDelete ]; then
     echo "$set has the update strategy $strategy, so Kubernetes may stop a second pod; set OnDelete" >&2

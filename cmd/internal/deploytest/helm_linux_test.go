@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"margay.dev/cmd/internal/config"
+	"margay.dev/wire/control"
 )
 
 const (
@@ -165,6 +166,9 @@ func TestChartCluster(t *testing.T) {
 			l.awaitRecord(r.pods["m-gateway-0"].url("https", "http", ""), key, &tls.Config{RootCAs: roots, ServerName: "m-gateway.prod.svc"}, value)
 		}
 		readRecord("first")
+		l.resolve("m-gateway.prod.svc.cluster.local", r.pods["m-gateway-0"].ip)
+		app := cli("key create sdk --grant subscribe:* --context-out -")
+		l.readThroughNamedGateway(must(control.LoadContext(write(l.dir+"/app.yaml", app, 0o600))), "first")
 		scrape := r.objects["PodMonitor/m-monitoring"].Spec.PodMetricsEndpoints[0]
 		for name, p := range r.pods {
 			l.await("the metrics of "+name, func() error {

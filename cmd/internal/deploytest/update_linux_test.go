@@ -19,6 +19,7 @@ func TestUpdateStopsNoPodWhileAnotherIsUnhealthy(t *testing.T) {
 		{"unready", "", planes + " m-broker-2 m-broker-1 m-broker-0", true},
 		{"evicted", "m-broker-1\n", "m-broker-1 " + planes + " m-broker-2 m-broker-0", true},
 		{"unready", "m-broker-0\n", "", false},
+		{"joined", "", "m-node-2 m-node-1 m-node-0", true},
 		{"degraded", "", "", false},
 		{"rolling", "", "", false},
 		{"breaks-m-broker-2", "", planes + " m-broker-2", false},

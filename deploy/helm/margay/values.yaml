@@ -2,7 +2,15 @@
 image: margay:dev
 imagePullSecrets: []
 
-# The chart creates no secrets. docs/guide/deploy.md shows how to create these two.
+# joined: one StatefulSet of nodes that need nothing else. The section broker configures them.
+# separate: brokers, a control plane over Postgres, and gateways.
+# A release keeps the mode that it was installed with.
+mode: separate
+
+# For the joined mode: a secret whose key "secret" admits nodes, with at least 32 characters.
+joinSecret: "" # if empty, the chart generates one
+
+# For the separate mode. docs/guide/deploy.md shows how to create these two.
 caSecret: margay-ca # ca.crt, ca.key and controlplane.secret, from `margay cert`
 postgresSecret: margay-postgres # url; all of its keys are also files in /etc/margay/postgres
 
@@ -33,7 +41,7 @@ broker:
     requests: { cpu: 1, memory: 2Gi }
     limits: { memory: 2Gi }
 
-controlplane:
+controlplane: # separate mode only
   replicas: 2
   onePerNode: false
   resources:
@@ -44,7 +52,7 @@ kafka:
   enabled: false # serves Kafka clients on port 9092 of each broker; see docs/guide/kafka.md
   # Set create_topics, default_partitions and default_retention under broker.config.kafka.
 
-gateway:
+gateway: # separate mode only
   replicas: 1 # 0 for none
   onePerNode: false
   plainHTTP: false # for an ingress that cannot use TLS to its backends
@@ -53,15 +61,16 @@ gateway:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 1Gi }
 
-# For clients outside Kubernetes. If domain is set, each broker and control plane pod gets a
+# For clients outside Kubernetes. If domain is set, each node, broker and control plane pod gets a
 # LoadBalancer service and advertises POD.DOMAIN. Those names must also resolve inside the cluster.
 external:
   domain: ""
-  protocol: both # of the brokers' load balancers; UDP or TCP if your cloud cannot mix them
+  protocol: both # of the brokers' load balancers; in the separate mode, also UDP or TCP
   annotations: {}
 
 monitoring:
-  keySecret: "" # a secret whose "key" is a metrics key; creates a PodMonitor
+  # A secret whose "key" is a metrics key; creates a PodMonitor. In the joined mode it also needs "ca.crt".
+  keySecret: ""
   rules: "" # --set-file with deploy/monitoring/alerts.yaml; creates a PrometheusRule
   dashboard: "" # --set-file with deploy/monitoring/dashboard.json; creates a ConfigMap
   repositoryURL: "" # prefix for the runbook links, such as https://git.example.com/margay/blob/main

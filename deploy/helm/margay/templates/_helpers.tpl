@@ -1,5 +1,15 @@
 {{/* Most helpers take a component: (dict "root" $ "role" "broker"). */}}
 
+{{/* "true" in the joined mode, and otherwise empty. Takes the root. --reuse-values may omit mode. */}}
+{{- define "margay.joined" -}}
+{{- if eq (toString .Values.mode) "joined" }}true{{ end }}
+{{- end }}
+
+{{/* The section of the values that configures the component. */}}
+{{- define "margay.section" -}}
+{{- ternary "broker" .role (eq .role "node") }}
+{{- end }}
+
 {{- define "margay.name" -}}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,38}$" .root.Release.Name) }}
 {{- fail "the release name must start with a letter and have at most 39 letters, digits and hyphens" }}
@@ -38,6 +48,7 @@ labels: {{- include "margay.labels" . | nindent 2 }}
 {{/*
 With Parallel pod management, a rolling update can stop a pod while another is unready, and before
 Kubernetes 1.34 it ignores minReadySeconds. deploy/helm/update.sh replaces the pods instead.
+OrderedReady would deadlock, because the first pod turns ready only together with others.
 */}}
 {{- define "margay.updates" -}}
 podManagementPolicy: Parallel
@@ -48,7 +59,7 @@ minReadySeconds: {{ .Values.minReadySeconds }}
 {{/* Fields of every container. Ends with the list env, which the caller may continue. */}}
 {{- define "margay.container" -}}
 image: {{ .root.Values.image | quote }}
-resources: {{ toJson (get .root.Values .role).resources }}
+resources: {{ toJson (get .root.Values (include "margay.section" .)).resources }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
@@ -59,12 +70,9 @@ env:
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
 {{- end }}
 
-{{/*
-Fields of every pod. Ends with the list volumes, which the caller may continue. Only the init
-container mounts the CA. It writes the pod's certificate to memory.
-*/}}
+{{/* Fields of every pod. */}}
 {{- define "margay.pod" -}}
-{{- $values := get .root.Values .role }}
+{{- $values := get .root.Values (include "margay.section" .) }}
 {{- $selector := dict "matchLabels" (include "margay.labels" . | fromYaml) }}
 {{- $node := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector -}}
 automountServiceAccountToken: false
@@ -86,6 +94,14 @@ affinity:
         podAffinityTerm:
           topologyKey: topology.kubernetes.io/zone
           labelSelector: {{ toJson $selector }}
+{{- end }}
+
+{{/*
+Fields of every pod in the separate mode. Ends with the list volumes, which the caller may continue.
+Only the init container mounts the CA. It writes the pod's certificate to memory.
+*/}}
+{{- define "margay.podWithCertificate" -}}
+{{ include "margay.pod" . }}
 initContainers:
   - name: cert
     {{- include "margay.container" . | nindent 4 }}
@@ -120,19 +136,19 @@ volumes:
         {{- end }}
 {{- end }}
 
-{{/* Takes the scheme, and the path of the readiness probe. */}}
+{{/* Takes the scheme, the path of the readiness probe, and an optional port. */}}
 {{- define "margay.probes" -}}
 startupProbe: # a new broker does not respond until it has reached the control plane
-  httpGet: { path: /livez, port: http, scheme: {{ .scheme }} }
+  httpGet: { path: /livez, port: {{ .port | default "http" }}, scheme: {{ .scheme }} }
   periodSeconds: 2
   timeoutSeconds: 2
   failureThreshold: 300
 livenessProbe:
-  httpGet: { path: /livez, port: http, scheme: {{ .scheme }} }
+  httpGet: { path: /livez, port: {{ .port | default "http" }}, scheme: {{ .scheme }} }
   timeoutSeconds: 5
   failureThreshold: 6
 readinessProbe:
-  httpGet: { path: {{ .ready }}, port: http, scheme: {{ .scheme }} }
+  httpGet: { path: {{ .ready }}, port: {{ .port | default "http" }}, scheme: {{ .scheme }} }
   periodSeconds: 5
   timeoutSeconds: 5
   successThreshold: 2
@@ -150,4 +166,26 @@ readinessProbe:
 {{- $timeout := include "margay.seconds" ($shutdown.timeout | default "0s") | int }}
 {{- $automatic := add (include "margay.seconds" ($shutdown.grace | default "1s")) 80 }}
 {{- add ($timeout | default $automatic) 10 }}
+{{- end }}
+
+{{/* The environment of a process that holds shards. Continues the list env. */}}
+{{- define "margay.brokerEnv" -}}
+# Brokers dial each other by IP address, so replication never waits for a DNS cache.
+- name: MARGAY_CLUSTER_PEER_ADVERTISE
+  valueFrom: { fieldRef: { fieldPath: status.podIP } }
+- name: MARGAY_CLUSTER_RACK
+  valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+{{- end }}
+
+{{/* The volume of a process that holds shards. Takes the root. */}}
+{{- define "margay.claims" -}}
+volumeClaimTemplates:
+  - metadata: { name: data }
+    spec:
+      accessModes: [ReadWriteOnce]
+      {{- with .Values.broker.storageClass }}
+      storageClassName: {{ quote . }}
+      {{- end }}
+      resources:
+        requests: { storage: {{ .Values.broker.storage }} }
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if not (include "margay.joined" .) }}
 {{- $c := dict "root" . "role" "broker" }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -17,17 +18,13 @@ spec:
         {{- with .Values.broker.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       terminationGracePeriodSeconds: {{ include "margay.stopSeconds" . }}
-      {{- include "margay.pod" $c | nindent 6 }}
+      {{- include "margay.podWithCertificate" $c | nindent 6 }}
         - name: config
           configMap: { name: {{ include "margay.name" $c }} }
       containers:
         - name: broker
           {{- include "margay.container" $c | nindent 10 }}
-            # Brokers dial each other by IP address, so replication never waits for a DNS cache.
-            - name: MARGAY_CLUSTER_PEER_ADVERTISE
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - name: MARGAY_CLUSTER_RACK
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            {{- include "margay.brokerEnv" . | nindent 12 }}
           args:
             - broker
             - --config=/etc/margay/broker.yaml
@@ -55,18 +52,11 @@ spec:
             - { name: data, mountPath: /var/lib/margay }
             - { name: run, mountPath: /run/margay, readOnly: true }
             - { name: config, mountPath: /etc/margay, readOnly: true }
-  volumeClaimTemplates:
-    - metadata: { name: data }
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.broker.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: { storage: {{ .Values.broker.storage }} }
+  {{- include "margay.claims" . | nindent 2 }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "margay.metadata" $c | nindent 2 }}
 data:
   broker.yaml: | {{- toYaml .Values.broker.config | nindent 4 }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if not (include "margay.joined" .) }}
 {{- $c := dict "root" . "role" "controlplane" }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -15,7 +16,7 @@ spec:
         kubectl.kubernetes.io/default-container: controlplane
         {{- with .Values.controlplane.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      {{- include "margay.pod" $c | nindent 6 }}
+      {{- include "margay.podWithCertificate" $c | nindent 6 }}
         - name: postgres
           secret: { secretName: {{ quote .Values.postgresSecret }}, defaultMode: 0440 }
       containers:
@@ -25,6 +26,10 @@ spec:
               value: /etc/margay/postgres/url
             - name: MARGAY_CONTEXT # for kubectl exec
               value: /run/margay/admin.yaml
+            {{- if and .Values.gateway.replicas (not .Values.gateway.plainHTTP) }}
+            - name: MARGAY_GATEWAYS # not a flag, which the images of earlier releases would refuse
+              value: https://{{ include "margay.domain" (dict "root" . "role" "gateway") }}:7424
+            {{- end }}
           args:
             - controlplane
             - --name=$(POD_NAME)
@@ -39,3 +44,4 @@ spec:
           volumeMounts:
             - { name: run, mountPath: /run/margay }
             - { name: postgres, mountPath: /etc/margay/postgres, readOnly: true }
+{{- end }}

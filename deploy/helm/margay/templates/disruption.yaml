@@ -1,4 +1,6 @@
-{{- range list "broker" "controlplane" "gateway" }}
+{{- $roles := list "broker" "controlplane" "gateway" }}
+{{- if include "margay.joined" . }}{{ $roles = list "node" }}{{ end }}
+{{- range $roles }}
 {{- $c := dict "root" $ "role" . }}
 ---
 apiVersion: policy/v1

@@ -1,3 +1,4 @@
+{{- if not (include "margay.joined" .) }}
 {{- $c := dict "root" . "role" "gateway" }}
 apiVersion: apps/v1
 kind: Deployment
@@ -13,7 +14,7 @@ spec:
         kubectl.kubernetes.io/default-container: gateway
         {{- with .Values.gateway.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      {{- include "margay.pod" $c | nindent 6 }}
+      {{- include "margay.podWithCertificate" $c | nindent 6 }}
       containers:
         - name: gateway
           {{- include "margay.container" $c | nindent 10 }}
@@ -52,3 +53,4 @@ spec:
   sessionAffinity: ClientIP # a queue receipt works only at the gateway that issued it
   ports:
     - { name: {{ lower $scheme }}, port: 7424 }
+{{- end }}

@@ -10,23 +10,31 @@ spec:
   selector:
     matchLabels: {{- include "margay.labels" (dict "root" .) | nindent 6 }}
   podMetricsEndpoints:
-    - port: http
+    {{- $joined := include "margay.joined" . }}
+    {{- /* A joined node serves its control plane's metrics on a second port. */}}
+    {{- range $port := ternary (list "http") (list "http" "control") (empty $joined) }}
+    - port: {{ $port }}
       scheme: https
       authorization:
         credentials: { name: {{ quote $m.keySecret }}, key: key }
       tlsConfig:
         serverName: localhost # in every certificate, unlike the pod's IP address
         ca:
-          secret: { name: {{ quote .Values.caSecret }}, key: ca.crt }
+          secret: { name: {{ quote (ternary $.Values.caSecret $m.keySecret (empty $joined)) }}, key: ca.crt }
       relabelings:
-        - { targetLabel: job, replacement: margay/{{ .Release.Namespace }}/{{ .Release.Name }} }
+        - { targetLabel: job, replacement: margay/{{ $.Release.Namespace }}/{{ $.Release.Name }} }
+        {{- if eq $port "control" }}
+        - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name], replacement: $1/control }
+        {{- else }}
         - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
-        {{- if .Values.gateway.plainHTTP }}
+        {{- end }}
+        {{- if $.Values.gateway.plainHTTP }}
         - sourceLabels: [__meta_kubernetes_pod_container_name]
           regex: gateway
           targetLabel: __scheme__
           replacement: http
         {{- end }}
+    {{- end }}
 {{- end }}
 {{- with $m.rules }}
 {{- if not (fromYaml .).groups }}{{ fail "monitoring.rules has no groups: set it with --set-file" }}{{ end }}

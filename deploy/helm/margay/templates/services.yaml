@@ -8,7 +8,12 @@
 {{- end }}
 {{- $tcp = append $tcp (dict "name" "kafka" "port" 9092 "protocol" "TCP") }}
 {{- end }}
-{{- range $role, $ports := dict "broker" (prepend $tcp $quic) "controlplane" (list $https) }}
+{{- $services := dict "broker" (prepend $tcp $quic) "controlplane" (list $https) }}
+{{- if include "margay.joined" . }}
+{{- $control := dict "name" "control" "port" 7423 "protocol" "TCP" }}
+{{- $services = dict "node" (concat (list $quic) $tcp (list $https $control)) }}
+{{- end }}
+{{- range $role, $ports := $services }}
 {{- $c := dict "root" $ "role" $role }}
 ---
 apiVersion: v1
@@ -17,11 +22,12 @@ metadata: {{- include "margay.metadata" $c | nindent 2 }}
 spec:
   clusterIP: None
   # An unready broker may still lead shards, and an unready instance still issues tokens.
+  # Joined nodes turn ready only after they have found each other.
   publishNotReadyAddresses: true
   selector: {{- include "margay.labels" $c | nindent 4 }}
   ports: {{ toJson $ports }}
 {{- if $.Values.external.domain }}
-{{- range $i := until (int (get $.Values $role).replicas) }}
+{{- range $i := until (int (get $.Values (include "margay.section" $c)).replicas) }}
 {{- $pod := printf "%s-%d" (include "margay.name" $c) $i }}
 ---
 apiVersion: v1
