@@ -96,6 +96,8 @@ func TestInstall(t *testing.T) {
 		u.run(`for script in postinst prerm postrm; do sh -n DEBIAN/$script; done`)
 		u.runUnits()
 	})
+
+	t.Run("three hosts", func(t *testing.T) { joinUnits(t, dist) })
 }
 
 // checkNotices compares the notices in dir with the modules that Go reports for the binary.
@@ -145,45 +147,6 @@ func (u *user) runExample() {
 func (u *user) runHarness(env string) {
 	check(u.t, writeFile(filepath.Join(u.dir, "failover_test.go"), []byte(read("testdata/failover_test.go"))))
 	contains(u.t, u.run(env+" go test -count=1 -v"), "--- PASS: TestFailover")
-}
-
-// runUnits runs the services of an unpacked package. Only their root directory and ports differ
-// from an installed one.
-func (u *user) runUnits() {
-	u.run(`sed -Ei "s#(/etc|/var/lib|/usr/bin)/margay#$PWD&#g" etc/margay/* usr/lib/systemd/system/*`)
-	const roundTrip = "; margay stream create s; margay pub s hello; margay sub s --end"
-
-	u.start(u.unit("margay") + anyPorts)
-	contains(u.t, u.run("export MARGAY_CONTEXT=var/lib/margay/serve/data/context.yaml"+roundTrip), "hello")
-
-	u.run("margay cert --dir etc/margay/certs --host 127.0.0.1 b1 cp1")
-	controlPlane := u.start(u.unit("margay-controlplane") + " --listen 127.0.0.1:0")
-	u.run("sed -i s#https://127.0.0.1:7421#" + controlPlane.HTTP + "# etc/margay/*.*")
-	broker := u.start(u.unit("margay-broker") + anyPorts + " --peer-listen 127.0.0.1:0")
-	address := strings.TrimPrefix(broker.Address, "margay://")
-	u.run("sed -i s#127.0.0.1:7420#" + address + "# etc/margay/gateway.env")
-	context := "export MARGAY_CONTEXT=var/lib/margay/controlplane/admin.yaml"
-	u.run(context + `; timeout 60 sh -c 'until grep -q ` + address + ` $MARGAY_CONTEXT; do sleep 0.1; done'`)
-	contains(u.t, u.run(context+roundTrip), "hello")
-	u.start(u.unit("margay-gateway") + " --listen 127.0.0.1:0")
-}
-
-// unit translates a systemd unit into a shell script.
-func (u *user) unit(name string) string {
-	setup, start := "set -a; ", ""
-	for line := range strings.SplitSeq(read(u.dir, "usr/lib/systemd/system", name+".service"), "\n") {
-		switch key, value, _ := strings.Cut(line, "="); key {
-		case "Environment":
-			setup += value + "; "
-		case "EnvironmentFile":
-			setup += ". " + value + "; "
-		case "StateDirectory":
-			setup += "mkdir -p var/lib/" + value + "; "
-		case "ExecStart":
-			start = "exec " + value
-		}
-	}
-	return setup + start
 }
 
 func TestEveryTargetBuildsReproducibly(t *testing.T) {

@@ -66,15 +66,22 @@ func (u *user) run(script string) string {
 	return string(out)
 }
 
-// follow runs the first commands below a heading of the install page, and keeps what they export.
-func (u *user) follow(heading string) {
+// commandsBelow returns the first commands below a heading of the install page.
+func (u *user) commandsBelow(heading string) string {
 	u.t.Helper()
-	_, section, _ := strings.Cut(read(checkout, "docs/guide/install.md"), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(read(checkout, "docs/guide/install.md"), "\n"+heading+"\n")
 	_, block, _ := strings.Cut(section, "```sh\n")
 	script, _, ok := strings.Cut(block, "```")
 	if !ok {
 		u.t.Fatalf("the install page has no commands below %q", heading)
 	}
+	return script
+}
+
+// follow runs the first commands of a section of the install page, and keeps what they export.
+func (u *user) follow(heading string) {
+	u.t.Helper()
+	script := u.commandsBelow("## " + heading)
 	_, env, _ := strings.Cut(u.run(strings.ReplaceAll(script, "amd64", host.arch)+`printf '\0'; env -0`), "\x00")
 	u.env = strings.Split(strings.TrimSuffix(env, "\x00"), "\x00")
 }
@@ -84,7 +91,13 @@ type server struct{ Address, HTTP string }
 
 // start runs a script that ends by executing a margay server, and waits until the server is ready.
 // The server must survive a SIGHUP, and exit cleanly on a SIGTERM at the end of the test.
-func (u *user) start(script string) (s server) {
+func (u *user) start(script string) server {
+	u.t.Helper()
+	return u.spawn(script)()
+}
+
+// spawn is start without the wait, which it returns.
+func (u *user) spawn(script string) (ready func() server) {
 	u.t.Helper()
 	var log strings.Builder
 	cmd := u.shell(script + " --output json")
@@ -96,8 +109,10 @@ func (u *user) start(script string) (s server) {
 			u.t.Errorf("%s: %v\n%s", script, cmd.ProcessState, &log)
 		}
 	})
-	defer time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() }).Stop()
-	check(u.t, json.NewDecoder(out).Decode(&s))
-	check(u.t, cmd.Process.Signal(syscall.SIGHUP))
-	return s
+	return func() (s server) {
+		defer time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() }).Stop()
+		check(u.t, json.NewDecoder(out).Decode(&s))
+		check(u.t, cmd.Process.Signal(syscall.SIGHUP))
+		return s
+	}
 }
