@@ -97,9 +97,11 @@ type InstanceInfo struct {
 	// EnsureKey returns have if it is a valid API key. Otherwise it creates or replaces the key with a
 	// name, with all permissions.
 	EnsureKey func(ctx context.Context, name, have string) (string, error)
-	// CaughtUp returns nil if this node's copy of the catalog follows the leader's and is current. It is
-	// set only for a joined node.
+	// CaughtUp returns nil if this node's copy of the catalog follows the leader's and is current, and the
+	// node is not waiting for a vacant vote. Voters returns the ids of the members that vote. Both are set
+	// only for a joined node.
 	CaughtUp func(ctx context.Context) error
+	Voters   func() []string
 }
 
 // Validate checks the name, the limits and the choice of store.
@@ -200,7 +202,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	if in.replica != nil {
 		c.Voters, c.Behind = in.replica.Voters, in.replica.Behind
-		in.info.CaughtUp = in.replica.CaughtUp
+		in.info.CaughtUp, in.info.Voters = in.caughtUp, in.replica.Voters
 	}
 	in.tenancy = &tenancy.Service{
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,

@@ -175,6 +175,19 @@ func (in *instance) members(ctx context.Context) (all []raftdb.Member, err error
 	return all, err
 }
 
+// caughtUp implements [InstanceInfo.CaughtUp]. If a voter stopped while this member's vote is still due,
+// the catalog could lose its majority.
+func (in *instance) caughtUp(ctx context.Context) error {
+	if err := in.replica.CaughtUp(ctx); err != nil {
+		return err
+	}
+	members, err := in.members(ctx)
+	if err == nil && raftdb.AwaitsVote(in.cfg.Joined.Member.ID(), members, in.replica.Voters()) {
+		return errors.New("this node is waiting for its vote on the catalog")
+	}
+	return err
+}
+
 // addresses returns the host:port of each member's instance and of each broker.
 func (in *instance) addresses() (instances, brokers []string) {
 	in.store.Cached(func(st *store.State) {

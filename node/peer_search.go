@@ -89,6 +89,9 @@ func (n *node) findCluster(ctx context.Context) (*controlplane.Member, error) {
 // checkFormed fails while the cluster that this process has founded or joined lacks its first nodes.
 func (j *joined) checkFormed() error {
 	have, want := len(j.view.Load().brokers), int(j.awaitedNodes.Load())
+	if want == formedNodes { // until they vote, the catalog depends on its founder
+		have = min(have, len(j.instance.info.Voters()))
+	}
 	if have < want {
 		return fmt.Errorf("the cluster is forming: %d of %d nodes have joined", have, want)
 	}

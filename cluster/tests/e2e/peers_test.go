@@ -47,6 +47,14 @@ func awaitPeersReady(t *testing.T, nodes ...*process.Process) {
 	}
 }
 
+// allVote does not wait, because any node may stop once a new one is ready.
+func allVote(t *testing.T, ready *process.Process) {
+	t.Helper()
+	if nodes := ready.Must(nil, "node", "list", "-o", "raw"); strings.Count(nodes, ",voter") != 3 {
+		t.Errorf("a node is ready before all three vote:\n%s", nodes)
+	}
+}
+
 // waitsBecause checks that a node reports a reason to wait, and has written nothing.
 func waitsBecause(t *testing.T, p *process.Process, reason string) {
 	t.Helper()
@@ -64,10 +72,10 @@ func TestPeersFormOneClusterAndKeepItWithoutTheFirstVolume(t *testing.T) {
 	b.Spawn()
 	c.Spawn()
 	awaitPeersReady(t, a)
+	allVote(t, a)
 	if log := a.Must(nil, "stream", "create", "orders", "-o", "json"); !strings.Contains(log, `"replicas":3`) {
 		t.Errorf("the first log of a ready node: %s", log)
 	}
-	awaitVoters(t, a, "a", "b", "c")
 	a.Must(nil, "pub", "orders", "first", "--timeout", "60s")
 	awaitPeersReady(t, a, b, c)
 	authority := a.Context().CA
@@ -85,7 +93,7 @@ func TestPeersFormOneClusterAndKeepItWithoutTheFirstVolume(t *testing.T) {
 	if a.Context().CA != authority {
 		t.Fatal("the first node has founded a second cluster")
 	}
-	awaitVoters(t, a, "a", "b", "c")
+	allVote(t, a)
 
 	// The new copy counts.
 	c.Kill()

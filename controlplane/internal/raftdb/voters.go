@@ -97,12 +97,33 @@ func chooseVoters(seats []seat) []seat {
 		return nil
 	}
 	slices.SortStableFunc(eligible, func(a, b seat) int { return cmp.Compare(a.rank(), b.rank()) })
+	return eligible[:votersOf(len(eligible))]
+}
+
+// votersOf returns how many of that many members vote.
+func votersOf(members int) int {
 	for _, n := range []int{5, 3, 1} {
-		if len(eligible) >= n {
-			return eligible[:n]
+		if members >= n {
+			return n
 		}
 	}
-	return nil
+	return 0
+}
+
+// AwaitsVote reports whether a member has no vote, although one is vacant. The vote of a member that has
+// been replaced is vacant, even while Raft still lists it.
+func AwaitsVote(id string, members []Member, voters []string) bool {
+	staying := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Draining })
+	if slices.Contains(voters, id) || !slices.ContainsFunc(staying, func(m Member) bool { return m.ID == id }) {
+		return false
+	}
+	voting := 0
+	for _, m := range members {
+		if slices.Contains(voters, m.ID) {
+			voting++
+		}
+	}
+	return voting < votersOf(len(staying))
 }
 
 // rank orders the claims to a vote, best first.

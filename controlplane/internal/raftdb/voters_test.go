@@ -95,3 +95,23 @@ func TestStepsEndAndKeepAMajorityFromEveryState(t *testing.T) {
 		}
 	}
 }
+
+func TestMemberAwaitsOnlyAVacantVote(t *testing.T) {
+	three := []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}
+	for name, c := range map[string]struct {
+		members []Member
+		voters  []string
+		want    bool
+	}{
+		"new third member":   {three, []string{"a", "b"}, true},
+		"replaced voter":     {three, []string{"a", "b", "old c"}, true},
+		"voter":              {three, []string{"c"}, false},
+		"second member":      {three[1:], []string{"b"}, false},
+		"fourth member":      {append(three[:3:3], Member{ID: "d"}), []string{"a", "b", "d"}, false},
+		"member that drains": {append(three[:2:2], Member{ID: "c", Draining: true}, Member{ID: "d"}), []string{"a", "b"}, false},
+	} {
+		if got := AwaitsVote("c", c.members, c.voters); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
