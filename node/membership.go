@@ -189,7 +189,7 @@ func (n *node) chooseRole(ctx context.Context) error {
 			return fmt.Errorf("%w: %s belongs to another cluster, or has missed a rotation of the CA; only an empty directory can join", ErrJoin, n.cfg.Dir)
 		}
 	}
-	if name := n.cfg.Membership.Name; name != "" && name != m.Name() {
+	if name := n.cfg.Membership.Name; name != "" && name != m.Name() && !hasPeers { // with peers, it selects the entry
 		n.cfg.Logger.Warn("the node keeps its name; --name applies only to a new data directory", "node", m.Name())
 	}
 	n.role = newJoined(n, m)
