@@ -5,10 +5,10 @@ package deploytest
 import (
 	"crypto/sha256"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -72,19 +72,11 @@ func (e *engine) importGo(t *testing.T) {
 
 	var paths []string
 	for _, tree := range []string{checkout, releasedTree()} {
-		// Listing the packages also downloads their modules.
-		const template = `{{with .Module}}{{if not .Main}}{{.GoMod}}{{end}}{{end}}`
-		for goMod := range strings.FieldsSeq(goCommand(tree, "list", "-deps", "-f", template, "./cmd/margay")) {
-			paths = append(paths, strings.TrimSuffix(goMod, ".mod")+".zip")
+		goCommand(tree, "list", "-deps", "./cmd/margay") // downloads what the build needs
+		for _, sums := range append(must(filepath.Glob(tree+"/*/go.sum")), tree+"/go.work.sum") {
+			paths = append(paths, cachedModules(proxy, read(sums))...)
 		}
 	}
-	// Go reads the go.mod files of many more modules than it compiles. They are small.
-	check(filepath.WalkDir(proxy, func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() && slices.Contains([]string{".mod", ".info"}, filepath.Ext(path)) {
-			paths = append(paths, path)
-		}
-		return err
-	}))
 	slices.Sort(paths)
 
 	standIn{
@@ -95,4 +87,21 @@ func (e *engine) importGo(t *testing.T) {
 			"LABEL go=" + goCommand(checkout, "env", "GOVERSION"),
 		},
 	}.load(t, e)
+}
+
+// cachedModules returns those files of a module cache's download directory that a go.sum lists.
+func cachedModules(dir, sums string) (paths []string) {
+	capital := regexp.MustCompile(`[A-Z]`)
+	for line := range strings.Lines(sums) {
+		fields := strings.Fields(strings.ToLower(capital.ReplaceAllString(line, "!$0")))
+		name := fields[1] + ".zip"
+		if version, ok := strings.CutSuffix(fields[1], "/go.mod"); ok {
+			name = version + ".mod"
+		}
+		path := filepath.Join(dir, fields[0], "@v", name)
+		if _, err := os.Stat(path); err == nil {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
