@@ -18,8 +18,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Config configures a [Server]. Node, Address, Broker, Groups, ControlPlane, and either TLS or DevKey
-// are required.
+// Config configures a [Server]. Node, Address, Broker, Groups, ControlPlane, and one of TLS,
+// Plaintext and DevKey are required.
 type Config struct {
 	// Node and Cluster are the names of the broker and of its cluster.
 	Node, Cluster string
@@ -31,6 +31,9 @@ type Config struct {
 	ControlPlane control.ClientConfig
 	// TLS holds the server's certificate.
 	TLS *tls.Config
+	// Plaintext serves clients without TLS on any address, so their API keys and records can be read on
+	// the network. With DevKey, it admits every client that reaches the address.
+	Plaintext bool
 	// DevKey is an API key that selects developer mode: connections use plaintext, need no login, and
 	// change topics with this key in the default namespace. Metadata requests then create missing topics.
 	DevKey string
@@ -79,8 +82,8 @@ func (c *Config) Validate() error {
 	if _, ok := catalog.NewBroker(control.Node{KafkaAddress: c.Address}); !ok {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: address %q is not HOST:PORT", c.Address))
 	}
-	if (c.TLS == nil) == (c.DevKey == "") {
-		errs = append(errs, errors.New("configure Kafka listener: exactly one of TLS and DevKey is required"))
+	if plain := c.Plaintext || c.DevKey != ""; plain == (c.TLS != nil) {
+		errs = append(errs, errors.New("configure Kafka listener: exactly one of TLS and DevKey is required, or Plaintext without TLS"))
 	}
 	if c.DevKey != "" && c.DevToken == nil {
 		errs = append(errs, errors.New("configure Kafka listener: DevKey requires DevToken"))

@@ -91,7 +91,8 @@ func (s *Server) GuardWrite(ctx context.Context, shard control.ShardRef, produce
 func (s *Server) dev() bool { return s.cfg.DevKey != "" }
 
 // Serve accepts connections until ctx ends or l is closed. It then closes l and the connections, and
-// waits for its goroutines. In developer mode, l must have a loopback address.
+// waits for its goroutines. In developer mode, l must have a loopback address unless
+// [Config.Plaintext] is set.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer s.transactions.Close()
 	var running sync.WaitGroup
@@ -103,7 +104,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		s.admin.Stop()
 		_ = l.Close() // its owner may have closed it
 	})
-	if s.dev() && !isLoopback(l.Addr()) { // every client gets every grant
+	if s.dev() && !s.cfg.Plaintext && !isLoopback(l.Addr()) { // every client gets every grant
 		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
 	}
 	running.Go(func() { s.groups.Run(ctx, s.transactions.Deliver) })

@@ -25,15 +25,19 @@ import (
 
 // Kafka enables the listener for Kafka clients.
 type Kafka struct {
-	// Listen is the TCP address. The default is 127.0.0.1:9092.
+	// Listen is the TCP address. The default is 127.0.0.1:9092, or with Plaintext that port on the host
+	// of [Config.Listen].
 	Listen string
 	// Advertise is the HOST or HOST:PORT that Kafka clients dial. The default is the host that the
 	// node advertises to native clients, with the port of Listen.
 	Advertise string
 	// Dev selects developer mode: plaintext, no login, and topics that are created on use. Listen must
-	// then be a loopback address. A cluster's broker needs the control plane's secret in
-	// [Cluster.Certs], because it acts with the administrator's key.
+	// then be a loopback address, unless Plaintext is set. A cluster's broker needs the control plane's
+	// secret in [Cluster.Certs], because it acts with the administrator's key.
 	Dev bool
+	// Plaintext serves clients without TLS on any address. They still log in with an API key, unless Dev
+	// is set. The node logs a warning.
+	Plaintext bool
 	// CreateTopics creates a missing topic on its first use by an API key that may manage it.
 	CreateTopics bool
 	// DefaultPartitions and DefaultRetention apply to a new topic unless its request sets them. Their
@@ -114,16 +118,26 @@ func (g kafkaGroups) CreateCache(ctx context.Context) error {
 
 func (k *kafkaListener) bind(ctx context.Context) (err error) {
 	n := k.node
-	k.socket, err = n.cfg.Sockets.Listen(ctx, "tcp", cmp.Or(k.cfg.Listen, "127.0.0.1:9092"))
+	defaultHost := "127.0.0.1"
+	if k.cfg.Plaintext {
+		defaultHost = hostOf(n.clients.address())
+	}
+	k.socket, err = n.cfg.Sockets.Listen(ctx, "tcp", cmp.Or(k.cfg.Listen, net.JoinHostPort(defaultHost, "9092")))
 	if err != nil {
 		return fmt.Errorf("listen for Kafka clients (kafka.listen): %w", err)
 	}
 	bound, host := k.socket.Addr().String(), hostOf(n.address)
-	if k.cfg.Dev {
+	switch {
+	case k.cfg.Dev && isLoopback(hostOf(bound)):
 		host = hostOf(bound)
-		if !net.ParseIP(host).IsLoopback() {
-			return fmt.Errorf("listen for Kafka clients at %s: developer mode needs a loopback address", bound)
-		}
+	case k.cfg.Dev && !k.cfg.Plaintext:
+		return fmt.Errorf("listen for Kafka clients at %s: developer mode needs a loopback address", bound)
+	case k.cfg.Dev:
+		n.cfg.Logger.Warn("the Kafka listener has neither TLS nor a login: whoever reaches it can read, write and delete all logs of default/default",
+			"address", bound, "setting", "kafka.plaintext")
+	case k.cfg.Plaintext:
+		n.cfg.Logger.Warn("the Kafka listener has no TLS: its clients' API keys and records can be read on the network",
+			"address", bound, "setting", "kafka.plaintext")
 	}
 	k.address = advertised(cmp.Or(k.cfg.Advertise, host), bound, "")
 	n.cfg.Limits.Records.Records = cmp.Or(n.cfg.Limits.Records.Records, kafka.MaxRecords)
@@ -159,7 +173,7 @@ func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err
 		Node: n.id.Node, Cluster: n.id.Cluster, Address: k.address, Broker: kafkaBroker{memory, n}, Groups: newKafkaGroups(n),
 		Limits: limits.Records, RequestBytes: 2 * limits.InFlight, LoginTimeout: limits.AuthTimeout,
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
-		Logger:         h.Logger, Registerer: h.Registerer,
+		Logger:         h.Logger, Registerer: h.Registerer, Plaintext: k.cfg.Plaintext,
 		SessionTimeout: n.cfg.Kafka.SessionTimeout, MaxTransactionTimeout: k.cfg.MaxTransactionTimeout,
 		Topics: kafka.Topics{
 			CreateOnUse: k.cfg.CreateTopics, Partitions: k.cfg.DefaultPartitions, Retention: k.cfg.DefaultRetention,
@@ -168,9 +182,10 @@ func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err
 	if cfg.ControlPlane, cfg.DevKey, err = k.access(); err != nil {
 		return nil, err
 	}
-	if !k.cfg.Dev {
+	if !k.cfg.Dev && !k.cfg.Plaintext {
 		cfg.TLS = h.TLS
-	} else {
+	}
+	if k.cfg.Dev {
 		cfg.DevToken = sync.OnceValue(func() string {
 			return n.broker.LocalToken(control.DefaultTenant, token.Grant{
 				Actions:  []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage},
@@ -207,7 +222,7 @@ func (k *kafkaListener) access() (plane control.ClientConfig, devKey string, err
 			}
 		}
 	}
-	if !k.cfg.Dev { // its callers may be on any host, which the control plane must know
+	if !k.cfg.Dev || k.cfg.Plaintext { // its callers may be on any host, which the control plane must know
 		plane.UserAgent = "margay-kafka"
 	}
 	return plane, devKey, err

@@ -5,14 +5,20 @@ package kafka
 import (
 	"encoding/binary"
 	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"margay.dev/cluster/local"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -79,6 +85,35 @@ func TestLoginNeedsValidUserAndKey(t *testing.T) {
 	}
 	missing := old.call(1, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse)
 	expectCode(t, "creation on use outside developer mode", missing.Topics[0].ErrorCode, kerr.UnknownTopicOrPartition)
+}
+
+func TestPlaintextListenerNeedsALoginAndWarns(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "log")
+	file, err := os.Create(log)
+	must(t, err)
+	t.Cleanup(func() { _ = file.Close() })
+	s := startNode(t, local.KafkaTLS, func(c *node.Config) {
+		c.Kafka.Plaintext = true
+		c.Logger = slog.New(slog.NewTextHandler(file, nil))
+	})
+	s.secure = false
+
+	anonymous := s.dial()
+	anonymous.send(9, &kmsg.MetadataRequest{})
+	anonymous.expectClosed()
+	expectCode(t, "wrong key", s.dial().login(defaultUser, "secret"), kerr.SaslAuthenticationFailed)
+
+	c := s.franz(kgo.SASL(plain.Auth{User: defaultUser, Pass: s.context.APIKey}.AsMechanism()))
+	_, err = createRequest("orders", 1).RequestWith(within(t), c)
+	must(t, err)
+	must(t, c.ProduceSync(within(t), &kgo.Record{Topic: "orders", Value: []byte("placed")}).FirstErr())
+
+	text, err := os.ReadFile(log)
+	must(t, err)
+	if !strings.Contains(string(text), `level=WARN msg="the Kafka listener has no TLS`) {
+		t.Errorf("no warning in the log:\n%s", text)
+	}
 }
 
 func TestGrantsAndRevocationApply(t *testing.T) {

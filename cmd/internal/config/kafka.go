@@ -12,9 +12,10 @@ import (
 
 // Kafka holds the settings of the listener for Kafka clients.
 type Kafka struct {
-	Listen    Address  `yaml:"listen" unset:"off; 127.0.0.1:9092 with kafka.dev" doc:"TCP address for Kafka clients, which need TLS and an API key"`
+	Listen    Address  `yaml:"listen" unset:"off; 127.0.0.1:9092 with kafka.dev; port 9092 on the host of listen with kafka.plaintext" doc:"TCP address for Kafka clients, which by default need TLS and an API key"`
 	Advertise Endpoint `yaml:"advertise" unset:"host of advertise" doc:"HOST or HOST:PORT that Kafka clients dial; the certificate must cover the host"`
 	Dev       bool     `yaml:"dev" flag:"kafka-dev" default:"false" doc:"Serve Kafka clients on a loopback address without TLS or login, with full access to default/default, and create topics on use"`
+	Plaintext bool     `yaml:"plaintext" default:"false" doc:"Serve Kafka clients without TLS on any address, which exposes their API keys and records to the network. With kafka.dev, everyone who reaches the address has full access to default/default without a login"`
 
 	CreateTopics      bool     `yaml:"create_topics" default:"false" doc:"Create a missing topic on its first use by an API key that may manage it, if the client allows that; kafka.dev implies it"`
 	DefaultPartitions int      `yaml:"default_partitions" default:"1" min:"1" max:"1024" doc:"Partitions of a topic that is created on use, or by a request that gives no number"`
@@ -27,24 +28,26 @@ type Kafka struct {
 
 func (k *Kafka) check(fault func(format string, args []any, paths ...string)) {
 	host, _, err := net.SplitHostPort(string(k.Listen))
-	if k.Dev && err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
-		fault("kafka.dev needs a loopback address in kafka.listen, because it admits every client", nil, "kafka.listen", "kafka.dev")
+	if k.Dev && !k.Plaintext && err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		fault("kafka.dev needs a loopback address in kafka.listen, because it admits every client; kafka.plaintext allows any address", nil, "kafka.listen", "kafka.dev")
 	}
 	if k.DefaultRetention > 0 && time.Duration(k.DefaultRetention) < control.MinMaxAge {
 		fault("kafka.default_retention must be at least 1s, or 0s for no limit", nil, "kafka.default_retention")
 	}
-	if k.Advertise != "" && k.Listen == "" && !k.Dev {
+	if k.Advertise != "" && !k.enabled() {
 		fault("kafka.advertise needs kafka.listen", nil, "kafka.advertise")
 	}
 }
 
+func (k *Kafka) enabled() bool { return k.Listen != "" || k.Dev || k.Plaintext }
+
 // node returns nil if the listener is off.
 func (k *Kafka) node() *node.Kafka {
-	if k.Listen == "" && !k.Dev {
+	if !k.enabled() {
 		return nil
 	}
 	return &node.Kafka{
-		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev,
+		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev, Plaintext: k.Plaintext,
 		CreateTopics: k.CreateTopics, DefaultPartitions: k.DefaultPartitions, DefaultRetention: time.Duration(k.DefaultRetention),
 		SessionTimeout: time.Duration(k.SessionTimeout), MaxTransactionTimeout: time.Duration(k.MaxTransactionTimeout),
 	}
