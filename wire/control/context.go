@@ -88,7 +88,12 @@ func LoadContext(path string) (*Context, error) {
 		return nil, fmt.Errorf("read context: %w", err)
 	}
 	defer func() { _ = f.Close() }() // only read
-	b, err := io.ReadAll(io.LimitReader(f, maxContextFile+1))
+	return ReadContext(f, path)
+}
+
+// ReadContext is like [LoadContext], but reads from r. Errors name r as path.
+func ReadContext(r io.Reader, path string) (*Context, error) {
+	b, err := io.ReadAll(io.LimitReader(r, maxContextFile+1))
 	if err != nil {
 		return nil, fmt.Errorf("read context %s: %w", path, err)
 	}

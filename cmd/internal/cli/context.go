@@ -27,7 +27,8 @@ Running ` + "`margay serve`" + ` writes one named local.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: command.Group,
 	}
-	cmd.AddCommand(a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(), a.contextAddCommand(), a.contextDeleteCommand())
+	cmd.AddCommand(a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(),
+		a.contextAddCommand(), a.contextExportCommand(), a.contextDeleteCommand())
 	return cmd
 }
 
@@ -196,11 +197,14 @@ func (a *app) printContext(v contextView) error {
 }
 
 func (a *app) contextAddCommand() *cobra.Command {
-	return &cobra.Command{
+	var use bool
+	cmd := &cobra.Command{
 		Use:   "add NAME FILE",
 		Short: "Add a context from a file, such as another node's DATA/context.yaml",
+		Long:  "Add a context from a file, or from standard input if FILE is -. It replaces a context of that name.",
 		Example: `  margay context add dev ./dev.yaml
-  margay context add local /var/lib/margay/context.yaml`,
+  margay context add local /var/lib/margay/context.yaml
+  margay context add dev - --use < dev.yaml`,
 		Args:        cobra.ExactArgs(2),
 		Annotations: command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -208,7 +212,7 @@ func (a *app) contextAddCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c, err := control.LoadContext(args[1])
+			c, err := a.readContext(args[1])
 			if err != nil {
 				return err
 			}
@@ -219,10 +223,26 @@ func (a *app) contextAddCommand() *cobra.Command {
 			if err := store.Save(c); err != nil {
 				return err
 			}
-			a.Note("added; use it with --context %s or `margay context use %s`", args[0], args[0])
+			if !use {
+				a.Note("added; use it with --context %s or `margay context use %s`", args[0], args[0])
+				return nil
+			}
+			if err := store.Use(c.Name); err != nil {
+				return err
+			}
+			a.Note("added; the current context is now %s", c.Name)
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&use, "use", false, "also make it the current context")
+	return cmd
+}
+
+func (a *app) readContext(file string) (*control.Context, error) {
+	if file == "-" {
+		return control.ReadContext(a.Streams.In, "from standard input")
+	}
+	return control.LoadContext(file)
 }
 
 func (a *app) contextDeleteCommand() *cobra.Command {
