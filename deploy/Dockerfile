@@ -21,6 +21,7 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certifica
 # A new Docker volume takes the owner of the directory that it is mounted on.
 COPY --from=build --chown=65532:65532 /empty /var/lib/margay
 COPY --from=build --chown=65532:65532 /empty /var/lib/margay-ca
+COPY --from=build --chown=65532:65532 /empty /var/lib/margay-peers
 COPY --from=build --chown=65532:65532 /empty /tmp
 ENV PATH=/usr/local/bin HOME=/var/lib/margay MARGAY_DATA=/var/lib/margay/data
 USER 65532:65532
