@@ -174,9 +174,7 @@ func TestComposeCluster(t *testing.T) {
 		monitor.awaitData("sum(up) == 7")
 		monitor.checkDashboard(func() { cli.margay("pub orders more") })
 		monitor.checkRuleSelectors()
-		// The excluded alerts depend on the machine's speed and disk.
-		const quiet = `absent(ALERTS{alertname!~"MargayDiskFilling|MargayPublishesSlow"})`
-		monitor.awaitData(quiet)
+		monitor.awaitData(noAlerts)
 		p.up("b1").stop(syscall.SIGKILL)
 		monitor.awaitAlerts("ShardsUnderReplicated", "BrokerDown", "TargetDown")
 		p.up("b2").stop(syscall.SIGKILL)
@@ -193,6 +191,6 @@ func TestComposeCluster(t *testing.T) {
 		p.up("metrics-key").wait()
 		p.awaitHealthy("gateway-tls")
 		readFirst()
-		monitor.awaitData(quiet)
+		monitor.awaitData(noAlerts)
 	})
 }

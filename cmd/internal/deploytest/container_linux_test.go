@@ -70,6 +70,16 @@ func (l *lab) margayContainer(name string, h *host) *container {
 	return c
 }
 
+// servePostgres is a script that runs a server in $HOME/data, as the postgres image does.
+const servePostgres = `cd
+	if [ ! -e data/PG_VERSION ]; then
+		echo "$POSTGRES_PASSWORD" > password
+		initdb -U "$POSTGRES_USER" --pwfile password -E UTF8 --no-sync
+		echo 'host all all all scram-sha-256' > data/pg_hba.conf
+		echo "CREATE DATABASE $POSTGRES_USER" | postgres --single -F postgres
+	fi
+	exec postgres -F -h 0.0.0.0 -k '' -c dynamic_shared_memory_type=mmap`
+
 // postgresContainer stands in for the postgres image, and reads its two variables. It runs the
 // installed server in the machine's own root directory.
 func (l *lab) postgresContainer(h *host) *container {
@@ -77,15 +87,8 @@ func (l *lab) postgresContainer(h *host) *container {
 	dir, bin := directory(l.dir+"/postgres", nobody, nobody, 0o700), must(postgrestest.BinDir())
 	return &container{
 		host: h, lab: l, name: "postgres", bin: bin, user: syscall.Credential{Uid: nobody, Gid: nobody},
-		env: []string{"PATH=" + bin, "HOME=" + dir, "PGDATA=data"},
-		entrypoint: []string{"/bin/sh", "-ec", `cd
-			if [ ! -d data ]; then
-				echo "$POSTGRES_PASSWORD" > password
-				initdb -U "$POSTGRES_USER" --pwfile password -E UTF8 --no-sync
-				echo 'host all all all scram-sha-256' > data/pg_hba.conf
-				echo "CREATE DATABASE $POSTGRES_USER" | postgres --single -F postgres
-			fi
-			exec postgres -F -h 0.0.0.0 -k '' -c dynamic_shared_memory_type=mmap`},
+		env:        []string{"PATH=" + bin, "HOME=" + dir, "PGDATA=data"},
+		entrypoint: []string{"/bin/sh", "-ec", servePostgres},
 	}
 }
 

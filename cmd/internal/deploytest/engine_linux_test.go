@@ -4,6 +4,7 @@ package deploytest
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -42,10 +43,11 @@ func needContainers(t *testing.T) string {
 type engine struct {
 	// host is the network in which ports are published. It is the machine's, unless the engine is private.
 	*host
-	client string    // path of the docker program
-	env    []string  // for the client
-	lock   *os.File  // excludes other runs in this checkout
-	daemon *exec.Cmd // nil for the machine's own engine
+	client  string    // path of the docker program
+	env     []string  // for the client
+	lock    *os.File  // excludes other runs in this checkout
+	daemon  *exec.Cmd // nil for the machine's own engine
+	scratch string    // the private engine's temporary directory
 
 	building sync.Mutex
 	built    map[string]bool // by image name
@@ -111,8 +113,8 @@ func (e *engine) startPrivate(t *testing.T) {
 		return ip("link set lo up")
 	}))
 
-	// A socket's path is limited to 108 bytes, which the checkout's may exceed.
-	socket := "unix://" + filepath.Join(os.TempDir(), ownPrefix+".sock")
+	e.scratch = must(os.MkdirTemp("", ownPrefix))
+	socket := "unix://" + e.scratch + "/socket" // limited to 108 bytes, which a path in the checkout may exceed
 	e.env = append(e.env, "DOCKER_HOST="+socket, "DOCKER_CONTEXT=", "DOCKER_CONFIG="+containersDir+"/client")
 	plugin := containersDir + "/client/cli-plugins/docker-compose"
 	check(os.RemoveAll(filepath.Dir(plugin)))
@@ -160,6 +162,9 @@ func (e *engine) obtain(image string) error {
 	if e.has(image) {
 		return nil
 	}
+	if e.daemon != nil {
+		return errors.New("a private engine cannot pull")
+	}
 	_, err := e.docker("pull", image)
 	return err
 }
@@ -194,6 +199,7 @@ func (e *engine) close() {
 	e.daemon.Process.Signal(syscall.SIGTERM)
 	defer time.AfterFunc(30*time.Second, func() { e.daemon.Process.Kill() }).Stop()
 	e.daemon.Wait()
+	check(os.RemoveAll(e.scratch))
 	// The engine leaves its empty parent groups behind. The patterns are for cgroup v1 and v2.
 	for _, pattern := range []string{"*/" + ownPrefix + "/*", "*/" + ownPrefix, ownPrefix + "/*", ownPrefix} {
 		for _, path := range must(filepath.Glob("/sys/fs/cgroup/" + pattern)) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -47,7 +48,7 @@ func (i image) build(t *testing.T) string {
 		return i.name()
 	}
 
-	tree, commit := checkout, "HEAD"
+	tree, commit := checkout, headCommit()
 	if i == releasedImage {
 		tree, commit = releasedTree(), releasedCommit
 	}
@@ -64,6 +65,9 @@ func (i image) build(t *testing.T) string {
 	e.built[i.name()] = true
 	return i.name()
 }
+
+// headCommit stays the same if one commits during a run.
+var headCommit = sync.OnceValue(func() string { return commitHash("HEAD") })
 
 func commitHash(commit string) string {
 	return strings.TrimSpace(must(output(exec.Command("git", "-C", checkout, "rev-parse", commit+"^{commit}"))))
@@ -109,7 +113,7 @@ func prebuiltTree(t *testing.T, tree, binary string) string {
 
 func TestImagesReportTheirCommits(t *testing.T) {
 	e := dockerEngine(t)
-	for commit, i := range map[string]image{"HEAD": currentImage, releasedCommit: releasedImage} {
+	for commit, i := range map[string]image{headCommit(): currentImage, releasedCommit: releasedImage} {
 		got := must(e.docker("run", "--rm", "--network=none", i.build(t), "version", "-o", "json"))
 		if os.Getenv(i.prebuilt) == "" && !strings.Contains(got, commitHash(commit)) {
 			t.Errorf("the image of %s reports %s", commit, got)

@@ -3,6 +3,7 @@
 package deploytest
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -71,6 +72,8 @@ type lab struct {
 	dir   string
 	hosts int
 	names map[string]string // to IP addresses
+	// outside is the network from which requests are sent, or nil for that of this process.
+	outside *host
 }
 
 // isolated runs the calling test again in new network, mount and PID namespaces, and calls f there.
@@ -168,11 +171,33 @@ func (l *lab) await(what string, try func() error) {
 
 // get returns the body of a response with status 200.
 func get(url, key string, trust *tls.Config) (string, error) {
-	req := must(http.NewRequest(http.MethodGet, url, nil))
+	return new(lab).get(url, key, trust)
+}
+
+func (l *lab) get(url, key string, trust *tls.Config) (string, error) {
+	return l.request(must(http.NewRequest(http.MethodGet, url, nil)), key, trust)
+}
+
+// dial connects from the lab's outside. A name would be resolved on other threads, so give an IP address.
+func (l *lab) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	connect := func() error {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		return err
+	}
+	if l.outside == nil {
+		err = connect()
+	} else {
+		err = l.outside.do(connect)
+	}
+	return conn, err
+}
+
+// request returns the body of a response with status 200.
+func (l *lab) request(req *http.Request, key string, trust *tls.Config) (string, error) {
 	if key != "" {
 		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(key))
 	}
-	web := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}}
+	web := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{DialContext: l.dial, TLSClientConfig: trust, DisableKeepAlives: true}}
 	res, err := web.Do(req)
 	if err != nil {
 		return "", err
@@ -180,7 +205,7 @@ func get(url, key string, trust *tls.Config) (string, error) {
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", url, res.Status, body)
+		err = fmt.Errorf("%s: %s: %s", req.URL, res.Status, body)
 	}
 	return string(body), err
 }
@@ -189,7 +214,7 @@ func get(url, key string, trust *tls.Config) (string, error) {
 func (l *lab) awaitRecord(gateway, key string, trust *tls.Config, value string) {
 	l.Helper()
 	l.await("a record from the gateway", func() error {
-		body, err := get(gateway+"/v1/tenants/default/namespaces/default/streams/orders/records", key, trust)
+		body, err := l.get(gateway+"/v1/tenants/default/namespaces/default/streams/orders/records", key, trust)
 		if err == nil && !strings.Contains(body, value) {
 			err = fmt.Errorf("%s lacks %q", body, value)
 		}

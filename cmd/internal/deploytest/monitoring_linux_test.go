@@ -18,6 +18,9 @@ import (
 const (
 	alertsFile    = repository + "deploy/monitoring/alerts.yaml"
 	dashboardFile = repository + "deploy/monitoring/dashboard.json"
+
+	// noAlerts excludes the alerts that depend on the machine's speed and disk.
+	noAlerts = `absent(ALERTS{alertname!~"MargayDiskFilling|MargayPublishesSlow"})`
 )
 
 type rule struct {
@@ -71,7 +74,7 @@ type prometheus struct {
 
 // hasData returns an error unless a query yields a number.
 func (p prometheus) hasData(query string) error {
-	body, err := get("http://"+p.ip+":9090/api/v1/query?query="+url.QueryEscape(query), "", nil)
+	body, err := p.get("http://"+p.ip+":9090/api/v1/query?query="+url.QueryEscape(query), "", nil)
 	if err != nil {
 		return err
 	}

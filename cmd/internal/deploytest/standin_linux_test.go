@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"margay.dev/controlplane/postgrestest"
 )
 
 const publicRoots = "/etc/ssl/certs/ca-certificates.crt"
@@ -104,4 +106,48 @@ func cachedModules(dir, sums string) (paths []string) {
 		}
 	}
 	return paths
+}
+
+// composeImage returns the name and tag under which the Compose projects use a public image.
+func composeImage(name string) string {
+	return regexp.MustCompile(`image: (` + name + `:\S+)`).FindStringSubmatch(read(repository + "deploy/compose/compose.yaml"))[1]
+}
+
+// providePrometheus loads a stand-in into a private engine. Another engine pulls the image.
+func (e *engine) providePrometheus(t *testing.T) {
+	if e.daemon == nil {
+		return
+	}
+	static := must(exec.LookPath("prometheus"))
+	standIn{
+		name: composeImage("prom/prometheus"), paths: []string{static},
+		config: []string{"ENV PATH=/bin", fmt.Sprintf("ENTRYPOINT [%q]", static)},
+	}.load(t, e)
+}
+
+// providePostgres loads a stand-in with Debian's server into a private engine. Another engine pulls
+// the image.
+func (e *engine) providePostgres(t *testing.T) {
+	if e.daemon == nil {
+		return
+	}
+	bin := must(postgrestest.BinDir())
+	home := filepath.Dir(bin)
+	paths := []string{bin, home + "/lib/plpgsql.so", home + "/lib/dict_snowball.so", strings.Replace(home, "/lib/", "/share/", 1)}
+	paths = append(paths, "/usr/share/zoneinfo/UTC")
+	libraries := must(output(exec.Command("ldd", bin+"/postgres", bin+"/initdb", bin+"/pg_isready")))
+	for _, match := range regexp.MustCompile(`(/\S+) \(0x`).FindAllStringSubmatch(libraries, -1) {
+		paths = append(paths, match[1])
+	}
+	slices.Sort(paths)
+	standIn{
+		name: composeImage("postgres"), paths: slices.Compact(paths),
+		scripts: map[string]string{
+			"/etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/var/lib/postgresql:/bin/sh\n",
+			"/etc/group":  "root:x:0:\npostgres:x:999:\n",
+			"/entry":      "#!/bin/sh -e\nchown -R postgres /var/lib/postgresql\nexec su postgres -c /serve\n",
+			"/serve":      "#!/bin/sh -e\nPATH=" + bin + ":/bin\n" + servePostgres,
+		},
+		config: []string{"ENV PATH=" + bin + ":/bin PGDATA=data", `ENTRYPOINT ["/entry"]`},
+	}.load(t, e)
 }
