@@ -221,23 +221,24 @@ type Admission struct {
 // Redeem asks the cluster to admit a node. If name is empty, the cluster chooses one. address returns
 // the host:port of the node's instance, given the IP address by which it reaches the cluster.
 func (i *Invitation) Redeem(ctx context.Context, name string, address func(localIP string) string) (*Admission, error) {
-	return apply(name, address, func(request func(localIP string) invite.Request) (*invite.Welcome, error) {
-		w, err := invite.Join(ctx, i.token, request)
+	return apply(name, func(r *invite.Request) (*invite.Welcome, error) {
+		w, err := invite.Join(ctx, i.token, func(localIP string) invite.Request {
+			r.Address = address(localIP)
+			return *r
+		})
 		return &w, err
 	})
 }
 
-// apply draws a new member's id and key, and lets send ask for its admission. It returns nil if send does.
-func apply(name string, address func(localIP string) string, send func(request func(localIP string) invite.Request) (*invite.Welcome, error)) (*Admission, error) {
+// apply draws a new member's id and key, and lets send add the address and ask for the admission. It
+// returns nil if send does.
+func apply(name string, send func(*invite.Request) (*invite.Welcome, error)) (*Admission, error) {
 	key, err := identity.NewMemberKey()
 	if err != nil {
 		return nil, err
 	}
 	r := invite.Request{ID: newMemberID(), Name: name, Key: key.Public()}
-	w, err := send(func(localIP string) invite.Request {
-		r.Address = address(localIP)
-		return r
-	})
+	w, err := send(&r)
 	if err != nil || w == nil {
 		return nil, err
 	}

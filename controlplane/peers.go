@@ -26,8 +26,8 @@ type PeerSearch struct {
 	HasData bool
 	// NoCreate keeps a node without data from founding a cluster.
 	NoCreate bool
-	// Address returns the host:port of the node's instance, as for [Invitation.Redeem].
-	Address func(localIP string) string
+	// Address is the host:port at which the peers must reach the node's control port.
+	Address string
 	Logger  *slog.Logger
 }
 
@@ -39,8 +39,9 @@ func (s PeerSearch) Run(ctx context.Context, listener net.Listener) (*Admission,
 	for _, p := range s.Peers {
 		search.Peers = append(search.Peers, peers.Peer(p))
 	}
-	return apply(s.Name, s.Address, func(request func(localIP string) invite.Request) (*invite.Welcome, error) {
-		search.Request = request
+	return apply(s.Name, func(r *invite.Request) (*invite.Welcome, error) {
+		r.Address = s.Address
+		search.Request = *r
 		return search.Run(ctx, listener)
 	})
 }

@@ -28,14 +28,9 @@ func (n *node) join(ctx context.Context) (*controlplane.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.install(n.cfg.Membership.Invitation.Redeem(ctx, name, n.instanceAddress(bound)))
-}
-
-// instanceAddress returns a function for the address that a joining node advertises for its control port.
-func (n *node) instanceAddress(bound string) func(localIP string) string {
-	return func(localIP string) string {
+	return n.install(n.cfg.Membership.Invitation.Redeem(ctx, name, func(localIP string) string {
 		return advertised(cmp.Or(n.cfg.Membership.ControlAdvertise, n.cfg.chosenHost(), localIP), bound, "")
-	}
+	}))
 }
 
 // install takes the result of a request to join, and creates the member's directory.

@@ -5,6 +5,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -14,6 +15,9 @@ import (
 )
 
 // This file starts a node that has [Membership.Peers].
+
+// ErrSecret is wrapped by the error of a node that needs [Membership.SecretFile], and cannot use it.
+var ErrSecret = errors.New("cannot use cluster.secret_file")
 
 // formedNodes is the number of nodes from which a log gets all its copies.
 const formedNodes = 3
@@ -47,7 +51,7 @@ func (n *node) checkSecret(isMember bool) error {
 	case err != nil && isMember:
 		n.cfg.Logger.Warn("no peer can join through this node until cluster.secret_file is usable", "error", err)
 	case err != nil:
-		return fmt.Errorf("%w: cluster.secret_file: %w", ErrJoin, err)
+		return fmt.Errorf("%w: %w", ErrSecret, err)
 	case created:
 		n.cfg.Logger.Warn("created a random secret; every peer needs this same file", "file", file)
 	}
@@ -73,7 +77,8 @@ func (n *node) findCluster(ctx context.Context) (*controlplane.Member, error) {
 		return nil, fmt.Errorf("listen for other nodes (cluster.control_listen): %w", err)
 	}
 	search := controlplane.PeerSearch{
-		Name: m.Name, SecretFile: m.SecretFile, HasData: hasData, NoCreate: m.NoCreate, Address: n.instanceAddress(bound), Logger: cfg.Logger,
+		Name: m.Name, SecretFile: m.SecretFile, HasData: hasData, NoCreate: m.NoCreate, Logger: cfg.Logger,
+		Address: advertised(cmp.Or(m.ControlAdvertise, cfg.chosenHost()), bound, "127.0.0.1"),
 	}
 	for _, p := range m.Peers {
 		search.Peers = append(search.Peers, controlplane.Peer{Name: p.Name, Address: advertised(p.Address, bound, "")})

@@ -62,6 +62,11 @@ func joinRules() []mutation {
 			caught: by(peers, "TestNodeThatHasMetAMemberIsNoLongerEmpty"),
 		},
 		{
+			name: "join-under-another-hosts-name", why: "It would replace that host's stopped member, whose directory is then refused.",
+			file: peers + "/greet.go", old: "err == nil && g.Run == q.Run", new: "g.Run == q.Run || err != nil",
+			caught: by("cluster/tests/e2e", "TestPeersFormOneClusterAndKeepItWithoutTheFirstVolume"),
+		},
+		{
 			name: "trust-any-greeting", why: "Any server at a peer's address could claim to be empty, or hand out its own CA.",
 			file: peers + "/greet.go", old: "responder, header); err != nil {", new: "responder, header); false {",
 			caught: by(peers, "TestGreetingNeedsTheSecretOnBothEndsOfOneConnection"),

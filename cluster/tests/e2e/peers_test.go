@@ -58,8 +58,9 @@ func allVote(t *testing.T, ready *process.Process) {
 // waitsBecause checks that a node reports a reason to wait, and has written nothing.
 func waitsBecause(t *testing.T, p *process.Process, reason string) {
 	t.Helper()
-	await.True(t, "the reason "+reason, func() bool { return strings.Contains(p.Log(), reason) || strings.Contains(p.Log(), "founding") })
-	if files, _ := os.ReadDir(p.Data()); len(files) > 0 || strings.Contains(p.Log(), "founding") {
+	started := func() bool { return strings.Contains(p.Log(), "founding") || strings.Contains(p.Log(), "admitted") }
+	await.True(t, "the reason "+reason, func() bool { return strings.Contains(p.Log(), reason) || started() })
+	if files, _ := os.ReadDir(p.Data()); len(files) > 0 || started() {
 		t.Fatalf("the node did not wait, and has %v", files)
 	}
 }
@@ -80,9 +81,15 @@ func TestPeersFormOneClusterAndKeepItWithoutTheFirstVolume(t *testing.T) {
 	awaitPeersReady(t, a, b, c)
 	authority := a.Context().CA
 
+	// Another host runs the command of a stopped member.
+	b.Kill()
+	mistaken := l.node("b", controlListen(t)...)
+	mistaken.Spawn()
+	waitsBecause(t, mistaken, "does not reach this node")
+	mistaken.Stop()
+
 	// One member is down, and the other hangs.
 	a.Kill()
-	b.Kill()
 	c.Freeze()
 	a = l.node("a")
 	a.Spawn()
@@ -147,16 +154,17 @@ func TestPeerSettingsThatCannotWorkAreRefused(t *testing.T) {
 	if err := os.WriteFile(short, []byte("hunter2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for cause, args := range map[string][]string{
-		"must be set together":    {"--secret-file", ""},
-		"is not among the peers":  {"--name", "d"},
-		"peers cannot reach":      {"--peers", "a.example"},
-		"two peers have the name": {"--peers", "a.east.example,a.west.example"},
-		"has no name":             {"--peers", "127.0.0.1"},
-		"must hold 32 to":         {"--secret-file", short},
-		"cannot be created":       {"--secret-file", filepath.Join(t.TempDir(), "missing", "secret")},
+	atClientPort := process.Config{Args: []string{"--name=a", "--peers=a=127.0.0.1:7420", "--listen=127.0.0.1:7420", "--secret-file", l.secret}}
+	for cause, p := range map[string]*process.Process{
+		"must be set together":     l.node("a", "--secret-file", ""),
+		"is not among the peers":   l.node("a", "--name", "d"),
+		"peers cannot reach":       l.node("a", "--peers", "a.example"),
+		"two peers have the name":  l.node("a", "--peers", "a.east.example,a.west.example"),
+		"has no name":              l.node("a", "--peers", "127.0.0.1"),
+		"must hold 32 to":          l.node("a", "--secret-file", short),
+		"cannot be created":        l.node("a", "--secret-file", filepath.Join(t.TempDir(), "missing", "secret")),
+		"has the port for clients": process.New(t, atClientPort),
 	} {
-		p := l.node("a", args...)
 		p.Spawn()
 		exit := p.Wait()
 		if files, _ := os.ReadDir(p.Data()); exit.Code != 2 && exit.Code != refused || !strings.Contains(exit.Stderr, cause) || len(files) > 0 {

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"reflect"
@@ -179,7 +180,7 @@ func (l *loader) conflict(format string, args []any, paths ...string) {
 		if f.line > 0 {
 			where = fmt.Sprintf("%s:%d", where, f.line)
 		}
-		from = append(from, fmt.Sprintf("%s is %s (%s)", p, f.text(), where))
+		from = append(from, fmt.Sprintf("%s is %s (%s)", p, cmp.Or(f.text(), "empty"), where))
 	}
 	l.faults = append(l.faults, Fault{From: "together", Message: fmt.Sprintf(format, args...) + ": " + strings.Join(from, ", ")})
 }

@@ -164,12 +164,14 @@ func (s *Service) admit(tx *store.Tx, r Request, credential string) (w Welcome, 
 		}
 	}
 	w.Members = append(w.Members, r.Address)
+	message := fmt.Sprintf("%s admitted %s at %s", credential, w.Name, r.Address)
+	if tx.HasRun(w.Name) {
+		message += ", in place of its earlier data directory"
+	}
 	if err := s.enroll(tx, r, &w); err != nil {
 		return w, err
 	}
-	tx.Record(control.Event{
-		Kind: control.EventRegistered, Node: w.Name, Message: fmt.Sprintf("%s admitted %s at %s", credential, w.Name, r.Address),
-	})
+	tx.Record(control.Event{Kind: control.EventRegistered, Node: w.Name, Message: message})
 	return w, nil
 }
 

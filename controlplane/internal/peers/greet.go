@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"margay.dev/controlplane/internal/coordinator"
@@ -16,6 +17,35 @@ import (
 // Path is where a node's control port greets its peers.
 const Path = "/internal/peers/v1"
 
+const maxQuestion = 1 << 10
+
+// question is the body of a request for a greeting. If it is not zero, the peer first checks that
+// Address leads to the asking process, whose [greeting.Run] is Run.
+//
+// A node asks that before it joins or founds a cluster. Otherwise one that was started under a wrong name
+// would replace the stopped member of that name, whose directory the cluster then refuses.
+type question struct {
+	Address string `json:"address,omitempty"`
+	Run     string `json:"run,omitempty"`
+}
+
+// check returns [greeting.Unreached].
+func (q question) check(ctx context.Context, secret SecretFile) string {
+	if q.Address == "" {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	_, g, err := greet(ctx, secret, q.Address, question{})
+	if err == nil && g.Run == q.Run {
+		return ""
+	}
+	if err == nil {
+		err = errors.New("another process responds")
+	}
+	return fmt.Sprintf("it does not reach this node at %s (%v): check --name, and this node's entry in --peers", q.Address, err)
+}
+
 // MemberHandler serves [Path] on a member. It needs no catalog, because a member without a majority
 // must still keep its peers from founding.
 func MemberHandler(name string, secret SecretFile) http.Handler {
@@ -25,6 +55,7 @@ func MemberHandler(name string, secret SecretFile) http.Handler {
 func greeter(secret SecretFile, self func() greeting) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		proof, err := secret.proof(r.TLS, responder)
+		var q question
 		switch {
 		case secret == "":
 			coordinator.WriteProblem(w, code.New(code.PermissionDenied, "it is a member without cluster.secret_file"))
@@ -32,17 +63,22 @@ func greeter(secret SecretFile, self func() greeting) http.Handler {
 			coordinator.WriteProblem(w, code.New(code.Unavailable, "it cannot use its secret file"))
 		case !secret.Proves(r):
 			coordinator.WriteProblem(w, code.New(code.Unauthenticated, "%w", errOtherSecret))
+		case json.NewDecoder(http.MaxBytesReader(w, r.Body, maxQuestion)).Decode(&q) != nil:
+			coordinator.WriteProblem(w, code.New(code.BadRequest, "the body is not a peer's question"))
 		default:
+			unreached := q.check(r.Context(), secret)
+			g := self()
+			g.Unreached = unreached
 			w.Header().Set(proofHeader, proof)
 			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(self()) // the peer asks again
+			_ = json.NewEncoder(w).Encode(g) // the peer asks again
 		}
 	})
 }
 
 // greet connects to a peer, and returns its greeting once both sides have proved the secret. The
 // connection closes when ctx ends.
-func greet(ctx context.Context, secret SecretFile, address string) (conn *invite.Conn, g greeting, err error) {
+func greet(ctx context.Context, secret SecretFile, address string, q question) (conn *invite.Conn, g greeting, err error) {
 	// No certificate is known yet. The proofs authenticate this connection instead.
 	if conn, err = invite.Dial(ctx, address, nil); err != nil {
 		return nil, g, err
@@ -53,7 +89,7 @@ func greet(ctx context.Context, secret SecretFile, address string) (conn *invite
 		return nil, g, err
 	}
 	conn.Header.Set(proofHeader, proof)
-	header, err := conn.Post(ctx, Path, struct{}{}, &g)
+	header, err := conn.Post(ctx, Path, q, &g)
 	if err != nil {
 		return nil, greeting{}, withoutAdvice(err)
 	}

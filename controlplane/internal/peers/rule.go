@@ -34,6 +34,10 @@ type greeting struct {
 	Name  string   `json:"name"`
 	State State    `json:"state"`
 	Names []string `json:"names,omitempty"` // its list, sorted; a member omits it
+	// Run is random, and tells a node that is not a member from any other with its name.
+	Run string `json:"run,omitempty"`
+	// Unreached is why the node that asked is not at its [question.Address], or "".
+	Unreached string `json:"unreached,omitempty"`
 }
 
 // reply is the result of asking one peer.
@@ -67,7 +71,8 @@ func decide(self greeting, noCreate bool, replies []reply) (d decision) {
 	case len(d.members) > 0:
 		return decision{members: d.members}
 	}
-	if why := mustNotFound(self, noCreate); why != "" {
+	// The peers' reasons come first: one of them may be a member, and then nobody founds a cluster.
+	if why := mustNotFound(self, noCreate); why != "" && len(d.waits) == 0 {
 		d.waits = append(d.waits, why)
 	}
 	return d
@@ -80,14 +85,16 @@ func obstacle(self greeting, r reply) string {
 		return r.err.Error()
 	case r.greeting.Name != r.Name: // containers reuse addresses, and DNS caches lag
 		return fmt.Sprintf("node %.64q has its address", r.greeting.Name)
+	case r.greeting.State == stateSingle && self.State == stateSingle:
+		return "it has data, and so has this node; nodes cannot merge, so start one of them with an empty directory"
 	case r.greeting.State == stateSingle:
-		return "it has data, so it is the one to found the cluster"
+		return "it has data, so it founds the cluster once all others are empty"
 	case r.greeting.State != stateEmpty: // this includes the states of later releases
 		return "it has met a member of an existing cluster"
 	case !slices.Equal(r.greeting.Names, self.Names): // each list could have its own founder
 		return fmt.Sprintf("it lists other peers, %.200q", strings.Join(r.greeting.Names, ","))
 	}
-	return ""
+	return r.greeting.Unreached
 }
 
 // mustNotFound returns why the node is not the founder even if all other peers are empty, or "".

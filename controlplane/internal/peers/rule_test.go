@@ -19,13 +19,13 @@ func decisionOf(i int, states [3]State, lists [3][]string) decision {
 		if j == i || !slices.Contains(lists[i], name) {
 			continue
 		}
-		r := reply{Peer: Peer{Name: name}, greeting: greeting{name, states[j], lists[j]}}
+		r := reply{Peer: Peer{Name: name}, greeting: greeting{Name: name, State: states[j], Names: lists[j]}}
 		if states[j] == unreachable {
 			r.greeting, r.err = greeting{}, errors.New("no response")
 		}
 		replies = append(replies, r)
 	}
-	return decide(greeting{abc[i], states[i], lists[i]}, false, replies)
+	return decide(greeting{Name: abc[i], State: states[i], Names: lists[i]}, false, replies)
 }
 
 func TestClusterIsFoundedOnceAndOnlyIfAllOthersAreEmpty(t *testing.T) {
@@ -63,20 +63,20 @@ func TestDifferentListsHaveNoFounder(t *testing.T) {
 }
 
 func TestEmptyNodeAtAnotherPeersAddressProvesNothing(t *testing.T) {
-	fromB := greeting{"b", stateEmpty, abc}
+	fromB := greeting{Name: "b", State: stateEmpty, Names: abc}
 	replies := []reply{{Peer: Peer{Name: "b"}, greeting: fromB}, {Peer: Peer{Name: "c"}, greeting: fromB}}
-	if decide(greeting{"a", stateEmpty, abc}, false, replies).founds() {
+	if decide(greeting{Name: "a", State: stateEmpty, Names: abc}, false, replies).founds() {
 		t.Error("a founds a cluster without a response from c")
 	}
 }
 
 func TestNodeThatIsUnlistedOrForbiddenDoesNotFound(t *testing.T) {
 	list := []string{"b"}
-	replies := []reply{{Peer: Peer{Name: "b"}, greeting: greeting{"b", stateEmpty, list}}}
-	if decide(greeting{"a", stateSingle, list}, false, replies).founds() {
+	replies := []reply{{Peer: Peer{Name: "b"}, greeting: greeting{Name: "b", State: stateEmpty, Names: list}}}
+	if decide(greeting{Name: "a", State: stateSingle, Names: list}, false, replies).founds() {
 		t.Error("an unlisted node founds a cluster")
 	}
-	if alone := (greeting{"b", stateEmpty, list}); decide(alone, true, nil).founds() || !decide(alone, false, nil).founds() {
+	if alone := (greeting{Name: "b", State: stateEmpty, Names: list}); decide(alone, true, nil).founds() || !decide(alone, false, nil).founds() {
 		t.Error("--no-create does not decide whether the only peer founds a cluster")
 	}
 }

@@ -4,6 +4,7 @@ package peers
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net"
@@ -33,10 +34,11 @@ type Search struct {
 	Secret SecretFile
 	// HasData is set for a single node's directory, and NoCreate if an empty one must not found a cluster.
 	HasData, NoCreate bool
-	// Request returns the request to join, given the IP address by which this host reaches the cluster.
-	Request func(localIP string) invite.Request
+	// Request is the request to join. A founder needs only its address.
+	Request invite.Request
 	Logger  *slog.Logger
 
+	run       string
 	metMember atomic.Bool
 }
 
@@ -44,6 +46,7 @@ type Search struct {
 // In the latter case it returns nil. The wait has no limit, because a node that exits cannot tell its
 // peers that it is empty.
 func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcome, error) {
+	s.run = rand.Text()
 	stop, err := s.serve(listener)
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
@@ -51,8 +54,10 @@ func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcom
 	defer stop()
 	s.Logger.Info("looking for the cluster", "node", s.Name, "peers", strings.Join(s.self().Names, ","))
 	for warnAt := time.Now().Add(firstWarning); ; {
-		replies := s.askAll(ctx)
-		d := decide(s.self(), s.NoCreate, replies)
+		d := decide(s.self(), s.NoCreate, s.askAll(ctx, question{}, askTimeout))
+		if d.founds() {
+			d = decide(s.self(), s.NoCreate, s.askAll(ctx, s.reachability(), 2*askTimeout))
+		}
 		if d.founds() || d.err != nil {
 			return nil, d.err
 		}
@@ -67,7 +72,8 @@ func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcom
 		}
 		if time.Now().After(warnAt) && ctx.Err() == nil {
 			warnAt = time.Now().Add(warnInterval)
-			s.Logger.Warn("waiting for peers: this node joins a member, and a new cluster needs every peer", "reasons", strings.Join(d.waits, "; "))
+			s.Logger.Warn("waiting for peers: this node joins a member, and a new cluster needs every peer",
+				"reasons", strings.Join(d.waits, "; "), "control_address", s.Request.Address)
 		}
 		if !wait.Sleep(ctx, askInterval) {
 			return nil, ctx.Err()
@@ -76,7 +82,7 @@ func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcom
 }
 
 func (s *Search) self() greeting {
-	g := greeting{Name: s.Name, State: stateEmpty}
+	g := greeting{Name: s.Name, State: stateEmpty, Run: s.run}
 	if s.HasData {
 		g.State = stateSingle
 	} else if s.metMember.Load() {
@@ -89,19 +95,21 @@ func (s *Search) self() greeting {
 	return g
 }
 
+func (s *Search) reachability() question { return question{Address: s.Request.Address, Run: s.run} }
+
 // askAll returns a reply for each other peer.
-func (s *Search) askAll(ctx context.Context) (replies []reply) {
+func (s *Search) askAll(ctx context.Context, q question, timeout time.Duration) (replies []reply) {
 	for _, p := range s.Peers {
 		if p.Name != s.Name {
 			replies = append(replies, reply{Peer: p})
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	for i := range replies {
 		r := &replies[i]
-		asking.Go(func() { _, r.greeting, r.err = greet(ctx, s.Secret, r.Address) })
+		asking.Go(func() { _, r.greeting, r.err = greet(ctx, s.Secret, r.Address, q) })
 	}
 	asking.Wait()
 	return replies
@@ -111,12 +119,15 @@ func (s *Search) askAll(ctx context.Context) (replies []reply) {
 func (s *Search) join(ctx context.Context, member Peer) (w invite.Welcome, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	conn, g, err := greet(ctx, s.Secret, member.Address)
+	conn, g, err := greet(ctx, s.Secret, member.Address, s.reachability())
 	if err != nil {
 		return w, err
 	}
 	if g.State != stateMember {
 		return w, errors.New("it is no longer a member")
 	}
-	return conn.Join(ctx, s.Request(conn.LocalIP()))
+	if g.Unreached != "" {
+		return w, errors.New(g.Unreached)
+	}
+	return conn.Join(ctx, s.Request)
 }

@@ -41,7 +41,7 @@ func serverAt(t *testing.T, h http.Handler) string {
 func TestGreetingNeedsTheSecretOnBothEndsOfOneConnection(t *testing.T) {
 	secret := newSecret(t)
 	member := serverAt(t, MemberHandler("b", secret))
-	if _, g, err := greet(t.Context(), secret, member); err != nil || g.State != stateMember {
+	if _, g, err := greet(t.Context(), secret, member, question{}); err != nil || g.State != stateMember {
 		t.Fatal(g, err)
 	}
 	relay := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: member})
@@ -55,7 +55,7 @@ func TestGreetingNeedsTheSecretOnBothEndsOfOneConnection(t *testing.T) {
 			fmt.Fprintln(w, `{"name":"b","state":"empty"}`)
 		}),
 	} {
-		if _, g, err := greet(t.Context(), secret, serverAt(t, h)); err == nil || !strings.Contains(err.Error(), "secret") {
+		if _, g, err := greet(t.Context(), secret, serverAt(t, h), question{}); err == nil || !strings.Contains(err.Error(), "secret") {
 			t.Errorf("a server with %s: %+v, %v", name, g, err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestNodeThatHasMetAMemberIsNoLongerEmpty(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle(Path, greeter(secret, func() greeting {
 		asked.Add(1)
-		return greeting{"b", state.Load().(State), []string{"a", "b"}}
+		return greeting{Name: "b", State: state.Load().(State), Names: []string{"a", "b"}}
 	}))
 	mux.HandleFunc(invite.Path, func(w http.ResponseWriter, r *http.Request) {
 		if !secret.Proves(r) {
@@ -85,7 +85,7 @@ func TestNodeThatHasMetAMemberIsNoLongerEmpty(t *testing.T) {
 	}
 	s := &Search{
 		Name: "a", Peers: []Peer{{Name: "a"}, {"b", serverAt(t, mux)}}, Secret: secret, Logger: slog.New(slog.DiscardHandler),
-		Request: func(string) invite.Request { return invite.Request{} },
+		Request: invite.Request{Address: listener.Addr().String()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -95,7 +95,7 @@ func TestNodeThatHasMetAMemberIsNoLongerEmpty(t *testing.T) {
 		ended <- err
 	}()
 	await.True(t, "two more rounds", func() bool { return len(ended) > 0 || state.Load() == stateEmpty && asked.Load() >= 2 })
-	if _, g, err := greet(ctx, secret, listener.Addr().String()); err != nil || g.State != stateJoining {
+	if _, g, err := greet(ctx, secret, listener.Addr().String(), question{}); err != nil || g.State != stateJoining {
 		t.Errorf("the node says %+v: %v", g, err)
 	}
 	cancel()

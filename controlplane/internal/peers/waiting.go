@@ -24,7 +24,7 @@ import (
 
 const (
 	maxConnections = 256
-	requestTimeout = 5 * time.Second
+	requestTimeout = 3 * askTimeout
 )
 
 // serve responds to peers and probes on the control port of a node that waits, until stop is called.
@@ -62,7 +62,8 @@ func throwawayCertificate() (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "margay node without a cluster"}, NotBefore: time.Now(), NotAfter: time.Now().AddDate(1, 0, 0),
+		DNSNames: []string{"waiting-for-peers.invalid"}, // a client's error quotes it
+		Subject:  pkix.Name{CommonName: "margay node without a cluster"}, NotBefore: time.Now(), NotAfter: time.Now().AddDate(1, 0, 0),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err

@@ -184,7 +184,7 @@ func (f *files) recover(self Member, now time.Time) (store.Head, error) {
 		return store.Head{}, err
 	}
 	if s.Head.Version == 0 {
-		return store.Head{}, errors.New("this member has never received the catalog")
+		return store.Head{}, errors.New("this member has never received the catalog; if no survivor has, start all nodes with empty directories")
 	}
 	s.Index = max(last+eraGap, uint64(max(now.UnixMicro(), 0)))
 	s.Era, s.RecoveredBy = s.Index, self.ID

@@ -27,7 +27,7 @@ var (
 	errDiverged     = errors.New("the control plane's catalog was restored from a backup")
 	errUnregistered = errors.New("the broker is not registered")
 	errSuperseded   = fmt.Errorf("%w: another process has registered under this broker's name", ErrRejected)
-	errRemoved      = fmt.Errorf("%w: this broker was removed; to join again, start it on an empty data directory", ErrRejected)
+	errRemoved      = fmt.Errorf("%w: this broker was removed, or replaced by one that started without this directory; to join again, start it on an empty data directory", ErrRejected)
 )
 
 const (

@@ -34,6 +34,9 @@ func checkPeers(c *config.Config, m *node.Membership) error {
 		return nil
 	}
 	address := m.Peers[own].Address
+	if m.ControlListen == "" && portOf(address) == portOf(string(c.Listen)) {
+		return exit.Misuse("the peer %s has the port for clients: give the control port, which is that plus 3, or none", address)
+	}
 	listen, key := string(c.Listen), "listen"
 	if m.ControlListen != "" {
 		listen, key = m.ControlListen, "cluster.control_listen"
@@ -49,4 +52,9 @@ func checkPeers(c *config.Config, m *node.Membership) error {
 func isLoopback(address string) bool {
 	host := config.HostOf(address)
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address) // empty if it has none
+	return port
 }
