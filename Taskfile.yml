@@ -234,12 +234,12 @@ tasks:
 
   test-containers:
     desc: build the image, and run it under Docker and a kubelet; needs root, and installs Debian and conda-forge packages
-    deps: [build]
+    deps: [build, sdk-tools]
     env: { MARGAY_TEST_CONTAINERS: "{{.ROOT_DIR}}/bin/margay" }
     cmds:
       - deploy/install-tools.sh
       - deploy/install-engines.sh
-      - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -timeout 60m -v ./cmd/internal/deploytest {{.CLI_ARGS}}
+      - PATH="$PWD/bin/deploy/bin:$PWD/bin/kubernetes/bin:$PATH" tools/postgres.sh run {{.TEST}} -timeout 60m -v ./cmd/internal/deploytest {{.CLI_ARGS}}
 
   test-replicated:
     desc: run the stream, cache and queue scenarios on three brokers instead of one node

@@ -31,3 +31,8 @@ if [ -n "$missing" ]; then
     ;;
   esac
 fi
+
+if [ ! -x bin/kubernetes/bin/kubelet ]; then
+  micromamba create -qy -p "$PWD/bin/kubernetes" --override-channels -c conda-forge \
+    kubernetes-node=1.34 kubernetes-server=1.34 kubernetes-client=1.34 etcd coredns
+fi

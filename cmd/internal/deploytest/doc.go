@@ -10,5 +10,6 @@
 //
 // `./task test-containers` builds the image, and runs it under real engines. It uses the machine's
 // Docker engine, if there is one. Otherwise it starts dockerd in private namespaces, with stand-ins
-// for the public images, and keeps them and the build cache in bin/containers.
+// for the public images, and keeps them and the build cache in bin/containers. The chart runs in a
+// Kubernetes cluster of one node, which always has private namespaces.
 package deploytest

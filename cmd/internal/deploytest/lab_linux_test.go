@@ -76,16 +76,30 @@ type lab struct {
 	outside *host
 }
 
-// isolated runs the calling test again in new network, mount and PID namespaces, and calls f there.
+// labDir returns the lab's directory if this process runs in one, and otherwise "".
+func labDir() string {
+	if os.Getpid() != 1 {
+		return ""
+	}
+	return os.Getenv("MARGAY_TEST_LAB")
+}
+
+// isolated calls f in a lab, as part of `./task test-deploy`.
 func isolated(t *testing.T, f func(*lab)) {
 	binary(t)
-	if dir := os.Getenv("MARGAY_TEST_LAB"); dir != "" && os.Getpid() == 1 {
+	runInLab(t, f, "-test.run=^"+t.Name()+"$", "-test.timeout=8m")
+}
+
+// runInLab runs the test binary again with flags that select the calling test, in new network, mount
+// and PID namespaces, and calls f there. It returns that run's output.
+func runInLab(t *testing.T, f func(*lab), flags ...string) string {
+	if dir := labDir(); dir != "" {
 		syscall.Umask(0o022)
 		l := &lab{T: t, dir: dir, names: map[string]string{}}
 		check(ip("link add lab address 02:00:00:00:00:01 up type bridge", "address add 192.0.2.254/24 dev lab"))
 		l.resolve("localhost", "127.0.0.1")
 		f(l)
-		return
+		return ""
 	}
 	if os.Geteuid() != 0 {
 		t.Fatal("creating namespaces and switching users needs root")
@@ -94,17 +108,23 @@ func isolated(t *testing.T, f func(*lab)) {
 	dir := t.TempDir() // removed here, where none of the lab's mounts are visible
 	check(os.Chmod(filepath.Dir(dir), 0o711))
 	check(os.Chmod(dir, 0o711))
-	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=8m")
+	cmd := exec.Command(os.Args[0], flags...)
 	cmd.Env = append(os.Environ(), "MARGAY_TEST_LAB="+dir)
 	// With Unshareflags, os/exec also makes all mounts private.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC, Unshareflags: unix.CLONE_NEWNS}
-	if _, err := output(cmd); err != nil {
-		t.Error(err)
-		for _, path := range must(filepath.Glob(dir + "/*.log")) {
-			log := read(path)
-			t.Logf("%s ends with:\n%s", filepath.Base(path), log[max(0, len(log)-1000):])
-		}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:   unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
+		Unshareflags: unix.CLONE_NEWNS,
 	}
+	out, err := output(cmd)
+	if err == nil {
+		return out
+	}
+	t.Error(err)
+	for _, path := range must(filepath.Glob(dir + "/*.log")) {
+		log := read(path)
+		t.Logf("%s ends with:\n%s", filepath.Base(path), log[max(0, len(log)-1000):])
+	}
+	return ""
 }
 
 func ip(commands ...string) error {
@@ -234,7 +254,8 @@ func (l *lab) readThroughNamedGateway(app *control.Context, value string) string
 	}
 	plane, trust := locate(strings.Split(app.HTTP, ",")[0])
 	web := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}}
-	res := must(web.Get(plane + "/v1/tenants/default/namespaces/default/streams/orders/records"))
+	res, err := web.Get(plane + "/v1/tenants/default/namespaces/default/streams/orders/records")
+	check(err)
 	res.Body.Close()
 	named := res.Header.Get(control.GatewaysHeader)
 	if named == "" {
