@@ -113,8 +113,8 @@ func (e *engine) startPrivate(t *testing.T) {
 		return ip("link set lo up")
 	}))
 
-	e.scratch = must(os.MkdirTemp("", ownPrefix))
-	socket := "unix://" + e.scratch + "/socket" // limited to 108 bytes, which a path in the checkout may exceed
+	e.scratch = must(os.MkdirTemp("", ownPrefix)) //nolint:usetesting // the engine outlives this test
+	socket := "unix://" + e.scratch + "/socket"   // limited to 108 bytes, which a path in the checkout may exceed
 	e.env = append(e.env, "DOCKER_HOST="+socket, "DOCKER_CONTEXT=", "DOCKER_CONFIG="+containersDir+"/client")
 	plugin := containersDir + "/client/cli-plugins/docker-compose"
 	check(os.RemoveAll(filepath.Dir(plugin)))
