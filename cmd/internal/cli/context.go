@@ -239,10 +239,14 @@ func (a *app) contextAddCommand() *cobra.Command {
 }
 
 func (a *app) readContext(file string) (*control.Context, error) {
-	if file == "-" {
-		return control.ReadContext(a.Streams.In, "from standard input")
+	if file != "-" {
+		return control.LoadContext(file)
 	}
-	return control.LoadContext(file)
+	c, err := control.ReadContext(a.Streams.In, "from standard input")
+	if err != nil {
+		return nil, &exit.Error{Err: err, Code: exit.Usage, Data: "no context was changed", Do: "check the command that was to print the context"}
+	}
+	return c, nil
 }
 
 func (a *app) contextDeleteCommand() *cobra.Command {

@@ -57,7 +57,7 @@ func TestFailedExportLeavesTheContextAlone(t *testing.T) {
 	}
 	host := emptyHome(t)
 	host.mustRun(t, nodeContext, "context add docker -")
-	if got := host.run(t.Context(), "context", "add", "docker", "-"); got.code == 0 || !strings.Contains(got.err, "empty") {
+	if got := host.run(t.Context(), "context", "add", "docker", "-"); got.code != 2 || !strings.Contains(got.err, "empty") {
 		t.Errorf("add without input: %+v", got)
 	}
 	if got := host.mustRun(t, "", "context export"); !strings.Contains(got, "mgk_secret") {

@@ -81,7 +81,7 @@ func (a *app) verifyShards(
 	}
 	return &exit.Error{
 		Err:  fmt.Errorf("%d of %s failed verification", len(failed), command.Count(len(shards), "shard")),
-		Code: exit.Refused, Data: "those shards may have fewer good copies than configured",
+		Code: exit.Refused, Data: "those shards may have fewer good copies than configured, unless this machine merely cannot reach their brokers",
 		Do: "see `margay shard list " + l.Name + "`; a cluster rebuilds lost and damaged copies",
 	}
 }

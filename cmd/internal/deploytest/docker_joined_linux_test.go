@@ -97,6 +97,18 @@ func TestDockerJoinedNodes(t *testing.T) {
 	s.follow(deployGuide, rollingUpdate)
 	s.awaitNodes("n1", "n2", "n3", "n4")
 	w.verify("n4", "added a fourth node, and updated the others")
+
+	s.run("docker compose exec n1 margay node drain n4 --wait; docker compose rm -sf n4; docker compose exec n1 margay node remove n4")
+	w.verify("n1", "removed the fourth node")
+}
+
+func TestDockerBackup(t *testing.T) {
+	s := startJoined(t, "backup")
+	s.run("docker compose exec n2 margay pub orders saved --key k")
+	s.follow(deployGuide, "n1 backup")
+	s.follow(deployGuide, "n1 restore")
+	s.expect("docker compose exec n3 margay sub orders --from earliest --end", "saved")
+	s.run("margay stream info orders") // the host's context has survived
 }
 
 // checkWaitsAlone requires that n1 has tried its peers, and has not founded a cluster.

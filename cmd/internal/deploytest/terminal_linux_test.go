@@ -105,7 +105,7 @@ func (s *terminal) adapt(page, text string) string {
 	script := regexp.MustCompile(`(?m)^(docker build|cd) .*\n`).ReplaceAllString(documented(page, text), "")
 	return strings.NewReplacer(
 		"margay:dev", currentImage.name(), "--name margay", "--name "+s.name, "docker exec margay", "docker exec "+s.name,
-		"margay:/var", s.name+":/var", "~/", s.dir+"/",
+		"margay:/var", s.name+":/var", "~/", s.dir+"/", "sudo ", "",
 	).Replace(script)
 }
 

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) 
 	if len(t.Addresses) == 0 {
 		return nil, &exit.Error{
 			Err: errors.New("this command needs a broker address, and the context has none"), Code: exit.Usage,
-			Do: "add it to --address, as in margay://HOST:7420,http://HOST:7421",
+			Do: "add it to --address, as in margay://HOST:7420," + cmp.Or(t.HTTP, "http://HOST:7421"),
 		}
 	}
 	if t.HTTP == "" && t.APIKey == "" && t.Token == "" {
