@@ -124,6 +124,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerValues()
 	g.registerKeys()
 	g.registerQueues()
+	g.registerJobs()
 	return g, nil
 }
 

@@ -11,7 +11,7 @@ def resize(message: margay.Message) -> None:
 with margay.connect() as client:
     jobs = client.queue("jobs")
     jobs.create()
-    jobs.push('{"image": 42}')
+    jobs.push({"image": 42})
     worker = jobs.worker("resizers", resize, concurrency=8, create_group=True)
     signal.signal(signal.SIGTERM, lambda *_: worker.stop())
     worker.run()

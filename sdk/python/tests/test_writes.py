@@ -146,7 +146,7 @@ def test_bad_arguments_are_refused(connect: Connect, name: str) -> None:
     client = connect()
     stream = client.stream(name)
     with pytest.raises(TypeError, match="str or bytes"):
-        stream.publish({"a": 1})  # type: ignore[arg-type]
+        stream.publish({1, 2})  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="list of records"):
         stream.publish_batch("abc")
     with pytest.raises(ValueError, match="duration"):

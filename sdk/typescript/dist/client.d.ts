@@ -1,4 +1,5 @@
-import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type RecordOptions, StreamRecord } from "./records.js";
+import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
+import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type Pushed, type RecordOptions, StreamRecord, type Value } from "./records.js";
 import { type Call, type ClientOptions, type Query, type Reply, Session } from "./session.js";
 import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
@@ -56,38 +57,55 @@ declare class Log {
     create(settings?: LogSettings | (LogSettings & RestSpelling & {
         ttl?: string;
     })): Promise<void>;
-    protected postJson(path: string, body: unknown): Promise<Reply>;
-    protected append(route: string, value: Data, options: RecordOptions & WriteOptions): Promise<Ack>;
-    protected appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions): Promise<void>;
+    protected postJson(path: string, body: unknown, call?: Partial<Call>): Promise<Reply>;
+    protected append(route: string, given: Value, options: RecordOptions & WriteOptions): Promise<Ack>;
+    protected appendBatch(route: string, records: (NewRecord<Value> | Data)[], options: WriteOptions): Promise<void>;
     protected write(call: Call, { idempotencyKey }: WriteOptions): Promise<Reply>;
     protected pages<T>(path: string, query: Query, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
 }
 /** A log that is read in order. */
 export declare class Stream extends Log {
     /** Stores a record durably, and once despite retries. */
-    publish(value: Data, options?: RecordOptions & WriteOptions): Promise<Ack>;
+    publish(value: Value, options?: RecordOptions & WriteOptions): Promise<Ack>;
     /**
      * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
      * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
      */
-    publishBatch(records: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
+    publishBatch(records: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<void>;
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */
     subscribe(options?: SubscribeOptions): Promise<Subscription<StreamRecord>>;
 }
 /** A log whose messages are shared among the workers of each group. */
 export declare class Queue extends Log {
-    /** Stores a message durably, and once despite retries. */
-    push(value: Data, options?: RecordOptions & WriteOptions): Promise<Ack>;
+    #private;
+    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
+    push(value: Value, options?: RecordOptions & WriteOptions): Promise<Pushed>;
     /** Like {@link Stream.publishBatch}. */
-    pushBatch(messages: (NewRecord | Data)[], options?: WriteOptions): Promise<void>;
+    pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<void>;
     /**
-     * Creates a group, unless it exists with the same settings. A queue keeps each message until every
-     * group has settled it.
+     * Creates a group, unless it exists with the same settings. Other settings are a conflict without
+     * `update`. A queue keeps each message until every group has settled it.
      */
     createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
     createGroup(group: string, options?: GroupSettings | (GroupSettings & RestSpelling & {
         backoff?: readonly string[];
     })): Promise<void>;
+    /** Counts the group's unsettled messages. */
+    depth(group: string): Promise<Depth>;
+    /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
+    pause(group: string): Promise<void>;
+    /** Restarts the group's deliveries. */
+    resume(group: string): Promise<void>;
+    /** Returns a message's state in the group. An id that was never pushed is "not_found". */
+    state(group: string, id: string): Promise<MessageState>;
+    /**
+     * Settles a waiting message for one group or for every group, and returns the number of groups. If
+     * no group can cancel it, the error is "conflict" while a worker has the message, and "not_found"
+     * once it is settled or dead.
+     */
+    cancel(id: string, options?: CancelOptions): Promise<number>;
+    /** Makes a waiting message due after a delay, or at a time. Otherwise it is like {@link cancel}. */
+    reschedule(id: string, options: RescheduleOptions): Promise<number>;
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
      * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
@@ -97,6 +115,15 @@ export declare class Queue extends Log {
     worker(group: string, handler: Handler, options?: WorkerOptions): Worker;
     /** Iterates over the messages that the group no longer delivers. */
     deadLetters(group: string): AsyncGenerator<DeadLetter, void>;
+    /**
+     * Delivers dead letters again with fresh attempts, and returns their number. `rate` limits them to
+     * that many per second. The call is not repeated after an unknown outcome.
+     */
+    redrive(group: string, ids: DeadLetterSelection, options?: {
+        rate?: number;
+    }): Promise<number>;
+    /** Settles dead letters, and returns their number. See also {@link redrive}. */
+    discard(group: string, ids: DeadLetterSelection): Promise<number>;
 }
 /** A log that is read by key. */
 export declare class Cache extends Log {
@@ -104,12 +131,12 @@ export declare class Cache extends Log {
     /** Returns the key's entry, without its headers, or undefined if the key is missing. */
     get(key: Data): Promise<Entry | undefined>;
     /** Sets a key and returns its version. */
-    put(key: Data, value: Data, options?: PutOptions): Promise<number>;
+    put(key: Data, value: Value, options?: PutOptions): Promise<number>;
     /**
      * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
      * undefined if the key has another.
      */
-    compareAndSet(key: Data, value: Data, options: PutOptions & {
+    compareAndSet(key: Data, value: Value, options: PutOptions & {
         version: number;
     }): Promise<number | undefined>;
     /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { maxSharedBytes } from "./combiner.js";
 import { duration, MargayError } from "./errors.js";
+import { checkedId, encodeSelection, rescheduleQuery, } from "./jobs.js";
 import { checkOptions } from "./options.js";
-import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toText, } from "./records.js";
+import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toData, toText, } from "./records.js";
 import { Session, segment, } from "./session.js";
 import { encodeSettings, groupNames, logNames, } from "./settings.js";
 import { Subscription } from "./subscription.js";
@@ -54,11 +55,18 @@ class Log {
         const spec = encodeSettings("create", settings, logNames);
         await this.postJson(this.#collection, { ...spec, name: this.name });
     }
-    postJson(path, body) {
+    postJson(path, body, call = {}) {
         const headers = { "Content-Type": "application/json" };
-        return this.session.send({ method: "POST", path, body: JSON.stringify(body), headers });
+        return this.session.send({
+            method: "POST",
+            path,
+            body: JSON.stringify(body),
+            headers,
+            ...call,
+        });
     }
-    async append(route, value, options) {
+    async append(route, given, options) {
+        const value = toData(given);
         const query = [
             ["key", options.key],
             ["shard_key", options.shardKey],
@@ -134,10 +142,11 @@ export class Stream extends Log {
 }
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
-    /** Stores a message durably, and once despite retries. */
+    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     async push(value, options = {}) {
         checkOptions("push", options, appendNames);
-        return this.append("/messages", value, options);
+        const ack = await this.append("/messages", value, options);
+        return { ...ack, id: `${ack.shard}/${ack.offset}` };
     }
     /** Like {@link Stream.publishBatch}. */
     async pushBatch(messages, options = {}) {
@@ -145,8 +154,54 @@ export class Queue extends Log {
         return this.appendBatch("/messages", messages, options);
     }
     async createGroup(group, options = {}) {
-        const { start, ...settings } = encodeSettings("createGroup", options, groupNames);
-        await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
+        const { start, update, ...settings } = encodeSettings("createGroup", options, groupNames);
+        const accepts = (reply) => Boolean(update) && reply.error().code === "conflict";
+        await this.postJson(`${this.path}/groups`, { name: group, from: start, settings }, { accepts });
+        // Update even without a conflict: an interrupted update may have reached only some shards.
+        if (update)
+            await this.postJson(`${this.#group(group)}/settings`, settings, { method: "PUT" });
+    }
+    #group(name) {
+        return `${this.path}/groups/${segment(name)}`;
+    }
+    /** Counts the group's unsettled messages. */
+    async depth(group) {
+        const reply = await this.session.send({ method: "GET", path: `${this.#group(group)}/depth` });
+        const { in_flight, ...rest } = reply.json();
+        return { ...rest, inFlight: in_flight };
+    }
+    /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
+    async pause(group) {
+        await this.session.send({ method: "POST", path: `${this.#group(group)}/pause` });
+    }
+    /** Restarts the group's deliveries. */
+    async resume(group) {
+        await this.session.send({ method: "POST", path: `${this.#group(group)}/resume` });
+    }
+    /** Returns a message's state in the group. An id that was never pushed is "not_found". */
+    async state(group, id) {
+        const path = `${this.#group(group)}/messages/${checkedId(id)}`;
+        const reply = await this.session.send({ method: "GET", path });
+        const { due, ...rest } = reply.json();
+        return due ? { ...rest, due: new Date(due) } : rest;
+    }
+    /**
+     * Settles a waiting message for one group or for every group, and returns the number of groups. If
+     * no group can cancel it, the error is "conflict" while a worker has the message, and "not_found"
+     * once it is settled or dead.
+     */
+    async cancel(id, options = {}) {
+        checkOptions("cancel", options, { group: true });
+        return this.#change(id, "cancel", [["group", options.group]]);
+    }
+    /** Makes a waiting message due after a delay, or at a time. Otherwise it is like {@link cancel}. */
+    async reschedule(id, options) {
+        return this.#change(id, "reschedule", rescheduleQuery(options));
+    }
+    async #change(id, verb, query) {
+        const path = `${this.path}/messages/${checkedId(id)}/${verb}`;
+        const reply = await this.session.send({ method: "POST", path, query });
+        return reply.json().count;
     }
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
@@ -155,12 +210,32 @@ export class Queue extends Log {
      * is at least once.
      */
     worker(group, handler, options = {}) {
-        return new Worker(this.session, `${this.path}/groups/${segment(group)}`, handler, options);
+        return new Worker(this.session, this.#group(group), handler, options);
     }
     /** Iterates over the messages that the group no longer delivers. */
     deadLetters(group) {
-        const path = `${this.path}/groups/${segment(group)}/dead-letters`;
-        return this.pages(path, [], (data) => new DeadLetter(data));
+        return this.pages(`${this.#group(group)}/dead-letters`, [], (data) => new DeadLetter(data));
+    }
+    /**
+     * Delivers dead letters again with fresh attempts, and returns their number. `rate` limits them to
+     * that many per second. The call is not repeated after an unknown outcome.
+     */
+    async redrive(group, ids, options = {}) {
+        checkOptions("redrive", options, { rate: true });
+        return this.#changeDead(group, "redrive", ids, options.rate);
+    }
+    /** Settles dead letters, and returns their number. See also {@link redrive}. */
+    async discard(group, ids) {
+        return this.#changeDead(group, "discard", ids);
+    }
+    async #changeDead(group, verb, ids, rate) {
+        const body = { ...encodeSelection(ids), rate };
+        if (body.ids?.length === 0)
+            return 0;
+        const path = `${this.#group(group)}/dead-letters/${verb}`;
+        // A repeat would also select the messages that have become dead letters since.
+        const reply = await this.postJson(path, body, { once: true });
+        return reply.json().count;
     }
 }
 function condition(version) {
@@ -193,7 +268,7 @@ export class Cache extends Log {
     /** Sets a key and returns its version. */
     async put(key, value, options = {}) {
         checkOptions("put", options, putNames);
-        return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
+        return versionOf(await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options));
     }
     /**
      * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
@@ -202,7 +277,7 @@ export class Cache extends Log {
     async compareAndSet(key, value, options) {
         checkOptions("compareAndSet", options, { version: true, ...putNames });
         const headers = condition(options.version);
-        const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
+        const reply = await this.#write({ method: "PUT", body: toBytes(toData(value)), headers }, key, options);
         return conditionFailed(reply) ? undefined : versionOf(reply);
     }
     /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */

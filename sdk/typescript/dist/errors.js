@@ -55,7 +55,8 @@ export function duration(ms, name) {
     return `${ms.toFixed(3)}ms`;
 }
 const noGatewayHint = "; the address may be a control plane's rather than a gateway's: pass a gateway" +
-    " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
+    " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
+    "; or else the gateway is too old for this call";
 export function fromProblem(problem) {
     const unknown = problem.class === "unknown";
     // A batch that was partly stored is unknown, even if the rest can never succeed.

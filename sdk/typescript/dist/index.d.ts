@@ -1,7 +1,8 @@
 export type { Cache, PutOptions, Queue, Selector, Stream, SubscribeOptions, WatchOptions, WriteOptions, } from "./client.js";
 export { Client } from "./client.js";
 export { ConfigError, MargayError, Reject, Retry } from "./errors.js";
-export type { Ack, Change, Data, DeadLetter, Entry, Message, NewRecord, RecordOptions, StreamRecord, } from "./records.js";
+export type { CancelOptions, DeadLetterSelection, Depth, MessageState, RescheduleOptions, } from "./jobs.js";
+export type { Ack, Change, Data, DeadLetter, Entry, Message, NewRecord, Pushed, RecordOptions, StreamRecord, Value, } from "./records.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, LogSettings, Settings } from "./settings.js";
 export type { Subscription } from "./subscription.js";

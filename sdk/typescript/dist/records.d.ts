@@ -1,9 +1,13 @@
 import { type Names } from "./options.js";
 /** A key, a value or a header's value. Text is stored as UTF-8. */
 export type Data = string | Uint8Array;
+/** A value. Text and bytes are stored as they are, and anything else as JSON. */
+export type Value = Data | number | boolean | object;
 export declare const toText: (bytes: Uint8Array) => string;
 /** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
 export declare function toBytes(data: Data): Uint8Array<ArrayBuffer>;
+/** Returns a value as text or bytes. */
+export declare function toData(value: Value): Data;
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export declare const wellFormed: (text: string) => string;
 export interface RecordOptions {
@@ -20,20 +24,25 @@ export interface RecordOptions {
     shardKey?: string;
 }
 /** A record or message of a batch. */
-export interface NewRecord extends RecordOptions {
-    value: Data;
+export interface NewRecord<V extends Value = Data> extends RecordOptions {
+    value: V;
 }
 export declare const recordNames: Names<RecordOptions>;
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];
 /** Returns a record as a line of NDJSON. */
-export declare function encodeLine(given: NewRecord | Data): string;
+export declare function encodeLine(given: NewRecord<Value> | Data): string;
 /** Where a record is stored. */
 export interface Ack {
     shard: number;
     offset: number;
     /** Whether an earlier attempt had stored it. */
     duplicate: boolean;
+}
+/** Where a message is stored. */
+export interface Pushed extends Ack {
+    /** SHARD/OFFSET, which is the `id` of the message that a worker receives. */
+    id: string;
 }
 /** The gateway's form of a key, a value and headers. */
 interface Stored {

@@ -14,6 +14,25 @@ export function toBytes(data) {
     }
     throw new TypeError("want a string or a Uint8Array; encode the value, as with JSON.stringify");
 }
+/** Refuses what JSON.stringify would silently turn into {} or null, such as a Map or a Promise. */
+function onlyJson(_, value) {
+    const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+    const lost = typeof value === "object"
+        ? !["Object", "Array", "Null"].includes(kind)
+        : typeof value === "number" && !Number.isFinite(value);
+    if (lost)
+        throw new TypeError(`JSON cannot hold ${kind === "Number" ? value : `this ${kind}`}`);
+    return value;
+}
+/** Returns a value as text or bytes. */
+export function toData(value) {
+    if (typeof value === "string" || ArrayBuffer.isView(value))
+        return value;
+    const text = value === null ? undefined : JSON.stringify(value, onlyJson);
+    if (text === undefined)
+        throw new TypeError("want a string or a Uint8Array, or a JSON value");
+    return text;
+}
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
 function encode(data) {
@@ -51,7 +70,7 @@ export function encodeLine(given) {
     const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
     if (!wasRead)
         checkOptions("a record of a batch", record, lineNames);
-    const [value, encoding] = encode(record.value);
+    const [value, encoding] = encode(toData(record.value));
     const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
     const headers = headersOf(record).map(([key, data]) => {
         const [value, encoding] = encode(data);

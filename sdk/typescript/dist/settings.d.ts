@@ -32,6 +32,11 @@ export interface LogSettings {
 export interface GroupSettings {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */
     start?: string;
+    /**
+     * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
+     * group keeps its position, and stays paused if it is.
+     */
+    update?: boolean;
     /** The time to settle a message or extend its claim. The default is 30 s. */
     ackWaitMs?: number;
     /** The failed attempts that make a dead letter. The default is 10, and 0 is no limit. */

@@ -28,6 +28,7 @@ export const logNames = {
 };
 export const groupNames = {
     start: true,
+    update: true,
     ackWaitMs: true,
     maxAttempts: true,
     backoffMs: true,

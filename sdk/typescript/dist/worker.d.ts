@@ -6,6 +6,8 @@ export interface WorkerOptions {
     concurrency?: number;
     /** Creates a missing group. By default that is an error, because the name may be misspelt. */
     createGroup?: boolean;
+    /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
+    rate?: number;
 }
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export declare class Worker {

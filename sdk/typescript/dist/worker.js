@@ -2,6 +2,7 @@
 import { backoffMs } from "./attempts.js";
 import { duration, MargayError, Reject, Retry } from "./errors.js";
 import { checkMs, checkOptions } from "./options.js";
+import { Rate } from "./rate.js";
 import { Message, wellFormed } from "./records.js";
 import { sleep } from "./session.js";
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
@@ -17,7 +18,7 @@ const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
-const workerNames = { concurrency: true, createGroup: true };
+const workerNames = { concurrency: true, createGroup: true, rate: true };
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 function outcomeOf(failure) {
     const outcome = { action: "nack", reason: "an object was thrown" };
@@ -62,6 +63,7 @@ export class Worker {
     #path;
     #handler;
     #concurrency;
+    #rate;
     #create;
     #claims = new Map(); // waiting or running, by receipt
     #waiting = [];
@@ -83,6 +85,8 @@ export class Worker {
         this.#handler = handler;
         this.#concurrency = options.concurrency ?? 1;
         this.#create = options.createGroup ?? false;
+        if (options.rate !== undefined)
+            this.#rate = new Rate(options.rate);
         if (!Number.isInteger(this.#concurrency) || this.#concurrency < 1) {
             throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
         }
@@ -132,11 +136,13 @@ export class Worker {
             this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
             this.#at.paced = now;
             this.#release(now);
+            if (this.#rate)
+                this.#startDue(this.#rate, now);
             if (this.#pausedUntil > 0 && this.#reached(this.#pausedUntil, now))
                 this.#pausedUntil = 0;
             this.#extendDue(now);
             this.#settleDue(now);
-            const wanted = this.#wanted();
+            const wanted = Math.min(this.#wanted(), this.#startable(now));
             if (wanted > 0 && this.#reached(this.#at.receive, now))
                 void this.#receive(wanted);
             const requests = active.receives + active.settlements + active.extensions;
@@ -174,6 +180,25 @@ export class Worker {
             this.#record(claim, { action: "release" });
             claim.lost.abort();
         }
+    }
+    /** Starts waiting messages as the rate allows. */
+    #startDue(rate, now) {
+        while (this.#waiting.length > 0 && this.#active.handlers < this.#concurrency) {
+            if (this.#stopping || !this.#reached(rate.nextStart, now))
+                return;
+            const claim = this.#waiting.shift();
+            if (!this.#claims.has(claim.receipt))
+                continue;
+            rate.start(now);
+            void this.#handle(claim).then(() => this.#wake());
+        }
+    }
+    /** Returns how many more messages can start soon. The rest are left to other workers. */
+    #startable(now) {
+        if (!this.#rate)
+            return Infinity;
+        this.#reached(this.#rate.nextStart - prefetchMs / 2, now);
+        return this.#rate.startsWithin(prefetchMs, now) - this.#waiting.length;
     }
     /** Returns the number of messages to receive now. */
     #wanted() {
@@ -245,6 +270,8 @@ export class Worker {
             this.#claims.set(claim.receipt, claim);
             this.#waiting.push(claim);
         }
+        if (this.#rate)
+            return; // the dispatcher starts them
         const idle = Math.min(this.#concurrency - this.#active.runners, this.#waiting.length);
         for (let i = 0; i < idle; i++)
             void this.#handleWaiting();

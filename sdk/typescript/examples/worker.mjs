@@ -4,7 +4,7 @@ import { connect } from "margay";
 
 const jobs = (await connect()).queue("jobs");
 await jobs.create();
-await jobs.push(JSON.stringify({ image: 42 }));
+await jobs.push({ image: 42 });
 
 /** @param {import("margay").Message} message */
 async function resize(message) {

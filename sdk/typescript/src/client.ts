@@ -2,6 +2,16 @@
 
 import { maxSharedBytes } from "./combiner.js";
 import { duration, MargayError } from "./errors.js";
+import {
+  type CancelOptions,
+  checkedId,
+  type DeadLetterSelection,
+  type Depth,
+  encodeSelection,
+  type MessageState,
+  type RescheduleOptions,
+  rescheduleQuery,
+} from "./jobs.js";
 import { checkOptions, type Names } from "./options.js";
 import {
   type Ack,
@@ -12,11 +22,14 @@ import {
   encodeLine,
   headersOf,
   type NewRecord,
+  type Pushed,
   type RecordOptions,
   recordNames,
   StreamRecord,
   toBytes,
+  toData,
   toText,
+  type Value,
 } from "./records.js";
 import {
   type Call,
@@ -141,12 +154,19 @@ class Log {
     await this.postJson(this.#collection, { ...spec, name: this.name });
   }
 
-  protected postJson(path: string, body: unknown) {
+  protected postJson(path: string, body: unknown, call: Partial<Call> = {}) {
     const headers = { "Content-Type": "application/json" };
-    return this.session.send({ method: "POST", path, body: JSON.stringify(body), headers });
+    return this.session.send({
+      method: "POST",
+      path,
+      body: JSON.stringify(body),
+      headers,
+      ...call,
+    });
   }
 
-  protected async append(route: string, value: Data, options: RecordOptions & WriteOptions) {
+  protected async append(route: string, given: Value, options: RecordOptions & WriteOptions) {
+    const value = toData(given);
     const query: Query = [
       ["key", options.key],
       ["shard_key", options.shardKey],
@@ -168,7 +188,11 @@ class Log {
     return (await this.write(call, options)).json<Ack>();
   }
 
-  protected async appendBatch(route: string, records: (NewRecord | Data)[], options: WriteOptions) {
+  protected async appendBatch(
+    route: string,
+    records: (NewRecord<Value> | Data)[],
+    options: WriteOptions,
+  ) {
     if (!Array.isArray(records)) throw new TypeError("want an array of records");
     if (records.length === 0) return;
     const body = records.map(encodeLine).join("\n");
@@ -196,7 +220,7 @@ class Log {
 /** A log that is read in order. */
 export class Stream extends Log {
   /** Stores a record durably, and once despite retries. */
-  async publish(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+  async publish(value: Value, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
     checkOptions("publish", options, appendNames);
     return this.append("/records", value, options);
   }
@@ -205,7 +229,10 @@ export class Stream extends Log {
    * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
    * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
    */
-  async publishBatch(records: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+  async publishBatch(
+    records: (NewRecord<Value> | Data)[],
+    options: WriteOptions = {},
+  ): Promise<void> {
     checkOptions("publishBatch", options, writeNames);
     return this.appendBatch("/records", records, options);
   }
@@ -227,21 +254,25 @@ export class Stream extends Log {
 
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
-  /** Stores a message durably, and once despite retries. */
-  async push(value: Data, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+  /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
+  async push(value: Value, options: RecordOptions & WriteOptions = {}): Promise<Pushed> {
     checkOptions("push", options, appendNames);
-    return this.append("/messages", value, options);
+    const ack = await this.append("/messages", value, options);
+    return { ...ack, id: `${ack.shard}/${ack.offset}` };
   }
 
   /** Like {@link Stream.publishBatch}. */
-  async pushBatch(messages: (NewRecord | Data)[], options: WriteOptions = {}): Promise<void> {
+  async pushBatch(
+    messages: (NewRecord<Value> | Data)[],
+    options: WriteOptions = {},
+  ): Promise<void> {
     checkOptions("pushBatch", options, writeNames);
     return this.appendBatch("/messages", messages, options);
   }
 
   /**
-   * Creates a group, unless it exists with the same settings. A queue keeps each message until every
-   * group has settled it.
+   * Creates a group, unless it exists with the same settings. Other settings are a conflict without
+   * `update`. A queue keeps each message until every group has settled it.
    */
   createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
   createGroup(
@@ -249,8 +280,61 @@ export class Queue extends Log {
     options?: GroupSettings | (GroupSettings & RestSpelling & { backoff?: readonly string[] }),
   ): Promise<void>;
   async createGroup(group: string, options: object = {}) {
-    const { start, ...settings } = encodeSettings("createGroup", options, groupNames);
-    await this.postJson(`${this.path}/groups`, { name: group, from: start, settings });
+    const { start, update, ...settings } = encodeSettings("createGroup", options, groupNames);
+    const accepts = (reply: Reply) => Boolean(update) && reply.error().code === "conflict";
+    await this.postJson(`${this.path}/groups`, { name: group, from: start, settings }, { accepts });
+    // Update even without a conflict: an interrupted update may have reached only some shards.
+    if (update) await this.postJson(`${this.#group(group)}/settings`, settings, { method: "PUT" });
+  }
+
+  #group(name: string) {
+    return `${this.path}/groups/${segment(name)}`;
+  }
+
+  /** Counts the group's unsettled messages. */
+  async depth(group: string): Promise<Depth> {
+    const reply = await this.session.send({ method: "GET", path: `${this.#group(group)}/depth` });
+    const { in_flight, ...rest } = reply.json<Omit<Depth, "inFlight"> & { in_flight: number }>();
+    return { ...rest, inFlight: in_flight };
+  }
+
+  /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
+  async pause(group: string): Promise<void> {
+    await this.session.send({ method: "POST", path: `${this.#group(group)}/pause` });
+  }
+
+  /** Restarts the group's deliveries. */
+  async resume(group: string): Promise<void> {
+    await this.session.send({ method: "POST", path: `${this.#group(group)}/resume` });
+  }
+
+  /** Returns a message's state in the group. An id that was never pushed is "not_found". */
+  async state(group: string, id: string): Promise<MessageState> {
+    const path = `${this.#group(group)}/messages/${checkedId(id)}`;
+    const reply = await this.session.send({ method: "GET", path });
+    const { due, ...rest } = reply.json<Omit<MessageState, "due"> & { due?: string }>();
+    return due ? { ...rest, due: new Date(due) } : rest;
+  }
+
+  /**
+   * Settles a waiting message for one group or for every group, and returns the number of groups. If
+   * no group can cancel it, the error is "conflict" while a worker has the message, and "not_found"
+   * once it is settled or dead.
+   */
+  async cancel(id: string, options: CancelOptions = {}): Promise<number> {
+    checkOptions("cancel", options, { group: true });
+    return this.#change(id, "cancel", [["group", options.group]]);
+  }
+
+  /** Makes a waiting message due after a delay, or at a time. Otherwise it is like {@link cancel}. */
+  async reschedule(id: string, options: RescheduleOptions): Promise<number> {
+    return this.#change(id, "reschedule", rescheduleQuery(options));
+  }
+
+  async #change(id: string, verb: string, query: Query) {
+    const path = `${this.path}/messages/${checkedId(id)}/${verb}`;
+    const reply = await this.session.send({ method: "POST", path, query });
+    return reply.json<{ count: number }>().count;
   }
 
   /**
@@ -260,13 +344,39 @@ export class Queue extends Log {
    * is at least once.
    */
   worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
-    return new Worker(this.session, `${this.path}/groups/${segment(group)}`, handler, options);
+    return new Worker(this.session, this.#group(group), handler, options);
   }
 
   /** Iterates over the messages that the group no longer delivers. */
   deadLetters(group: string): AsyncGenerator<DeadLetter, void> {
-    const path = `${this.path}/groups/${segment(group)}/dead-letters`;
-    return this.pages(path, [], (data) => new DeadLetter(data));
+    return this.pages(`${this.#group(group)}/dead-letters`, [], (data) => new DeadLetter(data));
+  }
+
+  /**
+   * Delivers dead letters again with fresh attempts, and returns their number. `rate` limits them to
+   * that many per second. The call is not repeated after an unknown outcome.
+   */
+  async redrive(
+    group: string,
+    ids: DeadLetterSelection,
+    options: { rate?: number } = {},
+  ): Promise<number> {
+    checkOptions("redrive", options, { rate: true });
+    return this.#changeDead(group, "redrive", ids, options.rate);
+  }
+
+  /** Settles dead letters, and returns their number. See also {@link redrive}. */
+  async discard(group: string, ids: DeadLetterSelection): Promise<number> {
+    return this.#changeDead(group, "discard", ids);
+  }
+
+  async #changeDead(group: string, verb: string, ids: DeadLetterSelection, rate?: number) {
+    const body = { ...encodeSelection(ids), rate };
+    if (body.ids?.length === 0) return 0;
+    const path = `${this.#group(group)}/dead-letters/${verb}`;
+    // A repeat would also select the messages that have become dead letters since.
+    const reply = await this.postJson(path, body, { once: true });
+    return reply.json<{ count: number }>().count;
   }
 }
 
@@ -300,9 +410,11 @@ export class Cache extends Log {
   }
 
   /** Sets a key and returns its version. */
-  async put(key: Data, value: Data, options: PutOptions = {}): Promise<number> {
+  async put(key: Data, value: Value, options: PutOptions = {}): Promise<number> {
     checkOptions("put", options, putNames);
-    return versionOf(await this.#write({ method: "PUT", body: toBytes(value) }, key, options));
+    return versionOf(
+      await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options),
+    );
   }
 
   /**
@@ -311,12 +423,16 @@ export class Cache extends Log {
    */
   async compareAndSet(
     key: Data,
-    value: Data,
+    value: Value,
     options: PutOptions & { version: number },
   ): Promise<number | undefined> {
     checkOptions("compareAndSet", options, { version: true, ...putNames });
     const headers = condition(options.version);
-    const reply = await this.#write({ method: "PUT", body: toBytes(value), headers }, key, options);
+    const reply = await this.#write(
+      { method: "PUT", body: toBytes(toData(value)), headers },
+      key,
+      options,
+    );
     return conditionFailed(reply) ? undefined : versionOf(reply);
   }
 

@@ -88,7 +88,8 @@ export interface Problem {
 
 const noGatewayHint =
   "; the address may be a control plane's rather than a gateway's: pass a gateway" +
-  " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
+  " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
+  "; or else the gateway is too old for this call";
 
 export function fromProblem(problem: Problem): MargayError {
   const unknown = problem.class === "unknown";

@@ -13,6 +13,13 @@ export type {
 export { Client } from "./client.js";
 export { ConfigError, MargayError, Reject, Retry } from "./errors.js";
 export type {
+  CancelOptions,
+  DeadLetterSelection,
+  Depth,
+  MessageState,
+  RescheduleOptions,
+} from "./jobs.js";
+export type {
   Ack,
   Change,
   Data,
@@ -20,8 +27,10 @@ export type {
   Entry,
   Message,
   NewRecord,
+  Pushed,
   RecordOptions,
   StreamRecord,
+  Value,
 } from "./records.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, LogSettings, Settings } from "./settings.js";

@@ -6,6 +6,9 @@ import { checkOptions, type Names } from "./options.js";
 /** A key, a value or a header's value. Text is stored as UTF-8. */
 export type Data = string | Uint8Array;
 
+/** A value. Text and bytes are stored as they are, and anything else as JSON. */
+export type Value = Data | number | boolean | object;
+
 const encoder = new TextEncoder();
 // A value may begin with a byte order mark, which a decoder drops by default.
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -19,6 +22,25 @@ export function toBytes(data: Data): Uint8Array<ArrayBuffer> {
     return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
   }
   throw new TypeError("want a string or a Uint8Array; encode the value, as with JSON.stringify");
+}
+
+/** Refuses what JSON.stringify would silently turn into {} or null, such as a Map or a Promise. */
+function onlyJson(_: string, value: unknown) {
+  const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  const lost =
+    typeof value === "object"
+      ? !["Object", "Array", "Null"].includes(kind)
+      : typeof value === "number" && !Number.isFinite(value);
+  if (lost) throw new TypeError(`JSON cannot hold ${kind === "Number" ? value : `this ${kind}`}`);
+  return value;
+}
+
+/** Returns a value as text or bytes. */
+export function toData(value: Value): Data {
+  if (typeof value === "string" || ArrayBuffer.isView(value)) return value as Data;
+  const text = value === null ? undefined : JSON.stringify(value, onlyJson);
+  if (text === undefined) throw new TypeError("want a string or a Uint8Array, or a JSON value");
+  return text;
 }
 
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
@@ -54,8 +76,8 @@ export interface RecordOptions {
 }
 
 /** A record or message of a batch. */
-export interface NewRecord extends RecordOptions {
-  value: Data;
+export interface NewRecord<V extends Value = Data> extends RecordOptions {
+  value: V;
 }
 
 export const recordNames: Names<RecordOptions> = {
@@ -74,13 +96,13 @@ export const headersOf = ({ headers }: RecordOptions): [string, Data][] =>
   headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 
 /** Returns a record as a line of NDJSON. */
-export function encodeLine(given: NewRecord | Data): string {
+export function encodeLine(given: NewRecord<Value> | Data): string {
   if (typeof given === "string") return `{"value":${JSON.stringify(wellFormed(given))}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
   if (!wasRead) checkOptions("a record of a batch", record, lineNames);
-  const [value, encoding] = encode(record.value);
+  const [value, encoding] = encode(toData(record.value));
   const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
   const headers = headersOf(record).map(([key, data]) => {
     const [value, encoding] = encode(data);
@@ -105,6 +127,12 @@ export interface Ack {
   offset: number;
   /** Whether an earlier attempt had stored it. */
   duplicate: boolean;
+}
+
+/** Where a message is stored. */
+export interface Pushed extends Ack {
+  /** SHARD/OFFSET, which is the `id` of the message that a worker receives. */
+  id: string;
 }
 
 /** The gateway's form of a key, a value and headers. */

@@ -39,6 +39,11 @@ export interface LogSettings {
 export interface GroupSettings {
   /** "earliest" (the default), "latest" or an RFC 3339 time. */
   start?: string;
+  /**
+   * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
+   * group keeps its position, and stays paused if it is.
+   */
+  update?: boolean;
   /** The time to settle a message or extend its claim. The default is 30 s. */
   ackWaitMs?: number;
   /** The failed attempts that make a dead letter. The default is 10, and 0 is no limit. */
@@ -91,6 +96,7 @@ export const logNames: Names<LogSettings> = {
 
 export const groupNames: Names<GroupSettings> = {
   start: true,
+  update: true,
   ackWaitMs: true,
   maxAttempts: true,
   backoffMs: true,

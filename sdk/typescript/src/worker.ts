@@ -3,6 +3,7 @@
 import { backoffMs } from "./attempts.js";
 import { duration, MargayError, Reject, Retry } from "./errors.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
+import { Rate } from "./rate.js";
 import { Message, type StoredMessage, wellFormed } from "./records.js";
 import { type Reply, type Session, sleep } from "./session.js";
 
@@ -27,9 +28,11 @@ export interface WorkerOptions {
   concurrency?: number;
   /** Creates a missing group. By default that is an error, because the name may be misspelt. */
   createGroup?: boolean;
+  /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
+  rate?: number;
 }
 
-const workerNames: Names<WorkerOptions> = { concurrency: true, createGroup: true };
+const workerNames: Names<WorkerOptions> = { concurrency: true, createGroup: true, rate: true };
 
 interface MessageList {
   items: StoredMessage[];
@@ -100,6 +103,7 @@ export class Worker {
   readonly #path: string;
   readonly #handler: Handler;
   readonly #concurrency: number;
+  readonly #rate?: Rate;
   #create: boolean;
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
@@ -123,6 +127,7 @@ export class Worker {
     this.#handler = handler;
     this.#concurrency = options.concurrency ?? 1;
     this.#create = options.createGroup ?? false;
+    if (options.rate !== undefined) this.#rate = new Rate(options.rate);
     if (!Number.isInteger(this.#concurrency) || this.#concurrency < 1) {
       throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
     }
@@ -175,10 +180,11 @@ export class Worker {
       this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
       this.#at.paced = now;
       this.#release(now);
+      if (this.#rate) this.#startDue(this.#rate, now);
       if (this.#pausedUntil > 0 && this.#reached(this.#pausedUntil, now)) this.#pausedUntil = 0;
       this.#extendDue(now);
       this.#settleDue(now);
-      const wanted = this.#wanted();
+      const wanted = Math.min(this.#wanted(), this.#startable(now));
       if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
       const requests = active.receives + active.settlements + active.extensions;
       if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
@@ -212,6 +218,24 @@ export class Worker {
       this.#record(claim, { action: "release" });
       claim.lost.abort();
     }
+  }
+
+  /** Starts waiting messages as the rate allows. */
+  #startDue(rate: Rate, now: number) {
+    while (this.#waiting.length > 0 && this.#active.handlers < this.#concurrency) {
+      if (this.#stopping || !this.#reached(rate.nextStart, now)) return;
+      const claim = this.#waiting.shift() as Claim;
+      if (!this.#claims.has(claim.receipt)) continue;
+      rate.start(now);
+      void this.#handle(claim).then(() => this.#wake());
+    }
+  }
+
+  /** Returns how many more messages can start soon. The rest are left to other workers. */
+  #startable(now: number): number {
+    if (!this.#rate) return Infinity;
+    this.#reached(this.#rate.nextStart - prefetchMs / 2, now);
+    return this.#rate.startsWithin(prefetchMs, now) - this.#waiting.length;
   }
 
   /** Returns the number of messages to receive now. */
@@ -284,6 +308,7 @@ export class Worker {
       this.#claims.set(claim.receipt, claim);
       this.#waiting.push(claim);
     }
+    if (this.#rate) return; // the dispatcher starts them
     const idle = Math.min(this.#concurrency - this.#active.runners, this.#waiting.length);
     for (let i = 0; i < idle; i++) void this.#handleWaiting();
   }

@@ -140,7 +140,7 @@ test("a wrong address fails at once, or yields to the next", async () => {
 
 test("bad arguments are refused", async () => {
   const stream = client.stream("s");
-  await assert.rejects(stream.publish({ a: 1 } as never), /string or a Uint8Array/);
+  await assert.rejects(stream.publish(null as never), /string or a Uint8Array/);
   await assert.rejects(stream.publish("v", { delayMs: -1 }), /duration/);
   await assert.rejects(stream.publish("v", { idempotencyKey: "größe" }), /idempotency key/);
   await assert.rejects(client.cache("c").compareAndSet("k", "v", {} as never), /version/);

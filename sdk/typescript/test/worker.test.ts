@@ -181,3 +181,108 @@ test("a settlement goes to the gateway of its receipt", async (t) => {
   });
   await runUntil(worker, async () => (await counts(queue)).acked === 1);
 });
+
+test("state, cancel and reschedule", async () => {
+  const queue = await create(0);
+  await queue.createGroup("other");
+  const { id } = await queue.push("job", { delayMs: 3_600_000 });
+  const unwanted = (await queue.push("unwanted")).id;
+  const depth = { ready: 1, delayed: 1, inFlight: 0, dead: 0, exact: true, paused: false };
+  assert.deepEqual(await queue.depth("g"), depth);
+  assert.equal(await queue.cancel(unwanted), 2);
+  assert.equal((await queue.state("g", unwanted)).state, "settled");
+  await assert.rejects(queue.cancel(unwanted), /not_found/);
+  await assert.rejects(queue.state("g", "0/99"), /not_found/);
+
+  const at = new Date(Date.now() + 86_400_000);
+  assert.equal(await queue.reschedule(id, { at }), 2);
+  assert.equal(await queue.reschedule(id, { delayMs: 0, group: "g" }), 1);
+  assert.deepEqual(await queue.state("other", id), { id, state: "delayed", attempts: 0, due: at });
+  let seen: string[] | undefined;
+  const handle = async (message: Message) => {
+    const refusal = await queue.cancel(id, { group: "g" }).catch((error) => error.code);
+    seen = [message.id, (await queue.state("g", id)).state, refusal];
+  };
+  await runUntil(queue.worker("g", handle), () => seen);
+  assert.deepEqual(seen, [id, "in_flight", "conflict"]);
+});
+
+test("pause, redrive and discard", async () => {
+  const queue = await create(3, { max_attempts: 1 });
+  const failing = queue.worker("g", () => assert.fail("no disk"));
+  await runUntil(failing, async () => (await queue.depth("g")).dead === 3);
+  assert.match(String((await queue.state("g", "0/0")).error), /no disk/);
+  await queue.pause("g");
+  assert.equal(await queue.discard("g", []), 0);
+  assert.equal(await queue.discard("g", ["0/0"]), 1);
+  assert.equal(await queue.redrive("g", "all"), 2);
+  const { ready, dead, paused } = await queue.depth("g");
+  assert.deepEqual([ready, dead, paused], [2, 0, true]);
+  await queue.resume("g");
+  const seen: string[] = [];
+  await runUntil(
+    queue.worker("g", ({ id }) => seen.push(id)),
+    () => seen.length === 2,
+  );
+  assert.deepEqual(seen.sort(), ["0/1", "0/2"]);
+});
+
+test("a group is updated on request", async () => {
+  const queue = await create(1);
+  for (const group of ["g", "new"]) {
+    await queue.createGroup(group, { maxAttempts: 3, update: true });
+    await queue.createGroup(group, { maxAttempts: 3 }); // any other setting would be a conflict
+    assert.equal((await queue.depth(group)).ready, 1);
+  }
+  await assert.rejects(queue.createGroup("g", { maxAttempts: 4 }), /conflict/);
+  await assert.rejects(queue.createGroup("g", { ackWaitMs: 1, update: true }), /bad_request/);
+});
+
+test("JSON values", async () => {
+  const queue = await create(0);
+  const job = { größe: [1, null, true], large: "x".repeat(20_000) };
+  await queue.push(job);
+  await queue.push([new Date(0)]);
+  await queue.pushBatch([{ value: job }, { value: 7, key: "k" }]);
+  const seen: unknown[] = [];
+  const worker = queue.worker("g", (message) => seen.push(message.json()));
+  await runUntil(worker, () => seen.length === 4);
+  assert.deepEqual(seen, [job, ["1970-01-01T00:00:00.000Z"], job, 7]);
+  const cache = (await server.connect()).cache(newName());
+  await cache.create();
+  await cache.put("k", job);
+  assert.deepEqual((await cache.get("k"))?.json(), job);
+});
+
+test("mistakes with jobs are refused", async () => {
+  const queue = (await server.connect()).queue(newName());
+  const lossy = [null, undefined, NaN, new Map(), new ArrayBuffer(1), { a: sleep(0) }, () => {}];
+  for (const value of lossy) await assert.rejects(queue.push(value as never), TypeError);
+  await assert.rejects(queue.cancel("../0"), /SHARD\/OFFSET/);
+  await assert.rejects(queue.reschedule("0/0", {} as never), /either delayMs/);
+  await assert.rejects(queue.discard("g", undefined as never), /"all"/);
+  assert.throws(() => queue.worker("g", () => {}, { rate: 0 }), /positive/);
+});
+
+test("a rate spaces the handlers", async () => {
+  const queue = await create(21);
+  const starts: number[] = [];
+  const began = performance.now();
+  const handle = () => starts.push(performance.now() - began);
+  await runUntil(
+    queue.worker("g", handle, { concurrency: 8, rate: 40 }),
+    () => starts.length === 21,
+  );
+  assert.ok(
+    starts.every((at, n) => at >= n * 25),
+    String(starts),
+  );
+});
+
+test("a slow rate leaves messages to other workers", async () => {
+  const queue = await create(5);
+  const ready: number[] = [];
+  const handle = async () => ready.push((await queue.depth("g")).ready);
+  await runUntil(queue.worker("g", handle, { concurrency: 8, rate: 1 / 3600 }), () => ready.length);
+  assert.deepEqual(ready, [4]);
+});

@@ -9,7 +9,7 @@ from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, conne
 from ._config import Options
 from ._errors import ConfigError, MargayError, Reject, Retry
 from ._options import GroupSettings, LogSettings
-from ._types import Ack, Change, DeadLetter, Entry, Message, NewRecord, Record
+from ._types import Ack, Change, DeadLetter, Depth, Entry, Message, MessageState, NewRecord, Record
 
 __all__ = [
     "Ack",
@@ -18,11 +18,13 @@ __all__ = [
     "Client",
     "ConfigError",
     "DeadLetter",
+    "Depth",
     "Entry",
     "GroupSettings",
     "LogSettings",
     "MargayError",
     "Message",
+    "MessageState",
     "NewRecord",
     "Options",
     "Queue",

@@ -15,7 +15,7 @@ from typing import Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _work
+from . import _calls, _config, _feed, _groups, _work
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
@@ -262,7 +262,9 @@ def _once(
     build = checked(build)
 
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._client._writer.send(build(self._log, *args, **kwargs))
+        call = build(self._log, *args, **kwargs)
+        result = self._client._writer.send(call)
+        return self._client._writer.send(call.then) if call.then else result
 
     functools.update_wrapper(method, build)
     return method
@@ -322,10 +324,18 @@ class Queue(_Handle):
     """A log whose messages are shared among the workers of each group."""
 
     create = _once(_calls.create)
-    create_group = _once(_calls.create_group)
+    create_group = _once(_groups.create_group)
     push = _once(_calls.publish)
     push_batch = _once(_calls.publish_batch)
-    dead_letters = _paged(_calls.dead_letters)
+    state = _once(_groups.state)
+    cancel = _once(_groups.cancel)
+    reschedule = _once(_groups.reschedule)
+    depth = _once(_groups.depth)
+    pause = _once(_groups.pause)
+    resume = _once(_groups.resume)
+    dead_letters = _paged(_groups.dead_letters)
+    redrive = _once(_groups.redrive)
+    discard = _once(_groups.discard)
 
     @checked
     def worker(
@@ -335,15 +345,17 @@ class Queue(_Handle):
         *,
         concurrency: int = 1,
         create_group: bool = False,
+        rate: float | None = None,
     ) -> Worker:
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
         If the handler returns, the message is acked. If it raises, the message is redelivered
         after the group's backoff; see also `Retry` and `Reject`. Claims are extended meanwhile.
         Delivery is at least once. A missing group is an error, unless `create_group` is true.
+        With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError(_ASYNC_HANDLER)
         _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group)
+        work = _work.Work(self._log, group, concurrency, create_group, rate)
         return Worker(self._client, work, handler)

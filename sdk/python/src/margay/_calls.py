@@ -13,9 +13,20 @@ from typing_extensions import Unpack
 
 from ._errors import Seconds, duration
 from ._http import Response
-from ._options import GroupSettings, LogSettings, encode_settings
+from ._options import LogSettings, encode_settings
 from ._session import Call, Query, Session, T, Write, check, segment
-from ._types import Ack, Data, DeadLetter, Entry, Json, NewRecord, encode_line, entry_of, to_bytes
+from ._types import (
+    Ack,
+    Data,
+    Entry,
+    Json,
+    NewRecord,
+    Value,
+    encode_line,
+    entry_of,
+    to_bytes,
+    value_bytes,
+)
 
 Lifetime = Seconds | Literal["none"] | None
 
@@ -62,12 +73,12 @@ def post_json(path: str, body: Json, read: Callable[[Response], T]) -> Call[T]:
     return Call("POST", path, read, body=json.dumps(body).encode(), headers=headers)
 
 
-def _pages(
+def pages(
     path: str, query: Query, item: Callable[[Json], T], cursor: str | None = None
 ) -> Call[Page[T]]:
     def read(response: Response) -> Page[T]:
         page = check(response).json()
-        following = _pages(path, query, item, page["next"]) if page.get("next") else None
+        following = pages(path, query, item, page["next"]) if page.get("next") else None
         return Page([item(data) for data in page["items"]], following)
 
     return Call("GET", path, read, [*query, ("limit", 1000), ("cursor", cursor)])
@@ -94,7 +105,7 @@ def create(log: Log, /, **settings: Unpack[LogSettings]) -> Call[None]:
 def publish(
     log: Log,
     /,
-    value: Data,
+    value: Value,
     *,
     key: Data | None = None,
     headers: Mapping[str, Data] | None = None,
@@ -106,6 +117,7 @@ def publish(
 ) -> Call[Ack]:
     """Stores a record durably, and once despite retries.
 
+    A dict, list or number is stored as JSON.
     `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay`, and
     higher priorities (0 to 9) first. Pass `idempotency_key` to deduplicate across processes.
     """
@@ -125,7 +137,7 @@ def publish(
         ack = check(response).json()
         return Ack(ack["shard"], ack["offset"], ack["duplicate"])
 
-    body, line = to_bytes(value), b""
+    body, line = value_bytes(value), b""
     # A line would accept an empty key, which a lone request refuses.
     empty_key = (key is not None and not key) or shard_key == ""
     if idempotency_key is None and len(body) <= _MAX_SHARED and not empty_key:
@@ -137,14 +149,14 @@ def publish(
 
 
 def publish_batch(
-    log: Log, /, records: Iterable[NewRecord | Data], *, idempotency_key: str | None = None
+    log: Log, /, records: Iterable[NewRecord | Value], *, idempotency_key: str | None = None
 ) -> Call[None]:
     """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
 
     A batch is atomic within each shard, unless it has an `idempotency_key` or the cluster runs an
     earlier release.
     """
-    if isinstance(records, str | bytes):
+    if isinstance(records, str | bytes | dict):
         raise TypeError("want a list of records, not one value")
     body = b"\n".join(map(encode_line, records))
 
@@ -155,24 +167,6 @@ def publish_batch(
     headers = {"Content-Type": "application/x-ndjson"}
     call = Call("POST", log.path + log.records, read, (), body, headers)
     return log.write(call, idempotency_key)
-
-
-def create_group(
-    log: Log, /, group: str, *, start: str = "earliest", **settings: Unpack[GroupSettings]
-) -> Call[None]:
-    """Creates a group, unless it exists with the same settings, which `GroupSettings` lists.
-
-    `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
-    group has settled it.
-    """
-    encoded = encode_settings("create_group", settings, GroupSettings)
-    spec = {"name": group, "from": start, "settings": encoded}
-    return post_json(log.path + "/groups", spec, nothing)
-
-
-def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
-    """Iterates over the messages that the group no longer delivers."""
-    return _pages(log.group(group) + "/dead-letters", (), DeadLetter)
 
 
 def get(log: Log, /, key: Data) -> Call[Entry | None]:
@@ -196,11 +190,17 @@ def _condition(version: int) -> dict[str, str]:
 
 
 def put(
-    log: Log, /, key: Data, value: Data, *, ttl: Lifetime = None, idempotency_key: str | None = None
+    log: Log,
+    /,
+    key: Data,
+    value: Value,
+    *,
+    ttl: Lifetime = None,
+    idempotency_key: str | None = None,
 ) -> Call[int]:
     """Sets a key and returns its version. The default `ttl` is the cache's; "none" overrides it."""
     query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
-    call = Call("PUT", log.path + "/key", _version, query, to_bytes(value))
+    call = Call("PUT", log.path + "/key", _version, query, value_bytes(value))
     return log.write(call, idempotency_key)
 
 
@@ -208,7 +208,7 @@ def compare_and_set(
     log: Log,
     /,
     key: Data,
-    value: Data,
+    value: Value,
     *,
     version: int,
     ttl: Lifetime = None,
@@ -223,7 +223,7 @@ def compare_and_set(
         return None if response.status_code == 412 else _version(response)
 
     query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
-    call = Call("PUT", log.path + "/key", read, query, to_bytes(value), _condition(version))
+    call = Call("PUT", log.path + "/key", read, query, value_bytes(value), _condition(version))
     return log.write(call, idempotency_key)
 
 
@@ -257,4 +257,4 @@ def entries(
 ) -> Call[Page[Entry]]:
     """Iterates over the entries in the byte order of their keys. `pattern` is like "a/+/c"."""
     query = [("prefix", optional_bytes(prefix)), ("pattern", pattern)]
-    return _pages(log.path + "/keys", query, Entry)
+    return pages(log.path + "/keys", query, Entry)

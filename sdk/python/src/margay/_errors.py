@@ -93,6 +93,7 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
         error.message += (
             "; the address may be a control plane's rather than a gateway's: pass a gateway"
             " as url or MARGAY_ADDRESS, or start the control plane with --gateways"
+            "; or else the gateway is too old for this call"
         )
     return error
 

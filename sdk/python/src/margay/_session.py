@@ -57,6 +57,7 @@ class Call(Generic[T]):
     write: Write | None = None
     # Returns each attempt's query instead, given whether an earlier one may have been applied.
     query_of: Callable[[bool], Query] | None = None
+    then: Call[T] | None = None  # is sent next, and gives the result instead
 
 
 def segment(name: str) -> str:

@@ -16,6 +16,9 @@ from ._errors import Seconds, duration
 Data = str | bytes
 """A key, a value or a header's value. Text is stored as UTF-8."""
 
+Value = Data | dict[str, Any] | list[Any] | tuple[Any, ...] | int | float
+"""A value. Text and bytes are stored as they are, and anything else as JSON."""
+
 Json = dict[str, Any]
 
 
@@ -25,6 +28,15 @@ def to_bytes(data: Data) -> bytes:
     if isinstance(data, bytes | bytearray | memoryview):
         return bytes(data)
     raise TypeError(f"want str or bytes, not {type(data).__name__}; encode it, as with json.dumps")
+
+
+def value_bytes(value: Value) -> bytes:
+    if isinstance(value, dict | list | tuple | int | float):
+        # Other languages cannot parse NaN.
+        return json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
+    if isinstance(value, str | bytes | bytearray | memoryview):
+        return to_bytes(value)
+    raise TypeError(f"want str or bytes, or a dict, list or number, not {type(value).__name__}")
 
 
 def _encode(data: Data) -> tuple[str, str]:
@@ -49,7 +61,7 @@ def parse_time(text: str) -> datetime:
 class NewRecord:
     """A record or message of a batch. The fields are those of `Stream.publish`."""
 
-    value: Data
+    value: Value
     key: Data | None = None
     headers: Mapping[str, Data] | None = None
     delay: Seconds | None = None
@@ -58,13 +70,13 @@ class NewRecord:
     shard_key: str | None = None
 
 
-def encode_line(record: NewRecord | Data) -> bytes:
+def encode_line(record: NewRecord | Value) -> bytes:
     """Returns a record as a line of NDJSON."""
     if not isinstance(record, NewRecord):
-        text, encoding = _encode(record)
+        text, encoding = _encode(value_bytes(record))
         return f'{{"value":{encode_basestring(text)},"encoding":"{encoding}"}}'.encode()
     line: Json = {"priority": record.priority or None, "shard_key": record.shard_key}
-    line["value"], line["encoding"] = _encode(record.value)
+    line["value"], line["encoding"] = _encode(value_bytes(record.value))
     if record.key is not None:
         line["key"], line["key_encoding"] = _encode(record.key)
     for name, data in (record.headers or {}).items():
@@ -83,6 +95,43 @@ class Ack:
     shard: int
     offset: int
     duplicate: bool
+
+    @property
+    def id(self) -> str:
+        """SHARD/OFFSET, which is the `id` of the message that a worker receives."""
+        return f"{self.shard}/{self.offset}"
+
+
+@dataclass(frozen=True)
+class MessageState:
+    """A message's state in a group.
+
+    Attributes:
+        state: "settled" means acked, cancelled, discarded, expired or deleted.
+        attempts: The failed attempts so far, or 0 once the message is settled.
+        due: When a delayed message is due.
+        worker: The name of the worker that holds a message in flight.
+        error: Why the last attempt failed, unless the message is in flight.
+    """
+
+    id: str
+    state: Literal["ready", "delayed", "in_flight", "dead", "settled"]
+    attempts: int
+    due: datetime | None
+    worker: str
+    error: str
+
+
+@dataclass(frozen=True)
+class Depth:
+    """A group's unsettled messages. Unless `exact`, some delayed ones may count as ready."""
+
+    ready: int
+    delayed: int
+    in_flight: int
+    dead: int
+    exact: bool
+    paused: bool
 
 
 class _Content:

@@ -16,6 +16,7 @@ from typing import Any
 from ._calls import Log, post_json
 from ._errors import MargayError, Reject, Retry, from_response
 from ._http import Address, Response
+from ._rate import Rate
 from ._session import Call, Query, backoff, check
 from ._types import Json, Message
 
@@ -84,7 +85,9 @@ class Work:
     3. An idle worker gets the suspect as the only message, and receives no more until it is idle.
     """
 
-    def __init__(self, log: Log, group: str, concurrency: int, create_group: bool) -> None:
+    def __init__(
+        self, log: Log, group: str, concurrency: int, create_group: bool, rate: float | None
+    ) -> None:
         if not isinstance(concurrency, int) or concurrency < 1:
             raise ValueError(f"concurrency {concurrency!r}: want at least 1")
         self.concurrency = concurrency
@@ -93,6 +96,8 @@ class Work:
         self._session = log.session
         self._path = log.group(group)
         self._create = create_group
+        self._rate = None if rate is None else Rate(rate)
+        self._permits = 0  # with a rate, the waiting messages that may start
         self._claims: dict[str, Claim] = {}  # waiting or running, by receipt
         self._waiting: deque[Claim] = deque()
         self._running = 0
@@ -107,7 +112,8 @@ class Work:
 
     @property
     def waiting(self) -> int:
-        return len(self._waiting)
+        """The number of messages that runners may take."""
+        return min(len(self._waiting), self._permits) if self._rate else len(self._waiting)
 
     @property
     def finished(self) -> bool:
@@ -130,9 +136,10 @@ class Work:
         self._abandon_at = min(self._abandon_at, abandon_at)
 
     def take(self) -> Claim | None:
-        while self._waiting and not self.stopping:
+        while self.waiting and not self.stopping:
             claim = self._waiting.popleft()
             if not claim.message.claim_lost:
+                self._permits = max(self._permits - 1, 0)
                 self._running += 1
                 return claim
         return None
@@ -143,6 +150,7 @@ class Work:
         self._pace += 1
         self._settle(claim, outcome)
         wake = self.stopping or len(self._results) in (1, _MAX_BATCH) or self._wanted() > 0
+        wake = wake or self._rate is not None  # a message may be waiting for a permit
         if not wake or self._woken:
             return False
         self._woken = True
@@ -158,6 +166,7 @@ class Work:
         self._pace *= math.exp((self._paced_at - now) / _PREFETCH)
         self._paced_at = now
         self._release(now)
+        self._permit(now)
         if self._paused_until and self._reached(self._paused_until, now):
             self._paused_until = 0
         return self._extensions(now) + self._settlements(now) + self._receives(now)
@@ -167,6 +176,17 @@ class Work:
         if now < at:
             self.wake_at = min(self.wake_at, at)
         return now >= at
+
+    def _permit(self, now: float) -> None:
+        """Lets waiting messages start as the rate allows."""
+        if not self._rate:
+            return
+        # Permits for busy runners would pile up, and then be used at once.
+        usable = min(len(self._waiting), self.concurrency - self._running)
+        self._permits = min(self._permits, usable)
+        while self._permits < usable and self._reached(self._rate.next_start, now):
+            self._rate.start(now)
+            self._permits += 1
 
     def _release(self, now: float) -> None:
         while self._waiting:
@@ -193,6 +213,10 @@ class Work:
 
     def _receives(self, now: float) -> list[Job]:
         wanted = self._wanted()
+        if self._rate:  # leave the messages that cannot start soon to other workers
+            self._reached(self._rate.next_start - _PREFETCH / 2, now)
+            soon = self._permits + self._rate.starts_within(_PREFETCH, now)
+            wanted = min(wanted, soon - len(self._waiting))
         if wanted <= 0 or not self._reached(self._receive_at, now):
             return []
         self._receiving = True

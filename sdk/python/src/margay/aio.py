@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _work
+from . import _calls, _config, _feed, _groups, _work
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
 from ._errors import MargayError, Seconds, seconds
@@ -277,7 +277,9 @@ def _once(
     build = checked(build)
 
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await self._client._writer.send(build(self._log, *args, **kwargs))
+        call = build(self._log, *args, **kwargs)
+        result = await self._client._writer.send(call)
+        return await self._client._writer.send(call.then) if call.then else result
 
     functools.update_wrapper(method, build)
     return method
@@ -338,10 +340,18 @@ class Queue(_Handle):
     """A log whose messages are shared among the workers of each group."""
 
     create = _once(_calls.create)
-    create_group = _once(_calls.create_group)
+    create_group = _once(_groups.create_group)
     push = _once(_calls.publish)
     push_batch = _once(_calls.publish_batch)
-    dead_letters = _paged(_calls.dead_letters)
+    state = _once(_groups.state)
+    cancel = _once(_groups.cancel)
+    reschedule = _once(_groups.reschedule)
+    depth = _once(_groups.depth)
+    pause = _once(_groups.pause)
+    resume = _once(_groups.resume)
+    dead_letters = _paged(_groups.dead_letters)
+    redrive = _once(_groups.redrive)
+    discard = _once(_groups.discard)
 
     @checked
     def worker(
@@ -351,11 +361,12 @@ class Queue(_Handle):
         *,
         concurrency: int = 1,
         create_group: bool = False,
+        rate: float | None = None,
     ) -> Worker:
         """Like `margay.Queue.worker`, with `concurrency` tasks.
 
         A handler that blocks the event loop also blocks the extension of claims.
         """
         _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group)
+        work = _work.Work(self._log, group, concurrency, create_group, rate)
         return Worker(self._client, work, handler)

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"testing"
+	"time"
+
+	"margay.dev/client"
+)
+
+// pushJob pushes a message and returns its id. All such messages are in one shard.
+func (c caller) pushJob(query string) string {
+	ack := parse[client.MessageID](c.want(200, push+"?key=k&"+query, "job").body)
+	return ack.String()
+}
+
+func (c caller) state(group, id string) messageState {
+	return parse[messageState](c.want(200, "GET /queues/q/groups/"+group+"/messages/"+id, "").body)
+}
+
+func TestMessageStateFollowsItsLife(t *testing.T) {
+	f := start(t, Config{})
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: time.Hour}))
+	id, later := f.pushJob(""), f.pushJob("delay=1h")
+	want := func(id, state string, attempts int, why string) {
+		t.Helper()
+		got := f.state("g", id)
+		if got.ID != id || got.State != state || got.Attempts != attempts || got.Error != why || got.Due.IsZero() == (state == "delayed") {
+			t.Fatalf("want %s %s after %d attempts, got %+v", id, state, attempts, got)
+		}
+	}
+	want(id, "ready", 0, "")
+	want(later, "delayed", 0, "")
+	if got := parse[groupDepth](f.want(200, "GET /queues/q/groups/g/depth", "").body); got != (groupDepth{Ready: 1, Delayed: 1, Exact: true}) {
+		t.Errorf("depth: %+v", got)
+	}
+	m := f.receive("")[0]
+	want(id, "in_flight", 0, "")
+	change := "POST /queues/q/messages/" + id
+	f.want(409, change+"/cancel", "")
+	f.want(204, m.do("nack?delay=1h&reason=busy"), "")
+	want(id, "delayed", 1, "busy")
+	f.want(200, change+"/reschedule?at=0001-01-01T00:00:00Z", "")
+	f.want(204, f.receive("")[0].do("reject?reason=broken"), "")
+	want(id, "dead", 2, "broken")
+	f.want(404, change+"/cancel", "")
+	must(f.node.Connect().Queue("q").Group("g").Discard(t.Context()))
+	want(id, "settled", 0, "") // although a later message is listed
+}
+
+func TestMessageChangesSelectGroups(t *testing.T) {
+	f := start(t, Config{})
+	for _, group := range []string{"g", "h"} {
+		must(0, f.node.Connect().Queue("q").Group(group).Ensure(t.Context(), client.GroupConfig{}))
+	}
+	id := f.pushJob("")
+	change := "POST /queues/q/messages/" + id
+	if got := parse[changedCount](f.want(200, change+"/reschedule?delay=1h", "").body); got.Count != 2 {
+		t.Errorf("rescheduled in %d groups", got.Count)
+	}
+	for _, query := range []string{"", "delay=", "delay=1s&at=2030-01-01T00:00:00Z", "at=9999-01-01T00:00:00Z"} {
+		f.want(400, change+"/reschedule?"+query, "")
+	}
+	f.want(400, change+"/cancel?group=", "")
+	f.want(404, change+"/cancel?group=other", "")
+	f.key("producer", "publish:default/q").want(403, change+"/cancel", "")
+	f.want(200, change+"/cancel?group=h", "")
+	if g, h := f.state("g", id), f.state("h", id); g.State != "delayed" || h.State != "settled" {
+		t.Errorf("after cancelling for h: %+v and %+v", g, h)
+	}
+	for _, missing := range []string{"g/messages/0/7", "g/messages/9/0", "other/messages/" + id} {
+		f.want(404, "GET /queues/q/groups/"+missing, "")
+	}
+}

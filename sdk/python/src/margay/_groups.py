@@ -1,0 +1,162 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The operations on a queue's groups and on single messages. Each builds a call."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import datetime, timezone
+
+from typing_extensions import Unpack
+
+from ._calls import Log, Page, nothing, pages, post_json
+from ._errors import Seconds, duration, from_response
+from ._http import Response
+from ._options import GroupSettings, encode_settings
+from ._session import Call, Query, check
+from ._types import DeadLetter, Depth, Json, MessageState, parse_time
+
+
+def create_group(
+    log: Log,
+    /,
+    group: str,
+    *,
+    start: str = "earliest",
+    update: bool = False,
+    **settings: Unpack[GroupSettings],
+) -> Call[None]:
+    """Creates a group, unless it exists with the same settings, which `GroupSettings` lists.
+
+    Other settings are a conflict. With `update`, they replace the group's instead, and omitted ones
+    return to their defaults. The group keeps its position, and stays paused if it is.
+
+    `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
+    group has settled it.
+    """
+    encoded = encode_settings("create_group", settings, GroupSettings)
+    spec = {"name": group, "from": start, "settings": encoded}
+    create = post_json(log.path + "/groups", spec, nothing)
+    if not update:
+        return create
+
+    def exists(response: Response) -> None:
+        if not response.is_success and from_response(response).code != "conflict":
+            check(response)
+
+    # Update even without a conflict: an interrupted update may have reached only some shards.
+    put = replace(post_json(log.group(group) + "/settings", encoded, nothing), method="PUT")
+    return replace(create, read=exists, then=put)
+
+
+def depth(log: Log, /, group: str) -> Call[Depth]:
+    """Counts the group's unsettled messages."""
+
+    def read(response: Response) -> Depth:
+        d = check(response).json()
+        return Depth(d["ready"], d["delayed"], d["in_flight"], d["dead"], d["exact"], d["paused"])
+
+    return Call("GET", log.group(group) + "/depth", read)
+
+
+def pause(log: Log, /, group: str) -> Call[None]:
+    """Stops the group's deliveries until `resume`. Messages that workers hold are finished."""
+    return Call("POST", log.group(group) + "/pause", nothing)
+
+
+def resume(log: Log, /, group: str) -> Call[None]:
+    """Restarts the group's deliveries."""
+    return Call("POST", log.group(group) + "/resume", nothing)
+
+
+def _checked_id(id: str) -> str:
+    if not isinstance(id, str) or not re.fullmatch(r"[0-9]+/[0-9]+", id):
+        raise ValueError(f"message id {id!r}: want SHARD/OFFSET, such as the id of a push's result")
+    return id
+
+
+def _count(response: Response) -> int:
+    return int(check(response).json()["count"])
+
+
+def state(log: Log, /, group: str, id: str) -> Call[MessageState]:
+    """Returns a message's state in the group. An id that was never pushed is "not_found"."""
+
+    def read(response: Response) -> MessageState:
+        m = check(response).json()
+        due = parse_time(m["due"]) if "due" in m else None
+        worker, error = m.get("worker", ""), m.get("error", "")
+        return MessageState(m["id"], m["state"], m["attempts"], due, worker, error)
+
+    return Call("GET", f"{log.group(group)}/messages/{_checked_id(id)}", read)
+
+
+def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
+    """Settles a waiting message for `group`, or for every group. Returns the number of groups.
+
+    If no group can cancel it, the error is "conflict" while a worker has the message, and
+    "not_found" once it is settled or dead.
+    """
+    path = f"{log.path}/messages/{_checked_id(id)}/cancel"
+    return Call("POST", path, _count, [("group", group)])
+
+
+def reschedule(
+    log: Log,
+    /,
+    id: str,
+    *,
+    delay: Seconds | None = None,
+    at: datetime | None = None,
+    group: str | None = None,
+) -> Call[int]:
+    """Makes a waiting message due after `delay`, or `at` a time. Otherwise it is like `cancel`."""
+    query: Query
+    if delay is not None and at is None:
+        query = [("delay", duration(delay, "delay"))]
+    elif isinstance(at, datetime) and at.tzinfo and delay is None:
+        query = [("at", at.astimezone(timezone.utc).isoformat())]
+    else:
+        raise TypeError("reschedule: want either a delay, or at as a datetime with a time zone")
+    path = f"{log.path}/messages/{_checked_id(id)}/reschedule"
+    return Call("POST", path, _count, [*query, ("group", group)])
+
+
+def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
+    """Iterates over the messages that the group no longer delivers."""
+    return pages(log.group(group) + "/dead-letters", (), DeadLetter)
+
+
+def _selection(ids: Iterable[str] | None, all: bool) -> Json:
+    if isinstance(ids, str) or (ids is None) != all:
+        raise TypeError("want either a list of message ids, or all=True")
+    return {"all": True} if ids is None else {"ids": [_checked_id(id) for id in ids]}
+
+
+def _change_dead(path: str, body: Json) -> Call[int]:
+    def read(response: Response) -> int:
+        if body.get("ids") == [] and response.status_code == 400:  # an empty list is refused
+            return 0
+        return _count(response)
+
+    # A repeat would also select the messages that have become dead letters since.
+    return replace(post_json(path, body, read), repeatable=False)
+
+
+def redrive(
+    log: Log, /, group: str, ids: Iterable[str] | None = None, *, all: bool = False, rate: int = 0
+) -> Call[int]:
+    """Delivers the given dead letters, or `all`, again with fresh attempts. Returns their number.
+
+    `rate` limits them to that many per second. The call is not repeated after an unknown outcome.
+    """
+    body = {**_selection(ids, all), "rate": rate}
+    return _change_dead(log.group(group) + "/dead-letters/redrive", body)
+
+
+def discard(
+    log: Log, /, group: str, ids: Iterable[str] | None = None, *, all: bool = False
+) -> Call[int]:
+    """Settles the given dead letters, or `all`, and returns their number. See also `redrive`."""
+    return _change_dead(log.group(group) + "/dead-letters/discard", _selection(ids, all))

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The arguments and results of the operations on a queue's groups and on single messages.
+
+import { duration } from "./errors.js";
+import { checkOptions } from "./options.js";
+import type { Query } from "./session.js";
+
+/** A message's state in a group. */
+export interface MessageState {
+  id: string;
+  /** "settled" means acked, cancelled, discarded, expired or deleted. */
+  state: "ready" | "delayed" | "in_flight" | "dead" | "settled";
+  /** The failed attempts so far, or 0 once the message is settled. */
+  attempts: number;
+  /** When a delayed message is due. */
+  due?: Date;
+  /** The name of the worker that holds a message in flight. */
+  worker?: string;
+  /** Why the last attempt failed, unless the message is in flight. */
+  error?: string;
+}
+
+/** A group's unsettled messages. */
+export interface Depth {
+  ready: number;
+  delayed: number;
+  inFlight: number;
+  dead: number;
+  /** If false, some delayed messages may count as ready. */
+  exact: boolean;
+  paused: boolean;
+}
+
+export interface CancelOptions {
+  /** Changes the message only for this group. The default is every group. */
+  group?: string;
+}
+
+export type RescheduleOptions = CancelOptions & ({ delayMs: number } | { at: Date });
+
+/** The ids of dead letters, or all of them. */
+export type DeadLetterSelection = readonly string[] | "all";
+
+export function checkedId(id: string): string {
+  if (typeof id === "string" && /^\d+\/\d+$/.test(id)) return id;
+  throw new TypeError(`message id ${id}: want SHARD/OFFSET, such as the id of a push's result`);
+}
+
+export function rescheduleQuery(options: CancelOptions & { delayMs?: number; at?: Date }): Query {
+  checkOptions("reschedule", options, { delayMs: true, at: true, group: true });
+  const { delayMs, at, group } = options;
+  if (delayMs === undefined ? !(at instanceof Date) : at !== undefined) {
+    throw new TypeError("reschedule: want either delayMs, or at as a Date");
+  }
+  return [
+    ["delay", duration(delayMs, "delayMs")],
+    ["at", at?.toISOString()],
+    ["group", group],
+  ];
+}
+
+export function encodeSelection(ids: DeadLetterSelection): { all?: true; ids?: string[] } {
+  if (ids === "all") return { all: true };
+  if (!Array.isArray(ids)) throw new TypeError('want an array of message ids, or "all"');
+  return { ids: ids.map(checkedId) };
+}
