@@ -52,8 +52,8 @@ func RetryAfter(after time.Duration, err error) error {
 // reason after all calls have returned.
 //
 // Unless fn settles the message itself, its result does: nil acks it, and an error nacks it with
-// the group's backoff. See also [RejectMessage] and [RetryAfter]. A panic is logged and treated as
-// an error. A call that fails because ctx ended does not count as an attempt.
+// the group's backoff. See also [RejectMessage], [RetryAfter] and [PostponeMessage]. A panic is
+// logged and treated as an error. A call that fails because ctx ended does not count as an attempt.
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
 // to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
@@ -142,6 +142,7 @@ func (h *handler) one(m *Message) {
 	h.active[m] = &call{cancel: cancel}
 	h.mu.Unlock()
 	err := h.call(ctx, m)
+	h.postpone(ctx, m, err) // while the claim is still extended
 	h.mu.Lock()
 	delete(h.active, m)
 	h.mu.Unlock()

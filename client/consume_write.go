@@ -62,7 +62,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 				break
 			}
 			buf = wire.AppendFrame(buf, f.Ticket, &wire.Settle{
-				GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: f.Runs(),
+				GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: l.sendable(f.Runs()),
 			})
 		}
 		at = sooner(at, g.book.Wake(s.id, now))

@@ -42,8 +42,8 @@ func ParseMessageID(s string) (MessageID, error) {
 }
 
 // Message is a delivered message. No other consumer of the group receives it until it is settled
-// (acked, nacked, rejected or released) or its claim ends. The first settlement counts. Repeating
-// it returns the same result, and a different one fails with [ErrNoLongerOwner].
+// (acked, nacked, rejected, released or postponed) or its claim ends. The first settlement counts.
+// Repeating it returns the same result, and a different one fails with [ErrNoLongerOwner].
 //
 // A settlement is durable once confirmed. If the connection is lost first, the client resends it. A
 // claim ends with its connection, so that may be too late; but after a restart or failover an ack
@@ -51,7 +51,8 @@ func ParseMessageID(s string) (MessageID, error) {
 // ErrNoLongerOwner, of class [Unknown] if an earlier attempt may have succeeded.
 type Message struct {
 	Record
-	// Attempt is the number of this delivery, starting at 1. Released deliveries do not count.
+	// Attempt is the number of this delivery, starting at 1. Released and postponed deliveries do
+	// not count.
 	Attempt int
 
 	g          *Consumer
@@ -219,8 +220,8 @@ func keptReason(s string) string {
 	return strings.ToValidUTF8(s[:batch.MaxGroupReason], "")
 }
 
-// Settlement is the pending result of AckAsync, NackAsync or RejectAsync. Call [Settlement.Wait]
-// for the outcome.
+// Settlement is the pending result of AckAsync, NackAsync, RejectAsync or PostponeAsync. Call
+// [Settlement.Wait] for the outcome.
 type Settlement struct {
 	m     *Message
 	f     *settle.Flight

@@ -57,6 +57,8 @@ const (
 	FeatureGrowth Features = 1 << 24
 	// FeatureStagedTimes: FlagStagedTimes of Newest.
 	FeatureStagedTimes Features = 1 << 25
+	// FeaturePostpone: SettlePostpone.
+	FeaturePostpone Features = 1 << 26
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -71,6 +71,7 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 func TestSettleRunsEncodeOnlyTheirOperationsFields(t *testing.T) {
 	for op, want := range map[SettleOp]SettleRun{
 		SettleAck: {}, SettleNack: {AfterUs: 9, Reason: "why"}, SettleReject: {Reason: "why"}, SettleRelease: {},
+		SettlePostpone: {AfterUs: 9},
 	} {
 		f := Settle{GroupID: 1, Runs: []SettleRun{{Op: op, HandOut: 3, Offset: 4, Count: 1, AfterUs: 9, Reason: "why"}}}
 		body := f.Append(nil)

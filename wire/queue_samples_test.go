@@ -36,6 +36,9 @@ func queueSamples(log batch.LogID) []sample {
 			{Op: SettleReject, HandOut: 52, Offset: 511, Count: 1, Reason: "no such address"},
 			{Op: SettleRelease, HandOut: 1<<64 - 2, Offset: 1<<64 - 2, Count: 2},
 		}}},
+		{"settle_postpone", 24, &Settle{GroupID: 1, Generation: 7, Runs: []SettleRun{
+			{Op: SettlePostpone, HandOut: 41, Offset: 500, Count: 2, AfterUs: 5_000_000},
+		}}},
 		{"settled", 24, &Settled{Failed: []SettleFailed{{0, 3, code.NoLongerOwner}, {2, 0, code.NoLongerOwner}}}},
 		{"settled_all", 24, &Settled{}},
 		{"extend", 25, &Extend{

@@ -29,14 +29,19 @@ const (
 	SettleNack    SettleOp = 2 // it failed: the attempt counts, and it is redelivered
 	SettleReject  SettleOp = 3 // it can never succeed: it becomes a dead letter
 	SettleRelease SettleOp = 4 // it was not started: it is redelivered, and no attempt counts
+	// SettlePostpone: it is redelivered after a delay, and no attempt counts. It requires [FeaturePostpone].
+	SettlePostpone SettleOp = 5
 )
+
+func (op SettleOp) hasDelay() bool { return op == SettleNack || op == SettlePostpone }
 
 // SettleRun settles consecutive deliveries of consecutive offsets.
 type SettleRun struct {
 	Op              SettleOp
 	HandOut, Offset uint64 // of the first
 	Count           uint32 // at least 1
-	// AfterUs is a SettleNack's redelivery delay in microseconds; 0 for the group's backoff.
+	// AfterUs is the redelivery delay of SettleNack or SettlePostpone, in microseconds. With
+	// SettleNack, 0 means the group's backoff.
 	AfterUs uint64
 	// Reason, of SettleNack and SettleReject: why; at most MaxReason bytes.
 	Reason string
@@ -46,7 +51,7 @@ const minSettleRun = 1 + 8 + 8 + 4
 
 func (r *SettleRun) size() int {
 	n := minSettleRun
-	if r.Op == SettleNack {
+	if r.Op.hasDelay() {
 		n += 8
 	}
 	if r.Op == SettleNack || r.Op == SettleReject {
@@ -59,7 +64,7 @@ func (r *SettleRun) append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, byte(r.Op)), r.HandOut)
 	dst = binary.LittleEndian.AppendUint64(dst, r.Offset)
 	dst = binary.LittleEndian.AppendUint32(dst, r.Count)
-	if r.Op == SettleNack {
+	if r.Op.hasDelay() {
 		dst = binary.LittleEndian.AppendUint64(dst, r.AfterUs)
 	}
 	if r.Op == SettleNack || r.Op == SettleReject {
@@ -69,11 +74,11 @@ func (r *SettleRun) append(dst []byte) []byte {
 }
 
 func (c *cursor) settleRun() SettleRun {
-	r := SettleRun{Op: SettleOp(c.enum(uint8(SettleRelease))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
+	r := SettleRun{Op: SettleOp(c.enum(uint8(SettlePostpone))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
 	if last := uint64(r.Count) - 1; r.Op == 0 || r.Count == 0 || r.HandOut > math.MaxUint64-last || r.Offset > math.MaxUint64-last {
 		c.fail(ErrValue)
 	}
-	if r.Op == SettleNack {
+	if r.Op.hasDelay() {
 		r.AfterUs = c.within(c.u64(), 0, maxAfterUs)
 	}
 	if r.Op == SettleNack || r.Op == SettleReject {

@@ -201,10 +201,27 @@ func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadRe
 		})
 		return
 	}
-	a := batch.Attempt{
-		Group: g.id, Offset: offset, Attempts: attempts, Due: due, Expires: c.expires, AppendTime: c.appended, Key: c.key,
-		Priority: c.level, Retry: true, Count: 1, Error: why,
+	t.redeliver(c, batch.Attempt{Offset: offset, Attempts: attempts, Due: due, Count: 1, Error: why})
+}
+
+// putOff postpones a message: it is parked until due, and no attempt counts. The entry is that of
+// a failed attempt with a count of zero. Every release reads it alike, so it needs no format version.
+func (t *claimTable) putOff(offset uint64, c claim, due int64) {
+	g := t.g
+	a := batch.Attempt{Offset: offset, Attempts: c.attempts, Due: due}
+	if was := g.parked[offset]; was.Retry {
+		a.Error = was.Error // a suspect stays one: its handler may crash once it no longer waits
 	}
+	t.endWith(offset, c)
+	g.restoreOnRollback()
+	t.redeliver(c, a)
+}
+
+// redeliver completes a from the ended claim and parks the message, which keeps its key locked.
+func (t *claimTable) redeliver(c claim, a batch.Attempt) {
+	g := t.g
+	a.Group, a.Retry = g.id, true
+	a.Expires, a.AppendTime, a.Key, a.Priority = c.expires, c.appended, c.key, c.level
 	g.add(a)
 	g.work.backlog.loadParked(a)
 }

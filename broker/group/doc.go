@@ -4,15 +4,15 @@
 // when its claim expires, and whether it is then retried or dead-lettered. The shard's core steps
 // it. It does no I/O and reads no clock; times are Unix microseconds (us).
 //
-// A claim is a consumer's lease on a message. To settle a message is to ack, nack, reject or
-// release it. A message is outstanding until it is acked, cancelled, expired, lost or dead.
+// A claim is a consumer's lease on a message. To settle a message is to ack, nack, reject, release
+// or postpone it. A message is outstanding until it is acked, cancelled, expired, lost or dead.
 //
 // Durable state is stored as control entries in the shard's log. An entry is applied when it is
 // appended, by the same code that replays it, and is rolled back if the write fails. Claims are
 // kept in memory only.
 //
 // Each group tracks the offsets that it has passed as a set of ranges. A message that waits for a
-// retry, or was redriven or rescheduled, is parked: it counts as passed and is tracked
+// retry, or was postponed, redriven or rescheduled, is parked: it counts as passed and is tracked
 // individually. This keeps the ranges few even if one message keeps failing.
 //
 // # Structure
@@ -110,10 +110,11 @@ type Op uint8
 
 // The operations.
 const (
-	Ack     Op = 1 // processed successfully
-	Nack    Op = 2 // failed; retry after a delay
-	Reject  Op = 3 // failed permanently; make it a dead letter
-	Release Op = 4 // not attempted; redeliver without counting an attempt
+	Ack      Op = 1 // processed successfully
+	Nack     Op = 2 // failed; retry after a delay
+	Reject   Op = 3 // failed permanently; make it a dead letter
+	Release  Op = 4 // not attempted; redeliver without counting an attempt
+	Postpone Op = 5 // cannot be processed yet; redeliver after a delay without counting an attempt
 )
 
 // Token identifies one or more claims and how to settle them.
@@ -122,7 +123,7 @@ type Token struct {
 	HandOut uint64
 	Offset  uint64
 	Count   uint32 // number of consecutive deliveries and offsets; 0 means 1
-	After   int64  // Nack: delay before the retry (us), or 0 for the group's backoff
+	After   int64  // Nack, Postpone: delay before the redelivery (us); for Nack, 0 means the backoff
 	Reason  string
 }
 

@@ -107,6 +107,8 @@ func (g *Group) park(a batch.Attempt) {
 	if g.work != nil {
 		g.work.backlog.later.drop(func(o uint64) bool { return o == a.Offset })
 	}
+	// Undoing a reschedule or redrive also ends any delivery that it caused.
+	g.undo.note(func() { g.undo.revoke(a.Offset) })
 	g.add(a)
 	if g.work != nil && g.work.loader.loaded {
 		g.work.backlog.loadParked(a)

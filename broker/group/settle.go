@@ -50,6 +50,10 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 				g.notDone(t, offset, c)
 				continue
 			}
+			if t.Op == Postpone {
+				g.work.claims.putOff(offset, c, g.env.asOf+t.After)
+				continue
+			}
 			delete(g.work.claims.byOffset, offset) // so that a repeated token is refused
 			released = append(released, ended{offset, c})
 		}

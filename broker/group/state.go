@@ -154,9 +154,6 @@ func (s *state) applyAttempt(e batch.Attempt, checkpoint bool) {
 		} else {
 			delete(s.parked, e.Offset)
 		}
-		if ended == 0 { // undoing a reschedule or redrive also ends any delivery that it caused
-			s.undo.revoke(e.Offset)
-		}
 	})
 	s.setParked(e)
 	s.pass(e.Offset, e.Offset+1)

@@ -265,7 +265,7 @@ func badFrame(err error) error {
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
-	wire.FeatureGrowth | wire.FeatureStagedTimes
+	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

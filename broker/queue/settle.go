@@ -94,13 +94,16 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	l.respond(corr, n, wire.NewError(refused))
 }
 
-var opOf = [...]group.Op{wire.SettleAck: group.Ack, wire.SettleNack: group.Nack, wire.SettleReject: group.Reject, wire.SettleRelease: group.Release}
+var opOf = [...]group.Op{
+	wire.SettleAck: group.Ack, wire.SettleNack: group.Nack, wire.SettleReject: group.Reject, wire.SettleRelease: group.Release,
+	wire.SettlePostpone: group.Postpone,
+}
 
 func (l *Lane) tokens(runs []wire.SettleRun) []group.Token {
 	out := make([]group.Token, len(runs))
 	for i := range runs {
 		r := &runs[i]
-		l.cfg.Stats.Asked[r.Op].Add(uint64(r.Count))
+		l.cfg.Stats.Requested(r.Op).Add(uint64(r.Count))
 		out[i] = group.Token{
 			Op: opOf[r.Op], HandOut: r.HandOut, Offset: r.Offset, Count: r.Count, After: int64(r.AfterUs), Reason: truncateReason(r.Reason),
 		}

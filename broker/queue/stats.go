@@ -21,10 +21,19 @@ type Stats struct {
 	Bytes      atomic.Uint64 // bytes of messages written
 	Unreadable atomic.Uint64 // messages released or rejected because they could not be read
 	Asked      [wire.SettleRelease + 1]atomic.Uint64
+	Postponed  atomic.Uint64 // continues Asked, whose length is part of the released API
 	Refused    atomic.Uint64 // messages settled after their claim had ended
 	// Waited and Worked observe, for a sample of messages, the seconds from ready to delivered and
 	// from delivered to settled. Either may be nil.
 	Waited, Worked prometheus.Observer
+}
+
+// Requested returns the counter of the messages that consumers asked to settle with op.
+func (s *Stats) Requested(op wire.SettleOp) *atomic.Uint64 {
+	if op == wire.SettlePostpone {
+		return &s.Postponed
+	}
+	return &s.Asked[op]
 }
 
 // samples holds the unsettled messages of a lane that are being timed.

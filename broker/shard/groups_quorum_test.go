@@ -158,7 +158,7 @@ func TestGroupsDrainWithLaggingCommits(t *testing.T) {
 				r.step(Quorum{Length: r.c.log.mark + rng.Uint64N(r.c.log.length-r.c.log.mark+1)})
 			case len(held) > 0:
 				i := rng.IntN(len(held))
-				r.step(r.settling([]group.Op{group.Ack, group.Ack, group.Nack, group.Release}[n%4], 0, held[i]))
+				r.step(r.settling([]group.Op{group.Ack, group.Ack, group.Nack, group.Release, group.Postpone}[n%5], 0, held[i]))
 				held = slices.Delete(held, i, i+1)
 			default:
 				r.advance(200 * time.Millisecond)

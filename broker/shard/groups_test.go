@@ -334,3 +334,32 @@ func TestCompactionDoesNotUndoAPendingTrim(t *testing.T) {
 		t.Errorf("the log starts at %+v, but was trimmed to %+v", start, want)
 	}
 }
+
+// Q2: a postponed message keeps its attempts, its delay and its key, also over a restart.
+func TestPostponementCountsNoAttempt(t *testing.T) {
+	r := newGroupRig(t, Config{})
+	r.create(func(s *batch.GroupSettings) { s.MaxAttempts, s.OrderByKey = 1, true })
+	r.push(batch.Record{Key: []byte("k")}, batch.Record{Key: []byte("k")})
+	c := r.join()
+	h := r.wantOffsets(c, 0)
+	for _, restart := range []bool{false, true, false} {
+		r.step(r.settling(group.Postpone, 0, h[0]))
+		if restart {
+			r.open()
+			c = r.join()
+		}
+		r.now += 900_000
+		r.step(Time{})
+		r.wantOffsets(c)
+		r.now += 100_000
+		r.step(Time{})
+		if h = r.wantOffsets(c, 0); h[0].Attempt != 1 {
+			t.Fatalf("attempt %d, want 1", h[0].Attempt)
+		}
+	}
+	if i := r.info(); i.Dead != 0 || i.Totals.Attempts != 0 {
+		t.Fatalf("%+v", i)
+	}
+	r.settle(group.Ack, h[0])
+	r.wantOffsets(c, 1)
+}

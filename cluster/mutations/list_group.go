@@ -104,6 +104,15 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
+			name: "count-a-postponement-as-an-attempt",
+			why:  "Q2: a message that only waits would become a dead letter.",
+			file: claims,
+			old:  "Attempts: c.attempts, Due: due}",
+			new:  "Attempts: c.attempts + 1, Due: due}",
+
+			caught: by(groups, walks),
+		},
+		{
 			name: "keep-ended-attempts-in-memory-only",
 			why:  "Each restart would reset the count, so a poison message would never become a dead letter.",
 			file: claims,

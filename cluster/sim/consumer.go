@@ -196,8 +196,12 @@ func (c *consumer) work(m *message) {
 	}
 	c.begin(m)
 	switch n := c.w.rng.IntN(40); {
-	case c.w.calm || n < 22:
+	case c.w.calm || n < 20:
 		c.settle(m, historyqueue.Ack, 0)
+	case n < 21: // it may be redelivered before the postponement commits
+		c.settle(m, historyqueue.Postpone, 0)
+	case n < 22:
+		c.settle(m, historyqueue.Postpone, c.w.between(time.Millisecond, 400*time.Millisecond).Truncate(time.Microsecond))
 	case n < 25:
 		c.settle(m, historyqueue.Nack, 0)
 	case n < 27:
@@ -230,7 +234,10 @@ func (c *consumer) begin(m *message) {
 	c.conn.toBroker(24, func() { m.membership.begun = max(m.membership.begun, m.deliveryID) })
 }
 
-var opsOf = map[historyqueue.Op]group.Op{historyqueue.Ack: group.Ack, historyqueue.Nack: group.Nack, historyqueue.Reject: group.Reject, historyqueue.Release: group.Release}
+var opsOf = map[historyqueue.Op]group.Op{
+	historyqueue.Ack: group.Ack, historyqueue.Nack: group.Nack, historyqueue.Reject: group.Reject, historyqueue.Release: group.Release,
+	historyqueue.Postpone: group.Postpone,
+}
 
 // settle sends one settlement and drops the message.
 func (c *consumer) settle(m *message, op historyqueue.Op, after time.Duration) {

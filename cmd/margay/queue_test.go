@@ -208,6 +208,25 @@ func TestWork(t *testing.T) {
 	}
 }
 
+func TestWorkPostponesOnlyOnRequest(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("group", "create", "jobs", "g", "--max-attempts", "1")
+	h.ok("push", "jobs", "x")
+	h.ok("consume", "jobs", "--group", "g", "--count", "1", "--postpone", "1ms")
+	work := func(flags ...string) (outcomes string) {
+		args := append(append([]string{"work", "jobs", "--group", "g", "-o", "json"}, flags...), "--", "sh", "-c", "exit 75")
+		for _, m := range objects[message](t, h.run("", args...).out) {
+			outcomes += m.Outcome + " "
+		}
+		return outcomes
+	}
+	if got := work("--count", "2", "--postpone", "1ms") + work("--count", "1"); got != "postponed postponed failed " {
+		t.Errorf("outcomes: %s", got)
+	}
+}
+
 // An interrupted worker lets its commands finish. If they do not, it releases their messages.
 func TestWorkStops(t *testing.T) {
 	h := newHome(t)

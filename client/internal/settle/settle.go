@@ -27,7 +27,7 @@ type Claims struct {
 type Token struct {
 	HandOut, Offset uint64
 	Op              wire.SettleOp
-	After           uint64 // of a Nack, in microseconds; 0 by the group's backoff
+	After           uint64 // of a Nack or Postpone, in microseconds; 0 makes a Nack use the backoff
 	Reason          string
 }
 

@@ -36,6 +36,7 @@ const (
 	doRoll
 	doTrim
 	doRelease
+	doPostpone // N: index in World.deliveries; How: for how long
 )
 
 // The variants of an action, for Action.How.
@@ -56,6 +57,8 @@ const (
 	forgeOffset
 	forgeGeneration
 	forgeResets
+
+	forNoTime
 )
 
 // Action is one step of the model.
@@ -70,13 +73,13 @@ var kindNames = map[Kind]string{
 	doAck: "ack", doNack: "nack", doReject: "reject", doExtend: "extend", doPair: "ack and publish", doForge: "forge", doLeave: "leave",
 	doDie: "die", doWait: "wait", doCrash: "crash", doWriteFails: "the write fails", doPause: "pause", doResume: "resume",
 	doSeek: "seek", doReset: "reset", doRedrive: "redrive", doDiscard: "discard", doCancel: "cancel", doReschedule: "reschedule",
-	doRoll: "roll a segment", doTrim: "trim", doRelease: "release",
+	doRoll: "roll a segment", doTrim: "trim", doRelease: "release", doPostpone: "postpone",
 }
 
 var howNames = map[uint8]string{
 	dieUnsent: "nothing sent", dieSent: "all sent", dieBegun: "all begun", crashLoses: "unflushed lost", crashKeeps: "unflushed kept",
 	toEarliest: "earliest", toLatest: "latest", forgeNumber: "next number", forgeOffset: "next offset",
-	forgeGeneration: "next generation", forgeResets: "other resets",
+	forgeGeneration: "next generation", forgeResets: "other resets", forNoTime: "for no time",
 }
 
 func (a Action) String() string {
@@ -84,7 +87,7 @@ func (a Action) String() string {
 	switch a.Kind {
 	case doJoin, doLeave, doDie:
 		s += fmt.Sprintf(" %c", 'A'+a.N)
-	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease:
+	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease, doPostpone:
 		s += fmt.Sprintf(" delivery %d", a.N)
 	case doCancel, doReschedule:
 		s += fmt.Sprintf(" message %d", a.N)
@@ -165,6 +168,9 @@ func (w *World) deliveryActions(to []Action) []Action {
 				if w.left[Extend] > 0 {
 					to = append(to, Action{Kind: doExtend, N: n})
 				}
+				if w.left[Reschedule] > 0 {
+					to = append(to, Action{Kind: doPostpone, N: n})
+				}
 				if w.left[Pair] > 0 {
 					to = append(to, Action{Kind: doPair, N: n})
 				}
@@ -179,6 +185,9 @@ func (w *World) deliveryActions(to []Action) []Action {
 			if w.left[x.f] > 0 {
 				to = append(to, Action{Kind: x.k, N: n})
 			}
+		}
+		if w.left[Reschedule] > 0 {
+			to = append(to, Action{Kind: doPostpone, N: n}, Action{Kind: doPostpone, N: n, How: forNoTime})
 		}
 		if w.left[Late] > 0 {
 			for how := forgeNumber; how <= forgeResets; how++ {

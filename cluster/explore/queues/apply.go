@@ -59,7 +59,7 @@ func (w *World) apply(a Action) error {
 	case doTrim:
 		w.left[Trim]--
 		return w.trim()
-	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease:
+	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease, doPostpone:
 		return w.deliveryAction(a)
 	default:
 		return w.command(a)
@@ -241,6 +241,9 @@ func (w *World) trim() error {
 	return w.step(&shard.Trim{Offset: offset, Sequence: sequence, To: w.addRequest(request{what: doTrim})}, permits{below: offset})
 }
 
+// postponeFor differs from the other durations of the setups (us).
+const postponeFor = 1700
+
 func (w *World) deliveryAction(a Action) error {
 	h := &w.deliveries[a.N]
 	t := group.Token{HandOut: h.deliveryID, Offset: h.offset}
@@ -278,6 +281,15 @@ func (w *World) deliveryAction(a Action) error {
 			w.left[map[Kind]Fault{doNack: Nack, doReject: Reject}[a.Kind]]--
 			due := w.now + w.backoff(h.attempt)
 			may.ends = []ending{{offset: h.offset, attempt: h.attempt, reject: a.Kind == doReject, due: due}}
+		}
+	case doPostpone:
+		t.Op = group.Postpone
+		if a.How != forNoTime {
+			t.After = postponeFor
+		}
+		if req.fails = !live; live {
+			w.left[Reschedule]--
+			may.ends = []ending{{offset: h.offset, attempt: h.attempt - 1, postponed: true, due: w.now + t.After}}
 		}
 	default: // release
 		t.Op = group.Release

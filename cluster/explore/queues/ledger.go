@@ -4,6 +4,7 @@ package queues
 
 import (
 	"fmt"
+	"slices"
 
 	"margay.dev/wire/batch"
 )
@@ -36,7 +37,7 @@ type logged struct {
 	moved    uint64 // sequence of the last batch that redrove or rescheduled it, or 0
 	expires  int64  // replaces message.expires if parked; a redriven message does not expire again
 	crashed  bool   // its last attempt was never settled
-	retry    bool   // it has failed an attempt, and holds its key until it is settled
+	retry    bool   // it has failed an attempt or was postponed, and holds its key until it is settled
 	at       uint64 // sequence of the batch that set this state
 }
 
@@ -88,8 +89,9 @@ func (l *ledger) add(b batch.Batch) error {
 		if err != nil {
 			return err
 		}
+		commanded := slices.ContainsFunc(entries, func(e batch.Entry) bool { return e.Type() == batch.TypeCommand })
 		for _, e := range entries {
-			l.entry(b.Sequence(), e)
+			l.entry(b.Sequence(), e, commanded)
 		}
 		return nil
 	case !b.HasOffsets():
@@ -131,7 +133,8 @@ func (l *ledger) records(b batch.Batch) error {
 	}
 }
 
-func (l *ledger) entry(sequence uint64, e batch.Entry) {
+// entry applies an entry. commanded tells a reschedule or redrive from a postponement.
+func (l *ledger) entry(sequence uint64, e batch.Entry, commanded bool) {
 	switch e := e.(type) {
 	case batch.LogStart:
 		l.start = e.Offset
@@ -150,7 +153,7 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 		}
 	case batch.Attempt:
 		moved := l.messages[e.Offset].logged.moved
-		if e.Count == 0 {
+		if e.Count == 0 && commanded {
 			moved = sequence
 		}
 		l.messages[e.Offset].logged = logged{

@@ -28,13 +28,14 @@ func (p *permits) some() bool {
 	return p.records || len(p.acks)+len(p.ends) > 0 || p.command != 0 || p.below > 0
 }
 
-// ending is an attempt that fails.
+// ending is an attempt that fails, or a delivery that is postponed.
 type ending struct {
-	offset  uint64
-	attempt uint32
-	reject  bool
-	due     int64 // earliest time of the next attempt
-	done    bool
+	offset    uint64
+	attempt   uint32 // failed attempts afterwards
+	reject    bool
+	postponed bool
+	due       int64 // earliest time of the next attempt
+	done      bool
 }
 
 // permitted checks an appended batch against the step's permits and the ledger.
@@ -70,7 +71,7 @@ func (w *World) permitted(may *permits, b batch.Batch) error {
 		if err := w.entry(may, &l, e); err != nil {
 			return fmt.Errorf("%+v: %w", e, err)
 		}
-		l.entry(b.Sequence(), e)
+		l.entry(b.Sequence(), e, may.command != 0)
 	}
 	return nil
 }
@@ -157,6 +158,9 @@ func (w *World) attempt(may *permits, l *ledger, e batch.Attempt) error {
 	if e.Attempts != x.attempt {
 		return fmt.Errorf("it was attempt %d", x.attempt)
 	}
+	if x.postponed != (e.Count == 0) || !e.Retry {
+		return fmt.Errorf("message %d must keep its key, and count unless it is postponed: %t (Q2)", e.Offset, x.postponed)
+	}
 	if limit := w.setup.Settings.MaxAttempts; x.reject || limit > 0 && e.Attempts >= limit {
 		return fmt.Errorf("message %d is to be a dead letter", e.Offset)
 	}
@@ -213,7 +217,7 @@ func (w *World) dead(may *permits, l *ledger, e batch.Dead) error {
 		return fmt.Errorf("it was attempt %d", x.attempt)
 	}
 	limit := w.setup.Settings.MaxAttempts
-	if !x.reject && (limit == 0 || e.Attempts < limit) || x.reject != (e.Reason == batch.DeadRejected) {
+	if x.postponed || !x.reject && (limit == 0 || e.Attempts < limit) || x.reject != (e.Reason == batch.DeadRejected) {
 		return fmt.Errorf("it is dead after %d attempts of %d, rejected: %v", e.Attempts, limit, x.reject)
 	}
 	return nil

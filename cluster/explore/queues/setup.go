@@ -31,7 +31,7 @@ const (
 	Redrive                 // dead letters are redriven
 	Discard                 // dead letters are discarded
 	Cancel                  // a message is cancelled
-	Reschedule              // a message is rescheduled
+	Reschedule              // a message is rescheduled, or its consumer postpones it
 	Expire                  // messages have a TTL, and may expire
 	Roll                    // a new segment begins; a restart replays only that one
 	Trim                    // the log's first message is deleted

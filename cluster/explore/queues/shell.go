@@ -160,9 +160,9 @@ func (w *World) writeFails() error {
 
 // restored finds the claims that are live again because the entry that ended them was rolled back.
 // The core restores only those whose consumer is still joined and has credit, and whose message it
-// has not redelivered.
+// has not redelivered. Of several claims on one message, it restores the latest that it can.
 func (w *World) restored(v *group.View) {
-	for i := range w.deliveries {
+	for i := range slices.Backward(w.deliveries) {
 		h := &w.deliveries[i]
 		if h.live || h.endedAt <= uint64(len(w.file)) {
 			continue
@@ -171,7 +171,8 @@ func (w *World) restored(v *group.View) {
 		redelivered := slices.ContainsFunc(w.eff.Hands, func(x group.Hand) bool {
 			return slices.ContainsFunc(x.Items, func(it group.Handed) bool { return it.Offset == h.offset })
 		})
-		h.live = h.returns && s.State == group.StateInFlight && s.Deadline == h.deadline && !redelivered && w.holder(h.offset) == nil
+		same := s.State == group.StateInFlight && s.Deadline == h.deadline && s.Consumer == w.consumers[h.to].name
+		h.live = h.returns && same && !redelivered && w.holder(h.offset) == nil
 		h.endedAt = 0
 	}
 }

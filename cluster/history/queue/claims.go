@@ -12,6 +12,7 @@ const (
 	byNack
 	byReject
 	byRelease
+	byPostponing
 	byTime
 	byLeaving // gracefully
 	byDeath   // of the consumer
@@ -35,6 +36,8 @@ func (c *checker) reasons(l *line, x *claim, before int, notAfter int64) (why re
 			why |= byReject
 		case Release:
 			why |= byRelease
+		case Postpone:
+			why |= byPostponing
 		default:
 		}
 	}
@@ -162,7 +165,7 @@ func (c *checker) checkLine(l *line) {
 // does not know its predecessors' deliveries: until it redelivers a message, the previous holder
 // may acknowledge it.
 func (c *checker) checkPair(l *line, a, b *claim) {
-	if s := a.accepted(Ack, Nack, Reject, Release); s != nil && s.began > b.moment {
+	if s := a.accepted(Ack, Nack, Reject, Release, Postpone); s != nil && s.began > b.moment {
 		if s.Op != Ack || !c.leaderEnded(b.Shard, b.moment, s.ended) {
 			c.report(Stolen, l.group, l.Message, "%s; then %s, and for the first claim %s", a, b, s)
 		}
@@ -185,6 +188,9 @@ func (c *checker) checkAttempt(l *line, a, b *claim) {
 	if a.Generation != b.Generation {
 		why |= byLeader
 	}
+	if s := a.accepted(Postpone); s != nil && s.began < b.moment && why&byCommand == 0 && l.Exact {
+		why = byPostponing // nothing else can have ended the claim
+	}
 	counts := byNack | byTime | byDeath // also byReject and byAck, but no claim follows those
 	kept := a.Generation == b.Generation && !l.WritesFail
 	switch {
@@ -193,17 +199,17 @@ func (c *checker) checkAttempt(l *line, a, b *claim) {
 	case why != 0 && why&counts == 0 && b.Attempt > a.Attempt, l.Exact && b.Attempt > a.Attempt+1:
 		c.report(Miscounted, l.group, l.Message, "%s; then %s", a, b)
 	}
-	// A confirmed nack is what ended the claim, and its delay survives a change of leader.
-	if s := a.accepted(Nack); s != nil && s.began < b.moment && why&byCommand == 0 && b.NotAfter != 0 && s.Settlement.NotBefore != 0 {
+	// A confirmed nack or postponement is what ended the claim, and its delay survives a change of leader.
+	if s := a.accepted(Nack, Postpone); s != nil && s.began < b.moment && why&byCommand == 0 && b.NotAfter != 0 && s.Settlement.NotBefore != 0 {
 		if due := s.Settlement.NotBefore + l.waits(a, s); b.NotAfter+c.skew < due {
-			c.report(Early, l.group, l.Message, "%s, nacked with a delay until %d; then, by %d, %s", a, due, b.NotAfter, b)
+			c.report(Early, l.group, l.Message, "%s, settled with a delay until %d; then, by %d, %s", a, due, b.NotAfter, b)
 		}
 	}
 }
 
-// waits returns a message's redelivery delay after a nack, in microseconds.
+// waits returns a message's redelivery delay after a nack or postponement, in microseconds.
 func (l *line) waits(x *claim, s *settlement) int64 {
-	if s.For != 0 || len(l.Backoff) == 0 {
+	if s.For != 0 || s.Op == Postpone || len(l.Backoff) == 0 {
 		return s.For.Microseconds()
 	}
 	return l.Backoff[min(int(x.Attempt), len(l.Backoff))-1].Microseconds()

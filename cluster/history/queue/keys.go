@@ -70,9 +70,9 @@ func (c *checker) checkKeyPair(a, b *claim) {
 	}
 	// If the failed attempt could not be stored, the message is ready again, after the earlier ones of its key.
 	if l.WritesFail && b.Offset < a.Offset {
-		back |= byNack
+		back |= byNack | byPostponing
 	}
-	if s := a.accepted(Nack); s != nil && s.ended < b.moment {
+	if s := a.accepted(Nack, Postpone); s != nil && s.ended < b.moment {
 		back = 0 // it waits, even if the consumer or leader fails
 	}
 	if why&(ended|back) == 0 {

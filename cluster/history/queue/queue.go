@@ -94,9 +94,11 @@ const (
 	Release
 	// Extend moves the claim's deadline.
 	Extend
+	// Postpone has the message redelivered after a delay, as the same attempt.
+	Postpone
 )
 
-var opNames = [...]string{Ack: "ack", Nack: "nack", Reject: "reject", Release: "release", Extend: "extend"}
+var opNames = [...]string{Ack: "ack", Nack: "nack", Reject: "reject", Release: "release", Extend: "extend", Postpone: "postpone"}
 
 func (o Op) String() string {
 	if o == 0 || int(o) >= len(opNames) {
@@ -109,7 +111,8 @@ func (o Op) String() string {
 type Settlement struct {
 	Claim ClaimID
 	Op    Op
-	// For is a Nack's redelivery delay (0 for the backoff), or an Extend's new claim duration.
+	// For is a Nack's redelivery delay (0 for the backoff), a Postpone's delay, or an Extend's new
+	// claim duration.
 	For time.Duration
 	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64

@@ -252,6 +252,23 @@ func TestTimes(t *testing.T) {
 			s.confirmed(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Nack, For: time.Minute}, queue.SettleAnswer{})
 			s.gets("a", 0, 2, 2)
 		}, broken(queue.Early)},
+		"redelivered when the postponement ends": {func(s *story) {
+			s.pushes(0)
+			s.confirmed(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Postpone, For: time.Minute}, queue.SettleAnswer{})
+			s.now += 60 * second
+			s.gets("a", 0, 2, 1)
+		}, nil},
+		"redelivered before the postponement ends": {func(s *story) {
+			s.pushes(0)
+			s.confirmed(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Postpone, For: time.Minute}, queue.SettleAnswer{})
+			s.gen = 2
+			s.gets("a", 0, 1, 1)
+		}, broken(queue.Early)},
+		"a postponement counts as an attempt": {func(s *story) {
+			s.pushes(0)
+			s.settles(s.gets("a", 0, 1, 1), queue.Postpone)
+			s.gets("a", 0, 2, 2)
+		}, broken(queue.Miscounted)},
 		"redelivered before the backoff ends": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
@@ -291,6 +308,12 @@ func TestKeys(t *testing.T) {
 			push(s, 0, 1)
 			s.settles(gets(s, 0, 1, 1), queue.Nack)
 			gets(s, 1, 2, 1)
+		}, broken(queue.KeyOrder)},
+		"delivered while an earlier message is postponed": {func(s *story) {
+			push(s, 0, 1)
+			s.settles(gets(s, 0, 1, 1), queue.Postpone)
+			s.gen = 2
+			gets(s, 1, 1, 1)
 		}, broken(queue.KeyOrder)},
 		"delivered after a restart while an earlier message awaits a retry": {func(s *story) {
 			push(s, 0, 1)

@@ -259,3 +259,26 @@ func TestAllConsumersTimeOut(t *testing.T) {
 		w.b.Network.Heal()
 	})
 }
+
+// Q2, S9: a postponement uses no attempt, and its delay outlasts the leader.
+func TestPostponementSurvivesACrash(t *testing.T) {
+	run(t, nil, client.GroupConfig{MaxAttempts: 1}, func(t *testing.T, w *world) {
+		a := w.consume("a")
+		id := w.push("waits")[0]
+		if err := a.next().Postpone(t.Context(), 5*time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		w.kill()
+		a.nothing(4 * time.Minute)
+		if m, err := w.g.Message(t.Context(), id); err != nil || m == nil || m.State != client.Delayed || m.Attempts != 0 {
+			t.Fatalf("the message is %+v, %v", m, err)
+		}
+		time.Sleep(time.Minute)
+		m := a.next()
+		w.is(m, "waits", 1)
+		w.ack(m)
+		if i := w.info(); i.Totals.FailedAttempts != 0 || i.Totals.Acked != 1 {
+			t.Errorf("%+v", i)
+		}
+	})
+}

@@ -5,6 +5,7 @@ package upgrade_test
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"margay.dev/cluster"
@@ -70,6 +71,38 @@ func startReleasedOrRefusal(t *testing.T, data string) (*process.Process, string
 	case <-within(t).Done():
 	}
 	return nil, p.Wait().Stderr
+}
+
+// A postponement needs no format version: the release reads it from the log as it was meant.
+func TestReleasedBinaryKeepsAPostponementAndRefusesAnother(t *testing.T) {
+	format := needReleasedCluster(t)
+	old := process.Start(t, process.Config{Binary: *released})
+	runSteps(t, *released, old, "margay", []step{
+		{command: "queue create jobs"},
+		{command: "group create jobs g --max-attempts 1 --order key"},
+		{command: "push jobs first --key k"},
+		{command: "push jobs second --key k"},
+	})
+	old.Stop()
+	const postpone = "consume jobs --group g --count 1 --postpone 1h"
+	p := process.Start(t, process.Config{Data: old.Data(), Args: holdAt(format)})
+	runSteps(t, process.Binary(t), p, "margay", []step{{command: postpone, want: "first"}})
+	p.Stop()
+	old.Start()
+	runSteps(t, *released, old, "margay", []step{
+		{command: "push jobs other"},
+		{command: "consume jobs --group g --count 1 --ack", want: "other"},
+		{command: "queue reschedule jobs 0/0 --in 0s"},
+	})
+	if format > control.FormatTransactions {
+		return // only releases up to 6567854b cannot postpone
+	}
+	refusal := step{command: postpone, code: 4}.run(t, process.Binary(t), old.ContextFile(), "margay://"+old.Address())
+	if !strings.Contains(refusal, "cannot postpone") {
+		t.Errorf("the refusal is %q", refusal)
+	}
+	// One failed attempt would have made the first a dead letter.
+	runSteps(t, *released, old, "margay", []step{{command: "consume jobs --group g --count 2 --ack", want: "first second"}})
 }
 
 func TestReleasedBinaryReturnsToANodeOnlyWhileTheFormatIsHeld(t *testing.T) {

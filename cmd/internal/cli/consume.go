@@ -32,10 +32,13 @@ type consumeFlags struct {
 	nack   bool
 	after  command.Duration
 	reject string
+	// postpone is nil without the flag, because a delay of zero is valid.
+	postpone *command.Duration
 }
 
 func (a *app) consumeCommand() *cobra.Command {
 	var f consumeFlags
+	var postpone command.Duration
 	cmd := &cobra.Command{
 		Use:   "consume QUEUE --group GROUP",
 		Short: "Consume messages from a queue and print them",
@@ -47,7 +50,7 @@ first message, the command waits at most half of the group's ack wait for the re
 With --ack, each message is acknowledged once it is printed. The command runs until it is
 interrupted, reaches --count, or receives nothing for --wait. --nack counts a failed attempt
 instead: the message is redelivered after --after or the group's backoff. --reject turns messages
-into dead letters.
+into dead letters. --postpone has them redelivered after a delay without counting an attempt.
 
 If the group does not exist, it is created at the earliest message. To run a command for each
 message, use 'margay work'. To view messages without consuming them, use 'margay queue peek'.
@@ -61,6 +64,9 @@ reconnects and reports it on standard error.`,
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("postpone") {
+				f.postpone = &postpone
+			}
 			if err := f.check(cmd.Flags().Changed); err != nil {
 				return err
 			}
@@ -76,12 +82,13 @@ reconnects and reports it on standard error.`,
 	flags.BoolVar(&f.nack, "nack", false, "report a failed attempt for each printed message")
 	flags.Var(&f.after, "after", "with --nack: delay before redelivery (default: the group's backoff)")
 	flags.StringVar(&f.reject, "reject", "", "turn each printed message into a dead letter with this reason")
+	flags.Var(&postpone, "postpone", "have each printed message redelivered after this delay, without counting an attempt")
 	return cmd
 }
 
 func (f *consumeFlags) check(given func(flag string) bool) error {
 	ends := 0
-	for _, flag := range []bool{f.ack, f.nack, given("reject")} {
+	for _, flag := range []bool{f.ack, f.nack, given("reject"), given("postpone")} {
 		if flag {
 			ends++
 		}
@@ -91,7 +98,7 @@ func (f *consumeFlags) check(given func(flag string) bool) error {
 	}
 	switch {
 	case ends > 1:
-		return exit.Misuse("use only one of --ack, --nack and --reject")
+		return exit.Misuse("use only one of --ack, --nack, --reject and --postpone")
 	case given("count") && f.count < 1:
 		return exit.Misuse("--count %d: want at least one message", f.count)
 	case given("after") && !f.nack:
@@ -149,7 +156,7 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject
 		return err
 	}
 	defer q.c.Close()
-	settles := f.ack || f.nack || reject
+	settles := f.ack || f.nack || reject || f.postpone != nil
 	most := f.count
 	if settles && (most == 0 || most > client.DefaultMaxInFlight) {
 		most = client.DefaultMaxInFlight
@@ -167,6 +174,8 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject
 		t.settle = func(m *client.Message) *client.Settlement {
 			return m.NackAsync(time.Duration(f.after), "nacked with margay consume")
 		}
+	case f.postpone != nil:
+		t.settle = func(m *client.Message) *client.Settlement { return m.PostponeAsync(time.Duration(*f.postpone)) }
 	case reject:
 		t.settle = func(m *client.Message) *client.Settlement { return m.RejectAsync(f.reject) }
 	}

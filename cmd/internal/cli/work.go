@@ -36,6 +36,7 @@ type workFlags struct {
 	count       uint64
 	within      command.Duration
 	drain       command.Duration
+	postpone    command.Duration
 }
 
 func (a *app) workCommand() *cobra.Command {
@@ -50,6 +51,8 @@ exit status settles the message:
   exit 65        rejected (EX_DATAERR); the message becomes a dead letter immediately
   anything else  failed, including a signal and exit 75 (EX_TEMPFAIL); the message is redelivered
                  after the group's backoff, or becomes a dead letter if no attempts remain
+
+With --postpone, exit 75 instead has the message redelivered after that delay, and no attempt counts.
 
 The recorded reason is the exit status and the last line of the command's standard error.
 
@@ -90,6 +93,9 @@ result object per message instead, and the command's output goes to standard err
 			if cmd.Flags().Changed("max-in-flight") && (f.maxInFlight < f.concurrency || f.maxInFlight > wire.MaxInFlight) {
 				return exit.Misuse("--max-in-flight %d: want %d (--concurrency) to %d", f.maxInFlight, f.concurrency, wire.MaxInFlight)
 			}
+			if f.postpone == 0 && cmd.Flags().Changed("postpone") {
+				return exit.Misuse("--postpone 0: want a delay, or the command would run again at once")
+			}
 			if err := checkGroupName(f.group); err != nil {
 				return err
 			}
@@ -105,11 +111,12 @@ result object per message instead, and the command's output goes to standard err
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many messages")
 	flags.Var(&f.within, "run-timeout", "terminate a command that runs longer than this, and count the attempt as failed")
 	flags.Var(&f.drain, "drain", "time allowed for running commands to finish after an interrupt")
+	flags.Var(&f.postpone, "postpone", "if the command exits with 75, redeliver its message after this delay without counting an attempt")
 	return cmd
 }
 
 func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlags) error {
-	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
+	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
 	if a.Environ != nil {
 		c.Env = work.Without(a.Environ())
 	}

@@ -26,6 +26,8 @@ func TestMisuseOfQueues(t *testing.T) {
 		{"consume q --group g --count 100001", "100000"},
 		{"consume q --group NO --ack", "group"},
 		{"consume q --group g --ack --nack", "only one of"},
+		{"consume q --group g --ack --postpone 1s", "only one of"},
+		{"work q --group g --postpone 0s -- cat", "want a delay"},
 		{"consume q --group g --ack --after 1s", "--nack"},
 		{"consume q --group g --reject=", "requires a reason"},
 		{"work q --group g", "want QUEUE"},

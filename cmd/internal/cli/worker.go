@@ -138,6 +138,8 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 		outcome, s = "rejected", m.RejectAsync(r.Reason)
 	case work.Retry:
 		outcome, s = "failed", m.NackAsync(0, r.Reason)
+	case work.Postponed:
+		outcome, s = "postponed", m.PostponeAsync(time.Duration(w.f.postpone))
 	case work.Stopped:
 		if errors.Is(context.Cause(ctx), code.NoLongerOwner) {
 			w.failed.Add(1)
@@ -150,12 +152,18 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		err = nil // Drain waits for it and reports the outcome
 	}
-	if r.Outcome == work.Done && err == nil {
+	switch {
+	case err == nil && r.Outcome == work.Done:
 		w.done.Add(1)
-	} else {
+	case err != nil || r.Outcome != work.Postponed:
 		w.failed.Add(1)
 	}
-	return w.tell(m, r, outcome, err)
+	told := w.tell(m, r, outcome, err)
+	if r.Outcome == work.Postponed && !m.Settled() {
+		// The broker refused. Handle would ack the message after nil, and releases it after this.
+		return client.PostponeMessage(time.Duration(w.f.postpone))
+	}
+	return told
 }
 
 // workedView is a message's outcome in JSON.

@@ -24,6 +24,10 @@ import (
 // not retried. It is EX_DATAERR of sysexits.h.
 const RejectStatus = 65
 
+// PostponeStatus is the exit status with which a command postpones its message, if
+// [Command.Postpones] is set. It is EX_TEMPFAIL of sysexits.h.
+const PostponeStatus = 75
+
 // DefaultGrace is the default time between SIGTERM and SIGKILL.
 const DefaultGrace = 5 * time.Second
 
@@ -38,10 +42,11 @@ type Outcome uint8
 
 // The outcomes.
 const (
-	Done     Outcome = iota // exit status 0: ack the message
-	Retry                   // any other failure: retry the message
-	Rejected                // RejectStatus: make it a dead letter at once
-	Stopped                 // the command was interrupted before it finished
+	Done      Outcome = iota // exit status 0: ack the message
+	Retry                    // any other failure: retry the message
+	Rejected                 // RejectStatus: make it a dead letter at once
+	Stopped                  // the command was interrupted before it finished
+	Postponed                // PostponeStatus: redeliver it later without counting an attempt
 )
 
 // Command is the program that runs for each message. It is safe for concurrent use.
@@ -53,6 +58,8 @@ type Command struct {
 	Within time.Duration // a longer run is stopped and retried; 0 for no limit
 	Grace  time.Duration // 0 for DefaultGrace
 	Reaper *Reaper       // optional
+	// Postpones enables [PostponeStatus]. Without it, that status is a failure like any other.
+	Postpones bool
 }
 
 // Result describes how a command ended.
@@ -111,6 +118,8 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		return r, nil
 	case run.Err() != nil:
 		r.Outcome, r.Reason = Retry, fmt.Sprintf("the command did not finish within %v", c.Within)
+	case r.Status == PostponeStatus && c.Postpones:
+		r.Outcome, r.Reason = Postponed, cmd.ProcessState.String()
 	case r.Status == RejectStatus:
 		r.Outcome, r.Reason = Rejected, cmd.ProcessState.String()
 	default:

@@ -57,6 +57,11 @@ type nackInput struct {
 	Delay duration `query:"delay" doc:"Time before redelivery; the default is the group's backoff"`
 }
 
+type postponeInput struct {
+	ReceiptPath
+	Delay duration `query:"delay" required:"true" doc:"Time before redelivery"`
+}
+
 type extendInput struct {
 	ReceiptPath
 	By duration `query:"by" doc:"Time from now, up to 12h; the default is the group's ack wait"`
@@ -108,6 +113,9 @@ func (g *Gateway) registerQueues() {
 	})
 	register(g, op("release", "Return a message without counting an attempt"), func(ctx context.Context, c *call, in *ReceiptPath) error {
 		return settle(ctx, c, in, func(m *client.Message) error { return m.Release(ctx) })
+	})
+	register(g, op("postpone", "Redeliver a message after a delay, without counting an attempt"), func(ctx context.Context, c *call, in *postponeInput) error {
+		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error { return m.Postpone(ctx, in.Delay.value) })
 	})
 	extendOp := op("extend", "Extend a message's claim")
 	extendOp.returns = bodies{jsonType: extension{}}

@@ -115,3 +115,18 @@ func TestStoppingGatewayReturnsNoMessages(t *testing.T) {
 		t.Errorf("another gateway received %+v", got)
 	}
 }
+
+func TestPostponeCountsNoAttempt(t *testing.T) {
+	f := start(t, Config{})
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{MaxAttempts: 1}))
+	f.want(200, push, "job")
+	m := f.receive("")[0]
+	f.want(422, m.do("postpone"), "")
+	f.want(204, m.do("postpone?delay=1ms"), "")
+	f.want(409, m.do("ack"), "")
+	m = f.receive("")[0]
+	f.want(200, "POST /queues/q/groups/g/settle", `{"items":[{"receipt":"`+m.Receipt+`","action":"postpone","delay":"1h"}]}`)
+	if got := f.state("g", m.ID); m.Attempt != 1 || got.State != "delayed" || got.Attempts != 0 || time.Until(got.Due) < 30*time.Minute {
+		t.Errorf("after attempt %d: %+v", m.Attempt, got)
+	}
+}

@@ -22,8 +22,8 @@ const maxSettlements = 1000
 // settlement is one item of a batch.
 type settlement struct {
 	Receipt string           `json:"receipt" doc:"From a receive at the same gateway"`
-	Action  string           `json:"action" enum:"ack,nack,reject,release,extend"`
-	Delay   control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff"`
+	Action  string           `json:"action" enum:"ack,nack,reject,release,postpone,extend"`
+	Delay   control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff. With postpone: the same, and the default is none"`
 	Reason  string           `json:"reason,omitempty" doc:"With nack or reject: kept with the dead letter, up to 256 bytes"`
 	By      control.Duration `json:"by,omitempty" doc:"With extend: time from now, up to 12h; the default is the group's ack wait"`
 }
@@ -39,15 +39,15 @@ type settledCount struct {
 
 func (s *settlement) check() error {
 	switch s.Action {
-	case "ack", "nack", "reject", "release", "extend":
+	case "ack", "nack", "reject", "release", "postpone", "extend":
 	default:
-		return fmt.Errorf("action %.40q: want ack, nack, reject, release or extend", s.Action)
+		return fmt.Errorf("action %.40q: want ack, nack, reject, release, postpone or extend", s.Action)
 	}
 	switch {
 	case s.Receipt == "":
 		return errors.New("the receipt is missing")
-	case s.Delay != 0 && s.Action != "nack":
-		return errors.New("delay applies only to nack")
+	case s.Delay != 0 && s.Action != "nack" && s.Action != "postpone":
+		return errors.New("delay applies only to nack and postpone")
 	case s.Reason != "" && s.Action != "nack" && s.Action != "reject":
 		return errors.New("reason applies only to nack and reject")
 	case s.By != 0 && s.Action != "extend":
@@ -138,6 +138,8 @@ func (s *settlement) begin(ctx context.Context, r *receipt) func(context.Context
 		return r.message.AckAsync().Wait
 	case "nack":
 		return r.message.NackAsync(time.Duration(s.Delay), s.Reason).Wait
+	case "postpone":
+		return r.message.PostponeAsync(time.Duration(s.Delay)).Wait
 	case "reject":
 		return r.message.RejectAsync(s.Reason).Wait
 	}

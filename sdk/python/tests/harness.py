@@ -142,6 +142,7 @@ class Proxy:
 
     def __init__(self, url: str) -> None:
         self.lose: list[bytes] = []  # the next request with the first text loses its response
+        self.rewrite = (b"", b"")  # replaces a text in requests with another of the same length
         self.hang = False  # a lost response leaves its connection open
         self._target = ("127.0.0.1", int(url.rpartition(":")[2]))
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -165,7 +166,7 @@ class Proxy:
                 if self.lose and self.lose[0] in data:
                     self.lose.pop(0)
                     doomed.set()
-                far.sendall(data)
+                far.sendall(data.replace(*self.rewrite))
         _shut(near, far)
 
     def _responses(self, near: socket.socket, far: socket.socket, doomed: threading.Event) -> None:

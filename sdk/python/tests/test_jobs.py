@@ -7,7 +7,7 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 from conftest import Connect
-from harness import PATIENCE, Server, eventually
+from harness import PATIENCE, Proxy, Server, eventually
 from test_worker import create, running
 
 import margay
@@ -135,3 +135,37 @@ def test_slow_rate_leaves_messages_to_other_workers(connect: Connect, name: str)
         eventually(lambda: seen)
         assert queue.depth("g").ready == 4
     assert len(seen) == 1
+
+
+def test_postponing_uses_no_attempt(connect: Connect, name: str) -> None:
+    queue = create(connect(), name, max_attempts=1)
+    job = queue.push("job").id
+    attempts: list[int] = []
+
+    def handle(message: Message) -> None:
+        attempts.append(message.attempt)
+        raise margay.Postpone(0.001 if len(attempts) < 3 else timedelta(hours=1))
+
+    with running(queue.worker("g", handle)):
+        eventually(lambda: len(attempts) == 3)
+    state = queue.state("g", job)
+    assert (attempts, state.state, state.attempts) == ([1, 1, 1], "delayed", 0)
+
+
+def test_refused_postponement_is_released_and_loses_no_ack(
+    connect: Connect, server: Server, proxy: Proxy, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    proxy.rewrite = (b'"postpone"', b'"unknown!"')  # as it is to an old gateway
+    queue = create(connect(url=proxy.url), name, max_attempts=1)
+    queue.push_batch(range(20))
+    seen: list[int] = []
+
+    def handle(message: Message) -> None:
+        seen.append(n := message.json())
+        if n % 2 and seen.count(n) == 1:
+            raise margay.Postpone(3600)
+
+    with running(queue.worker("g", handle, concurrency=20)):
+        eventually(lambda: server.group(name)["acked"] == 20)
+    assert (len(seen), server.group(name)["failed_attempts"]) == (30, 0)
+    assert "too old to postpone" in caplog.text

@@ -108,9 +108,9 @@ export declare class Queue extends Log {
     reschedule(id: string, options: RescheduleOptions): Promise<number>;
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
-     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
-     * and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop. Delivery
-     * is at least once.
+     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
+     * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
+     * Delivery is at least once.
      */
     worker(group: string, handler: Handler, options?: WorkerOptions): Worker;
     /** Iterates over the messages that the group no longer delivers. */

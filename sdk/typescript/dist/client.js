@@ -205,9 +205,9 @@ export class Queue extends Log {
     }
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
-     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`
-     * and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop. Delivery
-     * is at least once.
+     * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
+     * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
+     * Delivery is at least once.
      */
     worker(group, handler, options = {}) {
         return new Worker(this.session, this.#group(group), handler, options);

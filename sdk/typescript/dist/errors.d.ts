@@ -37,6 +37,12 @@ export declare class Retry extends Error {
     readonly name = "Retry";
     constructor(delayMs: number, reason?: string);
 }
+/** Throw it in a handler to have the message redelivered after a delay, as the same attempt. */
+export declare class Postpone extends Error {
+    readonly delayMs: number;
+    readonly name = "Postpone";
+    constructor(delayMs: number);
+}
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export declare class Reject extends Error {
     readonly name = "Reject";

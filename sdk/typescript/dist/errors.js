@@ -39,6 +39,15 @@ export class Retry extends Error {
         duration(delayMs); // the gateway would refuse a whole batch of settlements for it
     }
 }
+/** Throw it in a handler to have the message redelivered after a delay, as the same attempt. */
+export class Postpone extends Error {
+    delayMs;
+    name = "Postpone";
+    constructor(delayMs) {
+        super(`for ${duration(delayMs ?? Number.NaN)}`); // it refuses a missing or invalid delay
+        this.delayMs = delayMs;
+    }
+}
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export class Reject extends Error {
     name = "Reject";

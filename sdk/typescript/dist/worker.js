@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { backoffMs } from "./attempts.js";
-import { duration, MargayError, Reject, Retry } from "./errors.js";
+import { duration, MargayError, Postpone, Reject, Retry } from "./errors.js";
 import { checkMs, checkOptions } from "./options.js";
 import { Rate } from "./rate.js";
 import { Message, wellFormed } from "./records.js";
@@ -15,14 +15,20 @@ const settleForMs = 10_000; // of retries; after that the messages are redeliver
 const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
+const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
 const workerNames = { concurrency: true, createGroup: true, rate: true };
+const isPostponement = (item) => item?.action === "postpone";
+/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
+const shareRequest = (a, b) => a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 function outcomeOf(failure) {
     const outcome = { action: "nack", reason: "an object was thrown" };
     try {
+        if (failure instanceof Postpone)
+            return { action: "postpone", delay: duration(failure.delayMs) };
         if (failure instanceof Reject)
             outcome.action = "reject";
         if (failure instanceof Retry)
@@ -40,7 +46,7 @@ function outcomeOf(failure) {
 }
 function isDeliberate(failure) {
     try {
-        return failure instanceof Retry || failure instanceof Reject;
+        return failure instanceof Retry || failure instanceof Postpone || failure instanceof Reject;
     }
     catch {
         return false; // a revoked proxy
@@ -352,24 +358,39 @@ export class Worker {
                 break;
             this.#at.settled = now;
             const batch = this.#results.splice(0, maxBatch);
-            const gateway = batch[0]?.gateway;
-            this.#results = batch.filter((result) => result.gateway !== gateway).concat(this.#results);
-            const items = batch.filter((result) => result.gateway === gateway).map(({ item }) => item);
-            void this.#settle(gateway, items);
+            const first = batch[0];
+            this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
+            const items = batch.filter((result) => shareRequest(result, first)).map(({ item }) => item);
+            void this.#settle(first.gateway, items);
         }
     }
     async #settle(gateway, items) {
         this.#active.settlements++;
         try {
-            const { size } = await this.#send(gateway, items, settleForMs);
+            const failed = await this.#send(gateway, items, settleForMs);
+            const refused = items.filter((item, i) => isPostponement(item) && failed.get(i) === "unsupported");
+            if (refused.length > 0)
+                this.#releaseRefused(gateway, refused);
+            const size = failed.size - refused.length;
             if (size > 0)
                 this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
         }
         catch (error) {
-            this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+            const malformed = error instanceof MargayError && error.code === "bad_request";
+            if (malformed && isPostponement(items[0]))
+                this.#releaseRefused(gateway, items);
+            else
+                this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
         }
         this.#active.settlements--;
         this.#wake();
+    }
+    /** Releases messages that an old gateway or broker did not postpone, so that no attempt counts. */
+    #releaseRefused(gateway, items) {
+        this.#session.warn(`releasing ${items.length} messages: the server is too old to postpone`);
+        for (const { receipt } of items)
+            this.#results.push({ gateway, item: { receipt, action: "release" } });
+        this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
     }
     async #send(gateway, items, retryForMs) {
         const reply = await this.#session.send({

@@ -60,6 +60,15 @@ export class Retry extends Error {
   }
 }
 
+/** Throw it in a handler to have the message redelivered after a delay, as the same attempt. */
+export class Postpone extends Error {
+  override readonly name = "Postpone";
+
+  constructor(readonly delayMs: number) {
+    super(`for ${duration(delayMs ?? Number.NaN)}`); // it refuses a missing or invalid delay
+  }
+}
+
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export class Reject extends Error {
   override readonly name = "Reject";

@@ -11,7 +11,7 @@ export type {
   WriteOptions,
 } from "./client.js";
 export { Client } from "./client.js";
-export { ConfigError, MargayError, Reject, Retry } from "./errors.js";
+export { ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
 export type {
   CancelOptions,
   DeadLetterSelection,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { backoffMs } from "./attempts.js";
-import { duration, MargayError, Reject, Retry } from "./errors.js";
+import { duration, MargayError, Postpone, Reject, Retry } from "./errors.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
 import { Rate } from "./rate.js";
 import { Message, type StoredMessage, wellFormed } from "./records.js";
@@ -17,6 +17,7 @@ const settleForMs = 10_000; // of retries; after that the messages are redeliver
 const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
+const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -52,17 +53,30 @@ interface Claim {
 }
 
 interface Outcome {
-  action: "ack" | "nack" | "reject" | "release" | "extend";
+  action: "ack" | "nack" | "reject" | "release" | "postpone" | "extend";
   delay?: string;
   reason?: string;
 }
 
 type Item = Outcome & { receipt: string };
 
+interface Result {
+  gateway: string;
+  item: Item;
+}
+
+const isPostponement = (item?: Item) => item?.action === "postpone";
+
+/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
+const shareRequest = (a: Result, b: Result) =>
+  a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
+
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 function outcomeOf(failure: unknown): Outcome {
   const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
   try {
+    if (failure instanceof Postpone)
+      return { action: "postpone", delay: duration(failure.delayMs) };
     if (failure instanceof Reject) outcome.action = "reject";
     if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
     if (failure instanceof Error || typeof failure !== "object") {
@@ -76,9 +90,9 @@ function outcomeOf(failure: unknown): Outcome {
   return outcome;
 }
 
-function isDeliberate(failure: unknown): failure is Retry | Reject {
+function isDeliberate(failure: unknown): failure is Retry | Postpone | Reject {
   try {
-    return failure instanceof Retry || failure instanceof Reject;
+    return failure instanceof Retry || failure instanceof Postpone || failure instanceof Reject;
   } catch {
     return false; // a revoked proxy
   }
@@ -108,7 +122,7 @@ export class Worker {
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
   readonly #waiting: Claim[] = [];
-  #results: { gateway: string; item: Item }[] = [];
+  #results: Result[] = [];
   readonly #active = { runners: 0, handlers: 0, receives: 0, settlements: 0, extensions: 0 };
   readonly #at = { receive: 0, settled: 0, paced: 0, extend: Infinity, wake: Infinity };
   #pausedUntil = 0; // for a suspect; being idle ends the pause
@@ -385,23 +399,38 @@ export class Worker {
       if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now)) break;
       this.#at.settled = now;
       const batch = this.#results.splice(0, maxBatch);
-      const gateway = batch[0]?.gateway as string;
-      this.#results = batch.filter((result) => result.gateway !== gateway).concat(this.#results);
-      const items = batch.filter((result) => result.gateway === gateway).map(({ item }) => item);
-      void this.#settle(gateway, items);
+      const first = batch[0] as Result;
+      this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
+      const items = batch.filter((result) => shareRequest(result, first)).map(({ item }) => item);
+      void this.#settle(first.gateway, items);
     }
   }
 
   async #settle(gateway: string, items: Item[]) {
     this.#active.settlements++;
     try {
-      const { size } = await this.#send(gateway, items, settleForMs);
+      const failed = await this.#send(gateway, items, settleForMs);
+      const refused = items.filter(
+        (item, i) => isPostponement(item) && failed.get(i) === "unsupported",
+      );
+      if (refused.length > 0) this.#releaseRefused(gateway, refused);
+      const size = failed.size - refused.length;
       if (size > 0) this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
     } catch (error) {
-      this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+      const malformed = error instanceof MargayError && error.code === "bad_request";
+      if (malformed && isPostponement(items[0])) this.#releaseRefused(gateway, items);
+      else this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
     }
     this.#active.settlements--;
     this.#wake();
+  }
+
+  /** Releases messages that an old gateway or broker did not postpone, so that no attempt counts. */
+  #releaseRefused(gateway: string, items: Item[]) {
+    this.#session.warn(`releasing ${items.length} messages: the server is too old to postpone`);
+    for (const { receipt } of items)
+      this.#results.push({ gateway, item: { receipt, action: "release" } });
+    this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
   }
 
   async #send(gateway: string, items: Item[], retryForMs: number) {

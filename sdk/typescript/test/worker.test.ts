@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readContext } from "../src/context.js";
-import { type Message, Reject, Retry, type Settings, type Worker } from "../src/node.js";
+import { type Message, Postpone, Reject, Retry, type Settings, type Worker } from "../src/node.js";
 import { eventually, LossyProxy, newName, patienceMs, sharedServer, take } from "./harness.js";
 
 const server = await sharedServer();
@@ -285,4 +285,42 @@ test("a slow rate leaves messages to other workers", async () => {
   const handle = async () => ready.push((await queue.depth("g")).ready);
   await runUntil(queue.worker("g", handle, { concurrency: 8, rate: 1 / 3600 }), () => ready.length);
   assert.deepEqual(ready, [4]);
+});
+
+test("postponing uses no attempt", async () => {
+  const queue = await create(1, { max_attempts: 1 });
+  const seen: number[] = [];
+  const handle = ({ attempt }: Message) => {
+    throw new Postpone(seen.push(attempt) < 3 ? 1 : 3_600_000);
+  };
+  await runUntil(queue.worker("g", handle), () => seen.length === 3);
+  const { state, attempts } = await queue.state("g", "0/0");
+  assert.deepEqual([seen, state, attempts], [[1, 1, 1], "delayed", 0]);
+  assert.throws(() => new Postpone(undefined as never), RangeError);
+});
+
+test("a refused postponement is released, and loses no ack", async () => {
+  const { name } = await create(20, { max_attempts: 1 });
+  const warnings: string[] = [];
+  const client = await server.connect({
+    url: server.url,
+    onWarning: (text) => warnings.push(text),
+    // To an old gateway, the action is unknown.
+    fetch: (url, init) => {
+      const body =
+        typeof init?.body === "string" ? init.body.replaceAll("postpone", "x") : init?.body;
+      return fetch(url, { ...init, body });
+    },
+  });
+  const seen: number[] = [];
+  const handle = (message: Message) => {
+    const n = message.json<number>();
+    const first = !seen.includes(n);
+    seen.push(n);
+    if (n % 2 && first) throw new Postpone(3_600_000);
+  };
+  const worker = client.queue(name).worker("g", handle, { concurrency: 20 });
+  await runUntil(worker, async () => (await counts({ name })).acked === 20);
+  assert.deepEqual([seen.length, (await counts({ name })).failed_attempts], [30, 0]);
+  assert.match(warnings.join(), /too old to postpone/);
 });

@@ -7,7 +7,7 @@ Start with `connect`, or with `margay.aio.connect` for asyncio.
 from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
-from ._errors import ConfigError, MargayError, Reject, Retry
+from ._errors import ConfigError, MargayError, Postpone, Reject, Retry
 from ._options import GroupSettings, LogSettings
 from ._types import Ack, Change, DeadLetter, Depth, Entry, Message, MessageState, NewRecord, Record
 
@@ -27,6 +27,7 @@ __all__ = [
     "MessageState",
     "NewRecord",
     "Options",
+    "Postpone",
     "Queue",
     "Record",
     "Reject",

@@ -350,8 +350,9 @@ class Queue(_Handle):
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
         If the handler returns, the message is acked. If it raises, the message is redelivered
-        after the group's backoff; see also `Retry` and `Reject`. Claims are extended meanwhile.
-        Delivery is at least once. A missing group is an error, unless `create_group` is true.
+        after the group's backoff; see also `Retry`, `Postpone` and `Reject`. Claims are extended
+        meanwhile. Delivery is at least once. A missing group is an error, unless `create_group` is
+        true.
         With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
         """
         if inspect.iscoroutinefunction(handler):

@@ -59,6 +59,14 @@ class Retry(Exception):
         self.reason = reason
 
 
+class Postpone(Exception):
+    """Raise it in a handler to have the message redelivered after `delay`, as the same attempt."""
+
+    def __init__(self, delay: Seconds) -> None:
+        super().__init__(delay)
+        self.delay = duration(delay)
+
+
 class Reject(Exception):
     """Raise it in a handler to make the message a dead letter at once, with the given reason."""
 

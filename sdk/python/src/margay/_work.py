@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._calls import Log, post_json
-from ._errors import MargayError, Reject, Retry, from_response
+from ._errors import MargayError, Postpone, Reject, Retry, from_response
 from ._http import Address, Response
 from ._rate import Rate
 from ._session import Call, Query, backoff, check
@@ -42,9 +42,13 @@ _SETTLE_FOR = 10.0
 _SUSPECT_POLL = 1.0
 # An old gateway refuses the parameter `busy`. The worker then omits it for this long.
 _OLD_GATEWAY_FOR = 60.0
+# A message that cannot be postponed is released. It returns at once, so receives pause this long.
+_REFUSED_POSTPONE_PAUSE = 1.0
 # A stopping worker waits for its receive. If it aborted that, the messages in the response would
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
+
+_DELAY = re.compile(r"[\d.]+s")  # the gateway refuses a whole batch for one malformed item
 
 Outcome = Mapping[str, str]
 """The fields of a settlement, other than its receipt."""
@@ -301,20 +305,31 @@ class Work:
             if gathering and not self._reached(self._settled_at + _SETTLE_LINGER, now):
                 break
             batch, rest = self._results[:_MAX_BATCH], self._results[_MAX_BATCH:]
-            gateway = batch[0][0]
-            items = [item for at, item in batch if at is gateway]
-            self._results = [result for result in batch if result[0] is not gateway] + rest
+            first = _request_of(batch[0])
+            self._results = [result for result in batch if _request_of(result) != first] + rest
             self._settling += 1
             self._settled_at = now
-            jobs.append(Job(self._settle_call(gateway, items, _SETTLE_FOR), self._settled))
+            items = [result[1] for result in batch if _request_of(result) == first]
+            jobs.append(self._settlement(batch[0][0], items))
         return jobs
 
-    def _settled(self, result: dict[int, str] | Exception, _: float) -> None:
-        self._settling -= 1
-        if isinstance(result, Exception):
-            logger.warning("settling failed, so messages may be redelivered: %s", result)
-        elif result:
-            logger.warning("unconfirmed settlements: %d; expect redeliveries", len(result))
+    def _settlement(self, gateway: Address, items: list[Json]) -> Job:
+        def done(result: dict[int, str] | Exception, now: float) -> None:
+            self._settling -= 1
+            refused = _refused_postponements(items, result)
+            if refused:
+                logger.error(
+                    "releasing %d messages: the server is too old to postpone", len(refused)
+                )
+                self._results += [(gateway, {"receipt": i["receipt"], **_RELEASE}) for i in refused]
+                self._receive_at = max(self._receive_at, now + _REFUSED_POSTPONE_PAUSE)
+            if isinstance(result, Exception):
+                if not refused:
+                    logger.warning("settling failed, so messages may be redelivered: %s", result)
+            elif unconfirmed := len(result) - len(refused):
+                logger.warning("unconfirmed settlements: %d; expect redeliveries", unconfirmed)
+
+        return Job(self._settle_call(gateway, items, _SETTLE_FOR), done)
 
     def _settle_call(
         self, gateway: Address, items: list[Json], retry_for: float
@@ -323,6 +338,24 @@ class Work:
         call.retry_for = retry_for
         call.address = gateway
         return call
+
+
+def _request_of(result: tuple[Address, Json]) -> tuple[int, bool]:
+    """Results may share a request if this is equal.
+
+    An old gateway refuses a whole batch for one postponement, so those are sent apart.
+    """
+    gateway, item = result
+    return id(gateway), item["action"] == "postpone"
+
+
+def _refused_postponements(items: list[Json], result: dict[int, str] | Exception) -> list[Json]:
+    """Returns the items that an old gateway or broker has left unsettled."""
+    if items[0]["action"] != "postpone":
+        return []
+    if isinstance(result, Exception):
+        return items if isinstance(result, MargayError) and result.code == "bad_request" else []
+    return [items[index] for index, code in result.items() if code == "unsupported"]
 
 
 def _read_messages(response: Response) -> tuple[Address, Json]:
@@ -353,6 +386,9 @@ def failed(message: Message, failure: BaseException) -> Outcome:
 
     An exception's methods and the logger's handlers are the user's code, so call it without a lock.
     """
+    with contextlib.suppress(BaseException):
+        if isinstance(failure, Postpone) and _DELAY.fullmatch(failure.delay):
+            return {"action": "postpone", "delay": failure.delay}
     if not isinstance(failure, Retry | Reject) and not message.claim_lost:
         with contextlib.suppress(BaseException):
             logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
@@ -360,8 +396,7 @@ def failed(message: Message, failure: BaseException) -> Outcome:
     outcome = {"action": "reject" if isinstance(failure, Reject) else "nack", "reason": name}
     with contextlib.suppress(BaseException):
         if isinstance(failure, Retry):
-            # The gateway refuses a whole batch for one malformed item.
-            if re.fullmatch(r"[\d.]+s", failure.delay):
+            if _DELAY.fullmatch(failure.delay):
                 outcome["delay"] = failure.delay
             reason = str(failure.reason)
         else:

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
+)
+
+// refusedPostponeWait is the longest that Handle holds a message that its broker cannot postpone.
+const refusedPostponeWait = time.Second
+
+// Postpone has the message redelivered after the given delay without counting an attempt. Use it if
+// the message cannot be processed yet. Its TTL keeps running. With [GroupConfig.OrderByKey], later
+// messages of its key wait for it.
+//
+// If the broker is of a release that cannot postpone, the error is [code.Unsupported], and the
+// message is still unsettled.
+func (m *Message) Postpone(ctx context.Context, after time.Duration) error {
+	return m.PostponeAsync(after).Wait(ctx)
+}
+
+// PostponeAsync is like [Message.Postpone] but never blocks.
+func (m *Message) PostponeAsync(after time.Duration) *Settlement {
+	if after < 0 || after > batch.MaxSchedule {
+		return &Settlement{err: code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
+	}
+	m.g.mu.Lock()
+	supported := m.from.lane.postpones()
+	m.g.mu.Unlock()
+	if !supported {
+		return &Settlement{err: code.New(code.Unsupported, "postpone %s: the broker's release cannot postpone messages: upgrade it", m.ID())}
+	}
+	return m.settle(wire.SettlePostpone, uint64((after+time.Microsecond-1)/time.Microsecond), "")
+}
+
+func (l *consumeLane) postpones() bool { return l.conn.Hello.Features.Has(wire.FeaturePostpone) }
+
+// sendable returns runs that the lane's broker can parse. A pending postponement reaches an older
+// broker only after a change of leader, which has ended the claim. That broker refuses the release
+// that stands in for it, as a newer one would refuse the postponement.
+func (l *consumeLane) sendable(runs []wire.SettleRun) []wire.SettleRun {
+	if l.postpones() {
+		return runs
+	}
+	runs = slices.Clone(runs) // the next lane may lead to a newer broker
+	for i := range runs {
+		if runs[i].Op == wire.SettlePostpone {
+			runs[i].Op = wire.SettleRelease
+		}
+	}
+	return runs
+}
+
+// Postponement is the error that [PostponeMessage] returns.
+type Postponement struct{ After time.Duration }
+
+func (p *Postponement) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
+
+// PostponeMessage returns an error that makes [Consumer.Handle] call [Message.Postpone]. A negative
+// delay counts as zero. If the broker refuses, Handle logs the error, holds the message for up to a
+// second, and releases it. No attempt is counted then either.
+func PostponeMessage(after time.Duration) error { return &Postponement{max(after, 0)} }
+
+// postpone settles the message if its handler asked for a postponement.
+func (h *handler) postpone(ctx context.Context, m *Message, result error) {
+	p, asked := errors.AsType[*Postponement](result)
+	if !asked || m.Settled() {
+		return
+	}
+	refused := m.PostponeAsync(p.After).err
+	if refused == nil || refused.Code != code.Unsupported && refused.Code != code.BadRequest {
+		return
+	}
+	h.g.c.cfg.logger.Error("releasing a message instead of postponing it", "queue", h.g.q.name, "group", h.g.group, "error", refused)
+	wait.Sleep(ctx, min(p.After, refusedPostponeWait)) // a release is redelivered at once
+	m.settle(wire.SettleRelease, 0, "")
+}
