@@ -25,7 +25,7 @@ func TestPythonVersions(t *testing.T) {
 
 func TestRootManifestRepeatsThePackages(t *testing.T) {
 	shared := func(text string) string {
-		var fields struct{ Name, Version, Exports, Dependencies, Engines json.RawMessage }
+		var fields struct{ Name, Version, Exports, Dependencies, PeerDependencies, PeerDependenciesMeta, Engines json.RawMessage }
 		check(t, json.Unmarshal([]byte(text), &fields))
 		return string(must(json.Marshal(fields)))
 	}

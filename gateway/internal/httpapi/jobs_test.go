@@ -35,8 +35,12 @@ func TestMessageStateFollowsItsLife(t *testing.T) {
 	if got := parse[groupDepth](f.want(200, "GET /queues/q/groups/g/depth", "").body); got != (groupDepth{Ready: 1, Delayed: 1, Exact: true}) {
 		t.Errorf("depth: %+v", got)
 	}
-	m := f.receive("")[0]
+	f.want(400, "POST /queues/q/groups/g/receive?worker=%ff", "")
+	m := f.receive("worker=ada")[0]
 	want(id, "in_flight", 0, "")
+	if got := f.state("g", id).Worker; got != "ada" {
+		t.Errorf("the worker is %q", got)
+	}
 	change := "POST /queues/q/messages/" + id
 	f.want(409, change+"/cancel", "")
 	f.want(204, m.do("nack?delay=1h&reason=busy"), "")

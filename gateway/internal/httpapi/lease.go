@@ -41,7 +41,7 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 		return nil, err
 	}
 	opts := []client.ConsumeOption{
-		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName("gateway"),
+		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName(in.Worker),
 	}
 	if !in.Create {
 		opts = append(opts, client.MustExist())

@@ -48,8 +48,9 @@ type receiveInput struct {
 	Max  int    `query:"max" default:"1" minimum:"1" maximum:"1000" doc:"Most messages to return"`
 	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
 	// Create defaults to true because earlier releases always created the group.
-	Create bool `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
-	Busy   bool `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
+	Create bool   `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
+	Busy   bool   `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
+	Worker string `query:"worker" default:"gateway" doc:"The worker's name in the group's listings, up to 64 bytes"`
 }
 
 type nackInput struct {

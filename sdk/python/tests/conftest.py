@@ -21,7 +21,7 @@ Connect = Callable[..., margay.Client]
 
 # These files do not depend on the kind of server, or need one kind.
 collect_ignore = (
-    ["test_config.py", "test_network.py", "test_docs.py", "test_separate.py"]
+    ["test_config.py", "test_network.py", "test_docs.py", "test_separate.py", "test_testing.py"]
     if JOINED
     else ["test_joined.py"]
 )
@@ -34,7 +34,7 @@ class Blocking:
         self._loop = loop
         self._target = target
 
-    def _call(self, name: str, *args: Any, **kwargs: Any) -> Any:
+    def _call(self, name: str, /, *args: Any, **kwargs: Any) -> Any:
         async def call() -> Any:
             result = getattr(self._target, name)(*args, **kwargs)
             return await result if inspect.isawaitable(result) else result

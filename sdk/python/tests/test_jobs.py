@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 import json
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -109,6 +110,7 @@ def test_mistakes_are_refused(connect: Connect, name: str) -> None:
         (lambda: queue.discard("g", ["0/0"], all=True), "all=True"),
         (lambda: queue.redrive("g", "0/0"), "list of message ids"),
         (lambda: queue.worker("g", print, rate=0), "positive"),
+        (lambda: queue.worker("g", print, name="ö" * 33), "64 bytes"),
     ]
     for mistake, hint in mistakes:
         with pytest.raises((TypeError, ValueError), match=hint):
@@ -169,3 +171,18 @@ def test_refused_postponement_is_released_and_loses_no_ack(
         eventually(lambda: server.group(name)["acked"] == 20)
     assert (len(seen), server.group(name)["failed_attempts"]) == (30, 0)
     assert "too old to postpone" in caplog.text
+
+
+def test_workers_have_their_own_names(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name)
+    jobs = [queue.push(n).id for n in range(2)]
+    gate = threading.Event()
+    named = queue.worker("g", lambda _: gate.wait(PATIENCE), name="größe & 1")
+    with running(named), running(queue.worker("g", lambda _: gate.wait(PATIENCE))):
+        eventually(lambda: all(queue.state("g", job).worker for job in jobs))
+        names = {queue.state("g", job).worker for job in jobs}
+        listing = server.run("group", "info", name, "g")
+        gate.set()
+    (default,) = names - {"größe & 1"}
+    assert default.endswith(f"/{os.getpid()}")
+    assert all(each in listing for each in names)

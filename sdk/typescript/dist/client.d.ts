@@ -3,6 +3,7 @@ import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type Pu
 import { type Call, type ClientOptions, type Query, type Reply, Session } from "./session.js";
 import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
+import { type Inject } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 export interface WriteOptions {
     /** Deduplicates the write across processes. The client's own retries need none. */
@@ -59,7 +60,7 @@ declare class Log {
     })): Promise<void>;
     protected postJson(path: string, body: unknown, call?: Partial<Call>): Promise<Reply>;
     protected append(route: string, given: Value, options: RecordOptions & WriteOptions): Promise<Ack>;
-    protected appendBatch(route: string, records: (NewRecord<Value> | Data)[], options: WriteOptions): Promise<void>;
+    protected appendBatch(route: string, records: (NewRecord<Value> | Data)[], options: WriteOptions, inject?: Inject): Promise<void>;
     protected write(call: Call, { idempotencyKey }: WriteOptions): Promise<Reply>;
     protected pages<T>(path: string, query: Query, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
 }
@@ -78,6 +79,7 @@ export declare class Stream extends Log {
 /** A log whose messages are shared among the workers of each group. */
 export declare class Queue extends Log {
     #private;
+    constructor(session: Session, kind: string, name: string);
     /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     push(value: Value, options?: RecordOptions & WriteOptions): Promise<Pushed>;
     /** Like {@link Stream.publishBatch}. */

@@ -7,6 +7,7 @@ import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRe
 import { Session, segment, } from "./session.js";
 import { encodeSettings, groupNames, logNames, } from "./settings.js";
 import { Subscription } from "./subscription.js";
+import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
 const writeNames = { idempotencyKey: true };
 const appendNames = { ...recordNames, ...writeNames };
@@ -87,12 +88,12 @@ class Log {
         }
         return (await this.write(call, options)).json();
     }
-    async appendBatch(route, records, options) {
+    async appendBatch(route, records, options, inject) {
         if (!Array.isArray(records))
             throw new TypeError("want an array of records");
         if (records.length === 0)
             return;
-        const body = records.map(encodeLine).join("\n");
+        const body = records.map((record) => encodeLine(record, inject)).join("\n");
         const headers = { "Content-Type": "application/x-ndjson" };
         const call = { method: "POST", path: this.path + route, body, headers };
         await this.write(call, options);
@@ -142,16 +143,25 @@ export class Stream extends Log {
 }
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
+    #tracing;
+    constructor(session, kind, name) {
+        super(session, kind, name);
+        if (session.openTelemetry)
+            this.#tracing = new Tracing(session.openTelemetry, name);
+    }
+    #pushing(push) {
+        return this.#tracing ? this.#tracing.pushing(push) : push();
+    }
     /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     async push(value, options = {}) {
         checkOptions("push", options, appendNames);
-        const ack = await this.append("/messages", value, options);
+        const ack = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options));
         return { ...ack, id: `${ack.shard}/${ack.offset}` };
     }
     /** Like {@link Stream.publishBatch}. */
     async pushBatch(messages, options = {}) {
         checkOptions("pushBatch", options, writeNames);
-        return this.appendBatch("/messages", messages, options);
+        return this.#pushing((inject) => this.appendBatch("/messages", messages, options, inject));
     }
     async createGroup(group, options = {}) {
         const { start, update, ...settings } = encodeSettings("createGroup", options, groupNames);
@@ -210,7 +220,8 @@ export class Queue extends Log {
      * Delivery is at least once.
      */
     worker(group, handler, options = {}) {
-        return new Worker(this.session, this.#group(group), handler, options);
+        const span = this.#tracing?.processing.bind(this.#tracing, group);
+        return new Worker(this.session, this.#group(group), handler, options, span);
     }
     /** Iterates over the messages that the group no longer delivers. */
     deadLetters(group) {

@@ -30,8 +30,8 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
 export declare const recordNames: Names<RecordOptions>;
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];
-/** Returns a record as a line of NDJSON. */
-export declare function encodeLine(given: NewRecord<Value> | Data): string;
+/** Returns a record as a line of NDJSON. `inject` may change its headers. */
+export declare function encodeLine(given: NewRecord<Value> | Data, inject?: (options: RecordOptions) => RecordOptions): string;
 /** Where a record is stored. */
 export interface Ack {
     shard: number;

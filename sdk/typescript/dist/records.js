@@ -61,9 +61,9 @@ export const recordNames = {
 const lineNames = { value: true, ...recordNames };
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
-/** Returns a record as a line of NDJSON. */
-export function encodeLine(given) {
-    if (typeof given === "string")
+/** Returns a record as a line of NDJSON. `inject` may change its headers. */
+export function encodeLine(given, inject) {
+    if (typeof given === "string" && !inject)
         return `{"value":${JSON.stringify(wellFormed(given))}}`;
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
     // A record that was read may be written again, although it has further fields.
@@ -72,7 +72,7 @@ export function encodeLine(given) {
         checkOptions("a record of a batch", record, lineNames);
     const [value, encoding] = encode(toData(record.value));
     const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-    const headers = headersOf(record).map(([key, data]) => {
+    const headers = headersOf(inject?.({ headers: record.headers }) ?? record).map(([key, data]) => {
         const [value, encoding] = encode(data);
         return { key, value, encoding };
     });

@@ -33,6 +33,11 @@ export interface ClientOptions {
     /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
     onWarning?: (message: string, cause?: unknown) => void;
     fetch?: typeof fetch;
+    /**
+     * The module "@opentelemetry/api", to trace pushes and handlers. `connect` uses it by default if it
+     * is installed; false turns that off.
+     */
+    openTelemetry?: object | false;
 }
 export declare const clientNames: Names<ClientOptions>;
 /** Parameters that are undefined are left out. */
@@ -80,6 +85,7 @@ export declare class Session {
     readonly combiner: Combiner;
     constructor(options: ClientOptions);
     get retryForMs(): number;
+    get openTelemetry(): false | object | undefined;
     get renewsToken(): boolean;
     token(): Promise<string>;
     /** Reports a failure. It never throws, because its callers are in the middle of recovering. */

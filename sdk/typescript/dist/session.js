@@ -19,6 +19,7 @@ export const clientNames = {
     deduplicate: true,
     onWarning: true,
     fetch: true,
+    openTelemetry: true,
 };
 const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
 const echoHeader = "Margay-Echo";
@@ -118,6 +119,9 @@ export class Session {
     }
     get retryForMs() {
         return this.#options.retryForMs ?? 60_000;
+    }
+    get openTelemetry() {
+        return this.#options.openTelemetry;
     }
     get renewsToken() {
         return typeof this.#options.token === "function";

@@ -8,11 +8,15 @@ export interface WorkerOptions {
     createGroup?: boolean;
     /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
     rate?: number;
+    /** Identifies the worker in the group's listings. The default is HOST/PID, or "browser". */
+    name?: string;
 }
+/** Runs a handler within a trace. */
+type Span = (message: Message, handle: () => unknown) => unknown;
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export declare class Worker {
     #private;
-    constructor(session: Session, path: string, handler: Handler, options: WorkerOptions);
+    constructor(session: Session, path: string, handler: Handler, options: WorkerOptions, span?: Span);
     /** Works until {@link stop} or a lasting error, and then stops cleanly. */
     run(): Promise<void>;
     /**
@@ -24,3 +28,4 @@ export declare class Worker {
         graceMs?: number;
     }): Promise<void>;
 }
+export {};

@@ -3,10 +3,11 @@ import { backoffMs } from "./attempts.js";
 import { duration, MargayError, Postpone, Reject, Retry } from "./errors.js";
 import { checkMs, checkOptions } from "./options.js";
 import { Rate } from "./rate.js";
-import { Message, wellFormed } from "./records.js";
+import { Message, toBytes, wellFormed } from "./records.js";
 import { sleep } from "./session.js";
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
+const maxNameBytes = 64;
 const defaultGraceMs = 30_000;
 const prefetchMs = 250; // of work that is fetched ahead, at the recent pace
 const maxIdleMs = 1000; // that a message waits for a handler before other workers get it
@@ -16,10 +17,24 @@ const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
 const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
+const newerParameters = ["busy", "worker"];
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
-const workerNames = { concurrency: true, createGroup: true, rate: true };
+const workerNames = {
+    concurrency: true,
+    createGroup: true,
+    rate: true,
+    name: true,
+};
+function processName() {
+    // An import of that module would fail in a browser.
+    const host = globalThis.process?.getBuiltinModule?.("node:os").hostname();
+    if (host === undefined)
+        return "browser";
+    const pid = `/${process.pid}`;
+    return host.replace(/[^!-~]/g, "?").slice(0, maxNameBytes - pid.length) + pid;
+}
 const isPostponement = (item) => item?.action === "postpone";
 /** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
 const shareRequest = (a, b) => a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
@@ -69,6 +84,7 @@ export class Worker {
     #path;
     #handler;
     #concurrency;
+    #name;
     #rate;
     #create;
     #claims = new Map(); // waiting or running, by receipt
@@ -77,24 +93,30 @@ export class Worker {
     #active = { runners: 0, handlers: 0, receives: 0, settlements: 0, extensions: 0 };
     #at = { receive: 0, settled: 0, paced: 0, extend: Infinity, wake: Infinity };
     #pausedUntil = 0; // for a suspect; being idle ends the pause
-    #omitBusyUntil = 0;
+    #omitUntil = new Map(); // by parameter
     #pace = 0; // messages finished in about the last prefetchMs
     #failures = 0; // consecutive, of receives
     #abandonAt; // set once the worker is stopping
     #error; // why the worker stopped by itself
     #running;
     #wake = () => { };
-    constructor(session, path, handler, options) {
+    constructor(session, path, handler, options, span) {
         checkOptions("worker", options, workerNames);
         this.#session = session;
         this.#path = path;
-        this.#handler = handler;
+        this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;
+        this.#name = options.name ?? processName();
         this.#concurrency = options.concurrency ?? 1;
         this.#create = options.createGroup ?? false;
         if (options.rate !== undefined)
             this.#rate = new Rate(options.rate);
         if (!Number.isInteger(this.#concurrency) || this.#concurrency < 1) {
             throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
+        }
+        if (typeof this.#name !== "string" ||
+            !this.#name ||
+            toBytes(this.#name).length > maxNameBytes) {
+            throw new RangeError(`name "${this.#name}": want a text of 1 to ${maxNameBytes} bytes`);
         }
         if (typeof handler !== "function")
             throw new TypeError("the handler must be a function");
@@ -221,17 +243,18 @@ export class Worker {
     }
     async #receive(max) {
         this.#active.receives++;
-        const busy = this.#busy && performance.now() >= this.#omitBusyUntil;
+        const query = [
+            ["max", max],
+            ["wait", receiveWait],
+            ["create", String(this.#create)],
+            ["busy", this.#busy ? "true" : undefined],
+            ["worker", this.#name],
+        ];
         try {
             const reply = await this.#session.send({
                 method: "POST",
                 path: `${this.#path}/receive`,
-                query: [
-                    ["max", max],
-                    ["wait", receiveWait],
-                    ["create", String(this.#create)],
-                    ["busy", busy ? "true" : undefined],
-                ],
+                query: query.filter(([name]) => performance.now() >= (this.#omitUntil.get(name) ?? 0)),
                 retryForMs: 1000, // the worker does the later retries, so that a stop need not wait
             });
             this.#hold(reply.json(), reply.gateway);
@@ -247,10 +270,11 @@ export class Worker {
     #receiveFailed(error) {
         if (error instanceof MargayError) {
             error.mayHaveHappened = false; // nothing was written
-            if ("query.busy" in error.details) {
-                this.#omitBusyUntil = performance.now() + oldGatewayForMs; // it is of an earlier release
-                return;
-            }
+            const unknown = newerParameters.filter((name) => `query.${name}` in error.details);
+            for (const name of unknown)
+                this.#omitUntil.set(name, performance.now() + oldGatewayForMs);
+            if (unknown.length > 0)
+                return; // the gateway is of an earlier release
             if (error.retryable && this.#session.gateways.reached) {
                 this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
                 const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));

@@ -50,6 +50,7 @@ import {
   type Untyped,
 } from "./settings.js";
 import { Subscription } from "./subscription.js";
+import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
 export interface WriteOptions {
@@ -192,10 +193,11 @@ class Log {
     route: string,
     records: (NewRecord<Value> | Data)[],
     options: WriteOptions,
+    inject?: Inject,
   ) {
     if (!Array.isArray(records)) throw new TypeError("want an array of records");
     if (records.length === 0) return;
-    const body = records.map(encodeLine).join("\n");
+    const body = records.map((record) => encodeLine(record, inject)).join("\n");
     const headers = { "Content-Type": "application/x-ndjson" };
     const call: Call = { method: "POST", path: this.path + route, body, headers };
     await this.write(call, options);
@@ -254,10 +256,23 @@ export class Stream extends Log {
 
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
+  readonly #tracing?: Tracing;
+
+  constructor(session: Session, kind: string, name: string) {
+    super(session, kind, name);
+    if (session.openTelemetry) this.#tracing = new Tracing(session.openTelemetry, name);
+  }
+
+  #pushing<T>(push: (inject?: Inject) => Promise<T>) {
+    return this.#tracing ? this.#tracing.pushing(push) : push();
+  }
+
   /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
   async push(value: Value, options: RecordOptions & WriteOptions = {}): Promise<Pushed> {
     checkOptions("push", options, appendNames);
-    const ack = await this.append("/messages", value, options);
+    const ack = await this.#pushing((inject) =>
+      this.append("/messages", value, inject?.(options) ?? options),
+    );
     return { ...ack, id: `${ack.shard}/${ack.offset}` };
   }
 
@@ -267,7 +282,7 @@ export class Queue extends Log {
     options: WriteOptions = {},
   ): Promise<void> {
     checkOptions("pushBatch", options, writeNames);
-    return this.appendBatch("/messages", messages, options);
+    return this.#pushing((inject) => this.appendBatch("/messages", messages, options, inject));
   }
 
   /**
@@ -344,7 +359,8 @@ export class Queue extends Log {
    * Delivery is at least once.
    */
   worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
-    return new Worker(this.session, this.#group(group), handler, options);
+    const span = this.#tracing?.processing.bind(this.#tracing, group);
+    return new Worker(this.session, this.#group(group), handler, options, span);
   }
 
   /** Iterates over the messages that the group no longer delivers. */

@@ -63,7 +63,16 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   const origin = address ? undefined : await originOf(url);
   const resolved = { url, token, tenant, namespace, fetch, [fromContext]: origin };
   const { context: _context, ca: _ca, ...others } = options;
-  return new Client({ ...others, ...resolved });
+  const openTelemetry = options.openTelemetry ?? (await installedOpenTelemetry());
+  return new Client({ ...others, ...resolved, openTelemetry });
+}
+
+async function installedOpenTelemetry(): Promise<object | false> {
+  try {
+    return await import("@opentelemetry/api"); // within a try, bundlers accept that it is missing
+  } catch {
+    return false;
+  }
 }
 
 /** Tells where the node runs whose context has these URLs: its plain port, and then its instance. */

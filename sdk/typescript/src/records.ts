@@ -95,16 +95,19 @@ const lineNames: Names<NewRecord> = { value: true, ...recordNames };
 export const headersOf = ({ headers }: RecordOptions): [string, Data][] =>
   headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 
-/** Returns a record as a line of NDJSON. */
-export function encodeLine(given: NewRecord<Value> | Data): string {
-  if (typeof given === "string") return `{"value":${JSON.stringify(wellFormed(given))}}`;
+/** Returns a record as a line of NDJSON. `inject` may change its headers. */
+export function encodeLine(
+  given: NewRecord<Value> | Data,
+  inject?: (options: RecordOptions) => RecordOptions,
+): string {
+  if (typeof given === "string" && !inject) return `{"value":${JSON.stringify(wellFormed(given))}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
   if (!wasRead) checkOptions("a record of a batch", record, lineNames);
   const [value, encoding] = encode(toData(record.value));
   const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-  const headers = headersOf(record).map(([key, data]) => {
+  const headers = headersOf(inject?.({ headers: record.headers }) ?? record).map(([key, data]) => {
     const [value, encoding] = encode(data);
     return { key, value, encoding };
   });

@@ -39,6 +39,11 @@ export interface ClientOptions {
   /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
   onWarning?: (message: string, cause?: unknown) => void;
   fetch?: typeof fetch;
+  /**
+   * The module "@opentelemetry/api", to trace pushes and handlers. `connect` uses it by default if it
+   * is installed; false turns that off.
+   */
+  openTelemetry?: object | false;
 }
 
 export const clientNames: Names<ClientOptions> = {
@@ -52,6 +57,7 @@ export const clientNames: Names<ClientOptions> = {
   deduplicate: true,
   onWarning: true,
   fetch: true,
+  openTelemetry: true,
 };
 
 const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
@@ -179,6 +185,10 @@ export class Session {
 
   get retryForMs() {
     return this.#options.retryForMs ?? 60_000;
+  }
+
+  get openTelemetry() {
+    return this.#options.openTelemetry;
   }
 
   get renewsToken() {

@@ -6,11 +6,11 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { Server } from "./harness.js";
+import { binary, Server } from "./harness.js";
 
 const server = await new Server().start();
 after(() => server.close());
@@ -28,7 +28,8 @@ for (const page of pages.filter((path) => path.endsWith(".md"))) {
   for (const [index, [, block = ""]] of blocks.entries()) {
     if (examples.includes(block)) continue; // the tests below run those
     test(`block ${index} of ${basename(page)} runs to its end`, async () => {
-      const options = { ...server.options, cwd: sdk }; // where "margay" is the package itself
+      const env = { ...server.options.env, PATH: dirname(binary) };
+      const options = { env, cwd: sdk }; // where "margay" is the package itself
       await promisify(execFile)(process.execPath, ["--input-type=module", "-e", block], options);
     });
   }

@@ -14,7 +14,8 @@ import { promisify } from "node:util";
 import { readContext } from "../src/context.js";
 import { type ConnectOptions, connect } from "../src/node.js";
 
-const binary = process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../../bin/margay");
+export const binary =
+  process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../../bin/margay");
 const joined = Boolean(process.env.MARGAY_TEST_JOINED);
 export const patienceMs = 120_000; // only a failing test waits this long
 

@@ -324,3 +324,17 @@ test("a refused postponement is released, and loses no ack", async () => {
   assert.deepEqual([seen.length, (await counts({ name })).failed_attempts], [30, 0]);
   assert.match(warnings.join(), /too old to postpone/);
 });
+
+test("workers have their own names", async () => {
+  const queue = await create(0);
+  for (const name of ["größe & 1", undefined]) {
+    await queue.push("job");
+    let listing = "";
+    const handle = async () => {
+      listing = await server.run("group", "info", queue.name, "g");
+    };
+    await runUntil(queue.worker("g", handle, { name }), () => listing);
+    assert.ok(listing.includes(name ?? `/${process.pid}`), listing);
+  }
+  assert.throws(() => queue.worker("g", () => {}, { name: "ö".repeat(33) }), /64 bytes/);
+});

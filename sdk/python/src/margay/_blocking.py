@@ -15,7 +15,7 @@ from typing import Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _work
+from . import _calls, _config, _feed, _groups, _trace, _work
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
@@ -240,8 +240,9 @@ class Worker:
 
     def _attempt(self, message: Message) -> _work.Outcome:
         try:
-            if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
-                raise TypeError(_ASYNC_HANDLER)
+            with self._work.span(message):
+                if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
+                    raise TypeError(_ASYNC_HANDLER)
         except BaseException as failure:  # even sys.exit must not end the thread with its claim
             return _work.failed(message, failure)
         return _work.ACK
@@ -258,13 +259,15 @@ class _Handle:
 
 def _once(
     build: Callable[Concatenate[_calls.Log, P], Call[T]],
+    span: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
 ) -> Callable[Concatenate[_Handle, P], T]:
     build = checked(build)
 
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        call = build(self._log, *args, **kwargs)
-        result = self._client._writer.send(call)
-        return self._client._writer.send(call.then) if call.then else result
+        with span(self._log.given_name):
+            call = build(self._log, *args, **kwargs)
+            result = self._client._writer.send(call)
+            return self._client._writer.send(call.then) if call.then else result
 
     functools.update_wrapper(method, build)
     return method
@@ -325,8 +328,8 @@ class Queue(_Handle):
 
     create = _once(_calls.create)
     create_group = _once(_groups.create_group)
-    push = _once(_calls.publish)
-    push_batch = _once(_calls.publish_batch)
+    push = _once(_calls.publish, _trace.pushing)
+    push_batch = _once(_calls.publish_batch, _trace.pushing)
     state = _once(_groups.state)
     cancel = _once(_groups.cancel)
     reschedule = _once(_groups.reschedule)
@@ -346,6 +349,7 @@ class Queue(_Handle):
         concurrency: int = 1,
         create_group: bool = False,
         rate: float | None = None,
+        name: str | None = None,
     ) -> Worker:
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
@@ -354,9 +358,10 @@ class Queue(_Handle):
         meanwhile. Delivery is at least once. A missing group is an error, unless `create_group` is
         true.
         With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
+        `name` identifies it in the group's listings. The default is HOST/PID.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError(_ASYNC_HANDLER)
         _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group, rate)
+        work = _work.Work(self._log, group, concurrency, create_group, rate, name)
         return Worker(self._client, work, handler)

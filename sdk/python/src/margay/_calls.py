@@ -6,11 +6,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Generic, Literal
 
 from typing_extensions import Unpack
 
+from . import _trace
 from ._errors import Seconds, duration
 from ._http import Response
 from ._options import LogSettings, encode_settings
@@ -44,6 +45,8 @@ class Log:
         defaults = [session.config.tenant, session.config.namespace]
         tenant, namespace, self.name = defaults[: 3 - len(levels)] + levels
         self.session = session
+        self.given_name = name
+        self.traced = kind == "queues"
         self.collection = f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}/{kind}"
         self.path = f"{self.collection}/{segment(self.name)}"
         self.records = "/messages" if kind == "queues" else "/records"
@@ -121,6 +124,8 @@ def publish(
     `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay`, and
     higher priorities (0 to 9) first. Pass `idempotency_key` to deduplicate across processes.
     """
+    if log.traced:
+        headers = _trace.with_context(headers)
     query: list[tuple[str, str | bytes | int | None]] = [
         ("key", optional_bytes(key)),
         ("shard_key", shard_key),
@@ -148,6 +153,11 @@ def publish(
     return log.write(Call("POST", log.path + log.records, read, query, body), idempotency_key, line)
 
 
+def _traced(given: NewRecord | Value) -> NewRecord:
+    record = given if isinstance(given, NewRecord) else NewRecord(given)
+    return replace(record, headers=_trace.with_context(record.headers))
+
+
 def publish_batch(
     log: Log, /, records: Iterable[NewRecord | Value], *, idempotency_key: str | None = None
 ) -> Call[None]:
@@ -158,6 +168,8 @@ def publish_batch(
     """
     if isinstance(records, str | bytes | dict):
         raise TypeError("want a list of records, not one value")
+    if log.traced and _trace.with_context(None):
+        records = map(_traced, records)
     body = b"\n".join(map(encode_line, records))
 
     def read(response: Response) -> None:

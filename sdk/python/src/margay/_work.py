@@ -4,15 +4,19 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import inspect
 import logging
 import math
+import os
 import re
+import socket
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from . import _trace
 from ._calls import Log, post_json
 from ._errors import MargayError, Postpone, Reject, Retry, from_response
 from ._http import Address, Response
@@ -24,6 +28,7 @@ logger = logging.getLogger("margay")
 
 _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
 _MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
+_MAX_NAME = 64  # bytes of a worker's name
 MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
 
 # Times are in seconds.
@@ -40,7 +45,8 @@ _SETTLE_FOR = 10.0
 # A busy worker stops receiving while a suspect waits, but another worker may take that suspect. So
 # it checks again after this time.
 _SUSPECT_POLL = 1.0
-# An old gateway refuses the parameter `busy`. The worker then omits it for this long.
+# An old gateway refuses these parameters. The worker then omits each for _OLD_GATEWAY_FOR.
+_NEWER_PARAMETERS = ("busy", "worker")
 _OLD_GATEWAY_FOR = 60.0
 # A message that cannot be postponed is released. It returns at once, so receives pause this long.
 _REFUSED_POSTPONE_PAUSE = 1.0
@@ -90,11 +96,21 @@ class Work:
     """
 
     def __init__(
-        self, log: Log, group: str, concurrency: int, create_group: bool, rate: float | None
+        self,
+        log: Log,
+        group: str,
+        concurrency: int,
+        create_group: bool,
+        rate: float | None,
+        name: str | None,
     ) -> None:
         if not isinstance(concurrency, int) or concurrency < 1:
             raise ValueError(f"concurrency {concurrency!r}: want at least 1")
+        if name is not None and not (isinstance(name, str) and 0 < len(name.encode()) <= _MAX_NAME):
+            raise ValueError(f"name {name!r}: want a text of 1 to {_MAX_NAME} bytes")
         self.concurrency = concurrency
+        self.span = functools.partial(_trace.processing, log.given_name, group)
+        self._name = name
         self.error: BaseException | None = None  # why the worker stopped by itself
         self.wake_at = math.inf
         self._session = log.session
@@ -107,7 +123,7 @@ class Work:
         self._running = 0
         self._results: list[tuple[Address, Json]] = []
         self._paused_until = 0.0  # for a suspect; being idle ends the pause
-        self._omit_busy_until = 0.0
+        self._omit_until: dict[str, float] = {}  # by parameter
         self._settled_at = self._receive_at = self._paced_at = 0.0
         self._extend_at = self._abandon_at = math.inf
         self._settling = self._extending = self._failures = 0
@@ -133,6 +149,7 @@ class Work:
         if self._started:
             raise RuntimeError("a worker runs only once")
         self._started = True
+        self._name = self._name or _process_name()  # only now, because a fork changes it
 
     def stop(self, abandon_at: float) -> None:
         """Ends receiving. Handlers that still run at `abandon_at` lose their messages."""
@@ -225,13 +242,14 @@ class Work:
             return []
         self._receiving = True
         create = "true" if self._create else "false"
-        busy = "true" if self._busy and now >= self._omit_busy_until else None
         query: Query = [
             ("max", wanted),
             ("wait", _RECEIVE_WAIT),
             ("create", create),
-            ("busy", busy),
+            ("busy", "true" if self._busy else None),
+            ("worker", self._name),
         ]
+        query = [(name, value) for name, value in query if now >= self._omit_until.get(name, now)]
         # The worker does the later retries, so that a stop need not wait for them.
         call = Call("POST", self._path + "/receive", _read_messages, query, retry_for=1)
         return [Job(call, self._received)]
@@ -257,8 +275,8 @@ class Work:
     def _receive_failed(self, error: Exception, now: float) -> None:
         if isinstance(error, MargayError):
             error.may_have_happened = False  # nothing was written
-            if "query.busy" in error.details:  # the gateway is of an earlier release
-                self._omit_busy_until = now + _OLD_GATEWAY_FOR
+            if unknown := [name for name in _NEWER_PARAMETERS if f"query.{name}" in error.details]:
+                self._omit_until |= dict.fromkeys(unknown, now + _OLD_GATEWAY_FOR)
                 return
             if error.retryable and self._session.reached:
                 logger.warning("receive from %s failed; retrying: %s", self._path, error)
@@ -338,6 +356,12 @@ class Work:
         call.retry_for = retry_for
         call.address = gateway
         return call
+
+
+def _process_name() -> str:
+    pid = f"/{os.getpid()}"
+    host = socket.gethostname().encode(errors="ignore")[: _MAX_NAME - len(pid)]
+    return host.decode(errors="ignore") + pid
 
 
 def _request_of(result: tuple[Address, Json]) -> tuple[int, bool]:

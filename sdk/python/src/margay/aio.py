@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import time
@@ -12,7 +13,7 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _work
+from . import _calls, _config, _feed, _groups, _trace, _work
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
 from ._errors import MargayError, Seconds, seconds
@@ -253,8 +254,9 @@ class Worker:
                 continue
             outcome = _work.ACK
             try:
-                if inspect.isawaitable(result := self._handler(claim.message)):
-                    await result
+                with self._work.span(claim.message):
+                    if inspect.isawaitable(result := self._handler(claim.message)):
+                        await result
             except BaseException as failure:  # even a CancelledError, as from a task that it awaits
                 outcome = _work.failed(claim.message, failure)
                 if isinstance(failure, KeyboardInterrupt | SystemExit | GeneratorExit):
@@ -273,13 +275,15 @@ class _Handle:
 
 def _once(
     build: Callable[Concatenate[_calls.Log, P], Call[T]],
+    span: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
 ) -> Callable[Concatenate[_Handle, P], Coroutine[Any, Any, T]]:
     build = checked(build)
 
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        call = build(self._log, *args, **kwargs)
-        result = await self._client._writer.send(call)
-        return await self._client._writer.send(call.then) if call.then else result
+        with span(self._log.given_name):
+            call = build(self._log, *args, **kwargs)
+            result = await self._client._writer.send(call)
+            return await self._client._writer.send(call.then) if call.then else result
 
     functools.update_wrapper(method, build)
     return method
@@ -341,8 +345,8 @@ class Queue(_Handle):
 
     create = _once(_calls.create)
     create_group = _once(_groups.create_group)
-    push = _once(_calls.publish)
-    push_batch = _once(_calls.publish_batch)
+    push = _once(_calls.publish, _trace.pushing)
+    push_batch = _once(_calls.publish_batch, _trace.pushing)
     state = _once(_groups.state)
     cancel = _once(_groups.cancel)
     reschedule = _once(_groups.reschedule)
@@ -362,11 +366,12 @@ class Queue(_Handle):
         concurrency: int = 1,
         create_group: bool = False,
         rate: float | None = None,
+        name: str | None = None,
     ) -> Worker:
         """Like `margay.Queue.worker`, with `concurrency` tasks.
 
         A handler that blocks the event loop also blocks the extension of claims.
         """
         _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group, rate)
+        work = _work.Work(self._log, group, concurrency, create_group, rate, name)
         return Worker(self._client, work, handler)
