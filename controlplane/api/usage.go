@@ -140,5 +140,17 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 	for i := range page.Items {
 		page.Items[i].KafkaName = a.kafkaNameOf(page.Items[i].Log)
 	}
-	return control.ConsumerPage{Matches: page, Incomplete: append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)}, err
+	listed := append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)
+	return control.ConsumerPage{Matches: page, Incomplete: listed, Totals: totalsOf(all, len(incomplete) == 0)}, err
+}
+
+func totalsOf(all []control.ConsumerLag, complete bool) *control.ConsumerTotals {
+	totals := &control.ConsumerTotals{Exact: complete}
+	for i := range all {
+		c := &all[i]
+		totals.Lag += c.Lag
+		totals.Dead += c.Dead
+		totals.Exact = totals.Exact && c.State == control.UsageCurrent && !c.LagIsLowerBound
+	}
+	return totals
 }

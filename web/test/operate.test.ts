@@ -136,6 +136,17 @@ test("shows a queue's depth without groups, and counts each message once with tw
   ui.expectClean();
 });
 
+test("shows lag and dead letters in the overview", async () => {
+  await ui.follow("Overview");
+  await ui.see("2 dead letters");
+  await ui.cell(ui.rows("Consumer lag").filter({ hasText: mailers }), "2 dead");
+  const { items, totals } = JSON.parse(String(await margay.api("GET", "/v1/consumers?limit=1")));
+  assert.ok(totals.lag >= items[0].lag && items[0].lag > 0);
+  await ui.see(`Total lag ${totals.lag}`);
+  await ui.audit("overview-lag");
+  ui.expectClean();
+});
+
 test("shows a dead letter's value and actions beside a long key", async () => {
   await ui.follow("Consumers");
   await ui.see("2 dead");

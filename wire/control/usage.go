@@ -111,6 +111,15 @@ type ConsumerLag struct {
 type ConsumerPage struct {
 	Matches[ConsumerLag]
 	Incomplete []string `json:"incomplete" doc:"Up to 100 logs whose consumers may be missing, because a shard did not report them"`
+	// Totals is nil in the response of an earlier release.
+	Totals *ConsumerTotals `json:"totals,omitempty" doc:"Sums over all pages"`
+}
+
+// ConsumerTotals sums the figures of several consumers.
+type ConsumerTotals struct {
+	Lag   int64 `json:"lag"`
+	Dead  int64 `json:"dead" doc:"Dead letters"`
+	Exact bool  `json:"exact" doc:"False if a consumer may be missing, or its figures are not current"`
 }
 
 // QuotaUsage compares a quota with its use.

@@ -5,6 +5,7 @@ import { useQuery } from "../../hooks/query";
 import { byteRate, count, latency, plural, rate, sum } from "../../text/format";
 import { Progress } from "../../ui/feedback";
 import { PageHeader, Stat } from "../../ui/layout";
+import { LaggingConsumers } from "../consumers/consumers";
 import { LargestLogs } from "../logs/list";
 import { Brokers } from "./brokers";
 import { FailedChecks, LogWarnings } from "./cluster";
@@ -49,6 +50,7 @@ export function OverviewPage({ status }: { status?: Status }) {
       <div class="columns">
         <MainPlots traffic={traffic.data} />
       </div>
+      <LaggingConsumers />
       <Brokers load={traffic.data?.nodes} />
       <LargestLogs />
       <Events latest={5} />

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { logAddress, withQuery } from "../../api/client";
-import type { Consumer } from "../../api/types";
+import type { Consumer, Page } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
-import { usePages } from "../../hooks/query";
+import { usePages, useQuery } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { escapeControls } from "../../text/bytes";
-import { count, listSome } from "../../text/format";
+import { count, listSome, plural } from "../../text/format";
 import { Badge, Empty, Warning } from "../../ui/feedback";
 import { Trend } from "../../ui/figure";
 import { Search, Select } from "../../ui/form";
@@ -81,6 +81,55 @@ function Actions({ consumer: c }: { consumer: Consumer }) {
       <SeekGroup {...c} />
       <DeleteGroup {...c} lag={lag} queue={c.preset === "queue"} />
     </>
+  );
+}
+
+interface Totals {
+  lag: number;
+  dead: number;
+  exact: boolean;
+}
+
+function Summary({ totals: { lag, dead, exact } }: { totals: Totals }) {
+  const about = exact ? "" : "about ";
+  return (
+    <>
+      <span>
+        Total lag {about}
+        {count(lag)}
+      </span>
+      <span class={dead ? "chip bad" : "chip"}>
+        {about}
+        {plural(dead, "dead letter")}
+      </span>
+    </>
+  );
+}
+
+/** The consumers with the most lag, and the sums over all of them. */
+export function LaggingConsumers() {
+  const consumers = useQuery<Page<Consumer> & { totals?: Totals }>("/v1/consumers?limit=5", 10_000);
+  const totals = consumers.data?.totals;
+  const tools = (
+    <>
+      {totals && <Summary totals={totals} />}
+      <a href="#/consumers">All by lag</a>
+    </>
+  );
+  return (
+    <Card title="Consumer lag" tools={tools}>
+      <Table
+        listing={consumers}
+        id={idOf}
+        empty={<Empty title="No consumers yet" command="margay group create QUEUE NAME" />}
+        columns={[
+          { title: "Consumer", kind: "fill", cell: (c) => <Name consumer={c} /> },
+          { title: "State", minor: true, cell: (c) => <State consumer={c} /> },
+          { title: "Dead letters", cell: (c) => <Dead consumer={c} /> },
+          { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
+        ]}
+      />
+    </Card>
   );
 }
 
