@@ -1045,10 +1045,10 @@ def read_position(c):
 
 
 def read_run(c):
-    op = read_field(c, 4)
+    op = read_field(c, 5)
     out = {"op": op, "hand_out": c.fixed("Q"), "offset": c.fixed("Q"), "count": c.fixed("I"), "after_us": 0, "reason": ""}
     need(op and out["count"] and max(out["hand_out"], out["offset"]) + out["count"] - 1 <= U64, "value")
-    if op == 2:
+    if op in (2, 5):
         out["after_us"] = c.fixed("Q")
         need(out["after_us"] <= MAX_SCHEDULE_US, "value")
     if op in (2, 3):
