@@ -259,7 +259,8 @@ test("settings have a typed and a REST spelling", async () => {
   const { schemas } = (await (await fetch(`${server.url}/openapi.json`)).json()).components;
   const typed = (names: object) => new Set(Object.keys(names).map(restName));
   assert.deepEqual(typed({ name: "", ...logNames }), typed(schemas.LogSpec.properties));
-  assert.deepEqual(typed(groupNames), typed({ start: "", ...schemas.GroupSettings.properties }));
+  const group = { start: "", update: false, ...schemas.GroupSettings.properties };
+  assert.deepEqual(typed(groupNames), typed(group));
 });
 
 test("the largest key and header are stored, also if a record is written again", async () => {
