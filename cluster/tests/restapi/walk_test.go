@@ -90,13 +90,16 @@ func (s *site) walkRoutes() {
 // absent.
 func (s *site) walkGateway(forged, neighbor string) {
 	for _, op := range s.gateway {
-		url := s.url + pathParameter.ReplaceAllString(op.path, "present")
+		path := strings.Replace(op.path, "/messages/{shard}/{offset}", "/messages/0/0", 1)
+		url := s.url + pathParameter.ReplaceAllString(path, "present")
 		body := ""
 		switch url[strings.LastIndex(url, "/"):] {
 		case "/key", "/increment":
 			url += "?key=present"
 		case "/touch":
 			url += "?key=present&ttl=1h"
+		case "/postpone", "/reschedule":
+			url += "?delay=1h"
 		case "/trim":
 			url += "?before=latest"
 		case "/commit":
