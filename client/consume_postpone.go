@@ -60,19 +60,19 @@ func (l *consumeLane) sendable(runs []wire.SettleRun) []wire.SettleRun {
 	return runs
 }
 
-// Postponement is the error that [PostponeMessage] returns.
-type Postponement struct{ After time.Duration }
+// PostponeError is the error that [PostponeMessage] returns.
+type PostponeError struct{ After time.Duration }
 
-func (p *Postponement) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
+func (p *PostponeError) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
 
 // PostponeMessage returns an error that makes [Consumer.Handle] call [Message.Postpone]. A negative
 // delay counts as zero. If the broker refuses, Handle logs the error, holds the message for up to a
 // second, and releases it. No attempt is counted then either.
-func PostponeMessage(after time.Duration) error { return &Postponement{max(after, 0)} }
+func PostponeMessage(after time.Duration) error { return &PostponeError{max(after, 0)} }
 
 // postpone settles the message if its handler asked for a postponement.
 func (h *handler) postpone(ctx context.Context, m *Message, result error) {
-	p, asked := errors.AsType[*Postponement](result)
+	p, asked := errors.AsType[*PostponeError](result)
 	if !asked || m.Settled() {
 		return
 	}

@@ -53,7 +53,7 @@ func location(shard uint32, offset uint64) []attribute.KeyValue {
 
 // end ends the span, and marks it as failed if err is not nil.
 func end(span trace.Span, err error) {
-	if _, postponed := errors.AsType[*client.Postponement](err); err != nil && !postponed {
+	if _, postponed := errors.AsType[*client.PostponeError](err); err != nil && !postponed {
 		kind := semconv.ErrorTypeOther
 		if e, ok := errors.AsType[*client.Error](err); ok {
 			kind = semconv.ErrorTypeKey.String(e.Code.Error())
