@@ -133,7 +133,7 @@ func (k *kafkaListener) bind(ctx context.Context) (err error) {
 	case k.cfg.Dev && !k.cfg.Plaintext:
 		return fmt.Errorf("listen for Kafka clients at %s: developer mode needs a loopback address", bound)
 	case k.cfg.Dev:
-		n.cfg.Logger.Warn("the Kafka listener has neither TLS nor a login: whoever reaches it can read, write and delete all logs of default/default",
+		n.cfg.Logger.Warn("the Kafka listener has neither TLS nor a login: any client that reaches it can read, write and delete all logs of default/default",
 			"address", bound, "setting", "kafka.plaintext")
 	case k.cfg.Plaintext:
 		n.cfg.Logger.Warn("the Kafka listener has no TLS: its clients' API keys and records can be read on the network",

@@ -71,7 +71,7 @@ func decide(self greeting, noCreate bool, replies []reply) (d decision) {
 	case len(d.members) > 0:
 		return decision{members: d.members}
 	}
-	// The peers' reasons come first: one of them may be a member, and then nobody founds a cluster.
+	// The peers' reasons come first: if one of them is a member, no node founds a cluster.
 	if why := mustNotFound(self, noCreate); why != "" && len(d.waits) == 0 {
 		d.waits = append(d.waits, why)
 	}

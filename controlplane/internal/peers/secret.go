@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// minSecret keeps out passwords: whoever has a peer's address receives a proof, and can guess offline.
+	// minSecret keeps out passwords: any server at a peer's address receives a proof, and can guess offline.
 	minSecret = 32
 	maxSecret = 4096
 
