@@ -53,7 +53,8 @@ type Config struct {
 	// MaxConnections limits the open sockets. The default is 10,000.
 	MaxConnections int
 	// RequestBytes limits the memory for pending requests, and separately the memory for
-	// transcoding and for reading ahead. The default is 256 MiB, and the minimum is 64 MiB.
+	// transcoding and for reading ahead. Converted batches and fetch sessions each get an eighth of it
+	// in addition. The default is 256 MiB, and the minimum is 64 MiB.
 	RequestBytes int64
 	// LoginTimeout limits the time from connecting to a successful login. The default is 10 s.
 	LoginTimeout time.Duration

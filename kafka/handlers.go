@@ -59,6 +59,7 @@ func (s *Server) newServices() services {
 	all.fetch = &fetch.Service{
 		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Timestamps: timestamps,
 		FetchBytes: s.fetchBytes, Skipped: s.metrics.skipped,
+		Converter: fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted),
 	}
 	all.admin = admin.New(admin.Config{
 		Catalog: all.catalog, Report: s.report, MaxBatch: cfg.Limits.Effective().Batch, Dev: s.dev(), CreatesOnUse: s.createsOnUse(),

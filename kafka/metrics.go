@@ -11,6 +11,7 @@ import (
 type metrics struct {
 	connections      prometheus.Gauge
 	requests, closed *prometheus.CounterVec
+	converted        *prometheus.CounterVec
 	skipped          prometheus.Counter
 }
 
@@ -25,6 +26,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		closed: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "margay_kafka_connections_refused_total", Help: "Kafka connections closed because of a limit, a failed login or a bad request.",
 		}, []string{"reason"}),
+		converted: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "margay_kafka_converted_batches_total", Help: "Batches decompressed or compressed for Kafka consumers. With cache=hit, another fetch had done the work.",
+		}, []string{"codec", "cache"}),
 		skipped: f.NewCounter(prometheus.CounterOpts{
 			Name: "margay_kafka_skipped_offsets_total", Help: "Lost or unreadable offsets that Kafka consumers passed.",
 		}),

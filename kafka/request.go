@@ -102,8 +102,8 @@ func (c *conn) read(ctx context.Context, r *request) error {
 		return err
 	}
 	c.srv.metrics.requests.WithLabelValues(kmsg.NameForKey(key)).Inc()
-	if key == kmsg.ApiVersions.Int16() { // the body only names the client's software
-		c.reply(r.correlation, c.srv.apiVersions(version))
+	if key == kmsg.ApiVersions.Int16() {
+		c.replyAPIVersions(r.correlation, version, rest)
 		return nil
 	}
 	r.Request = kmsg.RequestForKey(key)
@@ -117,6 +117,27 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	}
 	r.body = in.Rest
 	return nil
+}
+
+// replyAPIVersions queues the response to ApiVersions. rest is the request after its correlation id.
+// It only names the client's software, so a malformed one is ignored.
+func (c *conn) replyAPIVersions(correlation int32, version int16, rest []byte) {
+	const firstWithName, maxName = 3, 64
+	var software string
+	if version >= firstWithName {
+		in := cursor.Cursor{Rest: rest}
+		in.Text() // the client id
+		in.Flexible = true
+		in.SkipTags()
+		name := in.Text()
+		software = string(name[:min(len(name), maxName)]) // the queue is not charged for it
+	}
+	c.queue <- pending{correlation: correlation, respond: func() kmsg.Response {
+		if software != "" {
+			c.fetcher.SetSoftware(software)
+		}
+		return c.srv.apiVersions(version)
+	}}
 }
 
 func (c *conn) readWithin(d time.Duration) {

@@ -23,7 +23,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// An exchange runs one client against a topic of three partitions that holds some native records.
+// An exchange runs one client against a topic of three partitions that holds 30 records, which
+// a native client and a producer with each codec have written.
 // The client produces, with each codec that it has, the records CODEC-0 to CODEC-29, whose value is
 // the key and the filler. It then reads the whole topic, and returns each record as KEY=VALUE.
 type exchange func(t *testing.T, s *server, topic string) (codecs, read []string)
@@ -43,20 +44,20 @@ func keysOf(codec string) (keys []string) {
 	return keys
 }
 
-func (s *server) checkExchange(t *testing.T, topic string, run exchange) {
+// checkExchange creates the topic, and runs an exchange. configs holds names and values in turn.
+func (s *server) checkExchange(t *testing.T, topic string, run exchange, configs ...string) {
 	t.Helper()
 	own := *s
 	own.tb = t
 	_, err := s.control.Logs(control.PresetStream).Create(within(t), "default", "default", control.LogSpec{Name: topic, Shards: new(partitions)})
 	must(t, err)
-	p := s.connect().Publisher(topic)
-	for _, key := range keysOf("native") {
-		p.PublishAsync(within(t), client.Record{Key: []byte(key), Value: []byte(key + filler)})
+	for pair := range slices.Chunk(configs, 2) {
+		expectCode(t, "alter", own.dial().alter(topic, pair[0], pair[1]), nil)
 	}
-	must(t, p.Close(within(t)))
+	own.writeInEveryCodec(topic, keysOf("given"))
 	codecs, read := run(t, &own, topic)
 	var want, stored []string
-	for _, codec := range append(codecs, "native") {
+	for _, codec := range append(codecs, "given") {
 		for _, key := range keysOf(codec) {
 			want = append(want, key+"="+key+filler)
 		}
@@ -73,10 +74,34 @@ func (s *server) checkExchange(t *testing.T, topic string, run exchange) {
 	t.Log("codecs:", codecs)
 }
 
+// writeInEveryCodec divides records among a native publisher and a Kafka producer with each codec.
+func (s *server) writeInEveryCodec(topic string, keys []string) {
+	s.tb.Helper()
+	shares := slices.Collect(slices.Chunk(keys, len(keys)/(1+len(franzCodecs()))))
+	p := s.connect().Publisher(topic)
+	for _, key := range shares[0] {
+		p.PublishAsync(within(s.tb), client.Record{Key: []byte(key), Value: []byte(key + filler)})
+	}
+	must(s.tb, p.Close(within(s.tb)))
+	for i, codec := range franzCodecs() {
+		var records []*kgo.Record
+		for _, key := range shares[1+i] {
+			records = append(records, &kgo.Record{Topic: topic, Partition: int32(i % partitions), Key: []byte(key), Value: []byte(key + filler)})
+		}
+		c := s.franz(kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		must(s.tb, c.ProduceSync(within(s.tb), records...).FirstErr())
+		c.Close()
+	}
+}
+
+func importedClients() map[string]exchange {
+	return map[string]exchange{"franz-go": withFranz, "sarama": withSarama, "kafka-go": withKafkaGo, "kcat": withKcat}
+}
+
 func TestClientsExchangeRecordsWithThreeBrokers(t *testing.T) {
 	t.Parallel()
 	s, _ := startCluster(t, local.KafkaTLS)
-	for name, run := range map[string]exchange{"franz-go": withFranz, "sarama": withSarama, "kafka-go": withKafkaGo, "kcat": withKcat} {
+	for name, run := range importedClients() {
 		t.Run(name, func(t *testing.T) { s.checkExchange(t, name, run) })
 	}
 }
@@ -84,11 +109,15 @@ func TestClientsExchangeRecordsWithThreeBrokers(t *testing.T) {
 // allCodecs lists the codecs in the order of their numbers.
 func allCodecs() []string { return []string{"none", "gzip", "snappy", "lz4", "zstd"} }
 
+func franzCodecs() []kgo.CompressionCodec {
+	return []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
+}
+
 const allRecords = 6 * perCodec
 
 func withFranz(t *testing.T, s *server, topic string) (codecs, read []string) {
 	t.Helper()
-	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+	for i, codec := range franzCodecs() {
 		var records []*kgo.Record
 		for _, key := range keysOf(allCodecs()[i]) {
 			records = append(records, kgo.KeyStringRecord(key, key+filler))

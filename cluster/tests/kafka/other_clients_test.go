@@ -5,6 +5,7 @@ package kafka
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,27 +52,68 @@ func javaClassPath(t *testing.T, dir string) string {
 // the first. Without a key it also produces to the missing topic TOPIC-new.
 func TestOtherClients(t *testing.T) {
 	dir := clientsDir(t)
-	const debian, script = "/usr/bin/python3", "testdata/exchange.py"
-	conda := filepath.Join(dir, "python/bin/python")
 	secure, _ := startCluster(t, local.KafkaTLS)
 	for mode, s := range map[string]*server{"tls": secure, "dev": startNode(t, local.KafkaDev)} {
-		for name, argv := range map[string][]string{
-			"confluent-kafka-debian": {debian, script, "confluent-kafka"},
-			"confluent-kafka":        {conda, script, "confluent-kafka"},
-			"kafka-python-debian":    {debian, script, "kafka-python"},
-			"kafka-python":           {conda, script, "kafka-python"},
-			"aiokafka":               {conda, script, "aiokafka"},
-			"kafkajs":                {"node", "testdata/exchange.cjs"},
-			"platformatic":           {filepath.Join(dir, "nodejs/bin/node"), "testdata/platformatic.cjs"},
-			"sarama-1.45":            {filepath.Join(dir, "sarama")},
-			"java":                   {"java", "-XX:TieredStopAtLevel=1", "-cp", javaClassPath(t, dir), "testdata/Exchange.java"},
-		} {
+		for name, run := range scriptedClients(t, dir) {
 			t.Run(mode+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				s.checkExchange(t, name, func(t *testing.T, s *server, topic string) (codecs, read []string) {
-					t.Helper()
-					return s.runExchange(s.script(dir, topic, argv...), topic)
-				})
+				s.checkExchange(t, name, run)
+			})
+		}
+	}
+}
+
+// bare ends the names of the clients that lack their optional codecs.
+const bare = "-bare"
+
+func scriptedClients(t *testing.T, dir string) map[string]exchange {
+	t.Helper()
+	const debian, script = "/usr/bin/python3", "testdata/exchange.py"
+	conda := filepath.Join(dir, "python/bin/python")
+	java := func(jars string, codecs ...string) []string {
+		return append([]string{"java", "-XX:TieredStopAtLevel=1", "-cp", jars, "testdata/Exchange.java"}, codecs...)
+	}
+	jars := javaClassPath(t, dir)
+	withoutNative := regexp.MustCompile(`[^:]*(snappy-java|zstd-jni)-[^:]*`).ReplaceAllString(jars, "")
+	all := map[string]exchange{}
+	for name, argv := range map[string][]string{
+		"confluent-kafka-debian":     {debian, script, "confluent-kafka"},
+		"confluent-kafka":            {conda, script, "confluent-kafka"},
+		"kafka-python-debian":        {debian, script, "kafka-python"},
+		"kafka-python-debian" + bare: {debian, script, "kafka-python", "bare"},
+		"kafka-python":               {conda, script, "kafka-python"},
+		"kafka-python" + bare:        {conda, script, "kafka-python", "bare"},
+		"aiokafka":                   {conda, script, "aiokafka"},
+		"aiokafka" + bare:            {conda, script, "aiokafka", "bare"},
+		"kafkajs" + bare:             {"node", "testdata/exchange.cjs"},
+		"platformatic":               {filepath.Join(dir, "nodejs/bin/node"), "testdata/platformatic.cjs"},
+		"sarama-1.45":                {filepath.Join(dir, "sarama")},
+		"java":                       java(jars, allCodecs()...),
+		"java" + bare:                java(withoutNative, "none", "gzip", "lz4"),
+	} {
+		all[name] = func(t *testing.T, s *server, topic string) (codecs, read []string) {
+			t.Helper()
+			return s.runExchange(s.script(dir, topic, argv...), topic)
+		}
+	}
+	return all
+}
+
+// A client that has all codecs is made to decode each. One that lacks some must not notice the
+// topic's compression.type.
+func TestClientsReadEveryCompressionType(t *testing.T) {
+	clients := scriptedClients(t, clientsDir(t))
+	maps.Copy(clients, importedClients())
+	s := startNode(t, local.KafkaDev)
+	for name, run := range clients {
+		for _, codec := range allCodecs()[1:] {
+			t.Run(name+"/"+codec, func(t *testing.T) {
+				t.Parallel()
+				configs := []string{"compression.type", codec}
+				if !strings.HasSuffix(name, bare) {
+					configs = append(configs, "margay.consumer.codecs", codec)
+				}
+				s.checkExchange(t, name+"-"+codec, run, configs...)
 			})
 		}
 	}

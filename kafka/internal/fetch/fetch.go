@@ -11,10 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/epoch"
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -27,10 +28,11 @@ import (
 type fetching struct {
 	*Fetcher
 	parts         []*fetchPart
-	size          int   // bytes of records collected
+	size          int   // bytes of records collected, before compression
 	responseLimit int   // the most bytes of records to collect; only a first batch may exceed it
 	requested     int32 // the client's limit for the whole response, in bytes
 	readAhead     int   // bytes that each partition's subscription may queue
+	version       int16 // of the request
 	byID          bool  // the request gives topic ids instead of names
 	backlog       bool  // a partition has records at or after the requested offset
 	full          bool  // the response can take no more records
@@ -48,11 +50,11 @@ type fetchPart struct {
 	partitionLimit int    // the client's limit for the partition, in bytes
 	out            *kmsg.FetchResponseTopicPartition
 	reader         *partitionReader // nil once the partition has nothing more to add
-	records        memory.Bytes
+	records        batches
 	reopened       bool // this fetch has already replaced a reader that ended
 }
 
-func (p *fetchPart) size() int { return p.records.Size() }
+func (p *fetchPart) size() int { return p.records.plainSize() }
 
 // Fetch waits for the minimum of bytes, an error or the deadline. It creates no fetch sessions, so
 // clients list all partitions every time.
@@ -98,6 +100,7 @@ func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Respons
 		}
 		if p.reader != nil {
 			p.reader.used = time.Now()
+			p.reader.sentGzip = p.records.saved > 0 && p.reader.codecs.Compressed == codec.Gzip
 		}
 		if p.out.ErrorCode == errcode.None && p.next > p.offset {
 			fr.positions.served(p.name, span{p.topic.ID, p.offset, p.next})
@@ -109,7 +112,7 @@ func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Respons
 
 // startFetch lays out the response and finds a reader for each partition.
 func (fr *Fetcher) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) *fetching {
-	f := &fetching{Fetcher: fr, byID: r.Version >= 13, requested: r.MaxBytes, responseLimit: min(int(r.MaxBytes), maxFetchBytes)}
+	f := &fetching{Fetcher: fr, version: r.Version, byID: r.Version >= 13, requested: r.MaxBytes, responseLimit: min(int(r.MaxBytes), maxFetchBytes)}
 	if fr.FetchBytes.Exhausted() {
 		f.responseLimit = min(f.responseLimit, scarceFetchBytes)
 	}
@@ -252,7 +255,11 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		return
 	}
 	limit := min(p.partitionLimit, int(f.requested))
-	if r == nil || !r.continues(p.offset, limit) {
+	if r != nil {
+		f.codecs.observe(r, p.offset)
+	}
+	codecs := topicconfig.CompressionOf(p.topic.Log).Choose(f.codecs.known(f.user.ClientID), f.version)
+	if r == nil || !r.continues(p.offset, limit, codecs) {
 		f.closeReader(p.ref)
 		var err error
 		r, err = f.openReader(ctx, p.topic, p.ref.Shard, p.offset)
@@ -283,6 +290,7 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 	r.fetch = f.fetches
 	r.used = time.Now()
 	r.lastLimit = limit
+	r.codecs = codecs
 	f.backlog = f.backlog || r.mark > p.offset
 	r.appendTimestamps = p.topic.AppendTimestamps
 	r.sub.SetLimit(f.readAhead)

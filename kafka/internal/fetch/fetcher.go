@@ -7,8 +7,9 @@
 //  1. Check each partition: the grant, the log that the position is from, the leader and its epoch.
 //  2. Attach the partition's [partitionReader]. If there is none at the requested offset, open one,
 //     with a native subscription. A goroutine of that [link.Subscription] queues frames ahead.
-//  3. Collect: convert the queued frames to Kafka batches, up to the limits. Wait for more frames,
-//     and repeat until the response has its minimum size, is full, has an error or is due.
+//  3. Collect: convert the queued frames to Kafka batches, up to the limits. The shared [Converter]
+//     compresses them in a codec that the consumer has. Wait for more frames, and repeat until the
+//     response has its minimum size, is full, has an error or is due.
 //  4. Record in [positions] where the consumer may continue. Encode and send the response.
 //  5. Prepare: convert the records of the next fetch, while the client decodes this response.
 //
@@ -66,6 +67,7 @@ type Service struct {
 	Ends       Ends
 	Timestamps TimestampFinder
 	FetchBytes *memory.Fetch
+	Converter  *Converter
 	Skipped    prometheus.Counter // counts the lost or unreadable offsets that consumers pass
 	Report     protocol.Report
 
@@ -97,6 +99,7 @@ type Fetcher struct {
 	*Service
 	user      *user.User
 	positions positions
+	codecs    consumerCodecs
 
 	wake    chan struct{} // signals that a subscription has a new frame, or has ended
 	readers map[control.ShardRef]*partitionReader
@@ -142,7 +145,11 @@ func (fr *Fetcher) ResponseSize() int {
 	if fr.last == nil {
 		return 0
 	}
-	return fr.last.size + perPartition*(len(fr.last.parts)+16)
+	size := perPartition * (len(fr.last.parts) + 16)
+	for _, p := range fr.last.parts {
+		size += p.records.Size()
+	}
+	return size
 }
 
 // Recycle frees the buffers of a response that has been encoded.

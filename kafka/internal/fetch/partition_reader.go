@@ -11,10 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/epoch"
 	"margay.dev/kafka/internal/link"
-	"margay.dev/kafka/internal/memory"
-	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/records"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -28,18 +27,22 @@ var errReopen = errors.New("the subscription has ended")
 
 // partitionReader turns the subscription to one shard into Kafka batches.
 type partitionReader struct {
-	sub     *link.Subscription
-	skipped prometheus.Counter
-	epochs  epoch.History
+	shard     control.ShardRef
+	sub       *link.Subscription
+	converter *Converter
+	skipped   prometheus.Counter
+	epochs    epoch.History
 	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
 	keepsAll bool
 	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
 	compacted bool
 	// appendTimestamps is the topic's setting as of the last fetch.
 	appendTimestamps bool
-	used             time.Time // when a fetch last used it
-	checked          time.Time // when the broker last confirmed its lease
-	fetch            uint64    // the number of the last fetch that used it
+	codecs           codec.Choice // as of the last fetch
+	sentGzip         bool         // the last response had a gzip batch of this partition
+	used             time.Time    // when a fetch last used it
+	checked          time.Time    // when the broker last confirmed its lease
+	fetch            uint64       // the number of the last fetch that used it
 
 	// sent is the offset after the last record that was sent, and next is the offset to read next. The
 	// offsets between them have no records, so the consumer may continue at any of them.
@@ -62,7 +65,7 @@ type partitionReader struct {
 // prepared is the result of a read that no fetch has asked for yet. The reader's position stays
 // before it until one does.
 type prepared struct {
-	records    memory.Bytes
+	records    batches
 	sent, next uint64 // the reader's position once a fetch takes the records
 	err        error
 }
@@ -87,6 +90,7 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 		return nil, code.New(code.NotLeader, "the shard began another generation")
 	}
 	return &partitionReader{
+		shard: control.ShardRef{Log: t.ID, Shard: shard}, converter: fr.Converter,
 		sub: sub, epochs: epochs, skipped: fr.Skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.Compacted(),
 		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.Started.Latest,
 	}, nil
@@ -103,12 +107,13 @@ func (r *partitionReader) close() {
 }
 
 // continues reports whether the reader can serve a fetch of at most limit bytes at an offset.
-func (r *partitionReader) continues(offset uint64, limit int) bool {
+func (r *partitionReader) continues(offset uint64, limit int, codecs codec.Choice) bool {
 	if offset < r.sent || offset > r.next {
 		return false
 	}
-	// Prepared records are sent whole, so they may exceed a limit that has been lowered.
-	return r.prepared == nil || limit >= r.lastLimit
+	// Prepared records are sent whole, so they may exceed a limit that has been lowered, or have a codec
+	// that is no longer wanted.
+	return r.prepared == nil || limit >= r.lastLimit && codecs == r.codecs
 }
 
 // moveTo sets the reader's position.
@@ -118,15 +123,15 @@ func (r *partitionReader) moveTo(sent, next uint64) {
 }
 
 // prepare converts records for the next fetch: as many as the last fetch allowed, and at most budget
-// bytes. It returns their size.
+// bytes. It returns their size before compression.
 func (r *partitionReader) prepare(budget int) int {
 	if r.prepared != nil {
-		return r.prepared.records.Size()
+		return r.prepared.records.plainSize()
 	}
 	var p prepared
 	sent, next := r.sent, r.next
 	_, p.err = r.read(&p.records, func(size int) bool {
-		have := p.records.Size()
+		have := p.records.plainSize()
 		return have+size <= budget && (have == 0 || have+size <= r.lastLimit)
 	})
 	if p.records.Size() == 0 && p.err == nil {
@@ -139,18 +144,18 @@ func (r *partitionReader) prepare(budget int) int {
 	r.moveTo(sent, next)
 	r.prepared = &p
 	r.sub.Memory.Add(p.records.Size())
-	return p.records.Size()
+	return p.records.plainSize()
 }
 
 // read appends the records that have arrived to out. It asks fits before each batch, with at least
-// that batch's size, and reports whether fits stopped it.
-func (r *partitionReader) read(out *memory.Bytes, fits func(size int) bool) (full bool, err error) {
+// that batch's uncompressed size, and reports whether fits stopped it.
+func (r *partitionReader) read(out *batches, fits func(size int) bool) (full bool, err error) {
 	if p := r.prepared; p != nil {
-		if !fits(p.records.Size()) {
+		if !fits(p.records.plainSize()) {
 			return true, nil
 		}
 		r.sub.Memory.Add(-p.records.Size())
-		out.Take(&p.records)
+		out.take(&p.records)
 		r.moveTo(p.sent, p.next)
 		r.prepared = nil
 		if p.err != nil {
@@ -248,7 +253,7 @@ func (r *partitionReader) pass(until uint64) {
 }
 
 // appendHole appends a batch without records that moves the consumer to the reader's position.
-func (r *partitionReader) appendHole(out *memory.Bytes) {
+func (r *partitionReader) appendHole(out *batches) {
 	start := out.Size()
 	buf := out.Grow(0)
 	*buf = records.AppendHole(*buf, r.next)
@@ -256,24 +261,30 @@ func (r *partitionReader) appendHole(out *memory.Bytes) {
 }
 
 // readBatch appends the first batch or slice of rest, if it fits.
-func (r *partitionReader) readBatch(out *memory.Bytes, fits func(int) bool) (fit bool, err error) {
+func (r *partitionReader) readBatch(out *batches, fits func(int) bool) (fit bool, err error) {
 	const perRecord = 16 // more than Kafka's encoding adds to a record without headers
-	var source records.Source
-	var stored, size int
+	job := conversion{format: format{r.codecs.Plain, r.appendTimestamps}, from: r.next}
+	var stored int
 	var generation, end uint64
-	var appended int64
-	var silent bool // the subscription omits the silent records that would need a slice
+	var silent bool        // the subscription omits the silent records that would need a slice
+	var shared batch.Batch // set if other consumers may reuse the conversion
 	if r.current.Header.Type == wire.TypeDeliver {
 		b, err := batch.CheckStored(r.rest)
 		if err != nil {
 			return true, err
 		}
 		r.batches.Reset(b)
-		source, stored, size = &r.batches, len(b), len(b)+perRecord*b.Count()
-		generation, end, appended = b.Generation(), b.NextOffset(), b.AppendTime()
+		job.source, stored, job.size = &r.batches, len(b), len(b)+perRecord*b.Count()
+		generation, end, job.appended = b.Generation(), b.NextOffset(), b.AppendTime()
 		silent = b.IsSilentExpiry()
 		if b.Compressed() {
-			size += b.PlainSize()
+			job.size += b.PlainSize()
+			job.codec = r.codecs.Compressed
+		}
+		costly := b.Compressed() || job.codec != codec.None // otherwise it is little more than a copy
+		whole := b.HasOffsets() && r.next <= b.BaseOffset()
+		if costly && whole {
+			shared = b
 		}
 	} else {
 		s, err := batch.CheckSlice(r.rest)
@@ -281,41 +292,36 @@ func (r *partitionReader) readBatch(out *memory.Bytes, fits func(int) bool) (fit
 			return true, err
 		}
 		r.slices.Reset(s)
-		source, stored, size = &r.slices, len(s), len(s)+perRecord*s.Count()
-		generation, end, appended = s.Generation(), s.NextOffset(), s.AppendTime()
+		job.source, stored, job.size = &r.slices, len(s), len(s)+perRecord*s.Count()
+		generation, end, job.appended = s.Generation(), s.NextOffset(), s.AppendTime()
+		if s.Count() == 1 { // each relocated record is a slice, and an encoder for each would slow a replay
+			job.codec = codec.None
+		}
 	}
 	if silent { // Kafka's retention writes no tombstones, so their offsets are a hole
 		r.rest = r.rest[stored:]
 		r.next = max(r.next, end)
 		return true, nil
 	}
-	if !fits(size) {
+	if !fits(job.size) {
 		return false, nil
 	}
 	r.rest = r.rest[stored:]
 	start := out.Size()
-	buf := out.Grow(size)
 	var sent uint64
-	*buf, sent, err = records.Append(*buf, source, r.next)
+	if shared != nil {
+		sent, err = r.converter.convertShared(out, job, r.shard, shared)
+	} else {
+		sent, err = r.converter.convert(out, job)
+	}
 	if err != nil { // a native producer compressed it wrongly, so no retry can read it
 		return true, r.meetGap(&wire.Gap{To: end, Reason: wire.GapUnreadable})
 	}
 	// A relocated record keeps its generation, so epochs rise with the offsets.
-	records.SetLeaderEpoch((*buf)[start:], r.epochs.Of(generation))
-	if r.appendTimestamps {
-		markAppendTime((*buf)[start:], appended)
-	}
+	records.SetLeaderEpoch(out.Slice()[start:], r.epochs.Of(generation))
 	if sent > r.next { // otherwise the batch had no record at or after the position
 		r.sent = sent
 	}
 	r.next = max(r.next, end)
 	return true, nil
-}
-
-// markAppendTime gives fetched batches the timestamp type LogAppendTime if the listener set their
-// timestamps, which it does within one request before their append. appended is in microseconds.
-// Records from before the topic had that type, and those of native clients, keep their timestamps.
-func markAppendTime(batches []byte, appended int64) {
-	millis, slack := appended/1000, protocol.RequestTimeout.Milliseconds()
-	records.MarkAppendTime(batches, millis-slack, millis+slack)
 }

@@ -39,7 +39,7 @@ func PutBuffer(b *[]byte) {
 // Bytes is a growing byte slice in a pooled buffer. Its zero value is empty.
 type Bytes struct{ buf *[]byte }
 
-// Slice returns the slice, which must not be empty. It is valid until the next change.
+// Slice returns the slice, which must have been grown. It is valid until the next change.
 func (p *Bytes) Slice() []byte { return *p.buf }
 
 // Size returns the length of the slice.

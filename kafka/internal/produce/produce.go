@@ -19,11 +19,13 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/link"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -236,6 +238,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 		to.CheckKey = func(key []byte) *errcode.Error { return pr.checkKey(p.topic, p.shard, key) }
 	}
 	p.applyTimestampRules(&to)
+	to.Compress = topicconfig.CompressionOf(p.topic.Log).Codec != codec.None
 	b, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
 	kept := min(int64(len(b)), working) // the transcoded batch stays in memory while its write waits, as for a quota
 	pr.TranscodeBytes.Release(working - kept)

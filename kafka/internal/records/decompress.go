@@ -12,18 +12,10 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
-)
-
-// Kafka's compression codecs.
-const (
-	codecNone = iota
-	codecGzip
-	codecSnappy
-	codecLZ4
-	codecZstd
 )
 
 // maxPlain limits the decompressed records of a batch. Kafka's encoding of a record is a few bytes
@@ -49,31 +41,31 @@ type decompressor struct {
 }
 
 // decompress returns at most maxPlain bytes, which are valid until the next call.
-func (d *decompressor) decompress(codec uint16, src []byte) ([]byte, *errcode.Error) {
+func (d *decompressor) decompress(with codec.Codec, src []byte) ([]byte, *errcode.Error) {
 	d.plain = d.plain[:0]
 	d.source.Reset(src)
 	defer d.source.Reset(nil)
 	var err error
-	switch codec {
-	case codecNone:
+	switch with {
+	case codec.None:
 		return src, nil
-	case codecGzip:
+	case codec.Gzip:
 		err = d.gzip.Reset(&d.source)
 		if err == nil {
 			err = d.readAll(&d.gzip)
 		}
-	case codecSnappy:
+	case codec.Snappy:
 		err = d.unsnappy(src)
-	case codecLZ4:
+	case codec.LZ4:
 		if d.lz4 == nil {
 			d.lz4 = lz4.NewReader(nil)
 		}
 		d.lz4.Reset(&d.source)
 		err = d.readAll(d.lz4)
-	case codecZstd:
+	case codec.Zstd:
 		err = d.unzstd(src)
 	default:
-		return nil, errcode.New(errcode.UnsupportedCompressionType, "compression type %d is unknown", codec)
+		return nil, errcode.New(errcode.UnsupportedCompressionType, "compression type %d is unknown", with)
 	}
 	switch {
 	case errors.Is(err, errPlainTooLarge):

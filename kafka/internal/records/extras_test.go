@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
 )
@@ -83,10 +84,10 @@ func TestLargeZstdWindowsAreAcceptedWithinBound(t *testing.T) {
 	for _, windowLog := range []byte{25, 27, 31} { // level 20, level 22, and the most that libzstd allows
 		for _, size := range []int{5, 2 << 20} {
 			plain := encode(kmsg.Record{Value: make([]byte, size)})
-			data := wrap(codecZstd, 1, zstdFrame(windowLog, plain))
+			data := wrap(codec.Zstd, 1, zstdFrame(windowLog, plain))
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			_, refusal := new(decompressor).decompress(codecZstd, data[headerSize:])
+			_, refusal := new(decompressor).decompress(codec.Zstd, data[headerSize:])
 			runtime.ReadMemStats(&after)
 			if total := after.TotalAlloc - before.TotalAlloc; refusal != nil || total > 2*maxPlain {
 				t.Fatalf("window 2^%d, %d bytes: %v, allocated %d MiB", windowLog, size, refusal, total>>20)

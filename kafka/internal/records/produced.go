@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"sync"
 
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
@@ -72,6 +73,8 @@ func Check(data []byte) (Produced, *errcode.Error) {
 
 func (p Produced) attributes() uint16 { return be.Uint16(p[posAttributes:]) }
 
+func (p Produced) codec() codec.Codec { return codec.Codec(p.attributes() & codecMask) }
+
 // Transactional reports whether the batch is part of a transaction.
 func (p Produced) Transactional() bool { return p.attributes()&attrTransactional != 0 }
 
@@ -89,8 +92,8 @@ func (p Produced) Count() int32 { return int32(be.Uint32(p[posCount:])) }
 
 // WorkingMemory returns about the most bytes that [Transcoder.Transcode] needs for the batch.
 func (p Produced) WorkingMemory() int64 {
-	if p.attributes()&codecMask == codecNone {
-		return 2 * int64(min(len(p), maxPlain))
+	if p.codec() == codec.None {
+		return 3 * int64(min(len(p), maxPlain))
 	}
 	return 3 * maxPlain
 }
@@ -103,6 +106,8 @@ type Target struct {
 	Now int64
 	// Timestamps holds the topic's rules, which compare with Now.
 	Timestamps TimestampRules
+	// Compress compresses the result even if the producer did not.
+	Compress bool
 	// CheckKey, if set, may refuse the key of any record.
 	CheckKey func(key []byte) *errcode.Error
 	// Invalid, if set, is called for each record that is to blame for the batch's refusal, up to
@@ -142,8 +147,7 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 	s := t.pool.Get().(*scratch)
 	defer t.pool.Put(s)
 	defer s.builder.Reset()
-	codec := p.attributes() & codecMask
-	plain, refusal := s.decompress(codec, p[headerSize:])
+	plain, refusal := s.decompress(p.codec(), p[headerSize:])
 	if refusal != nil {
 		return nil, refusal
 	}
@@ -151,7 +155,7 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 		return nil, refusal
 	}
 	compression := batch.Zstd
-	if codec == codecNone {
+	if p.codec() == codec.None && !to.Compress {
 		compression = batch.None
 	}
 	b, err := s.builder.BuildTo(buf, to.Producer, to.Sequence, compression)

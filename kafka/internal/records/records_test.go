@@ -4,6 +4,7 @@ package records
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
@@ -19,16 +20,17 @@ import (
 	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
 )
 
 const firstMillis = 1_700_000_000_000
 
-// codec compresses as some Kafka client does.
-type codec struct {
+// encoding compresses as some Kafka client does.
+type encoding struct {
 	name      string
-	attribute int16
+	attribute codec.Codec
 	compress  func([]byte) []byte
 }
 
@@ -42,17 +44,17 @@ func streamed[W io.WriteCloser](open func(io.Writer) W) func([]byte) []byte {
 	}
 }
 
-func codecs() []codec {
-	return []codec{
-		{"none", codecNone, bytes.Clone},
-		{"gzip", codecGzip, streamed(gzip.NewWriter)},
-		{"lz4", codecLZ4, streamed(lz4.NewWriter)},
-		{"zstd", codecZstd, streamed(func(w io.Writer) *zstd.Encoder {
+func codecs() []encoding {
+	return []encoding{
+		{"none", codec.None, bytes.Clone},
+		{"gzip", codec.Gzip, streamed(gzip.NewWriter)},
+		{"lz4", codec.LZ4, streamed(lz4.NewWriter)},
+		{"zstd", codec.Zstd, streamed(func(w io.Writer) *zstd.Encoder {
 			e, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1))
 			return e
 		})},
-		{"snappy", codecSnappy, func(b []byte) []byte { return snappy.Encode(nil, b) }},
-		{"xerial", codecSnappy, func(b []byte) []byte {
+		{"snappy", codec.Snappy, func(b []byte) []byte { return snappy.Encode(nil, b) }},
+		{"xerial", codec.Snappy, func(b []byte) []byte {
 			out := []byte(xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01")
 			for part := range slices.Chunk(b, 32<<10) {
 				block := snappy.Encode(nil, part)
@@ -73,9 +75,9 @@ func encode(records ...kmsg.Record) (plain []byte) {
 	return plain
 }
 
-func wrap(attributes int16, count int32, body []byte) []byte {
+func wrap(attributes codec.Codec, count int32, body []byte) []byte {
 	b := (&kmsg.RecordBatch{
-		Length: int32(headerSize - posLeaderEpoch + len(body)), Magic: magic, Attributes: attributes, FirstTimestamp: firstMillis,
+		Length: int32(headerSize - posLeaderEpoch + len(body)), Magic: magic, Attributes: int16(attributes), FirstTimestamp: firstMillis,
 		ProducerID: -1, NumRecords: count, Records: body,
 	}).AppendTo(nil)
 	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
@@ -106,7 +108,7 @@ func TestRecordsSurviveBothConversions(t *testing.T) {
 		if refusal != nil {
 			t.Fatalf("%s: %v", c.name, refusal)
 		}
-		if _, err := batch.CheckProduced(b, batch.Limits{}); err != nil || b.Compressed() != (c.attribute != codecNone) {
+		if _, err := batch.CheckProduced(b, batch.Limits{}); err != nil || b.Compressed() != (c.attribute != codec.None) {
 			t.Errorf("%s: compressed %v, %v", c.name, b.Compressed(), err)
 		}
 		b.Assign(batch.Assigned{BaseOffset: 40})
@@ -125,6 +127,34 @@ func TestRecordsSurviveBothConversions(t *testing.T) {
 		}
 		if out, _, _ := Append(nil, b.Records(), 43); got.ReadFrom(out) != nil || got.FirstOffset != 43 || got.NumRecords != 1 {
 			t.Errorf("%s: from the last offset: %d records at %d", c.name, got.NumRecords, got.FirstOffset)
+		}
+	}
+}
+
+func TestCompressShrinksEachBatchThatItCan(t *testing.T) {
+	noise := make([]byte, 1000)
+	_, _ = rand.Read(noise)
+	var plain [][]byte
+	for _, value := range [][]byte{bytes.Repeat([]byte("ab"), 100_000), noise, make([]byte, 100), make([]byte, 1000)} {
+		plain = append(plain, wrap(codec.None, 1, encode(kmsg.Record{Value: value})))
+	}
+	var c Compressor
+	for _, with := range []codec.Codec{codec.Gzip, codec.Snappy, codec.LZ4, codec.Zstd} {
+		rest := c.Compress(slices.Concat(plain...), with)
+		for i, want := range []codec.Codec{with, codec.None, codec.None, with} {
+			size := posLeaderEpoch + be.Uint32(rest[posLength:])
+			p, refusal := Check(rest[:size])
+			if refusal != nil {
+				t.Fatalf("%v, batch %d: %v", with, i, refusal)
+			}
+			got, refusal := new(decompressor).decompress(p.codec(), p[headerSize:])
+			if refusal != nil || p.codec() != want || !bytes.Equal(got, plain[i][headerSize:]) {
+				t.Errorf("%v, batch %d: %d bytes with %v: %v", with, i, len(got), p.codec(), refusal)
+			}
+			rest = rest[size:]
+		}
+		if len(rest) > 0 {
+			t.Errorf("%v: %d bytes follow the batches", with, len(rest))
 		}
 	}
 }
@@ -200,13 +230,13 @@ func TestConversionsDoNotAllocatePerRecord(t *testing.T) {
 
 func FuzzTranscode(f *testing.F) {
 	for _, c := range codecs() {
-		f.Add(c.attribute, int32(3), c.compress(encode(sample()[1:]...)))
+		f.Add(int16(c.attribute), int32(3), c.compress(encode(sample()[1:]...)))
 	}
 	f.Add(int16(0), int32(1), binary.AppendVarint(nil, math.MinInt64))
 	tc := NewTranscoder(batch.Limits{})
 	f.Fuzz(func(t *testing.T, attributes int16, count int32, body []byte) {
 		_, _ = Check(body)
-		b, refusal := transcode(tc, wrap(attributes, count, body))
+		b, refusal := transcode(tc, wrap(codec.Codec(attributes), count, body))
 		if refusal != nil {
 			return
 		}

@@ -20,7 +20,7 @@ func (t *Table) Describe(l *control.Log) []Config {
 	configs := make([]Config, 0, len(t.rows))
 	for i := range t.rows {
 		r := &t.rows[i]
-		if _, set := o[r.name]; r.name == expireUnknown && !set {
+		if _, set := o[r.name]; !set && (r.name == expireUnknown || r.name == consumerCodecs) {
 			continue // tools that copy every config would send it to Kafka, which refuses it
 		}
 		fallback := t.defaultOf(r, l)

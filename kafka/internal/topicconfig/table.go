@@ -38,7 +38,9 @@ const (
 	timestampDifference = "message.timestamp.difference.max.ms"
 	timestampBefore     = "message.timestamp.before.max.ms"
 	timestampAfter      = "message.timestamp.after.max.ms"
+	compressionType     = "compression.type"
 	expireUnknown       = control.KafkaExpireUnknown // Margay's own
+	consumerCodecs      = "margay.consumer.codecs"   // likewise
 )
 
 // maxLong is how Kafka spells "no limit" for most times.
@@ -131,7 +133,7 @@ func refuseWithoutRetention(value string, _ *control.Log, p Policy) string {
 }
 
 func (t *Table) produceRows() []row {
-	const compression = "No effect: compressed batches are stored as zstd, and consumers get the same records."
+	const level = "No effect: Margay compresses at the fastest level."
 	return []row{{
 		name: maxMessageBytes, synonym: "message.max.bytes", kind: integer(0), fallback: strconv.Itoa(t.broker.MaxBatch),
 		doc:    "The size of the largest batch that a Kafka producer may send, after its compression.",
@@ -149,14 +151,18 @@ func (t *Table) produceRows() []row {
 		name: timestampDifference, synonym: "log." + timestampDifference, kind: long(0), fallback: maxLong,
 		doc: "The limit in each direction that has none of its own.",
 	}, {
-		name: "compression.type", synonym: "compression.type", fallback: "producer", doc: compression,
+		name: compressionType, synonym: compressionType, fallback: "producer",
 		kind: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+		doc:  "The codec of fetched batches, for the consumers that are known to have it. With producer, only compressed batches are sent compressed.",
 	}, {
-		name: "compression.gzip.level", synonym: "compression.gzip.level", kind: gzipLevel(), fallback: "-1", doc: compression,
+		name: consumerCodecs, kind: listOf("gzip", "snappy", "lz4", "zstd"),
+		doc: "The codecs that every Kafka consumer of the topic has, in addition to those that its library is known to have.",
 	}, {
-		name: "compression.lz4.level", synonym: "compression.lz4.level", kind: number(kmsg.ConfigTypeInt, 1, 17), fallback: "9", doc: compression,
+		name: "compression.gzip.level", synonym: "compression.gzip.level", kind: gzipLevel(), fallback: "-1", doc: level,
 	}, {
-		name: "compression.zstd.level", synonym: "compression.zstd.level", kind: number(kmsg.ConfigTypeInt, -131072, 22), fallback: "3", doc: compression,
+		name: "compression.lz4.level", synonym: "compression.lz4.level", kind: number(kmsg.ConfigTypeInt, 1, 17), fallback: "9", doc: level,
+	}, {
+		name: "compression.zstd.level", synonym: "compression.zstd.level", kind: number(kmsg.ConfigTypeInt, -131072, 22), fallback: "3", doc: level,
 	}, {
 		name: "message.format.version", synonym: "log.message.format.version", kind: release(), fallback: "3.0-IV1",
 		doc: "No effect, as in Kafka since 3.0: batches have message format 2.",

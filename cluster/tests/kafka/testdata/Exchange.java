@@ -9,7 +9,7 @@ import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.AppInfoParser;
 
-/** Runs the Java client for TestOtherClients, which describes the environment and the output. */
+/** Runs the Java client for TestOtherClients, which describes the environment and the output. Its arguments are the codecs. */
 public class Exchange {
     static final String TOPIC = System.getenv("KAFKA_TOPIC"), KEY = System.getenv("KAFKA_KEY");
 
@@ -42,8 +42,8 @@ public class Exchange {
             var compacted = new NewTopic("_" + TOPIC, 2, (short) 1).configs(Map.of("cleanup.policy", "compact"));
             var resource = new ConfigResource(ConfigResource.Type.TOPIC, compacted.name());
             check(admin.createTopics(List.of(compacted)).numPartitions(compacted.name()).get() == 2, "partitions");
-            produce();
-            consume();
+            produce(args);
+            consume(30 * (args.length + 1));
             check(admin.listConsumerGroups().all().get().stream().anyMatch(g -> g.groupId().equals(TOPIC)), "groups");
             check(admin.describeConsumerGroups(List.of(TOPIC)).all().get().get(TOPIC).members().isEmpty(), "members");
             check(admin.listTopics().names().get().contains(compacted.name()), "listing");
@@ -61,8 +61,8 @@ public class Exchange {
         }
     }
 
-    static void produce() throws Exception {
-        for (var codec : List.of("none", "gzip", "snappy", "lz4", "zstd")) {
+    static void produce(String[] codecs) throws Exception {
+        for (var codec : codecs) {
             System.out.println("codec:" + codec);
             try (var p = producer("compression.type", codec)) {
                 var sent = new ArrayList<Future<RecordMetadata>>();
@@ -73,10 +73,10 @@ public class Exchange {
         }
     }
 
-    static void consume() {
+    static void consume(int total) {
         var settings = settings("group.id", TOPIC, "auto.offset.reset", "earliest", "max.poll.records", "10");
         int read = 0;
-        for (int until : List.of(90, 180)) {
+        for (int until : List.of(total / 2, total)) {
             try (var c = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
                 c.subscribe(List.of(TOPIC));
                 while (read < until) {

@@ -8,6 +8,9 @@ import sys
 BROKERS, TOPIC, CA, KEY = (os.environ.get("KAFKA_" + name) for name in ("BROKERS", "TOPIC", "CA", "KEY"))
 USER = "default/default"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+if sys.argv[2:] == ["bare"]:  # as if the optional packages were not installed
+    CODECS = ["none", "gzip"]
+    sys.modules.update(dict.fromkeys(["snappy", "lz4", "lz4f", "lz4framed", "zstandard", "cramjam"]))
 TOTAL = 30 * (len(CODECS) + 1)
 HALVES = [TOTAL // 2, TOTAL - TOTAL // 2]
 

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/cluster/local"
+)
+
+// produceFilled writes one batch of a compressible record to partition 0 with each of the named codecs.
+func (s *server) produceFilled(topic string, size int, codecs ...string) {
+	s.tb.Helper()
+	for _, name := range codecs {
+		c := s.franz(kgo.ProducerBatchCompression(franzCodecs()[slices.Index(allCodecs(), name)]))
+		must(s.tb, c.ProduceSync(within(s.tb), &kgo.Record{Topic: topic, Value: make([]byte, size)}).FirstErr())
+		c.Close()
+	}
+}
+
+// dialWith connects as the library with the given name.
+func (s *server) dialWith(software string) *socket {
+	s.tb.Helper()
+	c := s.dial()
+	c.call(3, &kmsg.ApiVersionsRequest{ClientSoftwareName: software, ClientSoftwareVersion: "1"})
+	return c
+}
+
+// fetchCodecs returns the codecs of the batches of partition 0 from one offset to before another.
+func (c *socket) fetchCodecs(version int16, topic string, from, to int64) string {
+	c.tb.Helper()
+	var names []string
+	for from < to {
+		p := c.call(version, fetchRequest(topic, from, patience)).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+		if p.ErrorCode != 0 {
+			c.tb.Fatalf("fetch at %d: error %d", from, p.ErrorCode)
+		}
+		for rest := p.RecordBatches; len(rest) > 0 && from < to; {
+			var b kmsg.RecordBatch
+			must(c.tb, b.ReadFrom(rest))
+			names = append(names, allCodecs()[b.Attributes&7])
+			from = b.FirstOffset + int64(b.LastOffsetDelta) + 1
+			rest = rest[12+b.Length:]
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func TestConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	for i, c := range []struct {
+		configs, software string
+		version           int16
+		want              string // for a batch that was produced with lz4, and for an uncompressed one
+	}{
+		{"", "kgo", 12, "zstd none"},
+		{"", "kgo", 9, "gzip none"},
+		{"", "librdkafka", 11, "gzip none"},
+		{"", "unheard-of", 12, "none none"},
+		{"compression.type=uncompressed", "kgo", 12, "none none"},
+		{"compression.type=snappy", "kgo", 12, "snappy snappy"},
+		{"compression.type=lz4", "apache-kafka-java", 12, "lz4 lz4"},
+		{"compression.type=lz4", "kafka-python", 10, "gzip gzip"},
+		{"compression.type=zstd", "librdkafka", 11, "gzip gzip"},
+		{"compression.type=gzip", "", 12, "none none"},
+		{"compression.type=zstd margay.consumer.codecs=zstd", "librdkafka", 11, "zstd zstd"},
+		{"margay.consumer.codecs=snappy,lz4", "", 4, "lz4 none"},
+	} {
+		topic := fmt.Sprint("t", i)
+		expectCode(t, "create", s.dial().createWith(topic, c.configs).ErrorCode, nil)
+		s.produceFilled(topic, 1000, "lz4", "none")
+		if got := s.dialWith(c.software).fetchCodecs(c.version, topic, 0, 2); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+		for _, r := range s.fetch(topic, 2) {
+			if string(r.Value) != string(make([]byte, 1000)) {
+				t.Errorf("%+v: record %d has changed", c, r.Offset)
+			}
+		}
+	}
+}
+
+func TestCompressionTypeCompressesWhatIsStored(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "compression.type", "lz4")
+	s.produceFilled("t", 1000, "none")
+	c := s.dialWith("kgo")
+	expectCode(t, "alter", c.alter("t", "compression.type", "producer"), nil)
+	if got := c.fetchCodecs(12, "t", 0, 1); got != "zstd" {
+		t.Errorf("the batch is sent with %s, as if it were stored uncompressed", got)
+	}
+}
+
+func TestConsumerThatCannotPassGzipGetsAnotherCodec(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	s.produceFilled("t", 600_000, "zstd", "zstd") // one fits in a response
+	for want, offsets := range map[string][]int64{"gzip lz4 lz4": {0, 0, 1}, "gzip gzip gzip": {0, 1, 0}} {
+		c := s.dialWith("librdkafka")
+		var got []string
+		for _, offset := range offsets {
+			got = append(got, c.fetchCodecs(11, "t", offset, offset+1))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("fetches at %v got %v, want %s", offsets, got, want)
+		}
+	}
+}
+
+func TestFetchLimitsCountUncompressedBytes(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	s.produceFilled("t", 400_000, "zstd", "zstd", "zstd")
+	r := fetchRequest("t", 0, patience)
+	r.MinBytes = 1 << 20 // so the response waits until it is full
+	p := s.dialWith("kgo").call(12, r).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	if last := lastOffset(t, p); last != 1 || len(p.RecordBatches) > 10_000 {
+		t.Errorf("the response has %d bytes up to offset %d, want two compressed batches", len(p.RecordBatches), last)
+	}
+}

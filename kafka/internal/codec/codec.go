@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package codec names Kafka's compression codecs, and chooses one that a consumer can decode.
+//
+// Kafka sends what the producer wrote, and a consumer that lacks the codec fails. The protocol
+// cannot ask which codecs a consumer has, so [OfSoftware] and [OfClientID] list those that every
+// installation of a client library has.
+package codec
+
+import (
+	"slices"
+	"strings"
+)
+
+// Codec is a compression codec, as a batch's attributes number it.
+type Codec uint8
+
+// The codecs.
+const (
+	None Codec = iota
+	Gzip
+	Snappy
+	LZ4
+	Zstd
+)
+
+func names() []string { return []string{"none", "gzip", "snappy", "lz4", "zstd"} }
+
+// String returns the name in a producer's compression.type. c must be one of the constants.
+func (c Codec) String() string { return names()[c] }
+
+// Parse returns the codec with the given name, or [None].
+func Parse(name string) Codec { return Codec(max(slices.Index(names(), name), 0)) }
+
+// Set is a set of codecs. Its zero value is empty.
+type Set uint8
+
+// SetOf returns the set of the given codecs.
+func SetOf(codecs ...Codec) (s Set) {
+	for _, c := range codecs {
+		s |= 1 << c
+	}
+	return s
+}
+
+// Has reports whether c is in the set.
+func (s Set) Has(c Codec) bool { return s&SetOf(c) != 0 }
+
+// Without returns the set without c.
+func (s Set) Without(c Codec) Set { return s &^ SetOf(c) }
+
+// Best returns the codec of the set that compresses best, or [None].
+func (s Set) Best() Codec {
+	for _, c := range []Codec{Zstd, Gzip, LZ4, Snappy} {
+		if s.Has(c) {
+			return c
+		}
+	}
+	return None
+}
+
+// OfSoftware returns the codecs of the library that reports the given name in ApiVersions (KIP-511).
+func OfSoftware(name string) Set {
+	switch {
+	case name == "kgo", name == "sarama":
+		return SetOf(Gzip, Snappy, LZ4, Zstd)
+	case name == "apache-kafka-java":
+		// Its snappy and zstd need native libraries, which fail to load if /tmp is read-only or noexec.
+		return SetOf(Gzip, LZ4)
+	case name == "librdkafka", strings.HasPrefix(name, "confluent-kafka-"):
+		// zstd is an option of the build, which the Rust binding leaves off by default. zlib is optional
+		// too, but builds without it are rare, and only gzip comes near zstd's size. A connection
+		// therefore drops gzip if its consumer does not get past the first such batch.
+		return SetOf(Gzip, Snappy, LZ4)
+	case name == "kafka-python", name == "platformatic-kafka":
+		return SetOf(Gzip)
+	}
+	return 0
+}
+
+// OfClientID returns the codecs of the library whose default client.id this is. It serves the
+// connections that report no software name.
+func OfClientID(id string) Set {
+	if id == "kafkajs" || id == "kgo" || id == "sarama" || strings.HasPrefix(id, "kafka-python-") || strings.HasPrefix(id, "aiokafka-") {
+		return SetOf(Gzip) // the others are plug-ins, or depend on the release
+	}
+	return 0
+}
+
+// Rule is what a topic's configs say about compression. Its zero value is the default.
+type Rule struct {
+	// Fixed is set unless compression.type is producer. Codec is then the one that it names.
+	Fixed bool
+	Codec Codec
+	// Declared holds the codecs that all consumers of the topic have, according to its owner.
+	Declared Set
+}
+
+// Choice holds the codecs in which one consumer gets a topic's batches, by how they are stored.
+type Choice struct{ Compressed, Plain Codec }
+
+// firstZstdFetch is the version of Fetch from which a response may hold zstd (KIP-110).
+const firstZstdFetch = 10
+
+// Choose returns the codecs for a consumer that has the known ones, and uses the given version of Fetch.
+func (r Rule) Choose(known Set, version int16) Choice {
+	usable := known | r.Declared
+	if version < firstZstdFetch {
+		usable = usable.Without(Zstd)
+	}
+	switch {
+	case !r.Fixed: // the log does not record the producer's codec
+		return Choice{Compressed: usable.Best()}
+	case r.Codec == None, usable.Has(r.Codec):
+		return Choice{r.Codec, r.Codec}
+	default: // earlier releases ignored compression.type, so the topic may have such consumers
+		return Choice{usable.Best(), usable.Best()}
+	}
+}
