@@ -60,6 +60,7 @@ func (s *Server) newServices() services {
 		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Timestamps: timestamps,
 		FetchBytes: s.fetchBytes, Skipped: s.metrics.skipped,
 		Converter: fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted),
+		Sessions:  fetch.SessionLimit{Bytes: semaphore.NewWeighted(cfg.RequestBytes / 8), Open: s.metrics.sessions},
 	}
 	all.admin = admin.New(admin.Config{
 		Catalog: all.catalog, Report: s.report, MaxBatch: cfg.Limits.Effective().Batch, Dev: s.dev(), CreatesOnUse: s.createsOnUse(),

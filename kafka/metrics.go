@@ -10,6 +10,7 @@ import (
 // metrics covers what the broker's own metrics cannot see.
 type metrics struct {
 	connections      prometheus.Gauge
+	sessions         prometheus.Gauge
 	requests, closed *prometheus.CounterVec
 	converted        *prometheus.CounterVec
 	skipped          prometheus.Counter
@@ -20,6 +21,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	f := promauto.With(r)
 	return &metrics{
 		connections: f.NewGauge(prometheus.GaugeOpts{Name: "margay_kafka_connections", Help: "Open Kafka connections."}),
+		sessions:    f.NewGauge(prometheus.GaugeOpts{Name: "margay_kafka_fetch_sessions", Help: "Open Kafka fetch sessions."}),
 		requests: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "margay_kafka_requests_total", Help: "Kafka requests received.",
 		}, []string{"request"}),

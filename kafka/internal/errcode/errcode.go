@@ -59,6 +59,7 @@ const (
 	NonEmptyGroup                      int16 = 68
 	GroupIDNotFound                    int16 = 69
 	FetchSessionIDNotFound             int16 = 70
+	InvalidFetchSessionEpoch           int16 = 71
 	FencedLeaderEpoch                  int16 = 74
 	UnknownLeaderEpoch                 int16 = 75
 	UnsupportedCompressionType         int16 = 76
@@ -72,6 +73,7 @@ const (
 	ProducerFenced                     int16 = 90
 	UnknownTopicID                     int16 = 100
 	TransactionalIDNotFound            int16 = 105
+	FetchSessionTopicIDError           int16 = 106
 	FencedMemberEpoch                  int16 = 110
 	UnreleasedInstanceID               int16 = 111
 	UnsupportedAssignor                int16 = 112

@@ -56,15 +56,27 @@ type fetchPart struct {
 
 func (p *fetchPart) size() int { return p.records.plainSize() }
 
-// Fetch waits for the minimum of bytes, an error or the deadline. It creates no fetch sessions, so
-// clients list all partitions every time.
+// Fetch waits for the minimum of bytes, an error or the deadline.
 func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	out := kmsg.NewPtrFetchResponse()
-	if r.SessionID != 0 && r.SessionEpoch > 0 {
-		// An incremental fetch omits partitions. This error makes the client list them all.
-		out.ErrorCode = errcode.FetchSessionIDNotFound
+	topics, inSession, refusal := fr.session.begin(r, time.Now())
+	if refusal != errcode.None || r.SessionID != 0 && len(topics) == 0 {
+		// A request that only ends a session does not wait, because the client's Close waits for it.
+		out.ErrorCode = refusal
 		return out
 	}
+	r.Topics = topics
+	fr.fetch(ctx, r, out)
+	if inSession {
+		fr.session.finish(out)
+	}
+	return out
+}
+
+func usesTopicIDs(r *kmsg.FetchRequest) bool { return r.Version >= 13 }
+
+// fetch fills out with a result for each partition of r.
+func (fr *Fetcher) fetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
 	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout+protocol.LookupTimeout)
 	defer cancel()
 	f := fr.startFetch(ctx, r, out)
@@ -107,12 +119,11 @@ func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Respons
 		}
 	}
 	fr.last = f
-	return out
 }
 
 // startFetch lays out the response and finds a reader for each partition.
 func (fr *Fetcher) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) *fetching {
-	f := &fetching{Fetcher: fr, version: r.Version, byID: r.Version >= 13, requested: r.MaxBytes, responseLimit: min(int(r.MaxBytes), maxFetchBytes)}
+	f := &fetching{Fetcher: fr, version: r.Version, byID: usesTopicIDs(r), requested: r.MaxBytes, responseLimit: min(int(r.MaxBytes), maxFetchBytes)}
 	if fr.FetchBytes.Exhausted() {
 		f.responseLimit = min(f.responseLimit, scarceFetchBytes)
 	}

@@ -4,7 +4,8 @@
 // OffsetForLeaderEpoch. A connection's [Fetcher] keeps a subscription for each partition, so that
 // consecutive fetches continue where the last one ended. A fetch runs these steps:
 //
-//  1. Check each partition: the grant, the log that the position is from, the leader and its epoch.
+//  1. Add the partitions that the request leaves to its [session]. Check each partition: the grant,
+//     the log that the position is from, the leader and its epoch.
 //  2. Attach the partition's [partitionReader]. If there is none at the requested offset, open one,
 //     with a native subscription. A goroutine of that [link.Subscription] queues frames ahead.
 //  3. Collect: convert the queued frames to Kafka batches, up to the limits. The shared [Converter]
@@ -68,6 +69,7 @@ type Service struct {
 	Timestamps TimestampFinder
 	FetchBytes *memory.Fetch
 	Converter  *Converter
+	Sessions   SessionLimit
 	Skipped    prometheus.Counter // counts the lost or unreadable offsets that consumers pass
 	Report     protocol.Report
 
@@ -91,7 +93,7 @@ type TimestampFinder interface {
 
 // NewFetcher returns the fetcher of one connection, which the caller must close.
 func (s *Service) NewFetcher(u *user.User) *Fetcher {
-	return &Fetcher{Service: s, user: u, wake: make(chan struct{}, 1)}
+	return &Fetcher{Service: s, user: u, session: session{limit: s.Sessions}, wake: make(chan struct{}, 1)}
 }
 
 // Fetcher is the fetch state of a connection. Only the connection's responder may use it.
@@ -99,6 +101,7 @@ type Fetcher struct {
 	*Service
 	user      *user.User
 	positions positions
+	session   session
 	codecs    consumerCodecs
 
 	wake    chan struct{} // signals that a subscription has a new frame, or has ended
@@ -111,11 +114,16 @@ type Fetcher struct {
 // Close closes all readers, once the connection has closed.
 func (fr *Fetcher) Close() {
 	fr.abandonLosses()
+	fr.session.close()
 	fr.closeIdle(0)
 }
 
-// Sweep closes the readers of the partitions that the consumer has left. Call it every [SweepInterval].
-func (fr *Fetcher) Sweep() { fr.closeIdle(readerIdle) }
+// Sweep closes the readers of the partitions that the consumer has left, and an idle session. Call it
+// every [SweepInterval].
+func (fr *Fetcher) Sweep() {
+	fr.closeIdle(readerIdle)
+	fr.session.closeIfIdle(time.Now())
+}
 
 // Learn records that the connection now uses the offsets of a log. It reports whether the earlier ones
 // under that name came from another log.
