@@ -4,8 +4,10 @@
 // JSON. It uses a topic of its own with three replicas, and an idempotent producer with acks=all.
 // The connections have neither TLS nor a login.
 //
-//	kafka -margay BINARY -dir DIR -workload pub|sub [flags]    starts three Margay brokers
-//	kafka -brokers HOST:PORT,... -workload pub|sub [flags]     uses any running cluster
+//	kafka -margay BINARY -dir DIR -workload pub|sub|fanout [flags]    starts three Margay brokers
+//	kafka -brokers HOST:PORT,... -workload pub|sub|fanout [flags]     uses any running cluster
+//
+// With fanout, each subscriber is a consumer group of one member.
 package main
 
 import (
@@ -15,6 +17,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +36,7 @@ type options struct {
 	brokers     string
 	linger      time.Duration
 	compression string
+	json, kcat  bool
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
@@ -48,6 +52,8 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	})
 	fs.DurationVar(&o.linger, "linger", 0, "how long a producer waits for a batch to fill")
 	fs.StringVar(&o.compression, "compression", "none", "none, snappy, lz4, gzip or zstd")
+	fs.BoolVar(&o.json, "json", false, "fill the records with JSON events, which compress, instead of random bytes")
+	fs.BoolVar(&o.kcat, "kcat", false, "consume with kcat instead of franz-go")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -57,17 +63,20 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 		return o, errors.New("want flags only, a linger of 0 or more and a known compression (-h lists them)")
 	case (o.brokers == "") == (o.cluster.Binary == ""):
 		return o, errors.New("want either -brokers or -margay")
-	case o.spec.Workload != load.Pub && o.spec.Workload != load.Latency && o.spec.Workload != load.Sub:
-		return o, errors.New("-workload must be pub, latency or sub")
+	case !slices.Contains([]load.Workload{load.Pub, load.Latency, load.Sub, load.Fanout}, o.spec.Workload):
+		return o, errors.New("-workload must be pub, latency, sub or fanout")
 	}
 	o.spec.Fill()
 	return o, o.spec.Validate()
 }
 
-// result adds the size of the producers' batches to the result of a run.
+// result adds the sizes of batches and fetches to the result of a run.
 type result struct {
 	*load.Result
 	RecordsPerBatch float64 `json:"records_per_batch"`
+	// FetchedPerProduced divides the bytes of one consumer's Fetch responses by those of the producers'
+	// records, after their compression.
+	FetchedPerProduced float64 `json:"fetched_per_produced,omitempty"`
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
@@ -101,7 +110,11 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 	if err := errors.Join(err, sys.Close()); err != nil {
 		return fmt.Errorf("measure topic %s: %w", sys.topic, err)
 	}
-	return json.NewEncoder(out).Encode(result{r, float64(sys.written.records.Load()) / float64(max(sys.written.batches.Load(), 1))})
+	return json.NewEncoder(out).Encode(result{
+		Result:             r,
+		RecordsPerBatch:    float64(sys.written.records.Load()) / float64(max(sys.written.batches.Load(), 1)),
+		FetchedPerProduced: float64(sys.fetched.bytes.Load()) / float64(max(sys.written.bytes.Load()*int64(o.spec.Subscribers), 1)),
+	})
 }
 
 // brokerCPU returns the CPU time of all brokers so far, or zero if another program has started them.

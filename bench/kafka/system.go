@@ -24,7 +24,7 @@ import (
 
 const (
 	replicas = 3
-	// adminTimeout limits the creation and the deletion of the topic.
+	// adminTimeout limits the creation and the deletion of the topic, and the joining of a group.
 	adminTimeout = 30 * time.Second
 )
 
@@ -43,17 +43,29 @@ type system struct {
 	topic string
 
 	written    batchCounts
+	fetched    fetchCounts
 	cpuBefore  time.Duration // the brokers' CPU time when the measured clients began
 	subscribed sync.Once
 }
 
 // batchCounts counts the acknowledged batches of all producers.
-type batchCounts struct{ batches, records atomic.Int64 }
+type batchCounts struct{ batches, records, bytes atomic.Int64 }
 
 // OnProduceBatchWritten implements [kgo.HookProduceBatchWritten].
 func (c *batchCounts) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, _ int32, m kgo.ProduceBatchMetrics) {
 	c.batches.Add(1)
 	c.records.Add(int64(m.NumRecords))
+	c.bytes.Add(int64(m.CompressedBytes))
+}
+
+// fetchCounts counts the Fetch responses of all consumers.
+type fetchCounts struct{ bytes atomic.Int64 }
+
+// OnBrokerRead implements [kgo.HookBrokerRead].
+func (c *fetchCounts) OnBrokerRead(_ kgo.BrokerMetadata, key int16, read int, _, _ time.Duration, _ error) {
+	if key == kmsg.Fetch.Int16() {
+		c.bytes.Add(int64(read))
+	}
 }
 
 func (s *system) connect(opts ...kgo.Opt) (*kgo.Client, error) {
@@ -124,6 +136,7 @@ func (s *system) KeyedPublisher(_ context.Context, _ int, done load.Done) (load.
 type producer struct {
 	client  *kgo.Client
 	done    load.Done
+	events  *events        // nil if the records keep their random bytes
 	pending sync.WaitGroup // records that have not been reported
 }
 
@@ -134,7 +147,11 @@ func (s *system) newProducer(done load.Done) (*producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &producer{client: c, done: done}, nil
+	p := &producer{client: c, done: done}
+	if s.json {
+		p.events = newEvents()
+	}
+	return p, nil
 }
 
 func (p *producer) Publish(ctx context.Context, msg []byte, at int64) error {
@@ -145,6 +162,9 @@ func (p *producer) Put(ctx context.Context, key string, value []byte, at int64) 
 	// franz-go keeps the record's bytes, and the caller reuses them.
 	kept := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
 	r := &kgo.Record{Value: kept[len(key):]}
+	if p.events != nil {
+		p.events.fill(r.Value[load.StampSize:])
+	}
 	if key != "" {
 		r.Key = kept[:len(key)]
 	}
@@ -163,16 +183,45 @@ func (p *producer) Close() error {
 	return nil
 }
 
-// consumer is one client that reads all partitions, without a group.
+// consumer is one client that reads all partitions.
 type consumer struct {
 	client  *kgo.Client
 	polling sync.WaitGroup
 }
 
-// Subscribe implements [load.System]. It only replays.
+// Subscribe implements [load.System]. A replay uses no group. Any other subscriber has a group of its own,
+// and begins at the start of the topic, which is still empty.
 func (s *system) Subscribe(ctx context.Context, sub load.Subscription) (io.Closer, error) {
-	s.subscribed.Do(func() { s.cpuBefore = s.brokerCPU() }) // producing the records does not count
-	client, err := s.connect(kgo.ConsumeTopics(s.topic))
+	start := s.startFranz
+	if s.kcat {
+		start = s.startKcat
+	}
+	if sub.Replay {
+		s.subscribed.Do(func() { s.cpuBefore = s.brokerCPU() }) // producing the records does not count
+		return start(ctx, sub, "", func() {})
+	}
+	group := fmt.Sprint(s.topic, "-", sub.Index)
+	joining, joined := context.WithTimeout(ctx, adminTimeout)
+	defer joined()
+	c, err := start(ctx, sub, group, joined)
+	if err != nil {
+		return nil, err
+	}
+	<-joining.Done()
+	if errors.Is(joining.Err(), context.DeadlineExceeded) {
+		return nil, errors.Join(fmt.Errorf("join group %s: %w", group, joining.Err()), c.Close())
+	}
+	s.cpuBefore = s.brokerCPU() // joining does not count
+	return c, nil
+}
+
+// startFranz reads the topic, in a group if one is named. It calls joined once that has assigned partitions.
+func (s *system) startFranz(ctx context.Context, sub load.Subscription, group string, joined func()) (io.Closer, error) {
+	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.WithHooks(&s.fetched)}
+	if group != "" {
+		opts = append(opts, kgo.ConsumerGroup(group), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined() }))
+	}
+	client, err := s.connect(opts...)
 	if err != nil {
 		return nil, err
 	}

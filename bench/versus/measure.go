@@ -33,6 +33,8 @@ type cell struct {
 	needs string
 	// hasBaseline is set if -baseline pairs the cell, although it is not a single node.
 	hasBaseline bool
+	// cost is set if the value is no rate, and must not be above the baseline's.
+	cost bool
 	// limit bounds the measurement; 0 means no bound.
 	limit time.Duration
 }

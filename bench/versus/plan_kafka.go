@@ -29,10 +29,56 @@ func (p planner) kafka() []row {
 		p.kafkaRow("kafka-linger", "Produce 128 B, 12 partitions, 5 ms linger", spread("pub", 12, 128), "-linger", "5ms"),
 		p.kafkaRow("kafka-1k", "Produce 1 KiB, 12 partitions", spread("pub", 12, 1024)),
 		p.kafkaRow("kafka-snappy", "Produce 128 B, 12 partitions, snappy", spread("pub", 12, 128), "-compression", "snappy"),
+		p.kafkaRow("kafka-lz4", "Produce 1 KiB of JSON, 12 partitions, lz4", spread("pub", 12, 1024), "-json", "-compression", "lz4"),
 		p.kafkaRow("kafka-64", "Produce 128 B, 12 partitions, 64 producers, one in flight each", many),
 		p.kafkaRow("kafka-consume-1", "Consume 128 B, one partition", read(1)),
 		p.kafkaRow("kafka-consume-12", "Consume 128 B, 12 partitions", read(12)),
+		p.kafkaRow("kafka-consume-lz4", "Consume 128 B of JSON, 12 partitions, lz4", read(12), "-json", "-compression", "lz4"),
+		p.kafkaFetchedBytes(),
+		p.kafkaTail(),
 	}
+}
+
+// kafkaCost returns a cell of the listener whose value should be low.
+func (p planner) kafkaCost(id, system, unit string, value func(output) float64, l systems.Load, args ...string) cell {
+	return cell{
+		Cell: table.Cell{ID: id, System: system, Unit: unit}, job: p.MargayKafka(l, args...),
+		value: value, hasBaseline: true, cost: true,
+	}
+}
+
+// kafkaFetchedBytes compares the bytes that a consumer receives with those that the producer sent.
+func (p planner) kafkaFetchedBytes() row {
+	l := systems.Load{Workload: "sub", Size: 256, InFlight: 2000, Messages: p.backlog(137_000)}
+	ratio := func(o output) float64 { return o.Numbers["fetched_per_produced"] }
+	r := table.Row{
+		ID: "kafka-fetched", What: "Kafka protocol: Bytes fetched per byte produced, for 35 MB of JSON",
+		Note: "franz-go produces with a linger of 5 ms, and kcat fetches.",
+	}
+	var cells []cell
+	for _, codec := range []string{"zstd", "lz4"} {
+		cells = append(cells, p.kafkaCost(codec, "Margay, "+codec, "times", ratio, l, "-json", "-kcat", "-linger", "5ms", "-compression", codec))
+		r.Claims = append(r.Claims, table.Claim{
+			What: "fetched over produced, " + codec, Of: []table.Operand{{Cell: r.ID + "/" + codec}}, Number: 1, AtMost: 1.5,
+		})
+	}
+	return named(r, cells...)
+}
+
+// kafkaTail measures the brokers' CPU time while five groups follow one producer.
+func (p planner) kafkaTail() row {
+	l := systems.Load{
+		Workload: "fanout", Size: 1024, Shards: 3, Subscribers: 5, Rate: 10_000, InFlight: 10_000,
+		Duration: p.duration, Warmup: p.warmup,
+	}
+	cpu := func(o output) float64 { return extras(o)[table.ServerCPU] }
+	args := []string{"-json", "-compression", "lz4", "-linger", "5ms"}
+	return named(table.Row{
+		ID: "kafka-tail", What: "Kafka protocol: Brokers' CPU time per record, with five groups at the tail",
+		Note: "franz-go produces 10,000 records of 1 KiB of JSON per second to three partitions, with lz4 and a linger of 5 ms.",
+	},
+		p.kafkaCost("franz-go", "Margay, franz-go", "µs", cpu, l, args...),
+		p.kafkaCost("kcat", "Margay, kcat", "µs", cpu, l, append(args, "-kcat")...))
 }
 
 // kafkaRow compares the listener with the cluster of -kafka, if there is one. Without args, which are

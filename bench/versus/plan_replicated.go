@@ -206,7 +206,7 @@ func bounded(id, what string, j systems.Job, bounds ...bound) row {
 }
 
 // againstBaseline keeps the throughput cells of single nodes, clusters and the Kafka listener, and pairs each
-// with another margay binary. The cells of a Kafka cluster stay too.
+// with another margay binary. So it does with the cells that are costs. The cells of a Kafka cluster stay too.
 func (p planner) againstBaseline(rows []row, binary string) []row {
 	var paired []row
 	for _, r := range rows {
@@ -219,17 +219,27 @@ func (p planner) againstBaseline(rows []row, binary string) []row {
 				pair.Claims = append(pair.Claims, overKafka(r.ID))
 				continue
 			}
-			if !c.job.Node && !c.hasBaseline || !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
+			if !c.job.Node && !c.hasBaseline || !c.cost && !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
 				continue
 			}
 			old := c
 			old.ID, old.System, old.job = c.ID+"-baseline", "baseline "+c.System, p.WithMargay(c.job, binary)
 			cells = append(cells, c, old)
-			pair.Claims = append(pair.Claims, claim(r.ID, c.ID, old.ID, c.System+" over the baseline", 0.95))
+			over := claim(r.ID, c.ID, old.ID, c.System+" over the baseline", 0.95)
+			if c.cost {
+				over.AtLeast, over.AtMost = 0, 1
+				pair.Claims = append(pair.Claims, r.targetsOf(r.ID+"/"+c.ID)...)
+			}
+			pair.Claims = append(pair.Claims, over)
 		}
 		if len(cells) > 0 {
 			paired = append(paired, named(pair, cells...))
 		}
 	}
 	return paired
+}
+
+// targetsOf returns the row's claims that need only the given cell.
+func (r row) targetsOf(id string) []table.Claim {
+	return slices.DeleteFunc(slices.Clone(r.Claims), func(c table.Claim) bool { return !slices.Equal(operands(c), []string{id}) })
 }
