@@ -128,3 +128,32 @@ func TestFetchLimitsCountUncompressedBytes(t *testing.T) {
 		t.Errorf("the response has %d bytes up to offset %d, want two compressed batches", len(p.RecordBatches), last)
 	}
 }
+
+func TestChangeOfCodecAppliesToTheNextFetch(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "margay.consumer.codecs", "lz4")
+	s.produceFilled("t", 600_000, "zstd", "zstd")
+	c := s.dial()
+	r := fetchRequest("t", 0, patience)
+	r.MinBytes = 1 << 20 // the response waits until the second batch has arrived, which is then prepared
+	c.call(12, r)
+	expectCode(t, "alter", c.alter("t", "margay.consumer.codecs", ""), nil)
+	if got := c.fetchCodecs(12, "t", 1, 2); got != "none" {
+		t.Errorf("the batch is sent with %s", got)
+	}
+}
+
+func TestConsumerInsideABatchShortensItForNoOther(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "compression.type", "lz4")
+	expectCode(t, "produce", s.dial().produce("t", batchOf(noProducer, filler, filler, filler)).ErrorCode, nil)
+	for _, offset := range []int64{1, 0} {
+		var b kmsg.RecordBatch
+		must(t, b.ReadFrom(s.dialWith("kgo").fetch("t", offset, patience).RecordBatches))
+		if b.FirstOffset != offset {
+			t.Errorf("a fetch at %d begins at %d", offset, b.FirstOffset)
+		}
+	}
+}

@@ -11,7 +11,7 @@ import "margay.dev/kafka/internal/codec"
 // If it only sought, the mistake costs some bandwidth until it reconnects.
 type consumerCodecs struct {
 	ofSoftware codec.Set
-	gzipWorks  bool // the consumer has continued after a gzip batch
+	gzipUnsure bool // the consumer is a librdkafka that has not reacted to a gzip batch yet
 	gzipFails  bool
 }
 
@@ -26,14 +26,13 @@ func (c *consumerCodecs) known(clientID string) codec.Set {
 
 // observe learns from the offset at which the consumer fetches the partition of r again.
 func (c *consumerCodecs) observe(r *partitionReader, offset uint64) {
-	switch {
-	case !r.sentGzip || c.gzipWorks || c.gzipFails:
-	case offset < r.sent:
-		c.gzipFails = true
-	case offset <= r.next:
-		c.gzipWorks = true
+	if c.gzipUnsure && r.sentGzip && offset <= r.next { // a seek forwards shows nothing
+		c.gzipUnsure = false
+		c.gzipFails = offset < r.sent
 	}
 }
 
 // SetSoftware records the name of the client's library, from its ApiVersions request.
-func (fr *Fetcher) SetSoftware(name string) { fr.codecs.ofSoftware = codec.OfSoftware(name) }
+func (fr *Fetcher) SetSoftware(name string) {
+	fr.codecs = consumerCodecs{ofSoftware: codec.OfSoftware(name), gzipUnsure: codec.IsLibrdkafka(name)}
+}

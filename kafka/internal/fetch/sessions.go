@@ -39,8 +39,8 @@ const (
 	// sessionIdle is how long an unused session is kept. Kafka may evict one after the same time.
 	sessionIdle = 2 * time.Minute
 
-	// openingEpoch asks for a session, and closingEpoch for none. Both end the session that they name.
-	openingEpoch, closingEpoch = 0, -1
+	// openingEpoch asks for a session, and a lower epoch for none. Both end the session that they name.
+	openingEpoch = 0
 )
 
 // SessionLimit bounds and counts the sessions of all connections.
@@ -89,7 +89,7 @@ func unreported() offsets { return offsets{-1, -1} }
 // isIncremental reports whether a request relies on a session. Kafka also refuses a later epoch
 // without an id, but earlier releases served that as a full request.
 func isIncremental(r *kmsg.FetchRequest) bool {
-	return r.SessionID != 0 && r.SessionEpoch != openingEpoch && r.SessionEpoch != closingEpoch
+	return r.SessionID != 0 && r.SessionEpoch > openingEpoch
 }
 
 // begin applies a request, and returns all the partitions to fetch or else an error code. It reports
