@@ -5,7 +5,6 @@ import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.config.ConfigResource;
-import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.AppInfoParser;
 
@@ -53,11 +52,8 @@ public class Exchange {
             check(admin.describeLogDirs(brokers).allDescriptions().get().size() == brokers.size(), "directories");
             admin.deleteTopics(List.of(compacted.name())).all().get();
         }
-        try (var p = producer("transactional.id", "t")) {
+        try (var p = producer("transactional.id", TOPIC)) {
             p.initTransactions();
-            check(false, "transactions are accepted");
-        } catch (TransactionalIdAuthorizationException expected) {
-            // It must fail at once, instead of timing out.
         }
     }
 
