@@ -179,8 +179,11 @@ func withSarama(t *testing.T, s *server, topic string) (codecs, read []string) {
 
 func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) {
 	t.Helper()
-	ctx, login := within(t), goplain.Mechanism{Username: defaultUser, Password: s.context.APIKey}
-	transport := &kafkago.Transport{TLS: s.tls(), SASL: login}
+	ctx, transport := within(t), &kafkago.Transport{}
+	if s.secure {
+		transport.TLS = s.tls()
+		transport.SASL = goplain.Mechanism{Username: defaultUser, Password: s.context.APIKey}
+	}
 	defer transport.CloseIdleConnections()
 	for i, codec := range allCodecs() {
 		w := kafkago.Writer{
@@ -197,7 +200,7 @@ func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) 
 	for range 2 { // the second member resumes at the commits of the first
 		r := kafkago.NewReader(kafkago.ReaderConfig{
 			Brokers: s.seeds, Topic: topic, GroupID: topic, MaxWait: 100 * time.Millisecond, SessionTimeout: patience,
-			Dialer: &kafkago.Dialer{TLS: s.tls(), SASLMechanism: login},
+			Dialer: &kafkago.Dialer{TLS: transport.TLS, SASLMechanism: transport.SASL},
 		})
 		var messages []kafkago.Message
 		for range allRecords / 2 {
