@@ -157,3 +157,15 @@ func TestConsumerInsideABatchShortensItForNoOther(t *testing.T) {
 		}
 	}
 }
+
+func TestConsumersShareAConversion(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	s.produceFilled("t", 1000, "lz4")
+	for range 5 {
+		s.dialWith("kgo").fetchCodecs(12, "t", 0, 1)
+	}
+	const metric = "margay_kafka_converted_batches_total"
+	s.awaitMetrics(metric+`{cache="miss",codec="zstd"} 1`, metric+`{cache="hit",codec="zstd"} 4`)
+}

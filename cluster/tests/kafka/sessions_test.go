@@ -85,6 +85,19 @@ func TestSessionReportsOnlyNews(t *testing.T) {
 	expectCode(t, "a closed session", refusal(c, 12, id, epoch+1), kerr.FetchSessionIDNotFound)
 }
 
+func TestConnectionHasOneSessionUntilItCloses(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	c := s.dial()
+	for range 3 {
+		c.expectResults("opening", sessionRequest(0, 0, map[int32]int64{0: 0}), "0:0:-1")
+	}
+	s.awaitMetrics("margay_kafka_fetch_sessions 1")
+	must(t, c.Close())
+	s.awaitMetrics("margay_kafka_fetch_sessions 0")
+}
+
 // fetchSizes notes the bytes of the latest fetch, with its response.
 type fetchSizes struct {
 	mu     sync.Mutex
