@@ -70,7 +70,9 @@ func release() kind {
 }
 
 func listOf(words ...string) kind {
-	return kind{kmsg.ConfigTypeList, "a list of " + strings.Join(words, " and "), func(text string) (string, bool) {
+	last := len(words) - 1
+	want := "a list of " + strings.Join(words[:last], ", ") + " and " + words[last]
+	return kind{kmsg.ConfigTypeList, want, func(text string) (string, bool) {
 		items := splitList(text)
 		unknown := slices.ContainsFunc(items, func(item string) bool { return !slices.Contains(words, item) })
 		return strings.Join(items, ","), !unknown
