@@ -9,6 +9,7 @@ func kafkaTransactionRules() []mutation {
 		slots, start            = "broker/shard/slots.go", "broker/shard/start.go"
 		coordinator, groupSlots = "kafka/internal/txn/txn.go", "kafka/internal/txn/group_slots.go"
 		readers, system         = "kafka/internal/txn/readers.go", "cluster/tests/kafka"
+		openSlots               = "kafka/internal/txnservice/open_slots.go"
 	)
 	explorer := byLong("kafka/internal/explore", "TestEveryFaultAtEveryStep")
 	partitionDown := by(system, "TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder")
@@ -106,7 +107,7 @@ func kafkaTransactionRules() []mutation {
 		{
 			name: "kafka-transaction-end-offset-blocks-a-rebalance",
 			why:  "The transactions of healthy Kafka Streams members would time out.",
-			file: "kafka/internal/txnservice/waits.go", old: "if err != nil || !reply.Settled {", new: "if err != nil && !reply.Settled {",
+			file: openSlots, old: "case err != nil || !reply.Settled:", new: "case err != nil && !reply.Settled:",
 			caught: by(system, "TestEndOffsetDoesNotWaitForARebalancingStreamsApplication"),
 		},
 		{
@@ -120,6 +121,18 @@ func kafkaTransactionRules() []mutation {
 			why:  "Its successor would resume after input whose state it lacks.",
 			file: readers, old: "case compacted && s.HadGroup:", new: "case false:",
 			caught: by(system, "TestEndOffsetOfStateWaitsForThePredecessor"),
+		},
+		{
+			name: "kafka-transaction-passed-commits-anonymous-offsets",
+			why:  "A successor that assigns by hand would resume after input whose state it lacks.",
+			file: groupSlots, old: "if s.Passed && committer == Anonymous {", new: "if false {",
+			caught: by(system, "TestPassedTransactionCommitsNoAnonymousOffsets"),
+		},
+		{
+			name: "kafka-transaction-monitor-fails-each-new-id",
+			why:  "A processor that takes a new id after a failure would never commit while a monitor polls.",
+			file: openSlots, old: "err != nil || earlier.Committer == txn.Anonymous", new: "err != nil || earlier.Young",
+			caught: by(system, "TestPassedTransactionCommitsNoAnonymousOffsets"),
 		},
 		{
 			name: "kafka-transaction-put-overtakes-a-reported-commit",

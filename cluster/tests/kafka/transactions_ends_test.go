@@ -124,14 +124,15 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 		}, 1},
 	} {
 		s.createTopic(c.topic, 1, "cleanup.policy", c.policy)
-		p, reader := s.rawProducer(c.topic), s.dial()
+		p, reader, member := s.rawProducer(c.topic), s.dial(), s.group(c.topic)
+		member.join("in")
 		if c.earlier {
-			expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group(c.topic), "in", 0), nil)
+			expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 0), nil)
 			p.commit()
 		}
 		p.writeKey(c.topic)
 		if c.offsets {
-			expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group(c.topic), "in", 1), nil)
+			expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 1), nil)
 		}
 		if got := reader.endOf(c.topic, committedOnly); got != 0 {
 			t.Errorf("%s: the stable offset is %d", c.topic, got)
@@ -143,6 +144,46 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 		if got := reader.awaitEnd(r); got != c.want {
 			t.Errorf("%s: the end offset is %d, want %d", c.topic, got, c.want)
 		}
+	}
+}
+
+// The first transaction of a processor looks like a sink's, so an end offset passes it. A successor that
+// assigns its partitions by hand may then have restored its state without those records.
+func TestPassedTransactionCommitsNoAnonymousOffsets(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	for _, topic := range []string{"in", "state"} {
+		s.createTopic(topic, 1)
+	}
+	p, byHand := s.rawProducer("first"), s.group("by-hand")
+	ofMember, member := s.rawProducer("member"), s.group("subscribed")
+	ofMember.write("in", "v")
+	p.write("state", "v")
+	for _, topic := range []string{"in", "state"} {
+		if got := s.dial().endOf(topic, uncommitted); got != 0 {
+			t.Fatalf("%s ends at %d", topic, got)
+		}
+	}
+	member.join("in")
+	expectCode(t, "a member's offsets", ofMember.sendOffset(member, "in", 1), nil)
+	ofMember.commit()
+	expectCode(t, "anonymous offsets", p.sendOffset(byHand, "in", 1), kerr.IllegalGeneration)
+	p.abort()
+
+	// End offsets now wait for the processor, even if it returns with another id.
+	again := []*rawProducer{p, s.rawProducer("second")}
+	for _, p := range again {
+		p.write("state", "v")
+	}
+	reader, r := s.dial(), endRequest("state", uncommitted)
+	reader.send(7, r)
+	time.Sleep(3 * time.Second) // longer than the wait for a producer that is no processor
+	for _, p := range again {
+		expectCode(t, "the next offsets of "+p.name, p.sendOffset(byHand, "in", 1), nil)
+		p.commit()
+	}
+	if got := reader.awaitEnd(r); got != 2 {
+		t.Errorf("the state ends at %d, want 2", got)
 	}
 }
 
@@ -163,8 +204,9 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 	reader.send(7, r)
 	expectCode(t, "an idle transaction", reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode, nil)
 
-	busy := s.rawProducer("busy")
-	expectCode(t, "TxnOffsetCommit", busy.sendOffset(s.group("g"), "events", 0), nil) // makes it a processor
+	busy, member := s.rawProducer("busy"), s.group("g")
+	member.join("events")
+	expectCode(t, "TxnOffsetCommit", busy.sendOffset(member, "events", 0), nil) // makes it a processor
 	busy.commit()
 	busy.writeKey("table")
 	listed := make(chan struct{})

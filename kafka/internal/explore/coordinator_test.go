@@ -67,7 +67,7 @@ func (w *world) stepCoordinator(m message) {
 	case endCommit, endAbort:
 		c.core.End(r, m.kind == endCommit)
 	case askAbout:
-		c.core.Outcome(m.identity.Producer, m.sequence, m)
+		c.core.Outcome(now, m.identity.Producer, m.sequence, m)
 	default:
 		if m.term == c.term {
 			c.core.Done(m.call)
@@ -119,7 +119,7 @@ func (w *world) reportEarly() {
 // standing returns what the coordinator reports about a slot's transaction.
 func (w *world) standing(s *batch.Slot) txn.Standing {
 	c := txn.Load(now, txn.Start{Record: w.coordinator.stored})
-	c.Outcome(int64(s.Producer-1), s.Number, nil)
+	c.Outcome(now.Add(txn.UsualDuration), int64(s.Producer-1), s.Number, nil)
 	return c.Effects().Responses[0].Standing
 }
 
@@ -245,7 +245,7 @@ func (w *world) takeOver() {
 	}
 	if g.successor == listing {
 		g.successor = awaitingSlots
-		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait(false) == txn.NoWait })
+		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait(false) != txn.UntilEnd })
 	}
 	isAwaited := func(p shard.KafkaProducer) bool {
 		return slices.ContainsFunc(g.awaited, func(a shard.KafkaProducer) bool { return a.Epoch == p.Epoch && a.Slot.Number == p.Slot.Number })

@@ -66,9 +66,12 @@ func decodeMembership(e *wire.Entry, m *Membership) error {
 	return err
 }
 
+// HasFields reports whether the cluster's format version permits the fields of version 4.
+func (s Store) HasFields() bool { return s.Fields != nil && s.Fields() }
+
 // storable returns a membership in the form that the cluster's format version permits.
 func (s Store) storable(m *Membership) *Membership {
-	if m == nil || s.Fields != nil && s.Fields() {
+	if m == nil || s.HasFields() {
 		return m
 	}
 	return new(consumergroup.ToFormat3(*m))

@@ -22,8 +22,16 @@ type Standing struct {
 	HasGroup bool `json:"has_group,omitempty"`
 	// HadGroup is set if the coordinator remembers a transaction of the id that did. That is not stored.
 	HadGroup bool `json:"had_group,omitempty"`
-	// Settled replies to a question about a group instead. It is set if no rebalance is in progress.
-	Settled bool `json:"settled,omitempty"`
+	// Passed is [Transaction.Passed].
+	Passed bool `json:"passed,omitempty"`
+	// Young is set if the transaction began less than [UsualDuration] ago.
+	Young bool `json:"young,omitempty"`
+	// Committer is [Record.Committer]. A group reports it too, when it ends a slot.
+	Committer Committer `json:"committer,omitempty"`
+
+	// These reply to a question about a group instead.
+	Settled    bool `json:"settled,omitempty"` // no rebalance is in progress
+	HasMembers bool `json:"has_members,omitempty"`
 }
 
 // Commits reports whether the decision to commit is stored.
@@ -37,8 +45,8 @@ func (s Standing) Aborts() bool { return s.State == Aborting || s.Outcome == bat
 // by staging a batch, has not been reported as committed.
 const EarliestReport = time.Second
 
-// LongestPause is how long a processor is expected to take between its last record and its offsets.
-const LongestPause = 2 * time.Second
+// UsualDuration is how long a processor is expected to take from the start of a transaction to its offsets.
+const UsualDuration = 2 * time.Second
 
 // EndWait is what an end offset with read_uncommitted waits for, given a transaction with staged records
 // in the partition.
@@ -46,24 +54,26 @@ type EndWait uint8
 
 // The waits.
 const (
-	// NoWait leaves the transaction's records after the end offset.
+	// NoWait ignores the transaction.
 	NoWait EndWait = iota
-	// UntilPause is like UntilEndOrBatch, but also ends once the slot has staged nothing for [LongestPause].
-	UntilPause
-	// UntilEndOrBatch waits until the slot ends or stages another batch. After another batch, Kafka's
-	// offset would be inside the transaction, so no reader can rely on seeing all of it.
+	// Pass leaves the transaction's records after the end offset, once [Coordinator.Pass] has stored that.
+	Pass
+	// UntilEndOrBatch waits until the slot ends, and passes it if it stages another batch. Kafka's offset
+	// would then be inside the transaction, so no reader can rely on seeing all of it.
 	UntilEndOrBatch
 	// UntilEnd waits until the slot ends.
 	UntilEnd
 )
 
-// EndWait returns what an end offset of a partition must wait for.
+// EndWait returns what an end offset of a partition must wait for. The result changes with the standing.
 //
 // A processor restores its state by reading a topic up to the end offset, and then fetches its group's
 // offsets. If its predecessor commits in between, it would resume after input whose effects it has not
-// read. State is kept in compacted topics, or is committed together with offsets. Other undecided
-// transactions may last for hours, and must not delay every reader of their partitions. A processor
-// sends its offsets last, so its first transaction looks like any other, and gets only a short wait.
+// read. So either the end offset waits, or the predecessor's offsets are refused: by its generation if it
+// is a member, and otherwise because its transaction was passed.
+//
+// A sink's transaction may last for hours, and must not delay every reader of its partitions. A processor
+// sends its offsets last, so its first transaction looks like a sink's.
 func (s Standing) EndWait(compacted bool) EndWait {
 	switch {
 	case s.Aborts():
@@ -72,13 +82,18 @@ func (s Standing) EndWait(compacted bool) EndWait {
 		return UntilEnd
 	case s.HasGroup:
 		return UntilEnd
+	case s.Committer == Anonymous: // passing it would fail each transaction during which a monitor polls
+		return UntilEnd
+	case s.Young && !s.Passed: // spares most first transactions that failure
+		return UntilEnd
 	case compacted && s.HadGroup:
 		return UntilEndOrBatch
-	case compacted:
-		return UntilPause
 	}
-	return NoWait
+	return Pass
 }
+
+// LacksOffsets reports whether the transaction is undecided and has not added a group yet.
+func (s Standing) LacksOffsets() bool { return !s.Aborts() && !s.Commits() && !s.HasGroup }
 
 // streamsID matches the transactional ids of Kafka Streams: the application's id, followed by a process
 // and a thread, or by a task.

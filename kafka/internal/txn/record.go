@@ -64,6 +64,9 @@ type Transaction struct {
 	State    State  `json:"state"`
 	// Fenced is set if the producer did not ask for the abort. Participants then refuse its epoch.
 	Fenced bool `json:"fenced,omitempty"`
+	// Passed is set if an end offset has left out the transaction's records; see [Coordinator.Pass]. It
+	// needs format version 4.
+	Passed bool `json:"passed,omitempty"`
 	// Started is only for display. Timeouts use the coordinator's monotonic clock.
 	Started      time.Time     `json:"started,omitzero"`
 	Participants []Participant `json:"participants,omitempty"` // until all have ended
@@ -98,7 +101,20 @@ type Record struct {
 	// it asked for the change itself and may have missed the response, or its transaction timed out.
 	Previous    *Identity   `json:"previous,omitempty"`
 	Transaction Transaction `json:"transaction,omitzero"`
+	// Committer describes the last offsets that the id has sent. It needs format version 4.
+	Committer Committer `json:"committer,omitempty"`
 }
+
+// Committer says in whose name a producer sends offsets. It is empty if that is unknown.
+type Committer string
+
+// The committers.
+const (
+	// AsMember offsets name a member and its generation, so the group refuses them after a rebalance.
+	AsMember Committer = "member"
+	// Anonymous offsets name no member, so nothing stops the producer when a successor starts.
+	Anonymous Committer = "anonymous"
+)
 
 // State returns the state that Kafka would report for the id.
 func (r *Record) State() State {

@@ -83,6 +83,8 @@ type Change struct {
 type Call struct {
 	Participant Participant
 	Change      Change
+	// Passed is [Transaction.Passed] in the opening of a group's slot.
+	Passed bool
 }
 
 // Effects lists what the shell must do after some events, in this order.
@@ -350,15 +352,36 @@ func (c *Coordinator) End(r Request, commit bool) {
 
 // Outcome reports the standing of a transaction whose slot is open. A number that the record does not
 // have is one that a rollback has lost, or that all of its participants have ended.
-func (c *Coordinator) Outcome(producer int64, number uint64, to any) {
-	standing := Standing{Outcome: batch.SlotAborted}
+func (c *Coordinator) Outcome(now time.Time, producer int64, number uint64, to any) {
+	standing := Standing{Outcome: batch.SlotAborted, Committer: c.record.Committer}
 	if t := &c.record.Transaction; t.is(producer, number) {
-		standing = Standing{Outcome: t.Op(), State: t.State, HasGroup: t.hasGroup(), HadGroup: c.hadGroup}
+		standing.Outcome, standing.State, standing.Passed = t.Op(), t.State, t.Passed
+		standing.HasGroup, standing.HadGroup = t.hasGroup(), c.hadGroup
+		began := c.deadline.Add(-c.record.Timeout)
+		standing.Young = now.Sub(began) < UsualDuration
 		if t.ending() { // the coordinator's own calls keep the order of step 4, and carry a raised epoch
 			standing.Outcome = batch.SlotOpen
 		}
 	}
 	c.effects.Responses = append(c.effects.Responses, Response{To: to, Standing: standing})
+}
+
+// Pass records that an end offset is about to leave out a transaction's records. Its groups then refuse
+// [Anonymous] offsets, which could take a successor past input whose state it has not restored. Pass does
+// nothing if the end offset must wait instead, so the caller must check the [Coordinator.Outcome] next.
+func (c *Coordinator) Pass(producer int64, number uint64) {
+	t := &c.record.Transaction
+	// A group learns of it only when its slot opens.
+	if t.is(producer, number) && t.State == Ongoing && !t.hasGroup() && c.record.Committer != Anonymous && !t.Passed {
+		t.Passed, c.unsaved = true, true
+	}
+}
+
+// Learn records what a group has reported about the id's offsets.
+func (c *Coordinator) Learn(committer Committer) {
+	if c.exists && committer != "" && committer != c.record.Committer {
+		c.record.Committer, c.unsaved = committer, true
+	}
 }
 
 // Expire aborts a transaction before its timeout, with the same effects. It does nothing if the
@@ -412,7 +435,9 @@ func (c *Coordinator) call(participants []Participant) {
 		if _, made := c.calls[p.key()]; !made {
 			c.calls[p.key()] = false
 			c.undone++
-			c.effects.Calls = append(c.effects.Calls, Call{p, c.change()})
+			call := Call{Participant: p, Change: c.change()}
+			call.Passed = c.record.Transaction.Passed && p.Group != "" && call.Change.State == batch.SlotOpen
+			c.effects.Calls = append(c.effects.Calls, call)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func TestRollbackAbortsOnlyWhatIsUndecided(t *testing.T) {
 		c.Add(now, Request{Identity: old}, partition)
 		only(t, c, errcode.InvalidProducerIDMapping)
 		for number, want := range map[uint64]batch.SlotState{9: want, 10: batch.SlotAborted} {
-			c.Outcome(5, number, nil)
+			c.Outcome(now, 5, number, nil)
 			if got := only(t, c, errcode.None).Standing.Outcome; got != want {
 				t.Errorf("%s: transaction %d has the outcome %d", state, number, got)
 			}

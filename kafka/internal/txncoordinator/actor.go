@@ -208,11 +208,14 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 		case <-ctx.Done():
 			return
 		}
-		err := a.shard.cfg.Deliver(ctx, a.name, call)
+		committer, err := a.shard.cfg.Deliver(ctx, a.name, call)
 		<-attempts
 		switch {
 		case err == nil:
-			a.finishCall(call, (*txn.Coordinator).Done)
+			a.finishCall(call, func(c *txn.Coordinator, call txn.Call) {
+				c.Learn(committer)
+				c.Done(call)
+			})
 			return
 		case call.Change.State == batch.SlotOpen && errors.Is(err, code.ProducersFull):
 			// Kafka's responses have no field for the reason.

@@ -38,7 +38,8 @@ type Config struct {
 	Index uint32 // of the shard
 	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
 	// or is known to be deleted. If a limit keeps it from opening a slot, the error is [code.ProducersFull].
-	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) error
+	// A group may also report the id's committer.
+	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error)
 	// MaxTimeout is the longest timeout that a producer may ask for.
 	MaxTimeout time.Duration
 	// Warn logs failures, which can repeat with each request.
@@ -144,14 +145,24 @@ func (s *Shard) End(ctx context.Context, n groupstore.Name, r txn.Request, commi
 	}).Code
 }
 
-// Outcome reports the standing of a transaction; see [txn.Coordinator.Outcome]. With expire, it first
-// aborts the transaction unless that has been decided.
-func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, producer int64, number uint64, expire bool) (txn.Standing, int16) {
+// Question asks for the standing of a transaction.
+type Question struct {
+	Producer int64
+	Number   uint64
+	// Expire and Pass first apply [txn.Coordinator.Expire] and [txn.Coordinator.Pass].
+	Expire, Pass bool
+}
+
+// Outcome reports the standing of a transaction; see [txn.Coordinator.Outcome].
+func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, q Question) (txn.Standing, int16) {
 	r := s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
-		if expire {
-			a.core.Expire(producer, number)
+		if q.Expire {
+			a.core.Expire(q.Producer, q.Number)
 		}
-		a.core.Outcome(producer, number, to)
+		if q.Pass {
+			a.core.Pass(q.Producer, q.Number)
+		}
+		a.core.Outcome(time.Now(), q.Producer, q.Number, to)
 	})
 	return r.Standing, r.Code
 }

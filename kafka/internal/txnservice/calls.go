@@ -14,6 +14,7 @@ import (
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/txn"
+	"margay.dev/kafka/internal/txncoordinator"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -34,7 +35,10 @@ type listenerCall struct {
 	Change txn.Change      `json:"change"`
 	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
 	Expire bool `json:"expire,omitempty"`
-	// AskSettled makes ID the name of a group, and asks only for [txn.Standing.Settled]. Some releases
+	// Passed is [txn.Call.Passed] for a group, and asks a coordinator for [txn.Coordinator.Pass] first. It
+	// needs format version 4.
+	Passed bool `json:"passed,omitempty"`
+	// AskSettled makes ID the name of a group, and asks only for the state of that. Some releases
 	// ignore it, and report a transaction that they do not know.
 	AskSettled bool `json:"ask_settled,omitempty"`
 }
@@ -49,12 +53,15 @@ func (c *listenerCall) receiver() groupstore.Name {
 }
 
 // Deliver implements txncoordinator.Config.Deliver.
-func (t *Service) Deliver(ctx context.Context, id groupstore.Name, call txn.Call) error {
-	p, change := call.Participant, call.Change
-	if p.Group != "" {
-		_, err := t.callListener(ctx, listenerCall{ID: id, Group: p.Group, Change: change})
-		return err
+func (t *Service) Deliver(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error) {
+	if group := call.Participant.Group; group != "" {
+		reply, err := t.callListener(ctx, listenerCall{ID: id, Group: group, Change: call.Change, Passed: call.Passed})
+		return reply.Committer, err
 	}
+	return "", t.deliverToShard(ctx, id, call.Participant, call.Change)
+}
+
+func (t *Service) deliverToShard(ctx context.Context, id groupstore.Name, p txn.Participant, change txn.Change) error {
 	// Only a catalog that has had the log can tell that it is deleted. A leader's refusal cannot.
 	routes := t.Catalog.Routes().Load()
 	if _, exists := routes.ByID(router.LogID(p.Log)); !exists && routes.Version() >= p.Catalog {
@@ -103,10 +110,13 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 		var described coordinator.Description
 		described, failure = led.Describe(ctx, call.ID)
 		reply.Settled = described.State != group.Preparing && described.State != group.Completing
+		reply.HasMembers = described.State != "" && described.State != group.Empty
 	case call.Group != "":
-		failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
+		reply.Committer, failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, txn.Call{Change: call.Change, Passed: call.Passed})
 	default:
-		reply, failure = led.Transactions.Outcome(ctx, call.ID, call.Change.Producer, call.Change.Number, call.Expire)
+		reply, failure = led.Transactions.Outcome(ctx, call.ID, txncoordinator.Question{
+			Producer: call.Change.Producer, Number: call.Change.Number, Expire: call.Expire, Pass: call.Passed,
+		})
 	}
 	switch failure {
 	case errcode.None:

@@ -109,7 +109,7 @@ func (t *Service) resolveOverdue(ctx context.Context, before slotSet) slotSet {
 		}
 		if outcome != batch.SlotOpen {
 			s.call.Change.State = outcome
-			_ = t.Deliver(ctx, s.id, s.call) // the next round repeats it
+			_, _ = t.Deliver(ctx, s.id, s.call) // the next round repeats it
 		}
 	}
 	return open
