@@ -27,6 +27,8 @@ type Peers struct {
 	// Listener accepts connections from other brokers. It must require a client certificate issued
 	// by the cluster's CA. The certificate's common name is the peer's node name.
 	Listener session.Listener
+	// MoreListeners are like Listener, for other transports.
+	MoreListeners []session.Listener
 	// Dial connects to a broker's peer address, presenting this broker's certificate.
 	Dial func(ctx context.Context, node control.Node) (session.Conn, error)
 	// DialClient connects to a broker's client address, to forward publishes.
@@ -74,7 +76,8 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true,
 			Relay: b.LocalToken("", token.Grant{}),
 		},
-		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
+		Cluster: cluster, Listeners: append([]session.Listener{p.Listener}, p.MoreListeners...),
+		Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
 		Refused: meter.On(b.cfg.Registerer).Counter("margay_peers_refused_total",
 			"Connections on the peer port that had a valid certificate but came from no registered broker of this cluster."),
 	}

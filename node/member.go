@@ -43,7 +43,7 @@ type Cluster struct {
 	// PeerAdvertise is the HOST or HOST:PORT that other brokers dial. The default is PeerListen, with
 	// the host advertised to clients in place of a wildcard.
 	PeerAdvertise string
-	// PeerTLS selects TLS over TCP instead of QUIC between brokers. All brokers must agree.
+	// PeerTLS selects TLS over TCP instead of QUIC for the links to brokers that also have it.
 	PeerTLS bool
 	// TokenGrace is how long after its expiry a token is still accepted while the control
 	// plane is unreachable. Zero disables the grace.
@@ -156,7 +156,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	self := control.Node{
 		ID: m.Name, Address: n.address, Rack: m.Rack,
-		PeerAddress: advertised(m.PeerAdvertise, m.peers.listener.Addr().String(), hostOf(n.address)),
+		PeerAddress: advertised(m.PeerAdvertise, m.peers.listeners[0].Addr().String(), hostOf(n.address)),
 		Incarnation: incarnation,
 	}
 	registration := agent.Config{
@@ -181,7 +181,8 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}, func() float64 { return float64(m.cert.Expires().Unix()) }))
 	cfg.ControlPlane = m.agent
 	cfg.Peers = &broker.Peers{
-		Incarnation: self.Incarnation, Listener: m.peers.listener, Dial: m.peers.dialPeer,
+		Incarnation: self.Incarnation, Listener: m.peers.listeners[0], MoreListeners: m.peers.listeners[1:],
+		Dial:       m.peers.dialPeer,
 		DialClient: m.peers.dialClient, CatalogCurrent: m.agent.CatalogCurrent, TokenGrace: m.TokenGrace, Boot: m.Boot,
 		CatalogVouched: m.agent.CatalogVouched,
 		CopyRate:       m.CopyRate, Outage: m.agent.Outage,

@@ -137,16 +137,11 @@ func (n *node) probePorts(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("listen for other nodes (cluster.control_listen): %w", err)
 	}
 	defer control.Close() //nolint:errcheck // only a probe
-	var peers interface{ Close() error }
-	if address := cmp.Or(m.PeerListen, defaultPeerAddress(n.cfg.Listen)); m.PeerTLS {
-		peers, err = n.cfg.Sockets.Listen(ctx, "tcp", address)
-	} else {
-		peers, err = n.cfg.Sockets.ListenPacket(ctx, "udp", address)
-	}
+	peers, err := listenForPeers(ctx, n.cfg.Sockets, cmp.Or(m.PeerListen, defaultPeerAddress(n.cfg.Listen)), m.PeerTLS)
 	if err != nil {
 		return "", fmt.Errorf("listen for other brokers (cluster.peer_listen): %w", err)
 	}
-	return control.Addr().String(), peers.Close()
+	return control.Addr().String(), peers.close()
 }
 
 // memberAddress implements [controlplane.Config.MemberAddress].

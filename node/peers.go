@@ -8,12 +8,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"io"
 	"net"
 	"strconv"
 
 	"margay.dev/broker"
 	"margay.dev/controlplane/identity"
+	"margay.dev/node/internal/fallback"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
@@ -28,14 +28,14 @@ type Dialer interface {
 // peerNetwork accepts and dials the connections between brokers.
 type peerNetwork struct {
 	cert   *identity.Node
-	tcp    bool
+	tcp    bool      // TLS over TCP is used with the peers that accept it
 	dialer Dialer    // nil for the operating system's
 	verify *verifier // nil unless the node has joined
 
 	session     session.Config
 	clientRoots *x509.CertPool // with the cluster's CA, verifies the certificates that brokers present to clients
-	socket      io.Closer
-	listener    session.Listener
+	sockets     clientSockets
+	listeners   []session.Listener // on the same port number
 }
 
 func defaultPeerAddress(listen string) string {
@@ -61,23 +61,35 @@ func (p *peerNetwork) listen(ctx context.Context, n *node, address string, reset
 	p.session = broker.PeerSession()
 	p.session.Logger, p.session.Stats = n.cfg.Logger, &session.Stats{}
 	registerTransport(n.registry, map[string]*session.Stats{"peer": p.session.Stats})
-	if p.tcp {
-		socket, err := n.cfg.Sockets.Listen(ctx, "tcp", address)
-		if err == nil {
-			p.socket, p.listener = socket, session.ListenTLS(socket, p.listenerTLS(), p.session)
-		}
+	if p.sockets, err = listenForPeers(ctx, n.cfg.Sockets, address, p.tcp); err != nil {
 		return err
 	}
-	socket, err := n.cfg.Sockets.ListenPacket(ctx, "udp", address)
-	if err != nil {
-		return err
+	if p.sockets.tcp != nil {
+		p.listeners = append(p.listeners, session.ListenTLS(p.sockets.tcp, p.listenerTLS(), p.session))
+	}
+	if p.sockets.udp == nil {
+		n.cfg.Logger.Warn("the peer port is in use for UDP, so only brokers with cluster.peer_transport tls can connect", "address", address)
+		return nil
 	}
 	// With a shared key, the client port would reveal the reset tokens of peer connections.
 	cfg := p.session
 	cfg.ResetKey = new(sha256.Sum256(append([]byte(broker.PeerALPN), resetKey[:]...)))
-	p.socket = socket
-	p.listener, err = session.ListenQUIC(socket, p.listenerTLS(), cfg)
+	quic, err := session.ListenQUIC(p.sockets.udp, p.listenerTLS(), cfg)
+	if err == nil {
+		p.listeners = append(p.listeners, quic)
+	}
 	return err
+}
+
+// listenForPeers binds the peer port. A broker that prefers TCP also accepts QUIC, for the peers that do
+// not. It starts without that if it must, as earlier releases did.
+func listenForPeers(ctx context.Context, sockets Sockets, address string, tcp bool) (clientSockets, error) {
+	s, err := listenForClients(ctx, sockets, address, tcp)
+	if err != nil && tcp {
+		s = clientSockets{}
+		s.tcp, err = sockets.Listen(ctx, "tcp", address)
+	}
+	return s, err
 }
 
 // dialPeer verifies the broker's name, not its host, so one broker cannot stand in for another.
@@ -96,25 +108,31 @@ func (p *peerNetwork) dialClient(ctx context.Context, address string) (session.C
 }
 
 func (p *peerNetwork) dial(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {
-	switch {
-	case p.tcp && p.dialer != nil:
-		return session.DialTLS(ctx, func(ctx context.Context, address string) (net.Conn, error) {
-			return p.dialer.DialContext(ctx, "tcp", address)
-		}, address, t, cfg)
-	case p.tcp:
-		return session.DialTLS(ctx, nil, address, t, cfg)
-	case p.dialer != nil:
-		return p.dialer.DialQUIC(ctx, address, t, cfg)
+	overQUIC := func(ctx context.Context) (session.Conn, error) {
+		if p.dialer != nil {
+			return p.dialer.DialQUIC(ctx, address, t, cfg)
+		}
+		return session.DialQUIC(ctx, nil, address, t, cfg)
 	}
-	return session.DialQUIC(ctx, nil, address, t, cfg)
+	if !p.tcp {
+		return overQUIC(ctx)
+	}
+	var dialTCP session.NetDial
+	if p.dialer != nil {
+		dialTCP = func(ctx context.Context, address string) (net.Conn, error) {
+			return p.dialer.DialContext(ctx, "tcp", address)
+		}
+	}
+	overTCP := func(ctx context.Context) (session.Conn, error) { return session.DialTLS(ctx, dialTCP, address, t, cfg) }
+	return fallback.Dial(ctx, overTCP, overQUIC, func(cause error) {
+		p.session.Logger.Warn("a link to another broker uses QUIC: set cluster.peer_transport tls there too, and open its port for TCP",
+			"address", address, "cause", cause)
+	})
 }
 
 func (p *peerNetwork) close() (err error) {
-	if p.listener != nil {
-		err = closed(p.listener.Close())
+	for _, l := range p.listeners {
+		err = errors.Join(err, closed(l.Close()))
 	}
-	if p.socket != nil {
-		err = errors.Join(err, closed(p.socket.Close()))
-	}
-	return err
+	return errors.Join(err, p.sockets.close())
 }

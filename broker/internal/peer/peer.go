@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/host"
 	"margay.dev/wire/control"
@@ -42,12 +43,12 @@ type Hello struct {
 
 // Mesh keeps a broker connected to its peers. All exported fields are required.
 type Mesh struct {
-	Self     Hello
-	Cluster  *host.Cluster
-	Listener session.Listener
-	Dial     func(context.Context, control.Node) (session.Conn, error)
-	Logger   *slog.Logger
-	Refused  prometheus.Counter // accepted connections whose hello was refused
+	Self      Hello
+	Cluster   *host.Cluster
+	Listeners []session.Listener
+	Dial      func(context.Context, control.Node) (session.Conn, error)
+	Logger    *slog.Logger
+	Refused   prometheus.Counter // accepted connections whose hello was refused
 
 	dialing sync.Map // nodes with a connection or an attempt in progress
 	logged  sync.Map // node name, or "" for all refusals, to the time of its last log line
@@ -62,16 +63,22 @@ func (m *Mesh) RelayToken(node string) (token string, met bool) {
 	return token, met
 }
 
-// Run dials and accepts connections and ticks the cluster until ctx ends or the listener fails. It
+// Run dials and accepts connections and ticks the cluster until ctx ends or a listener fails. It
 // returns after all of its connections are closed.
 func (m *Mesh) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	accepting, ctx := errgroup.WithContext(ctx)
 	running.Go(func() { m.tick(ctx, &running) })
+	for _, l := range m.Listeners {
+		accepting.Go(func() error { return m.accept(ctx, l, &running) })
+	}
+	return accepting.Wait()
+}
+
+func (m *Mesh) accept(ctx context.Context, l session.Listener, running *sync.WaitGroup) error {
 	for {
-		conn, err := m.Listener.Accept(ctx)
+		conn, err := l.Accept(ctx)
 		if err != nil {
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil
