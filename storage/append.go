@@ -136,7 +136,7 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.sharesFlushes() {
-		s.unflushed.add(s.Size, end, batches)
+		s.unflushed.add(s.Size, end, l.twiceLimit(), batches)
 	}
 	l.advance(s, batches, c, complete, end)
 	return nil
@@ -146,6 +146,7 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 // on error.
 func (l *Disk) writeOrHold(s *seg, batches []batch.Batch) (int64, error) {
 	size := sizeOf(batches)
+	l.usualAppend.add(size)
 	l.preallocate(s, s.Size+size)
 	if l.holdsAppend(s, size) {
 		if err := s.h.file.hold(s.Size, batches); err != nil {

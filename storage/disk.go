@@ -29,6 +29,8 @@ type Disk struct {
 	holds         holds      // under dropping
 	noted         noted      // under flushing
 	journaled     bool       // some flushed bytes are durable only in the journal; under flushing
+	usualAppend   usualSize  // under writer
+	costWindow    uint64     // see [flushCosts.observe]
 
 	mu            sync.Mutex
 	segs          []*seg // oldest first; the last is written to

@@ -41,9 +41,11 @@ func (l *Disk) flush() (uint64, error) {
 		defer func() { <-l.o.Journal.permits }()
 	}
 
+	began := l.now()
 	if err := h.file.Sync(); err != nil {
 		return flushed, l.poisonWith(fmt.Errorf("flush %s: %w", segment.Name(s.Base), err))
 	}
+	l.observeFlush(l.now().Sub(began))
 	if !linked {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return flushed, l.poisonWith(fmt.Errorf("flush directory entry of %s: %w", segment.Name(s.Base), err))

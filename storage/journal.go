@@ -66,7 +66,7 @@ type JournalStats struct {
 // Journal makes the appends of many logs durable with one flush. Segments remain the log: the
 // journal is read only after an unclean stop or a failed flush. It is safe for concurrent use.
 //
-//  1. A log appends to its segment, and keeps a copy of the unflushed bytes if they are few. With
+//  1. A log appends to its segment, and keeps a copy of the unflushed bytes if they cost less than a flush. With
 //     [Disk.HoldSmallAppends], the segment's write may wait until step 3.
 //  2. If other logs are flushing too, [Disk.FlushShared] queues that copy as an entry. The first
 //     caller writes all queued entries as one frame and flushes it. If the journal is full or
@@ -89,6 +89,7 @@ type Journal struct {
 	flushing atomic.Int32 // logs in FlushShared
 	credit   atomic.Int32 // see sharingCredit
 	pause    atomic.Int32 // see refusalPause
+	costs    flushCosts
 
 	// io is held while the file is used. It is taken after a log's locks and before mu.
 	io      ioLock
@@ -255,6 +256,8 @@ func (j *Journal) withFile(f func()) {
 
 // add reports whether it made the entries durable. The caller holds their logs' flushing locks.
 func (j *Journal) add(entries ...pendingEntry) bool {
+	now := entries[0].log.now
+	began := now()
 	f := j.submit(func(f *frame) {
 		for _, p := range entries {
 			f.add(p.log, p.Entry)
@@ -264,8 +267,10 @@ func (j *Journal) add(entries ...pendingEntry) bool {
 	if f.err != nil || f.refused {
 		return false
 	}
+	took := now().Sub(began)
 	for _, p := range entries {
 		p.durable()
+		p.log.observeFlush(took)
 	}
 	return true
 }

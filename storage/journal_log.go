@@ -12,10 +12,6 @@ import (
 
 // This file is a log's side of the [Journal].
 
-// maxEntryBytes is the most that a log copies to the journal in one flush. Beyond it, writing the
-// bytes twice costs more than a flush of the segment.
-const maxEntryBytes = 64 << 10
-
 // unflushed is a copy of the newest segment's bytes after its last durable position. It is kept in
 // memory because, after a failed write-back, the file may no longer return them. Disk.mu guards it.
 type unflushed struct {
@@ -34,8 +30,8 @@ func (u *unflushed) upTo(end int64) []byte {
 }
 
 // add copies batches that were written at pos, unless that would leave a gap or exceed the limit.
-func (u *unflushed) add(pos, end int64, batches []batch.Batch) {
-	if end-u.from > maxEntryBytes {
+func (u *unflushed) add(pos, end, limit int64, batches []batch.Batch) {
+	if end-u.from > limit {
 		return
 	}
 	if pos != u.from && u.upTo(pos) == nil { // an entry must cover all bytes since the last flush

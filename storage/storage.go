@@ -142,7 +142,7 @@ type Options struct {
 	// FlushNote names the file that holds the log's [FlushNote], such as [Dir.Marker]. The log uses it
 	// only while it exists. If the name is empty, there is no note.
 	FlushNote string
-	// Clock paces the writes of the flush note. If it is nil, every flush is noted.
+	// Clock times flushes, and paces the writes of the flush note. If it is nil, every flush is noted.
 	Clock Clock
 	// Journal is that of the data directory, if Dir is a [Dir.ShardDir]. It must be set whenever the
 	// shard is opened, if ShareFlushes was ever set for it in this run.

@@ -9,10 +9,6 @@ const (
 	// flushes must outweigh writing the zeros and flushing their metadata once.
 	zeroRuns = 16
 	minZero  = 16 << 10
-	maxZero  = 1 << 20
-	// maxZeroRun is the largest append that triggers zeroing. Larger appends are limited by disk
-	// bandwidth, and zeros would double the bytes written.
-	maxZeroRun = maxZero / zeroRuns
 )
 
 var zeros [64 << 10]byte //nolint:gochecknoglobals // never written to
@@ -24,10 +20,10 @@ var zeros [64 << 10]byte //nolint:gochecknoglobals // never written to
 // Recovery treats trailing zeros like the end of the file. That is safe because every batch starts
 // with nonzero bytes, so a flushed batch is always visible.
 func (l *Disk) zeroAhead(s *seg, end, run int64) {
-	if !l.o.ZeroAhead || end < s.zeroed || run > maxZeroRun {
+	if !l.o.ZeroAhead || end < s.zeroed || run > l.twiceLimit() {
 		return
 	}
-	to := min(end+min(max(zeroRuns*run, minZero), maxZero), l.o.SegmentBytes)
+	to := min(end+max(zeroRuns*run, minZero), l.o.SegmentBytes)
 	if !l.preallocate(s, to) {
 		return // leave the remaining space for records
 	}

@@ -31,6 +31,11 @@ func journalRules() []mutation {
 			caught: by(tests, "TestHeldAppendsAreReadAndSurviveInTheJournal"),
 		},
 		{
+			name: "journal-takes-bulk", why: "The disk would get the bytes of a bulk load twice.",
+			file: "storage/flush_cost.go", old: "c.worth.Store(worthTwice(c.logs, c.quickest))", new: "c.worth.Store(worthTwice(1, c.quickest))",
+			caught: by("storage/storagetest", "TestBulkIsWrittenOnceAndSmallAppendsShareAgain"),
+		},
+		{
 			name: "journal-serves-a-lone-log", why: "A lone log would write its bytes twice and save no flush.",
 			file: "storage/journal.go",
 			old:  "flushing >= j.o.Sharers",
