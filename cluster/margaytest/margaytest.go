@@ -15,10 +15,13 @@
 package margaytest
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -76,6 +79,24 @@ func (l testLog) Write(p []byte) (int, error) {
 
 func (n *Node) start() {
 	n.t.Helper()
+	restart := n.info.Listen != ""
+	deadline := time.Now().Add(patience)
+	for {
+		err := n.tryStart()
+		if err == nil {
+			return
+		}
+		// While the node was stopped, the system may have lent its port to an outgoing connection.
+		if !restart || !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
+			n.t.Fatalf("start node: %v", err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// tryStart returns the error of a node that ends before it is ready.
+func (n *Node) tryStart() error {
+	n.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ready := make(chan node.Info, 1)
 	n.cancel, n.done = cancel, make(chan error, 1)
@@ -101,11 +122,12 @@ func (n *Node) start() {
 	case err := <-n.done:
 		cancel()
 		n.cancel = nil
-		n.t.Fatalf("start node: %v", err)
+		return cmp.Or(err, errors.New("it has stopped"))
 	case <-time.After(patience):
 		cancel()
 		n.t.Fatalf("the node was not ready within %v", patience)
 	}
+	return nil
 }
 
 // Stop shuts the node down gracefully and waits for it. It does nothing if the node is stopped.
