@@ -123,16 +123,16 @@ func kafkaTransactionRules() []mutation {
 			caught: by(system, "TestEndOffsetOfStateWaitsForThePredecessor"),
 		},
 		{
-			name: "kafka-transaction-passed-commits-anonymous-offsets",
+			name: "kafka-transaction-passed-commits-offsets-by-hand",
 			why:  "A successor that assigns by hand would resume after input whose state it lacks.",
-			file: groupSlots, old: "if s.Passed && committer == Anonymous {", new: "if false {",
-			caught: by(system, "TestPassedTransactionCommitsNoAnonymousOffsets"),
+			file: coordinator, old: "if committer == ByHand && c.record.Transaction.Passed {", new: "if false {",
+			caught: by(system, "TestPassedTransactionCommitsNoOffsetsByHand"),
 		},
 		{
 			name: "kafka-transaction-monitor-fails-each-new-id",
 			why:  "A processor that takes a new id after a failure would never commit while a monitor polls.",
-			file: openSlots, old: "err != nil || earlier.Committer == txn.Anonymous", new: "err != nil || earlier.Young",
-			caught: by(system, "TestPassedTransactionCommitsNoAnonymousOffsets"),
+			file: openSlots, old: "err != nil || earlier.Committer == txn.ByHand", new: "err != nil || earlier.Young",
+			caught: by(system, "TestPassedTransactionCommitsNoOffsetsByHand"),
 		},
 		{
 			name: "kafka-transaction-put-overtakes-a-reported-commit",

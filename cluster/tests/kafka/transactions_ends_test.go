@@ -149,7 +149,7 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 
 // The first transaction of a processor looks like a sink's, so an end offset passes it. A successor that
 // assigns its partitions by hand may then have restored its state without those records.
-func TestPassedTransactionCommitsNoAnonymousOffsets(t *testing.T) {
+func TestPassedTransactionCommitsNoOffsetsByHand(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	for _, topic := range []string{"in", "state"} {
@@ -167,7 +167,9 @@ func TestPassedTransactionCommitsNoAnonymousOffsets(t *testing.T) {
 	member.join("in")
 	expectCode(t, "a member's offsets", ofMember.sendOffset(member, "in", 1), nil)
 	ofMember.commit()
-	expectCode(t, "anonymous offsets", p.sendOffset(byHand, "in", 1), kerr.IllegalGeneration)
+	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch, Group: byHand.name}
+	code := p.settled(func() int16 { return p.call(3, add).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
+	expectCode(t, "a group without members", code, kerr.GroupAuthorizationFailed)
 	p.abort()
 
 	// End offsets now wait for the processor, even if it returns with another id.

@@ -82,25 +82,29 @@ func offsetsSize(offsets Offsets) (bytes int) {
 }
 
 // ChangeSlot opens or ends a transaction in a group. Opening creates the group if necessary, and fails with
-// INVALID_COMMIT_OFFSET_SIZE at a limit of the tenant. An end is never refused. It also returns in whose name
-// the producer sends offsets, if that is known and may be stored.
-func (s *Shard) ChangeSlot(ctx context.Context, n groupstore.Name, transactionalID string, c txn.Call) (txn.Committer, int16) {
+// INVALID_COMMIT_OFFSET_SIZE at a limit of the tenant. An end is never refused. An opening also returns the
+// committer, if the format version lets the transaction's coordinator store it.
+func (s *Shard) ChangeSlot(ctx context.Context, n groupstore.Name, transactionalID string, c txn.Change) (txn.Committer, int16) {
 	type result struct {
 		committer txn.Committer
 		code      int16
 	}
 	r, code := call(ctx, s, n, func(a *actor, respond func(result)) {
 		r := result{code: a.changeSlot(transactionalID, c)}
-		if s.store.HasFields() {
-			r.committer = a.transactions.slots.Committer(c.Change.Producer)
+		switch {
+		case c.State != batch.SlotOpen || !s.store.HasFields():
+		case a.core.Len() > 0:
+			r.committer = txn.Member
+		default:
+			r.committer = txn.ByHand
 		}
 		respond(r)
 	})
 	return r.committer, cmp.Or(code, r.code)
 }
 
-func (a *actor) changeSlot(transactionalID string, call txn.Call) int16 {
-	t, left, c := &a.transactions, a.account(), call.Change
+func (a *actor) changeSlot(transactionalID string, c txn.Change) int16 {
+	t, left := &a.transactions, a.account()
 	switch {
 	case c.State != batch.SlotOpen && !a.exists:
 		// The producer never got to send offsets. If the slot is opened late, it becomes overdue.
@@ -113,9 +117,6 @@ func (a *actor) changeSlot(transactionalID string, call txn.Call) int16 {
 	for p, o := range t.slots.Change(a.now, transactionalID, c) {
 		a.setOffset(p, &o)
 	}
-	if call.Passed {
-		t.slots.MarkPassed(c)
-	}
 	a.countSlots()
 	return errcode.None
 }
@@ -127,7 +128,7 @@ func (s *Shard) CommitInTransaction(ctx context.Context, n groupstore.Name, r tx
 		if code := t.slots.Admit(r); code != errcode.None {
 			return code
 		}
-		if code := a.admitMember(r.Producer, who, offsets); code != errcode.None {
+		if code := a.admitMember(who, offsets); code != errcode.None {
 			return code
 		}
 		pending := maps.Clone(offsets)
@@ -162,18 +163,8 @@ func (a *actor) mayHoldPending(before, after Offsets) bool {
 }
 
 // admitMember checks the consumer in whose name a producer commits, if it names one.
-func (a *actor) admitMember(producer int64, who group.Identity, offsets Offsets) int16 {
-	committer := txn.AsMember
+func (a *actor) admitMember(who group.Identity, offsets Offsets) int16 {
 	if who.ID == "" && who.InstanceID == "" && who.Generation < 0 {
-		committer = txn.Anonymous
-	}
-	if code := a.transactions.slots.AdmitCommitter(producer, committer); code != errcode.None {
-		a.shard.warn("a Kafka transaction's offsets are refused, because they name no group member and an end offset has left out "+
-			"its records: abort it and try again, and end offsets will wait for the producer",
-			"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group)
-		return code
-	}
-	if committer == txn.Anonymous {
 		return errcode.None
 	}
 	switch code := a.admitCommit(who, offsets); code {

@@ -15,7 +15,7 @@ func TestPendingOffsetsThatReplaceOthersAreBoundedAtTheTenantsLimit(t *testing.T
 	withRig(t, func(r *rig) {
 		change := func(producer int64, state batch.SlotState) {
 			c := txn.Change{Identity: txn.Identity{Producer: producer}, Number: 1, State: state}
-			_, code := r.ChangeSlot(r.t.Context(), readers, "id", txn.Call{Change: c})
+			_, code := r.ChangeSlot(r.t.Context(), readers, "id", c)
 			r.code("change the slot", code, errcode.None)
 		}
 		send := func(producer int64, metadata int) int16 {

@@ -23,8 +23,6 @@ type GroupSlot[P comparable, O any] struct {
 	// client that does not say.
 	Offsets map[P]O `json:"offsets,omitempty"`
 	Member  string  `json:"member,omitempty"`
-	// Passed is [Transaction.Passed]. It needs format version 4.
-	Passed bool `json:"passed,omitempty"`
 	// Ranks orders the offsets that several transactions have pending in one partition. One that was sent
 	// later has a higher rank. Most partitions have no entry.
 	Ranks map[P]int `json:"ranks,omitempty"`
@@ -38,8 +36,6 @@ type groupSlot[P comparable, O any] struct {
 	GroupSlot[P, O]
 	since time.Time // of the change, or of loading it
 	floor uint64    // the newest connection on which the producer has been seen in its epoch
-
-	committer Committer // of the last offsets that the producer has sent since the slot was loaded
 }
 
 // GroupSlots holds a consumer group's slots, which follow the rules of a shard's. The caller must store
@@ -122,32 +118,6 @@ func (g *GroupSlots[P, O]) Admit(r Request) int16 {
 	}
 	s.floor = r.Connection
 	return errcode.None
-}
-
-// MarkPassed applies [Call.Passed], after the call's change.
-func (g *GroupSlots[P, O]) MarkPassed(c Change) {
-	if s := g.slots[c.Producer]; s != nil && s.Change == c && !s.Passed {
-		s.Passed, g.unsaved[c.Producer] = true, true
-	}
-}
-
-// AdmitCommitter checks in whose name a producer sends offsets, after [GroupSlots.Admit] has accepted it.
-// Clients abort after the code, which tells them that their partitions may have another consumer.
-func (g *GroupSlots[P, O]) AdmitCommitter(producer int64, committer Committer) int16 {
-	s := g.slots[producer]
-	s.committer = committer
-	if s.Passed && committer == Anonymous {
-		return errcode.IllegalGeneration
-	}
-	return errcode.None
-}
-
-// Committer returns what [GroupSlots.AdmitCommitter] has last seen of a producer, or "".
-func (g *GroupSlots[P, O]) Committer(producer int64) Committer {
-	if s := g.slots[producer]; s != nil {
-		return s.committer
-	}
-	return ""
 }
 
 // Add adds offsets to the transaction of a producer that [GroupSlots.Admit] has just accepted.

@@ -26,7 +26,7 @@ type Standing struct {
 	Passed bool `json:"passed,omitempty"`
 	// Young is set if the transaction began less than [UsualDuration] ago.
 	Young bool `json:"young,omitempty"`
-	// Committer is [Record.Committer]. A group reports it too, when it ends a slot.
+	// Committer is [Record.Committer]. A group reports it too, when it opens a slot.
 	Committer Committer `json:"committer,omitempty"`
 
 	// These reply to a question about a group instead.
@@ -82,7 +82,7 @@ func (s Standing) EndWait(compacted bool) EndWait {
 		return UntilEnd
 	case s.HasGroup:
 		return UntilEnd
-	case s.Committer == Anonymous: // passing it would fail each transaction during which a monitor polls
+	case s.Committer == ByHand: // passing it would fail each transaction during which a monitor polls
 		return UntilEnd
 	case s.Young && !s.Passed: // spares most first transactions that failure
 		return UntilEnd

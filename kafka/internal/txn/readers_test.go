@@ -22,33 +22,28 @@ func TestStreamsGroup(t *testing.T) {
 	}
 }
 
-func TestPassSurvivesTheCoordinatorAndTheGroup(t *testing.T) {
-	id := Identity{5, 3}
-	c := Load(now, Start{Record: &Record{Identity: id, Transaction: Transaction{Identity: id, Number: 9, State: Ongoing}}})
-	c.Effects()
-	c.Pass(5, 9)
-	c = Load(now, Start{Record: c.Effects().Store})
-	c.Add(now, Request{Identity: id}, []Participant{{Group: "g"}})
-	opening := c.Effects().Calls[0]
-	if !opening.Passed {
-		t.Fatalf("the group is told %+v", opening)
-	}
-
-	g := LoadGroupSlots[int, int](now, nil)
-	g.Change(now, "id", opening.Change)
-	g.MarkPassed(opening.Change)
-	g = LoadGroupSlots(now, g.Unsaved())
-	if code := g.AdmitCommitter(5, Anonymous); code != errcode.IllegalGeneration {
-		t.Errorf("anonymous offsets get code %d", code)
-	}
-	g.Change(now, "id", Change{Identity: id, Number: 10})
-	g.MarkPassed(opening.Change) // a late copy of the call
-	if code := g.AdmitCommitter(5, Anonymous); code != errcode.None {
-		t.Errorf("the next transaction's offsets get code %d", code)
+func TestPassedTransactionAddsOnlyAGroupWithMembers(t *testing.T) {
+	for committer, want := range map[Committer]int16{Member: errcode.None, ByHand: errcode.GroupAuthorizationFailed} {
+		id := Identity{5, 3}
+		c := Load(now, Start{Record: &Record{Identity: id, Transaction: Transaction{Identity: id, Number: 9, State: Ongoing}}})
+		c.Effects()
+		c.Pass(5, 9)
+		c = Load(now, Start{Record: c.Effects().Store}) // the coordinator moves
+		for range 2 {                                   // the client may have missed the first response
+			c.Add(now, Request{Identity: id}, []Participant{{Group: "g"}})
+			effects := c.Effects()
+			for _, call := range effects.Calls {
+				c.Opened(call, committer)
+				effects = c.Effects()
+			}
+			if got := append(effects.Early, effects.Responses...); len(got) != 1 || got[0].Code != want {
+				t.Errorf("%s: the responses are %+v, want code %d", committer, got, want)
+			}
+		}
 	}
 }
 
-// A group's slot is open already, so the group would not learn of the pass.
+// The producer may have sent its offsets already.
 func TestTransactionWithAGroupIsNotPassed(t *testing.T) {
 	id := Identity{5, 3}
 	ongoing := Transaction{Identity: id, Number: 9, State: Ongoing, Participants: []Participant{{Group: "g"}}}

@@ -101,19 +101,19 @@ type Record struct {
 	// it asked for the change itself and may have missed the response, or its transaction timed out.
 	Previous    *Identity   `json:"previous,omitempty"`
 	Transaction Transaction `json:"transaction,omitzero"`
-	// Committer describes the last offsets that the id has sent. It needs format version 4.
+	// Committer describes the last group that the id has added. It needs format version 4.
 	Committer Committer `json:"committer,omitempty"`
 }
 
-// Committer says in whose name a producer sends offsets. It is empty if that is unknown.
+// Committer says how a producer's consumer gets its partitions. It is empty if that is unknown.
 type Committer string
 
 // The committers.
 const (
-	// AsMember offsets name a member and its generation, so the group refuses them after a rebalance.
-	AsMember Committer = "member"
-	// Anonymous offsets name no member, so nothing stops the producer when a successor starts.
-	Anonymous Committer = "anonymous"
+	// Member means that the group has members, whose generation or transactional id fences them.
+	Member Committer = "member"
+	// ByHand means that the group has none, so nothing stops the producer when a successor starts.
+	ByHand Committer = "by_hand"
 )
 
 // State returns the state that Kafka would report for the id.

@@ -83,8 +83,6 @@ type Change struct {
 type Call struct {
 	Participant Participant
 	Change      Change
-	// Passed is [Transaction.Passed] in the opening of a group's slot.
-	Passed bool
 }
 
 // Effects lists what the shell must do after some events, in this order.
@@ -366,22 +364,34 @@ func (c *Coordinator) Outcome(now time.Time, producer int64, number uint64, to a
 	c.effects.Responses = append(c.effects.Responses, Response{To: to, Standing: standing})
 }
 
-// Pass records that an end offset is about to leave out a transaction's records. Its groups then refuse
-// [Anonymous] offsets, which could take a successor past input whose state it has not restored. Pass does
-// nothing if the end offset must wait instead, so the caller must check the [Coordinator.Outcome] next.
+// Pass records that an end offset is about to leave out a transaction's records; see [Coordinator.Opened].
+// It does nothing if the end offset must wait instead, so the caller must check [Standing.Passed] next.
 func (c *Coordinator) Pass(producer int64, number uint64) {
 	t := &c.record.Transaction
-	// A group learns of it only when its slot opens.
-	if t.is(producer, number) && t.State == Ongoing && !t.hasGroup() && c.record.Committer != Anonymous && !t.Passed {
+	// With a group, it is too late to refuse the offsets.
+	if t.is(producer, number) && t.State == Ongoing && !t.hasGroup() && !t.Passed {
 		t.Passed, c.unsaved = true, true
 	}
 }
 
-// Learn records what a group has reported about the id's offsets.
-func (c *Coordinator) Learn(committer Committer) {
-	if c.exists && committer != "" && committer != c.record.Committer {
+// Opened is [Coordinator.Done] for a group that has opened its slot and reported the committer. A passed
+// transaction's offsets could take a successor past input whose state it has not restored. If nothing
+// else fences the producer, Opened therefore acts as [Coordinator.Refused], and returns false.
+//
+// The offsets themselves cannot be refused: aiokafka cannot abort after that, and kafka-python hangs.
+func (c *Coordinator) Opened(call Call, committer Committer) bool {
+	if !c.awaits(call) {
+		return true
+	}
+	if committer != c.record.Committer {
 		c.record.Committer, c.unsaved = committer, true
 	}
+	if committer == ByHand && c.record.Transaction.Passed {
+		c.Refused(call)
+		return false
+	}
+	c.Done(call)
+	return true
 }
 
 // Expire aborts a transaction before its timeout, with the same effects. It does nothing if the
@@ -435,9 +445,7 @@ func (c *Coordinator) call(participants []Participant) {
 		if _, made := c.calls[p.key()]; !made {
 			c.calls[p.key()] = false
 			c.undone++
-			call := Call{Participant: p, Change: c.change()}
-			call.Passed = c.record.Transaction.Passed && p.Group != "" && call.Change.State == batch.SlotOpen
-			c.effects.Calls = append(c.effects.Calls, call)
+			c.effects.Calls = append(c.effects.Calls, Call{p, c.change()})
 		}
 	}
 }

@@ -211,11 +211,11 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 		committer, err := a.shard.cfg.Deliver(ctx, a.name, call)
 		<-attempts
 		switch {
+		case err == nil && committer != "":
+			a.mailbox.Post(func(_ context.Context, a *actor) { a.opened(call, committer) })
+			return
 		case err == nil:
-			a.finishCall(call, func(c *txn.Coordinator, call txn.Call) {
-				c.Learn(committer)
-				c.Done(call)
-			})
+			a.finishCall(call, (*txn.Coordinator).Done)
 			return
 		case call.Change.State == batch.SlotOpen && errors.Is(err, code.ProducersFull):
 			// Kafka's responses have no field for the reason.
@@ -235,6 +235,15 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 // finishCall passes a call's result to the core, on the actor's goroutine.
 func (a *actor) finishCall(call txn.Call, result func(*txn.Coordinator, txn.Call)) {
 	a.mailbox.Post(func(_ context.Context, a *actor) { result(a.core, call) })
+}
+
+// opened passes a group's reply to the core.
+func (a *actor) opened(call txn.Call, committer txn.Committer) {
+	if !a.core.Opened(call, committer) {
+		a.shard.cfg.Warn("a Kafka transaction may not commit offsets, because an end offset has left out its records and "+
+			"its group has no members: abort it and try again, and end offsets will wait for it",
+			a.attributes("group", call.Participant.Group)...)
+	}
 }
 
 func (a *actor) warnOfCall(msg string, call txn.Call, err error) {

@@ -38,7 +38,7 @@ type Config struct {
 	Index uint32 // of the shard
 	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
 	// or is known to be deleted. If a limit keeps it from opening a slot, the error is [code.ProducersFull].
-	// A group may also report the id's committer.
+	// A group that opens a slot may also report the committer.
 	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error)
 	// MaxTimeout is the longest timeout that a producer may ask for.
 	MaxTimeout time.Duration

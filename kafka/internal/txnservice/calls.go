@@ -35,9 +35,8 @@ type listenerCall struct {
 	Change txn.Change      `json:"change"`
 	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
 	Expire bool `json:"expire,omitempty"`
-	// Passed is [txn.Call.Passed] for a group, and asks a coordinator for [txn.Coordinator.Pass] first. It
-	// needs format version 4.
-	Passed bool `json:"passed,omitempty"`
+	// Pass asks the coordinator for [txn.Coordinator.Pass] first. It needs format version 4.
+	Pass bool `json:"pass,omitempty"`
 	// AskSettled makes ID the name of a group, and asks only for the state of that. Some releases
 	// ignore it, and report a transaction that they do not know.
 	AskSettled bool `json:"ask_settled,omitempty"`
@@ -55,7 +54,7 @@ func (c *listenerCall) receiver() groupstore.Name {
 // Deliver implements txncoordinator.Config.Deliver.
 func (t *Service) Deliver(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error) {
 	if group := call.Participant.Group; group != "" {
-		reply, err := t.callListener(ctx, listenerCall{ID: id, Group: group, Change: call.Change, Passed: call.Passed})
+		reply, err := t.callListener(ctx, listenerCall{ID: id, Group: group, Change: call.Change})
 		return reply.Committer, err
 	}
 	return "", t.deliverToShard(ctx, id, call.Participant, call.Change)
@@ -112,10 +111,10 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 		reply.Settled = described.State != group.Preparing && described.State != group.Completing
 		reply.HasMembers = described.State != "" && described.State != group.Empty
 	case call.Group != "":
-		reply.Committer, failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, txn.Call{Change: call.Change, Passed: call.Passed})
+		reply.Committer, failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
 	default:
 		reply, failure = led.Transactions.Outcome(ctx, call.ID, txncoordinator.Question{
-			Producer: call.Change.Producer, Number: call.Change.Number, Expire: call.Expire, Pass: call.Passed,
+			Producer: call.Change.Producer, Number: call.Change.Number, Expire: call.Expire, Pass: call.Pass,
 		})
 	}
 	switch failure {

@@ -119,34 +119,34 @@ func (t *Service) classify(ctx context.Context, a *awaitedSlot, compacted bool) 
 		reply, err := t.callListener(ctx, listenerCall{ID: name, AskSettled: true})
 		switch {
 		case err != nil || !reply.Settled: // if the group's coordinator is moving, the members may be joining too
-			return txn.NoWait, nil
-		case reply.HasMembers && compacted && !a.hasStaged:
-			return txn.UntilEndOrBatch, nil
-		case reply.HasMembers: // Streams fences by generation or by id, so a refusal would only harm it
-			return txn.NoWait, nil
+			return t.pass(ctx, a)
+		case reply.HasMembers && !compacted: // no state
+			return t.pass(ctx, a)
+		case reply.HasMembers:
+			next = txn.UntilEndOrBatch
 		case compacted:
 			next = max(next, txn.UntilEndOrBatch)
 		}
 	}
-	if next == txn.Pass || next == txn.UntilEndOrBatch && a.hasStaged {
-		return t.pass(ctx, a, standing)
-	}
-	return next, nil
-}
-
-// pass has a slot's coordinator store that the end offset leaves it out. It returns what remains to wait for.
-func (t *Service) pass(ctx context.Context, a *awaitedSlot, standing txn.Standing) (txn.EndWait, error) {
-	if !t.Catalog.HasFields() { // the fact cannot be stored yet
-		return txn.NoWait, nil
+	if next == txn.UntilEnd || next == txn.UntilEndOrBatch && !a.hasStaged {
+		return next, nil
 	}
 	// A processor that takes a new id after each failure would otherwise be refused every time.
 	if last, found := t.passed.get(a.Shard); found && last.id != a.slot.id && standing.Committer == "" {
 		earlier, err := t.callListener(ctx, listenerCall{ID: last.id, Change: last.call.Change})
-		if err != nil || earlier.Committer == txn.Anonymous {
+		if err != nil || earlier.Committer == txn.ByHand {
 			return txn.UntilEnd, err
 		}
 	}
-	standing, err := t.callListener(ctx, listenerCall{ID: a.slot.id, Change: a.slot.call.Change, Passed: true})
+	return t.pass(ctx, a)
+}
+
+// pass has a slot's coordinator store that the end offset leaves it out. It returns what remains to wait for.
+func (t *Service) pass(ctx context.Context, a *awaitedSlot) (txn.EndWait, error) {
+	if !t.Catalog.HasFields() { // the fact cannot be stored yet
+		return txn.NoWait, nil
+	}
+	standing, err := t.callListener(ctx, listenerCall{ID: a.slot.id, Change: a.slot.call.Change, Pass: true})
 	switch {
 	case err != nil:
 		return 0, err
