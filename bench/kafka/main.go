@@ -77,6 +77,8 @@ type result struct {
 	// FetchedPerProduced divides the bytes of one consumer's Fetch responses by those of the producers'
 	// records, after their compression.
 	FetchedPerProduced float64 `json:"fetched_per_produced,omitempty"`
+	// DiskPerByte is what each broker has written to its disk for one byte of values, or 0 if unknown.
+	DiskPerByte float64 `json:"disk_per_byte,omitempty"`
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
@@ -107,11 +109,13 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 		r.System = name
 		r.Server = sys.serverUse(r)
 	}
+	disk := sys.diskPerByte()
 	if err := errors.Join(err, sys.Close()); err != nil {
 		return fmt.Errorf("measure topic %s: %w", sys.topic, err)
 	}
 	return json.NewEncoder(out).Encode(result{
 		Result:             r,
+		DiskPerByte:        disk,
 		RecordsPerBatch:    float64(sys.written.records.Load()) / float64(max(sys.written.batches.Load(), 1)),
 		FetchedPerProduced: float64(sys.fetched.bytes.Load()) / float64(max(sys.written.bytes.Load()*int64(o.spec.Subscribers), 1)),
 	})

@@ -3,14 +3,17 @@
 package main
 
 import (
+	"slices"
+
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
 )
 
 // The cells of the Kafka rows: Margay's listener, and the cluster that -kafka names.
 const (
-	listenerCell = "margay-kafka"
-	clusterCell  = "kafka"
+	listenerCell    = "margay-kafka"
+	listenerTLSCell = "margay-kafka-tls" // with TLS between the brokers
+	clusterCell     = "kafka"
 )
 
 // kafka returns the rows that franz-go drives, with three replicas and acks=all.
@@ -27,7 +30,7 @@ func (p planner) kafka() []row {
 		p.kafkaRow("kafka-1", "Produce 128 B, one partition", one),
 		p.kafkaRow("kafka-12", "Produce 128 B, 12 partitions", spread("pub", 12, 128)),
 		p.kafkaRow("kafka-linger", "Produce 128 B, 12 partitions, 5 ms linger", spread("pub", 12, 128), "-linger", "5ms"),
-		p.kafkaRow("kafka-1k", "Produce 1 KiB, 12 partitions", spread("pub", 12, 1024)),
+		p.kafkaBulk(),
 		p.kafkaRow("kafka-snappy", "Produce 128 B, 12 partitions, snappy", spread("pub", 12, 128), "-compression", "snappy"),
 		p.kafkaRow("kafka-lz4", "Produce 1 KiB of JSON, 12 partitions, lz4", spread("pub", 12, 1024), "-json", "-compression", "lz4"),
 		p.kafkaRow("kafka-64", "Produce 128 B, 12 partitions, 64 producers, one in flight each", many),
@@ -37,6 +40,25 @@ func (p planner) kafka() []row {
 		p.kafkaFetchedBytes(),
 		p.kafkaTail(),
 	}
+}
+
+func peersOverTLS() []string { return []string{"-set", "cluster.peer_transport=tls"} }
+
+// kafkaBulk compares 12 partitions with one, and counts the bytes that reach the disk.
+func (p planner) kafkaBulk() row {
+	const id = "kafka-1k"
+	many := spread("pub", 12, 1024)
+	r := p.kafkaRow(id, "Produce 1 KiB, 12 partitions", many)
+	many.Duration, many.Warmup = p.duration, p.warmup
+	one := many
+	one.Shards, one.Keys = 1, 0
+	lone := rate("one-partition", "Margay, franz-go, one partition", p.MargayKafka(one), "")
+	lone.hasBaseline = true
+	written := func(o output) float64 { return o.Numbers["disk_per_byte"] }
+	more := named(r.Row, lone, p.kafkaCost("disk", "Bytes written per byte of values", "times", written, many))
+	more.cells = slices.Concat(r.cells, more.cells)
+	more.Claims = append(more.Claims, claim(id, listenerCell, "one-partition", "12 partitions over one", 0.8))
+	return more
 }
 
 // kafkaCost returns a cell of the listener whose value should be low.
@@ -92,7 +114,10 @@ func (p planner) kafkaRow(id, what string, l systems.Load, args ...string) row {
 	}
 	listener := rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), "")
 	listener.hasBaseline = true
-	cells := []cell{listener}
+	overTLS := rate(listenerTLSCell, "Margay, franz-go, TLS between brokers", p.MargayKafka(l, slices.Concat(args, peersOverTLS())...), "")
+	overTLS.hasBaseline = true
+	cells := []cell{listener, overTLS}
+	r.Claims = append(r.Claims, also(claim(id, listenerTLSCell, listenerCell, "TLS over QUIC between brokers", 1)))
 	if len(args) == 0 {
 		l.Transport = "tls"
 		cells = append(cells, rate(mt, "Margay, native client, TLS", p.MargayCluster(l), ""))

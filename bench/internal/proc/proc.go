@@ -59,6 +59,19 @@ func RSS(pid int) int64 {
 	return 0
 }
 
+// Written returns the bytes that a process has caused to be sent to disks. A page counts each time that
+// it becomes dirty.
+func Written(pid int) int64 {
+	b, err := os.ReadFile(path(pid, "io"))
+	if err != nil {
+		return 0
+	}
+	var n int64
+	_, rest, _ := strings.Cut(string(b), "\nwrite_bytes:")
+	_, _ = fmt.Sscan(rest, &n) // zero if the field is missing
+	return n
+}
+
 func path(pid int, name string) string {
 	if pid == 0 {
 		return "/proc/self/" + name
