@@ -62,13 +62,13 @@ func TestConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
 	}{
 		{"", "kgo", 12, "zstd none"},
 		{"", "kgo", 9, "gzip none"},
-		{"", "librdkafka", 11, "gzip none"},
+		{"", "librdkafka", 11, "lz4 none"},
 		{"", "unheard-of", 12, "none none"},
 		{"compression.type=uncompressed", "kgo", 12, "none none"},
 		{"compression.type=snappy", "kgo", 12, "snappy snappy"},
 		{"compression.type=lz4", "apache-kafka-java", 12, "lz4 lz4"},
 		{"compression.type=lz4", "kafka-python", 10, "gzip gzip"},
-		{"compression.type=zstd", "librdkafka", 11, "gzip gzip"},
+		{"compression.type=zstd", "librdkafka", 11, "lz4 lz4"},
 		{"compression.type=gzip", "", 12, "none none"},
 		{"compression.type=zstd margay.consumer.codecs=zstd", "librdkafka", 11, "zstd zstd"},
 		{"margay.consumer.codecs=snappy,lz4", "", 4, "lz4 none"},
@@ -96,23 +96,6 @@ func TestCompressionTypeCompressesWhatIsStored(t *testing.T) {
 	expectCode(t, "alter", c.alter("t", "compression.type", "producer"), nil)
 	if got := c.fetchCodecs(12, "t", 0, 1); got != "zstd" {
 		t.Errorf("the batch is sent with %s, as if it were stored uncompressed", got)
-	}
-}
-
-func TestConsumerThatCannotPassGzipGetsAnotherCodec(t *testing.T) {
-	t.Parallel()
-	s := startNode(t, local.KafkaDev)
-	s.createTopic("t", 1)
-	s.produceFilled("t", 600_000, "zstd", "zstd") // one fits in a response
-	for want, offsets := range map[string][]int64{"gzip lz4 lz4": {0, 0, 1}, "gzip gzip gzip": {0, 1, 0}} {
-		c := s.dialWith("librdkafka")
-		var got []string
-		for _, offset := range offsets {
-			got = append(got, c.fetchCodecs(11, "t", offset, offset+1))
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("fetches at %v got %v, want %s", offsets, got, want)
-		}
 	}
 }
 

@@ -67,20 +67,13 @@ func OfSoftware(name string) Set {
 	case name == "apache-kafka-java":
 		// Its snappy and zstd need native libraries, which fail to load if /tmp is read-only or noexec.
 		return SetOf(Gzip, LZ4)
-	case IsLibrdkafka(name):
-		// zstd is an option of the build, which the Rust binding leaves off by default. zlib is optional
-		// too, but builds without it are rare, and only gzip comes near zstd's size. A connection
-		// therefore drops gzip if its consumer does not get past the first such batch.
-		return SetOf(Gzip, Snappy, LZ4)
+	case name == "librdkafka", strings.HasPrefix(name, "confluent-kafka-"):
+		// zlib and zstd are options of the build. gzip would be smaller, but a build without it fails.
+		return SetOf(Snappy, LZ4)
 	case name == "kafka-python":
 		return SetOf(Gzip)
 	}
 	return 0
-}
-
-// IsLibrdkafka reports whether a software name is that of librdkafka, or of a binding that renames it.
-func IsLibrdkafka(name string) bool {
-	return name == "librdkafka" || strings.HasPrefix(name, "confluent-kafka-")
 }
 
 // OfClientID returns the codecs of the library whose default client.id this is. It serves the

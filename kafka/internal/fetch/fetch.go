@@ -112,7 +112,6 @@ func (fr *Fetcher) fetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.Fe
 		}
 		if p.reader != nil {
 			p.reader.used = time.Now()
-			p.reader.sentGzip = p.records.saved > 0 && p.reader.codecs.Compressed == codec.Gzip
 		}
 		if p.out.ErrorCode == errcode.None && p.next > p.offset {
 			fr.positions.served(p.name, span{p.topic.ID, p.offset, p.next})
@@ -266,10 +265,8 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		return
 	}
 	limit := min(p.partitionLimit, int(f.requested))
-	if r != nil {
-		f.codecs.observe(r, p.offset)
-	}
-	codecs := topicconfig.CompressionOf(p.topic.Log).Choose(f.codecs.known(f.user.ClientID), f.version)
+	known := f.codecs | codec.OfClientID(f.user.ClientID)
+	codecs := topicconfig.CompressionOf(p.topic.Log).Choose(known, f.version)
 	if r == nil || !r.continues(p.offset, limit, codecs) {
 		f.closeReader(p.ref)
 		var err error

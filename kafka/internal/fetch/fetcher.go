@@ -33,6 +33,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/user"
@@ -102,7 +103,7 @@ type Fetcher struct {
 	user      *user.User
 	positions positions
 	session   session
-	codecs    consumerCodecs
+	codecs    codec.Set // that the client's library always has
 
 	wake    chan struct{} // signals that a subscription has a new frame, or has ended
 	readers map[control.ShardRef]*partitionReader
@@ -184,3 +185,6 @@ func (fr *Fetcher) Prepare() {
 		}
 	}
 }
+
+// SetSoftware records the name of the client's library, from its ApiVersions request.
+func (fr *Fetcher) SetSoftware(name string) { fr.codecs = codec.OfSoftware(name) }

@@ -39,7 +39,6 @@ type partitionReader struct {
 	// appendTimestamps is the topic's setting as of the last fetch.
 	appendTimestamps bool
 	codecs           codec.Choice // as of the last fetch
-	sentGzip         bool         // the last response had a gzip batch of this partition
 	used             time.Time    // when a fetch last used it
 	checked          time.Time    // when the broker last confirmed its lease
 	fetch            uint64       // the number of the last fetch that used it
