@@ -141,7 +141,7 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
-		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now,
+		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule,
 	})
 	b.keys.wall, b.keys.names = b.host.Wall, realNames{table}
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)

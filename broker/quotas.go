@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/router"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -25,6 +26,12 @@ func (b *Broker) QuotaUsage() []brokerapi.Usage { return b.quotas.Usage() }
 
 // ShareQuotas divides the quotas according to the usage of all other brokers.
 func (b *Broker) ShareQuotas(others []brokerapi.Usage) { b.quotas.Share(others) }
+
+// chargeSchedule implements [host.Config.ChargeSchedule]. A short delay remains as debt.
+func (b *Broker) chargeSchedule(log string, bytes int) *code.Error {
+	_, refused := b.quotas.Account(log).Publish(1, bytes, func() bool { return false })
+	return refused
+}
 
 // storageMeter measures the shards that this broker leads and that have a quota of stored bytes.
 type storageMeter struct {

@@ -166,6 +166,10 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 		return f.Log, f.Shard, true
 	case *wire.Browse:
 		return f.Log, f.Shard, true
+	case *wire.ScheduleCommand:
+		return f.Log, f.Shard, true
+	case *wire.ScheduleQuery:
+		return f.Log, f.Shard, true
 	case *wire.CursorList:
 		return f.Log, f.Shard, f.HasShard
 	case *wire.CursorDelete:

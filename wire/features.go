@@ -59,6 +59,8 @@ const (
 	FeatureStagedTimes Features = 1 << 25
 	// FeaturePostpone: SettlePostpone.
 	FeaturePostpone Features = 1 << 26
+	// FeatureSchedules: ScheduleCommand and ScheduleQuery.
+	FeatureSchedules Features = 1 << 27
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -124,6 +124,11 @@ const (
 	TypePlaced Type = 104
 
 	TypeNextRecord Type = 105
+
+	TypeScheduleCommand Type = 110
+	TypeScheduleDone    Type = 111
+	TypeScheduleQuery   Type = 112
+	TypeSchedules       Type = 113
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -154,6 +159,9 @@ var typeNames = [...]string{
 	TypeSlot: "slot", TypeListenerCall: "listener_call", TypeListenerReply: "listener_reply",
 	TypePlace: "place", TypePlaced: "placed",
 	TypeNextRecord: "next_record",
+
+	TypeScheduleCommand: "schedule_command", TypeScheduleDone: "schedule_done",
+	TypeScheduleQuery: "schedule_query", TypeSchedules: "schedules",
 }
 
 // Known reports whether this build knows the type.

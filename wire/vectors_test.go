@@ -107,6 +107,9 @@ type sample struct {
 }
 
 func samples() []sample {
+	nightly := ScheduleInfo{Name: "nightly", Next: 1_700_013_600_000_000, Last: 1_699_927_200_000_000, Ticks: 7, Settings: batch.ScheduleSettings{
+		Cron: "0 3 * * *", Zone: "Europe/Berlin", TTL: 3_600_000_000, Priority: 2, Headers: []byte("\x01\x01a\x01b"), Value: []byte("report"),
+	}}
 	log := batch.LogID{0: 0x01, 1: 0x23, 14: 0xfe, 15: 0xff}
 	limits := Limits{
 		MaxFrame: MaxFrame, MaxBatch: 8 << 20, MaxRecord: 8 << 20, MaxKey: 4096, MaxHeaders: 64,
@@ -252,6 +255,12 @@ func samples() []sample {
 		{"listener_reply", 26, &ListenerReply{Body: []byte("{}")}},
 		{"place", 27, &Place{Log: log, Shard: 2, Op: PlaceUndo}},
 		{"next_record", 28, &NextRecord{Log: log, Shard: 1, From: 41}},
+		{"schedule_command", 29, &ScheduleCommand{ID: [16]byte{1, 15: 2}, Log: log, Shard: 1, Op: ScheduleCreate, Name: "nightly", Settings: nightly.Settings}},
+		{"schedule_done", 29, &ScheduleDone{Created: true, Changed: true, Schedule: nightly}},
+		{"schedule_query", 30, &ScheduleQuery{Log: log, Shard: 1, After: "hourly", Limit: 100}},
+		{"schedules", 30, &Schedules{More: true, Schedules: []ScheduleInfo{
+			nightly, {Name: "sweep", Paused: true, Problem: "storage is full", Settings: batch.ScheduleSettings{Every: 60_000_000}},
+		}}},
 		{"placed", 27, &Placed{Scattered: true, Unexplained: 4}},
 		{"scatter", 23, &Scatter{Log: log}},
 		{"survey", 23, &Survey{Log: log, Shards: []uint32{0, 3}}},

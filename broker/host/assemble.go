@@ -18,8 +18,10 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
 	"margay.dev/broker/internal/timeindex"
+	"margay.dev/broker/internal/timetable"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -45,6 +47,8 @@ type shardFactory struct {
 	guard       *limitGuard
 	time        *brokertime.Clock
 	format      func() control.Format
+	charge      func(log string, bytes int) *code.Error // may be nil
+	zones       timetable.Zones
 	indexing    chan struct{} // bounds the log reads that build indexes
 	openings    atomic.Uint64 // counts shard openings in this process
 	connections atomic.Uint64 // see [Host.NextConnection]
@@ -56,7 +60,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
-		time: h.time, format: h.Format, indexing: make(chan struct{}, keysParallel),
+		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, indexing: make(chan struct{}, keysParallel),
 	}
 }
 
@@ -114,6 +118,11 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 
 	s.cfg.Read = s.log.ReadRecord
 	s.cfg.Fields = func() bool { return f.format() >= control.FormatFields }
+	s.cfg.Schedules = func() bool { return f.format() >= control.FormatSchedules }
+	s.cfg.Zone = f.zones.Load
+	if name := l.FullName(); f.charge != nil {
+		s.cfg.Charge = func(bytes int) *code.Error { return f.charge(name, bytes) }
+	}
 	if links.lease != nil {
 		set := links.lease.replicas()
 		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced

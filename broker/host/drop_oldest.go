@@ -16,6 +16,9 @@ func (r *retention) dropsOldest() bool {
 	return r.cfg.DropOldest && !r.cfg.Memory && r.log.Load() != nil
 }
 
+// hasRecords reports whether a round has records to store: publishes, or the tick of a schedule.
+func (s *Shard) hasRecords(r *round) bool { return len(r.publishes) > 0 || s.core.TickOwed(r.now) }
+
 // reclaim returns the event that frees the missing bytes, and some more for the next batches.
 func (r *retention) reclaim(missing int64) shard.Reclaim {
 	return shard.Reclaim{Segments: r.log.Load().ForCore(), Bytes: missing + r.store.space.Ahead()}

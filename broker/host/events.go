@@ -37,8 +37,11 @@ func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 
 // sizeOfEvent returns the bytes that an event counts against the inbox limit.
 func sizeOfEvent(e shard.Event) int {
-	if e, ok := e.(*shard.SetLast); ok {
+	switch e := e.(type) {
+	case *shard.SetLast:
 		return len(e.Batch)
+	case *shard.ChangeSchedule:
+		return e.Settings.Size()
 	}
 	return 0
 }
@@ -89,7 +92,7 @@ func fromClient(e shard.Event) bool {
 	switch e.(type) {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
-		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd:
+		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd, *shard.ChangeSchedule, *shard.ListSchedules:
 		return true
 	}
 	return false

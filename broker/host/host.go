@@ -33,6 +33,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -99,6 +100,9 @@ type Config struct {
 	// Boot is a monotonic clock that counts while the machine is suspended. It is optional. In a
 	// cluster, [ClusterConfig.Boot] replaces it.
 	Boot func() time.Duration
+	// ChargeSchedule counts a schedule, or one of its messages, against the quotas of the log with a full
+	// name, or returns their refusal. It runs on a shard's loop, and must not block. It is optional.
+	ChargeSchedule func(log string, bytes int) *code.Error
 }
 
 // Host runs the shards of one broker.

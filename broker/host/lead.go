@@ -96,7 +96,7 @@ func (r *Replica) runRound(s *Shard) {
 		limit = r.store.space.ReplicatedRound(maxRound)
 	}
 	round := s.beginRound(limit)
-	if len(round.publishes) > 0 && s.retention.dropsOldest() {
+	if s.hasRecords(&round) && s.retention.dropsOldest() {
 		r.dropOldest(s, round.now, sizeOf(round.publishes))
 	}
 	s.reportSpace(r.checkSpace(s))

@@ -9,8 +9,8 @@ import (
 )
 
 // LiveBytes estimates the size of the records that the shard still needs: a cache's current values,
-// a queue's unsettled messages, or a stream's retained records. Unlike the size of the files, it
-// falls as soon as records are deleted, settled or trimmed.
+// a queue's unsettled messages and schedules, or a stream's retained records. Unlike the size of the
+// files, it falls as soon as records are deleted, settled or trimmed.
 func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 	v, log := s.View(), s.log.Load()
 	switch {
@@ -23,7 +23,7 @@ func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 		if err := s.Ask(ctx, func(c *shard.Core) { unsettled = c.UnsettledBytes(s.log.Load().ForCore()) }); err != nil {
 			return 0, err
 		}
-		return unsettled, nil
+		return unsettled + v.ScheduleBytes, nil
 	}
 	var retained int64
 	for _, seg := range log.Segments() {

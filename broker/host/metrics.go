@@ -15,7 +15,7 @@ import (
 // metrics are the host's, summed over its shards: a label per shard would grow with the catalog.
 type metrics struct {
 	bytes, batches, deletedBytes, poisoned, repairedTails prometheus.Counter
-	expired, lasts, expiredKeys, relocated                prometheus.Counter
+	expired, lasts, ticks, expiredKeys, relocated         prometheus.Counter
 	shipped, promotions, truncations, rebuilds            prometheus.Counter
 	repairedSegments                                      prometheus.Counter
 	flushRecords, flushSeconds, openSeconds               prometheus.Histogram
@@ -60,6 +60,7 @@ func newMetrics(h *Host) *metrics {
 		poisoned:       on.Counter("margay_flush_failures_total", "Flushes that failed; each closes its shard and opens it again."),
 		repairedTails:  on.Counter("margay_repaired_tails_total", "Incomplete writes truncated during recovery."),
 		expired:        on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
+		ticks:          on.Counter("margay_schedule_ticks_total", "Ticks that schedules have pushed."),
 		lasts:          on.Counter("margay_last_records_published_total", "Last wills published after a lost connection."),
 		expiredKeys:    on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
 		relocated:      on.Counter("margay_carried_records_total", "Live records relocated by compaction."),
@@ -113,10 +114,11 @@ func (m *metrics) wrote(bytes int64, batches int) {
 	m.batches.Add(float64(batches))
 }
 
-// did counts the expiries and last wills of one step.
+// did counts the expiries, last wills and ticks of one step.
 func (m *metrics) did(eff *shard.Effects) {
 	m.expired.Add(float64(eff.CursorsExpired))
 	m.lasts.Add(float64(eff.LastsPublished))
+	m.ticks.Add(float64(eff.Ticks))
 	m.expiredKeys.Add(float64(eff.Expired))
 }
 

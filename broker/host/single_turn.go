@@ -35,7 +35,7 @@ func (s *Shard) turn() (ended bool) {
 // and the reason if the inbox is closed.
 func (s *Shard) runRound() (taken int, closed *code.Error) {
 	r := s.beginRound(maxRound)
-	if len(r.publishes) > 0 && s.retention.dropsOldest() {
+	if s.hasRecords(&r) && s.retention.dropsOldest() {
 		s.dropOldest(r.now, sizeOf(r.publishes))
 	}
 	s.reportSpace(s.retention.outOfSpace())

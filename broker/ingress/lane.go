@@ -91,7 +91,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
 		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
-		wire.TypeNextRecord:
+		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -132,6 +132,10 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return reply(l, h, body, &wire.Offsets{}, l.offsets)
 	case wire.TypeNextRecord:
 		return replyAsync(l, h, body, &wire.NextRecord{}, func(f *wire.NextRecord) (wire.Frame, error) { return l.nextRecord(ctx, f) })
+	case wire.TypeScheduleCommand:
+		return replyAsync(l, h, body, &wire.ScheduleCommand{}, func(f *wire.ScheduleCommand) (wire.Frame, error) { return l.scheduleCommand(ctx, f) })
+	case wire.TypeScheduleQuery:
+		return replyAsync(l, h, body, &wire.ScheduleQuery{}, func(f *wire.ScheduleQuery) (wire.Frame, error) { return l.scheduleQuery(ctx, f) })
 	case wire.TypeTrim:
 		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
 	case wire.TypeProducerState:
@@ -194,6 +198,8 @@ func maxBody(t wire.Type) uint32 {
 		return wire.MaxFilters*(batch.MaxKey+8) + 64<<10
 	case wire.TypeSetLast:
 		return batch.MaxLast + 4<<10
+	case wire.TypeScheduleCommand:
+		return batch.MaxScheduleSettings + 4<<10
 	case wire.TypeGet, wire.TypeGetNewest:
 		return wire.MaxGetKeys*(batch.MaxKey+8) + 4<<10
 	case wire.TypeList, wire.TypeListNewest:
@@ -265,7 +271,7 @@ func badFrame(err error) error {
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
-	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone
+	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -133,6 +133,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.GroupQuery{Log: id, Limit: 1}, &wire.GroupInfos{}, "consume manage", true},
 		{&wire.Consume{Log: id, Group: "g", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}}, &wire.Consumed{}, "consume", true},
 		{&wire.Browse{Log: id, States: wire.MessageRecord, Limit: 1, Filter: filter}, &wire.Browsed{}, "consume", true},
+		{&wire.ScheduleCommand{ID: [16]byte{1}, Log: id, Op: wire.SchedulePause, Name: "s"}, &wire.ScheduleDone{}, "publish", true},
+		{&wire.ScheduleQuery{Log: id}, &wire.Schedules{}, "publish consume", false},
 		{&wire.ConnectionList{Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionList{Tenant: log.Tenant, Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionClose{Tenant: log.Tenant, ID: "0-1"}, &wire.Done{}, "", false},
@@ -206,7 +208,9 @@ func TestFrameWalk(t *testing.T) {
 		forDevices := func(x guardedRequest) bool {
 			return strings.Contains(x.actions, "publish") || strings.Contains(x.actions, "subscribe")
 		}
-		check(device, guardedRequests(t, f.log, "d1"), forDevices)
+		check(device, guardedRequests(t, f.log, "d1"), func(x guardedRequest) bool {
+			return forDevices(x) && x.request.Type() != wire.TypeScheduleCommand // no schedule's name is a device's key
+		})
 		check(device, requests, func(x guardedRequest) bool { return forDevices(x) && !x.byKey })
 	}
 }

@@ -16,6 +16,7 @@ func (c *Core) snapshot() []batch.Entry {
 	entries = append(entries, c.slots.entries()...)
 	entries = append(entries, c.dedups.entries()...)
 	entries = append(entries, c.externals.entries()...)
+	entries = append(entries, c.schedules.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
 }
 
@@ -24,6 +25,7 @@ func (c *Core) resetTables() {
 	e := c.env()
 	c.producers, c.cursors, c.dedups = newProducers(e), newCursors(e), newDedups(e)
 	c.lasts = newLasts(e, c)
+	c.schedules = newSchedules(e, c)
 	c.externals = newExternals(e)
 	c.slots.reset()
 	c.log.gens = nil
@@ -45,7 +47,7 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 func (c *Core) Replay(b batch.Batch) error {
 	if b.HasOffsets() {
 		external := c.externals.remember(b, b.BaseOffset())
-		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) {
+		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
 			c.producers.store(id, stored{
 				sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
 				appendTime: b.AppendTime(), generation: b.Generation(),
@@ -67,6 +69,7 @@ func (c *Core) Replay(b batch.Batch) error {
 	c.log.lastAppend = max(c.log.lastAppend, b.AppendTime())
 	c.cursors.commit(c.log.mark)
 	c.lasts.commit(c.log.mark)
+	c.schedules.commit(c.log.mark)
 	c.slots.commit(c.log.mark)
 	return nil
 }
@@ -77,6 +80,7 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.log.restore(length, nextOffset)
 	c.log.needsCheckpoint = needsCheckpoint
 	c.lasts.allSilent()
+	c.schedules.recovered()
 	c.slots.releases.resume()
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
 }
@@ -116,6 +120,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			if err := c.lasts.replay(b.Sequence(), e); err != nil {
 				return err
 			}
+		case batch.Schedule:
+			c.schedules.replay(b.Sequence(), e)
 		case batch.Slot:
 			c.slots.set(b.Sequence(), e)
 		case batch.Staged:

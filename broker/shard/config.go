@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // Config holds a shard's settings. Zero limits take their defaults.
@@ -26,6 +27,7 @@ type Config struct {
 	MaxExternals int
 	MaxCursors   int
 	MaxLasts     int
+	MaxSchedules int
 	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
 
 	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
@@ -60,6 +62,14 @@ type Config struct {
 	// for what earlier versions disguise. It may become true while the shard is open, and then stays true.
 	// Nil means false.
 	Fields func() bool
+	// Schedules is like Fields for format version 5, which permits creating a schedule.
+	Schedules func() bool
+	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
+	// means that no name is known.
+	Zone func(name string) (*time.Location, error)
+	// Charge counts a record of a schedule against the log's quotas, or returns their refusal. It must not
+	// block. Nil means no quotas.
+	Charge func(bytes int) *code.Error
 }
 
 // writesFields reports whether the shard may store what only format version 4 can read.
@@ -82,6 +92,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.MaxLasts <= 0 {
 		cfg.MaxLasts = MaxLasts
+	}
+	if cfg.MaxSchedules <= 0 {
+		cfg.MaxSchedules = MaxSchedules
 	}
 	if cfg.Rule == AckDefault {
 		cfg.Rule = AckQuorum
@@ -133,6 +146,7 @@ type Limits struct {
 	Producers   int // MaxProducers
 	Cursors     int // MaxCursors
 	LastRecords int // MaxLasts
+	Schedules   int // MaxSchedules
 	DedupIDs    int // MaxDedupIDs; a log's own setting overrides it
 	Keys        int // MaxKeys; a cache uses its own setting instead
 	Groups      group.Limits
@@ -141,6 +155,7 @@ type Limits struct {
 // Apply copies the limits into cfg.
 func (l Limits) Apply(cfg *Config) {
 	cfg.MaxProducers, cfg.MaxCursors, cfg.MaxLasts = l.Producers, l.Cursors, l.LastRecords
+	cfg.MaxSchedules = l.Schedules
 	cfg.MaxDedupIDs, cfg.GroupLimits = cmp.Or(cfg.MaxDedupIDs, l.DedupIDs), l.Groups
 	if !cfg.KeepNewest {
 		cfg.MaxKeys = l.Keys

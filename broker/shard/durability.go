@@ -11,7 +11,7 @@ type durability struct {
 	flushed uint64
 	quorum  Quorum
 	// Batches below strict need a majority whatever the rule is. They were accepted before the rule
-	// was weakened, or end with a group command or a new cursor.
+	// was weakened, or end with a group command, a new cursor, or a schedule's command or tick.
 	strict uint64
 }
 

@@ -90,6 +90,15 @@ func newLasts(e env, records appender) lasts {
 	}
 }
 
+// setLast registers a last will, unless its batch would pass for the tick of a schedule.
+func (c *Core) setLast(now int64, ev *SetLast, eff *Effects) {
+	if err := c.schedules.checkProducer(ev.ID); err != nil {
+		c.replies.respondAfterPending(Answer{To: ev.To, Err: err}, eff)
+		return
+	}
+	c.lasts.register(now, ev, eff)
+}
+
 func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 	will := Publish{Batch: ev.Batch}
 	err := t.cfg.markOrigin(&will)

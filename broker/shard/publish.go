@@ -14,6 +14,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
+	if err := c.schedules.checkProducer(p.Batch.ProducerID()); err != nil {
+		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
+		return
+	}
 	if p.Connection != 0 {
 		c.slots.stage(now, p, eff)
 		return
@@ -125,7 +129,7 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
 	external := c.externals.remember(p.Batch, c.log.ceiling)
-	if id := p.Batch.ProducerID(); id != 0 && !external && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) {
+	if id := p.Batch.ProducerID(); id != 0 && !external && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) && !c.schedules.advancedBy(p.Batch) {
 		c.producers.store(id, stored{
 			sequence: p.Batch.ProducerSequence(), base: p.Batch.BaseOffset(), count: uint32(p.Batch.Count()),
 			appendTime: c.log.lastAppend, generation: c.cfg.Generation,

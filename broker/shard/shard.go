@@ -124,9 +124,10 @@ type Effects struct {
 	Moves     []Move      // newly committed changes of the log's start
 	Drop      uint64      // delete the segments wholly below this sequence, if not 0
 
-	CursorsExpired int // for metrics, like the next two
+	CursorsExpired int // for metrics, like the next three
 	LastsPublished int
 	Expired        int // keys
+	Ticks          int // of schedules
 	Keys           *BuildKeys
 	Places         *BuildPlaces
 	Reclaim        *ReclaimHead
@@ -255,6 +256,7 @@ type Core struct {
 	dedups    dedups
 	cursors   cursors
 	lasts     lasts
+	schedules *schedules
 	slots     *slots
 	keys      *keys
 	queue     *groupDriver
@@ -294,6 +296,7 @@ func New(cfg Config) *Core {
 func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	switch ev := ev.(type) {
 	case *Publish:
+		c.schedules.pushDue(now, eff)
 		c.publish(now, ev, eff)
 	case CloseProducer:
 		c.producers.retire(now, ev, eff)
@@ -328,13 +331,17 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case *DeleteCursor:
 		c.cursors.delete(now, ev, eff)
 	case *SetLast:
-		c.lasts.register(now, ev, eff)
+		c.setLast(now, ev, eff)
 	case *ClearLast:
 		c.lasts.unregister(now, ev, eff)
 	case LastAlive:
 		c.lasts.alive(ev.ID)
 	case ConnectionLost:
 		c.lasts.publish(now, ev.ID, eff)
+	case *ChangeSchedule:
+		c.schedules.change(now, ev, eff)
+	case *ListSchedules:
+		c.schedules.list(now, ev, eff)
 	case *ChangeSlot:
 		c.slots.change(now, ev, eff)
 	case *AwaitEnd:
@@ -380,8 +387,9 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	return c.replies.nextDeadline
 }
 
-// passTime publishes overdue last wills, expires cursors and keys, and starts a due index build.
+// passTime pushes due ticks and overdue last wills, expires cursors and keys, and starts a due index build.
 func (c *Core) passTime(now int64, eff *Effects) {
+	c.schedules.pushDue(now, eff)
 	c.lasts.publishOverdue(now, eff)
 	c.cursors.expire(now, c.log.lastAppend, eff)
 	if at := c.keys.buildAt(); at > 0 && at <= now {
@@ -399,7 +407,10 @@ func (c *Core) Next() int64 {
 		return 1
 	}
 	next := c.lasts.next
-	for _, at := range [...]int64{c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline, c.slots.releases.retryAt} {
+	for _, at := range [...]int64{
+		c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline,
+		c.slots.releases.retryAt, c.schedules.nextAt(),
+	} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -441,6 +452,7 @@ type View struct {
 	Unreadable  uint64 // records of committed transactions that are not below Ceiling yet
 
 	StoredPlacement batch.Placement // Placement with its flags
+	ScheduleBytes   int64           // of the schedules' names and settings
 }
 
 // View returns the shard's state.
@@ -454,6 +466,8 @@ func (c *Core) View() View {
 		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
 		Unreadable: c.slots.releases.unreadable(),
 		Trimmed:    c.log.horizon.trimmed,
+
+		ScheduleBytes: c.schedules.bytes,
 	}
 }
 

@@ -539,10 +539,24 @@ def read_command(c):
     return {"type": "command", "id": c.take(16).hex(), "at": c.varint(), "group": c.fixed("Q"), "count": c.uvarint()}
 
 
+def read_schedule_settings(c):
+    out = {"cron": c.text(), "zone": c.text(), "every": c.uvarint(), "ttl": c.uvarint(), "priority": c.fixed("B")}
+    need(out["priority"] <= 9 and max(out["every"], out["ttl"]) <= 1 << 53, "entry")
+    return out | {"headers": c.blob().hex(), "value": c.blob().hex()}
+
+
+def read_schedule_entry(c):
+    entry = {"type": "schedule", "id": c.fixed("Q"), "name": c.text(), "removed": read_bool(c), "paused": read_bool(c)}
+    entry |= {"after": c.varint(), "after_offset": c.varint(), "last": c.varint(), "ticks": c.uvarint()}
+    need(entry["id"], "entry")
+    return entry | {"settings": read_schedule_settings(c)}
+
+
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
 ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged, 16: read_placement, 17: read_kafka_producer, 18: read_horizon}
 ENTRIES[19] = lambda c: read_producer(c) | {"type": "external_producer"}
+ENTRIES[20] = read_schedule_entry
 
 
 def check_batch(raw, want):
@@ -917,6 +931,14 @@ FRAMES = {
     79: ("routes", [("log", "log"), ("map_version", "Q"), ("shards", [("address", "text"), ("generation", "Q")])]),
     80: ("brokers", [("addresses", "addresses")]),
 }
+SCHEDULE = [("name", "name"), ("paused", "bool"), ("next", "q"), ("last", "q"), ("ticks", "Q"), ("problem", "text")]
+SCHEDULE += [("settings", "schedule_settings")]
+FRAMES |= {
+    110: ("schedule_command", [("id", "log"), ("log", "log"), ("shard", "I"), ("op", 7), ("name", "name"), SCHEDULE[-1]]),
+    111: ("schedule_done", [("created", "bool"), ("changed", "bool"), ("offset", "Q"), ("schedule", "schedule")]),
+    112: ("schedule_query", [("log", "log"), ("shard", "I"), ("name", "name_or_none"), ("after", "name_or_none"), ("limit", "I")]),
+    113: ("schedules", [("more", "bool"), ("schedules", SCHEDULE)]),
+}
 # Flags that no field follows from: of messages, that the records are a slice.
 OTHER_FLAGS = {"messages": 1 | 4}
 # Which kinds of entry a frame has, and how many at least.
@@ -1072,6 +1094,7 @@ LISTS = {"blobs": lambda c: c.blob().hex(), "sums": lambda c: c.fixed("q"), "ent
 LISTS |= {"numbers": lambda c: c.fixed("I"), "offsets": lambda c: c.fixed("Q"), "runs": read_run, "messages": read_message}
 OF_QUEUES = {"label": read_label, "name_or_none": read_name_or_none, "position": read_position, "offset": lambda c: c.fixed("Q")}
 OF_QUEUES |= {"settings": lambda c: read_settings(c), "totals": lambda c: read_totals(c), "blob": lambda c: c.blob().hex()}
+OF_QUEUES |= {"schedule_settings": read_schedule_settings, "schedule": lambda c: read_fields(c, SCHEDULE)}
 
 
 def read_details(c):

@@ -34,9 +34,12 @@ const (
 	TypeExternalProducer EntryType = 19
 )
 
+// TypeSchedule is the entry type that a cluster may store from its format version 5 on.
+const TypeSchedule EntryType = 20
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
-// [Staged], [Placement], [KafkaProducer], [Horizon] or [ExternalProducer].
+// [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer] or [Schedule].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -181,6 +184,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseKafkaProducer(&in)
 	case TypeHorizon:
 		e = parseHorizon(&in)
+	case TypeSchedule:
+		e = parseSchedule(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

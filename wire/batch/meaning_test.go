@@ -235,6 +235,15 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 			"type": "producer", "id": e.ID, "last_sequence": e.LastSequence, "generation": e.Generation,
 			"last_append": e.LastAppend, "window": window,
 		}
+	case batch.Schedule:
+		s := e.Settings
+		return map[string]any{
+			"type": "schedule", "id": e.ID, "name": e.Name, "removed": e.Removed, "paused": e.Paused, "after": e.After,
+			"after_offset": e.AfterOffset, "last": e.Last, "ticks": e.Ticks, "settings": map[string]any{
+				"cron": s.Cron, "zone": s.Zone, "every": s.Every, "ttl": s.TTL, "priority": s.Priority,
+				"headers": hex.EncodeToString(s.Headers), "value": hex.EncodeToString(s.Value),
+			},
+		}
 	case batch.ExternalProducer:
 		meaning := entryMeaning(t, batch.Producer(e))
 		meaning["type"] = "external_producer"

@@ -35,6 +35,15 @@ func slotCases(t *testing.T) []vectorCase {
 				{Sequence: 9, BaseOffset: 10, Count: 2, AppendTime: start, Generation: 4},
 				{Sequence: 7, BaseOffset: 12, Count: 1, AppendTime: start, Generation: 4},
 			}})),
+		stored("control_schedules", "a paused schedule that has ticked, and the removal of another", batch.BuildControl(
+			batch.Schedule{ID: 5, Name: "nightly", Paused: true, After: start, AfterOffset: -18000, Last: start, Ticks: 300, Settings: batch.ScheduleSettings{
+				Cron: "0 3 * * *", Zone: "America/Lima", TTL: 3_600_000_000, Priority: 2, Headers: []byte("\x01\x01a\x01b"), Value: []byte("report"),
+			}},
+			batch.Schedule{ID: 6, Name: "sweep", Removed: true},
+		)),
+		stored("refused_schedule_id", "a schedule's id is not 0", batch.BuildControl(batch.Schedule{Name: "s"})),
+		stored("refused_schedule_priority", "a priority is at most 9",
+			batch.BuildControl(batch.Schedule{ID: 5, Name: "s", Settings: batch.ScheduleSettings{Priority: 10}})),
 		stored("control_staged", "a batch of an open transaction", batch.BuildStaged(inner)),
 		stored("refused_slot_unordered", "staged sequences must rise",
 			batch.BuildControl(batch.Slot{Producer: 7, Staged: []uint64{3, 3}})),

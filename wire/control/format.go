@@ -25,10 +25,12 @@ const (
 	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol. It
 	// also permits the public keys of joined nodes, and a rotation of their CA.
 	FormatFields Format = 4
+	// FormatSchedules permits the schedules of queues.
+	FormatSchedules Format = 5
 )
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatFields }
+func NewestFormat() Format { return FormatSchedules }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.

@@ -16,7 +16,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Run Margay:", "demo serve cluster broker controlplane cert config"},
 	{"Publish and subscribe (streams):", "stream pub sub trim"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch"},
-	{"Distribute work (queues):", "queue push consume work group deadletter"},
+	{"Distribute work (queues):", "queue push consume work group deadletter schedule"},
 	{"Monitor and repair:", "status top usage lag probe node shard move event catalog connection kafka-group key-placement backup restore log debug"},
 	{"Manage tenants and access:", "tenant namespace key role provider token signing-key ca quota audit export apply"},
 	{"Measure and test:", "bench sim"},
@@ -26,7 +26,7 @@ var helpGroups = []struct{ title, commands string }{
 var synonyms = map[string]string{
 	"pub": "publish produce send", "sub": "subscribe tail read", "put": "set", "del": "delete rm remove",
 	"incr": "increment decr", "touch": "expire", "push": "enqueue", "consume": "pop pull dequeue receive",
-	"stream": "topic topics", "cache": "kv bucket", "group": "consumers", "deadletter": "dlq",
+	"stream": "topic topics", "cache": "kv bucket", "group": "consumers", "deadletter": "dlq", "schedule": "cron",
 	"serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate", "usage": "du size",
 	"create": "new", "info": "describe show get", "update": "edit alter set", "delete": "remove drop",
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -50,10 +51,16 @@ func TestHelp(t *testing.T) {
 	})
 }
 
+// shellWord matches a word, in which single quotes may enclose spaces.
+var shellWord = regexp.MustCompile(`(?:'[^']*'|[^\s'])+`)
+
 func checkExample(t *testing.T, path, line string) {
 	t.Helper()
 	command, _, _ := strings.Cut(line, " <")
-	args := strings.Fields(strings.ReplaceAll(command, "'", ""))[1:]
+	args := shellWord.FindAllString(command, -1)[1:]
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "'", "")
+	}
 	root := newRoot()
 	cmd, rest, err := root.Find(args)
 	if err == nil && path != "margay" && cmd.CommandPath() != path && cmd.Parent().CommandPath() != path {

@@ -263,6 +263,8 @@ func entryName(e batch.Entry) string {
 		return "kafka_producer"
 	case batch.Horizon:
 		return "horizon"
+	case batch.Schedule:
+		return "schedule"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

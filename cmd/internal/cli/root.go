@@ -126,6 +126,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.workCommand(),
 		a.groupCommand(),
 		a.deadLetterCommand(),
+		a.scheduleCommand(),
 		a.trimCommand(),
 		a.statusCommand(),
 		a.topCommand(),

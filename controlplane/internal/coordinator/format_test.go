@@ -60,14 +60,14 @@ func TestFormatRisesWithTheLastBrokerAndThenKeepsEarlierReleasesOut(t *testing.T
 		r.upgrade(0, "b1", "b2")
 		r.expectFormat(control.FormatTransactions, "b3")
 		r.upgrade(0, "b3")
-		r.expectFormat(control.FormatFields)
+		r.expectFormat(control.NewestFormat())
 		events := r.Events(r.ctx, 0)
 		if !slices.ContainsFunc(events, func(e control.Event) bool {
-			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 4")
+			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 5")
 		}) {
 			r.t.Errorf("no event reports the new version: %+v", events)
 		}
-		r.refused(r.downgrade("b1"), code.PermissionDenied, "format version 4")
+		r.refused(r.downgrade("b1"), code.PermissionDenied, "format version 5")
 		r.nodes["b1"].formats = control.SupportedFormats(control.FormatTransactions)
 		r.refused(r.restart("b1"), code.PermissionDenied, "max_format")
 	})
@@ -79,12 +79,12 @@ func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
 		r.upgrade(0, "b1", "b2", "b3")
 		r.expectFormat(control.FormatTransactions, "b2")
 		r.refused(r.downgrade("b1"), code.PermissionDenied, "upgrade") // the others have recorded it
-		if s := r.Status(r.ctx).Format; s.Next != control.FormatFields {
+		if s := r.Status(r.ctx).Format; s.Next != control.NewestFormat() {
 			t.Errorf("the status hides that the way back is closed: %+v", s)
 		}
 		r.nodes["b2"].readOnly = false
 		r.upgrade(0, "b1")
-		r.expectFormat(control.FormatFields)
+		r.expectFormat(control.NewestFormat())
 	})
 }
 
@@ -99,7 +99,7 @@ func TestOneBrokerHoldsTheFormatBackEvenWhileItIsDown(t *testing.T) {
 		r.expectFormat(control.FormatTransactions, "b1")
 		r.must(r.downgrade("b2"))
 		r.upgrade(0, "b1", "b2")
-		r.expectFormat(control.FormatFields)
+		r.expectFormat(control.NewestFormat())
 	})
 }
 
@@ -142,7 +142,7 @@ func TestInstancesHoldTheFormatBack(t *testing.T) {
 				r.expectFormat(control.FormatTransactions, "this control plane instance")
 				r.use(r.store)
 				r.run(3)
-				r.expectFormat(control.FormatFields)
+				r.expectFormat(control.NewestFormat())
 			})
 		})
 	}
@@ -186,10 +186,10 @@ func TestTransactionsAndAddedShardsNeedTheirFormat(t *testing.T) {
 func TestCatalogFromBeforeARiseLearnsTheFormatFromABroker(t *testing.T) {
 	withReleasedCluster(t, func(r *rig) {
 		later := r.snapshot()
-		later.Format = control.FormatFields
+		later.Format = control.NewestFormat()
 		_, err := r.recover(r.ctx, caller{node: "b1", head: store.Head{Version: later.Version + 9, Tag: "lost"}}, brokerapi.Recovery{Snapshot: later})
 		r.must(err)
-		r.expectFormat(control.FormatFields)
+		r.expectFormat(control.NewestFormat())
 	})
 }
 

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+// scheduleWithin limits the wait for a shard, in case its disk hangs.
+const scheduleWithin = 30 * time.Second
+
+// mayUseSchedule checks the grant to publish a schedule's messages, whose key is its name.
+func (l *lane) mayUseSchedule(claims *token.Claims, rl *router.Log, found bool, name string) error {
+	if found && claims.AllowsKey(token.Publish, rl.Name, []byte(name)) {
+		return nil
+	}
+	if _, err := l.grantedOf(claims, rl, found, token.Publish, token.Publish); err != nil {
+		return err
+	}
+	return code.New(code.PermissionDenied, "the token does not grant publishing the key %q to %s, and a schedule's name is the key of its messages", name, rl.Name)
+}
+
+// scheduleCommand passes a command to its shard, and responds once it is committed.
+func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wire.Frame, error) {
+	m := l.conn.srv.cfg.Table.Load()
+	rl, found := m.ByID(router.LogID(f.Log))
+	if err := l.mayUseSchedule(l.conn.claims.Load(), rl, found, f.Name); err != nil {
+		return nil, err
+	}
+	if err := l.checkScheduleCommand(rl, f); err != nil {
+		return nil, err
+	}
+	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && f.Op.HasSettings() {
+		return nil, err
+	}
+	s, refused := l.led(m, f.Log, f.Shard)
+	if refused != nil {
+		return nil, refused
+	}
+	ctx, cancel := context.WithTimeout(ctx, scheduleWithin)
+	defer cancel()
+	ev := &shard.ChangeSchedule{Op: shard.ScheduleOp(f.Op), Name: f.Name, Settings: f.Settings, Request: f.ID}
+	for ev.Producer == 0 {
+		var b [8]byte
+		_, _ = rand.Read(b[:]) // never fails
+		ev.Producer = binary.LittleEndian.Uint64(b[:])
+	}
+	a, err := s.Do(ctx, func(to any) shard.Event {
+		ev.To = to
+		return ev
+	})
+	if err != nil {
+		return nil, err
+	}
+	done := &ev.Done
+	return &wire.ScheduleDone{Created: done.Created, Changed: done.Changed, Offset: a.Ack.BaseOffset, Schedule: wire.ScheduleInfo(done.Schedule)}, nil
+}
+
+func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *code.Error {
+	home := homeIn(infoOf(rl))([]byte(f.Name))
+	switch {
+	case f.ID == [16]byte{}:
+		return code.New(code.BadRequest, "a schedule command requires a random, nonzero request id")
+	case f.Shard != home: // two shards could otherwise each have a schedule of this name
+		return code.New(code.BadRequest, "schedule %q belongs to shard %d, not %d", f.Name, home, f.Shard)
+	case f.Op.HasSettings():
+		return shard.CheckScheduleMessage(f.Name, &f.Settings, l.conn.srv.cfg.Batch)
+	}
+	return nil
+}
+
+// scheduleQuery lists a shard's schedules. A consumer sees all, because it gets their messages anyway. A
+// publisher sees those that it may change.
+func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.Frame, error) {
+	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
+	rl, found := m.ByID(router.LogID(f.Log))
+	ev := &shard.ListSchedules{Name: f.Name, After: f.After, Limit: int(min(f.Limit, shard.MaxSchedules))}
+	var err error
+	switch {
+	case found && claims.Allows(token.Consume, rl.Name):
+	case f.Name != "":
+		err = l.mayUseSchedule(claims, rl, found, f.Name)
+	default:
+		_, err = l.grantedOf(claims, rl, found, token.Publish, token.Publish)
+		rules := claims.Rules(token.Publish)
+		ev.Visible = func(name string) bool { return rules.AllowsKey(rl.Name, []byte(name)) }
+	}
+	if err != nil {
+		return nil, err
+	}
+	s, refused := l.led(m, f.Log, f.Shard)
+	if refused != nil {
+		return nil, refused
+	}
+	ctx, cancel := context.WithTimeout(ctx, scheduleWithin)
+	defer cancel()
+	if !l.acquireReadPermit(ctx) {
+		return nil, code.New(code.Overloaded, "the connection has too many large reads in progress").Retry(time.Second)
+	}
+	defer l.releaseReadPermit()
+	return framed(metered(l, s, func() (*wire.Schedules, error) {
+		_, err := s.Do(ctx, func(to any) shard.Event {
+			ev.To = to
+			return ev
+		})
+		if err != nil {
+			return nil, err // the core may still fill the page
+		}
+		page := &wire.Schedules{More: ev.Page.More}
+		for _, x := range ev.Page.Schedules {
+			page.Schedules = append(page.Schedules, wire.ScheduleInfo(x))
+		}
+		return page, nil
+	}))
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tenants
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/await"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func TestScheduleCountsAgainstQuotas(t *testing.T) {
+	t.Parallel()
+	s, ctx := startSite(t), await.Within(t)
+	q, often := s.logs(1).Queue("jobs"), client.ScheduleConfig{Every: 100 * time.Millisecond}
+	info := func() client.ScheduleInfo {
+		x, err := q.Schedule("often").Info(ctx)
+		s.must(err)
+		return x
+	}
+	s.must(errOf(q.Schedule("often").Create(ctx, often)))
+	s.setQuota("acme/prod/jobs", control.Quota{StoredBytes: 1})
+	await.True(t, "the quota to stop the ticks", func() bool { return strings.Contains(info().Problem, "stored_bytes quota") })
+	s.refusedBy("stored_bytes", func(ctx context.Context) error { return errOf(q.Schedule("other").Create(ctx, often)) })
+	s.must(errOf(q.Schedule("often").Create(ctx, often))) // an application can still start
+
+	stopped := info().Ticks
+	s.setQuota("acme/prod/jobs", control.Quota{})
+	await.True(t, "the ticks to resume", func() bool { return info().Ticks > stopped })
+}
+
+func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
+	t.Parallel()
+	s, ctx := startSite(t), await.Within(t)
+	hourly := client.ScheduleConfig{Every: time.Hour}
+	s.must(errOf(s.logs(2).Queue("jobs").Schedule("theirs").Create(ctx, hourly)))
+	grants := s.grants("publish:prod/jobs")
+	grants[0].Keys = []string{"mine"}
+	q := s.connect(s.keyOf(control.APIKeySpec{Name: "limited", Grants: grants})).Queue("jobs")
+	s.must(errOf(q.Schedule("mine").Create(ctx, hourly)))
+	for _, err := range []error{errOf(q.Schedule("theirs").Info(ctx)), errOf(q.Schedule("theirs").Run(ctx)), q.Schedule("theirs").Delete(ctx)} {
+		if !errors.Is(err, code.PermissionDenied) {
+			t.Errorf("another key's schedule: %v", err)
+		}
+	}
+	var names []string
+	for x, err := range q.Schedules(ctx, "") {
+		s.must(err)
+		names = append(names, x.Name)
+	}
+	if !slices.Equal(names, []string{"mine"}) {
+		t.Errorf("it lists %q", names)
+	}
+}
