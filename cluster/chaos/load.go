@@ -55,6 +55,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 			l.workloads = append(l.workloads, namedWorkload{preset, w})
 		}
 	}
+	if cfg.Workload == control.PresetQueue || cfg.Workload == Mixed {
+		if err := l.startSchedules(ctx, c, cfg); err != nil {
+			return err
+		}
+	}
 	if cfg.Workload != "" && (len(cfg.Faults) == 0 || slices.Contains(cfg.Faults, clockJump)) {
 		if err := l.startExpiry(ctx, c, cfg.Seed); err != nil {
 			return err
@@ -100,6 +105,28 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 	default:
 		return workload.StartQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
 	}
+}
+
+// startSchedules starts the schedules and their checker, unless the brokers are of a release without them.
+func (l *load) startSchedules(ctx context.Context, c *local.Cluster, cfg *Config) error {
+	const log = "chaos-schedules"
+	if err := l.create(ctx, c, control.PresetQueue, control.LogSpec{Name: log}); err != nil {
+		return err
+	}
+	skew := 3 * time.Second
+	if len(cfg.Faults) == 0 || slices.Contains(cfg.Faults, "clock") { // two stepped clocks may be a majority
+		skew = 2 * maxClockStep
+	}
+	clients := workload.Config{Log: log, Pause: pause, Seed: cfg.Seed, Connect: func(...client.Option) *client.Client { return l.client }}
+	w, err := workload.StartSchedules(ctx, clients, skew)
+	switch {
+	case errors.Is(err, client.ErrUnsupported):
+		return nil
+	case err != nil:
+		return err
+	}
+	l.workloads = append(l.workloads, namedWorkload{"schedules", w})
+	return nil
 }
 
 // create creates a built-in log with three replicas and small segments.

@@ -41,6 +41,9 @@ func (w *world) populate() {
 		if w.hasTransactors(l) {
 			w.actors = append(w.actors, newTransactor(w, l, 0), newTransactor(w, l, 1))
 		}
+		if w.hasSchedules(l) {
+			w.actors = append(w.actors, newScheduler(w, l, 0), newScheduler(w, l, 1))
+		}
 		if l.trims {
 			w.actors = append(w.actors, &trimmer{caller{w: w, plan: l}})
 		}

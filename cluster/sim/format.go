@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// drawFormat starts most plans at format version 4. A quarter reach it under load, and an eighth never do.
+// drawFormat starts most plans at the newest format version. A quarter reach it under load, and an eighth never do.
 func (p *plan) drawFormat(rng *rand.Rand) {
 	anytime := time.Duration(rng.Int64N(int64(p.length)))
 	p.fieldsAt = oneOf(rng, 0, 0, 0, 0, 0, anytime, anytime, never)
@@ -20,7 +20,7 @@ func (p *plan) drawFormat(rng *rand.Rand) {
 func (c *catalog) scheduleFormat() {
 	at := c.w.plan.fieldsAt
 	if at == 0 {
-		c.snap.Format = control.FormatFields
+		c.snap.Format = control.NewestFormat()
 		return
 	}
 	c.snap.Format = control.FormatTransactions
@@ -29,7 +29,7 @@ func (c *catalog) scheduleFormat() {
 	}
 	c.w.after(at, "format", func() {
 		c.w.logf("the format version rises")
-		c.snap.Format = control.FormatFields
+		c.snap.Format = control.NewestFormat()
 		c.publish()
 	})
 }

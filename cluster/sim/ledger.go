@@ -32,6 +32,7 @@ type ledger struct {
 	trims       []uint64 // the offsets of trims that were not refused
 	cache       cacheLog
 	queue       historyqueue.Recorder
+	ticks       tickLog
 	memberships []*membership   // consumer sessions at the shard
 	noTTL       map[uint64]bool // offsets of messages known to have no TTL
 	checked     *host.Shard     // the last shard whose key index was checked
@@ -41,6 +42,7 @@ func newLedger(w *world, l *logPlan) *ledger {
 	x := &ledger{w: w, plan: l, noTTL: map[uint64]bool{}, committed: map[uint64]committedBatch{}}
 	x.retention = retention{maxAge: l.MaxAge, maxBytes: l.MaxBytes, sent: map[uint64]time.Duration{}}
 	x.cache.Skew, x.queue.Skew = w.plan.clockTolerance(), w.plan.clockTolerance()
+	x.ticks.pushes = map[uint64]historyqueue.PushID{}
 	x.declare()
 	return x
 }
@@ -89,6 +91,7 @@ func (l *ledger) opened(s *host.Shard) {
 // afterTurn checks a shard after a turn.
 func (l *ledger) afterTurn(s *host.Shard) {
 	l.tip, l.mark = max(l.tip, s.View().Ceiling), max(l.mark, s.View().Mark)
+	l.readTicks(s)
 	l.checkStart(s)
 }
 

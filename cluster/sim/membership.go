@@ -175,7 +175,7 @@ func (x *membership) write(items []group.Handed, all []*message) {
 		r, err := x.read(it)
 		switch {
 		case err == nil:
-			x.c.ledger.queue.Got(all[i].id, bodyOf(r.Value), string(r.Key))
+			x.c.ledger.queue.Got(all[i].id, x.c.ledger.bodyOf(&r, it.Offset), string(r.Key))
 			size += len(r.Value)
 		case errors.Is(err, storage.ErrDropped):
 		default: // an injected disk fault

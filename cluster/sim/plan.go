@@ -36,7 +36,7 @@ type plan struct {
 	chased    bool // new leaders often fail while they take over
 
 	switchAt   time.Duration // from then on, the replicas elect the leaders
-	fieldsAt   time.Duration // from then on, the format version is 4 instead of 3
+	fieldsAt   time.Duration // from then on, the format version is the newest instead of 3
 	outlasting bool          // an outage of the control plane outlasts the other faults
 	stall      stall         // see drawStall
 }
@@ -312,7 +312,7 @@ func (p *plan) String() string {
 		fmt.Fprintf(&b, " replicas elect from %s;", p.switchAt)
 	}
 	if p.fieldsAt != never {
-		fmt.Fprintf(&b, " format 4 from %s;", p.fieldsAt)
+		fmt.Fprintf(&b, " newest format from %s;", p.fieldsAt)
 	}
 	for i := range p.logs {
 		l := &p.logs[i]

@@ -44,6 +44,7 @@ type Result struct {
 	Reads      int            `json:"records_read"`
 	HandOuts   int            `json:"messages_handed_out"`
 	Settles    int            `json:"settlements_acknowledged"`
+	Ticks      int            `json:"ticks"`  // of schedules
 	Starts     int            `json:"starts"` // of broker processes
 	Journaled  int            `json:"journal_entries"`
 	Faults     map[string]int `json:"faults"` // by kind
@@ -93,6 +94,7 @@ type world struct {
 	acked     int
 	delivered int // messages delivered
 	settles   int // settlements acknowledged
+	ticks     int // of schedules
 	journaled int // flushes that a journal served
 	uniques   uint64
 	newcomers int
@@ -172,6 +174,7 @@ func (w *world) checkHistories(audited bool) {
 		l.checkAges()
 		l.checkCacheHistory()
 		l.checkQueueHistory()
+		l.checkTicks()
 	}
 	for _, v := range w.history.Check() {
 		// A key that was deleted has no version. Only an audit tells the checker where a log starts.
@@ -288,6 +291,7 @@ func (w *world) result() Result {
 	r := Result{
 		Seed: w.seed, Hash: w.trace.sum(), Steps: w.steps, Acked: w.acked, Starts: w.starts, Faults: w.faults,
 		Violations: w.found, HandOuts: w.delivered, Settles: w.settles, Replication: w.replication, Journaled: w.journaled,
+		Ticks: w.ticks,
 	}
 	_, r.Reads = w.history.Counts()
 	if len(w.found) > 0 {
