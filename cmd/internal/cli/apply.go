@@ -24,13 +24,13 @@ import (
 func (a *app) exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print the tenants' configuration as a manifest", Args: cobra.NoArgs,
-		Long: `Print tenants, quotas, roles, providers, namespaces, log settings and consumer groups as YAML for
-'margay apply'. API keys, records and the progress of groups are not included; 'margay backup' saves
-those. If a log's groups cannot be read, a warning says so.`,
+		Long: `Print tenants, quotas, roles, providers, namespaces, log settings, consumer groups and schedules as
+YAML for 'margay apply'. API keys, records and the progress of groups are not included; 'margay
+backup' saves those. If a log's groups or schedules cannot be read, a warning says so.`,
 		Example: exampleLines("export", "", "--tenant acme"),
 	}
 	scope := scopeFlag(cmd)
-	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups, which take a request for each log and which the REST API's manifests lack")
+	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups and schedules, which take a request for each log and which the REST API's manifests lack")
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
 		catalog, err := c.Export(ctx, scope(c))
 		if err != nil {
@@ -42,6 +42,7 @@ those. If a log's groups cannot be read, a warning says so.`,
 		}
 		if !*noGroups {
 			a.exportGroups(ctx, c.client, m)
+			a.exportSchedules(ctx, c.target, m)
 		}
 		if a.Format() == output.JSON {
 			return a.JSON(m)
@@ -65,9 +66,9 @@ func (a *app) applyCommand() *cobra.Command {
 		Use: "apply -f FILE", Short: "Show how a manifest differs from the catalog, and apply it",
 		Long: `Print the changes that a manifest needs, and then make exactly those. On a terminal, ask first.
 
-Nothing is deleted. A log keeps the settings that the manifest omits, whereas a consumer group takes
-their defaults. An invalid manifest changes nothing. If the command is interrupted, run it again.
---timeout defaults to 1m.`,
+Nothing is deleted. A log keeps the settings that the manifest omits, whereas a consumer group or a
+schedule takes their defaults. An invalid manifest changes nothing. If the command is interrupted,
+run it again. --timeout defaults to 1m.`,
 		Example: exampleLines("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
 		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
@@ -105,9 +106,16 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if err != nil {
 		return err
 	}
+	schedules, err := a.diffSchedules(ctx, c.target, file)
+	if err != nil {
+		return err
+	}
 	a.warnOfNewSingleCopies(ctx, c, file, diff)
 	for _, g := range groups {
 		diff.Changes = append(diff.Changes, g.DiffEntry)
+	}
+	for i := range schedules {
+		diff.Changes = append(diff.Changes, schedules[i].DiffEntry)
 	}
 	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil || f.dryRun || len(diff.Changes) == 0 {
 		return err
@@ -118,7 +126,10 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if _, err := apply(ctx, m, diff.Digest); err != nil {
 		return err
 	}
-	if err := applyGroups(ctx, c.client, groups); err != nil || a.Format() != output.Text {
+	if err := applyGroups(ctx, c.client, groups); err != nil {
+		return err
+	}
+	if err := a.applySchedules(ctx, c.target, schedules); err != nil || a.Format() != output.Text {
 		return err
 	}
 	return a.Line("applied")

@@ -100,16 +100,18 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 }
 
 // changedSettings describes each setting that differs, as the catalog's diff does.
-func changedSettings(have, want control.GroupSettings) (changes []string) {
-	fields := func(s control.GroupSettings) (m map[string]json.RawMessage) {
+func changedSettings[S any](have, want S) (changes []string) {
+	fields := func(s S) (m map[string]json.RawMessage) {
 		text, _ := json.Marshal(s) // plain data
 		_ = json.Unmarshal(text, &m)
 		return m
 	}
 	before, after := fields(have), fields(want)
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		if !slices.Equal(before[name], after[name]) {
-			changes = append(changes, fmt.Sprintf("%s: %s -> %s", name, before[name], after[name]))
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if was, is := cmp.Or(string(before[name]), "none"), cmp.Or(string(after[name]), "none"); was != is {
+			changes = append(changes, fmt.Sprintf("%s: %s -> %s", name, was, is))
 		}
 	}
 	return changes
@@ -124,11 +126,12 @@ func applyGroups(ctx context.Context, c *control.Client, changes []groupChange) 
 			err = groups.Update(ctx, x.group.Name, x.group.GroupSettings)
 		}
 		if err != nil {
-			return &exit.Error{
-				Err: fmt.Errorf("%s group %s: %w", x.Action, x.Name, err), Code: exit.Unknown,
-				Data: "the manifest was applied in part", Do: "remove the cause, and apply the manifest again",
-			}
+			return appliedInPart(fmt.Errorf("%s group %s: %w", x.Action, x.Name, err))
 		}
 	}
 	return nil
+}
+
+func appliedInPart(err error) error {
+	return &exit.Error{Err: err, Code: exit.Unknown, Data: "the manifest was applied in part", Do: "remove the cause, and apply the manifest again"}
 }

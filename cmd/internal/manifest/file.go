@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// File is a [control.Manifest] whose logs also list their consumer groups. The brokers store those,
-// so they are not part of the catalog's manifest.
+// File is a [control.Manifest] whose logs also list their consumer groups and schedules. The brokers
+// store those, so they are not part of the catalog's manifest.
 type File struct {
 	Tenants []Tenant `json:"tenants,omitempty"`
 }
@@ -38,7 +38,8 @@ type Namespace struct {
 // Log is one log of a [File].
 type Log struct {
 	control.LogManifest
-	Groups []Group `json:"groups,omitempty"`
+	Groups    []Group    `json:"groups,omitempty"`
+	Schedules []Schedule `json:"schedules,omitempty"`
 }
 
 // Group is a consumer group. Omitted settings take their defaults.
@@ -54,7 +55,7 @@ func FileOf(m control.Manifest) (f File, err error) {
 	return f, err
 }
 
-// Catalog returns the file without its groups.
+// Catalog returns the file without its groups and schedules.
 func (f File) Catalog() (m control.Manifest, err error) {
 	err = convert(f, &m)
 	return m, err

@@ -86,7 +86,10 @@ func Read(r io.Reader) (m File, err error) {
 	if len(m.Tenants) == 0 {
 		return m, errors.New("the manifest lists no tenants")
 	}
-	return m, m.checkGroups()
+	if err := m.checkGroups(); err != nil {
+		return m, err
+	}
+	return m, m.checkSchedules()
 }
 
 // decode stores the value of the named key in v.

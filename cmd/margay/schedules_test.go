@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestManifestHasSchedules(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	h.serve()
+	const manifest = `
+tenants:
+  - name: acme
+    namespaces:
+      - name: prod
+        queues:
+          - name: reports
+            schedules:
+              - {name: nightly, cron: 0 3 * * *, zone: UTC, value: daily, headers: [{key: a, value: /w==, encoding: base64}]}
+              - {name: sweep, every: 1h, ttl: 5m}
+`
+	apply := func(manifest string, code int, want string) {
+		t.Helper()
+		if got := h.run(manifest, "apply", "-f", "-"); got.code != code || !strings.Contains(got.out+got.err, want) {
+			t.Fatalf("got %+v, want %q", got, want)
+		}
+	}
+	apply(strings.Replace(manifest, "3 * *", "3 30 2", 1), 2, "never comes")
+	apply(strings.Replace(manifest, "queues", "streams", 1), 2, "not a queue")
+	apply(manifest, 0, "create schedule acme/prod/reports/sweep\napplied")
+	apply(manifest, 0, "no changes")
+	exported := h.ok("export", "--tenant", "acme")
+	apply(strings.Replace(manifest, ", ttl: 5m", "", 1), 0, "update schedule acme/prod/reports/sweep\n  ttl: \"5m\" -> none\n")
+	apply(exported, 0, "ttl: none -> \"5m\"")
+	apply(manifest, 0, "no changes")
+}
