@@ -107,10 +107,16 @@ func (s *site) walkGateway(forged, neighbor string) {
 		case "/settle":
 			body = `{"items":[{"receipt":"present","action":"ack"}]}`
 		}
+		switch op.ID {
+		case "create-schedule":
+			body = `{"name":"present","every":"1h"}`
+		case "set-schedule":
+			body = `{"every":"1h"}`
+		}
 		s.expectProblem(op.ID+" with no token", http.StatusUnauthorized, s.send(op.method, url, "", ""))
 		s.expectProblem(op.ID+" with a wrong signature", http.StatusUnauthorized, s.send(op.method, url, forged, ""))
 		hidden := http.StatusNotFound
-		if strings.Contains(url, "/receipts/") || body != "" {
+		if strings.Contains(url, "/receipts/") || strings.HasSuffix(url, "/settle") {
 			hidden = http.StatusConflict
 		}
 		s.expectProblem(op.ID+" from another tenant", hidden, s.send(op.method, url, neighbor, body))

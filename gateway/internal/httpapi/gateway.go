@@ -123,6 +123,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerStreams()
 	g.registerValues()
 	g.registerKeys()
+	g.registerSchedules()
 	g.registerQueues()
 	g.registerJobs()
 	return g, nil

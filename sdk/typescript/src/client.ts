@@ -31,6 +31,7 @@ import {
   toText,
   type Value,
 } from "./records.js";
+import { type Schedule, type ScheduleOptions, scheduleOf, schedulePath, storeSchedule } from "./schedules.js";
 import {
   type Call,
   type ClientOptions,
@@ -283,6 +284,51 @@ export class Queue extends Log {
   ): Promise<void> {
     checkOptions("pushBatch", options, writeNames);
     return this.#pushing((inject) => this.appendBatch("/messages", messages, options, inject));
+  }
+
+  /**
+   * Makes the broker push a value by a cron expression or an interval. Each tick is pushed once and
+   * never early; after an outage, only the latest is. If the schedule exists with the same settings,
+   * nothing changes.
+   */
+  async createSchedule(name: string, value: Data, options: ScheduleOptions): Promise<Schedule> {
+    return this.#schedule(storeSchedule(this.path, name, value, options));
+  }
+
+  /** Iterates over the queue's schedules by name. */
+  schedules(): AsyncGenerator<Schedule, void> {
+    return this.pages(`${this.path}/schedules`, [], scheduleOf);
+  }
+
+  /** Returns a schedule, or throws "not_found". */
+  async getSchedule(name: string): Promise<Schedule> {
+    return this.#schedule({ method: "GET", path: schedulePath(this.path, name) });
+  }
+
+  /** Stops a schedule's ticks. */
+  async pauseSchedule(name: string): Promise<Schedule> {
+    return this.#schedule({ method: "POST", path: `${schedulePath(this.path, name)}/pause` });
+  }
+
+  /** Resumes a schedule, without the ticks of its pause. */
+  async resumeSchedule(name: string): Promise<Schedule> {
+    return this.#schedule({ method: "POST", path: `${schedulePath(this.path, name)}/resume` });
+  }
+
+  /** Pushes a schedule's message now, and returns its id. An unknown outcome is not retried. */
+  async runSchedule(name: string): Promise<string> {
+    const path = `${schedulePath(this.path, name)}/run`;
+    const reply = await this.session.send({ method: "POST", path, once: true });
+    return reply.json<{ id: string }>().id;
+  }
+
+  /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
+  async deleteSchedule(name: string): Promise<void> {
+    await this.session.send({ method: "DELETE", path: schedulePath(this.path, name) });
+  }
+
+  async #schedule(call: Call): Promise<Schedule> {
+    return scheduleOf((await this.session.send(call)).json());
   }
 
   /**

@@ -32,6 +32,7 @@ export type {
   StreamRecord,
   Value,
 } from "./records.js";
+export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, LogSettings, Settings } from "./settings.js";
 export type { Subscription } from "./subscription.js";

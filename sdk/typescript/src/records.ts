@@ -213,6 +213,17 @@ export class StreamRecord extends Content {
     this.tombstone = data.value === null;
     this.gap = data.gap;
   }
+
+  /** The name of the schedule that has pushed the record, if any. */
+  get schedule(): string | undefined {
+    return this.header("margay-schedule");
+  }
+
+  /** When that schedule was due. */
+  get tick(): Date | undefined {
+    const time = Date.parse(this.header("margay-tick") ?? "");
+    return Number.isNaN(time) ? undefined : new Date(time);
+  }
 }
 
 export interface StoredMessage extends StoredRecord {

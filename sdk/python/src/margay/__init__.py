@@ -9,6 +9,7 @@ from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, conne
 from ._config import Options
 from ._errors import ConfigError, MargayError, Postpone, Reject, Retry
 from ._options import GroupSettings, LogSettings
+from ._schedules import Schedule
 from ._types import Ack, Change, DeadLetter, Depth, Entry, Message, MessageState, NewRecord, Record
 
 __all__ = [
@@ -32,6 +33,7 @@ __all__ = [
     "Record",
     "Reject",
     "Retry",
+    "Schedule",
     "Stream",
     "Subscription",
     "Worker",

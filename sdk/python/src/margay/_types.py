@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -196,6 +197,20 @@ class Record(_Content):
         """The offsets before this record that were lost, for example to retention."""
         gap = self._data.get("gap")
         return range(gap["from"], gap["to"]) if gap else None
+
+    @property
+    def schedule(self) -> str | None:
+        """The name of the schedule that has pushed the record, if any."""
+        name = self.headers.get("margay-schedule")
+        return name.decode(errors="replace") if name else None
+
+    @property
+    def tick(self) -> datetime | None:
+        """When that schedule was due, with the UTC offset of its time zone."""
+        text = self.headers.get("margay-tick", b"").decode(errors="replace").replace("Z", "+00:00")
+        with contextlib.suppress(ValueError):  # any publisher can set the header
+            return datetime.strptime(text, f"%Y-%m-%dT%H:%M:%S{'.%f' if '.' in text else ''}%z")
+        return None
 
 
 class Message(Record):

@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _trace, _work
+from . import _calls, _config, _feed, _groups, _schedules, _trace, _work
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
 from ._errors import MargayError, Seconds, seconds
@@ -356,6 +356,14 @@ class Queue(_Handle):
     dead_letters = _paged(_groups.dead_letters)
     redrive = _once(_groups.redrive)
     discard = _once(_groups.discard)
+
+    create_schedule = _once(_schedules.create_schedule)
+    schedules = _paged(_schedules.schedules)
+    get_schedule = _once(_schedules.get_schedule)
+    pause_schedule = _once(_schedules.pause_schedule)
+    resume_schedule = _once(_schedules.resume_schedule)
+    run_schedule = _once(_schedules.run_schedule)
+    delete_schedule = _once(_schedules.delete_schedule)
 
     @checked
     def worker(

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import "testing"
+
+func TestSchedules(t *testing.T) {
+	const all, nightly = " /queues/q/schedules", `{"name":"a","cron":"0 3 * * *","zone":"Asia/Tokyo","value":"/w==","encoding":"base64"}`
+	f := start(t, Config{})
+	f.want(200, "POST"+all, nightly)
+	if s := parse[schedule](f.want(200, "POST"+all, nightly).body); s.Next.Hour() != 18 || s.Value != "/w==" {
+		t.Errorf("got %+v", s)
+	}
+	f.want(409, "POST"+all, `{"name":"a","every":"1h"}`)
+	for _, invalid := range []string{
+		``, `{"every":"1h"}`, `{"name":"b"}`, `{"name":"b","every":60}`, `{"name":"b","every":"1h","timezone":"UTC"}`,
+		`{"name":"b","cron":"x"}`, `{"name":"b","every":"1h"}}`, `{"name":"b","every":"1h","priority":10}`,
+	} {
+		f.want(400, "POST"+all, invalid)
+	}
+	if s := parse[schedule](f.want(200, "POST"+all+"/a/pause", "").body); !s.Paused || !s.Next.IsZero() {
+		t.Errorf("paused: %+v", s)
+	}
+	id := parse[scheduleRun](f.want(200, "POST"+all+"/a/run", "").body).ID
+	if m := f.receive("")[0]; m.ID != id || *m.Value != "/w==" {
+		t.Errorf("the run is %s, and the message %+v", id, m)
+	}
+
+	f.want(200, "PUT"+all+"/b", `{"every":"1h"}`)
+	f.want(200, "PUT"+all+"/b", `{"every":"100ms","value":"tick","headers":[{"key":"h","value":"x"}]}`)
+	if m := f.receive("")[0]; *m.Key != "b" || *m.Value != "tick" || len(m.Headers) != 3 {
+		t.Errorf("the tick is %+v", m)
+	}
+	worker := f.key("worker", "consume:default/q")
+	first := parse[scheduleList](worker.want(200, "GET"+all+"?limit=1", "").body)
+	second := parse[scheduleList](worker.want(200, "GET"+all+"?limit=1&cursor="+first.Next, "").body)
+	if first.Items[0].Name != "a" || second.Items[0].Name != "b" || second.Next != "" {
+		t.Errorf("the pages are %+v and %+v", first, second)
+	}
+	worker.want(403, "DELETE"+all+"/b", "")
+	f.want(204, "DELETE"+all+"/b", "")
+	f.want(404, "GET"+all+"/b", "")
+}

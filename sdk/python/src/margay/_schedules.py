@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The operations on a queue's schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+
+from ._calls import Log, Page, _pages, _span, nothing, post_json
+from ._errors import Seconds
+from ._http import Response
+from ._session import Call, check, segment
+from ._types import Data, Json, _Content, _encode, parse_time
+
+
+class Schedule(_Content):
+    """A schedule's state, and the value and headers of its messages.
+
+    Attributes:
+        every: The interval as the server spells it, such as "5m", or None with `cron`.
+        next: The next tick, or None in a pause.
+        last: The latest tick that was pushed, or None.
+        ticks: The number of ticks that were pushed, without manual runs.
+        problem: Why ticks cannot be pushed, such as a full disk, or "".
+    """
+
+    def __init__(self, data: Json) -> None:
+        self._data = {**data, "key": data["name"]}
+        self.name: str = data["name"]
+        self.cron: str | None = data.get("cron")
+        self.zone: str | None = data.get("zone")
+        self.every: str | None = data.get("every")
+        self.paused: bool = data["paused"]
+        self.next: datetime | None = parse_time(data["next"]) if "next" in data else None
+        self.last: datetime | None = parse_time(data["last"]) if "last" in data else None
+        self.ticks: int = data["ticks"]
+        self.problem: str = data.get("problem", "")
+
+
+def _path(log: Log, name: str) -> str:
+    return f"{log.path}/schedules/{segment(name)}"
+
+
+def _read(response: Response) -> Schedule:
+    return Schedule(check(response).json())
+
+
+def _encoded(data: Data) -> Json:
+    return dict(zip(("value", "encoding"), _encode(data), strict=True))
+
+
+def create_schedule(
+    log: Log,
+    /,
+    name: str,
+    value: Data,
+    *,
+    cron: str | None = None,
+    zone: str | None = None,
+    every: Seconds | None = None,
+    headers: Mapping[str, Data] | None = None,
+    ttl: Seconds | None = None,
+    priority: int = 0,
+    update: bool = False,
+) -> Call[Schedule]:
+    """Makes the broker push `value` by a `cron` expression in a `zone`, or `every` interval.
+
+    Each tick is pushed once and never early; after an outage, only the latest is. If the schedule
+    exists with the same settings, nothing changes. Other settings are a "conflict", unless
+    `update` is true. The default zone is UTC.
+    """
+    body: Json = {
+        "cron": cron,
+        "zone": zone,
+        "every": _span(every),
+        "headers": [{"key": key, **_encoded(data)} for key, data in (headers or {}).items()],
+        "ttl": _span(ttl),
+        "priority": priority,
+        **_encoded(value),
+    }
+    body = {field: given for field, given in body.items() if given is not None}
+    if not update:
+        return post_json(log.path + "/schedules", {**body, "name": name}, _read)
+    call = post_json(_path(log, name), body, _read)
+    call.method = "PUT"
+    return call
+
+
+def schedules(log: Log, /) -> Call[Page[Schedule]]:
+    """Iterates over the queue's schedules by name."""
+    return _pages(log.path + "/schedules", (), Schedule)
+
+
+def get_schedule(log: Log, /, name: str) -> Call[Schedule]:
+    """Returns a schedule, or raises "not_found"."""
+    return Call("GET", _path(log, name), _read)
+
+
+def pause_schedule(log: Log, /, name: str) -> Call[Schedule]:
+    """Stops a schedule's ticks."""
+    return Call("POST", _path(log, name) + "/pause", _read)
+
+
+def resume_schedule(log: Log, /, name: str) -> Call[Schedule]:
+    """Resumes a schedule, without the ticks of its pause."""
+    return Call("POST", _path(log, name) + "/resume", _read)
+
+
+def run_schedule(log: Log, /, name: str) -> Call[str]:
+    """Pushes a schedule's message now, and returns its id. An unknown outcome is not retried."""
+
+    def read(response: Response) -> str:
+        return str(check(response).json()["id"])
+
+    return Call("POST", _path(log, name) + "/run", read, repeatable=False)
+
+
+def delete_schedule(log: Log, /, name: str) -> Call[None]:
+    """Deletes a schedule, or raises "not_found". Its messages stay in the queue."""
+    return Call("DELETE", _path(log, name), nothing)

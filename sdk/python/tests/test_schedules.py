@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: Apache-2.0
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from conftest import Connect
+from harness import Server, eventually
+
+import margay
+from margay import MargayError, Message
+
+
+def test_schedule_lifecycle(connect: Connect, name: str) -> None:
+    queue = connect().queue(name)
+    queue.create()
+    for _ in range(2):
+        nightly = queue.create_schedule("nightly", b"\xff", cron="0 3 * * *", zone="Asia/Tokyo")
+    assert nightly.next
+    assert (nightly.next.hour, nightly.value, nightly.last) == (18, b"\xff", None)
+    with pytest.raises(MargayError, match="different settings"):
+        queue.create_schedule("nightly", "x", every=3600)
+    with pytest.raises(MargayError, match="never comes"):
+        queue.create_schedule("other", "x", cron="0 0 30 2 *")
+    queue.create_schedule("nightly", "x", every=timedelta(hours=1), headers={"a": "b"}, update=True)
+    assert queue.pause_schedule("nightly").paused
+    assert queue.run_schedule("nightly") == "0/0"
+    assert queue.resume_schedule("nightly").next
+    assert [(s.name, s.every, s.headers) for s in queue.schedules()] == [
+        ("nightly", "1h", {"a": b"b"})
+    ]
+    queue.delete_schedule("nightly")
+    with pytest.raises(MargayError, match="no schedule"):
+        queue.get_schedule("nightly")
+
+
+def test_message_carries_its_tick(server: Server, name: str) -> None:
+    got: list[Message] = []
+    with margay.connect(context=server.context) as client, ThreadPoolExecutor() as pool:
+        queue = client.queue(name)
+        queue.create()
+        queue.push("plain")
+        began = datetime.now(timezone.utc)
+        queue.create_schedule("often", "x", cron="* * * * * *", zone="Asia/Kolkata")
+        worker = queue.worker("g", got.append, create_group=True)
+        running = pool.submit(worker.run)
+        try:
+            eventually(lambda: len(got) >= 2)
+        finally:
+            worker.stop()
+        running.result()
+    assert (got[0].schedule, got[0].tick) == (None, None)
+    assert got[1].schedule == "often"
+    assert got[1].tick
+    assert got[1].tick.utcoffset() == timedelta(hours=5.5)
+    assert began - timedelta(seconds=1) < got[1].tick <= got[1].append_time

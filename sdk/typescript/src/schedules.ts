@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration } from "./errors.js";
+import { checkOptions, type Names } from "./options.js";
+import { type Data, encodeLine, type RecordOptions, StreamRecord } from "./records.js";
+import { type Call, segment } from "./session.js";
+
+/** The settings of a schedule. Either `cron` or `everyMs` is required. */
+export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority"> {
+  /** Five fields, six with the seconds first, or a name such as "@daily". */
+  cron?: string;
+  /** The IANA time zone of `cron`. The default is UTC. */
+  zone?: string;
+  /** The interval between ticks, at least 100. */
+  everyMs?: number;
+  /** Replaces the settings of an existing schedule. Otherwise other settings are a "conflict". */
+  update?: boolean;
+}
+
+const scheduleNames: Names<ScheduleOptions> = {
+  cron: true,
+  zone: true,
+  everyMs: true,
+  headers: true,
+  ttlMs: true,
+  priority: true,
+  update: true,
+};
+
+/** A schedule's state, and the value and headers of its messages. */
+export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers"> {
+  name: string;
+  cron?: string;
+  zone?: string;
+  /** The interval as the server spells it, such as "5m". */
+  every?: string;
+  paused: boolean;
+  /** The next tick. It is absent in a pause. */
+  next?: Date;
+  /** The latest tick that was pushed. */
+  last?: Date;
+  /** The number of ticks that were pushed, without manual runs. */
+  ticks: number;
+  /** Why ticks cannot be pushed, such as a full disk. */
+  problem?: string;
+}
+
+export interface StoredSchedule
+  extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
+  next?: string;
+  last?: string;
+}
+
+export function scheduleOf(data: StoredSchedule): Schedule {
+  const { name, cron, zone, every, paused, ticks, problem } = data;
+  const message = new StreamRecord({ ...data, shard: 0, offset: 0, append_time: "" });
+  const { value, text, headers } = message;
+  const [next, last] = [data.next, data.last].map((time) => (time ? new Date(time) : undefined));
+  return { name, cron, zone, every, paused, next, last, ticks, problem, value, text, headers };
+}
+
+export const schedulePath = (queue: string, name: string) => `${queue}/schedules/${segment(name)}`;
+
+/** Returns the call that creates or updates a schedule of the queue at a path. */
+export function storeSchedule(
+  queue: string,
+  name: string,
+  value: Data,
+  options: ScheduleOptions,
+): Call {
+  checkOptions("createSchedule", options, scheduleNames);
+  const { cron, zone, everyMs, update, headers, ttlMs, priority } = options;
+  const message = JSON.parse(encodeLine({ value, headers, ttlMs, priority }));
+  const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
+  return {
+    method: update ? "PUT" : "POST",
+    path: update ? schedulePath(queue, name) : `${queue}/schedules`,
+    body: JSON.stringify(update ? settings : { ...settings, name }),
+    headers: { "Content-Type": "application/json" },
+  };
+}
