@@ -61,6 +61,27 @@ test("asks before a link replaces a session", async () => {
   ui.expectClean(/status of 401/);
 });
 
+test("manages a queue's schedules", async () => {
+  await margay.run("queue create acme/prod/reports");
+  await signInAsOperator();
+  await ui.go("queues/acme/prod/reports/schedules");
+  await ui.act("Create schedule", { Name: "nightly", "Cron expression": "0 3 * * *", Value: markup });
+  const row = ui.rows("Schedules").first();
+  await ui.cell(row, markup);
+  await ui.audit("schedules");
+  await ui.act("Edit", { "Cron expression": "", Interval: "2h" });
+  await ui.cell(row, "every 2h");
+  await ui.act("Pause");
+  await ui.cell(row, "paused");
+  await ui.act("Run now");
+  await ui.act("Resume");
+  await ui.act("Delete");
+  await ui.see("No schedules");
+  await margay.run("queue delete acme/prod/reports");
+  await ui.button("Sign out").click();
+  ui.expectClean(/status of 40[14]/);
+});
+
 test("shows markup, line breaks and binary as data", async () => {
   const records = [
     {

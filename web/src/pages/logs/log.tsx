@@ -13,6 +13,7 @@ import { Changes, Keys } from "../caches/keys";
 import { LogShards } from "../cluster/shards";
 import { DeadLetters } from "../queues/deadletters";
 import { Groups } from "../queues/groups";
+import { Schedules } from "../queues/schedules";
 import { Activity } from "../streams/activity";
 import { Publish } from "../streams/publish";
 import { Browse, LiveTail } from "../streams/records";
@@ -36,7 +37,7 @@ function dataTabs(log: Log): TabSet {
         ? { keys: <Keys log={log} />, "live-changes": <Changes log={log} /> }
         : {};
     case "queue":
-      return { ...groups, ...records };
+      return { ...groups, ...records, schedules: may(log, "publish", "consume") && <Schedules log={log} /> };
   }
 }
 

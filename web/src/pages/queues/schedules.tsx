@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { logPath, may, send } from "../../api/client";
+import type { Content, Encoding, Log } from "../../api/types";
+import { realName } from "../../hooks/names";
+import { usePages } from "../../hooks/query";
+import { count } from "../../text/format";
+import { Data, ValueFields } from "../../ui/content";
+import { Action } from "../../ui/dialog";
+import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Field, type Fields, NameField } from "../../ui/form";
+import { Card } from "../../ui/layout";
+import { Table } from "../../ui/table";
+
+interface Schedule {
+  name: string;
+  cron?: string;
+  zone?: string;
+  every?: string;
+  value: string;
+  encoding?: Encoding;
+  headers?: Content["headers"];
+  ttl?: string;
+  priority?: number;
+  paused: boolean;
+  next?: string;
+  last?: string;
+  ticks: number;
+  problem?: string;
+}
+
+const schedulesPath = (log: Log) => `${logPath(log, "queues")}/schedules`;
+
+function Settings({ of }: { of?: Schedule }) {
+  return (
+    <>
+      <Field
+        label="Cron expression"
+        name="cron"
+        initial={of?.cron}
+        placeholder="0 3 * * *"
+        hint="Minute, hour, day, month and weekday"
+      />
+      <Field label="Time zone" name="zone" initial={of?.zone} placeholder="UTC" />
+      <Field
+        label="Interval"
+        name="every"
+        initial={of?.every}
+        hint="Instead of a cron expression, such as 5m"
+      />
+      <ValueFields initial={of?.value} binary={of?.encoding === "base64"} />
+    </>
+  );
+}
+
+/** A change keeps the settings that the form lacks. */
+function settingsOf(field: Fields, was?: Schedule) {
+  const text = field("value");
+  // A text area changes line endings, which must not count as an edit.
+  const unedited = was && text.replace(/\r\n?/g, "\n") === was.value.replace(/\r\n?/g, "\n");
+  return {
+    cron: field("cron").trim(),
+    zone: field("zone").trim(),
+    every: field("every").trim() || undefined,
+    value: unedited ? was.value : text,
+    encoding: field("encoding"),
+    headers: was?.headers,
+    ttl: was?.ttl,
+    priority: was?.priority,
+  };
+}
+
+function Create({ log }: { log: Log }) {
+  const run = async (field: Fields) => {
+    await send("POST", schedulesPath(log), { name: field("name"), ...settingsOf(field) });
+    return `Schedule ${field("name")} created`;
+  };
+  return (
+    <Action label="Create schedule" run={run}>
+      <NameField />
+      <Settings />
+    </Action>
+  );
+}
+
+function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
+  const { name, paused } = schedule;
+  const path = `${schedulesPath(log)}/${name}`;
+  const request = (method: string, route: string, done: string) => async () => {
+    await send(method, path + route);
+    return `Schedule ${name} ${done}`;
+  };
+  const edit = async (field: Fields) => {
+    await send("PUT", path, settingsOf(field, schedule));
+    return `Schedule ${name} changed`;
+  };
+  return (
+    <>
+      <Action label="Run now" run={request("POST", "/run", "has pushed its message")}>
+        <p>The message of {name} will be pushed now, in addition to its ticks.</p>
+      </Action>
+      {paused ? (
+        <Action label="Resume" run={request("POST", "/resume", "resumed")}>
+          <p>{name} will continue with its next tick.</p>
+        </Action>
+      ) : (
+        <Action label="Pause" run={request("POST", "/pause", "paused")}>
+          <p>{name} will skip its ticks until it is resumed.</p>
+        </Action>
+      )}
+      <Action label="Edit" title={`Edit ${name}`} confirm="Save" run={edit}>
+        <Settings of={schedule} />
+      </Action>
+      <Action label="Delete" tone="danger" run={request("DELETE", "", "deleted")}>
+        <p>{name} will push no more messages. Those that it has pushed stay in the queue.</p>
+      </Action>
+    </>
+  );
+}
+
+function Timetable({ schedule: s }: { schedule: Schedule }) {
+  return (
+    <>
+      <div class="clip">
+        <Data text={s.cron ? `${s.cron} in ${s.zone ?? "UTC"}` : `every ${s.every}`} />
+      </div>
+      <small class="clip">
+        {s.problem ? `Waiting: ${s.problem}` : <Data text={s.value} encoding={s.encoding} />}
+      </small>
+    </>
+  );
+}
+
+export function Schedules({ log }: { log: Log }) {
+  const schedules = usePages<Schedule>(schedulesPath(log), 4000);
+  const mayChange = may(log, "publish");
+  return (
+    <Card title="Schedules" tools={mayChange && <Create log={log} />}>
+      <Table
+        listing={schedules}
+        id={(s) => s.name}
+        empty={
+          <Empty
+            title="No schedules"
+            command={`margay schedule create ${realName(log.log)} nightly report --cron @daily`}
+          >
+            A schedule pushes a message again and again.
+          </Empty>
+        }
+        columns={[
+          { title: "Name", cell: (s) => s.name },
+          { title: "When", kind: "fill", cell: (s) => <Timetable schedule={s} /> },
+          {
+            title: "Next",
+            cell: (s) => (s.paused ? <Badge state="paused" /> : <Ago time={s.next} />),
+          },
+          { title: "Last", minor: true, cell: (s) => <Ago time={s.last} /> },
+          { title: "Ticks", kind: "number", minor: true, cell: (s) => count(s.ticks) },
+          mayChange && {
+            title: "Actions",
+            kind: "actions",
+            cell: (s) => <Actions log={log} schedule={s} />,
+          },
+        ]}
+      />
+    </Card>
+  );
+}
