@@ -65,7 +65,11 @@ test("manages a queue's schedules", async () => {
   await margay.run("queue create acme/prod/reports");
   await signInAsOperator();
   await ui.go("queues/acme/prod/reports/schedules");
-  await ui.act("Create schedule", { Name: "nightly", "Cron expression": "0 3 * * *", Value: markup });
+  await ui.act("Create schedule", {
+    Name: "nightly",
+    "Cron expression": "0 3 * * *",
+    Value: markup,
+  });
   const row = ui.rows("Schedules").first();
   await ui.cell(row, markup);
   await ui.audit("schedules");

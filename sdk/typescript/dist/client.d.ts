@@ -1,5 +1,6 @@
 import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
 import { type Ack, Change, type Data, DeadLetter, Entry, type NewRecord, type Pushed, type RecordOptions, StreamRecord, type Value } from "./records.js";
+import { type Schedule, type ScheduleOptions } from "./schedules.js";
 import { type Call, type ClientOptions, type Query, type Reply, Session } from "./session.js";
 import { type GroupSettings, type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { Subscription } from "./subscription.js";
@@ -84,6 +85,24 @@ export declare class Queue extends Log {
     push(value: Value, options?: RecordOptions & WriteOptions): Promise<Pushed>;
     /** Like {@link Stream.publishBatch}. */
     pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<void>;
+    /**
+     * Makes the broker push a value by a cron expression or an interval. Each tick is pushed once and
+     * never early; after an outage, only the latest is. If the schedule exists with the same settings,
+     * nothing changes.
+     */
+    createSchedule(name: string, value: Value, options: ScheduleOptions): Promise<Schedule>;
+    /** Iterates over the queue's schedules by name. */
+    schedules(): AsyncGenerator<Schedule, void>;
+    /** Returns a schedule, or throws "not_found". */
+    getSchedule(name: string): Promise<Schedule>;
+    /** Stops a schedule's ticks. */
+    pauseSchedule(name: string): Promise<Schedule>;
+    /** Resumes a schedule, without the ticks of its pause. */
+    resumeSchedule(name: string): Promise<Schedule>;
+    /** Pushes a schedule's message now, and returns its id. An unknown outcome is not retried. */
+    runSchedule(name: string): Promise<string>;
+    /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
+    deleteSchedule(name: string): Promise<void>;
     /**
      * Creates a group, unless it exists with the same settings. Other settings are a conflict without
      * `update`. A queue keeps each message until every group has settled it.

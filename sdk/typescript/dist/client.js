@@ -4,6 +4,7 @@ import { duration, MargayError } from "./errors.js";
 import { checkedId, encodeSelection, rescheduleQuery, } from "./jobs.js";
 import { checkOptions } from "./options.js";
 import { Change, DeadLetter, Entry, encodeLine, headersOf, recordNames, StreamRecord, toBytes, toData, toText, } from "./records.js";
+import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { Session, segment, } from "./session.js";
 import { encodeSettings, groupNames, logNames, } from "./settings.js";
 import { Subscription } from "./subscription.js";
@@ -162,6 +163,43 @@ export class Queue extends Log {
     async pushBatch(messages, options = {}) {
         checkOptions("pushBatch", options, writeNames);
         return this.#pushing((inject) => this.appendBatch("/messages", messages, options, inject));
+    }
+    /**
+     * Makes the broker push a value by a cron expression or an interval. Each tick is pushed once and
+     * never early; after an outage, only the latest is. If the schedule exists with the same settings,
+     * nothing changes.
+     */
+    async createSchedule(name, value, options) {
+        return this.#schedule(storeSchedule(this.path, name, value, options));
+    }
+    /** Iterates over the queue's schedules by name. */
+    schedules() {
+        return this.pages(`${this.path}/schedules`, [], scheduleOf);
+    }
+    /** Returns a schedule, or throws "not_found". */
+    async getSchedule(name) {
+        return this.#schedule({ method: "GET", path: schedulePath(this.path, name) });
+    }
+    /** Stops a schedule's ticks. */
+    async pauseSchedule(name) {
+        return this.#schedule({ method: "POST", path: `${schedulePath(this.path, name)}/pause` });
+    }
+    /** Resumes a schedule, without the ticks of its pause. */
+    async resumeSchedule(name) {
+        return this.#schedule({ method: "POST", path: `${schedulePath(this.path, name)}/resume` });
+    }
+    /** Pushes a schedule's message now, and returns its id. An unknown outcome is not retried. */
+    async runSchedule(name) {
+        const path = `${schedulePath(this.path, name)}/run`;
+        const reply = await this.session.send({ method: "POST", path, once: true });
+        return reply.json().id;
+    }
+    /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
+    async deleteSchedule(name) {
+        await this.session.send({ method: "DELETE", path: schedulePath(this.path, name) });
+    }
+    async #schedule(call) {
+        return scheduleOf((await this.session.send(call)).json());
     }
     async createGroup(group, options = {}) {
         const { start, update, ...settings } = encodeSettings("createGroup", options, groupNames);

@@ -97,6 +97,10 @@ export declare class StreamRecord extends Content {
         reason: string;
     };
     constructor(data: StoredRecord);
+    /** The name of the schedule that has pushed the record, if any. */
+    get schedule(): string | undefined;
+    /** When that schedule was due. */
+    get tick(): Date | undefined;
 }
 export interface StoredMessage extends StoredRecord {
     id: string;

@@ -138,6 +138,15 @@ export class StreamRecord extends Content {
         this.tombstone = data.value === null;
         this.gap = data.gap;
     }
+    /** The name of the schedule that has pushed the record, if any. */
+    get schedule() {
+        return this.header("margay-schedule");
+    }
+    /** When that schedule was due. */
+    get tick() {
+        const time = Date.parse(this.header("margay-tick") ?? "");
+        return Number.isNaN(time) ? undefined : new Date(time);
+    }
 }
 /** A delivery of a queue's message. */
 export class Message extends StreamRecord {

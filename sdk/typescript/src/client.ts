@@ -31,7 +31,13 @@ import {
   toText,
   type Value,
 } from "./records.js";
-import { type Schedule, type ScheduleOptions, scheduleOf, schedulePath, storeSchedule } from "./schedules.js";
+import {
+  type Schedule,
+  type ScheduleOptions,
+  scheduleOf,
+  schedulePath,
+  storeSchedule,
+} from "./schedules.js";
 import {
   type Call,
   type ClientOptions,
@@ -291,7 +297,7 @@ export class Queue extends Log {
    * never early; after an outage, only the latest is. If the schedule exists with the same settings,
    * nothing changes.
    */
-  async createSchedule(name: string, value: Data, options: ScheduleOptions): Promise<Schedule> {
+  async createSchedule(name: string, value: Value, options: ScheduleOptions): Promise<Schedule> {
     return this.#schedule(storeSchedule(this.path, name, value, options));
   }
 

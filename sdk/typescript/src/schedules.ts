@@ -2,7 +2,7 @@
 
 import { duration } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
-import { type Data, encodeLine, type RecordOptions, StreamRecord } from "./records.js";
+import { encodeLine, type RecordOptions, StreamRecord, type Value } from "./records.js";
 import { type Call, segment } from "./session.js";
 
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
@@ -65,7 +65,7 @@ export const schedulePath = (queue: string, name: string) => `${queue}/schedules
 export function storeSchedule(
   queue: string,
   name: string,
-  value: Data,
+  value: Value,
   options: ScheduleOptions,
 ): Call {
   checkOptions("createSchedule", options, scheduleNames);

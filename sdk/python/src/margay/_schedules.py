@@ -6,11 +6,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 
-from ._calls import Log, Page, _pages, _span, nothing, post_json
+from ._calls import Log, Page, _span, nothing, pages, post_json
 from ._errors import Seconds
 from ._http import Response
 from ._session import Call, check, segment
-from ._types import Data, Json, _Content, _encode, parse_time
+from ._types import Data, Json, Value, _Content, _encode, parse_time, value_bytes
 
 
 class Schedule(_Content):
@@ -53,7 +53,7 @@ def create_schedule(
     log: Log,
     /,
     name: str,
-    value: Data,
+    value: Value,
     *,
     cron: str | None = None,
     zone: str | None = None,
@@ -76,7 +76,7 @@ def create_schedule(
         "headers": [{"key": key, **_encoded(data)} for key, data in (headers or {}).items()],
         "ttl": _span(ttl),
         "priority": priority,
-        **_encoded(value),
+        **_encoded(value_bytes(value)),
     }
     body = {field: given for field, given in body.items() if given is not None}
     if not update:
@@ -88,7 +88,7 @@ def create_schedule(
 
 def schedules(log: Log, /) -> Call[Page[Schedule]]:
     """Iterates over the queue's schedules by name."""
-    return _pages(log.path + "/schedules", (), Schedule)
+    return pages(log.path + "/schedules", (), Schedule)
 
 
 def get_schedule(log: Log, /, name: str) -> Call[Schedule]:

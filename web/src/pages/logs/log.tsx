@@ -37,7 +37,11 @@ function dataTabs(log: Log): TabSet {
         ? { keys: <Keys log={log} />, "live-changes": <Changes log={log} /> }
         : {};
     case "queue":
-      return { ...groups, ...records, schedules: may(log, "publish", "consume") && <Schedules log={log} /> };
+      return {
+        ...groups,
+        ...records,
+        schedules: may(log, "publish", "consume") && <Schedules log={log} />,
+      };
   }
 }
 

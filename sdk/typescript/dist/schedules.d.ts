@@ -1,0 +1,38 @@
+import { type RecordOptions, StreamRecord, type Value } from "./records.js";
+import { type Call } from "./session.js";
+/** The settings of a schedule. Either `cron` or `everyMs` is required. */
+export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority"> {
+    /** Five fields, six with the seconds first, or a name such as "@daily". */
+    cron?: string;
+    /** The IANA time zone of `cron`. The default is UTC. */
+    zone?: string;
+    /** The interval between ticks, at least 100. */
+    everyMs?: number;
+    /** Replaces the settings of an existing schedule. Otherwise other settings are a "conflict". */
+    update?: boolean;
+}
+/** A schedule's state, and the value and headers of its messages. */
+export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers"> {
+    name: string;
+    cron?: string;
+    zone?: string;
+    /** The interval as the server spells it, such as "5m". */
+    every?: string;
+    paused: boolean;
+    /** The next tick. It is absent in a pause. */
+    next?: Date;
+    /** The latest tick that was pushed. */
+    last?: Date;
+    /** The number of ticks that were pushed, without manual runs. */
+    ticks: number;
+    /** Why ticks cannot be pushed, such as a full disk. */
+    problem?: string;
+}
+export interface StoredSchedule extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
+    next?: string;
+    last?: string;
+}
+export declare function scheduleOf(data: StoredSchedule): Schedule;
+export declare const schedulePath: (queue: string, name: string) => string;
+/** Returns the call that creates or updates a schedule of the queue at a path. */
+export declare function storeSchedule(queue: string, name: string, value: Value, options: ScheduleOptions): Call;
