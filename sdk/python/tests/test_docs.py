@@ -5,10 +5,12 @@ import re
 import signal
 import subprocess
 import sys
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from harness import PATIENCE, Server
+from harness import PATIENCE, Server, eventually
 
 ROOT = Path(__file__).parents[3]
 PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "sdk/python/README.md"]
@@ -58,3 +60,30 @@ def test_example(server: Server, example: str, output: str, stop: int, status: i
     if example == "worker.py":
         counts = server.group("jobs", "resizers")
         assert counts["ready"] + counts["in_flight"] == 0
+
+
+def test_reports_example(server: Server) -> None:
+    """A job from the web and one from the schedule each leave a result."""
+    source = (ROOT / "sdk/python/examples/reports.py").read_text().partition("\n")[2]
+    assert source in (ROOT / "docs/guide/jobs.md").read_text()
+    with server.python("-c", "import os; os.environ['PORT'] = '0'\n" + source) as process:
+        assert process.stdout
+        address = process.stdout.readline().strip().removeprefix("http://")
+
+        def request(method: str, path: str, body: str | None = None) -> tuple[int, str]:
+            with closing(HTTPConnection(address, timeout=PATIENCE)) as http:
+                http.request(method, path, body)
+                response = http.getresponse()
+                return response.status, response.read().decode().splitlines()[-1]
+
+        try:
+            status, job = request("POST", "/", "cats")
+            assert status == 202
+            assert request("GET", f"/{job}") == (200, '{"state":"done","report":"all about cats"}')
+            assert request("GET", "/nightly-typo")[0] == 404
+            assert "0 3 * * * in Europe/Berlin" in server.run("schedule", "list", "reports")
+            server.run("schedule", "run", "reports", "nightly")
+            eventually(lambda: "all about sales" in request("GET", "/nightly")[1])
+        finally:
+            process.terminate()
+        assert process.wait(PATIENCE) == 0

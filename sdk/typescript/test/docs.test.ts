@@ -10,7 +10,7 @@ import { basename, dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { binary, Server } from "./harness.js";
+import { binary, eventually, Server } from "./harness.js";
 
 const server = await new Server().start();
 after(() => server.close());
@@ -51,3 +51,24 @@ for (const [name, output, exit] of [
     if (name === "worker") assert.equal((await server.group("jobs", "resizers")).acked, 1);
   });
 }
+
+test("in the reports example, a job from the web and one from the schedule leave results", async (t) => {
+  const env = { ...server.options.env, PORT: "0" };
+  const file = join(sdk, "examples/reports.mjs");
+  const child = spawn(process.execPath, [file], { ...server.options, env });
+  t.after(() => child.kill("SIGKILL"));
+  const exited = once(child, "exit");
+  child.stderr.pipe(process.stderr);
+  const [url] = await Promise.race([once(createInterface(child.stdout), "line"), exited]);
+  const lastLine = async (path: string, init?: RequestInit) =>
+    (await (await fetch(`${url}/${path}`, init)).text()).trim().split("\n").at(-1) ?? "";
+
+  const job = await lastLine("", { method: "POST", body: "cats" });
+  assert.equal(await lastLine(job), '{"state":"done","report":"all about cats"}');
+  assert.equal((await fetch(`${url}/nightly-typo`)).status, 404);
+  assert.match(await server.run("schedule", "list", "reports"), /0 3 \* \* \* in Europe\/Berlin/);
+  await server.run("schedule", "run", "reports", "nightly");
+  await eventually(async () => (await lastLine("nightly")).includes("all about sales"));
+  child.kill();
+  assert.deepEqual(await exited, [0, null]);
+});
