@@ -14,7 +14,7 @@ import (
 // settings, or nil. It lets a tool find that before it changes anything.
 func CheckSchedule(name string, s *batch.ScheduleSettings) error {
 	spec := timetable.Spec{Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every) * time.Microsecond}
-	if err := timetable.Check(spec, new(timetable.Zones).Load, time.Now()); err != nil {
+	if err := timetable.Check(spec, ScheduleZone, time.Now()); err != nil {
 		return err
 	}
 	if err := shard.CheckScheduleMessage(name, s, batch.Limits{}); err != nil {
@@ -22,3 +22,6 @@ func CheckSchedule(name string, s *batch.ScheduleSettings) error {
 	}
 	return nil
 }
+
+// ScheduleZone returns the time zone with an IANA name, by the data that schedules use.
+func ScheduleZone(name string) (*time.Location, error) { return new(timetable.Zones).Load(name) }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package timetable computes the ticks of a schedule, which are the times at which it is due. A
-// [Timetable] comes from a cron expression and a time zone, or from an interval. It reads no clock, and
-// only [Zones] reads files.
+// [Timetable] comes from a cron expression and a time zone, or from an interval. It reads neither a
+// clock nor a file.
 package timetable
 
 import (

@@ -176,6 +176,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		{Cron: "TZ=UTC " + nightly}:                "separately",
 		{Cron: strings.Repeat("1,", 200)}:          "longer than",
 		{Cron: nightly, Zone: "Mars/Olympus"}:      "IANA",
+		{Cron: nightly, Zone: "Europe"}:            "IANA",
 		{Cron: nightly, Zone: "Local"}:             "IANA",
 		{Cron: nightly, Zone: "localtime"}:         "IANA",
 		{Cron: nightly, Zone: "Europe/./Berlin"}:   "IANA",

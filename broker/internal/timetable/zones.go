@@ -3,15 +3,25 @@
 package timetable
 
 import (
+	"archive/zip"
+	_ "embed"
 	"fmt"
+	"io/fs"
 	"strings"
 	"sync"
 	"time"
-	_ "time/tzdata" // a container image may have no zone files
 )
 
-// Zones loads time zones, each once. It uses the machine's zone files, and the embedded ones for a zone
-// that the machine lacks. The zero value is ready, and safe for concurrent use.
+//go:generate cp $GOROOT/lib/time/zoneinfo.zip .
+
+// zoneinfo is the IANA database. Importing time/tzdata would not do: time.LoadLocation prefers the
+// machine's files, so a failover could move a schedule's ticks.
+//
+//go:embed zoneinfo.zip
+var zoneinfo string
+
+// Zones loads time zones from the embedded database, each once. It never uses the machine's zone files.
+// The zero value is ready, and safe for concurrent use.
 type Zones struct{ loaded sync.Map }
 
 // Load returns the zone with an IANA name.
@@ -19,22 +29,19 @@ func (z *Zones) Load(name string) (*time.Location, error) {
 	if zone, ok := z.loaded.Load(name); ok {
 		return zone.(*time.Location), nil
 	}
-	if isPortable(name) {
-		if zone, err := time.LoadLocation(name); err == nil {
-			z.loaded.Store(name, zone)
-			return zone, nil
-		}
+	archive, err := zip.NewReader(strings.NewReader(zoneinfo), int64(len(zoneinfo)))
+	if err != nil {
+		return nil, fmt.Errorf("read the embedded time zones: %w", err)
 	}
-	return nil, fmt.Errorf("time zone %.80q is unknown: use an IANA name, such as Europe/Berlin or UTC", name)
-}
-
-// isPortable reports whether a name can mean the same on every broker. "Local", "localtime" and
-// "right/UTC" do not. It also leaves each zone one spelling, which bounds the cache.
-func isPortable(name string) bool {
-	for part := range strings.SplitSeq(name, "/") {
-		if part == "" || part[0] < 'A' || part[0] > 'Z' {
-			return false
-		}
+	// A file has one valid name, which bounds the cache.
+	data, err := fs.ReadFile(archive, name)
+	if err != nil {
+		return nil, fmt.Errorf("time zone %.80q is unknown: use an IANA name, such as Europe/Berlin or UTC", name)
 	}
-	return name != "Local"
+	zone, err := time.LoadLocationFromTZData(name, data)
+	if err != nil {
+		return nil, fmt.Errorf("read the time zone %s: %w", name, err)
+	}
+	z.loaded.Store(name, zone)
+	return zone, nil
 }
