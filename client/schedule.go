@@ -87,13 +87,16 @@ type ScheduleInfo struct {
 	Ticks uint64
 	// Problem is the reason why ticks cannot be pushed, such as a full disk or a quota. It is usually empty.
 	Problem string
+	// Withheld reports that Config lacks the value and the headers, because the credential may not read the
+	// schedule's messages. Passing such a Config to [Schedule.Update] would erase both.
+	Withheld bool
 }
 
 func scheduleInfoOf(x *wire.ScheduleInfo) ScheduleInfo {
 	s := &x.Settings
 	headers, _ := batch.ParseHeaders(s.Headers, nil) // the broker has checked them
 	info := ScheduleInfo{
-		Name: x.Name, Paused: x.Paused, Ticks: x.Ticks, Problem: x.Problem,
+		Name: x.Name, Paused: x.Paused, Ticks: x.Ticks, Problem: x.Problem, Withheld: x.Withheld,
 		Config: ScheduleConfig{
 			Cron: s.Cron, Zone: s.Zone, Every: micros(s.Every), Value: s.Value, Headers: headers, TTL: micros(s.TTL), Priority: s.Priority,
 		},
@@ -218,8 +221,8 @@ func (q *Queue) withSchedules(ctx context.Context, request func(context.Context,
 	return err
 }
 
-// Info describes the schedule. It needs the grant to publish or to consume. If the schedule does not
-// exist, the error is [ErrNotFound].
+// Info describes the schedule. It needs the grant to publish, consume or manage; see also
+// [ScheduleInfo.Withheld]. If the schedule does not exist, the error is [ErrNotFound].
 func (s *Schedule) Info(ctx context.Context) (ScheduleInfo, error) {
 	if err := checkScheduleName(s.name); err != nil {
 		return ScheduleInfo{}, err
@@ -237,8 +240,8 @@ func (s *Schedule) Info(ctx context.Context) (ScheduleInfo, error) {
 }
 
 // Schedules lists the queue's schedules whose names follow after, in order. An empty after lists all. It
-// needs the grant to consume, or else lists those that the credential may publish. An error ends the
-// sequence.
+// needs the grant to consume or manage, or else lists those that the credential may publish. An error
+// ends the sequence.
 func (q *Queue) Schedules(ctx context.Context, after string) iter.Seq2[ScheduleInfo, error] {
 	return func(yield func(ScheduleInfo, error) bool) {
 		pages, err := q.firstSchedulePages(ctx, after)

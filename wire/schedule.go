@@ -82,12 +82,14 @@ type ScheduleInfo struct {
 	Last   int64  // the latest tick that was pushed; 0 for none
 	Ticks  uint64 // how many were pushed
 	// Problem is the reason why a tick that is due cannot be pushed, or empty.
-	Problem  string
+	Problem string
+	// Withheld reports that Settings lacks the value and the headers, which the client may not read.
+	Withheld bool
 	Settings batch.ScheduleSettings
 }
 
 const (
-	scheduleInfoFixed = 1 + 3*8
+	scheduleInfoFixed = 1 + 3*8 + 1
 	minScheduleInfo   = 2 + scheduleInfoFixed + 1 + 7
 )
 
@@ -100,13 +102,13 @@ func (x *ScheduleInfo) appendTo(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Next))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Last))
 	dst = binary.LittleEndian.AppendUint64(dst, x.Ticks)
-	return x.Settings.AppendTo(appendString(dst, x.Problem))
+	return x.Settings.AppendTo(appendBool(appendString(dst, x.Problem), x.Withheld))
 }
 
 func (c *cursor) scheduleInfo() ScheduleInfo {
 	return ScheduleInfo{
 		Name: c.name(), Paused: c.bool(), Next: int64(c.u64()), Last: int64(c.u64()), Ticks: c.u64(), Problem: c.string(),
-		Settings: c.scheduleSettings(),
+		Withheld: c.bool(), Settings: c.scheduleSettings(),
 	}
 }
 

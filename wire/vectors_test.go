@@ -259,7 +259,7 @@ func samples() []sample {
 		{"schedule_done", 29, &ScheduleDone{Created: true, Changed: true, Schedule: nightly}},
 		{"schedule_query", 30, &ScheduleQuery{Log: log, Shard: 1, After: "hourly", Limit: 100}},
 		{"schedules", 30, &Schedules{More: true, Schedules: []ScheduleInfo{
-			nightly, {Name: "sweep", Paused: true, Problem: "storage is full", Settings: batch.ScheduleSettings{Every: 60_000_000}},
+			nightly, {Name: "sweep", Paused: true, Problem: "storage is full", Withheld: true, Settings: batch.ScheduleSettings{Every: 60_000_000}},
 		}}},
 		{"placed", 27, &Placed{Scattered: true, Unexplained: 4}},
 		{"scatter", 23, &Scatter{Log: log}},

@@ -29,11 +29,34 @@ func (l *lane) mayUseSchedule(claims *token.Claims, rl *router.Log, found bool, 
 	return code.New(code.PermissionDenied, "the token does not grant publishing the key %q to %s, and a schedule's name is the key of its messages", name, rl.Name)
 }
 
+// mayReadQueue reports whether a client can read every message of a queue, as a consumer or by inspecting
+// a group.
+func mayReadQueue(claims *token.Claims, rl *router.Log) bool {
+	return claims.Allows(token.Consume, rl.Name) || claims.Allows(token.Manage, rl.Name)
+}
+
+// mayReadSchedule reports whether a client can read the messages of a schedule. The grant to publish does not
+// allow that.
+func mayReadSchedule(claims *token.Claims, rl *router.Log, name string) bool {
+	return mayReadQueue(claims, rl) || claims.AllowsKey(token.Subscribe, rl.Name, []byte(name))
+}
+
+func scheduleInfo(x *shard.ScheduleInfo, readable bool) wire.ScheduleInfo {
+	info := wire.ScheduleInfo{
+		Name: x.Name, Paused: x.Paused, Next: x.Next, Last: x.Last, Ticks: x.Ticks, Problem: x.Problem, Settings: x.Settings,
+	}
+	if !readable {
+		info.Withheld = true
+		info.Settings.Value, info.Settings.Headers = nil, nil
+	}
+	return info
+}
+
 // scheduleCommand passes a command to its shard, and responds once it is committed.
 func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wire.Frame, error) {
-	m := l.conn.srv.cfg.Table.Load()
+	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
-	if err := l.mayUseSchedule(l.conn.claims.Load(), rl, found, f.Name); err != nil {
+	if err := l.mayUseSchedule(claims, rl, found, f.Name); err != nil {
 		return nil, err
 	}
 	if err := l.checkScheduleCommand(rl, f); err != nil {
@@ -62,7 +85,9 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 		return nil, err
 	}
 	done := &ev.Done
-	return &wire.ScheduleDone{Created: done.Created, Changed: done.Changed, Offset: a.Ack.BaseOffset, Schedule: wire.ScheduleInfo(done.Schedule)}, nil
+	// After a command with settings, the schedule has those that the client has just sent.
+	info := scheduleInfo(&done.Schedule, f.Op.HasSettings() || mayReadSchedule(claims, rl, f.Name))
+	return &wire.ScheduleDone{Created: done.Created, Changed: done.Changed, Offset: a.Ack.BaseOffset, Schedule: info}, nil
 }
 
 func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *code.Error {
@@ -78,15 +103,15 @@ func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *co
 	return nil
 }
 
-// scheduleQuery lists a shard's schedules. A consumer sees all, because it gets their messages anyway. A
-// publisher sees those that it may change.
+// scheduleQuery lists a shard's schedules. A client that can read every message sees all. A publisher
+// sees those that it may change.
 func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.Frame, error) {
 	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
 	ev := &shard.ListSchedules{Name: f.Name, After: f.After, Limit: int(min(f.Limit, shard.MaxSchedules))}
 	var err error
 	switch {
-	case found && claims.Allows(token.Consume, rl.Name):
+	case found && mayReadQueue(claims, rl):
 	case f.Name != "":
 		err = l.mayUseSchedule(claims, rl, found, f.Name)
 	default:
@@ -116,8 +141,9 @@ func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.F
 			return nil, err // the core may still fill the page
 		}
 		page := &wire.Schedules{More: ev.Page.More}
-		for _, x := range ev.Page.Schedules {
-			page.Schedules = append(page.Schedules, wire.ScheduleInfo(x))
+		for i := range ev.Page.Schedules {
+			x := &ev.Page.Schedules[i]
+			page.Schedules = append(page.Schedules, scheduleInfo(x, mayReadSchedule(claims, rl, x.Name)))
 		}
 		return page, nil
 	}))

@@ -42,5 +42,10 @@ func scheduleRules() []mutation {
 			file: schedules, old: "s.AfterOffset = int64(offset)", new: "s.AfterOffset = int64(offset) * 0",
 			caught: by("broker/shard", "TestLeadersWithOtherZoneDataRepeatNoTick"),
 		},
+		{
+			name: "schedule-shows-its-value-to-a-publisher", why: "A key that may only publish would read other clients' data.",
+			file: "broker/ingress/schedules.go", old: "if !readable {", new: "if false {",
+			caught: by("cluster/tests/tenants", "TestPublisherCannotReadAScheduleValue"),
+		},
 	}
 }

@@ -37,3 +37,18 @@ tenants:
 	apply(exported, 0, "ttl: none -> \"5m\"")
 	apply(manifest, 0, "no changes")
 }
+
+func TestPublisherNeitherSeesNorErasesAScheduleValue(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("schedule", "create", "jobs", "s", "secret", "--every", "1h")
+	h.ok("key", "create", "app", "--grant", "publish:jobs", "--context-out", h.path("app.yaml"))
+	if out := h.ok("schedule", "info", "jobs", "s", "--context", h.path("app.yaml")); strings.Contains(out, "secret") || !strings.Contains(out, "withheld") {
+		t.Errorf("info prints %q", out)
+	}
+	if r := h.run("", "schedule", "update", "jobs", "s", "--every", "2h", "--context", h.path("app.yaml")); r.code == 0 || !strings.Contains(r.err, "may not read") {
+		t.Errorf("update: %+v", r)
+	}
+}

@@ -932,7 +932,7 @@ FRAMES = {
     80: ("brokers", [("addresses", "addresses")]),
 }
 SCHEDULE = [("name", "name"), ("paused", "bool"), ("next", "q"), ("last", "q"), ("ticks", "Q"), ("problem", "text")]
-SCHEDULE += [("settings", "schedule_settings")]
+SCHEDULE += [("withheld", "bool"), ("settings", "schedule_settings")]
 FRAMES |= {
     110: ("schedule_command", [("id", "log"), ("log", "log"), ("shard", "I"), ("op", 7), ("name", "name"), SCHEDULE[-1]]),
     111: ("schedule_done", [("created", "bool"), ("changed", "bool"), ("offset", "Q"), ("schedule", "schedule")]),

@@ -59,3 +59,32 @@ func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 		t.Errorf("it lists %q", names)
 	}
 }
+
+func TestPublisherCannotReadAScheduleValue(t *testing.T) {
+	t.Parallel()
+	s, ctx := startSite(t), await.Within(t)
+	secret := client.ScheduleConfig{Every: time.Hour, Value: []byte("secret"), Headers: []client.Header{{Key: "h", Value: []byte("secret")}}}
+	s.must(errOf(s.logs(1).Queue("jobs").Schedule("s").Create(ctx, secret)))
+	for _, also := range []string{"publish", "subscribe", "consume", "manage"} {
+		q := s.connect(s.keyOf(control.APIKeySpec{Name: also, Grants: s.grants("publish:prod/jobs", also+":prod/jobs")})).Queue("jobs")
+		check := func(call string, x client.ScheduleInfo, err error) {
+			s.must(err)
+			shown, hidden := string(x.Config.Value) == "secret" && len(x.Config.Headers) == 1, len(x.Config.Value)+len(x.Config.Headers) == 0
+			if want := also == "publish"; x.Withheld != want || hidden != want || shown == want || x.Config.Every != time.Hour {
+				t.Errorf("%s with the grant to %s: %+v", call, also, x)
+			}
+		}
+		x, err := q.Schedule("s").Info(ctx)
+		check("info", x, err)
+		for x, err := range q.Schedules(ctx, "") {
+			check("list", x, err)
+		}
+		r, err := q.Schedule("s").Pause(ctx)
+		check("pause", r.ScheduleInfo, err)
+		_, err = q.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour})
+		if !errors.Is(err, code.Conflict) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("a create with other settings: %v", err)
+		}
+		s.must(errOf(q.Schedule("s").Create(ctx, secret)))
+	}
+}

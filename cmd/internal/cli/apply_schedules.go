@@ -27,6 +27,8 @@ func (a *app) readSchedules(ctx context.Context, c *client.Client, l manifest.Pl
 			return nil, nil
 		case err != nil:
 			return nil, err
+		case x.Withheld: // a manifest without the value would erase it
+			return nil, code.New(code.PermissionDenied, "the key may not read the value of schedule %s: grant it consume or manage", x.Name)
 		}
 		all = append(all, manifest.ScheduleOf(x.Name, &x.Config))
 	}

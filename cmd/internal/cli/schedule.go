@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"margay.dev/broker"
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
@@ -208,6 +209,10 @@ change of --cron, --zone or --every, the ticks start again from now.`,
 				if err != nil {
 					return client.ScheduleResult{}, err
 				}
+				if have.Withheld { // the update would erase them
+					return client.ScheduleResult{}, code.New(code.PermissionDenied,
+						"an update keeps the value and the headers, which this key may not read: grant it consume, or delete the schedule and create it again")
+				}
 				set.apply(flags, args, &have.Config)
 				return s.Update(ctx, have.Config)
 			}
@@ -258,13 +263,17 @@ func (a *app) scheduleInfoCommand() *cobra.Command {
 		case a.Format() != output.Text:
 			return a.PrintOutcome(viewSchedule(&x), x.Name, "")
 		}
+		value := output.Show(x.Config.Value)
+		if x.Withheld {
+			value = "(withheld, like the headers: this key may not read the queue)"
+		}
 		rows := [][]string{
 			{"when", timetableText(&x.Config)},
 			{"state", scheduleState(&x)},
 			{"next", tickText(x.Next, &x.Config)},
 			{"last", tickText(x.Last, &x.Config)},
 			{"ticks", strconv.FormatUint(x.Ticks, 10)},
-			{"value", output.Show(x.Config.Value)},
+			{"value", value},
 			{"ttl", cmp.Or(durationText(x.Config.TTL), "-")},
 			{"priority", strconv.Itoa(int(x.Config.Priority))},
 		}
@@ -328,6 +337,7 @@ type scheduleView struct {
 	Last     time.Time    `json:"last,omitzero"`
 	Ticks    uint64       `json:"ticks"`
 	Problem  string       `json:"problem,omitempty"`
+	Withheld bool         `json:"withheld,omitempty"`
 }
 
 func viewSchedule(x *client.ScheduleInfo) scheduleView {
@@ -335,7 +345,7 @@ func viewSchedule(x *client.ScheduleInfo) scheduleView {
 	v := scheduleView{
 		Name: x.Name, Cron: cfg.Cron, Zone: cfg.Zone, Every: durationText(cfg.Every), TTL: durationText(cfg.TTL), Priority: cfg.Priority,
 		Headers: viewRecord(&client.Record{Headers: cfg.Headers}).Headers,
-		Paused:  x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem,
+		Paused:  x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem, Withheld: x.Withheld,
 	}
 	v.Value, v.Encoding = output.Encode(cfg.Value)
 	return v
@@ -361,7 +371,7 @@ func tickText(tick time.Time, cfg *client.ScheduleConfig) string {
 	if tick.IsZero() {
 		return "-"
 	}
-	if zone, err := time.LoadLocation(cfg.Zone); err == nil && cfg.Cron != "" {
+	if zone, err := broker.ScheduleZone(cmp.Or(cfg.Zone, "UTC")); err == nil && cfg.Cron != "" {
 		tick = tick.In(zone)
 	}
 	return tick.Format(time.DateTime + " MST")

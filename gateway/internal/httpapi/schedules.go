@@ -56,6 +56,8 @@ type schedule struct {
 	Last    time.Time `json:"last,omitzero" doc:"The latest tick that was pushed"`
 	Ticks   uint64    `json:"ticks" doc:"Ticks pushed so far, without manual runs"`
 	Problem string    `json:"problem,omitempty" doc:"Why ticks cannot be pushed"`
+
+	Withheld bool `json:"withheld,omitempty" doc:"The value and the headers are left out, because the credential may not read the messages"`
 }
 
 type scheduleList struct {
@@ -73,7 +75,7 @@ func (g *Gateway) registerSchedules() {
 		return operation{id: id, route: route, tag: "schedules", needs: token.Publish, summary: summary, returns: bodies{jsonType: schedule{}}}
 	}
 	list := op("list-schedules", "GET"+all, "List a queue's schedules by name")
-	list.description, list.returns = "The consume grant suffices too.", bodies{jsonType: scheduleList{}}
+	list.description, list.returns = "The consume or manage grant suffices too.", bodies{jsonType: scheduleList{}}
 	register(g, list, listSchedules)
 	register(g, op("get-schedule", "GET"+one, "Get a schedule"), getSchedule)
 
@@ -156,7 +158,7 @@ func (c *call) scheduleChanged(r client.ScheduleResult, err error) error {
 
 func viewSchedule(x *client.ScheduleInfo) schedule {
 	cfg := &x.Config
-	v := schedule{Name: x.Name, Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem}
+	v := schedule{Name: x.Name, Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem, Withheld: x.Withheld}
 	v.ScheduleSettings = ScheduleSettings{
 		Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), Headers: viewHeaders(cfg.Headers),
 		TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,

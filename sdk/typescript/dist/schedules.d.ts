@@ -27,10 +27,13 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
     ticks: number;
     /** Why ticks cannot be pushed, such as a full disk. */
     problem?: string;
+    /** The value and the headers are empty, because the key may not read the messages. */
+    withheld: boolean;
 }
 export interface StoredSchedule extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
     next?: string;
     last?: string;
+    withheld?: boolean;
 }
 export declare function scheduleOf(data: StoredSchedule): Schedule;
 export declare const schedulePath: (queue: string, name: string) => string;

@@ -13,11 +13,25 @@ const scheduleNames = {
     update: true,
 };
 export function scheduleOf(data) {
-    const { name, cron, zone, every, paused, ticks, problem } = data;
+    const { name, cron, zone, every, paused, ticks, problem, withheld = false } = data;
     const message = new StreamRecord({ ...data, shard: 0, offset: 0, append_time: "" });
     const { value, text, headers } = message;
     const [next, last] = [data.next, data.last].map((time) => (time ? new Date(time) : undefined));
-    return { name, cron, zone, every, paused, next, last, ticks, problem, value, text, headers };
+    return {
+        name,
+        cron,
+        zone,
+        every,
+        paused,
+        next,
+        last,
+        ticks,
+        problem,
+        withheld,
+        value,
+        text,
+        headers,
+    };
 }
 export const schedulePath = (queue, name) => `${queue}/schedules/${segment(name)}`;
 /** Returns the call that creates or updates a schedule of the queue at a path. */

@@ -43,20 +43,37 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
   ticks: number;
   /** Why ticks cannot be pushed, such as a full disk. */
   problem?: string;
+  /** The value and the headers are empty, because the key may not read the messages. */
+  withheld: boolean;
 }
 
 export interface StoredSchedule
   extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
   next?: string;
   last?: string;
+  withheld?: boolean;
 }
 
 export function scheduleOf(data: StoredSchedule): Schedule {
-  const { name, cron, zone, every, paused, ticks, problem } = data;
+  const { name, cron, zone, every, paused, ticks, problem, withheld = false } = data;
   const message = new StreamRecord({ ...data, shard: 0, offset: 0, append_time: "" });
   const { value, text, headers } = message;
   const [next, last] = [data.next, data.last].map((time) => (time ? new Date(time) : undefined));
-  return { name, cron, zone, every, paused, next, last, ticks, problem, value, text, headers };
+  return {
+    name,
+    cron,
+    zone,
+    every,
+    paused,
+    next,
+    last,
+    ticks,
+    problem,
+    withheld,
+    value,
+    text,
+    headers,
+  };
 }
 
 export const schedulePath = (queue: string, name: string) => `${queue}/schedules/${segment(name)}`;

@@ -22,6 +22,7 @@ class Schedule(_Content):
         last: The latest tick that was pushed, or None.
         ticks: The number of ticks that were pushed, without manual runs.
         problem: Why ticks cannot be pushed, such as a full disk, or "".
+        withheld: The value and the headers are empty, because the key may not read the messages.
     """
 
     def __init__(self, data: Json) -> None:
@@ -35,6 +36,7 @@ class Schedule(_Content):
         self.last: datetime | None = parse_time(data["last"]) if "last" in data else None
         self.ticks: int = data["ticks"]
         self.problem: str = data.get("problem", "")
+        self.withheld: bool = data.get("withheld", False)
 
 
 def _path(log: Log, name: str) -> str:

@@ -40,7 +40,7 @@ function dataTabs(log: Log): TabSet {
       return {
         ...groups,
         ...records,
-        schedules: may(log, "publish", "consume") && <Schedules log={log} />,
+        schedules: may(log, "publish", "consume", "manage") && <Schedules log={log} />,
       };
   }
 }

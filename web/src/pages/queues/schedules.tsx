@@ -27,6 +27,7 @@ interface Schedule {
   last?: string;
   ticks: number;
   problem?: string;
+  withheld?: boolean;
 }
 
 const schedulesPath = (log: Log) => `${logPath(log, "queues")}/schedules`;
@@ -108,9 +109,12 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
           <p>{name} will skip its ticks until it is resumed.</p>
         </Action>
       )}
-      <Action label="Edit" title={`Edit ${name}`} confirm="Save" run={edit}>
-        <Settings of={schedule} />
-      </Action>
+      {/* An edit would erase a value and headers that were withheld. */}
+      {!schedule.withheld && (
+        <Action label="Edit" title={`Edit ${name}`} confirm="Save" run={edit}>
+          <Settings of={schedule} />
+        </Action>
+      )}
       <Action label="Delete" tone="danger" run={request("DELETE", "", "deleted")}>
         <p>{name} will push no more messages. Those that it has pushed stay in the queue.</p>
       </Action>
@@ -119,14 +123,17 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
 }
 
 function Timetable({ schedule: s }: { schedule: Schedule }) {
+  const value = s.withheld ? (
+    "Your key may not read the value"
+  ) : (
+    <Data text={s.value} encoding={s.encoding} />
+  );
   return (
     <>
       <div class="clip">
         <Data text={s.cron ? `${s.cron} in ${s.zone ?? "UTC"}` : `every ${s.every}`} />
       </div>
-      <small class="clip">
-        {s.problem ? `Waiting: ${s.problem}` : <Data text={s.value} encoding={s.encoding} />}
-      </small>
+      <small class="clip">{s.problem ? `Waiting: ${s.problem}` : value}</small>
     </>
   );
 }
