@@ -136,12 +136,16 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					lead(t, r.Cluster, name, r.logs)
 					r.progress()
 				}
+				if format < control.FormatSchedules && i < len(order)-1 {
+					r.refusesSchedules()
+				}
 				if name != "cp1" {
 					r.killAndRestart(r.Leader(control.PresetCache, 0))
 					r.progress()
 				}
 			}
 			awaitFormat(t, r.Control(), control.NewestFormat())
+			r.addSchedules()
 			if planes := r.ControlPlanes(); len(planes) > 0 {
 				awaitSwitch(t, r.Cluster)
 				leader := r.Leader(control.PresetCache, 0)

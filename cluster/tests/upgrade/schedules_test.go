@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
+)
+
+// refusesSchedules checks a cluster that still has a process of a release without schedules. The names
+// spread the requests over the shards, whose leaders run either release.
+func (r *rolling) refusesSchedules() {
+	r.t.Helper()
+	q := r.Connect().Queue(control.PresetQueue)
+	for i := range 6 {
+		_, err := q.Schedule(fmt.Sprint("s", i)).Create(within(r.t), client.ScheduleConfig{Every: time.Hour})
+		if !errors.Is(err, client.ErrUnsupported) {
+			r.t.Errorf("create a schedule in a mixed cluster: %v", err)
+		}
+	}
+	for x, err := range q.Schedules(within(r.t), "") {
+		if !errors.Is(err, client.ErrUnsupported) { // which `margay export` takes for none
+			r.t.Errorf("list the schedules of a mixed cluster: %+v, %v", x, err)
+		}
+	}
+}
+
+// addSchedules adds schedules to the load of an upgraded cluster.
+func (r *rolling) addSchedules() {
+	r.t.Helper()
+	const name = "scheduled"
+	r.Create(control.PresetQueue, control.LogSpec{Name: name})
+	r.Await(name, local.Online)
+	conn := r.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+	// The broker that knows a new log also knows the format version that preceded it.
+	cfg := workload.Config{Log: name, Pause: 50 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
+	w, err := workload.StartSchedules(within(r.t), cfg, time.Second)
+	must(r.t, err)
+	r.t.Cleanup(w.Close)
+	r.workloads = append(r.workloads, w)
+}
