@@ -158,6 +158,12 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 	return MessageState{State: StateReady}, true // the record's own delay may still apply
 }
 
+// DeadLettersExpired reports whether a group exists, and turns expired messages into dead letters.
+func (v *View) DeadLettersExpired(name string) bool {
+	g := v.s.groups.byName[name]
+	return g != nil && g.settings.DeadExpired
+}
+
 // Dead returns up to limit dead letters of a group, starting at offset from.
 func (v *View) Dead(name string, from uint64, limit int) []batch.Dead {
 	g := v.s.groups.byName[name]

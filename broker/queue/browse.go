@@ -36,6 +36,8 @@ type browser struct {
 	bytes int
 	out   *wire.Browsed
 
+	deadExpired bool // the group turns expired messages into dead letters
+
 	last    last
 	at      uint64 // sequence of the batch that records is reading, or 0
 	records batch.Reader
@@ -99,6 +101,7 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 		err := inspect(ctx, b.s, func(v *group.View) {
 			if found = v.Has(b.f.Group); found {
 				list, next, more = v.Standings(b.f.Group, from, states, browsePage)
+				b.deadExpired = v.DeadLettersExpired(b.f.Group)
 			}
 		})
 		switch {
@@ -163,7 +166,10 @@ func (b *browser) message(x *host.Shared, st *group.Standing) (full bool, err er
 	case group.StateSettled: // never requested
 	}
 	waits := m.State == wire.MessageReady || m.State == wire.MessageDelayed
-	if m.State&b.f.States == 0 || waits && m.Expires != 0 && m.Expires <= b.now {
+	// An expired message waits for the next sweep. If that will make it a dead letter, it must stay
+	// listed, because clients take a message that is missing for settled.
+	ended := waits && m.Expires != 0 && m.Expires <= b.now && !b.deadExpired
+	if m.State&b.f.States == 0 || ended {
 		return false, nil
 	}
 	return b.add(&m), nil

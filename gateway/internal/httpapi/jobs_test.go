@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/await"
 )
 
 // pushJob pushes a message and returns its id. All such messages are in one shard.
@@ -51,6 +52,18 @@ func TestMessageStateFollowsItsLife(t *testing.T) {
 	f.want(404, change+"/cancel", "")
 	must(f.node.Connect().Queue("q").Group("g").Discard(t.Context()))
 	want(id, "settled", 0, "") // although a later message is listed
+}
+
+func TestExpiredMessageIsNotSettledBeforeItIsDead(t *testing.T) {
+	f := start(t, Config{})
+	q := f.node.Connect().Queue("q")
+	must(0, q.Group("g").Ensure(t.Context(), client.GroupConfig{DeadLetterExpired: true}))
+	must(0, q.Group("h").Ensure(t.Context(), client.GroupConfig{}))
+	id := f.pushJob("ttl=1ms")
+	await.True(t, "the message to expire", func() bool { return f.state("h", id).State == "settled" })
+	if got := f.state("g", id); got.State == "settled" {
+		t.Errorf("got %+v", got)
+	}
 }
 
 func TestMessageChangesSelectGroups(t *testing.T) {
