@@ -112,6 +112,13 @@ def test_control_planes_alone_fail_at_once(connect: Connect, serve: Serve) -> No
         text(connect(url=",".join(urls), retry_for=3600))
 
 
+def test_earlier_release_reports_no_job_as_gone(connect: Connect, serve: Serve) -> None:
+    detail = "no such path: /v1/tenants/t/namespaces/n/queues/q/messages/0/1/cancel"
+    url, _ = serve(lambda _: problem(404, "not_found", "fatal", detail))
+    with pytest.raises(MargayError, match=r"^unsupported"):
+        connect(url=url).queue("q").cancel("0/1")
+
+
 def test_key_for_this_host_passes_no_proxy(
     connect: Connect, serve: Serve, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -53,3 +53,13 @@ def test_message_carries_its_tick(server: Server, name: str) -> None:
     assert got[1].tick
     assert got[1].tick.utcoffset() == timedelta(hours=5.5)
     assert began - timedelta(seconds=1) < got[1].tick <= got[1].append_time
+
+
+def test_equal_declarations_do_not_conflict(connect: Connect, name: str) -> None:
+    queue = connect().queue(name)
+    queue.create()
+    for order in "xy", "yx":
+        both = dict.fromkeys(order, "é")
+        stored = queue.create_schedule("s", both, every=3600, headers=both, ttl=300, priority=2)
+    assert (stored.text, stored.ttl, stored.priority) == ('{"x":"é","y":"é"}', "5m", 2)
+    assert repr(stored).startswith("<Schedule s every 1h, next at 2")

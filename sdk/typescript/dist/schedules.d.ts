@@ -18,6 +18,9 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
     zone?: string;
     /** The interval as the server spells it, such as "5m". */
     every?: string;
+    /** The lifetime of each message, spelled likewise. */
+    ttl?: string;
+    priority: number;
     paused: boolean;
     /** The next tick. It is absent in a pause. */
     next?: Date;
@@ -30,9 +33,10 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
     /** The value and the headers are empty, because the key may not read the messages. */
     withheld: boolean;
 }
-export interface StoredSchedule extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
+export interface StoredSchedule extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "ttl" | "paused" | "ticks" | "problem"> {
     next?: string;
     last?: string;
+    priority?: number;
     withheld?: boolean;
 }
 export declare function scheduleOf(data: StoredSchedule): Schedule;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { duration } from "./errors.js";
 import { checkOptions } from "./options.js";
-import { encodeLine, StreamRecord } from "./records.js";
+import { encodeLine, StreamRecord, toData } from "./records.js";
 import { segment } from "./session.js";
 const scheduleNames = {
     cron: true,
@@ -13,7 +13,7 @@ const scheduleNames = {
     update: true,
 };
 export function scheduleOf(data) {
-    const { name, cron, zone, every, paused, ticks, problem, withheld = false } = data;
+    const { name, cron, zone, every, ttl, priority = 0, paused, ticks, problem, withheld = false, } = data;
     const message = new StreamRecord({ ...data, shard: 0, offset: 0, append_time: "" });
     const { value, text, headers } = message;
     const [next, last] = [data.next, data.last].map((time) => (time ? new Date(time) : undefined));
@@ -22,6 +22,8 @@ export function scheduleOf(data) {
         cron,
         zone,
         every,
+        ttl,
+        priority,
         paused,
         next,
         last,
@@ -34,11 +36,21 @@ export function scheduleOf(data) {
     };
 }
 export const schedulePath = (queue, name) => `${queue}/schedules/${segment(name)}`;
+function withSortedKeys(_, value) {
+    if (typeof value !== "object" || value === null || Array.isArray(value))
+        return value;
+    return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+/** Encodes equal JSON values alike, as the Python client does, so they do not conflict. */
+function stable(value) {
+    const data = toData(value);
+    return data === value ? data : JSON.stringify(JSON.parse(String(data)), withSortedKeys);
+}
 /** Returns the call that creates or updates a schedule of the queue at a path. */
 export function storeSchedule(queue, name, value, options) {
     checkOptions("createSchedule", options, scheduleNames);
     const { cron, zone, everyMs, update, headers, ttlMs, priority } = options;
-    const message = JSON.parse(encodeLine({ value, headers, ttlMs, priority }));
+    const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
     const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
     return {
         method: update ? "PUT" : "POST",

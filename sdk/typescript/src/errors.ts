@@ -100,6 +100,9 @@ const noGatewayHint =
   " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
   "; or else the gateway is too old for this call";
 
+// An earlier release lacks these routes. Its "not_found" would mean that a job is gone.
+const recentRoute = /^no such path.*\/queues\/[^/]+\/(schedules|.*messages\/\d|.*\/depth)/;
+
 export function fromProblem(problem: Problem): MargayError {
   const unknown = problem.class === "unknown";
   // A batch that was partly stored is unknown, even if the rest can never succeed.
@@ -109,7 +112,8 @@ export function fromProblem(problem: Problem): MargayError {
   if (problem.detail === "validation failed" && problem.errors) {
     hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
   }
-  const error = new MargayError(problem.code, problem.detail + hint, {
+  const code = recentRoute.test(problem.detail) ? "unsupported" : problem.code;
+  const error = new MargayError(code, problem.detail + hint, {
     mayHaveHappened: unknown,
     retryable: problem.class === "refused" || (unknown && transient),
   });

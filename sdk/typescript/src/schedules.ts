@@ -2,7 +2,7 @@
 
 import { duration } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
-import { encodeLine, type RecordOptions, StreamRecord, type Value } from "./records.js";
+import { encodeLine, type RecordOptions, StreamRecord, toData, type Value } from "./records.js";
 import { type Call, segment } from "./session.js";
 
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
@@ -34,6 +34,9 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
   zone?: string;
   /** The interval as the server spells it, such as "5m". */
   every?: string;
+  /** The lifetime of each message, spelled likewise. */
+  ttl?: string;
+  priority: number;
   paused: boolean;
   /** The next tick. It is absent in a pause. */
   next?: Date;
@@ -48,14 +51,29 @@ export interface Schedule extends Pick<StreamRecord, "value" | "text" | "headers
 }
 
 export interface StoredSchedule
-  extends Pick<Schedule, "name" | "cron" | "zone" | "every" | "paused" | "ticks" | "problem"> {
+  extends Pick<
+    Schedule,
+    "name" | "cron" | "zone" | "every" | "ttl" | "paused" | "ticks" | "problem"
+  > {
   next?: string;
   last?: string;
+  priority?: number;
   withheld?: boolean;
 }
 
 export function scheduleOf(data: StoredSchedule): Schedule {
-  const { name, cron, zone, every, paused, ticks, problem, withheld = false } = data;
+  const {
+    name,
+    cron,
+    zone,
+    every,
+    ttl,
+    priority = 0,
+    paused,
+    ticks,
+    problem,
+    withheld = false,
+  } = data;
   const message = new StreamRecord({ ...data, shard: 0, offset: 0, append_time: "" });
   const { value, text, headers } = message;
   const [next, last] = [data.next, data.last].map((time) => (time ? new Date(time) : undefined));
@@ -64,6 +82,8 @@ export function scheduleOf(data: StoredSchedule): Schedule {
     cron,
     zone,
     every,
+    ttl,
+    priority,
     paused,
     next,
     last,
@@ -78,6 +98,17 @@ export function scheduleOf(data: StoredSchedule): Schedule {
 
 export const schedulePath = (queue: string, name: string) => `${queue}/schedules/${segment(name)}`;
 
+function withSortedKeys(_: string, value: unknown) {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
+  return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/** Encodes equal JSON values alike, as the Python client does, so they do not conflict. */
+function stable(value: Value) {
+  const data = toData(value);
+  return data === value ? data : JSON.stringify(JSON.parse(String(data)), withSortedKeys);
+}
+
 /** Returns the call that creates or updates a schedule of the queue at a path. */
 export function storeSchedule(
   queue: string,
@@ -87,7 +118,7 @@ export function storeSchedule(
 ): Call {
   checkOptions("createSchedule", options, scheduleNames);
   const { cron, zone, everyMs, update, headers, ttlMs, priority } = options;
-  const message = JSON.parse(encodeLine({ value, headers, ttlMs, priority }));
+  const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
   const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
   return {
     method: update ? "PUT" : "POST",

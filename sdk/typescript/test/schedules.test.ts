@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fromProblem } from "../src/errors.js";
 import type { Message } from "../src/node.js";
 import { eventually, newName, sharedServer } from "./harness.js";
 
@@ -32,4 +33,19 @@ test("schedules", async () => {
   assert.deepEqual(listed, [["s", "100ms", "y"]]);
   await queue.deleteSchedule("s");
   await assert.rejects(queue.getSchedule("s"), { code: "not_found" });
+});
+
+test("equal declarations of a schedule do not conflict", async () => {
+  const queue = (await server.connect()).queue(newName());
+  await queue.create();
+  const options = { everyMs: 3_600_000, ttlMs: 300_000, priority: 2 };
+  await queue.createSchedule("s", { y: "é", x: "é" }, options);
+  const { text, ttl, priority } = await queue.createSchedule("s", { x: "é", y: "é" }, options);
+  assert.deepEqual([text, ttl, priority], ['{"x":"é","y":"é"}', "5m", 2]);
+});
+
+test("an earlier release reports no schedule as gone", () => {
+  const detail = 'no such path: "/v1/tenants/t/namespaces/n/queues/q/schedules/s"';
+  const error = fromProblem({ status: 404, code: "not_found", class: "fatal", detail });
+  assert.equal(error.code, "unsupported");
 });

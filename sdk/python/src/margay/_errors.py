@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import timedelta
 from typing import Any
 
@@ -12,6 +13,8 @@ from ._http import NetworkError, Response
 Seconds = float | timedelta
 
 _MAX_SECONDS = 9e9  # the gateway's limit, about 285 years
+# An earlier release lacks these routes. Its "not_found" would mean that a job is gone.
+_RECENT_ROUTE = re.compile(r"no such path.*/queues/[^/]+/(schedules|.*messages/\d|.*/depth)")
 
 
 class MargayError(Exception):
@@ -90,7 +93,8 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
     # A batch that was partly stored is unknown, even if the rest can never succeed.
     transient = problem["status"] >= 500 or problem["status"] == 429
     retryable = problem["class"] == "refused" or (unknown and transient)
-    error = MargayError(problem["code"], problem["detail"], unknown, retryable)
+    code = "unsupported" if _RECENT_ROUTE.match(problem["detail"]) else problem["code"]
+    error = MargayError(code, problem["detail"], unknown, retryable)
     error.details = {e["path"]: e["message"] for e in problem.get("errors", ())}
     error._local = problem["status"] >= 502
     if error.message == "validation failed" and error.details:

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from datetime import datetime
 
@@ -18,6 +19,7 @@ class Schedule(_Content):
 
     Attributes:
         every: The interval as the server spells it, such as "5m", or None with `cron`.
+        ttl: The lifetime of each message, spelled likewise, or None.
         next: The next tick, or None in a pause.
         last: The latest tick that was pushed, or None.
         ticks: The number of ticks that were pushed, without manual runs.
@@ -31,12 +33,20 @@ class Schedule(_Content):
         self.cron: str | None = data.get("cron")
         self.zone: str | None = data.get("zone")
         self.every: str | None = data.get("every")
+        self.ttl: str | None = data.get("ttl")
+        self.priority: int = data.get("priority", 0)
         self.paused: bool = data["paused"]
         self.next: datetime | None = parse_time(data["next"]) if "next" in data else None
         self.last: datetime | None = parse_time(data["last"]) if "last" in data else None
         self.ticks: int = data["ticks"]
         self.problem: str = data.get("problem", "")
         self.withheld: bool = data.get("withheld", False)
+
+    def __repr__(self) -> str:
+        when = f"{self.cron!r} in {self.zone or 'UTC'}" if self.cron else f"every {self.every}"
+        return (
+            f"<Schedule {self.name} {when}, {'paused' if self.paused else f'next at {self.next}'}>"
+        )
 
 
 def _path(log: Log, name: str) -> str:
@@ -49,6 +59,15 @@ def _read(response: Response) -> Schedule:
 
 def _encoded(data: Data) -> Json:
     return dict(zip(("value", "encoding"), _encode(data), strict=True))
+
+
+def _stable(value: Value) -> bytes:
+    """Encodes equal JSON values alike, as the TypeScript client does, so they do not conflict."""
+    raw = value_bytes(value)
+    if not isinstance(value, dict | list | tuple):
+        return raw
+    text = json.dumps(json.loads(raw), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
+    return text.encode(errors="backslashreplace")  # half a surrogate pair stays escaped
 
 
 def create_schedule(
@@ -78,7 +97,7 @@ def create_schedule(
         "headers": [{"key": key, **_encoded(data)} for key, data in (headers or {}).items()],
         "ttl": _span(ttl),
         "priority": priority,
-        **_encoded(value_bytes(value)),
+        **_encoded(_stable(value)),
     }
     body = {field: given for field, given in body.items() if given is not None}
     if not update:
