@@ -10,11 +10,21 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// CheckSchedule returns the reason why a broker with the default limits would refuse a schedule's
-// settings, or nil. It lets a tool find that before it changes anything.
-func CheckSchedule(name string, s *batch.ScheduleSettings) error {
+// ZoneRelease is the release of the IANA time zone database that schedules use.
+func ZoneRelease() string { return timetable.ZoneRelease }
+
+// ScheduleRules lets a tool treat schedules as a broker does. It caches the time zones that it has loaded.
+// The zero value is ready, and safe for concurrent use.
+type ScheduleRules struct{ zones timetable.Zones }
+
+// Zone returns the time zone with an IANA name.
+func (r *ScheduleRules) Zone(name string) (*time.Location, error) { return r.zones.Load(name) }
+
+// Check returns the reason why a broker with the default limits would refuse a schedule's settings, or
+// nil.
+func (r *ScheduleRules) Check(name string, s *batch.ScheduleSettings) error {
 	spec := timetable.Spec{Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every) * time.Microsecond}
-	if err := timetable.Check(spec, ScheduleZone, time.Now()); err != nil {
+	if err := timetable.Check(spec, r.Zone, time.Now()); err != nil {
 		return err
 	}
 	if err := shard.CheckScheduleMessage(name, s, batch.Limits{}); err != nil {
@@ -22,6 +32,3 @@ func CheckSchedule(name string, s *batch.ScheduleSettings) error {
 	}
 	return nil
 }
-
-// ScheduleZone returns the time zone with an IANA name, by the data that schedules use.
-func ScheduleZone(name string) (*time.Location, error) { return new(timetable.Zones).Load(name) }

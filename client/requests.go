@@ -95,6 +95,11 @@ func (c *caller) wait() { c.wg.Wait() }
 // call sends a request to the leader of its shard, retrying until it succeeds, fails permanently
 // or ctx ends. ctx must have a deadline.
 func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error {
+	return c.callAndNote(ctx, request, response, func(*Error) {})
+}
+
+// callAndNote is like call, and passes the error of each attempt that may be retried to note.
+func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, note func(*Error)) *Error {
 	retry := c.client.backoff()
 	var last *Error
 	var change leaderChange
@@ -103,6 +108,7 @@ func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error 
 		if err == nil || err.Class == Fatal || atLimit(err) {
 			return err
 		}
+		note(err)
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}

@@ -5,7 +5,9 @@ package client
 import (
 	"context"
 	crand "crypto/rand"
+	"crypto/sha256"
 	"iter"
+	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -156,8 +158,18 @@ func (s *Schedule) Delete(ctx context.Context) error {
 // Run pushes the schedule's message now, even if it is paused, and does not affect its ticks. The
 // client's own retries push it once, within the queue's dedup window.
 func (s *Schedule) Run(ctx context.Context) (MessageID, error) {
+	return s.run(ctx, &wire.ScheduleCommand{Op: wire.ScheduleRun})
+}
+
+// RunOnce is like [Schedule.Run], but calls with the same id push one message within the queue's dedup
+// window, and all return its id.
+func (s *Schedule) RunOnce(ctx context.Context, id string) (MessageID, error) {
+	sum := sha256.Sum256([]byte(s.name + " " + id)) // the shard's other schedules share its dedup ids
+	return s.run(ctx, &wire.ScheduleCommand{Op: wire.ScheduleRun, ID: [16]byte(sum[:])})
+}
+
+func (s *Schedule) run(ctx context.Context, f *wire.ScheduleCommand) (MessageID, error) {
 	var done wire.ScheduleDone
-	f := &wire.ScheduleCommand{Op: wire.ScheduleRun}
 	if err := s.command(ctx, f, &done); err != nil {
 		return MessageID{}, err
 	}
@@ -181,13 +193,19 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 	if err := checkScheduleName(s.name); err != nil {
 		return err
 	}
-	_, _ = crand.Read(f.ID[:]) // never fails
+	if f.ID == [16]byte{} {
+		_, _ = crand.Read(f.ID[:]) // never fails
+	}
 	return s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
 		f.Log, f.Shard, f.Name = info.Log, shardOfKey(info, []byte(s.name)), s.name
-		err := s.q.c.caller.call(ctx, f, done)
-		if err != nil && err.Class != Fatal && !atLimit(err) {
+		uncertain := false // an attempt may have succeeded
+		err := s.q.c.caller.callAndNote(ctx, f, done, func(failed *Error) {
+			refused := failed.Class == Refused && (failed.Code == code.StorageFull || failed.Code == code.Overloaded)
+			uncertain = uncertain || !refused
+		})
+		if err != nil && err.Class != Fatal && uncertain {
 			unknown := *err
-			return unknown.WithClass(Unknown) // an earlier attempt may have succeeded
+			return unknown.WithClass(Unknown)
 		}
 		return err
 	})
@@ -213,6 +231,9 @@ func (q *Queue) withSchedules(ctx context.Context, request func(context.Context,
 	}
 	if err = request(ctx, r.info); err == nil {
 		return nil
+	}
+	if err.Code == code.Unsupported && strings.HasSuffix(err.Message, "unknown type") {
+		return code.New(code.Unsupported, "schedules of %s: a broker runs a release without them: finish the upgrade first", q.name)
 	}
 	q.gone(r, err)
 	if q.pub.recreated(ctx, r, err) {

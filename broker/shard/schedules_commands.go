@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -254,7 +255,21 @@ func (t *schedules) start(now int64, s *batch.ScheduleSettings) (time.Time, *cod
 }
 
 func sameTimetable(a, b *batch.ScheduleSettings) bool {
-	return a.Cron == b.Cron && a.Every == b.Every && cmp.Or(a.Zone, "UTC") == cmp.Or(b.Zone, "UTC")
+	return plainCron(a) == plainCron(b) && a.Every == b.Every && cmp.Or(a.Zone, "UTC") == cmp.Or(b.Zone, "UTC")
+}
+
+// plainCron returns the cron expression with one space between its fields.
+func plainCron(s *batch.ScheduleSettings) string { return strings.Join(strings.Fields(s.Cron), " ") }
+
+// sortedHeaders returns the header section in the order of its keys. Clients take headers from maps, whose
+// order may differ at each start of an application.
+func sortedHeaders(s *batch.ScheduleSettings) []byte {
+	headers, err := batch.ParseHeaders(s.Headers, nil)
+	if err != nil {
+		return s.Headers // it differs from any that is stored, and is then refused
+	}
+	slices.SortStableFunc(headers, func(a, b batch.Header) int { return strings.Compare(a.Key, b.Key) })
+	return batch.AppendHeaders(nil, headers)
 }
 
 // differingSettings describes each setting that differs.
@@ -265,12 +280,12 @@ func differingSettings(have, want *batch.ScheduleSettings) (differences []string
 		}
 	}
 	duration := func(us uint64) time.Duration { return time.Duration(us) * time.Microsecond }
-	note("cron", have.Cron, want.Cron)
+	note("cron", plainCron(have), plainCron(want))
 	note("zone", cmp.Or(have.Zone, "UTC"), cmp.Or(want.Zone, "UTC"))
 	note("every", duration(have.Every), duration(want.Every))
 	note("ttl", duration(have.TTL), duration(want.TTL))
 	note("priority", have.Priority, want.Priority)
-	if !bytes.Equal(have.Headers, want.Headers) {
+	if !bytes.Equal(sortedHeaders(have), sortedHeaders(want)) {
 		differences = append(differences, "the headers differ")
 	}
 	if !bytes.Equal(have.Value, want.Value) {

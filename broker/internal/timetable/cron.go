@@ -57,9 +57,9 @@ func parseExpression(text string) (*cron.SpecSchedule, error) {
 	case strings.HasPrefix(text, "@every"):
 		return nil, errors.New("set an interval instead")
 	}
-	parsed, err := cron.MustNewParser(syntax).WithMaxSearchYears(searchYears).Parse(text)
+	parsed, err := cron.MustNewParser(syntax).WithMaxSearchYears(searchYears).Parse(withLastWeekdays(text))
 	if err != nil {
-		return nil, err
+		return nil, explain(err)
 	}
 	readings, ok := parsed.(*cron.SpecSchedule)
 	if !ok {
@@ -72,6 +72,33 @@ func parseExpression(text string) (*cron.SpecSchedule, error) {
 	}
 	readings.Location = time.UTC
 	return readings, nil
+}
+
+// withLastWeekdays respells "5L", the last Friday in other parsers, as the library's "5#L".
+func withLastWeekdays(text string) string {
+	fields := strings.Fields(text)
+	if len(fields) == 0 {
+		return text
+	}
+	weekdays := strings.Split(fields[len(fields)-1], ",")
+	for i, item := range weekdays {
+		if len(item) == 2 && item[1] == 'L' && item[0] >= '0' && item[0] <= '7' {
+			weekdays[i] = item[:1] + "#L"
+		}
+	}
+	fields[len(fields)-1] = strings.Join(weekdays, ",")
+	return strings.Join(fields, " ")
+}
+
+// explain rewords the library's errors that speak of its own code.
+func explain(err error) error {
+	if number, ok := errors.AsType[*strconv.NumError](err); ok {
+		return fmt.Errorf("%.40q is neither a number in range nor a name of three letters, such as jan or mon", number.Num)
+	}
+	if strings.Contains(err.Error(), "hash option") {
+		return errors.New("hashed values (H) are not supported: write a number")
+	}
+	return err
 }
 
 // checkItems refuses what the library misreads. It takes "70-5" for a range that wraps around, and would

@@ -170,6 +170,8 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		{Cron: ", * * * * *"}:                      "empty item",
 		{Cron: "*/0 * * * *"}:                      "positive",
 		{Cron: "0 0 * * someday"}:                  "someday",
+		{Cron: "0 0 * january *"}:                  `"january" is neither`,
+		{Cron: "H * * * *"}:                        "write a number",
 		{Cron: "@reboot"}:                          "@reboot",
 		{Cron: "@manual"}:                          "names no time",
 		{Cron: "@every 5m"}:                        "an interval",
@@ -202,4 +204,12 @@ func FuzzCronEndsAndAdvances(f *testing.F) {
 			t.Errorf("%q ticks at %v", expression, tick)
 		}
 	})
+}
+
+func TestLastWeekdayOfAMonth(t *testing.T) {
+	for _, expression := range []string{"0 0 * * 5L", "0 0 * * fri#L", " 0  0 * * 6L,5L "} {
+		if got, _ := parse(t, Spec{Cron: expression}).Next(at(t, "2027-01-01T12:00:00Z")); !got.Equal(at(t, "2027-01-29T00:00:00Z")) {
+			t.Errorf("%q ticks at %v", expression, got)
+		}
+	}
 }

@@ -12,10 +12,11 @@ import (
 	"time"
 )
 
-//go:generate cp $GOROOT/lib/time/zoneinfo.zip .
+// ZoneRelease is the release of the embedded IANA database.
+const ZoneRelease = "2026c"
 
-// zoneinfo is the IANA database. Importing time/tzdata would not do: time.LoadLocation prefers the
-// machine's files, so a failover could move a schedule's ticks.
+// zoneinfo is the IANA database, as packed by mkzones. Importing time/tzdata would not do: it lags by up
+// to a year, and time.LoadLocation prefers the machine's files, so a failover could move a tick.
 //
 //go:embed zoneinfo.zip
 var zoneinfo string
@@ -29,7 +30,7 @@ func (z *Zones) Load(name string) (*time.Location, error) {
 	if zone, ok := z.loaded.Load(name); ok {
 		return zone.(*time.Location), nil
 	}
-	archive, err := zip.NewReader(strings.NewReader(zoneinfo), int64(len(zoneinfo)))
+	archive, err := openZones()
 	if err != nil {
 		return nil, fmt.Errorf("read the embedded time zones: %w", err)
 	}
@@ -44,4 +45,8 @@ func (z *Zones) Load(name string) (*time.Location, error) {
 	}
 	z.loaded.Store(name, zone)
 	return zone, nil
+}
+
+func openZones() (*zip.Reader, error) {
+	return zip.NewReader(strings.NewReader(zoneinfo), int64(len(zoneinfo)))
 }

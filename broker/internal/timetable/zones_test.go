@@ -3,7 +3,6 @@
 package timetable
 
 import (
-	"archive/zip"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -29,7 +28,7 @@ func TestZonesIgnoreTheMachinesFiles(t *testing.T) {
 		}
 		return
 	}
-	archive, err := zip.NewReader(strings.NewReader(zoneinfo), int64(len(zoneinfo)))
+	archive, err := openZones()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,20 +52,36 @@ func TestZonesIgnoreTheMachinesFiles(t *testing.T) {
 	}
 }
 
-// Governments change their zones every year, and Go's releases follow them.
-func TestZonesAreThoseOfTheToolchain(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a new toolchain must not fail an unrelated change")
-	}
-	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
+func TestZonesAreOfTheStatedRelease(t *testing.T) {
+	archive, err := openZones()
 	if err != nil {
 		t.Fatal(err)
 	}
-	current, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(root)), "lib", "time", "zoneinfo.zip"))
+	guide, err := os.ReadFile("../../../docs/guide/schedules.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(current) != zoneinfo {
-		t.Error("the zones differ from the toolchain's: with the latest Go, run go generate ./broker/internal/timetable")
+	if archive.Comment != ZoneRelease || !strings.Contains(string(guide), "release "+ZoneRelease) {
+		t.Errorf("the archive has release %s, which ZoneRelease and the guide must name", archive.Comment)
+	}
+	// Both zones have changed their rules in 2026.
+	noon := Spec{Cron: "0 12 1 1 *"}
+	for zone, want := range map[string]string{"America/Vancouver": "2027-01-01T19:00:00Z", "Africa/Casablanca": "2027-01-01T12:00:00Z"} {
+		noon.Zone = zone
+		if got, _ := parse(t, noon).Next(at(t, "2026-12-01T00:00:00Z")); !got.Equal(at(t, want)) {
+			t.Errorf("noon in %s is at %v, want %s", zone, got.UTC(), want)
+		}
+	}
+}
+
+// Governments change their zones several times a year.
+func TestZonesAreAsRecentAsTheMachines(t *testing.T) {
+	index, err := os.ReadFile("/usr/share/zoneinfo/tzdata.zi")
+	if testing.Short() || err != nil {
+		t.Skip("it needs the machine's zones, whose update must not fail an unrelated change")
+	}
+	first, _, _ := strings.Cut(string(index), "\n")
+	if release := strings.TrimPrefix(first, "# version "); release > ZoneRelease {
+		t.Errorf("release %s is out: run mkzones", release)
 	}
 }

@@ -29,6 +29,12 @@ func TestScheduleCountsAgainstQuotas(t *testing.T) {
 	s.setQuota("acme/prod/jobs", control.Quota{StoredBytes: 1})
 	await.True(t, "the quota to stop the ticks", func() bool { return strings.Contains(info().Problem, "stored_bytes quota") })
 	s.refusedBy("stored_bytes", func(ctx context.Context) error { return errOf(q.Schedule("other").Create(ctx, often)) })
+	await.True(t, "a refusal with a known outcome", func() bool { // the deadline may also end an attempt in flight
+		ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		defer cancel()
+		_, err := q.Schedule("often").Run(ctx)
+		return err != nil && client.AsError(err).Class == client.Refused
+	})
 	s.must(errOf(q.Schedule("often").Create(ctx, often))) // an application can still start
 
 	stopped := info().Ticks

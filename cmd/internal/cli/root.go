@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/rig"
 	"margay.dev/cmd/internal/cli/server"
@@ -23,7 +24,8 @@ import (
 // app is one run of the command line.
 type app struct {
 	*command.App
-	started bool // the command line was parsed, so later failures are not usage errors
+	started   bool // the command line was parsed, so later failures are not usage errors
+	schedules broker.ScheduleRules
 }
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/broker"
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
@@ -232,7 +231,7 @@ func (a *app) changeSchedule(done string, change func(*client.Schedule, context.
 		}
 		text := fmt.Sprintf("schedule %s of %s %s: %s", a.Bold(r.Name), q.name, done, timetableText(&r.Config))
 		if !r.Next.IsZero() {
-			text += ", next at " + tickText(r.Next, &r.Config)
+			text += ", next at " + a.tickText(r.Next, &r.Config)
 		}
 		return a.PrintOutcome(viewSchedule(&r.ScheduleInfo), r.Name, text)
 	}
@@ -270,8 +269,8 @@ func (a *app) scheduleInfoCommand() *cobra.Command {
 		rows := [][]string{
 			{"when", timetableText(&x.Config)},
 			{"state", scheduleState(&x)},
-			{"next", tickText(x.Next, &x.Config)},
-			{"last", tickText(x.Last, &x.Config)},
+			{"next", a.tickText(x.Next, &x.Config)},
+			{"last", a.tickText(x.Last, &x.Config)},
 			{"ticks", strconv.FormatUint(x.Ticks, 10)},
 			{"value", value},
 			{"ttl", cmp.Or(durationText(x.Config.TTL), "-")},
@@ -306,7 +305,7 @@ func (a *app) listSchedules(ctx context.Context, q *queued) error {
 			return q.about(err)
 		}
 		if a.Format() == output.Text {
-			rows = append(rows, []string{x.Name, timetableText(&x.Config), tickText(x.Next, &x.Config), tickText(x.Last, &x.Config), scheduleState(&x)})
+			rows = append(rows, []string{x.Name, timetableText(&x.Config), a.tickText(x.Next, &x.Config), a.tickText(x.Last, &x.Config), scheduleState(&x)})
 		} else if err := a.PrintOutcome(viewSchedule(&x), x.Name, ""); err != nil {
 			return err
 		}
@@ -367,11 +366,11 @@ func timetableText(cfg *client.ScheduleConfig) string {
 }
 
 // tickText formats a tick in the zone of its cron expression, or else in local time.
-func tickText(tick time.Time, cfg *client.ScheduleConfig) string {
+func (a *app) tickText(tick time.Time, cfg *client.ScheduleConfig) string {
 	if tick.IsZero() {
 		return "-"
 	}
-	if zone, err := broker.ScheduleZone(cmp.Or(cfg.Zone, "UTC")); err == nil && cfg.Cron != "" {
+	if zone, err := a.schedules.Zone(cmp.Or(cfg.Zone, "UTC")); err == nil && cfg.Cron != "" {
 		tick = tick.In(zone)
 	}
 	return tick.Format(time.DateTime + " MST")

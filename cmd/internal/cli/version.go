@@ -5,6 +5,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker"
 	"margay.dev/cmd/internal/output"
 )
 
@@ -17,6 +18,7 @@ func (a *app) versionCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			v := a.Build()
+			v.TimeZones = broker.ZoneRelease()
 			switch a.Format() {
 			case output.JSON:
 				return a.JSON(v)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/broker"
@@ -60,7 +61,7 @@ func (b Bytes) decode() ([]byte, error) {
 // ScheduleOf returns the form of a schedule in a file. Equal settings have equal forms.
 func ScheduleOf(name string, cfg *client.ScheduleConfig) Schedule {
 	s := Schedule{
-		Name: name, Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), Bytes: bytesOf(cfg.Value),
+		Name: name, Cron: strings.Join(strings.Fields(cfg.Cron), " "), Zone: cfg.Zone, Every: control.Duration(cfg.Every), Bytes: bytesOf(cfg.Value),
 		TTL: control.Duration(cfg.TTL), Priority: int(cfg.Priority),
 	}
 	if s.Zone == "UTC" {
@@ -69,6 +70,7 @@ func ScheduleOf(name string, cfg *client.ScheduleConfig) Schedule {
 	for _, h := range cfg.Headers {
 		s.Headers = append(s.Headers, Header{h.Key, bytesOf(h.Value)})
 	}
+	slices.SortStableFunc(s.Headers, func(a, b Header) int { return strings.Compare(a.Key, b.Key) })
 	return s
 }
 
@@ -92,7 +94,7 @@ func (s *Schedule) Config() (cfg client.ScheduleConfig, err error) {
 	return cfg, err
 }
 
-func (s *Schedule) check() error {
+func (s *Schedule) check(rules *broker.ScheduleRules) error {
 	if !control.ValidName(s.Name) {
 		return fmt.Errorf("want a name that matches %s", control.NameRule)
 	}
@@ -100,7 +102,7 @@ func (s *Schedule) check() error {
 	if err != nil {
 		return err
 	}
-	return broker.CheckSchedule(s.Name, &batch.ScheduleSettings{
+	return rules.Check(s.Name, &batch.ScheduleSettings{
 		Cron: cfg.Cron, Zone: cfg.Zone, Every: uint64(cfg.Every.Microseconds()), TTL: uint64(cfg.TTL.Microseconds()),
 		Priority: cfg.Priority, Headers: batch.AppendHeaders(nil, cfg.Headers), Value: cfg.Value,
 	})
@@ -127,7 +129,7 @@ func (f File) Queues() (queues []PlacedLog) {
 
 // checkSchedules validates the schedules, so that an invalid file changes nothing.
 func (f File) checkSchedules() error {
-	queues := f.Queues()
+	queues, rules := f.Queues(), new(broker.ScheduleRules)
 	for l := range f.Logs() {
 		if len(l.Schedules) > 0 && !slices.Contains(queues, l) {
 			return fmt.Errorf("%.200s has schedules, but is not a queue with keep unsettled", l.FullName())
@@ -135,7 +137,7 @@ func (f File) checkSchedules() error {
 		seen := map[string]bool{}
 		for i := range l.Schedules {
 			s := &l.Schedules[i]
-			err := s.check()
+			err := s.check(rules)
 			if seen[s.Name] {
 				err = errors.New("it appears twice")
 			}

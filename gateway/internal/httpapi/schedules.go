@@ -6,7 +6,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"margay.dev/client"
@@ -36,15 +38,20 @@ type ScheduleSettings struct {
 	Cron     string           `json:"cron,omitempty" doc:"Five fields, six with the seconds first, or a name such as @daily. Either this or every is required" example:"0 3 * * *"`
 	Zone     string           `json:"zone,omitempty" doc:"IANA time zone of cron; the default is UTC" example:"Europe/Berlin"`
 	Every    control.Duration `json:"every,omitempty" doc:"Interval between ticks, at least 100ms"`
-	Value    string           `json:"value" required:"false" doc:"Of each message"`
+	Value    any              `json:"value" required:"false" doc:"Of each message. A string is stored as its contents, and other JSON as written. Responses have a string"`
 	Encoding string           `json:"encoding,omitempty" doc:"Of the value: text or base64"`
 	Headers  []header         `json:"headers,omitempty"`
 	TTL      control.Duration `json:"ttl,omitempty" doc:"Of each message"`
 	Priority uint8            `json:"priority,omitempty" maximum:"9"`
 }
 
+type runScheduleInput struct {
+	SchedulePath
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the queue's dedup window push once"`
+}
+
 type scheduleSpec struct {
-	Name string `json:"name" doc:"Also the key of its messages"`
+	Name string `json:"name" required:"false" doc:"Also the key of its messages. A POST requires it"`
 	ScheduleSettings
 }
 
@@ -81,72 +88,97 @@ func (g *Gateway) registerSchedules() {
 
 	create := op("create-schedule", "POST"+all, "Create a schedule, unless an identical one exists")
 	create.description, create.takes = "The status is 409 if it exists with other settings.", bodies{jsonType: scheduleSpec{}}
-	register(g, create, func(ctx context.Context, c *call, _ *LogPath) error {
-		var spec scheduleSpec
-		if err := parseSchedule(c.body, &spec); err != nil {
+	registerUnconditional(g, create, func(ctx context.Context, c *call, _ *LogPath) error {
+		name, cfg, err := parseSchedule(c.body)
+		if err != nil {
 			return err
 		}
-		return storeSchedule(ctx, c, &spec.ScheduleSettings, c.schedule(spec.Name).Create)
+		return c.scheduleChanged(c.schedule(name).Create(ctx, cfg))
 	})
 	set := op("set-schedule", "PUT"+one, "Create a schedule, or replace its settings")
-	set.takes = bodies{jsonType: ScheduleSettings{}}
-	register(g, set, func(ctx context.Context, c *call, in *SchedulePath) error {
-		var settings ScheduleSettings
-		if err := parseSchedule(c.body, &settings); err != nil {
-			return err
-		}
-		return storeSchedule(ctx, c, &settings, c.schedule(in.Schedule).Set)
-	})
+	set.takes = bodies{jsonType: scheduleSpec{}}
+	registerUnconditional(g, set, setSchedule)
 
-	register(g, op("pause-schedule", "POST"+one+"/pause", "Stop a schedule's ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
+	registerUnconditional(g, op("pause-schedule", "POST"+one+"/pause", "Stop a schedule's ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
 		return c.scheduleChanged(c.schedule(in.Schedule).Pause(ctx))
 	})
-	register(g, op("resume-schedule", "POST"+one+"/resume", "Resume a schedule"), func(ctx context.Context, c *call, in *SchedulePath) error {
+	registerUnconditional(g, op("resume-schedule", "POST"+one+"/resume", "Resume a schedule"), func(ctx context.Context, c *call, in *SchedulePath) error {
 		return c.scheduleChanged(c.schedule(in.Schedule).Resume(ctx))
 	})
 	run := op("run-schedule", "POST"+one+"/run", "Push a schedule's message now")
-	run.description, run.returns = "Repeating a request whose outcome is unknown may push twice.", bodies{jsonType: scheduleRun{}}
-	register(g, run, runSchedule)
+	run.description, run.returns = "Without an Idempotency-Key, repeating a request whose outcome is unknown may push twice.", bodies{jsonType: scheduleRun{}}
+	registerUnconditional(g, run, runSchedule)
 	remove := op("delete-schedule", "DELETE"+one, "Delete a schedule")
 	remove.returns = nil
-	register(g, remove, deleteSchedule)
+	registerUnconditional(g, remove, deleteSchedule)
 }
 
 func (c *call) schedule(name string) *client.Schedule { return c.session.queue(c.log).Schedule(name) }
 
-func parseSchedule(body []byte, into any) error {
-	if len(body) > maxScheduleBody {
-		return code.New(code.TooLarge, "the schedule exceeds the limit of %d bytes", batch.MaxScheduleSettings)
-	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
-		return badRequest("the body is not a schedule: %.300s", err)
-	}
-	if len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
-		return badRequest("the body continues after the schedule")
-	}
-	return nil
+// registerUnconditional registers a change that refuses If-Match and If-None-Match instead of ignoring them.
+func registerUnconditional[I any](g *Gateway, op operation, handle func(context.Context, *call, *I) error) {
+	register(g, op, func(ctx context.Context, c *call, in *I) error {
+		if c.hasConditions() {
+			return badRequest("a schedule takes no If-Match or If-None-Match: a POST creates one only if it is missing")
+		}
+		return handle(ctx, c, in)
+	})
 }
 
-func storeSchedule(
-	ctx context.Context, c *call, s *ScheduleSettings, store func(context.Context, client.ScheduleConfig) (client.ScheduleResult, error),
-) error {
-	value, err := decodeBytes([]byte(s.Value), s.Encoding)
+func setSchedule(ctx context.Context, c *call, in *SchedulePath) error {
+	name, cfg, err := parseSchedule(c.body)
 	if err != nil {
-		return badRequest("value: %w", err)
+		return err
 	}
-	cfg := client.ScheduleConfig{
-		Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every), Value: value, TTL: time.Duration(s.TTL), Priority: s.Priority,
+	if name != "" && name != in.Schedule {
+		return badRequest("the body names the schedule %.80q, and the path %.80q", name, in.Schedule)
+	}
+	return c.scheduleChanged(c.schedule(in.Schedule).Set(ctx, cfg))
+}
+
+func parseSchedule(body []byte) (name string, cfg client.ScheduleConfig, _ error) {
+	if len(body) > maxScheduleBody {
+		return "", cfg, code.New(code.TooLarge, "the schedule exceeds the limit of %d bytes", batch.MaxScheduleSettings)
+	}
+	var s scheduleSpec
+	var value json.RawMessage
+	s.Value = &value // the decoder fills the pointer, which keeps the JSON as written
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	err := d.Decode(&s)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+		return "", cfg, badRequest("%s cannot be this %.80s", strings.TrimPrefix(wrong.Field, "ScheduleSettings."), wrong.Value)
+	}
+	if err != nil {
+		return "", cfg, badRequest("the body is not a schedule: %.300s", err)
+	}
+	if len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
+		return "", cfg, badRequest("the body continues after the schedule")
+	}
+	cfg = client.ScheduleConfig{Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every), TTL: time.Duration(s.TTL), Priority: s.Priority}
+	if cfg.Value, err = scheduleValue(value, s.Encoding); err != nil {
+		return "", cfg, badRequest("value: %w", err)
 	}
 	for _, h := range s.Headers {
 		value, err := decodeBytes([]byte(h.Value), h.Encoding)
 		if err != nil {
-			return badRequest("header %.100q: %w", h.Key, err)
+			return "", cfg, badRequest("header %.100q: %w", h.Key, err)
 		}
 		cfg.Headers = append(cfg.Headers, client.Header{Key: h.Key, Value: value})
 	}
-	return c.scheduleChanged(store(ctx, cfg))
+	return s.Name, cfg, nil
+}
+
+// scheduleValue returns the contents of a string, and other JSON as written.
+func scheduleValue(value json.RawMessage, encoding string) ([]byte, error) {
+	var text string
+	switch {
+	case len(value) == 0, json.Unmarshal(value, &text) == nil: // also null
+		return decodeBytes([]byte(text), encoding)
+	case encoding != "":
+		return nil, errors.New("only a string has an encoding")
+	}
+	return value, nil
 }
 
 func (c *call) scheduleChanged(r client.ScheduleResult, err error) error {
@@ -191,8 +223,17 @@ func getSchedule(ctx context.Context, c *call, in *SchedulePath) error {
 	return c.ok(viewSchedule(&x))
 }
 
-func runSchedule(ctx context.Context, c *call, in *SchedulePath) error {
-	id, err := c.schedule(in.Schedule).Run(ctx)
+func runSchedule(ctx context.Context, c *call, in *runScheduleInput) error {
+	key, err := c.idempotencyKey()
+	if err != nil {
+		return err
+	}
+	var id client.MessageID
+	if s := c.schedule(in.Schedule); key == "" {
+		id, err = s.Run(ctx)
+	} else {
+		id, err = s.RunOnce(ctx, key)
+	}
 	if err != nil {
 		return err
 	}

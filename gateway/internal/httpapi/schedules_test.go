@@ -41,3 +41,27 @@ func TestSchedules(t *testing.T) {
 	f.want(204, "DELETE"+all+"/b", "")
 	f.want(404, "GET"+all+"/b", "")
 }
+
+func TestScheduleRequestsIgnoreNothing(t *testing.T) {
+	const a = " /queues/q/schedules/a"
+	f := start(t, Config{})
+	const first = `{"name":"a","cron":"0 3 * * *","value":{"n": 1},"headers":[{"key":"x","value":"1"},{"key":"y","value":"2"}]}`
+	if s := parse[schedule](f.want(200, "PUT"+a, first).body); s.Value != `{"n": 1}` {
+		t.Errorf("got %+v", s)
+	}
+	const equal = `{"name":"a","cron":"0  3 * * *","value":{"n": 1},"headers":[{"key":"y","value":"2"},{"key":"x","value":"1"}]}`
+	f.want(200, "POST /queues/q/schedules", equal)
+	f.want(400, "PUT"+a, `{"name":"b","every":"1h"}`)
+	f.want(400, "PUT"+a, `{"every":"1h","value":1,"encoding":"base64"}`)
+	f.want(400, "PUT"+a, `{"every":"1h"}`, "If-None-Match", "*")
+	f.want(400, "DELETE"+a, "", "If-Match", `"1"`)
+
+	f.want(200, "PUT /queues/q/schedules/b", `{"every":"1h","value":null}`)
+	run := func(path, key string) string {
+		return parse[scheduleRun](f.want(200, "POST"+path+"/run", "", "Idempotency-Key", key).body).ID
+	}
+	id := run(a, "k")
+	if again, other, ofB := run(a, "k"), run(a, "l"), run(" /queues/q/schedules/b", "k"); again != id || other == id || ofB == id {
+		t.Errorf("the run is %s, its repeat %s, and the others %s and %s", id, again, other, ofB)
+	}
+}

@@ -15,6 +15,8 @@ type BuildVersion struct {
 	Modified bool   `json:"modified,omitempty"` // built from a tree with changes
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
+	// TimeZones is the release of the IANA database that schedules use. Only `margay version` sets it.
+	TimeZones string `json:"time_zones,omitempty"`
 }
 
 // Build describes this binary.
