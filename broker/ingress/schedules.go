@@ -29,16 +29,10 @@ func (l *lane) mayUseSchedule(claims *token.Claims, rl *router.Log, found bool, 
 	return code.New(code.PermissionDenied, "the token does not grant publishing the key %q to %s, and a schedule's name is the key of its messages", name, rl.Name)
 }
 
-// mayReadQueue reports whether a client can read every message of a queue, as a consumer or by inspecting
-// a group.
-func mayReadQueue(claims *token.Claims, rl *router.Log) bool {
-	return claims.Allows(token.Consume, rl.Name) || claims.Allows(token.Manage, rl.Name)
-}
-
-// mayReadSchedule reports whether a client can read the messages of a schedule. The grant to publish does not
-// allow that.
+// mayReadSchedule reports whether a client can read the messages of a schedule. The grants to publish and
+// to manage do not allow that.
 func mayReadSchedule(claims *token.Claims, rl *router.Log, name string) bool {
-	return mayReadQueue(claims, rl) || claims.AllowsKey(token.Subscribe, rl.Name, []byte(name))
+	return claims.Allows(token.Consume, rl.Name) || claims.AllowsKey(token.Subscribe, rl.Name, []byte(name))
 }
 
 func scheduleInfo(x *shard.ScheduleInfo, readable bool) wire.ScheduleInfo {
@@ -103,15 +97,15 @@ func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *co
 	return nil
 }
 
-// scheduleQuery lists a shard's schedules. A client that can read every message sees all. A publisher
-// sees those that it may change.
+// scheduleQuery lists a shard's schedules. A consumer or a manager sees all. A publisher sees
+// those that it may change.
 func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.Frame, error) {
 	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
 	ev := &shard.ListSchedules{Name: f.Name, After: f.After, Limit: int(min(f.Limit, shard.MaxSchedules))}
 	var err error
 	switch {
-	case found && mayReadQueue(claims, rl):
+	case found && (claims.Allows(token.Consume, rl.Name) || claims.Allows(token.Manage, rl.Name)):
 	case f.Name != "":
 		err = l.mayUseSchedule(claims, rl, found, f.Name)
 	default:

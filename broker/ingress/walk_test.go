@@ -134,7 +134,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.Consume{Log: id, Group: "g", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}}, &wire.Consumed{}, "consume", true},
 		{&wire.Browse{Log: id, States: wire.MessageRecord, Limit: 1, Filter: filter}, &wire.Browsed{}, "consume", true},
 		{&wire.ScheduleCommand{ID: [16]byte{1}, Log: id, Op: wire.SchedulePause, Name: "s"}, &wire.ScheduleDone{}, "publish", true},
-		{&wire.ScheduleQuery{Log: id}, &wire.Schedules{}, "publish consume", false},
+		{&wire.ScheduleQuery{Log: id}, &wire.Schedules{}, "publish consume manage", false},
 		{&wire.ConnectionList{Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionList{Tenant: log.Tenant, Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionClose{Tenant: log.Tenant, ID: "0-1"}, &wire.Done{}, "", false},

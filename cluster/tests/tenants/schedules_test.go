@@ -76,7 +76,7 @@ func TestPublisherCannotReadAScheduleValue(t *testing.T) {
 		check := func(call string, x client.ScheduleInfo, err error) {
 			s.must(err)
 			shown, hidden := string(x.Config.Value) == "secret" && len(x.Config.Headers) == 1, len(x.Config.Value)+len(x.Config.Headers) == 0
-			if want := also == "publish"; x.Withheld != want || hidden != want || shown == want || x.Config.Every != time.Hour {
+			if want := also == "publish" || also == "manage"; x.Withheld != want || hidden != want || shown == want || x.Config.Every != time.Hour {
 				t.Errorf("%s with the grant to %s: %+v", call, also, x)
 			}
 		}

@@ -28,7 +28,7 @@ func (a *app) readSchedules(ctx context.Context, c *client.Client, l manifest.Pl
 		case err != nil:
 			return nil, err
 		case x.Withheld: // a manifest without the value would erase it
-			return nil, code.New(code.PermissionDenied, "the key may not read the value of schedule %s: grant it consume or manage", x.Name)
+			return nil, code.New(code.PermissionDenied, "the key may not read the value of schedule %s: grant it consume", x.Name)
 		}
 		all = append(all, manifest.ScheduleOf(x.Name, &x.Config))
 	}
