@@ -41,7 +41,7 @@ type app struct {
 }
 
 func main() {
-	listener, err := net.Listen("tcp", "127.0.0.1:"+cmp.Or(os.Getenv("PORT"), "8080"))
+	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:"+cmp.Or(os.Getenv("PORT"), "8080"))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func (a *app) order(w http.ResponseWriter, r *http.Request) {
 		log.Printf("note job %s as queued: %v", id, err)
 	}
 	w.WriteHeader(http.StatusAccepted)
-	fmt.Fprintln(w, id)
+	_, _ = fmt.Fprintln(w, id) // the job runs even if the client has left
 }
 
 // follow sends a job's state, and then each change, until the job is done.
@@ -162,8 +162,9 @@ func (a *app) follow(w http.ResponseWriter, r *http.Request) {
 		if change.Kind != client.Put {
 			continue
 		}
-		fmt.Fprintf(w, "%s\n", change.Entry.Value)
-		_ = http.NewResponseController(w).Flush() // if the client has left, the watch ends
+		// If the client has left, the watch ends with the request's context.
+		_, _ = fmt.Fprintf(w, "%s\n", change.Entry.Value)
+		_ = http.NewResponseController(w).Flush()
 		var now result
 		if json.Unmarshal(change.Entry.Value, &now) != nil || now.State == "done" {
 			return

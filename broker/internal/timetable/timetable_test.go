@@ -43,24 +43,34 @@ func TestTicks(t *testing.T) {
 		{"leap day", Spec{Cron: "0 0 29 2 *"}, "2096-03-01T00:00:00Z", "2104-02-29T00:00:00Z"},
 		{"interval", Spec{Every: 90 * time.Minute}, "2027-01-01T00:00:00.25Z", "2027-01-01T01:30:00.25Z 2027-01-01T03:00:00.25Z"},
 		{
-			"a skipped time runs at the change", Spec{Cron: "30 2 * * *", Zone: berlin}, "2027-03-27T02:30:00+01:00",
+			"a skipped time runs at the change",
+			Spec{Cron: "30 2 * * *", Zone: berlin},
+			"2027-03-27T02:30:00+01:00",
 			"2027-03-28T03:00:00+02:00 2027-03-29T02:30:00+02:00",
 		},
 		{
-			"skipped times run once together", Spec{Cron: "0,30 2,3 * * *", Zone: berlin}, "2027-03-28T00:00:00+01:00",
+			"skipped times run once together",
+			Spec{Cron: "0,30 2,3 * * *", Zone: berlin},
+			"2027-03-28T00:00:00+01:00",
 			"2027-03-28T03:00:00+02:00 2027-03-28T03:30:00+02:00",
 		},
 		{
-			"a repeated time runs the first time", Spec{Cron: "30 2 * * *", Zone: berlin}, "2027-10-30T02:30:00+02:00",
+			"a repeated time runs the first time",
+			Spec{Cron: "30 2 * * *", Zone: berlin},
+			"2027-10-30T02:30:00+02:00",
 			"2027-10-31T02:30:00+02:00 2027-11-01T02:30:00+01:00",
 		},
 		{"created in the repeated hour", Spec{Cron: "30 2 * * *", Zone: berlin}, "2027-10-31T02:10:00+01:00", "2027-11-01T02:30:00+01:00"},
 		{
-			"hourly keeps its pace in spring", Spec{Cron: "30 * * * *", Zone: berlin}, "2027-03-28T01:00:00+01:00",
+			"hourly keeps its pace in spring",
+			Spec{Cron: "30 * * * *", Zone: berlin},
+			"2027-03-28T01:00:00+01:00",
 			"2027-03-28T01:30:00+01:00 2027-03-28T03:30:00+02:00",
 		},
 		{
-			"hourly keeps its pace in autumn", Spec{Cron: "30 * * * *", Zone: berlin}, "2027-10-31T02:00:00+02:00",
+			"hourly keeps its pace in autumn",
+			Spec{Cron: "30 * * * *", Zone: berlin},
+			"2027-10-31T02:00:00+02:00",
 			"2027-10-31T02:30:00+02:00 2027-10-31T02:30:00+01:00 2027-10-31T03:30:00+01:00",
 		},
 		{"hourly on a distant day", Spec{Cron: "0 * 1 7 *", Zone: berlin}, "2027-01-01T00:00:00+01:00", "2027-07-01T00:00:00+02:00"},
@@ -68,7 +78,9 @@ func TestTicks(t *testing.T) {
 		{"half an hour", Spec{Cron: "15 2 * * *", Zone: "Australia/Lord_Howe"}, "2024-10-05T02:15:00+10:30", "2024-10-06T02:30:00+11:00"},
 		{
 			// The previous leader's zone data had no winter time.
-			"other zone data repeats no reading", Spec{Cron: "0 3 * * *", Zone: berlin}, "2027-12-01T03:00:00+02:00",
+			"other zone data repeats no reading",
+			Spec{Cron: "0 3 * * *", Zone: berlin},
+			"2027-12-01T03:00:00+02:00",
 			"2027-12-02T03:00:00+01:00",
 		},
 	} {

@@ -11,7 +11,7 @@ import (
 	"margay.dev/cluster/internal/tickhistory"
 )
 
-// Schedules runs two schedules, and checks their ticks. A client pushes witnesses, which show when the
+// Schedules runs three schedules, and checks their ticks. A client pushes witnesses, which show when the
 // shard could have pushed a tick. A reader notes on this process's clock when each tick existed.
 type Schedules struct {
 	*clients
@@ -31,6 +31,8 @@ func StartSchedules(ctx context.Context, cfg Config, skew time.Duration) (*Sched
 	}{
 		"interval": {client.ScheduleConfig{Every: 300 * time.Millisecond}, 300 * time.Millisecond},
 		"cron":     {client.ScheduleConfig{Cron: "*/2 * * * * *", Zone: "Asia/Tokyo"}, 2 * time.Second},
+		// A leader that has forgotten a tick repeats it only if no later one is due, so this outlasts a failover.
+		"slow": {client.ScheduleConfig{Every: 7 * time.Second}, 7 * time.Second},
 	} {
 		created, err := s.queue.Schedule(name).Create(ctx, x.ScheduleConfig)
 		if err != nil {
