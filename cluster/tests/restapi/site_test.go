@@ -87,7 +87,7 @@ func newSite(t *testing.T, c control.Context, broker string, connect func(...cli
 		for method, op := range methods {
 			op.method, op.path = strings.ToUpper(method), path
 			switch strings.Join(op.Tags, ",") {
-			case "records", "values", "messages":
+			case "records", "values", "messages", "schedules":
 				s.gateway = append(s.gateway, op)
 			default:
 				s.operations[op.ID] = op
