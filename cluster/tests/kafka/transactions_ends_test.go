@@ -205,6 +205,9 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 	r := endRequest("table", uncommitted)
 	reader.send(7, r)
 	expectCode(t, "an idle transaction", reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode, nil)
+	if t.Failed() { // the next end offset would be asked for forever
+		return
+	}
 
 	busy, member := s.rawProducer("busy"), s.group("g")
 	member.join("events")
