@@ -20,7 +20,7 @@ const (
 	// A follower that catches up earns creditPerByte for each byte that the leader appends, and may
 	// receive that much beyond the copy rate. With two, it outruns retention at any copy rate, and it
 	// catches up before the leader has appended the backlog's size again. That bounds its disk use,
-	// because it deletes no segment until then.
+	// because it deletes no segment until then. If the path is congested, [catchUp] sets a lower rate.
 	creditPerByte = 2
 	maxCredit     = 64 << 20 // bounds the burst after a stall
 )
@@ -72,6 +72,8 @@ type follower struct {
 	credit     int64         // bytes that may be sent beyond the copy rate
 	pacedUntil time.Duration // when the copy rate allows the next append
 
+	catchUp catchUp
+
 	retryAt, backoff time.Duration
 
 	inSync   bool   // see [follower.checkLag]
@@ -113,7 +115,8 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 		written := c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written })
 		l.written = max(l.written, written)
 	}
-	earned := creditPerByte * (log.Appended - l.log.Appended)
+	appended := log.Appended - l.log.Appended
+	earned := creditPerByte * appended
 	l.log = log
 	c.mode.checkAdoption(c, flushed)
 	for i := range l.followers {
@@ -122,6 +125,7 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 		if f.inSync { // it is not paced, and must not save up for a burst
 			f.credit = 0
 		}
+		f.catchUp.earn(appended)
 		wake = earliest(wake, c.serveFollower(now, env, f, log))
 	}
 	return wake
@@ -206,6 +210,7 @@ func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Mess
 			f.confirmed = max(f.confirmed, min(m.Position.Length, f.next))
 			f.written = max(f.confirmed, min(m.Written, f.next))
 			f.received = m.Received
+			f.catchUp.acknowledged(now, f.received)
 			f.backoff = 0
 		}
 	}
@@ -257,6 +262,7 @@ func (f *follower) beginStreaming(now time.Duration, end uint64) {
 	f.sent = 0
 	f.received = 0
 	f.written = 0
+	f.catchUp = catchUp{}
 	f.announced = false
 	f.target = end
 	f.targetAt = now
@@ -266,6 +272,7 @@ func (f *follower) beginStreaming(now time.Duration, end uint64) {
 // local write: if that write failed, the sequence would be reused for different bytes.
 func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.Duration {
 	f.checkLag(now, log.End.Length)
+	f.catchUp.check(f.inSync, f.next < log.End.Length)
 	var flushTo uint64
 	if log.Lazy {
 		flushTo = log.Flushed // followers flush whenever the leader has
@@ -289,7 +296,11 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 			f.retry(now)
 			return f.retryAt
 		}
-		request, err := c.readAppend(env, f.next, log, flushTo)
+		read, may := c.readFor(env, f)
+		if !may { // an acknowledgement or the owner of the core causes the next attempt
+			break
+		}
+		request, err := c.readAppend(env, read, f.next, log, flushTo)
 		if err != nil {
 			f.retry(now)
 			return f.retryAt
@@ -302,6 +313,8 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		size := m.Bytes()
 		f.next = request.end()
 		f.sent += uint64(size)
+		f.catchUp.shipped(now, size, f.sent, f.received)
+		f.catchUp.check(f.inSync, f.next < log.End.Length)
 		f.start = request.start
 		f.flushTo = flushTo
 		f.announced = true
@@ -319,14 +332,14 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 
 // readAppend returns the append that continues a follower's log at a sequence. At the end of the
 // leader's log, it has no batches.
-func (c *Core) readAppend(env Env, sequence uint64, log LogState, flushTo uint64) (a appendRequest, err error) {
+func (c *Core) readAppend(env Env, read readFunc, sequence uint64, log LogState, flushTo uint64) (a appendRequest, err error) {
 	a = appendRequest{sequence: sequence, mark: c.mark, lazy: log.Lazy, flushTo: flushTo}
 	if c.Established() { // until then the mark may not cover the batch that moved the start
 		a.start = log.Start
 	}
 	if sequence < log.End.Length {
 		skipGap(env, &a)
-		a.batches, err = env.Read(a.sequence)
+		a.batches, err = read(a.sequence)
 	}
 	return a, err
 }

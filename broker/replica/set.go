@@ -51,7 +51,9 @@ func (c *Core) commitsWithout(f *follower) bool {
 	set := c.assigned.Replication
 	inSync := 1 // the leader
 	for i := range c.leader.followers {
-		if other := &c.leader.followers[i]; other != f && other.inSync && other.node != set.Learner {
+		other := &c.leader.followers[i]
+		// Two that both catch up must not each rely on the other.
+		if other != f && other.inSync && !other.catchUp.active && other.node != set.Learner {
 			inSync++
 		}
 	}
