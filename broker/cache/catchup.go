@@ -32,21 +32,31 @@ type catchUp interface {
 	turn(ctx context.Context, f *feed) (bytes int, done bool, err error)
 }
 
-// catchUp advances the pending catch-ups round-robin, and reports whether more work is ready. An
-// error means that the lane is broken.
+// catchUp advances the pending catch-ups round-robin, and reports whether more work is ready. That
+// includes the frames that it has added, which only the next step flushes. An error means that the lane is
+// broken.
 func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
+	f.awaitsSlot = false
 	if len(f.catching) == 0 || f.sub.Throttled() || time.Now().Before(f.idleUntil) {
 		return false, nil
 	}
-	for sent, units := 0, 0; sent < turnBytes && units < turnUnits && len(f.catching) > 0; units++ {
+	var sent, units int
+	var refused int // catch-ups in a row that found no slot
+	for sent < turnBytes && units < turnUnits && len(f.catching) > refused {
 		c := f.catching[0]
 		n, done, err := c.turn(ctx, f)
 		if notYet, ok := errors.AsType[*notYetError](err); ok {
 			f.idleUntil = time.Now().Add(max(notYet.why.RetryAfter, time.Millisecond))
-			return false, nil
+			return units > 0, nil
 		}
-		if err != nil {
+		switch {
+		case errors.Is(err, errNoSlot): // the snapshots continue meanwhile
+			refused++
+		case err != nil:
 			return false, err
+		default:
+			refused = 0
+			units++
 		}
 		sent += n
 		f.catching[0] = nil
@@ -55,8 +65,12 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 			f.catching = append(f.catching, c)
 		}
 	}
-	return true, nil
+	f.awaitsSlot = refused > 0 && refused == len(f.catching)
+	return units > 0, nil
 }
+
+// errNoSlot means that a catch-up must wait for the history pool, which then wakes the feed.
+var errNoSlot = errors.New("no slot of the history pool is free")
 
 // notYetError postpones a catch-up.
 type notYetError struct{ why *code.Error }
@@ -194,9 +208,13 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 	if h.seq >= h.until || !h.anyOpen() {
 		return 0, true, h.done(f)
 	}
+	if !f.sub.MayReadHistory() {
+		return 0, false, errNoSlot
+	}
 	buf := chunks.Get().(*[readChunk]byte)
 	defer chunks.Put(buf) // the entries that point into buf have been encoded by then
 	chunk, err := f.shard.Read(buf[:], h.seq, readChunk)
+	f.sub.CountHistory(len(chunk))
 	if gap, ok := errors.AsType[*storage.GapError](err); ok {
 		h.seq = gap.ToSequence
 		return 0, false, f.sub.Add(0, &wire.Gap{Shard: f.id, From: h.next, To: gap.ToOffset, Reason: wire.GapAcceptedLoss})

@@ -29,15 +29,16 @@ type feed struct {
 	closed   *code.Error // once set, new requests are refused with this error
 
 	// Owned by run.
-	sub       *stream.Subscription // nil before the first watch
-	served    func()               // called when sub ends
-	watches   map[*watch]struct{}
-	counts    map[wire.Filter]int // number of watches per filter
-	touched   map[wire.Filter]int // earlier counts of filters changed since the last register
-	selection *fanout.Selection   // the filters in counts, except FilterAll
-	catching  []catchUp           // served round-robin
-	idleUntil time.Time           // pauses catch-ups while the shard loads its key index
-	lister    lister
+	sub        *stream.Subscription // nil before the first watch
+	served     func()               // called when sub ends
+	watches    map[*watch]struct{}
+	counts     map[wire.Filter]int // number of watches per filter
+	touched    map[wire.Filter]int // earlier counts of filters changed since the last register
+	selection  *fanout.Selection   // the filters in counts, except FilterAll
+	catching   []catchUp           // served round-robin
+	idleUntil  time.Time           // pauses catch-ups while the shard loads its key index
+	awaitsSlot bool                // all catch-ups wait for the history pool
+	lister     lister
 }
 
 func newFeed(w *Watcher, id uint32, s *host.Shard) *feed {
@@ -166,7 +167,7 @@ func (f *feed) ready() <-chan struct{} {
 
 // later returns a channel that fires when a postponed catch-up is due, and a function to stop it.
 func (f *feed) later() (<-chan time.Time, func()) {
-	if len(f.catching) == 0 || f.sub.Throttled() {
+	if len(f.catching) == 0 || f.sub.Throttled() || f.awaitsSlot {
 		return nil, func() {}
 	}
 	t := time.NewTimer(time.Until(f.idleUntil))

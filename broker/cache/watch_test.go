@@ -328,6 +328,29 @@ func TestWatchFromAnOffset(t *testing.T) {
 	})
 }
 
+func TestOnlyAWatchFromAnOldOffsetWaitsForThePool(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, b *bench) {
+		b.ready()
+		for i := range 100 {
+			b.put(rec(fmt.Sprint("k", i), strings.Repeat("x", 10<<10)))
+		}
+		free := b.rig.FillHistory()
+		l := b.watcher()
+		old := l.must(&wire.Watch{ID: 1, Start: wire.WatchOffset, Offset: 0})
+		live := l.must(&wire.Watch{ID: 2, Start: wire.WatchOffset, Offset: b.next})
+		b.put(rec("fresh", "v"))
+		b.get("fresh", "k0") // it would never return if it needed a slot
+		if len(live.events) != 1 || old.done {
+			t.Errorf("with a full pool: %d live changes, and the old watch is done: %v", len(live.events), old.done)
+		}
+		free()
+		synctest.Wait()
+		if len(old.events) != 101 {
+			t.Errorf("the old watch got %d of 101 changes", len(old.events))
+		}
+	})
+}
+
 func (b *bench) generation() uint64 { return b.shard.View().Generation }
 
 // A watch can be ended by its client, its token, its lane or its shard. Each end reports where to

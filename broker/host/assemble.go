@@ -4,12 +4,14 @@ package host
 
 import (
 	"cmp"
+	"runtime"
 	"sync/atomic"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/groupread"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/newestindex"
 	"margay.dev/broker/internal/placement"
@@ -49,9 +51,9 @@ type shardFactory struct {
 	format      func() control.Format
 	charge      func(log string, bytes int) *code.Error // may be nil
 	zones       timetable.Zones
-	indexing    chan struct{} // bounds the log reads that build indexes
-	openings    atomic.Uint64 // counts shard openings in this process
-	connections atomic.Uint64 // see [Host.NextConnection]
+	history     *historypool.Pool // nil in a simulation
+	openings    atomic.Uint64     // counts shard openings in this process
+	connections atomic.Uint64     // see [Host.NextConnection]
 }
 
 func (h *Host) newShardFactory() *shardFactory {
@@ -60,7 +62,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
-		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, indexing: make(chan struct{}, keysParallel),
+		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, history: historypool.New(runtime.GOMAXPROCS(0)),
 	}
 }
 
@@ -90,8 +92,8 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.watch = links.watch
 	s.tasks = shardloop.NewTasks(store.runner, &s.inbox)
 	s.log = shardlog.Log{
-		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: f.hot, Permits: f.indexing, Quit: s.tasks.Quit(), Clock: store.clock,
-		Damage: links.damage,
+		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: f.hot, Quit: s.tasks.Quit(), Clock: store.clock,
+		History: f.history, Tenant: l.Tenant, Damage: links.damage,
 	}
 	if links.lease != nil {
 		s.log.OnDamage = links.reportDamage

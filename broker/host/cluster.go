@@ -64,6 +64,7 @@ type Cluster struct {
 
 	catalogVersion atomic.Uint64 // latest catalog version that the host has received
 	switched       atomic.Bool   // some shard elects its leader
+	liveUntil      atomic.Int64  // time on the lease clock until which the broker counts as having live traffic
 
 	mu         sync.Mutex
 	peers      *peersession.Table

@@ -225,6 +225,10 @@ func (h *Host) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	feed := catalogFeed{plane: h.cfg.ControlPlane, snapshots: h.cfg.OnSnapshot != nil, log: h.log}
 	g.Go(func() error { return feed.follow(gctx, changes) })
+	g.Go(func() error {
+		h.History().Run(gctx)
+		return nil
+	})
 	g.Go(func() error { return writeBackJournal(gctx, h.cfg.Dir.Journal()) })
 	if h.cfg.Cluster != nil {
 		pruner := pendingPruner{store: h.store, cluster: h.cfg.Cluster, copies: h.Copies}

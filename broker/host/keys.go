@@ -16,7 +16,6 @@ import (
 const (
 	defaultKeyBytes = 1 << 30  // default of [Config.KeyBytes]
 	defaultSaveKeys = 64 << 20 // default of [Config.SaveKeys]
-	keysParallel    = 2        // most concurrent reads that build indexes, across all shards
 )
 
 // ErrScanning is the cause of a [code.Opening] error while a shard reads its log for a request.

@@ -123,6 +123,7 @@ func (r *Replica) replicate(s *Shard, now int64) {
 		switch err := s.append(now); {
 		case err == nil: // only now, because the sequences of a failed write are used again
 			fresh = s.eff.Append
+			r.cluster.noteAppend()
 		case isDiskFault(err):
 			r.leadership.resign = r.store.faultText(r.log.check(err))
 		}

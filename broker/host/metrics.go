@@ -31,6 +31,7 @@ func newMetrics(h *Host) *metrics {
 	on := meter.On(h.cfg.Registerer)
 	h.diskMetrics(on)
 	journalMetrics(on, h.cfg.Dir.Journal())
+	h.historyMetrics(on)
 	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
 		n, _ := queued(h.Shards())
 		return float64(n)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/internal/rolelog"
@@ -59,8 +60,9 @@ type Replica struct {
 	leadership  leadership // valid while it does
 	standby     shardkeys.Standby
 	repair      *repair.Repairer
-	awaitsFlush bool          // the turn is suspended; see [Host.stepReplica]
-	due         time.Duration // when the core must advance; zero if it waits for events
+	catchUp     *historypool.Job // reads the log for followers that catch up
+	awaitsFlush bool             // the turn is suspended; see [Host.stepReplica]
+	due         time.Duration    // when the core must advance; zero if it waits for events
 	reported    replicaStatus
 	declined    []replica.Event // the last declined poll that was logged for each peer
 }
@@ -137,6 +139,7 @@ func (h *Host) startReplica(s *shardEntry, l *control.Log, a control.Assignment)
 	if h.stepped == nil {
 		r.wake.task = h.scheduler.Add(func() (time.Duration, bool) { return h.stepReplica(r) })
 	}
+	r.catchUp = h.History().Polling(l.Tenant, historypool.Upkeep, r.wake.signal)
 	r.next = &assignment{l, a}
 	*s = shardEntry{replica: r}
 	c.mu.Lock()
@@ -247,6 +250,7 @@ func (r *Replica) advance(step func(time.Duration, replica.Env) time.Duration) {
 		defer c.returnGrants(r)
 	}
 	r.due = step(c.cfg.Boot(), r.env)
+	r.catchUp.Release() // the rest of the turn is live work, and may block
 	r.followCore()
 }
 
@@ -299,6 +303,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 	}
 	r.standby.Take(r.keyMemory)
 	r.repair.Close()
+	r.catchUp.End()
 	if r.log.poisoned() { // records the length at which the next opening must truncate
 		r.log.closePoisoned()
 	} else if !r.log.memory { // the host keeps or drops a memory log

@@ -217,14 +217,20 @@ func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
 }
 
 func (l *replicaLog) Read(sequence uint64) ([]batch.Batch, error) {
+	return l.ReadUpTo(sequence, shipBytes)
+}
+
+// ReadUpTo implements [replica.History].
+func (l *replicaLog) ReadUpTo(sequence uint64, bytes int) ([]batch.Batch, error) {
+	limit := min(bytes, shipBytes)
 	if len(l.recent) == 0 || sequence < l.recent[0].Sequence() { // the follower needs older batches
-		return l.read(sequence, l.State().End.Length, shipBytes)
+		return l.read(sequence, l.State().End.Length, limit)
 	}
 	batches := l.recent[sequence-l.recent[0].Sequence():]
 	size := 0
 	for i, b := range batches {
 		size += len(b)
-		if size > shipBytes && i > 0 {
+		if size > limit && i > 0 {
 			return batches[:i], nil
 		}
 	}

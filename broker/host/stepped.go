@@ -24,6 +24,7 @@ type Stepped struct {
 func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
 	x.h.stepped, x.h.runner.Queue = x, &x.jobs
+	x.h.shards.history = nil // its slices depend on real time
 	x.h.space.Measure()
 	return x
 }

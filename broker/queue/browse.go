@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire"
@@ -29,6 +30,7 @@ const (
 // browser builds one response.
 type browser struct {
 	s     Shard
+	job   *historypool.Job // nil if s has no pool
 	f     *wire.Browse
 	now   int64
 	until time.Time
@@ -49,6 +51,10 @@ func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error)
 	b := &browser{
 		s: s, f: f, now: s.Now(), until: time.Now().Add(browseWithin),
 		out: &wire.Browsed{Shard: f.Shard, Generation: s.View().Generation, Next: f.After},
+	}
+	if pooled, ok := s.(interface{ SearchJob() *historypool.Job }); ok {
+		b.job = pooled.SearchJob()
+		defer b.job.End()
 	}
 	from := uint64(0)
 	if f.HasAfter {
@@ -98,6 +104,7 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 			more  bool
 			found bool
 		)
+		b.job.End() // inspect waits for a commit
 		err := inspect(ctx, b.s, func(v *group.View) {
 			if found = v.Has(b.f.Group); found {
 				list, next, more = v.Standings(b.f.Group, from, states, browsePage)
@@ -112,6 +119,7 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 		}
 		for i := range list {
 			st := &list[i]
+			b.job.Wait()
 			x, _, err := b.last.find(b.s, st.Offset, st.Sequence)
 			if err == nil {
 				var full bool
@@ -181,6 +189,7 @@ func (b *browser) seek(x *host.Shared, offset uint64) error {
 	if at := x.Sequence(); b.at != at || x.IsCarried() {
 		if b.at != at {
 			b.read += len(x.Batch)
+			b.job.Count(len(x.Batch))
 		}
 		b.at = at
 		b.records.Reset(x.Batch)
@@ -249,6 +258,7 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 		if from = max(from, v.Start.Offset); from >= v.Ceiling {
 			return nil
 		}
+		b.job.Wait()
 		x, _, err := b.last.find(b.s, from, 0)
 		switch {
 		case err != nil && errors.Is(err, storage.ErrDropped) && b.s.View().Start.Offset > from:

@@ -53,9 +53,11 @@ func (s *Subscription) Next() uint64 { return s.parts[0].next }
 // Ready receives a value when there may be new work since the last Step.
 func (s *Subscription) Ready() <-chan struct{} { return s.queue.Ready() }
 
-// Rest frees the memory that a subscription needs only while busy. A node has many idle ones.
+// Rest frees the memory that a subscription needs only while busy. A node has many idle ones. It also
+// frees a slot of the history pool.
 func (s *Subscription) Rest() {
-	if cap(s.out) > restBuffer {
+	s.job.Release()
+	if len(s.out) == 0 && cap(s.out) > restBuffer { // frames that were added must not be lost
 		s.out = nil
 	}
 	s.taken = fanout.Taken{}

@@ -3,11 +3,10 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"sync"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
@@ -15,9 +14,44 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// chunks pools the buffers for history reads, which would otherwise dominate a broker's
-// allocations.
-var chunks = sync.Pool{New: func() any { return new([readChunk]byte) }}
+// errNoSlot means that a part must wait for the history pool, which then wakes the subscription.
+var errNoSlot = errors.New("no slot of the history pool is free")
+
+// MayReadHistory reports whether the subscription may read a chunk of the log now. If it may not,
+// [Subscription.Ready] receives a value once it may. The next write, Step or Rest frees the slot.
+func (s *Subscription) MayReadHistory() bool {
+	if s.job == nil {
+		s.job = s.parts[0].shard.ReplayJob(s.queue.Wake)
+	}
+	return s.job.Try()
+}
+
+// CountHistory records the bytes that were read after [Subscription.MayReadHistory].
+func (s *Subscription) CountHistory(bytes int) { s.job.Count(bytes) }
+
+// histories advances each part that is not live, and reports whether more may be ready.
+func (s *Subscription) histories(ctx context.Context) (more bool, err error) {
+	first, refused := s.first, false
+	for n := range s.parts {
+		i := (first + n) % len(s.parts)
+		p := s.parts[i]
+		if p.live || p.done {
+			continue
+		}
+		busy, err := s.history(ctx, p)
+		switch {
+		case errors.Is(err, errNoSlot):
+			if !refused { // or the first part would take every slot, until it has caught up
+				s.first, refused = i, true
+			}
+		case err != nil:
+			return false, err
+		default:
+			more = more || busy
+		}
+	}
+	return more, nil
+}
 
 // history delivers one chunk from the log, and joins the hub when it has reached it.
 func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err error) {
@@ -40,10 +74,13 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 		}
 		return true, nil // the hub has moved on meanwhile
 	}
+	if !s.MayReadHistory() {
+		return false, errNoSlot
+	}
 	var gap *storage.GapError
-	buf := chunks.Get().(*[readChunk]byte)
-	defer chunks.Put(buf) // the lane copies what is written to it
-	chunk, err := p.shard.Read(buf[:], p.seq, s.throttle.bytes)
+	c := chunks.Get().(*chunk)
+	defer c.recycle() // the lane copies what is written to it
+	stored, err := p.shard.Read(c.buf[:], p.seq, min(s.throttle.bytes, cmp.Or(p.readBytes, readChunk)))
 	switch {
 	case errors.Is(err, storage.ErrDropped):
 		return true, nil // retention passed us: the new start is in the view
@@ -59,17 +96,17 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	case ctx.Err() != nil: // the chunk may have records from after the end of a grant
 		return false, ctx.Err()
 	}
-	return true, s.deliverStored(p, chunk)
+	s.examine(p, c, stored)
+	return true, s.deliverStored(p, c)
 }
 
-// deliverStored sends runs of batches as stored, and slices of batches that the subscriber receives
-// only in part. It skips control batches, and relocated records, which a reader gets at their
-// original offsets.
-func (s *Subscription) deliverStored(p *part, chunk []byte) error {
-	r := run{s: s, p: p, chunk: chunk, mark: p.shard.View().Ceiling}
-	now := p.shard.Now()
-	for b := range logread.Batches(chunk) {
-		if !b.HasOffsets() || b.NextOffset() <= p.next || b.AppendTime() < p.after {
+// deliverStored sends an examined chunk: runs of batches as stored, and slices of batches that the
+// subscriber receives only in part.
+func (s *Subscription) deliverStored(p *part, c *chunk) error {
+	r := run{s: s, p: p, chunk: c.examined, mark: c.mark}
+	partial := c.partial
+	for b := range logread.Batches(c.examined) {
+		if p.skips(b) {
 			if err := r.skip(b); err != nil {
 				return err
 			}
@@ -81,29 +118,32 @@ func (s *Subscription) deliverStored(p *part, chunk []byte) error {
 			}
 			s.gap(p, p.next, b.BaseOffset(), wire.GapAcceptedLoss)
 		}
-		keep, all := s.sel.Select(b, now, s.keep[:0])
-		s.keep = keep
-		if all {
+		// Whatever was skipped above, no later batch may pass for a whole one: that would bypass the filter.
+		for len(partial) > 0 && partial[0].sequence < b.Sequence() {
+			partial = partial[1:]
+		}
+		if len(partial) == 0 || partial[0].sequence != b.Sequence() {
 			r.pass(b)
 			continue
 		}
 		if err := r.skip(b); err != nil {
 			return err
 		}
-		if len(keep) > 0 {
-			if err := s.slice(p, r.mark, b, keep); err != nil {
-				return err
-			}
+		if err := s.sendSlice(p, b, partial[0].selected); err != nil {
+			return err
 		}
 	}
 	return r.send()
 }
 
-// slice sends part of a batch. If it cannot be decompressed, only this subscriber gets a gap.
-func (s *Subscription) slice(p *part, mark uint64, b batch.Batch, keep []int) error {
-	if frame, err := fanout.SliceFrame(p.id, mark, b, keep); err == nil {
-		s.tally.delivery(len(keep), len(frame))
-		return s.write(frame)
+// sendSlice sends part of a batch. If it could not be decompressed, only this subscriber gets a gap.
+func (s *Subscription) sendSlice(p *part, b batch.Batch, x selected) error {
+	if x.records == 0 {
+		return nil
+	}
+	if x.frame != nil {
+		s.tally.delivery(x.records, len(x.frame))
+		return s.write(x.frame)
 	}
 	s.tally.gap(wire.GapUnreadable, b.BaseOffset(), b.NextOffset())
 	s.out = wire.AppendFrame(s.out, 0, &wire.Gap{Shard: p.id, From: b.BaseOffset(), To: b.NextOffset(), Reason: wire.GapUnreadable})

@@ -34,18 +34,25 @@ type replay struct {
 func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error) {
 	r := &p.replay
 	if r.page == nil {
-		if r.page, err = p.shard.Relocated(ctx, p.next, replayPage); err != nil {
+		s.job.Suspend() // the shard's loop may be busy
+		r.page, err = p.shard.Relocated(ctx, p.next, replayPage)
+		s.job.Release()
+		if err != nil {
 			return err
 		}
 	}
-	buf := chunks.Get().(*[readChunk]byte)
-	defer chunks.Put(buf)
+	c := chunks.Get().(*chunk)
+	defer c.recycle()
 	for read := 0; len(r.page.Records) > 0; {
 		if read >= s.throttle.bytes {
 			return nil
 		}
+		if !s.MayReadHistory() {
+			return errNoSlot
+		}
 		run := sameBatch(r.page.Records)
-		b, err := p.shard.Batch(buf[:], run[0].Sequence)
+		b, err := p.shard.Batch(c.buf[:], run[0].Sequence)
+		s.CountHistory(len(b))
 		switch _, repaired := errors.AsType[*storage.GapError](err); {
 		case repaired:
 			s.gap(p, p.next, run[len(run)-1].Offset+1, wire.GapAcceptedLoss)

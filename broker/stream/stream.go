@@ -2,6 +2,9 @@
 
 // Package stream serves subscriptions. It reads history from the log at the subscriber's pace, then
 // switches to live batches without a gap or repeat. A slow subscriber never blocks a publisher.
+//
+// History is read in the broker's [historypool.Pool]. A subscription never blocks on the pool, because
+// its other shards may be live, and it holds no slot while it writes.
 package stream
 
 import (
@@ -11,6 +14,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -52,6 +56,8 @@ type part struct {
 	live  bool
 	done  bool
 	kafka bool // Part.ForKafka
+	// readBytes is the size of the next read of the log, if records are too small for a whole readChunk.
+	readBytes int
 
 	replay replay
 }
@@ -76,6 +82,9 @@ type Subscription struct {
 	stats   *Stats
 
 	throttle throttle
+
+	job   *historypool.Job // nil before the first read of history
+	first int              // index of the part that reads history first in the next step
 }
 
 // ended is the error that stops a subscription. reason is nil for a normal or requested end.
@@ -125,6 +134,7 @@ func (s *Subscription) Close() {
 }
 
 func (s *Subscription) leave() {
+	s.job.End()
 	for _, p := range s.parts {
 		p.shard.Hub().Leave(s.queue)
 	}
@@ -167,6 +177,7 @@ func (s *Subscription) Serve(ctx context.Context) *wire.End {
 func (s *Subscription) Step(ctx context.Context) (more, over bool, end *wire.End) {
 	s.takeNotes()
 	more, err := s.turn(ctx)
+	s.job.Release()
 	if e := s.flush(); err == nil { // the end follows earlier deliveries
 		err = e
 	}
@@ -226,15 +237,12 @@ func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 	for _, err := range s.taken.Ended {
 		return false, err
 	}
+	busy, err := s.histories(ctx)
+	if err != nil {
+		return false, err
+	}
 	done := s.ends
 	for _, p := range s.parts {
-		if !p.live && !p.done {
-			busy, err := s.history(ctx, p)
-			if err != nil {
-				return false, err
-			}
-			more = more || busy
-		}
 		if s.ends && p.next >= p.until {
 			p.done = true
 		}
@@ -243,7 +251,7 @@ func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 	if done {
 		return false, &ended{}
 	}
-	return more, nil
+	return more || busy, nil
 }
 
 // live delivers one thing from the queue.
@@ -271,7 +279,7 @@ func (s *Subscription) live(d *fanout.Delivery) error {
 		if s.keep, _ = s.sel.Select(d.Batch, p.shard.Now(), s.keep[:0]); len(s.keep) == 0 {
 			return nil
 		}
-		return s.slice(p, p.shard.View().Ceiling, d.Batch, s.keep)
+		return s.sendSlice(p, d.Batch, p.slice(p.shard.View().Ceiling, d.Batch, s.keep))
 	}
 	s.tally.delivery(d.Records, len(frame))
 	return s.write(frame)
@@ -301,7 +309,7 @@ func (s *Subscription) write(b []byte) error {
 		s.out = append(s.out, b...)
 		return nil
 	}
-	err := s.lane.Write(s.out, b)
+	err := s.send(s.out, b)
 	s.out = s.out[:0]
 	return err
 }
@@ -310,12 +318,19 @@ func (s *Subscription) flush() error {
 	if len(s.out) == 0 {
 		return nil
 	}
-	err := s.lane.Write(s.out)
+	err := s.send(s.out)
 	s.out = s.out[:0]
 	if cap(s.out) > 2*coalesce {
 		s.out = nil
 	}
 	return err
+}
+
+// send writes to the lane. That may block, so the subscription must neither hold nor get a slot meanwhile.
+func (s *Subscription) send(parts ...[]byte) error {
+	s.job.Suspend()
+	defer s.job.Release()
+	return s.lane.Write(parts...)
 }
 
 // progress sends an idle subscriber a keep-alive with its resume position, which is never ahead of

@@ -25,6 +25,7 @@ import (
 // deliveries complete before time advances.
 type bench struct {
 	t     *testing.T
+	rig   *hosttest.Rig
 	log   control.Log
 	shard *host.Shard
 	lane  *hosttest.Answers
@@ -35,10 +36,16 @@ type bench struct {
 // inBubble gives a test a bench.
 func inBubble(t *testing.T, run func(t *testing.T, b *bench)) {
 	t.Helper()
+	inBubbleWith(t, func(l *control.Log) { l.SegmentBytes = 4 << 10 }, run)
+}
+
+// inBubbleWith is like inBubble, for a log with other settings.
+func inBubbleWith(t *testing.T, edit func(*control.Log), run func(t *testing.T, b *bench)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 4 << 10 })
+		l := hosttest.Log(edit)
 		r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
-		run(t, &bench{t: t, log: l, shard: r.Shard(l.ID, 0), lane: hosttest.NewAnswers()})
+		run(t, &bench{t: t, rig: r, log: l, shard: r.Shard(l.ID, 0), lane: hosttest.NewAnswers()})
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
@@ -46,6 +47,7 @@ type Shard struct {
 type compaction struct {
 	Shard
 
+	job       *historypool.Job
 	oldest    shard.ReclaimHead
 	batches   *logread.Iterator // position in the oldest segment
 	skip      int               // records of the next batch that are already handled
@@ -67,7 +69,7 @@ type compaction struct {
 // Start starts compacting the oldest segment, and posts [shard.Carried] at the end. Only the shard's
 // loop may call it.
 func Start(s Shard, oldest shard.ReclaimHead) {
-	c := &compaction{Shard: s, oldest: oldest}
+	c := &compaction{Shard: s, job: s.Log.Job(historypool.Upkeep), oldest: oldest}
 	c.batches = c.segment()
 	c.Tasks.Start(c.next)
 }
@@ -117,6 +119,7 @@ func (c *compaction) end(err error) {
 
 // collect gathers up to relocateBytes of live records. It returns none at the end of the segment.
 func (c *compaction) collect() (*shard.Carry, error) {
+	defer c.job.End()
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
 	var size int64
@@ -153,6 +156,7 @@ func (c *compaction) look() error {
 
 // expired reports whether at least half of the segment's records have expired.
 func (c *compaction) expired() (worth bool, err error) {
+	defer c.job.End()
 	gone, all := 0, 0
 	it := c.segment()
 	for b := range it.All() {
@@ -213,7 +217,7 @@ func (c *compaction) segment() *logread.Iterator {
 		}
 		return c.Log.Load().ReadTo(buf, seq, until, compactRead)
 	}
-	return logread.New(logread.Source{Read: read}, c.oldest.From.Sequence, c.oldest.To.Sequence)
+	return logread.New(logread.Source{Read: read, Job: c.job}, c.oldest.From.Sequence, c.oldest.To.Sequence)
 }
 
 // pick collects the live records of a batch and reports whether it reached the batch's end.
@@ -297,6 +301,7 @@ func (c *compaction) laterDeletions() *shard.Deletions {
 	it := logread.New(logread.Source{
 		Read:  func(seq, until uint64) ([]byte, error) { return c.Log.Load().ReadTo(buf, seq, until, compactRead) },
 		OnGap: func(*storage.GapError) bool { return false },
+		Job:   c.job,
 	}, c.batches.Sequence(), committed)
 	for extra := 0; extra < deletionReads && !c.Tasks.Closing() && it.Fill(); {
 		if it.Sequence() >= c.oldest.To.Sequence {

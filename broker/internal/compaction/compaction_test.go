@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"margay.dev/broker/host"
@@ -243,4 +244,24 @@ func TestCompactionKeepsValuesAcrossParts(t *testing.T) {
 	for i := range keys {
 		h.Want(fmt.Sprint(i), value(i))
 	}
+}
+
+func TestCompactionWaitsForTheHistoryPoolAndPutsDoNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, h := hosttest.StartWith(t, hosttest.KeepNewest, "old")
+		h.Want("old", "value") // the key index is built
+		free := r.FillHistory()
+		for i := range 800 {
+			if _, err := h.Put("busy", fmt.Sprintf("%0300d", i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.Want("old", "value")
+		synctest.Wait()
+		if start, waiting := h.Shard.View().Start.Offset, r.Host.History().Waiting(); start != 0 || waiting != 1 {
+			t.Errorf("with a full pool, the log starts at %d and %d jobs wait", start, waiting)
+		}
+		free()
+		hosttest.Eventually(t, "the oldest segment to be deleted", func() bool { return h.Shard.View().Start.Offset > 0 })
+	})
 }

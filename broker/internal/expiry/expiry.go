@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
@@ -41,13 +42,14 @@ type Shard struct {
 // Start performs a scan in the background. producers is the result of the previous scan, or empty.
 // Only the shard's loop may call it.
 func Start(s Shard, scan *shard.ExpiryScan, producers Producers) {
-	e := &expiryScan{Shard: s, scan: scan, producers: producers}
+	e := &expiryScan{Shard: s, job: s.Log.Job(historypool.Upkeep), scan: scan, producers: producers}
 	s.Tasks.Start(e.run)
 }
 
 // expiryScan is the progress of a [shard.ExpiryScan]. Each page commits before the next is read.
 type expiryScan struct {
 	Shard
+	job  *historypool.Job
 	scan *shard.ExpiryScan
 
 	stored []shard.StoredRecord          // records that are read and not yet judged, in offset order
@@ -85,6 +87,7 @@ func (e *expiryScan) live(r *shard.StoredRecord) bool {
 }
 
 func (e *expiryScan) submit(ev *shard.Expire, more bool) {
+	e.job.End() // Post may wait
 	to := shardloop.Func(func(a shard.Answer) {
 		switch {
 		case a.Err != nil:
@@ -100,12 +103,14 @@ func (e *expiryScan) submit(ev *shard.Expire, more bool) {
 }
 
 func (e *expiryScan) finish(err error) {
+	e.job.End() // Post may wait
 	to := shardloop.Func(func(shard.Answer) { e.Done(e.scan, err, e.producers) })
 	e.Tasks.Post(shard.ExpiryScanned{Scan: e.scan, Err: err, To: to}, to)
 }
 
 // nextPage returns the next stored records, which are all those up to the offset end.
 func (e *expiryScan) nextPage() (page []shard.StoredRecord, end uint64, err error) {
+	e.job.Wait()
 	if e.Tasks.Closing() || e.View.Keys == nil {
 		return nil, 0, shardlog.ErrClosing
 	}
@@ -157,6 +162,7 @@ func (e *expiryScan) readRelocated() error {
 }
 
 func (e *expiryScan) readCarried(sequence uint64) error {
+	e.job.Wait()
 	e.moved = map[uint64]shard.StoredRecord{}
 	b, err := e.Log.Load().Read(sequence, sequence+1, shardlog.ReadOne)
 	if _, repaired := errors.AsType[*storage.GapError](err); repaired {

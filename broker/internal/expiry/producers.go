@@ -39,7 +39,7 @@ func (e *expiryScan) loadProducers(sequence uint64) error {
 		}
 		return e.Log.Load().ReadTo(buf, seq, until, len(buf))
 	}
-	it := logread.New(logread.Source{Read: read}, p.until, until)
+	it := logread.New(logread.Source{Read: read, Job: e.job}, p.until, until)
 	for b := range it.All() {
 		if err := p.Add(b); err != nil {
 			return err

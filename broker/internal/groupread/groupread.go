@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
@@ -28,7 +29,8 @@ type Reader struct {
 	Logger *slog.Logger
 }
 
-// Scan reads part of the log below mark and posts the result.
+// Scan reads part of the log below mark and posts the result. Deliveries wait for it, so it takes no slot
+// of the history pool.
 func (g *Reader) Scan(x group.Scan, mark uint64) {
 	g.Tasks.Start(func() {
 		if g.Tasks.Closing() {
@@ -94,7 +96,9 @@ func (g *Reader) BuildPlaces(b *shard.BuildPlaces) {
 }
 
 func (g *Reader) readPlaces(b *shard.BuildPlaces) *code.Error {
-	it := g.Log.IndexBatches(b.From, b.Until)
+	job := g.Log.Job(historypool.Upkeep)
+	defer job.End()
+	it := g.Log.IndexBatches(job, b.From, b.Until)
 	for x := range it.All() {
 		if err := b.Add(x); err != nil {
 			return code.New(code.Quarantined, "the log is damaged: %w", err).WithClass(code.ClassRefused)

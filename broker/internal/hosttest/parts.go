@@ -38,7 +38,7 @@ func PartsOf(r *Rig) *Parts {
 	p := &Parts{Logger: slog.New(slog.NewTextHandler(testLog{r.T}, nil))}
 	p.Tasks = shardloop.NewTasks(&shardloop.Runner{Queue: &p.jobs}, p)
 	p.Log = &shardlog.Log{
-		Hot: new(hot.Batches), Permits: make(chan struct{}, 1), Quit: p.Tasks.Quit(), Clock: time.Now,
+		Hot: new(hot.Batches), Quit: p.Tasks.Quit(), Clock: time.Now,
 		Damage: new(atomic.Pointer[storage.CorruptError]),
 	}
 	p.Log.Store(&shardlog.Stored{Log: r.Host.Copies()[0].Log})

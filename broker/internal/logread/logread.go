@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"iter"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -48,6 +49,9 @@ type Source struct {
 	// OnGap, if set, is called for each range that a repair has deleted. If it returns false, the
 	// iterator fails with that error. Otherwise it continues after the gap.
 	OnGap func(*storage.GapError) bool
+	// Job, if set, waits for a slot before each read and each batch. The caller must end it. Read must
+	// fail once the job's quit channel is closed.
+	Job *historypool.Job
 }
 
 // Iterator reads a range of a log in order. It is not safe for concurrent use. Range over
@@ -73,6 +77,7 @@ func New(source Source, from, until uint64) *Iterator {
 // of the range and after an error.
 func (it *Iterator) Fill() bool {
 	for len(it.chunk) == 0 && !it.Done() {
+		it.source.Job.Wait()
 		chunk, err := it.source.Read(it.next, it.until)
 		switch {
 		case err != nil:
@@ -108,9 +113,11 @@ func (it *Iterator) skipOrFail(err error) {
 func (it *Iterator) Chunk() iter.Seq[batch.Batch] {
 	return func(yield func(batch.Batch) bool) {
 		for b := range Batches(it.chunk) {
+			it.source.Job.Wait()
 			if !yield(b) {
 				return
 			}
+			it.source.Job.Count(len(b))
 			it.chunk, it.next = it.chunk[len(b):], b.Sequence()+1
 		}
 	}

@@ -8,6 +8,7 @@ package logsearch
 import (
 	"context"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 )
@@ -29,4 +30,6 @@ type Shard interface {
 	Now() int64
 	// Compacted reports whether the log is a cache or a queue, whose records may be relocated.
 	Compacted() bool
+	// SearchJob returns a job in the history pool for one search.
+	SearchJob() *historypool.Job
 }

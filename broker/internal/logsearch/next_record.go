@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/wire/batch"
@@ -39,7 +40,8 @@ type Holes struct{ last atomic.Pointer[hole] }
 // next call continues there.
 func (h *Holes) NextRecord(ctx context.Context, s Log, from uint64) (uint64, error) {
 	end := s.View().Ceiling
-	search := recordSearch{shard: s, next: from}
+	search := recordSearch{shard: s, job: s.SearchJob(), next: from}
+	defer search.job.End()
 	known := h.last.Load()
 	for !search.found && search.next < end && search.read < nextRecordBudget {
 		if known != nil && known.from <= search.next && search.next < known.until {
@@ -61,6 +63,7 @@ func (h *Holes) NextRecord(ctx context.Context, s Log, from uint64) (uint64, err
 // recordSearch is the progress of a [Holes.NextRecord].
 type recordSearch struct {
 	shard Log
+	job   *historypool.Job
 	next  uint64 // first offset that may have a record
 	found bool   // next has a record
 	read  int    // bytes read so far
@@ -80,6 +83,7 @@ func (r *recordSearch) step(ctx context.Context) error {
 }
 
 func (r *recordSearch) readLog() error {
+	r.job.Wait()
 	sequence, err := r.shard.Find(r.next)
 	if err != nil {
 		return shardlog.ReadError(err)
@@ -89,6 +93,7 @@ func (r *recordSearch) readLog() error {
 		return shardlog.ReadError(err)
 	}
 	r.read += max(len(chunk), nextRecordRead) // so that empty reads end too
+	r.job.Count(len(chunk))
 	for b := range logread.Batches(chunk) {
 		if !b.HasOffsets() {
 			continue
@@ -101,6 +106,7 @@ func (r *recordSearch) readLog() error {
 }
 
 func (r *recordSearch) readRelocated(ctx context.Context) error {
+	r.job.End() // the shard's loop may be busy
 	page, err := r.shard.Relocated(ctx, r.next, nextRecordPage)
 	if err != nil {
 		return err
@@ -110,11 +116,13 @@ func (r *recordSearch) readRelocated(ctx context.Context) error {
 		if r.read >= nextRecordBudget {
 			return nil
 		}
+		r.job.Wait()
 		b, err := r.shard.Batch(nil, at.Sequence)
 		if err != nil {
 			return shardlog.ReadError(err)
 		}
 		r.read += len(b)
+		r.job.Count(len(b))
 		if err := r.find(b, at.Offset+1); err != nil || r.found {
 			return err
 		}

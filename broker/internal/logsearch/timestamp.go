@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/wire/code"
@@ -22,11 +23,13 @@ type Timed interface {
 // Timestamp returns the committed record that a query selects, if there is one. The first search builds
 // the index times, and a later one continues that if ctx ends.
 func Timestamp(ctx context.Context, s Timed, times *timeindex.Index, q control.TimeQuery) (m control.TimeMatch, found bool, err error) {
+	job := s.SearchJob()
 	for {
 		v := s.View()
 		match, found, err := times.Find(ctx, timeindex.Query{
 			Millis: max(q.Millis, 0), Largest: q.Largest,
-			StartSequence: v.Start.Sequence, StartOffset: v.Start.Offset, Mark: v.Mark, Now: s.Now(), Relocated: relocatedCheck(ctx, s),
+			StartSequence: v.Start.Sequence, StartOffset: v.Start.Offset, Mark: v.Mark, Now: s.Now(),
+			Relocated: relocatedCheck(ctx, s, job), Job: job,
 		})
 		_, refused := errors.AsType[*code.Error](err)
 		switch {
@@ -44,12 +47,13 @@ func Timestamp(ctx context.Context, s Timed, times *timeindex.Index, q control.T
 }
 
 // relocatedCheck returns the value of [timeindex.Query.Relocated].
-func relocatedCheck(ctx context.Context, s Timed) func(offset uint64) (bool, error) {
+func relocatedCheck(ctx context.Context, s Timed, job *historypool.Job) func(offset uint64) (bool, error) {
 	switch {
 	case s.KeepsNewest(): // a replay delivers all that is stored, unless it was trimmed
 		return func(offset uint64) (bool, error) { return offset >= s.View().Trimmed, nil }
 	case s.Compacted(): // a queue
 		return func(offset uint64) (bool, error) {
+			job.End() // the shard's loop may be busy
 			page, err := s.Relocated(ctx, offset, 1)
 			return err == nil && len(page.Records) > 0 && page.Records[0].Offset == offset, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/meter"
 	"margay.dev/storage"
 	"margay.dev/wire/wait"
@@ -34,6 +35,7 @@ const (
 type Host interface {
 	Copies() []host.Copy
 	ReportDamage(host.Ref, *storage.CorruptError)
+	History() *historypool.Pool
 }
 
 // Scrubber checks every copy on disk, one at a time.
@@ -73,15 +75,20 @@ func (s *Scrubber) pass(ctx context.Context) {
 	slices.SortFunc(copies, func(a, b host.Copy) int {
 		return cmp.Compare(maphash.Comparable(seed, a.Ref), maphash.Comparable(seed, b.Ref))
 	})
+	job := s.host.History().Blocking("", historypool.Upkeep, ctx.Done()) // no tenant has that name
 	for _, c := range copies {
 		if _, inMemory := c.Log.(*storage.Memory); inMemory {
 			continue
 		}
+		job.Wait()
 		err := storage.Walk(c.Log, 0, math.MaxUint64, func(_ uint64, run []byte) error {
+			job.End()
 			s.bytes.Add(float64(len(run)))
 			wait.Sleep(ctx, time.Duration(int64(max(len(run), minCharge))*int64(time.Second)/s.rate))
+			job.Wait() // for the next read
 			return ctx.Err()
 		})
+		job.End()
 		log := s.log.With("log", c.Ref.Log, "shard", c.Ref.Shard, "error", err)
 		switch corrupt, damaged := errors.AsType[*storage.CorruptError](err); {
 		case ctx.Err() != nil:

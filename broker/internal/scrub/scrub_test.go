@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -23,6 +24,8 @@ type fake struct {
 const intactBatches = 60
 
 func (f *fake) Copies() []host.Copy { return []host.Copy{{Log: f}} }
+
+func (*fake) History() *historypool.Pool { return nil }
 
 func (f *fake) ReportDamage(host.Ref, *storage.CorruptError) {
 	f.reported = append(f.reported, time.Now())

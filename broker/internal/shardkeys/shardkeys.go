@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
@@ -74,7 +75,9 @@ func (k *State) Build(b *shard.BuildKeys) {
 // read fills the index from its snapshot and the batches after it. It returns the bytes that it has
 // counted in the key memory, even after an error.
 func (k *State) read(b *shard.BuildKeys) (counted int64, _ *code.Error) {
-	it := k.Log.IndexBatches(k.load(b), b.Until)
+	job := k.Log.Job(historypool.Upkeep)
+	defer job.End()
+	it := k.Log.IndexBatches(job, k.load(b), b.Until)
 	for !it.Done() && !b.Full() {
 		// A cache cannot serve without its index, so it refuses new keys instead.
 		if k.Memory.Used() > k.Memory.Limit() && !k.Config.KeepNewest {

@@ -12,11 +12,6 @@ func (x Indexed) Segments() []storage.SegmentInfo { return x.Log.Load().Segments
 
 // Read is like [Log.ReadChunk], but checks the error.
 func (x Indexed) Read(seq, until uint64) ([]byte, error) {
-	select {
-	case <-x.Log.Quit: // ReadChunk might still win a permit, and the shard waits for the search
-		return nil, ErrClosing
-	default:
-	}
 	chunk, err := x.Log.ReadChunk(seq, until)
 	return chunk, x.Log.Check(err)
 }

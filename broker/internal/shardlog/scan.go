@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
@@ -60,7 +61,9 @@ func (c *Scan) Release() { <-c.lock }
 // If that takes longer than scanSlice, the error is [code.Opening].
 func (c *Scan) Advance(log *Log, v *shard.View, visit func(batch.Batch) error) *code.Error {
 	began := log.Clock()
-	it := logread.New(logread.Source{Read: log.ReadChunk}, max(c.Next, v.Start.Sequence), v.Mark)
+	job := log.Job(historypool.Upkeep).Exempt() // most requests add only the latest batches
+	defer job.End()
+	it := logread.New(logread.Source{Read: log.ReadChunk, Job: job}, max(c.Next, v.Start.Sequence), v.Mark)
 	defer func() { c.Next = it.Sequence() }()
 	for !it.Done() {
 		if log.Clock().Sub(began) > scanSlice {

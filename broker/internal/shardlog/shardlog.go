@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shardlog is an open shard's log as its readers use it. A [Log] caches single batches, limits
-// the reads that build indexes, and records the damage that any read finds. A [Scan] visits a whole log
-// in slices of time, on the goroutines of the requests that need its result.
+// Package shardlog is an open shard's log as its readers use it. A [Log] caches single batches,
+// creates the jobs that read its history, and records the damage that any read finds. A [Scan] visits a
+// whole log in slices of time, on the goroutines of the requests that need its result.
 package shardlog
 
 import (
@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/shard"
@@ -54,8 +55,9 @@ type Log struct {
 	// caches are keyed by Opening, a number that is unique in the process.
 	Opening uint64
 	Hot     *hot.Batches
-	Permits chan struct{}   // holds a value for each running read that builds an index, across all shards
-	Quit    <-chan struct{} // closed when the shard ends
+	History *historypool.Pool // shared by all shards; nil in a simulation
+	Tenant  string            // of the log
+	Quit    <-chan struct{}   // closed when the shard ends
 	Clock   func() time.Time
 
 	Damage *atomic.Pointer[storage.CorruptError] // first damage found; shared with the replica, if any
@@ -98,16 +100,20 @@ func (l *Log) Find(offset uint64) (uint64, error) {
 	return seq, l.Check(err)
 }
 
-// ReadChunk reads one chunk under the broker's concurrency limit, so that a large log does not
-// starve small ones. The caller must pass its error to [Log.Check].
+// Job returns a job for work on the log's history. Its waits end with the shard.
+func (l *Log) Job(class historypool.Class) *historypool.Job {
+	return l.History.Blocking(l.Tenant, class, l.Quit)
+}
+
+// ReadChunk reads one chunk for an index, or returns [ErrClosing]. The caller must pass its error to
+// [Log.Check].
 func (l *Log) ReadChunk(seq, until uint64) ([]byte, error) {
 	select {
-	case l.Permits <- struct{}{}:
 	case <-l.Quit:
 		return nil, ErrClosing
+	default:
+		return l.Load().Read(seq, until, chunkBytes)
 	}
-	defer func() { <-l.Permits }()
-	return l.Load().Read(seq, until, chunkBytes)
 }
 
 // SegmentStart returns the first sequence of the segment that holds a sequence, or that sequence if its
@@ -125,10 +131,10 @@ func (l *Log) SegmentStart(sequence uint64) uint64 {
 }
 
 // IndexBatches iterates over a range to build an index. It skips batches that retention deletes
-// meanwhile.
-func (l *Log) IndexBatches(from, until uint64) *logread.Iterator {
+// meanwhile. The caller must end the job.
+func (l *Log) IndexBatches(job *historypool.Job, from, until uint64) *logread.Iterator {
 	start := func() uint64 { return l.Load().State().StartSequence }
-	return logread.New(logread.Source{Read: l.ReadChunk, Start: start}, from, until)
+	return logread.New(logread.Source{Read: l.ReadChunk, Start: start, Job: job}, from, until)
 }
 
 // IndexError converts the error of [Log.IndexBatches], which may be nil.

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"math"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -40,6 +41,7 @@ type Index struct {
 
 	lock     chan struct{}            // guards the rest; a search can stop waiting for it
 	segments map[uint64]*segmentIndex // by base sequence; nil before the first search
+	job      *historypool.Job         // of the running search
 	closed   bool
 }
 
@@ -129,7 +131,8 @@ func (x *Index) eachBatch(ctx context.Context, from, until uint64, f func(batch.
 		}
 		return x.log.Read(seq, until)
 	}
-	it := logread.New(logread.Source{Read: read}, from, until)
+	defer x.job.End()
+	it := logread.New(logread.Source{Read: read, Job: x.job}, from, until)
 	for b := range it.All() {
 		if err := f(b); err != nil {
 			return err

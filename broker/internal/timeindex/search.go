@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/wire/batch"
 )
 
@@ -24,6 +25,8 @@ type Query struct {
 	// Relocated reports whether a relocated record below the start is still delivered. It is nil if
 	// the log relocates nothing.
 	Relocated func(offset uint64) (bool, error)
+	// Job, if set, is the search's job in the history pool.
+	Job *historypool.Job
 }
 
 // Match is the result of a search.
@@ -61,6 +64,7 @@ func (x *Index) Find(ctx context.Context, q Query) (m Match, found bool, err err
 	if x.closed {
 		return Match{}, false, ErrClosed
 	}
+	x.job = q.Job
 	s := search{Query: q, index: x}
 	if err := s.run(ctx); err != nil {
 		return Match{}, false, err
