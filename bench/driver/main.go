@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command driver measures the memory of an idle node, connection, subscription and watch, the
-// time of a routing lookup, the rate of GetMany and the cost of List. It prints JSON.
+// time of a routing lookup, the rate of GetMany, the cost of List, and the latency of live traffic
+// during replays. It prints JSON.
 package main
 
 import (
@@ -53,11 +54,11 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	fs := flag.NewFlagSet("driver", flag.ContinueOnError)
-	measure := fs.String("measure", "process", "process, connections, lanes, watches, routing, getmany or list")
+	measure := fs.String("measure", "process", "process, connections, lanes, watches, routing, getmany, list or replays")
 	file := fs.String("context", "", "context file of the node")
 	pid := fs.Int("pid", 0, "process of the node")
-	n := fs.Int("n", 100, "connections, lanes, watches or keys")
-	duration := fs.Duration("duration", time.Second, "how long to measure getmany")
+	n := fs.Int("n", 100, "connections, lanes, watches, keys or records")
+	duration := fs.Duration("duration", time.Second, "how long to measure getmany, or each phase of replays")
 	random := fs.Bool("random", false, "list: write the keys in random order")
 	transport := fs.String("transport", "quic", "quic or tls")
 	if err := fs.Parse(args); err != nil {
@@ -71,7 +72,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer nd.Close()
-	if read := map[string]func(*reader, context.Context) (any, error){"getmany": (*reader).getMany, "list": (*reader).list}[*measure]; read != nil {
+	reads := map[string]func(*reader, context.Context) (any, error){
+		"getmany": (*reader).getMany, "list": (*reader).list, "replays": (*reader).replays,
+	}
+	if read := reads[*measure]; read != nil {
 		if *n < batchKeys || *duration <= 0 {
 			return fmt.Errorf("-n must be at least %d and -duration above 0", batchKeys)
 		}
@@ -107,7 +111,7 @@ func each(ctx context.Context, nd *node.Node, what, transport string, n int) (in
 	first := 1
 	open := map[string]func(context.Context, int) error{"connections": all.connections, "lanes": all.lanes, "watches": all.watches}[what]
 	if open == nil {
-		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches, routing, getmany or list", what)
+		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches, routing, getmany, list or replays", what)
 	}
 	if what == "watches" { // each connection also opens the lane that its watches share
 		first = (n + watchesEach - 1) / watchesEach

@@ -101,9 +101,11 @@ func (b *bench) rebuild(ctx context.Context, p *client.Publisher) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("measure the raw transport: %w", err)
 	}
+	// Stalls come every few seconds even without a rebuild, so a short sample would understate its p99.
+	before := 4 * b.idle
 	records := 0
 	batch := slices.Repeat([]client.Record{{Value: make([]byte, size)}}, 90)
-	for ; (records+int(rate*b.idle.Seconds()))*size < b.mebibytes<<20; records += len(batch) {
+	for ; (records+int(rate*before.Seconds()))*size < b.mebibytes<<20; records += len(batch) {
 		if _, err := p.PublishBatch(ctx, batch...); err != nil {
 			return nil, fmt.Errorf("fill the stream: %w", err)
 		}
@@ -112,7 +114,7 @@ func (b *bench) rebuild(ctx context.Context, p *client.Publisher) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	quiet, err := publishDuring(ctx, p, rate, size, idleFor(b.idle)) // completes the fill
+	quiet, err := publishDuring(ctx, p, rate, size, idleFor(before)) // completes the fill
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +132,7 @@ func (b *bench) rebuild(ctx context.Context, p *client.Publisher) (any, error) {
 		"system": "margay", "rebuild_seconds": took, "copied_bytes": copied,
 		"rebuild_mb_per_second": copied / took / 1e6, "raw_mb_per_second": limit / 1e6,
 		"p99_seconds": r.p99.Seconds(), "quiet_p99_seconds": quiet.p99.Seconds(),
+		"median_seconds": r.median.Seconds(), "quiet_median_seconds": quiet.median.Seconds(),
 	}, err
 }
 

@@ -15,8 +15,8 @@ import (
 // paced is the result of publishing at a fixed rate. A latency runs from the time at which a record
 // was due, so a stall counts for every record that it delays.
 type paced struct {
-	published    int
-	p99, longest time.Duration
+	published            int
+	median, p99, longest time.Duration
 }
 
 // publishDuring publishes rate records per second until work returns, and waits for their results.
@@ -46,6 +46,7 @@ func publishDuring(ctx context.Context, p *client.Publisher, rate, size int, wor
 		r.published++
 		_ = latencies.RecordValue(int64(time.Since(f.due))) // the delivery timeout keeps it in range
 	}
+	r.median = time.Duration(latencies.ValueAtQuantile(50))
 	r.p99, r.longest = time.Duration(latencies.ValueAtQuantile(99)), time.Duration(latencies.Max())
 	return r, errors.Join(failure, <-ended)
 }

@@ -378,3 +378,26 @@ func TestCostsKeepTheirTargetsAndMustNotExceedTheBaseline(t *testing.T) {
 		t.Errorf("claims %+v", claims)
 	}
 }
+
+func TestBaselineKeepsTheTargetsOfLatencyRows(t *testing.T) {
+	p := planner{Binaries: "bin"}
+	rows, err := choose(p.plan(), "replay-live,operate-rebuild-quic", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	paired := p.againstBaseline(rows, "old")
+	if len(paired) != 2 {
+		t.Fatalf("%d rows, want 2", len(paired))
+	}
+	for i, r := range paired {
+		own := len(rows[i].Claims)
+		if len(r.cells) != 2 || len(r.Claims) <= own {
+			t.Fatalf("cells %+v, claims %+v", r.Cells, r.Claims)
+		}
+		for _, c := range r.Claims[own:] {
+			if c.Of[0].Cell != r.cells[0].ID || c.Against.Cell != r.cells[1].ID || c.Against.Extra != c.Of[0].Extra {
+				t.Errorf("claim %+v", c)
+			}
+		}
+	}
+}

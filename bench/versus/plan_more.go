@@ -133,6 +133,7 @@ func (p planner) delivering() []row {
 			p.margay(large), js(large),
 			p.raw("raw-quic", "raw quic-go", "quic", "-workload", "download", "-size", "65536"),
 		))...),
+		p.replaysAndLive(),
 	)
 }
 

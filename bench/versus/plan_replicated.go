@@ -52,12 +52,14 @@ func (p planner) rebuild(transport, mib, idle string) row {
 	number := func(name string) table.Operand { return table.Operand{Cell: id + "/" + ours, Extra: name} }
 	raw, p99, quiet := number("raw_mb_per_second"), number("p99_seconds"), number("quiet_p99_seconds")
 	job := p.Replicated("rebuild", "-transport", transport, "-mib", mib, "-idle", idle, "-set", "cluster.copy_rate=8GiB")
-	return named(table.Row{
+	r := named(table.Row{
 		ID: id, What: "Rebuild a replica of " + mib + " MiB under 20 MB/s of writes, " + strings.ToUpper(transport), Rounds: 1,
 		Note: "A rebuild runs from the start of the wiped broker until it is a member again, with `cluster.copy_rate` lifted. " +
 			"The rate includes the records written meanwhile. The raw transport has the machine to itself.",
 		Shown: []table.Shown{
 			{System: "raw transport", Unit: "MB/s", Value: raw},
+			{System: "publish median before", Unit: "s", Value: number("quiet_median_seconds")},
+			{System: "publish median during", Unit: "s", Value: number("median_seconds")},
 			{System: "publish p99 before", Unit: "s", Value: quiet},
 			{System: "publish p99 during", Unit: "s", Value: p99},
 		},
@@ -66,6 +68,8 @@ func (p planner) rebuild(transport, mib, idle string) row {
 			{What: "publish p99, relative to before", Of: []table.Operand{p99}, Against: quiet, AtMost: 3},
 		},
 	}, numberCell(ours, "copy rate", "rebuild_mb_per_second", "MB/s", job, ""))
+	r.overBaseline = []table.Claim{{What: "publish p99, relative to the baseline", Of: []table.Operand{p99}, AtMost: 1}}
+	return r
 }
 
 // margayCluster returns three brokers over each transport.
@@ -210,6 +214,10 @@ func bounded(id, what string, j systems.Job, bounds ...bound) row {
 func (p planner) againstBaseline(rows []row, binary string) []row {
 	var paired []row
 	for _, r := range rows {
+		if r.overBaseline != nil && len(r.cells) == 1 {
+			paired = append(paired, p.withBaseline(r, binary))
+			continue
+		}
 		pair := table.Row{ID: r.ID, What: r.What}
 		var cells []cell
 		for _, c := range r.cells {

@@ -60,12 +60,20 @@ func (n *Node) address(transport string) string {
 
 // Stream creates a stream with one shard unless it exists, and returns its full name.
 func (n *Node) Stream(ctx context.Context, name, storage string) (string, error) {
-	never := control.FsyncNever
-	_, err := n.api.CreateStream(ctx, n.context.Tenant, n.context.Namespace, control.StreamSpec{Name: name, Storage: &storage, Fsync: &never})
+	return n.stream(ctx, control.StreamSpec{Name: name, Storage: &storage, Fsync: new(control.FsyncNever)})
+}
+
+// FlushedStream is like [Node.Stream], for a stream with the default settings.
+func (n *Node) FlushedStream(ctx context.Context, name string) (string, error) {
+	return n.stream(ctx, control.StreamSpec{Name: name})
+}
+
+func (n *Node) stream(ctx context.Context, spec control.StreamSpec) (string, error) {
+	_, err := n.api.CreateStream(ctx, n.context.Tenant, n.context.Namespace, spec)
 	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
 		return "", err
 	}
-	return control.FullName(n.context.Tenant, n.context.Namespace, name), nil
+	return control.FullName(n.context.Tenant, n.context.Namespace, spec.Name), nil
 }
 
 // Cache creates a flushed cache with the given number of shards, unless it exists.
