@@ -37,7 +37,7 @@ var layout = []struct {
 		{row: "fanout-1000", what: "Fan-out to 1,000 on 100 connections", against: "nats"},
 		{row: "replay-128", what: "Replay", against: "js", headline: "js"},
 		{row: "replay-4k", what: "Replay 4 KiB records", against: "js raw-quic", headline: "js"},
-		{row: "replay-live"},
+		{row: "history-live"},
 	}},
 	{"Caches on one node", []entry{
 		{row: "cache-put-64", what: "Put, 64 in flight", against: "etcd redis-always redis-tls"},

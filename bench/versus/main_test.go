@@ -381,7 +381,7 @@ func TestCostsKeepTheirTargetsAndMustNotExceedTheBaseline(t *testing.T) {
 
 func TestBaselineKeepsTheTargetsOfLatencyRows(t *testing.T) {
 	p := planner{Binaries: "bin"}
-	rows, err := choose(p.plan(), "replay-live,operate-rebuild-quic", false)
+	rows, err := choose(p.plan(), "history-live,operate-rebuild-quic", false)
 	if err != nil {
 		t.Fatal(err)
 	}

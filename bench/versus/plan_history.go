@@ -11,7 +11,7 @@ import (
 
 // replaysAndLive returns the row for the latency of live traffic while the node reads history.
 func (p planner) replaysAndLive() row {
-	const id = "replay-live"
+	const id = "history-live"
 	records := 2_000_000
 	if p.quick {
 		records = 50_000

@@ -95,9 +95,9 @@ func deliveryRules() []mutation {
 		{
 			name: "deliver-records-that-do-not-match-the-filter",
 			why:  "R10: a filtered subscription gets only the records that match.",
-			file: "broker/stream/history.go",
-			old:  "		if all {\n",
-			new:  "		if all || len(keep) > 0 {\n",
+			file: "broker/stream/examine.go",
+			old:  "		if !all {\n",
+			new:  "		if !all && len(keep) == 0 {\n",
 
 			caught: by("cluster/tests/streams", "TestFilters"),
 		},

@@ -149,7 +149,7 @@ var chapters = []struct {
 }{
 	{"Connections", "connections token transport quota"},
 	{"Publishing", "publishes publish inflight inbox errors"},
-	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last"},
+	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
 	{"Queues", "consumers consume settle group groups schedule"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
 	{"Keys", "key keys carried cache watch watches"},
