@@ -24,8 +24,8 @@ const (
 	minCopyWindow = 64 << 10
 	// copyQueueing is how long a copy's bytes may wait in queues, in addition to a quarter of the round
 	// trip. Live batches wait about as long wherever they share a core, a link or a disk with them.
-	// Much less would be within the jitter of a busy broker, and hold the copy at its least rate.
-	copyQueueing = 12 * time.Millisecond
+	// More makes the copy faster, but at 12 ms publishes were as slow as with the whole window.
+	copyQueueing = 4 * time.Millisecond
 
 	// A copy is owed owedPerFour bytes for every four that the leader appends, so that it gains on the
 	// leader under any load. It ignores its window while it is owed more than owedSlack. Without that

@@ -87,7 +87,7 @@ func TestCopyFillsItsPathAndKeepsTheQueueShort(t *testing.T) {
 		c := newCopying(t, 20_000, withLearner)
 		c.reply("d", replica.Report, 0, 0)
 		p := path{rate: 40 << 10, delay: delay}
-		if rate, queueing := p.run(c); rate < p.rate*9/10 || queueing > 20*time.Millisecond+delay/2 {
+		if rate, queueing := p.run(c); rate < p.rate*9/10 || queueing > 10*time.Millisecond+delay/2 {
 			t.Errorf("with a delay of %v: %d of %d bytes per ms, and a queue of %v", delay, rate, p.rate, queueing)
 		}
 	}
