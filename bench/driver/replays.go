@@ -92,7 +92,7 @@ func (r *reader) replayDuring(ctx context.Context, stream string, n int, work fu
 			for {
 				err := r.replay(ctx, stream, replayKey(i), &examined)
 				if ctx.Err() != nil {
-					return nil
+					return nil //nolint:nilerr // the measurement has ended the replay
 				}
 				if err != nil {
 					return fmt.Errorf("replay %d: %w", i, err)

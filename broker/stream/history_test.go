@@ -17,6 +17,9 @@ import (
 	"margay.dev/wire/control"
 )
 
+// largeSegments lets one read return a whole chunk, which is written before the step ends.
+func largeSegments(l *control.Log) { l.SegmentBytes = 1 << 20 }
+
 // publishHistory stores more than a subscription may read without a slot of the history pool.
 func (b *bench) publishHistory() {
 	b.t.Helper()
@@ -89,7 +92,7 @@ func TestLiveShardDeliversWhileAnotherWaitsForThePool(t *testing.T) {
 
 // No time passes in this test, so the pool takes no slot away from a job.
 func TestSubscribersThatStopReadingHoldNoSlot(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bench) {
+	inBubbleWith(t, largeSegments, func(t *testing.T, b *bench) {
 		b.publishHistory()
 		pool := b.rig.Host.History()
 		for range runtime.GOMAXPROCS(0) {
@@ -109,7 +112,7 @@ func TestSubscribersThatStopReadingHoldNoSlot(t *testing.T) {
 
 // A filter examines only part of a chunk in one step, and the rest is read again.
 func TestFilteredReplayOfSmallRecordsMissesNone(t *testing.T) {
-	inBubbleWith(t, func(l *control.Log) { l.SegmentBytes = 1 << 20 }, func(t *testing.T, b *bench) {
+	inBubbleWith(t, largeSegments, func(t *testing.T, b *bench) {
 		b.publishHistory()
 		req := &wire.Subscribe{Filters: []wire.Filter{{Kind: wire.FilterExact, Value: "k1"}}}
 		var got, want []string

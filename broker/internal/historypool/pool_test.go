@@ -89,7 +89,7 @@ func TestSlotRestsUntilTheNetworkIsPolled(t *testing.T) {
 		r.try(j, true, "the slot is free")
 		time.Sleep(slice - 1)
 		r.try(j, true, "its slice has not ended")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		r.try(j, false, "its slice has ended")
 		r.wantWoken("")
 		r.poll()
