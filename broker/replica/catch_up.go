@@ -27,12 +27,11 @@ const (
 	// More makes the copy faster, but at 12 ms publishes were as slow as with the whole window.
 	copyQueueing = 4 * time.Millisecond
 
-	// A copy is owed owedPerFour bytes for every four that the leader appends, so that it gains on the
-	// leader under any load. It ignores its window while it is owed more than owedSlack. Without that
+	// A copy is owed creditPerByte bytes for each that the leader appends, which bounds its disk use
+	// under any load. It ignores its window while it is owed more than owedSlack. Without that
 	// slack it would press hardest right after a stall, when live traffic has its own backlog.
-	owedPerFour = 5
-	owedSlack   = 16 << 20
-	maxOwed     = 2 * owedSlack // bounds the burst after a long stall
+	owedSlack = 16 << 20
+	maxOwed   = 2 * owedSlack // bounds the burst after a long stall
 )
 
 // catchUp limits the bytes in flight to a follower that catches up. With the whole [Config.Window] in
@@ -66,7 +65,7 @@ func (u *catchUp) check(inSync, unsent bool) { u.active = unsent && (u.active ||
 // earn records bytes that the leader has appended.
 func (u *catchUp) earn(appended int64) {
 	if u.active {
-		u.owed = min(u.owed+appended*owedPerFour/4, maxOwed)
+		u.owed = min(u.owed+appended*creditPerByte, maxOwed)
 	}
 }
 

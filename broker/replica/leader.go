@@ -20,7 +20,7 @@ const (
 	// A follower that catches up earns creditPerByte for each byte that the leader appends, and may
 	// receive that much beyond the copy rate. With two, it outruns retention at any copy rate, and it
 	// catches up before the leader has appended the backlog's size again. That bounds its disk use,
-	// because it deletes no segment until then. If the path is congested, [catchUp] sets a lower rate.
+	// because it deletes no segment until then. [catchUp] keeps that rate on a congested path.
 	creditPerByte = 2
 	maxCredit     = 64 << 20 // bounds the burst after a stall
 )
