@@ -56,7 +56,7 @@ func tickOf(b batch.Batch) time.Time {
 }
 
 // CheckScheduleMessage returns an error unless every message of a schedule is valid within the limits.
-// Nobody could be told of that later.
+// A tick has no caller to which it could return that error.
 func CheckScheduleMessage(name string, s *batch.ScheduleSettings, limits batch.Limits) *code.Error {
 	if size := s.Size(); size > batch.MaxScheduleSettings {
 		return code.New(code.TooLarge, "a schedule of %d bytes exceeds the size limit: store a large value elsewhere", size).
