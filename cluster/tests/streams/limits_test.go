@@ -66,6 +66,7 @@ func TestConnectionLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := startLimited(t, limits)
 			create(t, n, control.StreamSpec{Name: "s"})
+			await.True(t, "the creator's connection to end", func() bool { return metric(t, n, "margay_connections") == "0" })
 			first, second := dial(t, n).authenticate(n), dial(t, n).authenticate(n)
 			refusedConnection(t, n)
 			first.alive(first.lane())
