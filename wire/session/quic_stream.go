@@ -4,6 +4,7 @@ package session
 
 import (
 	"errors"
+	"os"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -67,10 +68,12 @@ func (q quicStream) writeChunk(p []byte) (written int, err error) {
 		n, err := q.s.Write(p[written:])
 		q.conn.path.wrote(n)
 		written += n
+		// Not by its code: the peer may have reset the lane with code.Timeout, and then no write blocks.
+		expired := errors.Is(err, os.ErrDeadlineExceeded)
 		if err != nil {
 			err = convert("lane write", err)
 		}
-		if !errors.Is(err, code.Timeout) {
+		if !expired {
 			return written, err
 		}
 		if written == len(p) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"time"
 
 	"margay.dev/wire"
 	"margay.dev/wire/await"
@@ -191,11 +192,16 @@ func testLargeFrameOnEmptyQueue(t *testing.T, tr transport) {
 	_ = l.Close()
 }
 
-func TestResetCarriesItsCode(t *testing.T) { both(t, testResetCarriesItsCode) }
+func TestResetCarriesItsCode(t *testing.T) {
+	// A writer must not take the peer's code.Timeout for its own deadline, and keep trying.
+	for _, reason := range []code.Code{code.SlowConsumer, code.Timeout} {
+		both(t, func(t *testing.T, tr transport) { testResetCarriesItsCode(t, tr, reason) })
+	}
+}
 
-func testResetCarriesItsCode(t *testing.T, tr transport) {
+func testResetCarriesItsCode(t *testing.T, tr transport, reason code.Code) {
 	told := make(chan error, 2)
-	b := tr.listen(t, Config{}, func(_ Conn, l *Lane) {
+	b := tr.listen(t, Config{WriteTimeout: time.Hour}, func(_ Conn, l *Lane) {
 		defer func() { _ = l.Close() }()
 		for {
 			h, err := l.ReadHeader()
@@ -213,10 +219,10 @@ func testResetCarriesItsCode(t *testing.T, tr transport) {
 	if _, _, err := ask(l, 1, nil); err != nil {
 		t.Fatal(err)
 	}
-	l.Reset(code.SlowConsumer)
+	l.Reset(reason)
 	<-l.Done()
-	wantCode(t, "read by the peer", <-told, code.SlowConsumer)
-	wantCode(t, "write by the peer", <-told, code.SlowConsumer)
+	wantCode(t, "read by the peer", <-told, reason)
+	wantCode(t, "write by the peer", <-told, reason)
 	if _, _, err := ask(other, 1, nil); err != nil {
 		t.Errorf("another lane: %v", err)
 	}
