@@ -125,7 +125,7 @@ func kafkaTransactionRules() []mutation {
 		{
 			name: "kafka-transaction-passed-commits-offsets-by-hand",
 			why:  "A successor that assigns by hand would resume after input whose state it lacks.",
-			file: coordinator, old: "if committer == ByHand && c.record.Transaction.Passed {", new: "if false {",
+			file: "kafka/internal/txn/pass.go", old: "if committer == ByHand && c.record.Transaction.Passed {", new: "if false {",
 			caught: by(system, "TestPassedTransactionCommitsNoOffsetsByHand"),
 		},
 		{
