@@ -27,10 +27,12 @@ const (
 	FormatFields Format = 4
 	// FormatSchedules permits the schedules of queues.
 	FormatSchedules Format = 5
+	// FormatTiering permits tiered logs, and their entries for uploaded segments and the local start.
+	FormatTiering Format = 6
 )
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatSchedules }
+func NewestFormat() Format { return FormatTiering }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.

@@ -139,6 +139,13 @@ type Log struct {
 	MaxBytes int64         // per shard; 0: no limit
 	OnFull   string        // a memory log always drops its oldest records
 
+	// Tiered makes the leaders copy sealed segments to the brokers' store. MaxAge and MaxBytes then cover
+	// both tiers. It needs [FormatTiering], and cannot be unset.
+	Tiered bool `json:",omitempty"`
+	// LocalMaxAge and LocalMaxBytes limit the files of a tiered log. They delete only uploaded segments.
+	LocalMaxAge   time.Duration `json:",omitempty"` // 0: no limit
+	LocalMaxBytes int64         `json:",omitempty"` // per shard; 0: no limit
+
 	DedupWindow time.Duration // how long a dedup id is remembered after its first use
 	// MaxDedupIDs is the number of ids that a shard remembers, or 0 for [DefaultMaxDedupIDs]. It needs
 	// [FormatFields].
@@ -158,7 +165,7 @@ type Log struct {
 func (l *Log) FullName() string { return FullName(l.Tenant, l.Namespace, l.Name) }
 
 // SegmentSize returns the size in bytes at which a segment is closed. Retention deletes only whole
-// segments, so the default shrinks if MaxBytes is small.
+// segments, so the default shrinks if MaxBytes or LocalMaxBytes is small.
 func (l *Log) SegmentSize() int64 {
 	if l.SegmentBytes > 0 {
 		return l.SegmentBytes
@@ -167,8 +174,10 @@ func (l *Log) SegmentSize() int64 {
 	if l.Keep == KeepNewest || l.Keep == KeepUnsettled {
 		size = ReclaimedSegmentBytes
 	}
-	if l.MaxBytes > 0 {
-		size = min(size, max(l.MaxBytes/4, MinSegmentBytes))
+	for _, limit := range [...]int64{l.MaxBytes, l.LocalMaxBytes} {
+		if limit > 0 {
+			size = min(size, max(limit/4, MinSegmentBytes))
+		}
 	}
 	return size
 }
@@ -274,6 +283,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 		l.validateRetained(&ps)
 	}
 	l.validateSegments(&ps)
+	l.validateTier(&ps)
 	return ps
 }
 
@@ -368,6 +378,9 @@ func (l *Log) validateSegments(ps *problems) {
 	}
 	if l.Keep != KeepNewest && l.MaxBytes != 0 && l.MaxBytes < least {
 		ps.add("max_bytes", "%d is below %s %d; 0 means no limit", l.MaxBytes, what, least)
+	}
+	if l.Tiered && l.LocalMaxBytes != 0 && l.LocalMaxBytes < least {
+		ps.add("local_max_bytes", "%d is below %s %d; 0 means no limit", l.LocalMaxBytes, what, least)
 	}
 }
 

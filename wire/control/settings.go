@@ -25,7 +25,7 @@ type LogSpec struct {
 	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"Bytes kept per shard; at least segment_bytes, and 1 MiB where that is not set; deleted records are lost to groups that have not settled them; not with keep newest. Default 0: no limit"`
 	OnFull        *string   `json:"on_full,omitempty" doc:"When the disk is full: refuse, or drop-oldest to delete the oldest segments, not with keep newest. Default refuse"`
 	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id is remembered after its first record: 1s to 1d. Default 2m"`
-	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes where that is less"`
+	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes or local_max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
 	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default xxh64"`
 	KafkaName     *string   `json:"kafka_name,omitempty" doc:"The name of a Kafka topic that is not a valid name here. If name repeats it, the log gets a simplified name with a hash. Cannot change later"`
@@ -35,6 +35,10 @@ type LogSpec struct {
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 100000"`
+
+	Tiered        *bool     `json:"tiered,omitempty" doc:"Copy sealed segments to the brokers' store, so that max_age and max_bytes can exceed the disks. Only for a stream on disk with keep all and on_full refuse. Cannot be turned off. Default false"`
+	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: uploaded segments older than this leave the brokers' disks; at least 1s, or 0s for no limit. Default 1d" example:"6h"`
+	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: bytes per shard beyond which uploaded segments leave the brokers' disks; at least segment_bytes, and 1 MiB where that is not set. Default 0: no limit"`
 }
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -79,6 +83,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.KafkaName, s.KafkaName)
 	set(&l.KafkaConfigs, s.KafkaConfigs)
 	set(&l.AppendTimestamps, s.AppendTimestamps)
+	l.setTier(s.Tiered, s.LocalMaxAge, s.LocalMaxBytes)
 	if set(&l.Partitioner, s.Partitioner); l.Partitioner == PartitionerXXH64 {
 		l.Partitioner = ""
 	}
@@ -111,6 +116,10 @@ type LogPatch struct {
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 100000. Lowering it forgets no ids"`
 
+	Tiered        *bool     `json:"tiered,omitempty" doc:"Can change only to true, for a stream on disk with keep all and on_full refuse. Gets, watches, conditions and counters then stop working"`
+	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: at least 1s; 0s: no limit. Becomes 1d when tiering is enabled. Raising it brings no segments back" example:"6h"`
+	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
+
 	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a stream of one shard gets more"`
 	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change; conditions, counters and watches stop working; and clients of earlier releases are refused"`
 }
@@ -128,6 +137,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 		fixed.add("storage", "cannot change from %q to %q: create a new %s", l.Storage, *p.Storage, l.Preset)
 	}
 	p.applyKeep(l, &fixed)
+	p.applyTier(l, &fixed)
 	set(&l.Replicas, p.Replicas)
 	set(&l.Ack, p.Ack)
 	if l.Replicas > 1 && l.Ack == AckLeader && l.MinAck == AckQuorum {
@@ -223,6 +233,10 @@ type LogDocument struct {
 	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
 	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 100000"`
+
+	Tiered        bool     `json:"tiered,omitempty" doc:"Sealed segments are copied to the brokers' store; absent if false"`
+	LocalMaxAge   Duration `json:"local_max_age,omitempty" doc:"The age at which uploaded segments leave the brokers' disks; absent if there is no limit"`
+	LocalMaxBytes int64    `json:"local_max_bytes,omitempty" doc:"The size per shard beyond which uploaded segments leave the brokers' disks; absent if there is no limit"`
 }
 
 // NewLogDocument converts a catalog entry to a [LogDocument].
@@ -236,6 +250,7 @@ func NewLogDocument(l *Log) LogDocument {
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, TombstoneRetention: Duration(l.TombstoneRetention),
 		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		MaxDedupIDs: l.MaxDedupIDs, CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
+		Tiered: l.Tiered, LocalMaxAge: Duration(l.LocalMaxAge), LocalMaxBytes: l.LocalMaxBytes,
 	}
 	if l.Fsync == FsyncInterval {
 		d := Duration(l.FsyncInterval)
@@ -269,6 +284,9 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("max_age", Duration(have.MaxAge), Duration(want.MaxAge))
 	diff("max_bytes", have.MaxBytes, want.MaxBytes)
 	diff("on_full", have.OnFull, want.OnFull)
+	diff("tiered", have.Tiered, want.Tiered)
+	diff("local_max_age", Duration(have.LocalMaxAge), Duration(want.LocalMaxAge))
+	diff("local_max_bytes", have.LocalMaxBytes, want.LocalMaxBytes)
 	diff("dedup_window", Duration(have.DedupWindow), Duration(want.DedupWindow))
 	diff("max_dedup_ids", cmp.Or(have.MaxDedupIDs, DefaultMaxDedupIDs), cmp.Or(want.MaxDedupIDs, DefaultMaxDedupIDs))
 	diff("segment_bytes", have.SegmentBytes, want.SegmentBytes)

@@ -76,6 +76,9 @@ type Snapshot struct {
 	// NextFormat is the version that the cluster is moving to, or zero. It becomes Format once every
 	// broker has recorded it in its data directory.
 	NextFormat Format `json:",omitempty"`
+	// RestoredVersion differs after each `margay restore`, and is zero before the first. With Cluster, it
+	// identifies the owner of the store of tiered logs.
+	RestoredVersion uint64 `json:",omitempty"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.

@@ -36,6 +36,8 @@ type Status struct {
 	Memory StatusMemory `json:"memory"`
 	Files  StatusUse    `json:"files" doc:"Open file descriptors"`
 
+	Tier *StatusTier `json:"tier,omitempty" doc:"The store of tiered logs; absent if there is none"`
+
 	Connections   int64     `json:"connections"`
 	Subscriptions int64     `json:"subscriptions"`
 	InFlight      StatusUse `json:"in_flight" doc:"Bytes of publishes that are waiting for a response"`

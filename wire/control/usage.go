@@ -42,6 +42,9 @@ type LogUsage struct {
 	Rates     *LogRates `json:"rates,omitempty" doc:"Summed over the brokers that reported"`
 	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.
 	Scattered bool `json:"scattered,omitempty" doc:"A Kafka producer has placed keys by another hash: reads by key ask every shard, and conditions, counters and watches are refused"`
+
+	RemoteBytes  *int64 `json:"remote_bytes,omitempty" doc:"Size of a tiered log's segments in the store. The newest of them are also on the disks, and count in bytes"`
+	BacklogBytes *int64 `json:"backlog_bytes,omitempty" doc:"Size of a tiered log's sealed segments that await their upload"`
 }
 
 // Figure returns the value with the name "bytes", "records", "keys", "depth" or "rate" (records in).

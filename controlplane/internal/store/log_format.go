@@ -12,5 +12,8 @@ func (st *State) CheckSettings(l *control.Log) error {
 	if l.MaxDedupIDs != 0 && st.Format < control.FormatFields {
 		return code.New(code.Unsupported, "max_dedup_ids needs the cluster's format version %d: finish the upgrade first", control.FormatFields)
 	}
+	if l.Tiered && st.Format < control.FormatTiering {
+		return code.New(code.Unsupported, "tiered needs the cluster's format version %d: finish the upgrade first", control.FormatTiering)
+	}
 	return nil
 }

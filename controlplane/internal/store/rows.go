@@ -106,6 +106,10 @@ type logRow struct {
 	FirstShards      int    `json:"first_shards,omitempty"`
 	NextShards       int    `json:"next_shards,omitempty"`
 	MaxDedupIDs      int64  `json:"max_dedup_ids,omitempty"`
+
+	Tiered        bool  `json:"tiered,omitempty"`
+	LocalMaxAgeUS int64 `json:"local_max_age_us,omitempty"`
+	LocalMaxBytes int64 `json:"local_max_bytes,omitempty"`
 }
 
 func newLogRow(l *Log) logRow {
@@ -120,6 +124,7 @@ func newLogRow(l *Log) logRow {
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, MaxDedupIDs: l.MaxDedupIDs,
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
+		Tiered: l.Tiered, LocalMaxAgeUS: l.LocalMaxAge.Microseconds(), LocalMaxBytes: l.LocalMaxBytes,
 		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy,
 	}
 }
@@ -144,6 +149,7 @@ func (r *logRow) log() Log {
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
 		Partitioner: r.Partitioner, KafkaName: r.KafkaName, MaxDedupIDs: r.MaxDedupIDs,
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
+		Tiered: r.Tiered, LocalMaxAge: us(r.LocalMaxAgeUS), LocalMaxBytes: r.LocalMaxBytes,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy,
 	}}
 }

@@ -121,6 +121,8 @@ type Report struct {
 	// Instances lists the control plane instances that the broker reports to. They have no rows in the
 	// catalog, and learn each other's ranges this way.
 	Instances []Instance `json:"instances,omitempty"`
+	// Tier is nil if the broker has no store for tiered logs.
+	Tier *TierReport `json:"tier,omitempty"`
 }
 
 // Instance is what a broker has last heard from a control plane instance.
@@ -140,6 +142,8 @@ type Receipt struct {
 	Usage []Usage `json:"usage,omitempty"`
 	// Formats is the instance's range of format versions.
 	Formats control.FormatRange `json:"formats,omitzero"`
+	// Tier is set while a request waits for this broker to examine its store.
+	Tier *TierOrder `json:"tier,omitempty"`
 }
 
 // Changes is the response to a request for changes or to a [Recovery].

@@ -40,6 +40,9 @@ type ShardUsage struct {
 	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
 	// Truncated is set if Consumers was left out to bound the report.
 	Truncated bool `json:"truncated,omitempty"`
+	// RemoteBytes is the size of the uploaded segments, and BacklogBytes that of the sealed ones that are not.
+	RemoteBytes  int64 `json:"remote_bytes,omitempty"`
+	BacklogBytes int64 `json:"backlog_bytes,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
