@@ -28,6 +28,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -57,6 +58,7 @@ type Config struct {
 	MemoryLimit int64         // bytes that the process may use; work is refused before that. 0 for no limit
 	ShardLimits shard.Limits
 	Limits      Limits
+	Tier        host.TierConfig
 	// ShardRegisterer takes the metrics of logs, cursors and groups, which query every shard when they
 	// are gathered. The default is Registerer.
 	ShardRegisterer prometheus.Registerer
@@ -139,7 +141,7 @@ func New(cfg Config) (*Broker, error) {
 	b.host = host.New(host.Config{
 		Node: cfg.Node, FS: cfg.FS, Dir: cfg.Dir, ControlPlane: cfg.ControlPlane, Table: table, Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
-		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
+		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits, Tier: cfg.Tier,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule,
 	})
@@ -192,6 +194,9 @@ func (b *Broker) Time() time.Time { return b.host.Time() }
 
 // Format returns the format version that the broker may write; see [host.Host.Format].
 func (b *Broker) Format() control.Format { return b.host.Format() }
+
+// TierOwner returns the owner that the store must name; see [host.Host.TierOwner].
+func (b *Broker) TierOwner() (owner tier.Owner, known bool) { return b.host.TierOwner() }
 
 // LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
 func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }

@@ -31,6 +31,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -88,6 +89,7 @@ type Config struct {
 	OpenLogs     int      // logs on disk that may be open at once; 0 for no limit
 	SealedFiles  int      // descriptors for reading sealed segments, over all shards; default 256
 	Cluster      *Cluster // required for replicated shards
+	Tier         TierConfig
 	// OnSnapshot is called with each version of the catalog that the host receives.
 	OnSnapshot func(control.Snapshot)
 	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
@@ -128,6 +130,8 @@ type Host struct {
 	workers sync.WaitGroup
 	health  health
 	format  atomic.Int64 // see [Host.Format]
+
+	tierOwner atomic.Pointer[tier.Owner] // nil before the first catalog
 	loop
 }
 

@@ -12,6 +12,7 @@ import (
 	"margay.dev/broker/internal/brokertime"
 	"margay.dev/router"
 	"margay.dev/storage"
+	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -103,6 +104,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
 	h.catalog.merge(change)
 	h.noteFormat(change)
+	h.tierOwner.Store(&tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion})
 	if c := h.cfg.Cluster; c != nil {
 		defer c.catalogVersion.Store(change.Version) // once the shards have been sent their settings
 	}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package tier defines the object store that holds the old segments of tiered logs, and the names
+// and layout of its objects. See docs/formats/object.md.
+//
+// [Dir] is a store in a directory. Package tiertest has the tests that every store must pass.
+package tier
+
+import (
+	"context"
+	"crypto/md5"
+	"errors"
+	"fmt"
+	"io"
+)
+
+var (
+	// ErrNotFound means that the store responded, and has no object of that name.
+	ErrNotFound = errors.New("no such object")
+	// ErrDamaged means that an object's bytes are not those that were to be stored.
+	ErrDamaged = errors.New("the object is damaged")
+)
+
+// MD5 is the checksum of a whole object.
+type MD5 = [md5.Size]byte
+
+// Store is an object store. Names are slash-separated paths, relative to the store's root.
+//
+// A call makes one attempt, and the caller retries. All methods are safe for concurrent use.
+type Store interface {
+	// Put stores the size bytes of body under name, and replaces any object of that name.
+	//
+	// If it returns nil, the object is durable, and later calls see it. If body fails, ends early or
+	// does not match sum, Put fails and stores nothing. After any other error, the whole object may
+	// or may not be stored. Put does not read body after it has returned.
+	Put(ctx context.Context, name string, body io.Reader, size int64, sum MD5) error
+	// Get returns length bytes of an object, from offset. The length must be positive.
+	//
+	// If the object ends earlier, Get returns fewer bytes, or none. If there is no such object, the
+	// error matches [ErrNotFound]. The caller owns the bytes.
+	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
+	// List returns all objects below a prefix that ends with a slash, at any depth, sorted by name.
+	// They may include the remains of interrupted uploads; see [Unfinished].
+	List(ctx context.Context, prefix string) ([]Object, error)
+	// Delete removes an object. If there is no such object, it returns nil.
+	Delete(ctx context.Context, name string) error
+	// String returns the store's URL, without credentials.
+	String() string
+}
+
+// Object is an entry of [Store.List].
+type Object struct {
+	Name string
+	Size int64
+}
+
+// GetExact is [Store.Get] for a range that the object must have. If the object ends earlier, the
+// error matches [ErrDamaged].
+func GetExact(ctx context.Context, s Store, name string, offset, length int64) ([]byte, error) {
+	data, err := s.Get(ctx, name, offset, length)
+	if err == nil && int64(len(data)) != length {
+		return nil, fmt.Errorf("get %s from %s: it ends before byte %d: %w", name, s, offset+length, ErrDamaged)
+	}
+	return data, err
+}
