@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// MissingStart checks that the files in a shard's directory reach back to the log's start, which is
-// the latest [batch.LogStart] entry in the log. first is the base sequence of the oldest segment.
+// MissingStart checks that the files in a shard's directory reach back to start, which a
+// [StartFinder] finds. first is the base sequence of the oldest segment.
 // It returns nil if they do, or if a repair has accepted the loss.
 func MissingStart(fsys vfs.FS, dir string, gaps []Gap, start batch.LogStart, first uint64) *CorruptError {
 	for _, g := range slices.Backward(gaps) {
@@ -52,16 +52,24 @@ func (l *Disk) CheckStart(start batch.LogStart) error {
 	return nil
 }
 
-// StartFinder finds a log's start in the batches of a replay.
+// StartFinder finds, in the batches of a replay, the position from which the files must hold a log. That
+// is the later of the log's start and, if the log is tiered, its local start.
 type StartFinder struct{ Start batch.LogStart }
 
 // Visit reads one batch. It never fails: entries that it cannot decode are for the shard to refuse.
 func (f *StartFinder) Visit(b batch.Batch) error {
 	entries, _ := b.Entries()
+	var start, local batch.LogStart
 	for _, e := range entries {
-		if start, ok := e.(batch.LogStart); ok {
-			f.Start = start
+		switch e := e.(type) {
+		case batch.LogStart:
+			start = e // only the last of a batch is one; see docs/formats/batch.md
+		case batch.LocalStart:
+			local = batch.LogStart(e)
 		}
 	}
+	// Neither start ever moves back.
+	f.Start.Sequence = max(f.Start.Sequence, start.Sequence, local.Sequence)
+	f.Start.Offset = max(f.Start.Offset, start.Offset, local.Offset)
 	return nil
 }

@@ -144,6 +144,7 @@ func (f *shardFactory) config(l *control.Log, generation uint64) shard.Config {
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow, MaxDedupIDs: int(l.MaxDedupIDs),
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
+		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes,
 	}
 	c.GroupMemory = f.groupMemory
 	f.limits.Apply(&c)

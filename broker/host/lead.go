@@ -235,6 +235,7 @@ func (r *Replica) checkSpace(s *Shard) (full bool) {
 	}
 	l, set := &r.leadership, s.lease.replicas()
 	freeFollowers, fullFollowers := r.cluster.followerSpace(set)
+	s.retention.observeDisks(full || fullFollowers > 0)
 	// After a deletion or an election, the reports of free space may be outdated.
 	settled := full && !s.retention.justDropped() && r.store.clock().Sub(l.since) > time.Second
 	if settled && freeFollowers >= set.Majority() {

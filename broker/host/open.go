@@ -21,7 +21,7 @@ import (
 //  1. Storage opens the files, truncates a torn tail or the batches after cut, and replays the
 //     batches from the newest checkpoint into the core.
 //  2. Missing files are an error if the data directory records that the shard has held records.
-//  3. [Shard.attach] checks that the files reach back to the log's committed start.
+//  3. [Shard.attach] checks that the files reach back to the log's committed local start.
 //  4. [Shard.start] publishes the view, and the connected sessions are reported to the core.
 //
 // Damage fails the opening; it never yields a shorter or an empty log.
@@ -58,6 +58,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 func (s *Shard) start() {
 	s.publishView()
 	v := s.View()
+	s.cfg.Tiered = v.Tiered() // the log's entries outrank its settings
 	s.startClock(v.LastAppend)
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
 	s.retention.nextTick = s.log.Clock()
@@ -71,18 +72,19 @@ func (s *Shard) recovered(l storage.Log) error {
 	return s.attach(l)
 }
 
-// attach ends a replay. Only a committed entry moves a log's start, so files that begin after it are
-// damage, unless an operator has accepted the loss by a repair or a forced promotion.
+// attach ends a replay. Only a committed entry moves a log's start or local start, so files that
+// begin after both are damage, unless an operator has accepted the loss by a repair or a forced
+// promotion.
 func (s *Shard) attach(l storage.Log) error {
 	if d, ok := l.(*storage.Disk); ok && !s.cfg.Forced {
-		if err := d.CheckStart(batch.LogStart(s.core.View().Start)); err != nil {
+		if err := d.CheckStart(batch.LogStart(s.core.View().LocalStart())); err != nil {
 			return err
 		}
 	}
 	s.log.Store(&shardlog.Stored{Log: l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
-	s.core.Repaired(repair.DeletedOffsets(l))
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
+	s.core.Repaired(repair.DeletedOffsets(l))
 	return nil
 }

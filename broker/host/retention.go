@@ -40,6 +40,7 @@ type retention struct {
 	dropFailed bool      // segments below the start could not be removed
 	dropped    time.Time // when a deletion for a full disk last committed
 	full       bool      // the core refuses records
+	diskFull   bool      // some member's disk is full
 	spaceAt    time.Time // when to check the free space again
 	doubted    bool      // the operator was told of records whose retention is in doubt
 
@@ -49,8 +50,12 @@ type retention struct {
 
 // tickEvery returns the interval of retention checks: a tenth of the time limit, within bounds.
 func (r *retention) tickEvery() time.Duration {
-	if r.cfg.MaxAge > 0 {
-		return min(max(r.cfg.MaxAge/10, minTick), maxTick)
+	age := r.cfg.MaxAge
+	if local := r.cfg.LocalMaxAge; local > 0 && (age <= 0 || local < age) {
+		age = local
+	}
+	if age > 0 {
+		return min(max(age/10, minTick), maxTick)
 	}
 	return cmp.Or(r.cfg.Cleanup.Interval(), maxTick)
 }
@@ -58,7 +63,7 @@ func (r *retention) tickEvery() time.Duration {
 // applies reports whether a check can have any effect. If not, an idle shard needs no timer.
 func (r *retention) applies() bool {
 	c := r.cfg
-	return r.log.Load() != nil && (c.MaxAge > 0 || c.MaxBytes > 0 || c.SegmentAge > 0 || c.KeepNewest || c.KeepUnsettled)
+	return r.log.Load() != nil && (c.MaxAge > 0 || c.MaxBytes > 0 || c.SegmentAge > 0 || c.KeepNewest || c.KeepUnsettled || c.Tiered)
 }
 
 // tick returns the event that has the core apply retention, if a check is due.
@@ -72,9 +77,10 @@ func (r *retention) tick() (event shard.Tick, due bool) {
 	if l == nil {
 		return event, false
 	}
-	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0
+	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0 ||
+		c.LocalMaxAge > 0 || c.LocalMaxBytes > 0
 	stale := limited && !c.Memory && r.guard.limitsSuspended() // memory is too scarce to keep more meanwhile
-	return shard.Tick{Segments: l.ForCore(), StaleLimits: stale}, true
+	return shard.Tick{Segments: l.ForCore(), StaleLimits: stale, DiskFull: r.diskFull}, true
 }
 
 // tickSoon makes the next step apply retention.
@@ -152,6 +158,14 @@ func (r *retention) outOfSpace() bool {
 	// delete their oldest records instead.
 	l := r.log.Load()
 	return r.cfg.KeepNewest && l != nil && l.State().Bytes > memoryFull
+}
+
+// observeDisks records whether any member's disk is full. A tiered log then deletes its uploaded files.
+func (r *retention) observeDisks(full bool) {
+	if full && !r.diskFull && r.cfg.Tiered {
+		r.tickSoon()
+	}
+	r.diskFull = full
 }
 
 // observeSpace records whether space is short. If that changes whether records are refused, it

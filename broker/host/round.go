@@ -135,6 +135,9 @@ func (s *Shard) deliver() {
 	s.deliverToGroups()
 	s.keys.SaveIfDue(s.view.Load(), s.core)
 	s.retention.moved(s.eff.Moves)
+	if s.eff.Rows > 0 {
+		s.retention.tickSoon() // the local limits may have waited for the upload
+	}
 	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
 		s.retention.drop(s.eff.Drop)
 	}
@@ -208,7 +211,7 @@ func (s *Shard) startReads() {
 		}, *s.eff.Reclaim)
 	}
 	if s.eff.Staged != nil {
-		s.staging.Read(s.eff.Staged, s.View().Start.Sequence)
+		s.staging.Read(s.eff.Staged, s.View().LocalStart().Sequence)
 	}
 	if s.eff.Expiry != nil {
 		producers := s.retention.producers

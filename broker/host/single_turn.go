@@ -38,7 +38,9 @@ func (s *Shard) runRound() (taken int, closed *code.Error) {
 	if s.hasRecords(&r) && s.retention.dropsOldest() {
 		s.dropOldest(r.now, sizeOf(r.publishes))
 	}
-	s.reportSpace(s.retention.outOfSpace())
+	full := s.retention.outOfSpace()
+	s.retention.observeDisks(full)
+	s.reportSpace(full)
 	s.step(&r)
 	s.commit(r.now)
 	s.deliver()

@@ -15,16 +15,20 @@ import (
 func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err error) {
 	var seq uint64
 	if v := s.View(); offset > v.Start.Offset {
-		// The lookup may read the disk, so it stays off the shard's loop. A record's sequence
-		// never changes.
-		if seq, err = s.Find(offset); err != nil && !errors.Is(err, storage.ErrDropped) {
-			if errors.Is(err, storage.ErrOutOfRange) {
-				return 0, v.OutOfRange(offset)
-			}
-			return 0, ReadError(err)
-		}
-		if s.log.Load() == nil {
+		files := s.log.Load()
+		if files == nil {
 			return 0, v.OutOfRange(offset)
+		}
+		// The lookup may read the disk, so it stays off the shard's loop. A record's sequence
+		// never changes. Below the files, the core uses the manifest, so a trim needs no store.
+		seq, err = files.FindOffset(offset)
+		switch {
+		case errors.Is(err, storage.ErrDropped):
+			seq = 0
+		case errors.Is(err, storage.ErrOutOfRange):
+			return 0, v.OutOfRange(offset)
+		case err != nil:
+			return 0, ReadError(s.log.Check(err))
 		}
 	}
 	a, err := s.Do(ctx, func(to any) shard.Event { return &shard.Trim{Offset: offset, Sequence: seq, To: to} })

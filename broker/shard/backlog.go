@@ -14,8 +14,13 @@ func (c *Core) Depth() uint64 {
 }
 
 // Repaired reports the offsets that repairs have deleted from the log, so that they are not counted as
-// messages.
-func (c *Core) Repaired(deleted []group.Span) { c.queue.groups.Repaired(deleted) }
+// messages. It adds the holes of a tiered log, so call it after [Core.BeginAt].
+func (c *Core) Repaired(deleted []group.Span) {
+	if c.log.tiered() {
+		deleted = c.log.unreadable(deleted)
+	}
+	c.queue.groups.Repaired(deleted)
+}
 
 // GroupInfos describes all groups. Unlike [Inspect], it may show settlements that are not committed.
 func (c *Core) GroupInfos() []group.Info {

@@ -29,6 +29,7 @@ func (c *Core) resetTables() {
 	c.externals = newExternals(e)
 	c.slots.reset()
 	c.log.gens = nil
+	c.log.tier = tiering{}
 	c.placements = placements{}
 	c.queue.groups = c.queue.newGroups()
 }
@@ -103,6 +104,10 @@ func (c *Core) replayControl(b batch.Batch) error {
 			h = &e
 		case batch.LogStart: // readEntries puts it last
 			c.log.replayStart(LogStart(e), h)
+		case batch.LocalStart:
+			c.log.tier.beginAt(LogStart(e))
+		case batch.Uploaded:
+			c.log.tier.add(batch.TierRow(e))
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {

@@ -30,6 +30,13 @@ type Config struct {
 	MaxSchedules int
 	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
 
+	// Tiered permits the entries of tiering, which need format version 6. It cannot be unset, and a log that
+	// has such entries is tiered without it. MaxAge and MaxBytes then cover both tiers.
+	Tiered bool
+	// LocalMaxAge and LocalMaxBytes limit the files of a tiered log. Zero means no limit.
+	LocalMaxAge   time.Duration
+	LocalMaxBytes int64
+
 	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
 	// events allow. It may have a single member. It is empty if the shard is not replicated.
 	Replicas []string
@@ -123,6 +130,8 @@ func (cfg *Config) Update(next Config) {
 	cfg.Rule, cfg.MinAck, cfg.Fsync = next.Rule, next.MinAck, next.Fsync
 	cfg.MaxAge, cfg.MaxBytes, cfg.DropOldest = next.MaxAge, next.MaxBytes, next.DropOldest
 	cfg.SegmentBytes, cfg.SegmentAge = next.SegmentBytes, next.SegmentAge
+	cfg.Tiered = cfg.Tiered || next.Tiered
+	cfg.LocalMaxAge, cfg.LocalMaxBytes = next.LocalMaxAge, next.LocalMaxBytes
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
@@ -137,6 +146,9 @@ func (c *Core) Update(next Config) {
 		c.compactor.expiry = expiry{} // other records may be too old now
 	}
 	c.cfg.Update(next)
+	if c.log.tiered() {
+		c.keys.drop(nil, 0) // a build would read the archive
+	}
 	c.dedups.window = c.cfg.DedupWindow.Microseconds()
 }
 

@@ -181,6 +181,8 @@ func (k *keys) require(now int64, eff *Effects) *code.Error {
 	switch {
 	case k.log.lost != nil:
 		return k.log.lost
+	case k.log.tiered():
+		return errTieredKeys()
 	case k.ready():
 		k.used = now
 		return nil

@@ -43,6 +43,7 @@ func (seq *sequencer) assumedHorizon(start LogStart) uint64 {
 // replayStart applies a stored start. h is nil if its batch has no horizon.
 func (seq *sequencer) replayStart(start LogStart, h *batch.Horizon) {
 	seq.start = start
+	seq.tier.forgetBelow(start)
 	seq.horizon = horizon{offset: seq.assumedHorizon(start), at: start}
 	seq.passes = nil
 	if h != nil {

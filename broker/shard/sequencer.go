@@ -29,7 +29,8 @@ type sequencer struct {
 	start     LogStart
 	horizon   horizon
 	passes    []batch.Pass // ascending
-	moves     []move       // pending changes of the start, in order
+	moves     []move       // pending changes of the start or the local start, in order
+	tier      tiering
 	segment   segmentStats
 	gens      generations
 	lastLossy uint64 // latest generation with a lossy opening
@@ -157,6 +158,7 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 		seq.tables.begin()
 	}
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
+	entries = append(entries, seq.tierEntries()...)
 	entries = append(entries, seq.tables.snapshot()...)
 	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {
 		seq.append(now, entry{batch: b}, eff)
@@ -239,6 +241,7 @@ func (seq *sequencer) cut(at uint64) {
 	clear(seq.pending[keep:])
 	seq.pending = seq.pending[:keep]
 	seq.cutMoves(at)
+	seq.tier.cut(at)
 }
 
 // restore sets the end of the log during a replay. Everything before it counts as committed.

@@ -123,6 +123,7 @@ type Effects struct {
 	Committed []Committed // newly committed, in sequence, control batches too
 	Moves     []Move      // newly committed changes of the log's start
 	Drop      uint64      // delete the segments wholly below this sequence, if not 0
+	Rows      int         // newly committed rows of the manifest
 
 	CursorsExpired int // for metrics, like the next three
 	LastsPublished int
@@ -182,6 +183,8 @@ type Tick struct {
 	Segments []Segment
 	// StaleLimits suspends the age and size limits and those of [Cleanup], which may have been raised.
 	StaleLimits bool
+	// DiskFull means that a member's disk is full. A tiered log then keeps no file that is in the store.
+	DiskFull bool
 }
 
 // Segment describes one segment of the log.
@@ -192,6 +195,7 @@ type Segment struct {
 	Bytes          int64
 
 	FirstAppendTime int64
+	NextSequence    uint64 // before the next segment's base if a repair has left a gap
 }
 
 func (*Publish) shardEvent()    {}
@@ -242,8 +246,9 @@ func (Tick) shardEvent()        {}
 //   - A response that depends on a pending batch waits for its commit, early acknowledgements
 //     aside. This includes a duplicate's acknowledgement and a refusal, such as a conflict with a
 //     pending write, because a rollback would make them false.
-//   - A batch that moves the log's start commits only when it is as durable as the log's storage
-//     allows, whatever the settings. Segments are deleted after that, which cannot be undone (R19).
+//   - A batch that moves the log's start or its local start commits only when it is as durable as the
+//     log's storage allows, whatever the settings. Segments are deleted after that, which cannot be
+//     undone (R19).
 type Core struct {
 	// The explorer deep-copies cores, so parts refer to each other only by pointers to whole
 	// allocations, never by closures.
@@ -352,6 +357,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.passTime(now, eff)
 	case *Trim:
 		c.compactor.trim(now, ev, eff)
+	case *Upload:
+		c.compactor.upload(now, ev, eff)
 	case *TrimKeys:
 		c.compactor.trimKeys(now, ev, eff)
 	case Reclaim:
@@ -453,6 +460,7 @@ type View struct {
 
 	StoredPlacement batch.Placement // Placement with its flags
 	ScheduleBytes   int64           // of the schedules' names and settings
+	Manifest        *Manifest       // nil unless the log is tiered
 }
 
 // View returns the shard's state.
@@ -468,6 +476,7 @@ func (c *Core) View() View {
 		Trimmed:    c.log.horizon.trimmed,
 
 		ScheduleBytes: c.schedules.bytes,
+		Manifest:      c.log.manifest(),
 	}
 }
 

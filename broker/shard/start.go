@@ -27,18 +27,19 @@ type Move struct {
 	Cause    Cause
 }
 
-// move is a pending change of the log's start.
+// move is a pending change of the log's start, or of its local start.
 type move struct {
 	sequence uint64 // of its control batch
 	to       LogStart
 	cause    Cause
 	horizon  horizon
+	local    LogStart // zero unless the local start moves
 }
 
 // Trim deletes the records below Offset.
 type Trim struct {
 	Offset   uint64 // first record to keep; may be inside a batch
-	Sequence uint64 // batch that holds it, or the first one after it
+	Sequence uint64 // batch that holds it, or the first one after it; 0 if it is in no file
 	To       any    // the response's Ack.BaseOffset is the resulting start
 }
 
@@ -77,8 +78,16 @@ func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h h
 // BeginAt raises the log's start, after a replay, to the first position that its files still hold.
 // The next append records that in a checkpoint. The caller must have an operator's consent if this
 // skips any batch.
+//
+// A tiered log raises only its local start. The store may hold what the files lack, even without a row,
+// and objects below the log's start are deleted.
 func (c *Core) BeginAt(files LogStart) {
-	if files.Sequence > c.log.start.Sequence {
+	switch {
+	case files.Sequence <= c.log.localStart().Sequence:
+	case c.log.tiered():
+		c.log.tier.beginAt(files)
+		c.log.needsCheckpoint = true
+	default:
 		c.log.start = LogStart{files.Sequence, max(files.Offset, c.log.start.Offset)}
 		c.log.horizon = c.log.horizon.raise(c.log.assumedHorizon(c.log.start), c.log.start)
 		c.log.needsCheckpoint = true
@@ -94,11 +103,12 @@ func (c *compactor) started(to LogStart, eff *Effects) {
 		c.log.moves = c.log.moves[1:]
 	}
 	c.log.start = to
+	c.log.tier.forgetBelow(to)
 	c.keys.started()
 	c.queue.forgetDeleted()
 	c.queue.groups.Bounds(to.Offset, c.log.ceiling)
 	eff.Moves = append(eff.Moves, m)
-	eff.Drop = to.Sequence
+	eff.Drop = c.log.localStart().Sequence
 }
 
 // trim moves the log's start forward, but never past an uncommitted record.
@@ -121,6 +131,9 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 	}
 	if t.Offset > c.log.pendingStart().Offset {
 		to := LogStart{Sequence: t.Sequence, Offset: t.Offset}
+		if c.log.tiered() && t.Sequence == 0 {
+			to.Sequence = c.log.sequenceBefore(t.Offset)
+		}
 		c.log.open(now, eff)
 		if t.Offset == c.log.nextOffset && c.log.segment.records {
 			// The newest segment is never deleted, so roll it to free its space.
@@ -178,6 +191,9 @@ func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
 	if c.log.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
 		return
 	}
+	if c.log.tiered() { // only a restored catalog asks for both, and passing a file would delete the whole archive
+		return
+	}
 	if len(r.Segments) == 1 {
 		if s := c.log.segment; s.records && s.bytes >= max(r.Bytes, checkpointShare*s.checkpoint) {
 			c.log.open(now, eff)
@@ -203,10 +219,10 @@ func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
 	}
 }
 
-// dropAgain repeats the deletion of segments below the start that survived an error or a crash.
+// dropAgain repeats the deletion of segments below the local start that survived an error or a crash.
 func (c *compactor) dropAgain(segments []Segment, eff *Effects) {
-	if len(segments) > 1 && segments[1].BaseSequence <= c.log.start.Sequence {
-		eff.Drop = c.log.start.Sequence
+	if local := c.log.localStart(); len(segments) > 1 && segments[1].BaseSequence <= local.Sequence {
+		eff.Drop = local.Sequence
 	}
 }
 
@@ -220,6 +236,10 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	}
 	c.dropAgain(segments, eff)
 	c.log.rollByAge(now, eff)
+	if c.log.tiered() { // never compacted, whatever a restored catalog says
+		c.retainTiered(now, tick, eff)
+		return
+	}
 	if c.finishTrim(now, segments, eff) {
 		return
 	}
@@ -240,6 +260,11 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	if tick.StaleLimits {
 		return
 	}
+	c.applyLimits(now, segments, eff)
+}
+
+// applyLimits moves the log's start past the oldest segments that exceed the age or size limit.
+func (c *compactor) applyLimits(now int64, segments []Segment, eff *Effects) {
 	var total int64
 	for _, s := range segments {
 		total += s.Bytes
@@ -266,16 +291,20 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	c.moveStart(now, start, ByRetention, eff)
 }
 
-// committedControl applies a new log start. Segments may be deleted only after it has committed.
+// committedControl applies a new start or row. Segments may be deleted only after that has committed.
 func (c *compactor) committedControl(b batch.Batch, eff *Effects) {
 	entries, err := readEntries(b)
 	if err != nil {
 		return // this core encoded it
 	}
 	for _, e := range entries {
-		if s, ok := e.(batch.LogStart); ok {
-			c.started(LogStart(s), eff)
-			return
+		switch e := e.(type) {
+		case batch.LogStart: // readEntries returns at most one
+			c.started(LogStart(e), eff)
+		case batch.LocalStart:
+			c.startedLocally(LogStart(e), eff)
+		case batch.Uploaded:
+			c.uploaded(eff)
 		}
 	}
 }

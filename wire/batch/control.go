@@ -37,9 +37,16 @@ const (
 // TypeSchedule is the entry type that a cluster may store from its format version 5 on.
 const TypeSchedule EntryType = 20
 
+// The entry types that a cluster may store from its format version 6 on.
+const (
+	TypeUploaded   EntryType = 21
+	TypeLocalStart EntryType = 22
+)
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
-// [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer] or [Schedule].
+// [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded] or
+// [LocalStart].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -186,6 +193,10 @@ func parseEntry(c *cursor) Entry {
 		e = parseHorizon(&in)
 	case TypeSchedule:
 		e = parseSchedule(&in)
+	case TypeUploaded:
+		e = parseUploaded(&in)
+	case TypeLocalStart:
+		e = LocalStart(parseLogStart(&in))
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

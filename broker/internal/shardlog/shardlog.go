@@ -40,6 +40,7 @@ func (l *Stored) ForCore() []shard.Segment {
 	for _, i := range infos {
 		segs = append(segs, shard.Segment{
 			BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, FirstAppendTime: i.FirstAppendTime, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes,
+			NextSequence: i.NextSequence,
 		})
 	}
 	return segs
