@@ -849,7 +849,7 @@ FRAMES = {
     46: ("set_last", [("log", "log"), ("shard", "I"), ("id", "id"), ("grace_ms", "I"), ("batch", "rest")]),
     47: ("clear_last", [("log", "log"), ("shard", "I"), ("id", "id")]),
     48: ("trim", [("log", "log"), ("shard", "I"), ("kind", 3), ("at", "Q")]),
-    83: ("read_copy", [("log", "log"), ("shard", "I"), ("kind", 3), ("from", "Q"), ("until", "Q")]),
+    83: ("read_copy", [("log", "log"), ("shard", "I"), ("kind", 4), ("from", "Q"), ("until", "Q")]),
     84: ("copy_bounds", [("from", "Q"), ("until", "Q"), ("generation", "Q")]),
     85: ("copy_data", [("file", "text"), ("data", "rest")]),
     49: ("trimmed", [("earliest", "Q")]),
