@@ -198,6 +198,9 @@ func (b *Broker) Format() control.Format { return b.host.Format() }
 // TierOwner returns the owner that the store must name; see [host.Host.TierOwner].
 func (b *Broker) TierOwner() (owner tier.Owner, known bool) { return b.host.TierOwner() }
 
+// TierStats describes the tiered shards that the broker leads; see [host.Host.TierStats].
+func (b *Broker) TierStats() host.TierStats { return b.host.TierStats() }
+
 // LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
 func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }
 

@@ -19,6 +19,7 @@ import (
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
+	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/internal/timetable"
 	"margay.dev/broker/shard"
@@ -50,6 +51,7 @@ type shardFactory struct {
 	time        *brokertime.Clock
 	format      func() control.Format
 	charge      func(log string, bytes int) *code.Error // may be nil
+	tierWriter  *tierwrite.Writer
 	zones       timetable.Zones
 	history     *historypool.Pool // nil in a simulation
 	openings    atomic.Uint64     // counts shard openings in this process
@@ -63,6 +65,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
 		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, history: historypool.New(runtime.GOMAXPROCS(0)),
+		tierWriter: h.newTierWriter(),
 	}
 }
 
@@ -110,6 +113,10 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.keys = shardkeys.State{
 		Config: &s.cfg, Options: &s.writer.opts, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,
 		Memory: f.keyMemory, Logger: logger, SaveEvery: f.saveKeys,
+	}
+	s.uploads = tierwrite.Shard{
+		Writer: f.tierWriter, ID: ref.Log, Name: l.FullName(), Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,
+		Wake: s.inbox.kick, Logger: logger,
 	}
 	s.groups = groupread.Reader{Log: &s.log, Tasks: s.tasks, Logger: logger}
 	s.staging = staging.Stage{Config: &s.cfg, Log: &s.log, Inbox: &s.inbox, Tasks: s.tasks, Space: store.space, Logger: logger}

@@ -40,6 +40,8 @@ type catalogLog struct {
 	absent      bool                 // the catalog no longer lists the log; this entry is removed once its shards are closed
 	deletedAt   uint64               // the first version that marks it as deleted, or zero
 	removed     bool                 // the log is deleted, and its files are gone
+	forgetDue   bool                 // removed, and the control plane is yet to be told
+	purge       purge
 }
 
 func (l *catalogLog) live() bool { return !l.absent && !l.log.Deleted }
@@ -69,7 +71,7 @@ func (c *catalog) merge(change *control.Change) {
 			c.logs[log.ID] = l
 		}
 		if !log.Deleted {
-			l.deletedAt = 0
+			l.deletedAt, l.forgetDue, l.purge.done = 0, false, false
 		} else if l.deletedAt == 0 {
 			l.deletedAt = change.Version
 		}

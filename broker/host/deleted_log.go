@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/storage"
+	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -118,6 +119,9 @@ func (h *Host) keepTail(ref Ref, l *control.Log, from uint64) error {
 		if asideErr := h.cfg.Dir.SetAside(ref.Log, ref.Shard, 0); asideErr != nil {
 			return errors.Join(err, asideErr)
 		}
+	}
+	if kept != "" && l.Tiered { // see [tierwrite.Writer.Purge]
+		kept += ", and any earlier ones that had left the disk are kept in the store under " + tier.ShardPrefix(ref.Log, ref.Shard)
 	}
 	if kept != "" {
 		reason := fmt.Sprintf("%s was deleted while this broker had no contact with the control plane and acknowledged writes to it; %s",

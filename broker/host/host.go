@@ -190,7 +190,7 @@ func New(cfg Config) *Host {
 		cfg: cfg, log: cfg.Logger,
 		keyMemory: hot.NewKeyMemory(cfg.KeyBytes),
 		results:   make(chan func(), 1024),
-		health:    health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
+		health:    health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, purges: map[batch.LogID]error{}, moved: make(chan struct{})},
 		loop: loop{
 			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
 			routes:  router.New(0, cfg.Node, nil), entries: map[Ref]*shardEntry{}, retries: map[batch.LogID]time.Time{},

@@ -6,11 +6,12 @@ import (
 	"context"
 
 	"margay.dev/broker/shard"
+	"margay.dev/storage"
 )
 
 // LiveBytes estimates the size of the records that the shard still needs: a cache's current values,
-// a queue's unsettled messages and schedules, or a stream's retained records. Unlike the size of the
-// files, it falls as soon as records are deleted, settled or trimmed.
+// a queue's unsettled messages and schedules, or a stream's retained records in both tiers. Unlike
+// the size of the files, it falls as soon as records are deleted, settled or trimmed.
 func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 	v, log := s.View(), s.log.Load()
 	switch {
@@ -25,14 +26,30 @@ func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 		}
 		return unsettled + v.ScheduleBytes, nil
 	}
-	var retained int64
-	for _, seg := range log.Segments() {
+	return retainedBytes(&v, log), nil
+}
+
+// retainedBytes estimates the size of a stream from its start on. A segment that is in both tiers counts
+// once.
+func retainedBytes(v *shard.View, log storage.Log) (retained int64) {
+	add := func(from, to uint64, bytes int64) {
 		switch start := v.Start.Offset; {
-		case seg.BaseOffset >= start:
-			retained += seg.Bytes
-		case seg.NextOffset > start:
-			retained += int64(float64(seg.Bytes) * float64(seg.NextOffset-start) / float64(seg.NextOffset-seg.BaseOffset))
+		case from >= start:
+			retained += bytes
+		case to > start:
+			retained += int64(float64(bytes) * float64(to-start) / float64(to-from))
 		}
 	}
-	return retained, nil
+	if v.Tiered() {
+		for _, row := range v.Manifest.Rows {
+			add(row.FromOffset, row.ToOffset, row.SegmentBytes)
+		}
+	}
+	uploaded := v.Manifest.End().Sequence
+	for _, seg := range log.Segments() {
+		if seg.BaseSequence >= uploaded {
+			add(seg.BaseOffset, seg.NextOffset, seg.Bytes)
+		}
+	}
+	return retained
 }

@@ -164,12 +164,16 @@ func (h *Host) apply(ctx context.Context) {
 		}
 		if !inUse && l.log.Deleted && !l.removed {
 			h.removeFiles(l)
-			if l.removed {
-				removed = append(removed, id)
-			}
+			l.forgetDue = l.removed
+		}
+		// The objects first, because nothing would delete them once the catalog has forgotten the log.
+		if l.forgetDue && h.purged(ctx, l) {
+			l.forgetDue = false
+			removed = append(removed, id)
 		}
 		if !inUse && l.absent { // until then, the shards' results refer to the entry
 			delete(h.catalog.logs, id)
+			h.notePurge(l, nil)
 			dropped = dropped || !l.removed
 		}
 	}

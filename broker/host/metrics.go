@@ -32,6 +32,7 @@ func newMetrics(h *Host) *metrics {
 	h.diskMetrics(on)
 	journalMetrics(on, h.cfg.Dir.Journal())
 	h.historyMetrics(on)
+	h.tierMetrics(on)
 	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
 		n, _ := queued(h.Shards())
 		return float64(n)

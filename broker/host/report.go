@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/wait"
 )
 
@@ -62,10 +63,11 @@ type health struct {
 	mu      sync.Mutex
 	shards  map[Ref]Unwell // state of each shard that this broker is to lead or that is faulty, even if it is open
 	open    map[Ref]*Shard
-	unknown int           // shard directories that are not in the catalog
-	loaded  bool          // a catalog has been applied
-	applied uint64        // catalog version whose shards have finished opening
-	moved   chan struct{} // closed when applied changes
+	purges  map[batch.LogID]error // see [Host.notePurge]
+	unknown int                   // shard directories that are not in the catalog
+	loaded  bool                  // a catalog has been applied
+	applied uint64                // catalog version whose shards have finished opening
+	moved   chan struct{}         // closed when applied changes
 }
 
 // Report returns the host's health. It checks the disk's free space.

@@ -55,6 +55,7 @@ func (s *Shard) step(r *round) {
 	s.stepEvents(r.now, r.events)
 	if tick, due := s.retention.tick(); due {
 		s.core.Step(r.now, tick, &s.eff)
+		s.uploads.Look() // a tick follows every roll
 	}
 	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
 		s.core.Step(r.now, limit, &s.eff)
@@ -140,6 +141,9 @@ func (s *Shard) deliver() {
 	}
 	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
 		s.retention.drop(s.eff.Drop)
+	}
+	if s.writer.failure == nil { // likewise for the objects below that start
+		s.uploads.Step()
 	}
 	s.metrics.did(&s.eff)
 	s.eff.Reset()

@@ -18,6 +18,7 @@ import (
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
+	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
@@ -72,6 +73,7 @@ type Shard struct {
 	tasks     *shardloop.Tasks
 	hub       *fanout.Hub
 	times     *timeindex.Index
+	uploads   tierwrite.Shard
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil
@@ -117,7 +119,7 @@ func (s *Shard) Pause() time.Duration {
 		return spaceInterval
 	}
 	now := s.log.Clock()
-	d := s.retention.pause(now)
+	d := min(s.retention.pause(now), s.uploads.Pause(now))
 	if w.schedule.dirty() && s.cfg.Fsync == shard.FsyncInterval {
 		d = min(d, w.schedule.due().Sub(now))
 	}
@@ -136,6 +138,7 @@ func (s *Shard) Pause() time.Duration {
 // release refuses what is left in a closed shard's inbox, and ends its readers and background work.
 func (s *Shard) release(why *code.Error) {
 	s.tasks.Stop()
+	s.uploads.Stop()
 	s.refuseQueued(why, func(shard.Event) bool { return true })
 	s.publishView()
 	s.staging.Promise(0)

@@ -25,6 +25,7 @@ func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
 	x.h.stepped, x.h.runner.Queue = x, &x.jobs
 	x.h.shards.history = nil // its slices depend on real time
+	x.h.shards.tierWriter.Simulate()
 	x.h.space.Measure()
 	return x
 }

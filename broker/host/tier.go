@@ -3,8 +3,14 @@
 package host
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"time"
 
+	"margay.dev/broker/internal/meter"
+	"margay.dev/broker/internal/tierwrite"
+	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
 )
 
@@ -42,4 +48,59 @@ func (h *Host) TierOwner() (owner tier.Owner, known bool) {
 		return *o, true
 	}
 	return tier.Owner{}, false
+}
+
+func (h *Host) newTierWriter() *tierwrite.Writer {
+	cfg := &h.cfg
+	return tierwrite.New(tierwrite.Config{
+		Store: cfg.Tier.Store, Owner: h.TierOwner, Vouched: cfg.Cluster.vouched, Rate: cfg.Tier.UploadRate, Registerer: cfg.Registerer,
+	})
+}
+
+// TierStats describes the tiered shards that the host leads. It is safe for concurrent use, and calls
+// neither the store nor a shard's loop.
+func (h *Host) TierStats() (stats TierStats) {
+	shards := slices.DeleteFunc(h.Shards(), func(s *Shard) bool { return !s.View().Tiered() })
+	slices.SortFunc(shards, func(a, b *Shard) int { return compareRefs(a.Ref, b.Ref) })
+	for _, s := range shards {
+		v := s.View()
+		backlog := s.backlog(&v)
+		stats.Shards++
+		stats.RemoteBytes += v.Manifest.Bytes
+		stats.BacklogBytes += backlog.Bytes
+		if backlog.Bytes > 0 {
+			stats.BacklogAge = max(stats.BacklogAge, time.Duration(s.Now()-backlog.Since)*time.Microsecond)
+		}
+		if err := s.uploads.Failure(); err != nil && stats.Failure == nil {
+			stats.Failure = fmt.Errorf("shard %d of %s: %w", s.Ref.Shard, s.uploads.Name, err)
+		}
+		for _, message := range s.uploads.Warnings() {
+			stats.Warnings = append(stats.Warnings, TierWarning{Shard: s.Ref, Log: s.uploads.Name, Message: message})
+		}
+	}
+	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
+	return stats
+}
+
+func (s *Shard) backlog(v *shard.View) tierwrite.Backlog {
+	log := s.log.Load()
+	if log == nil {
+		return tierwrite.Backlog{}
+	}
+	return tierwrite.BacklogOf(v, log.Segments())
+}
+
+func (h *Host) tierMetrics(on meter.Set) {
+	on.GaugeFunc("margay_tier_remote_bytes", "Size of the uploaded segments of the shards that this broker leads.", func() float64 {
+		return float64(h.TierStats().RemoteBytes)
+	})
+	on.GaugeFunc("margay_tier_backlog_bytes", "Size of the sealed segments that await their upload by this broker.", func() float64 {
+		return float64(h.TierStats().BacklogBytes)
+	})
+	on.GaugeFunc("margay_tier_backlog_age_seconds", "Time since the oldest segment that awaits its upload was sealed.", func() float64 {
+		return h.TierStats().BacklogAge.Seconds()
+	})
+	on.GaugeFunc("margay_tier_warnings", "Warnings of missing or stray objects, or of a manifest near its limit.", func() float64 {
+		return float64(len(h.TierStats().Warnings))
+	})
 }

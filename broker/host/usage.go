@@ -20,6 +20,9 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	if log := s.log.Load(); log != nil {
 		u.Bytes = segmentBytes(log)
 	}
+	if v.Tiered() {
+		u.RemoteBytes, u.BacklogBytes = v.Manifest.Bytes, s.backlog(&v).Bytes
+	}
 	if s.cfg.KeepNewest && v.Keys != nil {
 		u.Keys = new(int64(v.Keys.Len()))
 	}

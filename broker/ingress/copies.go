@@ -42,12 +42,13 @@ func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
 			return nil, code.New(code.TooMany, "the broker has reached its limit of %d concurrent backup and verify reads", maxCopyReads).
 				Retry(retryTooMany)
 		}
-		read := s.readReplica
-		if f.Kind == wire.CopyCommitted || f.Kind == wire.CopyFiles {
-			read = s.readLeader
-		}
 		m := s.cfg.Table.Load()
-		err := read(f, send)
+		var err error
+		if f.Kind == wire.CopyStored || f.Kind == wire.CopyDigests {
+			err = s.readReplica(f, send)
+		} else {
+			err = s.readLeader(ctx, f, send)
+		}
 		if _, found := m.ByID(router.LogID(f.Log)); !found && errors.Is(err, code.NotFound) {
 			err = l.conn.unknownLog(m) // a backup leaves out a log that is not found
 		}
@@ -65,7 +66,7 @@ func (l *lane) mayReadCopies() error {
 	return code.New(code.PermissionDenied, "reading a copy requires all permissions on the cluster")
 }
 
-func (s *Server) readLeader(f *wire.ReadCopy, send func(wire.Frame) error) error {
+func (s *Server) readLeader(ctx context.Context, f *wire.ReadCopy, send func(wire.Frame) error) error {
 	shard, refused := led(s.cfg.Table.Load(), f.Log, f.Shard)
 	if refused != nil {
 		return refused
@@ -76,9 +77,10 @@ func (s *Server) readLeader(f *wire.ReadCopy, send func(wire.Frame) error) error
 		return err
 	}
 	if f.Kind == wire.CopyCommitted {
-		return send(&wire.CopyBounds{From: v.Start.Sequence, Until: v.Mark, Generation: stored.Generation})
+		// The replicas of a tiered shard hold nothing below the local start.
+		return send(&wire.CopyBounds{From: v.LocalStart().Sequence, Until: v.Mark, Generation: stored.Generation})
 	}
-	return shard.Export(func(file string, data []byte) error {
+	return shard.ExportTiers(ctx, f.Kind == wire.CopyFiles, func(file string, data []byte) error {
 		return send(&wire.CopyData{File: file, Data: data})
 	})
 }

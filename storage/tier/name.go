@@ -22,6 +22,11 @@ type Name struct {
 	Hash       uint64 // see [HashOf]
 }
 
+// NameOf returns the name of a row's object.
+func NameOf(log batch.LogID, shard uint32, r batch.TierRow) Name {
+	return Name{Log: log, Shard: shard, From: r.FromSequence, To: r.ToSequence, Generation: r.Generation, Hash: r.Hash}
+}
+
 // HashOf returns the part of an object's checksum that is in its name: the first 8 bytes.
 func HashOf(sum MD5) uint64 { return binary.BigEndian.Uint64(sum[:]) }
 

@@ -69,7 +69,7 @@ func ReadOwner(ctx context.Context, s Store) (Owner, error) {
 func CheckOwner(ctx context.Context, s Store, want Owner) error {
 	owner, err := ReadOwner(ctx, s)
 	if err == nil && owner != want {
-		return fmt.Errorf("use %s: %w: %s, not %s; if that cluster no longer runs, run `margay tier claim`", s, ErrOtherOwner, owner, want)
+		return fmt.Errorf("use %s: %w: %s, not %s; if that cluster no longer runs, run `margay tier claim --force`", s, ErrOtherOwner, owner, want)
 	}
 	return err
 }

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierwrite
+
+import (
+	"context"
+	"crypto/md5"
+	"errors"
+	"path"
+	"time"
+
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
+)
+
+const (
+	exportRange = 4 << 20
+	exportPiece = 256 << 10 // fits in a frame
+	// exportPatience is the time allowed for one range, with its retries. A backup waits at least 30 s for
+	// the next piece.
+	exportPatience = 20 * time.Second
+)
+
+// Export passes the object of a row to emit, in pieces, under its name within the shard. If nameOnly is
+// set, it calls emit once without data. If Export fails, the pieces must be discarded. The caller must
+// have called [Shard.Hold] before it loaded the row.
+func (s *Shard) Export(ctx context.Context, row batch.TierRow, nameOnly bool, emit func(file string, data []byte) error) error {
+	name := tier.NameOf(s.ID, s.Log.Shard, row).String()
+	if nameOnly {
+		return emit(path.Base(name), nil)
+	}
+	store := s.Writer.store
+	if store == nil {
+		return code.New(code.Unavailable, "read %s: %w", name, ErrNoStore)
+	}
+	hash := md5.New()
+	for at := int64(0); at < row.Size(); at += exportRange {
+		data, err := getPatiently(ctx, store, name, at, min(row.Size()-at, exportRange))
+		if err != nil {
+			return code.New(code.Unavailable, "%w", err)
+		}
+		hash.Write(data)
+		for ; len(data) > 0; data = data[min(len(data), exportPiece):] {
+			if err := emit(path.Base(name), data[:min(len(data), exportPiece)]); err != nil {
+				return err
+			}
+		}
+	}
+	if tier.HashOf(tier.MD5(hash.Sum(nil))) != row.Hash {
+		return code.New(code.Unavailable, "read %s from %s: %w", name, store, tier.ErrDamaged)
+	}
+	return nil
+}
+
+// getPatiently retries a range, because a failure makes the backup copy the whole shard again.
+func getPatiently(ctx context.Context, store tier.Store, name string, at, length int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, exportPatience)
+	defer cancel()
+	for backoff := firstBackoff; ; backoff *= 2 {
+		data, err := tier.GetExact(ctx, store, name, at, length)
+		if err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) || !wait.Sleep(ctx, backoff) {
+			return data, err
+		}
+	}
+}

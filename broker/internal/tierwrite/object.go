@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierwrite
+
+import (
+	"context"
+	"crypto/md5"
+	"fmt"
+	"io"
+
+	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/timeindex"
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+)
+
+// runBytes is the size of one read of a segment.
+const runBytes = 256 << 10
+
+// source is a sealed segment that is to become an object. It is read twice, so that memory does not grow
+// with its size: [source.describe] finds the name and checksum, which precede the body.
+type source struct {
+	log  storage.Log
+	name tier.Name // without its hash
+	job  *historypool.Job
+	buf  []byte
+}
+
+// object is what an upload needs in addition to the segment's batches.
+type object struct {
+	row     batch.TierRow
+	sum     tier.MD5
+	indexes []byte // the parts after the segment
+}
+
+func (s *source) header() []byte {
+	return segment.Header{ID: s.name.Log, Shard: s.name.Shard, Base: s.name.From}.Append(nil)
+}
+
+// read returns verified batches from a sequence on, and the sequence after them. They are valid until the
+// next call. If retention has deleted the segment, the error matches [storage.ErrDropped].
+func (s *source) read(ctx context.Context, from uint64) (run []byte, next uint64, err error) {
+	s.job.Wait()
+	if err := ctx.Err(); err != nil {
+		return nil, 0, err
+	}
+	run, err = s.log.ReadTo(s.buf, from, s.name.To, runBytes)
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(run) == 0 {
+		return nil, 0, fmt.Errorf("the log ends at sequence %d, within the segment", from)
+	}
+	for b := range logread.Batches(run) {
+		next = b.Sequence() + 1
+	}
+	return run, next, nil
+}
+
+// describe verifies, indexes and hashes the segment.
+func (s *source) describe(ctx context.Context) (*object, error) {
+	defer s.job.End()
+	hash := md5.New()
+	hash.Write(s.header())
+	x := indexer{summary: segment.Summary{Base: s.name.From, Size: segment.HeaderSize}}
+	x.cursor = segment.Cursor{Sequence: s.name.From, Fresh: true}
+	for x.cursor.Sequence < s.name.To {
+		run, _, err := s.read(ctx, x.cursor.Sequence)
+		if err != nil {
+			return nil, err
+		}
+		hash.Write(run)
+		for b := range logread.Batches(run) {
+			if err := x.add(b); err != nil {
+				return nil, err
+			}
+		}
+	}
+	o := x.finish(s.name)
+	hash.Write(o.indexes)
+	o.sum = tier.MD5(hash.Sum(nil))
+	o.row.Hash = tier.HashOf(o.sum)
+	return o, nil
+}
+
+// indexer builds the indexes of an object from its batches. The files on disk are no substitute: they
+// are derived, and may be missing or stale.
+type indexer struct {
+	cursor  segment.Cursor
+	summary segment.Summary
+	sparse  segment.Sparse
+	times   timeindex.Builder
+}
+
+func (x *indexer) add(b batch.Batch) error {
+	if x.cursor.Fresh {
+		x.summary.BaseOffset, x.summary.FirstTime = b.BaseOffset(), b.AppendTime()
+	}
+	if err := x.cursor.Accept(b); err != nil {
+		return err
+	}
+	x.sparse.Add(b, x.summary.Size)
+	x.summary.Size += int64(len(b))
+	return x.times.Add(b)
+}
+
+// finish returns the object, without its checksum.
+func (x *indexer) finish(name tier.Name) *object {
+	sum, end := x.summary, x.cursor
+	sum.Next, sum.NextOffset = end.Sequence, end.Offset
+	sum.Generation, sum.LastTime = end.Generation, end.AppendTime
+	index := segment.Index{ID: name.Log, Shard: name.Shard, Summary: sum, Entries: x.sparse.Sealed()}
+	indexes := index.Append(nil)
+	row := batch.TierRow{
+		FromSequence: sum.Base, ToSequence: sum.Next, Generation: name.Generation,
+		FromOffset: sum.BaseOffset, ToOffset: sum.NextOffset,
+		FirstAppendTime: sum.FirstTime, LastAppendTime: sum.LastTime, MaxTimestamp: x.times.MaxMillis(),
+		SegmentBytes: sum.Size, IndexBytes: int64(len(indexes)),
+	}
+	times := x.times.Encode(name.Log, name.Shard, storage.SegmentInfo{
+		BaseSequence: row.FromSequence, NextSequence: row.ToSequence, BaseOffset: row.FromOffset, NextOffset: row.ToOffset,
+		Generation:     row.Generation, // the uploader's, so that a reader needs only the row
+		LastAppendTime: row.LastAppendTime, Bytes: row.SegmentBytes,
+	})
+	row.TimeIndexBytes = int64(len(times))
+	return &object{row: row, indexes: append(indexes, times...)}
+}
+
+// batches reads the batches of a source as a stream.
+type batches struct {
+	ctx    context.Context
+	source *source
+	next   uint64 // sequence after run
+	run    []byte // not yet returned
+	err    error  // why the log could not be read; a store may not pass it on
+}
+
+func (r *batches) Read(p []byte) (int, error) {
+	if len(r.run) == 0 && r.err == nil {
+		if r.next == r.source.name.To {
+			return 0, io.EOF
+		}
+		r.run, r.next, r.err = r.source.read(r.ctx, r.next)
+		r.source.job.End() // the store may block
+	}
+	n := copy(p, r.run)
+	r.run = r.run[n:]
+	return n, r.err
+}

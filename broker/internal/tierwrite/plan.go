@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierwrite
+
+import (
+	"math"
+	"strings"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+)
+
+// This file decides which objects are deleted. It does no I/O.
+
+// sweepFacts is what a leader knows when it begins a sweep. None of its uploads is in flight.
+type sweepFacts struct {
+	log        batch.LogID
+	shard      uint32
+	generation uint64
+	// start is the sequence of the log's start, or a lower one that a backup still needs. A majority must
+	// have flushed that start and the leader's opening.
+	start uint64
+	// vouched is set if the log cannot have been deleted without this broker's knowledge.
+	vouched bool
+	rows    []batch.TierRow
+	files   []shard.Segment
+}
+
+// sweepPlan is the result of [planSweep]. The lists hold names in the store.
+type sweepPlan struct {
+	remove  []string
+	missing []string // objects of rows that are absent, or have another size
+	// strays are objects with sequences that no row or file has as a segment. They may hold the only copy
+	// of records that a forced promotion has lost.
+	strays []string
+	// again is the lowest start at which another sweep would have a different result.
+	again  uint64
+	marked bool // some markers remain
+}
+
+// span is the sequences of a segment.
+type span struct{ from, to uint64 }
+
+// planSweep compares a shard's objects with its log. An object is removed only because the log's start has
+// passed it, never because it lacks a row.
+func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
+	plan := sweepPlan{again: math.MaxUint64}
+	known := map[span]bool{}
+	for _, r := range f.rows {
+		known[span{r.FromSequence, r.ToSequence}] = true
+	}
+	for _, s := range f.files {
+		known[span{s.BaseSequence, s.NextSequence}] = true
+	}
+	sizes := map[tier.Name]int64{}
+	for _, o := range objects {
+		name, kind := parseListed(o.Name)
+		switch {
+		case kind == foreign || name.Log != f.log || name.Shard != f.shard: // not ours to judge
+		case name.Generation > f.generation:
+			// This leader is deposed. After a forced promotion, the sequences may be used again.
+		case kind == unfinished: // no row refers to it, and an upload that still writes it only fails
+			plan.remove = append(plan.remove, o.Name)
+		case name.To <= f.start:
+			plan.remove = append(plan.remove, o.Name)
+		case kind == marker && f.vouched: // the log has outlived the marked records
+			plan.remove = append(plan.remove, o.Name)
+		case kind == marker:
+			plan.marked = true
+		default:
+			sizes[name] = o.Size
+			plan.again = min(plan.again, name.To)
+			if !known[span{name.From, name.To}] {
+				plan.strays = append(plan.strays, o.Name)
+			}
+		}
+	}
+	for _, r := range f.rows {
+		if name := tier.NameOf(f.log, f.shard, r); sizes[name] != r.Size() {
+			plan.missing = append(plan.missing, name.String())
+			plan.again = min(plan.again, name.To)
+		}
+	}
+	return plan
+}
+
+// planPurge divides the objects of a deleted log. It ignores what no broker can have written.
+func planPurge(objects []tier.Object) (remove, keep []string) {
+	marked := map[tier.Name]bool{}
+	for _, o := range objects {
+		if name, kind := parseListed(o.Name); kind == marker {
+			marked[name] = true
+		}
+	}
+	for _, o := range objects {
+		switch name, kind := parseListed(o.Name); {
+		case kind == foreign, kind == marker: // a marker must also stop the other brokers
+		case kind == whole && marked[name]:
+			keep = append(keep, o.Name)
+		default:
+			remove = append(remove, o.Name)
+		}
+	}
+	return remove, keep
+}
+
+// markerSuffix follows an object's name in the name of its marker.
+//
+// A broker without contact to the control plane keeps serving a log that is deleted meanwhile. The
+// deletion does not cover the records that it acknowledges then (S11), and the store may hold their only
+// copy. So each object that is uploaded without contact first gets a marker, which makes every broker's
+// purge keep it. A sweep removes the markers once the log is known to exist.
+const markerSuffix = ".unconfirmed"
+
+// listedKind is what a listed name is to the object that it names.
+type listedKind uint8
+
+const (
+	foreign listedKind = iota // no broker has written it
+	whole
+	marker
+	unfinished // of the object or its marker
+)
+
+func parseListed(listed string) (tier.Name, listedKind) {
+	final, isUnfinished := tier.Unfinished(listed)
+	if isUnfinished {
+		listed = final
+	}
+	listed, isMarker := strings.CutSuffix(listed, markerSuffix)
+	switch name, ok := tier.ParseName(listed); {
+	case !ok:
+		return name, foreign
+	case isUnfinished:
+		return name, unfinished
+	case isMarker:
+		return name, marker
+	default:
+		return name, whole
+	}
+}

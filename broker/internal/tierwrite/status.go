@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierwrite
+
+import (
+	"cmp"
+	"fmt"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/storage/tier"
+)
+
+// warnRows is the size of a manifest from which the operator is warned of its limit.
+const warnRows = shard.MaxRows / 10 * 8
+
+// Backlog describes the sealed segments of a shard that have no row.
+type Backlog struct {
+	Bytes int64
+	Since int64 // when the oldest was sealed, in Unix microseconds; zero if there is none
+}
+
+// BacklogOf returns the backlog of a shard with the given files. It is empty unless the shard is tiered.
+func BacklogOf(v *shard.View, files []storage.SegmentInfo) (b Backlog) {
+	if !v.Tiered() {
+		return b
+	}
+	done := max(v.Manifest.End().Sequence, v.LocalStart().Sequence)
+	for i := 0; i+1 < len(files); i++ {
+		if files[i].NextSequence > done {
+			b.Bytes += files[i].Bytes
+			b.Since = cmp.Or(b.Since, files[i+1].FirstAppendTime)
+		}
+	}
+	return b
+}
+
+// Failure returns the error of an upload or sweep that has not succeeded since, or nil. Any goroutine may
+// call it.
+func (s *Shard) Failure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.upload.err, s.sweep.err)
+}
+
+// Warnings describes what needs an operator's attention. Any goroutine may call it.
+func (s *Shard) Warnings() (all []string) {
+	s.mu.Lock()
+	swept := s.swept
+	s.mu.Unlock()
+	if len(swept.missing) > 0 {
+		all = append(all, missingText(s.Writer.store, swept.missing))
+	}
+	if len(swept.strays) > 0 {
+		all = append(all, straysText(s.Writer.store, swept.strays))
+	}
+	if m := s.View.Load().Manifest; m != nil && len(m.Rows) >= warnRows {
+		all = append(all, fmt.Sprintf("the shard has %d segments in the store, and uploads stop at %d: "+
+			"trim the log, lower max_age or max_bytes, or raise segment_bytes", len(m.Rows), shard.MaxRows))
+	}
+	return all
+}
+
+func missingText(store tier.Store, names []string) string {
+	return fmt.Sprintf("objects are missing from %s or have the wrong size (%s): put them back, or trim the log past them",
+		store, sample(names))
+}
+
+func straysText(store tier.Store, names []string) string {
+	return fmt.Sprintf("objects in %s are not part of the log (%s): they may hold records that a forced promotion or a restore "+
+		"has lost, and stay until the log's start passes them or you delete them", store, sample(names))
+}
+
+// sample names the first of several objects, and the last.
+func sample(names []string) string {
+	if len(names) == 1 {
+		return names[0]
+	}
+	return fmt.Sprintf("%d from %s to %s", len(names), names[0], names[len(names)-1])
+}
