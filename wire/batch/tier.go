@@ -15,7 +15,8 @@ type TierRow struct {
 	ToOffset        uint64
 	FirstAppendTime int64 // Unix microseconds
 	LastAppendTime  int64
-	MaxTimestamp    int64 // greatest timestamp of a record; meaningless without records
+	MaxTimestamp    int64 // greatest timestamp of a record, in Unix milliseconds; -1 without records
+	Scheduled       bool  // [Batch.Scheduled] is true of some batch
 
 	// The object has these three parts, in this order.
 	SegmentBytes   int64 // the segment's header and batches
@@ -57,6 +58,7 @@ func (e Uploaded) AppendTo(dst []byte) []byte {
 	dst = appendVarint(dst, e.FirstAppendTime)
 	dst = appendVarint(dst, e.LastAppendTime)
 	dst = appendVarint(dst, e.MaxTimestamp)
+	dst = appendBool(dst, e.Scheduled)
 	dst = appendUvarint(dst, uint64(e.SegmentBytes))
 	dst = appendUvarint(dst, uint64(e.IndexBytes))
 	return appendUvarint(dst, uint64(e.TimeIndexBytes))
@@ -73,6 +75,7 @@ func parseUploaded(c *cursor) Uploaded {
 	r.FirstAppendTime = c.varint()
 	r.LastAppendTime = c.varint()
 	r.MaxTimestamp = c.varint()
+	r.Scheduled = c.bool()
 	r.SegmentBytes = int64(c.uvarint())
 	r.IndexBytes = int64(c.uvarint())
 	r.TimeIndexBytes = int64(c.uvarint())

@@ -93,6 +93,8 @@ type indexer struct {
 	summary segment.Summary
 	sparse  segment.Sparse
 	times   timeindex.Builder
+
+	scheduled bool // see [batch.TierRow.Scheduled]
 }
 
 func (x *indexer) add(b batch.Batch) error {
@@ -104,6 +106,7 @@ func (x *indexer) add(b batch.Batch) error {
 	}
 	x.sparse.Add(b, x.summary.Size)
 	x.summary.Size += int64(len(b))
+	x.scheduled = x.scheduled || b.Scheduled()
 	return x.times.Add(b)
 }
 
@@ -118,7 +121,7 @@ func (x *indexer) finish(name tier.Name) *object {
 		FromSequence: sum.Base, ToSequence: sum.Next, Generation: name.Generation,
 		FromOffset: sum.BaseOffset, ToOffset: sum.NextOffset,
 		FirstAppendTime: sum.FirstTime, LastAppendTime: sum.LastTime, MaxTimestamp: x.times.MaxMillis(),
-		SegmentBytes: sum.Size, IndexBytes: int64(len(indexes)),
+		SegmentBytes: sum.Size, IndexBytes: int64(len(indexes)), Scheduled: x.scheduled,
 	}
 	times := x.times.Encode(name.Log, name.Shard, storage.SegmentInfo{
 		BaseSequence: row.FromSequence, NextSequence: row.ToSequence, BaseOffset: row.FromOffset, NextOffset: row.ToOffset,
