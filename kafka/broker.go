@@ -65,6 +65,14 @@ type TimestampFinder interface {
 	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
 }
 
+// LocalStartFinder is implemented by a [Broker] that can hold tiered logs. Without it, a log's earliest
+// local offset is its earliest.
+type LocalStartFinder interface {
+	// LocalStart returns the first offset that is read without the object store, in a shard that the
+	// broker leads. It is 0 if the shard is not tiered.
+	LocalStart(shard control.ShardRef) (uint64, error)
+}
+
 // AbsenceReporter is implemented by a [Broker] that can tell a pause of another broker from a long absence.
 // Without it, a broker leaves the metadata as soon as it is unreachable.
 type AbsenceReporter interface {

@@ -36,6 +36,7 @@ func (s *Server) newServices() services {
 	// Each of these is nil if the broker lacks it.
 	historian, _ := cfg.Broker.(Historian)
 	timestamps, _ := cfg.Broker.(TimestampFinder)
+	localStarts, _ := cfg.Broker.(LocalStartFinder)
 	transactional, _ := cfg.Broker.(TransactionBroker)
 	staging, _ := cfg.Broker.(StagingBroker)
 	var copyBytes func() map[control.ShardRef]int64
@@ -57,7 +58,7 @@ func (s *Server) newServices() services {
 		Transcoder: records.NewTranscoder(cfg.Limits), TranscodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
 	}
 	all.fetch = &fetch.Service{
-		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Timestamps: timestamps,
+		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Timestamps: timestamps, LocalStarts: localStarts,
 		FetchBytes: s.fetchBytes, Skipped: s.metrics.skipped,
 		Converter: fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted),
 		Sessions:  fetch.SessionLimit{Bytes: semaphore.NewWeighted(cfg.RequestBytes / 8), Open: s.metrics.sessions},

@@ -19,6 +19,7 @@ import (
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/internal/timetable"
@@ -54,8 +55,9 @@ type shardFactory struct {
 	tierWriter  *tierwrite.Writer
 	zones       timetable.Zones
 	history     *historypool.Pool // nil in a simulation
-	openings    atomic.Uint64     // counts shard openings in this process
-	connections atomic.Uint64     // see [Host.NextConnection]
+	archives    *tierread.Cache
+	openings    atomic.Uint64 // counts shard openings in this process
+	connections atomic.Uint64 // see [Host.NextConnection]
 }
 
 func (h *Host) newShardFactory() *shardFactory {
@@ -96,7 +98,8 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.tasks = shardloop.NewTasks(store.runner, &s.inbox)
 	s.log = shardlog.Log{
 		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: f.hot, Quit: s.tasks.Quit(), Clock: store.clock,
-		History: f.history, Tenant: l.Tenant, Damage: links.damage,
+		History: f.history, Tenant: l.Tenant, Damage: links.damage, View: &s.view,
+		Archive: tierread.Archive{Cache: f.archives, Log: ref.Log, Shard: ref.Shard, Tenant: l.Tenant, Quit: s.tasks.Quit()},
 	}
 	if links.lease != nil {
 		s.log.OnDamage = links.reportDamage

@@ -28,6 +28,7 @@ import (
 	"margay.dev/broker/internal/rolelog"
 	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -203,6 +204,7 @@ func New(cfg Config) *Host {
 	h.scheduler = scheduler.New(runtime.GOMAXPROCS(0), h.store.cycle.run)
 	h.store.cycle.scheduler = h.scheduler
 	h.shards = h.newShardFactory()
+	h.shards.archives = tierread.New(h.tierCacheConfig())
 	h.metrics = newMetrics(h)
 	h.store.metrics = h.metrics
 	if c := cfg.Cluster; c != nil {
@@ -223,6 +225,7 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 func (h *Host) Run(ctx context.Context) error {
 	h.space.Measure()
 	defer h.roles.Write(h.log) // the last events are those of the stop
+	defer h.shards.archives.Close()
 	defer h.workers.Wait()
 	defer h.scheduler.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *control.Change)

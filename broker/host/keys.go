@@ -38,6 +38,9 @@ func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View,
 // NewestRecordsWithTimes is like [Shard.NewestRecords]. The times cover every record that the caller
 // finds in the index afterwards.
 func (s *Shard) NewestRecordsWithTimes(ctx context.Context) (*keyindex.Index, *newestindex.StagedTimes, shard.View, *code.Error) {
+	if v := s.View(); v.Tiered() {
+		return nil, nil, v, shard.ErrTieredKeys()
+	}
 	return s.newest.Records(ctx, s.hub.Err)
 }
 

@@ -33,6 +33,7 @@ func newMetrics(h *Host) *metrics {
 	journalMetrics(on, h.cfg.Dir.Journal())
 	h.historyMetrics(on)
 	h.tierMetrics(on)
+	h.tierReadMetrics(on)
 	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
 		n, _ := queued(h.Shards())
 		return float64(n)

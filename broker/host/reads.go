@@ -13,15 +13,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file has the reads of a shard. Any goroutine may call them.
+// This file has the reads of a shard. Any goroutine may call them. Those without a context never wait for
+// the object store. Their error is then a [tierread.Pending], which [ReadError] makes a retryable one.
 
 // Read returns consecutive committed batches starting at seq. They may alias buf.
 func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
-	l := s.log.Load()
-	if l == nil {
+	if s.log.Load() == nil {
 		return nil, nil
 	}
-	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)
+	batches, err := s.log.Read(buf, seq, s.hub.Sequence(), limit)
 	return batches, s.log.Check(err)
 }
 
@@ -29,18 +29,14 @@ func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
 func (s *Shard) Find(offset uint64) (uint64, error) { return s.log.Find(offset) }
 
 // FindTime returns the first offset appended at or after t (us).
-func (s *Shard) FindTime(t int64) (uint64, error) {
-	l := s.log.Load()
-	if l == nil {
-		return 0, nil
-	}
-	offset, err := l.FindTime(t)
-	return offset, s.log.Check(err)
-}
+func (s *Shard) FindTime(t int64) (uint64, error) { return s.log.FindTime(t) }
 
 // Batch returns the batch at seq, which must be committed. The result may alias buf and must not be
 // modified. If the batch was deleted, the error is [storage.ErrDropped].
 func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) { return s.log.Batch(buf, seq) }
+
+// Tiered reports whether the log's old segments may be in the object store.
+func (s *Shard) Tiered() bool { return s.view.Load().Manifest != nil }
 
 // KeepsNewest reports whether the log is compacted by key, so that no key's current value is
 // deleted.

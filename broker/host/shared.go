@@ -75,11 +75,10 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 		s.ahead.Store(seq + 1)
 		return c.put(sharedKey{s.log.Opening, seq}, trimCapacity(b)), nil
 	}
-	l := s.log.Load()
-	if l == nil {
+	if s.log.Load() == nil {
 		return nil, storage.ErrDropped
 	}
-	chunk, err := l.ReadTo(nil, seq, max(seq+1, s.hub.Sequence()), readAhead)
+	chunk, err := s.log.Read(nil, seq, max(seq+1, s.hub.Sequence()), readAhead)
 	if err != nil {
 		return nil, shardlog.Dropped(s.log.Check(err))
 	}

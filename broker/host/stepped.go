@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/shardref"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -26,6 +27,9 @@ func NewStepped(cfg Config) *Stepped {
 	x.h.stepped, x.h.runner.Queue = x, &x.jobs
 	x.h.shards.history = nil // its slices depend on real time
 	x.h.shards.tierWriter.Simulate()
+	inline := x.h.tierCacheConfig()
+	inline.Inline = true
+	x.h.shards.archives = tierread.New(inline)
 	x.h.space.Measure()
 	return x
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 )
@@ -41,7 +42,7 @@ func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err e
 // TrimTime deletes the records appended before t, in Unix microseconds.
 func (s *Shard) TrimTime(ctx context.Context, t int64) (earliest uint64, err error) {
 	ceiling := s.View().Ceiling
-	offset, err := s.FindTime(t)
+	offset, err := tierread.Await(ctx, nil, func() (uint64, error) { return s.FindTime(t) })
 	if err != nil {
 		return 0, ReadError(err)
 	}

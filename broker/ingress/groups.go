@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
@@ -55,12 +56,14 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 		return nil
 	}
 	return l.async(h.Corr, func() {
-		if !l.acquireReadPermit(ctx) {
+		x, err := withReadPermit(ctx, l, func() (*shard.GroupCommand, error) {
+			x := commandOf(&f)
+			return x, l.readFor(ctx, s, &f, x)
+		})
+		if ctx.Err() != nil {
 			return
 		}
-		defer l.releaseReadPermit()
-		x := commandOf(&f)
-		if err := checkRead(s, l.readFor(ctx, s, &f, x)); err != nil {
+		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
@@ -196,15 +199,28 @@ func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNi
 // asyncRead asynchronously serves a read that may be large or slow.
 func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, respond func() (wire.Frame, error)) error {
 	return l.async(corr, func() {
+		_, err := withReadPermit(ctx, l, func() (wire.Frame, error) {
+			f, err := respond()
+			if err = checkRead(s, err); err != nil {
+				return nil, err
+			}
+			_ = l.respond(corr, f) // under the permit, which bounds the memory; fails only if the lane is broken
+			return f, nil
+		})
+		if err != nil && ctx.Err() == nil {
+			l.sendError(corr, code.From(err))
+		}
+	})
+}
+
+// withReadPermit calls read with a permit for a large read. If read needs the object store, it waits for
+// that without the permit, which the reads of caches need too, and calls read again.
+func withReadPermit[T any](ctx context.Context, l *lane, read func() (T, error)) (T, error) {
+	return tierread.Await(ctx, nil, func() (none T, _ error) {
 		if !l.acquireReadPermit(ctx) {
-			return
+			return none, ctx.Err()
 		}
 		defer l.releaseReadPermit()
-		f, err := respond()
-		if err = checkRead(s, err); err != nil {
-			l.sendError(corr, code.From(err))
-			return
-		}
-		_ = l.respond(corr, f) // fails only if the lane is broken
+		return read()
 	})
 }

@@ -82,8 +82,8 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	// A shard that knows that it is scattered refuses these itself, after it has recognized retries.
 	readsKeys := len(f.Conditions)+len(f.Derives) > 0
-	moved := readsKeys && keysMoved(logOf(m, f.Log)) // likewise
-	if readsKeys && !moved && s.Placement() == shard.PlacementUnknown {
+	moved := readsKeys && keysMoved(logOf(m, f.Log)) // likewise, and if it is tiered
+	if readsKeys && !moved && !s.Tiered() && s.Placement() == shard.PlacementUnknown {
 		if err := l.requireHome(ctx, s, shard.NoConditions); err != nil {
 			return err
 		}

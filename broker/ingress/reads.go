@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
+	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -276,7 +277,7 @@ func (l *lane) mayGet(f *wire.Get) (*host.Shard, error) {
 	if refused != nil {
 		return nil, refused
 	}
-	return s, nil
+	return s, checkKeyed(s)
 }
 
 // mayRead authorizes a key filter and resolves the shard.
@@ -296,7 +297,15 @@ func (l *lane) mayRead(id batch.LogID, n uint32, f wire.Filter) (*host.Shard, er
 	if refused != nil {
 		return nil, refused
 	}
-	return s, nil
+	return s, checkKeyed(s)
+}
+
+// checkKeyed refuses a read by key of a tiered shard. It must precede the survey, which reads the whole log.
+func checkKeyed(s *host.Shard) error {
+	if s.Tiered() {
+		return shard.ErrTieredKeys()
+	}
+	return nil
 }
 
 // filtersOf converts a key filter to subscription filters, where none means all keys.

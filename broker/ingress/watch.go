@@ -194,6 +194,9 @@ func (x *watching) may(ctx context.Context, f *wire.Watch) (*token.Claims, error
 	if refused != nil {
 		return nil, refused
 	}
+	if err := checkKeyed(s); err != nil {
+		return nil, err
+	}
 	return claims, x.requireHome(ctx, s, noWatches)
 }
 

@@ -12,6 +12,7 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire"
@@ -46,7 +47,8 @@ type browser struct {
 	rec     batch.Record
 }
 
-// Browse returns messages of a group, or records of the log, without claiming them.
+// Browse returns messages of a group, or records of the log, without claiming them. Its error may be a
+// [tierread.Pending].
 func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error) {
 	b := &browser{
 		s: s, f: f, now: s.Now(), until: time.Now().Add(browseWithin),
@@ -67,7 +69,13 @@ func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error)
 	if f.States == wire.MessageRecord {
 		walk = b.log
 	}
-	if err := walk(ctx, from); err != nil {
+	err := walk(ctx, from)
+	// The caller waits for the object store only if there is no progress to report.
+	if _, fetching := errors.AsType[*tierread.Pending](err); fetching && (len(b.out.Messages) > 0 || b.out.Next > f.After) {
+		b.out.More = true
+		return b.out, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	return b.out, nil

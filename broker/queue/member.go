@@ -3,7 +3,9 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
+	"time"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
@@ -38,12 +40,15 @@ type member struct {
 	staying   bool // counted in Lane.staying
 	delivered uint64
 	begun     uint64
+	ackWait   time.Duration // the least that a new claim lasts
 }
 
 // delivery is the unwritten part of a group.Hand.
 type delivery struct {
 	m *member
 	group.Hand
+	taken   int64         // the shard's time when the lane got it (us)
+	ackWait time.Duration // of its claims
 }
 
 func newMember(l *Lane, p Part, f *wire.Consume) *member {
@@ -83,6 +88,7 @@ func (m *member) joinFinished(a shard.Answer) {
 	l := m.lane
 	l.mu.Lock()
 	m.in, m.forget = true, forget
+	m.ackWait = cmp.Or(m.ackWait, time.Duration(a.Joined.AckWait)*time.Microsecond)
 	late, ended := l.closed, m.ended
 	l.mu.Unlock()
 	if ended { // removed from the group while the join waited for a commit
@@ -98,10 +104,14 @@ func (m *member) Take(_ *host.Shard, h *group.Hand) {
 	l := m.lane
 	l.pool.addUnwritten(len(h.Items))
 	l.mu.Lock()
+	if h.AckWait != 0 {
+		m.ackWait = time.Duration(h.AckWait) * time.Microsecond
+	}
 	kept := !m.over && !l.closed
 	if kept {
-		l.cfg.Stats.delivered(&l.samples, m.id, h, m.shard.Now())
-		l.deliveries = append(l.deliveries, &delivery{m, *h})
+		now := m.shard.Now()
+		l.cfg.Stats.delivered(&l.samples, m.id, h, now)
+		l.deliveries = append(l.deliveries, &delivery{m: m, Hand: *h, taken: now, ackWait: m.ackWait})
 	}
 	l.mu.Unlock()
 	if !kept { // the core redelivers them when the member leaves

@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/quota"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -96,7 +97,8 @@ type Lane struct {
 	out      []byte
 	slicer   slicer
 	failing  []failing
-	retrying bool // a post to a shard must be retried
+	fetch    tierread.Waiter // for the oldest delivery
+	retrying bool            // a post to a shard must be retried
 }
 
 // Open joins the group in every shard and returns the response for the caller to send. The lane

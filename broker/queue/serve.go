@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -158,11 +159,19 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 		case ctx.Err() != nil: // h may be from after the end of the consumer's grant
 			return false, nil //nolint:nilerr // the end of the lane is no failure to write
 		case over:
+			l.fetch = tierread.Waiter{}
 			l.pool.addUnwritten(-len(h.Items))
 			l.popDelivery()
 			continue
 		case written >= stepBytes:
 			return true, nil
+		}
+		switch waiting, late := l.fetch.Waiting(); {
+		case waiting:
+			return false, nil
+		case late != nil:
+			l.fail(h.m, late) // the fetch continues, so the consumer's next attempt gets further
+			continue
 		}
 		n, err := l.writeRun(h)
 		if err != nil {

@@ -4,14 +4,17 @@ package queue
 
 import (
 	"errors"
+	"time"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // maxRun limits the messages in a frame that is not a whole batch.
@@ -59,6 +62,9 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	}
 	n, b, slice, err := l.slicer.run(h.m, h.Items)
 	if err != nil {
+		if l.fetch.Begin(err, h.patience(), func() { wait.Signal(l.wake) }) {
+			return 0, nil
+		}
 		l.unreadable(h, n, err)
 		return 0, nil
 	}
@@ -82,6 +88,13 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	l.cfg.Stats.wrote(n, len(b))
 	h.Items = h.Items[n:]
 	return len(c.head) + len(b), l.write(c.head, b)
+}
+
+// patience returns how long the lane may still wait for the object store with h unwritten. Its claims have
+// begun, and each that expires counts an attempt. The consumer keeps three quarters of the ack wait.
+func (h *delivery) patience() time.Duration {
+	waited := time.Duration(h.m.shard.Now()-h.taken) * time.Microsecond
+	return min(h.ackWait/4-waited, tierread.Patience)
 }
 
 // run encodes the longest prefix of items that is stored in one batch, in offset order and with

@@ -182,7 +182,7 @@ func (k *keys) require(now int64, eff *Effects) *code.Error {
 	case k.log.lost != nil:
 		return k.log.lost
 	case k.log.tiered():
-		return errTieredKeys()
+		return ErrTieredKeys()
 	case k.ready():
 		k.used = now
 		return nil

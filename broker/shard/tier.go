@@ -296,8 +296,8 @@ func (seq *sequencer) unreadable(repaired []group.Span) (spans []group.Span) {
 	return spans
 }
 
-// errTieredKeys refuses a request by key. Each new leader would have to read the whole log to index it.
-func errTieredKeys() *code.Error {
+// ErrTieredKeys refuses a request by key. Each new leader would have to read the whole log to index it.
+func ErrTieredKeys() *code.Error {
 	return code.New(code.Unsupported, "a tiered stream has no key index, so it serves no gets, lists, watches, conditions, "+
 		"counters or touches: subscribe with a key filter, or use a cache")
 }

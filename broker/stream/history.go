@@ -9,9 +9,11 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // errNoSlot means that a part must wait for the history pool, which then wakes the subscription.
@@ -55,6 +57,12 @@ func (s *Subscription) histories(ctx context.Context) (more bool, err error) {
 
 // history delivers one chunk from the log, and joins the hub when it has reached it.
 func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err error) {
+	switch waiting, late := p.fetch.Waiting(); {
+	case late != nil:
+		return false, p.failure(late)
+	case waiting:
+		return false, nil
+	}
 	start := p.shard.View().Start
 	if p.replay.page != nil || p.next < start.Offset && p.shard.Compacted() && !s.feed {
 		return true, s.replayRelocated(ctx, p)
@@ -62,6 +70,19 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	if p.next < start.Offset || p.seq < start.Sequence { // a trim may begin the log inside a batch
 		s.gap(p, p.next, start.Offset, wire.GapRetention)
 		p.seq = max(p.seq, start.Sequence)
+		p.seeks = p.isArchived()
+	}
+	if p.seeks {
+		err := p.find()
+		if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
+			return false, nil
+		}
+		if errors.Is(err, storage.ErrDropped) {
+			return true, nil // retention passed us: the new start is in the view
+		}
+		if err != nil {
+			return false, p.failure(host.ReadError(err))
+		}
 	}
 	hub := p.shard.Hub()
 	if p.seq >= hub.Sequence() {
@@ -81,6 +102,9 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	c := chunks.Get().(*chunk)
 	defer c.recycle() // the lane copies what is written to it
 	stored, err := p.shard.Read(c.buf[:], p.seq, min(s.throttle.bytes, cmp.Or(p.readBytes, readChunk)))
+	if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
+		return false, nil
+	}
 	switch {
 	case errors.Is(err, storage.ErrDropped):
 		return true, nil // retention passed us: the new start is in the view
@@ -89,15 +113,20 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 		p.seq = gap.ToSequence
 		return true, nil
 	case err != nil:
-		if e := hub.Err(); e != nil {
-			return false, e
-		}
-		return false, host.ReadError(err)
+		return false, p.failure(host.ReadError(err))
 	case ctx.Err() != nil: // the chunk may have records from after the end of a grant
 		return false, ctx.Err()
 	}
 	s.examine(p, c, stored)
 	return true, s.deliverStored(p, c)
+}
+
+// failure returns the error that ends the subscription after a failed read. The shard's end explains more.
+func (p *part) failure(err *code.Error) error {
+	if ended := p.shard.Hub().Err(); ended != nil {
+		return ended
+	}
+	return err
 }
 
 // deliverStored sends an examined chunk: runs of batches as stored, and slices of batches that the

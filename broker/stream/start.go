@@ -4,10 +4,13 @@ package stream
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -94,6 +97,7 @@ func (s *Subscription) startHistory(ctx context.Context, x *part, st wire.Start,
 // log's start. Earlier deletions do not concern it.
 func (x *part) startFresh(ctx context.Context, from uint64, start shard.LogStart) error {
 	x.seq, x.next, x.replay.since = start.Sequence, start.Offset, start
+	x.seeks = x.isArchived() // a trim in the store leaves the start's sequence at that of a whole object
 	if !x.shard.Compacted() || from >= start.Offset {
 		return nil
 	}
@@ -126,18 +130,39 @@ func (s *Subscription) seek(x *part) error {
 		}
 		return nil
 	}
-	live := x.shard.Hub().Position()
-	if x.next >= live.Offset {
-		x.seq = live.Sequence
+	if v := x.shard.View(); x.next < v.LocalStart().Offset {
+		// A Kafka fetch opens its partitions one by one, so the store is left to the first read.
+		x.seq, x.seeks = v.Start.Sequence, true
 		return nil
 	}
-	seq, err := x.shard.Find(x.next)
+	err := x.find()
+	if _, archived := errors.AsType[*tierread.Pending](err); archived { // its file was deleted just now
+		x.seq, x.seeks = x.shard.View().Start.Sequence, true
+		return nil
+	}
 	if err != nil {
 		return host.ReadError(err)
 	}
-	x.seq = min(seq, live.Sequence)
 	return nil
 }
+
+// find moves seq to the batch of the next offset, with the errors of [host.Shard.Find].
+func (x *part) find() error {
+	live := x.shard.Hub().Position()
+	seq := live.Sequence
+	if x.next < live.Offset {
+		found, err := x.shard.Find(x.next)
+		if err != nil {
+			return err
+		}
+		seq = min(seq, found)
+	}
+	x.seq, x.seeks = seq, false
+	return nil
+}
+
+// isArchived reports whether the part's next batch is in the object store alone.
+func (x *part) isArchived() bool { return x.seq < x.shard.View().LocalStart().Sequence }
 
 // earliestTime precedes every possible append time. A smaller start time must be seconds or
 // milliseconds mistaken for microseconds.
@@ -151,12 +176,32 @@ func CheckTime(at uint64, now time.Time) error {
 	return nil
 }
 
+// fetchStartTimes waits for the objects in which the parts that start at a time must search. The fetches
+// of all shards run concurrently, whereas the parts are started one by one.
+func fetchStartTimes(ctx context.Context, parts []Part) error {
+	waiting := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool {
+		return p.Start.Kind != wire.StartTime || !p.Shard.View().Tiered()
+	})
+	_, err := tierread.Await(ctx, nil, func() (_ struct{}, last error) {
+		waiting = slices.DeleteFunc(waiting, func(p Part) bool {
+			_, err := p.Shard.FindTime(int64(p.Start.At))
+			_, pending := errors.AsType[*tierread.Pending](err)
+			if pending {
+				last = err
+			}
+			return !pending // the start reports any other error
+		})
+		return struct{}{}, last
+	})
+	return err
+}
+
 func (s *Subscription) startTime(ctx context.Context, x *part, at uint64, now time.Time) error {
 	if err := CheckTime(at, now); err != nil {
 		return err
 	}
 	t := int64(at)
-	offset, err := x.shard.FindTime(t)
+	offset, err := tierread.Await(ctx, nil, func() (uint64, error) { return x.shard.FindTime(t) })
 	if err != nil {
 		return host.ReadError(err)
 	}

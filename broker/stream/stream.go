@@ -4,7 +4,8 @@
 // switches to live batches without a gap or repeat. A slow subscriber never blocks a publisher.
 //
 // History is read in the broker's [historypool.Pool]. A subscription never blocks on the pool, because
-// its other shards may be live, and it holds no slot while it writes.
+// its other shards may be live, and it holds no slot while it writes. Nor does it block on the object
+// store: a part that needs a fetch is left out until that has ended.
 package stream
 
 import (
@@ -15,6 +16,7 @@ import (
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -58,6 +60,9 @@ type part struct {
 	kafka bool // Part.ForKafka
 	// readBytes is the size of the next read of the log, if records are too small for a whole readChunk.
 	readBytes int
+	// seeks is set if seq may be far before the batch of next, which only the object store can tell.
+	seeks bool
+	fetch tierread.Waiter
 
 	replay replay
 }
@@ -112,6 +117,9 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 			return nil, nil, err
 		}
 		return s, ok, nil
+	}
+	if err := fetchStartTimes(ctx, parts); err != nil {
+		return nil, nil, err
 	}
 	ok := &wire.Subscribed{}
 	for _, p := range parts {

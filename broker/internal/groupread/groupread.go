@@ -5,6 +5,7 @@
 package groupread
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -40,7 +42,7 @@ func (g *Reader) Scan(x group.Scan, mark uint64) {
 		done.Scan = x
 		if err := g.readBatches(done, mark); err != nil {
 			done.Err = shardlog.ReadError(g.Log.Check(err))
-			if !errors.Is(err, storage.ErrDropped) { // the group then continues at the new log start
+			if !errors.Is(err, storage.ErrDropped) && !g.Tasks.Closing() { // after a drop, the group continues at the new start
 				g.Logger.Error("reading the log for a consumer group failed", "offset", x.From, "error", err)
 			}
 		}
@@ -51,16 +53,24 @@ func (g *Reader) Scan(x group.Scan, mark uint64) {
 // readBatches reads committed batches, starting at the scan's offset.
 func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	into.Next = into.Scan.From
-	seq, err := g.Log.Find(into.Scan.From)
+	if into.Scan.Group == nil { // the sweep for expired messages would download a whole backlog
+		into.Next = g.Log.SkipUnscheduled(into.Next)
+		if into.Next > into.Scan.From {
+			return nil
+		}
+	}
+	ctx := context.Background() // a wait for the store ends with the shard
+	seq, err := tierread.Await(ctx, nil, func() (uint64, error) { return g.Log.Find(into.Scan.From) })
 	if err != nil {
 		return err
 	}
-	l := g.Log.Load()
-	if l == nil {
+	if g.Log.Load() == nil {
 		return storage.ErrDropped
 	}
 	it := logread.New(logread.Source{
-		Read: func(seq, until uint64) ([]byte, error) { return l.Read(seq, until, scanBytes) },
+		Read: func(seq, until uint64) ([]byte, error) {
+			return tierread.Await(ctx, nil, func() ([]byte, error) { return g.Log.Read(nil, seq, until, scanBytes) })
+		},
 		OnGap: func(gap *storage.GapError) bool {
 			if gap.ToOffset > into.Next {
 				into.Lost = append(into.Lost, group.Span{From: max(gap.FromOffset, into.Next), To: gap.ToOffset})

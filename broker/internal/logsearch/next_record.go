@@ -9,6 +9,7 @@ import (
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire/batch"
 )
 
@@ -73,7 +74,7 @@ type recordSearch struct {
 func (r *recordSearch) step(ctx context.Context) error {
 	switch start := r.shard.View().Start.Offset; {
 	case r.next >= start:
-		return r.readLog()
+		return r.readLog(ctx)
 	case r.shard.Compacted():
 		return r.readRelocated(ctx)
 	default:
@@ -82,13 +83,13 @@ func (r *recordSearch) step(ctx context.Context) error {
 	}
 }
 
-func (r *recordSearch) readLog() error {
+func (r *recordSearch) readLog(ctx context.Context) error {
 	r.job.Wait()
-	sequence, err := r.shard.Find(r.next)
+	sequence, err := tierread.Await(ctx, r.job, func() (uint64, error) { return r.shard.Find(r.next) })
 	if err != nil {
 		return shardlog.ReadError(err)
 	}
-	chunk, err := r.shard.Read(nil, sequence, nextRecordRead)
+	chunk, err := tierread.Await(ctx, r.job, func() ([]byte, error) { return r.shard.Read(nil, sequence, nextRecordRead) })
 	if err != nil {
 		return shardlog.ReadError(err)
 	}

@@ -18,11 +18,10 @@ func (l *Log) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 	if b := l.Hot.Get(l.Opening, seq); b != nil {
 		return b, nil
 	}
-	log := l.Load()
-	if log == nil {
+	if l.Load() == nil {
 		return nil, storage.ErrDropped
 	}
-	b, err := log.ReadTo(buf, seq, seq+1, ReadOne)
+	b, err := l.Read(buf, seq, seq+1, ReadOne)
 	if err != nil {
 		return nil, Dropped(l.Check(err))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -78,7 +79,11 @@ func (c *Scan) Advance(log *Log, v *shard.View, visit func(batch.Batch) error) *
 			}
 		}
 	}
-	switch err := it.Err(); {
+	err := it.Err()
+	_, fetching := errors.AsType[*tierread.Pending](err)
+	switch {
+	case fetching: // the fetch continues, and the lock is free meanwhile
+		return Scanning()
 	case errors.Is(err, storage.ErrDropped), errors.Is(err, logread.ErrNoBatch), errors.Is(err, ErrClosing):
 		return Scanning() // the next request has a newer view, or another shard
 	case err != nil:

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shardlog is an open shard's log as its readers use it. A [Log] caches single batches,
-// creates the jobs that read its history, and records the damage that any read finds. A [Scan] visits a
-// whole log in slices of time, on the goroutines of the requests that need its result.
+// Package shardlog is an open shard's log as its readers use it. A [Log] reads the files and
+// the object store, caches single batches, creates the jobs that read its history, and records the damage
+// that any read finds. A [Scan] visits a whole log in slices of time, on the goroutines of the requests
+// that need its result.
 package shardlog
 
 import (
@@ -15,6 +16,7 @@ import (
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -60,6 +62,9 @@ type Log struct {
 	Tenant  string            // of the log
 	Quit    <-chan struct{}   // closed when the shard ends
 	Clock   func() time.Time
+	// Archive reads the rows of View's manifest. Both may be unset if the log is never tiered.
+	Archive tierread.Archive
+	View    *atomic.Pointer[shard.View]
 
 	Damage *atomic.Pointer[storage.CorruptError] // first damage found; shared with the replica, if any
 	// OnDamage has the replica report and repair the damage, and reports whether another replica could
@@ -91,16 +96,6 @@ func (l *Log) Check(err error) error {
 // Repaired records that the damage is gone.
 func (l *Log) Repaired() { l.damagedAt.Store(nil) }
 
-// Find returns the sequence of the batch that holds offset.
-func (l *Log) Find(offset uint64) (uint64, error) {
-	log := l.Load()
-	if log == nil {
-		return 0, nil
-	}
-	seq, err := log.FindOffset(offset)
-	return seq, l.Check(err)
-}
-
 // Job returns a job for work on the log's history. Its waits end with the shard.
 func (l *Log) Job(class historypool.Class) *historypool.Job {
 	return l.History.Blocking(l.Tenant, class, l.Quit)
@@ -113,7 +108,7 @@ func (l *Log) ReadChunk(seq, until uint64) ([]byte, error) {
 	case <-l.Quit:
 		return nil, ErrClosing
 	default:
-		return l.Load().Read(seq, until, chunkBytes)
+		return l.Read(nil, seq, until, chunkBytes)
 	}
 }
 
@@ -132,7 +127,7 @@ func (l *Log) SegmentStart(sequence uint64) uint64 {
 }
 
 // IndexBatches iterates over a range to build an index. It skips batches that retention deletes
-// meanwhile. The caller must end the job.
+// meanwhile. The caller must end the job. Tiered logs have no such indexes.
 func (l *Log) IndexBatches(job *historypool.Job, from, until uint64) *logread.Iterator {
 	start := func() uint64 { return l.Load().State().StartSequence }
 	return logread.New(logread.Source{Read: l.ReadChunk, Start: start, Job: job}, from, until)

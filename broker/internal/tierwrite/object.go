@@ -123,11 +123,7 @@ func (x *indexer) finish(name tier.Name) *object {
 		FirstAppendTime: sum.FirstTime, LastAppendTime: sum.LastTime, MaxTimestamp: x.times.MaxMillis(),
 		SegmentBytes: sum.Size, IndexBytes: int64(len(indexes)), Scheduled: x.scheduled,
 	}
-	times := x.times.Encode(name.Log, name.Shard, storage.SegmentInfo{
-		BaseSequence: row.FromSequence, NextSequence: row.ToSequence, BaseOffset: row.FromOffset, NextOffset: row.ToOffset,
-		Generation:     row.Generation, // the uploader's, so that a reader needs only the row
-		LastAppendTime: row.LastAppendTime, Bytes: row.SegmentBytes,
-	})
+	times := x.times.Encode(name.Log, name.Shard, row)
 	row.TimeIndexBytes = int64(len(times))
 	return &object{row: row, indexes: append(indexes, times...)}
 }

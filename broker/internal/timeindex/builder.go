@@ -2,10 +2,7 @@
 
 package timeindex
 
-import (
-	"margay.dev/storage"
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // Builder builds the time index of a sealed segment for its object in a store. The zero value is
 // ready for use.
@@ -26,8 +23,8 @@ func (b *Builder) MaxMillis() int64 {
 	return max(b.segment.total.Original.MaxMillis, b.segment.total.Relocated.MaxMillis)
 }
 
-// Encode returns the index in the format of its file. A reader needs the same info to decode it.
-func (b *Builder) Encode(id batch.LogID, shard uint32, info storage.SegmentInfo) []byte {
+// Encode returns the index in the format of its file. row describes the segment.
+func (b *Builder) Encode(id batch.LogID, shard uint32, row batch.TierRow) []byte {
 	f := files{id: id, shard: shard}
-	return f.encode(info, b.segment.blocks)
+	return f.encode(infoOf(row), b.segment.blocks)
 }

@@ -6,7 +6,8 @@
 // block and segment. A search reads only the blocks that could hold a better record than it has.
 //
 // Searches build the [Index], so appends do no work for it. The blocks of a sealed segment are kept in
-// a file next to it. Memory holds one summary per segment, and the blocks of the newest one.
+// a file next to it. Memory holds one summary per segment, and the blocks of the newest one. An
+// uploaded segment has its summary in its row, and its blocks in its object.
 package timeindex
 
 import (
@@ -16,6 +17,7 @@ import (
 
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -129,7 +131,7 @@ func (x *Index) eachBatch(ctx context.Context, from, until uint64, f func(batch.
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		return x.log.Read(seq, until)
+		return tierread.Await(ctx, x.job, func() ([]byte, error) { return x.log.Read(seq, until) })
 	}
 	defer x.job.End()
 	it := logread.New(logread.Source{Read: read, Job: x.job}, from, until)

@@ -48,7 +48,8 @@ type candidate struct {
 	bound       Match
 	relocated   bool
 	segment     *segmentIndex
-	from, until uint64 // sequences of a block
+	row         *batch.TierRow // replaces segment for one that is only in the store
+	from, until uint64         // sequences of a block
 }
 
 // Find returns the record that a query selects, if there is one. It first indexes the segments that it
@@ -80,10 +81,16 @@ func (s *search) run(ctx context.Context) error {
 	s.index.forgetDeleted(infos[0].BaseSequence)
 	// If offsets rise through the log, the first match ends the search, and the rest needs no index yet.
 	inOrder := !s.Largest && s.Relocated == nil
-	var candidates []candidate
+	candidates := s.archivedCandidates(infos[0].BaseSequence)
 	for i, info := range infos {
 		if info.NextSequence <= s.StartSequence || info.BaseSequence >= s.Mark {
 			continue
+		}
+		if inOrder {
+			if err := s.visit(ctx, candidates, s.searchSegment); err != nil || s.found {
+				return err
+			}
+			candidates = candidates[:0]
 		}
 		segment, err := s.index.extend(ctx, info, i+1 < len(infos), s.Mark)
 		if err != nil {
@@ -92,12 +99,6 @@ func (s *search) run(ctx context.Context) error {
 		candidates = s.consider(candidates, &segment.total, candidate{segment: segment})
 		if s.Relocated != nil {
 			candidates = s.consider(candidates, &segment.total, candidate{segment: segment, relocated: true})
-		}
-		if inOrder {
-			if err := s.visit(ctx, candidates, s.searchSegment); err != nil || s.found {
-				return err
-			}
-			candidates = candidates[:0]
 		}
 	}
 	return s.visit(ctx, candidates, s.searchSegment)
@@ -128,13 +129,13 @@ func (s *search) visit(ctx context.Context, candidates []candidate, f func(conte
 }
 
 func (s *search) searchSegment(ctx context.Context, c candidate) error {
-	blocks, err := s.index.blocksOf(ctx, c.segment)
+	blocks, end, err := s.blocksOf(ctx, c)
 	if err != nil {
 		return err
 	}
 	var candidates []candidate
 	for i := range blocks {
-		until := c.segment.next
+		until := end
 		if i+1 < len(blocks) {
 			until = blocks[i+1].Sequence
 		}
@@ -142,6 +143,16 @@ func (s *search) searchSegment(ctx context.Context, c candidate) error {
 		candidates = s.consider(candidates, &blocks[i], in)
 	}
 	return s.visit(ctx, candidates, s.searchBlock)
+}
+
+// blocksOf returns the blocks of a candidate's segment, and the sequence after them.
+func (s *search) blocksOf(ctx context.Context, c candidate) (blocks []block, end uint64, err error) {
+	if c.row != nil {
+		blocks, err = s.index.archivedBlocks(ctx, *c.row)
+		return blocks, c.row.ToSequence, err
+	}
+	blocks, err = s.index.blocksOf(ctx, c.segment)
+	return blocks, c.segment.next, err
 }
 
 func (s *search) searchBlock(ctx context.Context, c candidate) error {

@@ -63,16 +63,17 @@ const (
 	backlogWait = 100 * time.Millisecond
 )
 
-// Service is what the fetchers of all connections share. Only Timestamps may be nil.
+// Service is what the fetchers of all connections share. Only Timestamps and LocalStarts may be nil.
 type Service struct {
-	Catalog    *catalog.Catalog
-	Ends       Ends
-	Timestamps TimestampFinder
-	FetchBytes *memory.Fetch
-	Converter  *Converter
-	Sessions   SessionLimit
-	Skipped    prometheus.Counter // counts the lost or unreadable offsets that consumers pass
-	Report     protocol.Report
+	Catalog     *catalog.Catalog
+	Ends        Ends
+	Timestamps  TimestampFinder
+	LocalStarts LocalStartFinder
+	FetchBytes  *memory.Fetch
+	Converter   *Converter
+	Sessions    SessionLimit
+	Skipped     prometheus.Counter // counts the lost or unreadable offsets that consumers pass
+	Report      protocol.Report
 
 	abandoned abandonedLosses
 }

@@ -18,7 +18,7 @@ import (
 const (
 	offsetEarliest      = -2
 	offsetLargestTime   = -3 // since version 7
-	offsetEarliestLocal = -4 // since version 8; there is no remote storage, so it is the earliest
+	offsetEarliestLocal = -4 // since version 8
 )
 
 // findOffsets ignores the replica id, because every caller is a client.
@@ -32,6 +32,7 @@ func (fr *Fetcher) findOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) 
 		}
 	}
 	ends := fr.awaitEnds(ctx, r)
+	searches := fr.searchTiered(ctx, r)
 	out := kmsg.NewPtrListOffsetsResponse()
 	for _, asked := range r.Topics {
 		t, lookup := fr.user.Topic(asked.Topic, token.Subscribe, token.Manage)
@@ -46,8 +47,11 @@ func (fr *Fetcher) findOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) 
 				result.ErrorCode = errcode.InvalidRequest
 			case part.Timestamp < lowestTimestamp(r.Version):
 				result.ErrorCode = errcode.UnsupportedVersion
-			case part.Timestamp >= 0 || part.Timestamp == offsetLargestTime:
-				result.ErrorCode = fr.findTimestamp(ctx, t, part.Timestamp, &result)
+			case isSearch(part.Timestamp):
+				done := searches[control.ShardRef{Log: t.ID, Shard: uint32(part.Partition)}]
+				result.ErrorCode = fr.findTimestamp(ctx, t, part.Timestamp, done, &result)
+			case part.Timestamp == offsetEarliestLocal:
+				result.ErrorCode = fr.findLocalStart(ctx, t, &result)
 			case part.Timestamp == protocol.OffsetLatest && ends != nil:
 				end := ends[control.ShardRef{Log: t.ID, Shard: uint32(part.Partition)}]
 				result.ErrorCode = fr.reportEnd(ctx, t, end, r.Version, &result)
@@ -86,15 +90,27 @@ func (fr *Fetcher) findEnd(ctx context.Context, t catalog.Topic, end int64, out 
 	return 0
 }
 
+// isSearch reports whether a timestamp of ListOffsets selects a record by its own.
+func isSearch(millis int64) bool { return millis >= 0 || millis == offsetLargestTime }
+
+func (fr *Fetcher) search(ctx context.Context, shard control.ShardRef, millis int64) timeSearch {
+	query := control.TimeQuery{Millis: max(millis, 0), Largest: millis == offsetLargestTime}
+	match, found, err := fr.Timestamps.FindTimestamp(ctx, shard, query)
+	return timeSearch{match: match, found: found, err: err}
+}
+
 // findTimestamp sets the offset and timestamp of the first record at or after a time, or of the first
-// with the largest timestamp. If there is none, both stay -1. It returns the error code.
-func (fr *Fetcher) findTimestamp(ctx context.Context, t catalog.Topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
+// with the largest timestamp. If there is none, both stay -1. search is nil unless that has been done. It
+// returns the error code.
+func (fr *Fetcher) findTimestamp(ctx context.Context, t catalog.Topic, millis int64, search *timeSearch, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
 	if fr.Timestamps == nil {
 		return errcode.UnsupportedForMessageFormat
 	}
 	shard := control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)}
-	query := control.TimeQuery{Millis: max(millis, 0), Largest: millis == offsetLargestTime}
-	match, found, err := fr.Timestamps.FindTimestamp(ctx, shard, query)
+	if search == nil {
+		search = new(fr.search(ctx, shard, millis))
+	}
+	err := search.err
 	if err == nil {
 		// The search bypasses ingress. This checks the token, and that no newer leader has more records.
 		_, err = fr.user.Link.Offsets(ctx, t.ID, shard.Shard)
@@ -102,8 +118,8 @@ func (fr *Fetcher) findTimestamp(ctx context.Context, t catalog.Topic, millis in
 	if err != nil {
 		return protocol.PartitionError(err).Code
 	}
-	if found {
-		out.Offset, out.Timestamp = int64(match.Offset), match.Millis
+	if search.found {
+		out.Offset, out.Timestamp = int64(search.match.Offset), search.match.Millis
 	}
 	return 0
 }
