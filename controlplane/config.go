@@ -53,6 +53,12 @@ type Config struct {
 	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,
 	// the API reports all usage as unknown.
 	Measure func(context.Context) *brokerapi.Measurements
+	// Tier has the broker examine or claim its store, within a bounded time. If it is not set, logs cannot
+	// become tiered.
+	Tier func(context.Context, brokerapi.TierOrder) brokerapi.TierReport
+	// PrivateTier reports that no other node can reach the store. The node then cannot become a cluster
+	// while a log is tiered.
+	PrivateTier bool
 	// MemberAddress and Invited enable invitations. MemberAddress returns the host:port that the
 	// node's instance will have in a cluster, or why the node cannot become one. Invited is called
 	// after the response to an invitation; the node is then to stop and call [Server.Found].

@@ -44,11 +44,27 @@ func (s *Server) firstMember(ctx context.Context) (store.NamedMember, error) {
 	if m := s.founder(); m.ID != "" { // earlier tokens have its address
 		return store.NamedMember{Name: s.cfg.Node, Member: m}, nil
 	}
+	if name := s.privatelyTiered(); name != "" {
+		return store.NamedMember{}, code.New(code.Conflict, "this node cannot become a cluster: %s is tiered to its data directory: "+
+			"stop the node, copy tier/ to a shared store, and set tier.url", name)
+	}
 	address, err := s.cfg.MemberAddress(ctx)
 	if err != nil {
 		return store.NamedMember{}, code.New(code.Conflict, "this node cannot become a cluster: %w", err)
 	}
 	return store.NamedMember{Name: s.cfg.Node, Member: store.Member{ID: newMemberID(), Address: address}}, nil
+}
+
+// privatelyTiered returns the name of a log whose objects another leader could not read, or "".
+func (s *Server) privatelyTiered() (name string) {
+	s.store.Cached(func(st *store.State) {
+		for n, id := range st.Names {
+			if s.cfg.PrivateTier && st.Logs[id].Tiered {
+				name = max(name, n.String()) // the same one in every response
+			}
+		}
+	})
+	return name
 }
 
 // BeginFounding makes [Server.Found] due without an invitation. It needs [Config.MemberAddress].

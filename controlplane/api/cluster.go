@@ -34,6 +34,11 @@ type catalogConfirmer interface {
 	ConfirmCatalog(ctx context.Context) error
 }
 
+// tierClaimer is a [Cluster] whose brokers may have a store for tiered logs.
+type tierClaimer interface {
+	ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error)
+}
+
 type itemsOutput[T any] struct{ Body control.Items[T] }
 
 func items[T any](all []T) *itemsOutput[T] {
@@ -91,6 +96,12 @@ func (a *API) registerCluster() {
 	if confirmer, ok := c.(catalogConfirmer); ok {
 		confirm := op("confirm-catalog", http.MethodPost, control.CatalogPath+"/confirm", "End the warning that the catalog was lost or rolled back")
 		registerAction(a, confirm, func(ctx context.Context, _ *struct{}) error { return confirmer.ConfirmCatalog(ctx) })
+	}
+	if claimer, ok := c.(tierClaimer); ok {
+		claim := op("claim-tier", http.MethodPost, control.TierClaimPath, "Make the cluster the owner of the store for tiered streams")
+		registerResult(a, claim, func(ctx context.Context, in *payload[control.TierClaimRequest]) (control.TierClaim, error) {
+			return claimer.ClaimTier(ctx, in.Body)
+		})
 	}
 	a.registerMoves(c, op)
 	a.registerOverview(c)

@@ -30,6 +30,8 @@ type Service struct {
 	// Grow is like [catalog.Logs.Update] for a change that may add shards. If it is nil, such a change
 	// is refused.
 	Grow func(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error)
+	// CheckTier returns why no log can become tiered now, or nil. If it is nil, tiering is refused.
+	CheckTier func(context.Context) error
 }
 
 // Create creates a log or returns an identical one. If the name is taken otherwise, it returns
@@ -52,6 +54,11 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
 	if len(problems) > 0 {
 		return control.Log{}, false, refuse(code.BadRequest, "invalid "+preset+" settings", problems)
+	}
+	if want.Tiered {
+		if err := s.AdmitTiered(ctx, catalog.NameOf(&want)); err != nil {
+			return control.Log{}, false, err
+		}
 	}
 	want.OneCopy = oneCopy
 	want.ID, want.CreatedAt = batch.NewLogID(), s.Wall().UTC()
@@ -108,7 +115,7 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 		}
 		update = s.Grow
 	}
-	l, err := update(ctx, n, version, func(l *control.Log) error {
+	change := func(l *control.Log) error {
 		if err := is(preset)(l); err != nil {
 			return err
 		}
@@ -119,8 +126,34 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			l.OneCopy = l.Replicas == 1
 		}
 		return nil
-	})
+	}
+	if patch.Tiered != nil && *patch.Tiered {
+		// An invalid change is reported before any fault of the store.
+		l, err := s.Store.Log(ctx, n)
+		if err == nil {
+			err = change(&l)
+		}
+		if err == nil {
+			err = s.AdmitTiered(ctx, n)
+		}
+		if err != nil {
+			return control.Log{}, Coded(err)
+		}
+	}
+	l, err := update(ctx, n, version, change)
 	return l, Coded(err)
+}
+
+// AdmitTiered returns why the log with a name cannot become tiered. It returns nil if the log is tiered
+// already, so that programs can repeat their requests while the store is down.
+func (s *Service) AdmitTiered(ctx context.Context, n catalog.Name) error {
+	if l, err := s.Store.Log(ctx, n); err == nil && l.Tiered {
+		return nil
+	}
+	if s.CheckTier == nil {
+		return code.New(code.Unsupported, "tier %s: this control plane knows no store", n)
+	}
+	return Coded(s.CheckTier(ctx))
 }
 
 // Delete deletes a log; version as in Update.

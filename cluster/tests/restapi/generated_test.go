@@ -275,6 +275,11 @@ func (d *driver) driveCluster() {
 		d.cluster.Stop(d.cluster.Add())
 	}
 	d.run("%s", moves)
+	if d.cluster == nil {
+		d.run("200 claim-tier {}")
+	} else {
+		d.run("400 claim-tier {}") // its brokers have no store
+	}
 	if _, ok := d.operations["create-invitation"]; ok { // a valid one would restart the node
 		d.run(`
 			400 create-invitation {"count":101}

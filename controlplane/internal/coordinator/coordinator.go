@@ -39,6 +39,9 @@ type Coordinator struct {
 	// AwaitLocal waits until the broker of a single node has applied a version of the catalog. It must be
 	// set before the first use, if at all.
 	AwaitLocal func(ctx context.Context, version uint64)
+	// LocalTier has the broker of a single node carry out an order. It must be set before the first use,
+	// if at all.
+	LocalTier func(context.Context, brokerapi.TierOrder) brokerapi.TierReport
 	// Voters returns the ids of the joined nodes that vote on the catalog. It must be set before the
 	// first use, if at all.
 	Voters func() []string
@@ -53,6 +56,7 @@ type Coordinator struct {
 	blocked atomic.Bool // the last round of elections could not be stored
 
 	measurements *measurements
+	tier         *tierOrders
 
 	mu      sync.Mutex
 	reports map[string]report
@@ -75,7 +79,7 @@ func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coordinator {
 	return &Coordinator{
 		store: s, log: log, local: local, started: time.Now(), reports: map[string]report{}, heard: make(chan struct{}),
-		measurements: newMeasurements(), denials: map[string]string{}, Formats: control.SupportedFormats(0),
+		measurements: newMeasurements(), tier: newTierOrders(), denials: map[string]string{}, Formats: control.SupportedFormats(0),
 	}
 }
 

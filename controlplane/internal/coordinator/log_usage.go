@@ -29,7 +29,8 @@ type usageSum struct {
 	shards, measured, current, withKeys          int
 	bytes, liveBytes, records, keys, depth, dead int64
 	rates                                        [4]float64
-	scattered                                    bool
+	scattered, tiered                            bool
+	remoteBytes, backlogBytes                    int64
 	oldest                                       time.Time
 	cause                                        string // why the first shard that is not current did not report
 }
@@ -53,6 +54,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
 		t.scattered = t.scattered || u.Scattered
+		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
 		if u.Keys != nil {
 			t.keys, t.withKeys = t.keys+*u.Keys, t.withKeys+1
 		}
@@ -61,6 +63,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		}
 	}
 	l := s.Logs[id]
+	t.tiered = t.tiered || l.Tiered
 	name := l.FullName()
 	for _, r := range s.known.brokers {
 		if r.round >= s.round {
@@ -106,6 +109,9 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	}
 	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
 	u.Scattered = t.scattered
+	if t.tiered || t.remoteBytes > 0 { // a restored catalog may not know that the log is tiered
+		u.RemoteBytes, u.BacklogBytes = new(t.remoteBytes), new(t.backlogBytes)
+	}
 	if preset == control.PresetCache && t.withKeys == t.measured && !t.scattered { // or a key counts in several shards
 		u.Keys = new(t.keys)
 	}

@@ -136,6 +136,12 @@ func addStatus(sum, s *control.Status) {
 	sum.Connections += s.Connections
 	sum.Subscriptions += s.Subscriptions
 	sum.QueuedBytes += s.QueuedBytes
+	if s.Tier != nil {
+		sum.Tier = cmp.Or(sum.Tier, &control.StatusTier{Store: s.Tier.Store})
+		sum.Tier.RemoteBytes += s.Tier.RemoteBytes
+		sum.Tier.BacklogBytes += s.Tier.BacklogBytes
+		sum.Tier.BacklogAge = max(sum.Tier.BacklogAge, s.Tier.BacklogAge)
+	}
 
 	t, u := &sum.Totals, &s.Totals
 	t.Publishes += u.Publishes

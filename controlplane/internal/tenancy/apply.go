@@ -29,6 +29,11 @@ type ApplyOptions struct {
 // Apply creates and updates the resources of a manifest. It validates all of them first. It then
 // commits everything but the logs at once, and each log separately.
 func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions) (control.Diff, error) {
+	if !o.DryRun {
+		if err := s.admitTiered(ctx, m, o.Tenant); err != nil {
+			return control.Diff{}, err
+		}
+	}
 	var p *plan
 	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
 		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
@@ -65,6 +70,24 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 		s.awaitBrokers(ctx)
 	}
 	return p.diff(), nil
+}
+
+// admitTiered checks the store if the manifest enables tiering. The log's own step would do so too, but
+// only after the manifest was applied in part. A manifest that names a forbidden tenant is refused later.
+func (s *Service) admitTiered(ctx context.Context, m *control.Manifest, only string) error {
+	for _, t := range m.Tenants {
+		for _, n := range t.Namespaces {
+			for _, l := range n.Streams {
+				if l.Tiered == nil || !*l.Tiered || only != "" && t.Name != only {
+					continue
+				}
+				if err := s.Logs.AdmitTiered(ctx, catalog.Name{Tenant: t.Name, Namespace: n.Name, Name: l.Name}); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func (s *step) auditEntry(ctx context.Context) (e control.AuditEntry) {

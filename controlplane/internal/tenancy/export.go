@@ -80,6 +80,10 @@ func specOf(l *control.Log) control.LogSpec {
 	if l.Keep == control.KeepNewest {
 		spec.TTL = new(control.Duration(l.TTL)) // the document omits a zero
 	}
+	if l.Tiered {
+		// The document omits zeros. Without the age, a log that is created from the spec would get the default.
+		spec.LocalMaxAge, spec.LocalMaxBytes = new(control.Duration(l.LocalMaxAge)), new(l.LocalMaxBytes)
+	}
 	return spec
 }
 

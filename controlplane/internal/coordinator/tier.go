@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// The control plane has no access to the store of tiered logs. It puts an order into the receipts of the
+// brokers' heartbeats, and reads the results from their later heartbeats.
+
+const (
+	// tierWait bounds the wait for the results of one order. It exceeds a broker's own wait for its store.
+	tierWait = 6 * time.Second
+	// tierPassLife is how long a passed check admits further logs, so that a manifest's logs share one.
+	tierPassLife = 2 * time.Second
+)
+
+// tierOrders holds the one order that an instance has in flight.
+type tierOrders struct {
+	slot    chan struct{} // held by the request that gives orders
+	passed  time.Time     // end of the latest check, if it passed; guarded by slot
+	current atomic.Pointer[tierOrder]
+}
+
+type tierOrder struct {
+	brokerapi.TierOrder
+	brokers []string
+}
+
+// tierOutcome is one broker's result.
+type tierOutcome struct {
+	brokerapi.TierResult
+	broker, store string
+}
+
+func newTierOrders() *tierOrders { return &tierOrders{slot: make(chan struct{}, 1)} }
+
+func (t *tierOrders) orderFor(broker string) *brokerapi.TierOrder {
+	if o := t.current.Load(); o != nil && slices.Contains(o.brokers, broker) {
+		return &o.TierOrder
+	}
+	return nil
+}
+
+func (t *tierOrders) acquire(ctx context.Context) (release func(), err error) {
+	select {
+	case t.slot <- struct{}{}:
+		return func() { <-t.slot }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// CheckTier returns an error unless the format version permits tiered logs, and every live broker can use
+// the same store. A broker that is down does not prevent tiering: its status reports a fault later.
+func (c *Coordinator) CheckTier(ctx context.Context) error {
+	release, err := c.tier.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if time.Since(c.tier.passed) < tierPassLife {
+		return nil
+	}
+	const action = "enable tiering"
+	brokers, err := c.tierBrokers(ctx, action)
+	if err != nil {
+		return err
+	}
+	if err := tierFaults(action, c.orderTier(ctx, brokers, brokerapi.TierOrder{})); err != nil {
+		return err
+	}
+	// The tiered log may be a new cluster's first.
+	err = c.store.Transact(store.WithIntent(ctx, nil), func(tx *store.Tx) error {
+		if c.local == nil && c.formatForLog(tx) >= control.FormatTiering {
+			return nil
+		}
+		return c.requireFormat(tx.State, control.FormatTiering, "tiering")
+	})
+	if err == nil {
+		c.tier.passed = time.Now()
+	}
+	return err
+}
+
+// ClaimTier makes the cluster the owner of its brokers' store.
+func (c *Coordinator) ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error) {
+	release, err := c.tier.acquire(ctx)
+	if err != nil {
+		return control.TierClaim{}, err
+	}
+	defer release()
+	const action = "claim the store"
+	brokers, err := c.tierBrokers(ctx, action)
+	if err != nil {
+		return control.TierClaim{}, err
+	}
+	// Only the first broker ever writes the claim, and only if no broker sees one. If each has a private
+	// directory at the same path, the others then stay unclaimed, and a failover cannot strand objects.
+	outcomes := c.orderTier(ctx, brokers, brokerapi.TierOrder{})
+	if !slices.ContainsFunc(outcomes, func(o tierOutcome) bool { return o.Owned }) {
+		outcomes = c.orderTier(ctx, brokers[:1], brokerapi.TierOrder{Claim: true, Force: req.Force})
+		if outcomes[0].Problem == "" && len(brokers) > 1 {
+			outcomes = c.orderTier(ctx, brokers, brokerapi.TierOrder{})
+		}
+	}
+	if err := tierFaults(action, outcomes); err != nil {
+		return control.TierClaim{}, err
+	}
+	return control.TierClaim{Store: outcomes[0].store, Brokers: brokers}, nil
+}
+
+// tierBrokers returns the live brokers in order of name, if there are any and all name the same store.
+func (c *Coordinator) tierBrokers(ctx context.Context, action string) (brokers []string, err error) {
+	if c.local == nil {
+		c.awaitExpected(ctx)
+	}
+	var live fleet
+	err = c.store.View(ctx, func(st *store.State) error {
+		if c.local != nil {
+			brokers = slices.Collect(maps.Keys(st.Nodes))
+			return c.requireFormat(st, control.FormatTiering, "tiering")
+		}
+		v := c.formatView(st)
+		live = v.live
+		if len(live) == 0 {
+			return code.New(code.Unavailable, "%s: no broker is up", action)
+		}
+		if v.status().Version >= control.FormatTiering {
+			return nil
+		}
+		return c.requireFormat(st, control.FormatTiering, "tiering")
+	})
+	if err != nil || c.local != nil {
+		return brokers, err
+	}
+	brokers = slices.Sorted(maps.Keys(live))
+	return brokers, checkSameStore(action, brokers, live)
+}
+
+func checkSameStore(action string, brokers []string, live fleet) error {
+	without := slices.DeleteFunc(slices.Clone(brokers), func(name string) bool { return live[name].Tier != nil })
+	if len(without) > 0 {
+		return code.New(code.Unsupported, "%s: tier.url is not set on %s: give every broker the same store, and run `margay tier claim`",
+			action, strings.Join(without, ", "))
+	}
+	first := live[brokers[0]].Tier.Store
+	for _, name := range brokers {
+		if other := live[name].Tier.Store; other != first {
+			return code.New(code.Conflict, "%s: tier.url is %s on %s, and %s on %s: give every broker the same store",
+				action, first, brokers[0], other, name)
+		}
+	}
+	return nil
+}
+
+// orderTier returns an outcome for each of the brokers, in their order. The caller holds the slot.
+func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order brokerapi.TierOrder) []tierOutcome {
+	order.ID = rand.Text()
+	reports := map[string]*brokerapi.TierReport{}
+	switch {
+	case c.local == nil:
+		c.tier.current.Store(&tierOrder{order, brokers})
+		defer c.tier.current.Store(nil)
+		c.awaitBrokers(ctx, tierWait, func(r report, up bool) bool {
+			if !up || !slices.Contains(brokers, r.Node) {
+				return true
+			}
+			reports[r.Node] = r.Tier
+			_, done := resultOf(r.Tier, order.ID)
+			return done
+		})
+	case c.LocalTier != nil:
+		reports[brokers[0]] = new(c.LocalTier(ctx, order))
+	}
+	outcomes := make([]tierOutcome, len(brokers))
+	for i, name := range brokers {
+		outcomes[i].broker = name
+		if result, done := resultOf(reports[name], order.ID); done {
+			outcomes[i].TierResult, outcomes[i].store = result, reports[name].Store
+		} else {
+			outcomes[i].Problem = "did not report on its store in time"
+		}
+	}
+	return outcomes
+}
+
+func resultOf(r *brokerapi.TierReport, id string) (brokerapi.TierResult, bool) {
+	if r != nil {
+		for _, result := range r.Results {
+			if result.ID == id {
+				return result, true
+			}
+		}
+	}
+	return brokerapi.TierResult{}, false
+}
+
+// tierFaults returns an error that gives each distinct problem once, with the brokers that have it.
+func tierFaults(action string, outcomes []tierOutcome) error {
+	having := map[string][]string{}
+	owned := 0
+	for _, o := range outcomes {
+		if o.Problem != "" {
+			having[o.Problem] = append(having[o.Problem], o.broker)
+		}
+		if o.Owned {
+			owned++
+		}
+	}
+	if len(having) == 0 {
+		return nil
+	}
+	var faults []string
+	for _, problem := range slices.Sorted(maps.Keys(having)) {
+		faults = append(faults, fmt.Sprintf("%s: %s", strings.Join(having[problem], ", "), problem))
+	}
+	if owned > 0 && owned < len(outcomes) {
+		faults = append(faults, "other brokers see the claim, so check that all reach the same bucket or shared directory")
+	}
+	// Not a retryable code: clients would hide the reason until their timeout.
+	return code.New(code.Conflict, "%s: %s", action, strings.Join(faults, "; "))
+}
