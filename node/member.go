@@ -167,6 +167,9 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	for _, l := range n.listeners {
 		l.register(&registration)
 	}
+	if n.tier.checker != nil {
+		registration.Tier = n.tier.checker
+	}
 	if m.Dialer != nil {
 		registration.Dial = m.Dialer.DialContext
 	}

@@ -79,6 +79,7 @@ type Config struct {
 	TLS       TLS
 	Cluster   *Cluster // nil for a single node
 	Kafka     *Kafka   // nil to serve no Kafka clients
+	Tier      Tier
 	// Membership, if set, lets a node without Cluster invite others and join them.
 	Membership *Membership
 
@@ -150,6 +151,7 @@ type node struct {
 	registry  *prometheus.Registry
 	perLog    *prometheus.Registry // metrics of each log, which are too costly to gather for each status
 	health    *health
+	tier      tiering
 	id        storage.Identity
 	started   time.Time
 
@@ -209,6 +211,9 @@ func (n *node) defaults() {
 // open validates before it writes, so a busy port or a foreign catalog leaves the directory unchanged.
 func (n *node) open(ctx context.Context) error {
 	n.defaults()
+	if err := n.cfg.Tier.Validate(); err != nil {
+		return err
+	}
 	n.listeners = newListeners(n)
 	n.role = &standalone{node: n}
 	if n.cfg.Cluster != nil {
@@ -287,6 +292,9 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	}
 	for _, l := range n.listeners {
 		l.configure(&d, &cfg)
+	}
+	if err := n.openTier(&cfg); err != nil {
+		return err
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
@@ -380,6 +388,12 @@ func (n *node) serve(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
+	if n.tier.watched() {
+		g.Go(func() error {
+			n.tier.checker.Run(ctx)
+			return nil
+		})
+	}
 	for _, l := range n.listeners {
 		g.Go(func() error { return l.serve(brokerRuns) })
 	}
@@ -449,7 +463,7 @@ func (n *node) close() error {
 	if n.tcp != nil {
 		errs = append(errs, closed(n.tcp.Close()))
 	}
-	errs = append(errs, n.role.close())
+	errs = append(errs, n.role.close(), n.tier.close())
 	if n.dir != nil {
 		errs = append(errs, n.dir.Close())
 	}

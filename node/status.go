@@ -33,6 +33,7 @@ func (n *node) status() control.Status {
 	s.Disk.LostEntries, s.Disk.LostBytes = lost.Entries, lost.Bytes
 	s.Warnings = n.transactionWarnings()
 	s.Checks = append(s.Checks, n.retentionCheck()...)
+	n.addTierStatus(&s)
 	s.Verdict = verdict(s.Checks)
 	s.Format = n.formatStatus()
 	s.Shards = shardsOf(r)

@@ -18,11 +18,12 @@ type Config struct {
 	Advertise Endpoint `yaml:"advertise" flag:"advertise" unset:"listen" doc:"HOST or HOST:PORT that clients dial. For a wildcard listener, serve defaults to 127.0.0.1 and a broker to the first host in its certificate"`
 	TCP       bool     `yaml:"tcp" default:"true" doc:"Also accept clients over TLS on TCP (margay+tls://), for networks that block UDP"`
 	HTTP      Address  `yaml:"http" flag:"http" default:"127.0.0.1:7421" doc:"TCP address of the control plane, gateway, probes and metrics; port 0 takes a free one. Plain HTTP on a loopback address, TLS on any other. The default port of margay broker is 7423"`
-	MaxFormat int      `yaml:"max_format" flag:"max-format" default:"0" min:"0" max:"5" doc:"Highest format version to use. It holds the whole cluster back, which keeps the way to an earlier release open; 0 means the newest"`
+	MaxFormat int      `yaml:"max_format" flag:"max-format" default:"0" min:"0" max:"6" doc:"Highest format version to use. It holds the whole cluster back, which keeps the way to an earlier release open; 0 means the newest"`
 	Log       Log      `yaml:"log"`
 	Shutdown  Shutdown `yaml:"shutdown"`
 	Limits    Limits   `yaml:"limits"`
 	Storage   Storage  `yaml:"storage"`
+	Tier      Tier     `yaml:"tier"`
 	Session   Session  `yaml:"session"`
 	TLS       TLS      `yaml:"tls"`
 	Cluster   Cluster  `yaml:"cluster"`
@@ -44,7 +45,7 @@ type Shutdown struct {
 
 // Limits bound the resources that clients can use.
 type Limits struct {
-	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory and in_flight to fit"`
+	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory, in_flight and tier.cache to fit"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
 	ConnectionsPerAddress int      `yaml:"connections_per_address" default:"0" min:"0" max:"1000000" doc:"Maximum client connections from one IP address; 0 means no separate limit"`
 	Lanes                 int      `yaml:"lanes_per_connection" default:"4160" min:"8" max:"65536" doc:"Maximum lanes (frame streams) per connection: one for control, and one for each subscription and publisher"`
@@ -120,6 +121,7 @@ func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 	}
 	c.checkNetwork(fault)
 	c.Kafka.check(fault)
+	c.Tier.check(fault)
 	s, l := &c.Session, &c.Limits
 	if s.KeepAlive*2 > s.Idle {
 		fault("session.keepalive must be at most half of session.idle, or one lost packet ends a connection", nil, "session.keepalive", "session.idle")

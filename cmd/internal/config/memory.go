@@ -29,6 +29,7 @@ func (l *loader) fitMemory(c *Config) {
 	}
 	l.capDefault(&c.Storage.KeyMemory, mib/4<<20)
 	l.capDefault(&c.Storage.GroupMemory, mib/8<<20)
+	l.capDefault(&c.Tier.Cache, mib/8<<20)
 	l.capDefault(&c.Limits.InFlightConnection, max(mib/16<<20, c.Limits.Frame))
 	l.capDefault(&c.Limits.InFlight, max(mib/8<<20, c.Limits.InFlightConnection))
 }

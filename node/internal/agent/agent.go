@@ -54,9 +54,11 @@ type Config struct {
 	Stored func() ([]control.ShardRef, error) // lists the shards on disk
 	// RecordedFormat returns the format version in the data directory. It must not block.
 	RecordedFormat func() control.Format
-	Logger         *slog.Logger
-	Wall           func() time.Time
-	Dial           func(ctx context.Context, network, address string) (net.Conn, error)
+	// Tier is nil if the broker has no store for tiered logs.
+	Tier   Tier
+	Logger *slog.Logger
+	Wall   func() time.Time
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Broker is the source of an agent's reports. Its methods must be safe for concurrent use.

@@ -96,6 +96,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Saved: a.saved.Load(),
 		}
 		a.reportFormats(&r)
+		if a.cfg.Tier != nil {
+			r.Tier = a.cfg.Tier.Report()
+		}
 		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
@@ -116,6 +119,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			in.vouch(last, r.Applied) // in case changes are so frequent that one is always in flight
 			in.vouch(in.contact.Load(), r.Applied)
 			a.shareQuotas(receipt.Usage)
+			if receipt.Tier != nil && a.cfg.Tier != nil {
+				a.cfg.Tier.Submit(*receipt.Tier, a.wakeHeartbeats)
+			}
 		}
 		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			wait.Sleep(ctx, minHeartbeatGap) // checked below

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"strings"
+
+	"margay.dev/node"
+)
+
+// Tier holds the settings of the store for tiered streams.
+type Tier struct {
+	URL        string `yaml:"url" unset:"tier/ in a single node's data directory" doc:"Store for tiered streams: s3://BUCKET, s3://BUCKET/PREFIX, or file:///PATH of an existing directory that all brokers share"`
+	UploadRate Size   `yaml:"upload_rate" default:"128MiB" doc:"Bytes per second that a broker uploads; 0 means no limit"`
+	Cache      Size   `yaml:"cache" default:"256MiB" min:"8MiB" doc:"Memory for the parts of objects that are being read"`
+
+	Endpoint string `yaml:"endpoint" unset:"none" doc:"URL of the S3 server, such as https://s3.eu-west-1.amazonaws.com; required with s3://"`
+	Region   string `yaml:"region" unset:"us-east-1" doc:"Region of the bucket"`
+	CA       string `yaml:"ca" unset:"the system's" doc:"PEM file with the CAs that verify tier.endpoint and tier.sts_endpoint"`
+
+	AccessKeyID          string `yaml:"access_key_id" unset:"none" doc:"Id of a fixed key. S3 needs exactly one of this, credentials_file and web_identity_token_file"`
+	SecretAccessKey      string `yaml:"secret_access_key" unset:"none" secret:"true" doc:"Secret of that key"`
+	CredentialsFile      string `yaml:"credentials_file" unset:"none" doc:"File in the format of AWS's shared credentials. The keys of its profile default are read again every minute"`
+	WebIdentityTokenFile string `yaml:"web_identity_token_file" unset:"none" doc:"File with a token, such as a Kubernetes service account's, that is exchanged for temporary keys"`
+	RoleARN              string `yaml:"role_arn" unset:"none" doc:"Role of those keys"`
+	STSEndpoint          string `yaml:"sts_endpoint" unset:"none" doc:"URL of the server that issues them, such as https://sts.eu-west-1.amazonaws.com"`
+}
+
+// Node returns the settings as a node takes them.
+func (t *Tier) Node() node.Tier {
+	return node.Tier{
+		URL: t.URL, UploadRate: int64(t.UploadRate), CacheBytes: int64(t.Cache), Endpoint: t.Endpoint, Region: t.Region, CA: t.CA,
+		AccessKeyID: t.AccessKeyID, SecretAccessKey: t.SecretAccessKey, CredentialsFile: t.CredentialsFile,
+		WebIdentityTokenFile: t.WebIdentityTokenFile, RoleARN: t.RoleARN, STSEndpoint: t.STSEndpoint,
+	}
+}
+
+func (t *Tier) check(fault func(format string, args []any, paths ...string)) {
+	settings := t.Node()
+	if err := settings.Validate(); err != nil {
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			fault("%s", []any{line}, "tier.url")
+		}
+	}
+}

@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package tiercheck finds out whether a broker can use its store for tiered logs, and claims the store.
+//
+// A [Checker] carries out the control plane's orders. While logs are tiered, it also rereads the store's
+// owner, so that a follower reports a bad key or a missing mount before it has to lead.
+package tiercheck
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/storage/tier"
+	"margay.dev/wire/control/brokerapi"
+)
+
+const (
+	// timeout bounds one examination. The control plane waits a little longer.
+	timeout = 4 * time.Second
+	// The owner is reread at healthyInterval, and at faultyInterval after a failure.
+	healthyInterval = 15 * time.Second
+	faultyInterval  = 2 * time.Second
+	// maxOrders bounds the waiting orders, and the results. Each instance has one order at a time.
+	maxOrders = 8
+)
+
+// Config configures a [Checker]. All fields are required, and the functions must not block.
+type Config struct {
+	Store tier.Store
+	Node  string
+	// Owner returns the owner that the store must name, once the broker knows it.
+	Owner func() (owner tier.Owner, known bool)
+	// InUse reports whether the catalog has tiered logs.
+	InUse func() bool
+}
+
+// Checker examines one store. It is safe for concurrent use.
+type Checker struct {
+	cfg    Config
+	orders chan submission
+
+	mu        sync.Mutex
+	submitted []string               // ids of the latest orders
+	results   []brokerapi.TierResult // replaced, never modified
+	problem   error                  // from the latest reading of the owner
+}
+
+type submission struct {
+	brokerapi.TierOrder
+	done func()
+}
+
+// New returns a checker, without any I/O.
+func New(cfg Config) *Checker {
+	return &Checker{cfg: cfg, orders: make(chan submission, maxOrders)}
+}
+
+// Run carries out submitted orders and rereads the owner, until ctx ends.
+func (c *Checker) Run(ctx context.Context) {
+	timer := time.NewTimer(faultyInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case order := <-c.orders:
+			c.record(c.Examine(ctx, order.TierOrder))
+			order.done()
+		case <-timer.C:
+			if c.cfg.InUse() && c.Reread(ctx) != nil {
+				timer.Reset(faultyInterval)
+			} else {
+				timer.Reset(healthyInterval)
+			}
+		}
+	}
+}
+
+// Submit queues an order for [Checker.Run], which calls done once [Checker.Report] has its result. It
+// ignores a known order, because the control plane repeats each until it sees the result.
+func (c *Checker) Submit(order brokerapi.TierOrder, done func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.submitted, order.ID) {
+		return
+	}
+	select {
+	case c.orders <- submission{order, done}:
+		c.submitted = appendLatest(c.submitted, order.ID)
+	default: // the next heartbeat brings it again
+	}
+}
+
+func (c *Checker) record(r brokerapi.TierResult) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.results = appendLatest(c.results, r)
+}
+
+// appendLatest returns a new slice with the latest maxOrders items.
+func appendLatest[T any](items []T, item T) []T {
+	return slices.Concat(items[max(len(items)+1-maxOrders, 0):], []T{item})
+}
+
+// Report returns the store's URL and the results of the latest submitted orders.
+func (c *Checker) Report() *brokerapi.TierReport {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return &brokerapi.TierReport{Store: c.cfg.Store.String(), Results: c.results}
+}
+
+// Problem returns the error of the latest reading of the owner, or nil. It does not block.
+func (c *Checker) Problem() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.problem
+}
+
+// Reread returns an error unless the store names this cluster as its owner. It returns nil while the
+// broker has no catalog.
+func (c *Checker) Reread(ctx context.Context) error {
+	owner, known := c.cfg.Owner()
+	if !known {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.checkOwner(ctx, owner)
+}
+
+func (c *Checker) checkOwner(ctx context.Context, owner tier.Owner) error {
+	err := tier.CheckOwner(ctx, c.cfg.Store, owner)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.problem = err
+	return err
+}
+
+// Examine carries out an order within a bounded time. It changes nothing in a store of another owner or
+// of none, except by a claim. Calls must not overlap, because they use the same object.
+func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) brokerapi.TierResult {
+	result := brokerapi.TierResult{ID: order.ID}
+	owner, known := c.cfg.Owner()
+	if !known {
+		result.Problem = "the broker is still starting"
+		return result
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := c.checkOwner(ctx, owner)
+	if err != nil && order.Claim {
+		err = c.claim(ctx, owner, err, order.Force)
+	}
+	if err == nil {
+		result.Owned = true
+		err = c.probe(ctx)
+	}
+	if err != nil {
+		result.Problem = err.Error()
+	}
+	return result
+}
+
+// claim writes the owner, if the error that reading it gave permits that.
+func (c *Checker) claim(ctx context.Context, owner tier.Owner, found error, force bool) error {
+	unclaimed := errors.Is(found, tier.ErrUnclaimed)
+	switch {
+	case !unclaimed && !errors.Is(found, tier.ErrOtherOwner) && !errors.Is(found, tier.ErrDamaged):
+		return found // the owner is unknown, so even force must not overwrite it
+	case force:
+	case !unclaimed:
+		return found
+	case c.cfg.InUse():
+		// Uploads into an empty mount point would be hidden once the real store is mounted.
+		return fmt.Errorf("%s has no %s object although streams are tiered, so it may be the wrong store or not mounted; "+
+			"if it is the right one, claim it with --force", c.cfg.Store, tier.OwnerName)
+	}
+	if err := tier.Claim(ctx, c.cfg.Store, owner); err != nil {
+		return err
+	}
+	return c.checkOwner(ctx, owner)
+}
+
+// probe makes every kind of request that tiering needs.
+func (c *Checker) probe(ctx context.Context) error {
+	const prefix = "probe/"
+	// The name is the same each time, so failed probes leave at most one object for each broker.
+	store, name, data := c.cfg.Store, prefix+c.cfg.Node, []byte(rand.Text())
+	size := int64(len(data))
+	// Segments are deleted from the disks on the strength of this checksum.
+	if store.Put(ctx, name, bytes.NewReader(data), size, md5.Sum(nil)) == nil {
+		return fmt.Errorf("%s accepted an object with a wrong Content-MD5, so it cannot prove that an upload is intact", store)
+	}
+	if err := store.Put(ctx, name, bytes.NewReader(data), size, md5.Sum(data)); err != nil {
+		return err
+	}
+	read, err := store.Get(ctx, name, 1, size)
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(read, data[1:]) {
+		return fmt.Errorf("%s returned other bytes than were stored in %s", store, name)
+	}
+	listed, err := store.List(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(listed, tier.Object{Name: name, Size: size}) {
+		return fmt.Errorf("%s does not list the object %s that was just stored", store, name)
+	}
+	return store.Delete(ctx, name)
+}

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"margay.dev/node/internal/s3"
+	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
+)
+
+// defaultRegion is also the one that servers without regions expect.
+const defaultRegion = "us-east-1"
+
+// Tier configures the store of tiered logs. With the zero value, a single node uses [DefaultTierDir], and
+// a cluster's broker has no store.
+type Tier struct {
+	// URL is file:///PATH, s3://BUCKET or s3://BUCKET/PREFIX. All brokers of a cluster need the same.
+	URL string
+	// UploadRate limits the bytes per second of all uploads. Zero sets no limit.
+	UploadRate int64
+	// CacheBytes is the memory for the objects that are being read. The default is 256 MiB.
+	CacheBytes int64
+
+	// The remaining fields are for S3, which needs Endpoint and exactly one source of credentials.
+	Endpoint string // http://HOST[:PORT] or https://HOST[:PORT]
+	Region   string // default us-east-1
+	CA       string // file with the certificates that verify the endpoints; default the system's
+
+	// AccessKeyID and SecretAccessKey are a fixed key.
+	AccessKeyID, SecretAccessKey string
+	// CredentialsFile has the format of AWS's shared credentials. Its profile "default" is read every minute.
+	CredentialsFile string
+	// WebIdentityTokenFile holds a token that STSEndpoint exchanges for temporary keys of RoleARN.
+	WebIdentityTokenFile, RoleARN, STSEndpoint string
+}
+
+// DefaultTierDir returns the store of a single node without [Tier.URL], given its data directory.
+func DefaultTierDir(dataDir string) string { return filepath.Join(dataDir, "tier") }
+
+func (t *Tier) credentials() s3.Credentials {
+	return s3.Credentials{
+		AccessKeyID: t.AccessKeyID, SecretAccessKey: t.SecretAccessKey, File: t.CredentialsFile,
+		TokenFile: t.WebIdentityTokenFile, RoleARN: t.RoleARN, STSEndpoint: t.STSEndpoint,
+	}
+}
+
+// Validate reports all that is wrong with the settings. It does no I/O.
+func (t *Tier) Validate() error {
+	_, _, err := t.parse()
+	return err
+}
+
+// Open returns the store that URL names, without sending a request. A directory is opened on fsys. If the
+// store is an [io.Closer], the caller closes it.
+func (t *Tier) Open(fsys vfs.FS) (tier.Store, error) {
+	dir, bucket, err := t.parse()
+	switch {
+	case err != nil:
+		return nil, err
+	case dir != "":
+		return tier.Interruptible(tier.NewDir(fsys, dir)), nil
+	case bucket == nil:
+		return nil, errors.New("tier.url is not set")
+	}
+	store, err := s3.Open(*bucket)
+	if err != nil {
+		return nil, err
+	}
+	return store, nil
+}
+
+// parse returns a directory, a bucket, or neither if URL is empty. Its errors quote no URL, which a user
+// may have given with a password.
+func (t *Tier) parse() (dir string, bucket *s3.Config, _ error) {
+	u, err := url.Parse(t.URL)
+	switch {
+	case t.URL == "":
+	case err != nil || !isPlain(u) || u.Scheme != "file" && u.Scheme != "s3":
+		return "", nil, errors.New("tier.url must be file:///PATH, s3://BUCKET or s3://BUCKET/PREFIX")
+	case u.Scheme == "s3":
+		bucket, err = t.parseS3(u)
+		return "", bucket, err
+	case u.Host != "" || !path.IsAbs(u.Path) || path.Clean(u.Path) == "/":
+		return "", nil, errors.New("tier.url needs a directory's absolute path, as in file:///mnt/tier")
+	default:
+		dir = path.Clean(u.Path)
+	}
+	if t.Endpoint+t.Region+t.CA != "" || t.credentials() != (s3.Credentials{}) {
+		return "", nil, errors.New("tier.endpoint, tier.region, tier.ca and credentials apply only if tier.url begins with s3://")
+	}
+	return dir, nil, nil
+}
+
+func (t *Tier) parseS3(u *url.URL) (*s3.Config, error) {
+	cfg := &s3.Config{
+		Bucket: u.Host, Prefix: strings.Trim(u.Path, "/"), Region: cmp.Or(t.Region, defaultRegion), CA: t.CA, Credentials: t.credentials(),
+	}
+	faults := []error{cfg.Credentials.Validate()}
+	if s3utils.CheckValidBucketName(cfg.Bucket) != nil || strings.Contains(cfg.Bucket, ":") {
+		faults = append(faults, fmt.Errorf("tier.url: %.100q is not a bucket's name; the server belongs in tier.endpoint", cfg.Bucket))
+	}
+	if cfg.Prefix == "." || cfg.Prefix != "" && !fs.ValidPath(cfg.Prefix) {
+		faults = append(faults, fmt.Errorf("tier.url: the prefix %.100q has an empty or relative part", cfg.Prefix))
+	}
+	var err error
+	cfg.Endpoint, err = parseEndpoint("tier.endpoint", t.Endpoint, "https://s3.eu-west-1.amazonaws.com")
+	faults = append(faults, err)
+	if t.STSEndpoint != "" {
+		_, err = parseEndpoint("tier.sts_endpoint", t.STSEndpoint, "https://sts.eu-west-1.amazonaws.com")
+		faults = append(faults, err)
+	}
+	return cfg, errors.Join(faults...)
+}
+
+func parseEndpoint(key, text, example string) (*url.URL, error) {
+	u, err := url.Parse(text)
+	if err != nil || !isPlain(u) || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
+		return nil, fmt.Errorf("%s must be http://HOST[:PORT] or https://HOST[:PORT], such as %s", key, example)
+	}
+	return u, nil
+}
+
+// isPlain reports whether a URL has only a scheme, a host and a path.
+func isPlain(u *url.URL) bool {
+	return u.User == nil && u.Opaque == "" && u.RawQuery == "" && u.Fragment == ""
+}
