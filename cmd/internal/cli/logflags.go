@@ -25,6 +25,10 @@ type logFlags struct {
 	ttl, dedupWindow, tombstones      command.Duration
 	compactionLag                     command.Duration
 	maxBytes, segmentBytes            command.ByteSize
+
+	tiered        bool
+	localMaxAge   command.Duration
+	localMaxBytes command.ByteSize
 }
 
 func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
@@ -59,6 +63,9 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		flags.IntVar(&f.shards, "shards", 0, "higher number of shards (partitions); the new ones start empty; needs --move-keys")
 		flags.BoolVar(&f.moveKeys, "move-keys", false, moveKeysHelp)
 	}
+	if k.preset == control.PresetStream {
+		f.defineTier(flags)
+	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
 	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "replicas that must store a record before it is committed: leader or quorum")
 	flags.StringVar(&f.minAck, "min-ack", "", minAck)
@@ -83,13 +90,19 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 }
 
+func (f *logFlags) defineTier(flags *pflag.FlagSet) {
+	flags.BoolVar(&f.tiered, "tiered", false, "copy closed segments to the brokers' store, so that the stream can outgrow their disks; cannot be turned off")
+	flags.Var(&f.localMaxAge, "local-max-age", "with --tiered: remove uploaded records older than this from the disks; 0s is no limit; 1d unless set")
+	flags.Var(&f.localMaxBytes, "local-max-bytes", "with --tiered: remove uploaded records from the disks beyond this much per shard, such as 1GiB; 0 is no limit")
+}
+
 const moveKeysHelp = "consent to more shards: a key's order does not hold across the change, conditions, counters and " +
 	"watches stop working, and clients of earlier releases are refused"
 
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
-	"tombstone-retention", "compaction-lag", "max-dedup-ids",
+	"tombstone-retention", "compaction-lag", "max-dedup-ids", "tiered", "local-max-age", "local-max-bytes",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -110,6 +123,9 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
+		Tiered:             given(flags, "tiered", f.tiered),
+		LocalMaxAge:        given(flags, "local-max-age", control.Duration(f.localMaxAge)),
+		LocalMaxBytes:      given(flags, "local-max-bytes", int64(f.localMaxBytes)),
 	}
 }
 
@@ -126,6 +142,9 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
+		Tiered:             given(flags, "tiered", f.tiered),
+		LocalMaxAge:        given(flags, "local-max-age", control.Duration(f.localMaxAge)),
+		LocalMaxBytes:      given(flags, "local-max-bytes", int64(f.localMaxBytes)),
 	}
 }
 

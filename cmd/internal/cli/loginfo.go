@@ -159,6 +159,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
+	if d.Tiered {
+		rows = append(rows, []string{"tiered", "yes"}, []string{"local max age", limit(d.LocalMaxAge)}, []string{"local max bytes", limitBytes(d.LocalMaxBytes)})
+	}
 	dedup := "for " + d.DedupWindow.String()
 	if d.MaxDedupIDs != 0 {
 		dedup += ", at most " + strconv.FormatInt(d.MaxDedupIDs, 10) + " in a shard"
@@ -196,6 +199,9 @@ func kept(d *control.LogDocument) string {
 		words = age + limit(d.MaxAge)
 	case d.MaxBytes > 0:
 		words = size + limitBytes(d.MaxBytes) + " a shard"
+	}
+	if d.Tiered {
+		words += ", tiered"
 	}
 	if d.OnFull == control.OnFullDropOldest {
 		words += ", drops the oldest records when the disk is full"

@@ -139,6 +139,11 @@ func (a *app) printStatus(s control.Status) error {
 	rows = append(rows,
 		[]string{"shards", shardStates(s.Shards)},
 		[]string{"disk", diskText(s.Disk)},
+	)
+	if s.Tier != nil {
+		rows = append(rows, []string{"store", tierText(s.Tier)})
+	}
+	rows = append(rows,
 		[]string{"memory", memoryText(s.Memory)},
 		[]string{"files", useText(s.Files, func(n int64) string { return strconv.FormatInt(n, 10) })},
 		[]string{"clients", fmt.Sprintf("%s, %s", command.Count(int(s.Connections), "connection"), command.Count(int(s.Subscriptions), "subscription"))},

@@ -36,7 +36,8 @@ func (a *app) usageCommand() *cobra.Command {
 		Short: "Show the size and traffic of logs, largest first",
 		Long: `Show the size and traffic of one log, or of all that you may read or manage. SIZE is one copy's
 segments. DEPTH is the number of a queue's messages that some group has yet to settle. Rates are per
-second, averaged over about 10 s.` + aboutFigures,
+second, averaged over about 10 s. If a stream is tiered, SIZE is its part on the disk, REMOTE its part
+in the store, and BACKLOG the closed segments that await their upload.` + aboutFigures,
 		Example: exampleLines("usage", "--prefix acme/prod/ --sort rate", "orders --output json"),
 		PreRunE: func(*cobra.Command, []string) error {
 			if !slices.Contains(orders, order) {
@@ -56,7 +57,13 @@ second, averaged over about 10 s.` + aboutFigures,
 			a.Note("no logs match")
 			return nil
 		}
-		return printItems(a, logs, "LOG KIND SIZE RECORDS KEYS DEPTH IN/S BYTES-IN/S OUT/S BYTES-OUT/S STATE", a.usageRow)
+		const columns = "LOG KIND SIZE RECORDS KEYS DEPTH IN/S BYTES-IN/S OUT/S BYTES-OUT/S STATE"
+		// Raw output keeps its columns, because scripts count them.
+		tiered := slices.ContainsFunc(logs, func(l control.LogSummary) bool { return l.Usage.RemoteBytes != nil })
+		if tiered && a.Format() == output.Text {
+			return printItems(a, logs, columns+" REMOTE BACKLOG", a.tieredUsageRow)
+		}
+		return printItems(a, logs, columns, a.usageRow)
 	})
 	cmd.Flags().StringVar(&order, "sort", orders[0], "order of the logs: "+strings.Join(orders, ", ")+"; rate is records in")
 	command.Complete(cmd, "sort", orders...)
@@ -76,6 +83,13 @@ func (a *app) usageRow(l control.LogSummary) []any {
 		copy(row[6:], []any{number(r.RecordsIn), a.size(new(int64(r.BytesIn))), number(r.RecordsOut), a.size(new(int64(r.BytesOut)))})
 	}
 	return row
+}
+
+func (a *app) tieredUsageRow(l control.LogSummary) []any {
+	if l.Usage.RemoteBytes == nil {
+		return append(a.usageRow(l), "", "")
+	}
+	return append(a.usageRow(l), a.size(l.Usage.RemoteBytes), a.size(l.Usage.BacklogBytes))
 }
 
 func (a *app) lagCommand() *cobra.Command {

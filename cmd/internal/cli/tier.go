@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/wire/control"
+)
+
+func (a *app) tierCommand() *cobra.Command {
+	var req control.TierClaimRequest
+	claim := &cobra.Command{
+		Use:   "claim",
+		Short: "Make this cluster the owner of the store in tier.url",
+		Long: `Brokers upload to a store, and delete from it, only if its OWNER object names their cluster. This
+command has one broker write that object. Every broker that is up then writes, lists, reads and deletes
+a small object, and the command reports those that fail. It can be repeated.
+
+A restored cluster is a new owner. It reads the old owner's store, but changes nothing there until it
+claims the store with --force. Do that only once the old cluster is permanently stopped: the new owner
+deletes objects by its own retention.`,
+		Example:     exampleLines("tier claim", "", "--force"),
+		Args:        cobra.NoArgs,
+		Annotations: command.Writes(),
+	}
+	claim.Flags().BoolVar(&req.Force, "force", false, "take the store from another owner, or begin an empty one although streams are tiered")
+	return parentCommand("tier", "Claim the store of tiered streams",
+		a.onCluster(claim, func(ctx context.Context, c tenantCall) error {
+			claimed, err := c.client.ClaimTier(ctx, req)
+			if err != nil {
+				return err
+			}
+			text := fmt.Sprintf("claimed %s; %s can use it", claimed.Store, command.Count(len(claimed.Brokers), "broker"))
+			return a.PrintOutcome(claimed, claimed.Store, text)
+		}))
+}
+
+// tierText describes the store in a status.
+func tierText(t *control.StatusTier) string {
+	text := fmt.Sprintf("%s in %s", about(t.RemoteBytes), t.Store)
+	if t.BacklogBytes > 0 {
+		text += fmt.Sprintf("; %s await their upload, the oldest for %v", about(t.BacklogBytes), t.BacklogAge)
+	}
+	return text
+}
