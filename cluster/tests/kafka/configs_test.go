@@ -133,7 +133,7 @@ func TestConfigsThatCannotBeHonoredAreRefused(t *testing.T) {
 	c := s.dial()
 	for _, configs := range []string{
 		"retention.mss=1000", "retention.ms=-2", "cleanup.policy=compcat", "compression.type=brotli", "message.timestamp.type=Now",
-		"min.insync.replicas=3", "unclean.leader.election.enable=true", "remote.storage.enable=true", "max.message.bytes=104857600",
+		"min.insync.replicas=3", "unclean.leader.election.enable=true", "cleanup.policy=compact remote.storage.enable=true", "max.message.bytes=104857600",
 		"cleanup.policy=compact,delete retention.bytes=1073741824", "min.compaction.lag.ms=2 max.compaction.lag.ms=1",
 	} {
 		created := c.createWith("new", configs)

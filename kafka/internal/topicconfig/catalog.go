@@ -12,7 +12,7 @@ import (
 // only the settings that differ, because an earlier release knows fewer.
 func Patch(old, next *control.Log) control.LogPatch {
 	type span = control.Duration
-	return control.LogPatch{
+	p := control.LogPatch{
 		Keep:               differing(old.Keep, next.Keep),
 		TTL:                differing(span(old.TTL), span(next.TTL)),
 		MaxAge:             differing(span(old.MaxAge), span(next.MaxAge)),
@@ -23,7 +23,14 @@ func Patch(old, next *control.Log) control.LogPatch {
 		CompactionLag:      differing(span(old.CompactionLag), span(next.CompactionLag)),
 		AppendTimestamps:   differing(old.AppendTimestamps, next.AppendTimestamps),
 		KafkaConfigs:       differing(old.KafkaConfigs, next.KafkaConfigs),
+		Tiered:             differing(old.Tiered, next.Tiered),
+		LocalMaxAge:        differing(span(old.LocalMaxAge), span(next.LocalMaxAge)),
+		LocalMaxBytes:      differing(old.LocalMaxBytes, next.LocalMaxBytes),
 	}
+	if p.Tiered != nil { // without an age the log would get Margay's default, and Kafka's is no limit
+		p.LocalMaxAge = new(span(next.LocalMaxAge))
+	}
+	return p
 }
 
 func differing[T comparable](old, next T) *T {
@@ -40,6 +47,7 @@ func AddToSpec(spec *control.LogSpec, l *control.Log) {
 	spec.SegmentBytes, spec.SegmentAge = p.SegmentBytes, p.SegmentAge
 	spec.TombstoneRetention, spec.CompactionLag = p.TombstoneRetention, p.CompactionLag
 	spec.AppendTimestamps, spec.KafkaConfigs = p.AppendTimestamps, p.KafkaConfigs
+	spec.Tiered, spec.LocalMaxAge, spec.LocalMaxBytes = p.Tiered, p.LocalMaxAge, p.LocalMaxBytes
 }
 
 // Current returns l with the version and the changeable settings that the control plane reports.
@@ -55,6 +63,7 @@ func Current(l control.Log, d *control.LogDocument) control.Log {
 	l.SegmentBytes, l.SegmentAge = d.SegmentBytes, time.Duration(d.SegmentAge)
 	l.TombstoneRetention, l.CompactionLag = time.Duration(d.TombstoneRetention), time.Duration(d.CompactionLag)
 	l.AppendTimestamps, l.KafkaConfigs = d.AppendTimestamps, d.KafkaConfigs
+	l.Tiered, l.LocalMaxAge, l.LocalMaxBytes = d.Tiered, time.Duration(d.LocalMaxAge), d.LocalMaxBytes
 	return l
 }
 

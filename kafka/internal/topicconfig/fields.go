@@ -27,6 +27,10 @@ type fields struct {
 	maxAge, ttl, segmentAge, tombstones, compactionLag time.Duration
 	maxBytes, segmentBytes                             int64
 	appendTimestamps                                   bool
+
+	tiered        bool
+	localMaxAge   time.Duration
+	localMaxBytes int64
 }
 
 // fieldsFor translates overrides. A value that the log cannot hold is rounded so that records stay
@@ -54,6 +58,12 @@ func (t *Table) fieldsFor(o Overrides) fields {
 		f.maxAge = ageLimit(number(retentionMillis))
 		if n := number(retentionBytes); n >= 0 && n < math.MaxInt64 {
 			f.maxBytes = max(n, cmp.Or(f.segmentBytes, control.MinMaxBytes))
+		}
+	}
+	if o[remoteStorage] == "true" { // otherwise Kafka ignores the local limits too
+		f.tiered, f.localMaxAge = true, ageLimit(number(localMillis))
+		if n := number(localBytes); n >= 0 && n < math.MaxInt64 {
+			f.localMaxBytes = max(n, cmp.Or(f.segmentBytes, control.MinMaxBytes))
 		}
 	}
 	if text, ok := o[segmentMillis]; ok {
@@ -95,7 +105,9 @@ func (t *Table) update(l *control.Log, next Overrides) {
 	change(&l.CompactionLag, edited(minCompactionLag), before.compactionLag, after.compactionLag)
 	change(&l.MaxBytes, edited(retentionBytes), before.maxBytes, after.maxBytes)
 	change(&l.SegmentBytes, edited(segmentBytes), before.segmentBytes, after.segmentBytes)
-	l.AppendTimestamps = after.appendTimestamps
+	change(&l.LocalMaxAge, old[localMillis] != next[localMillis], before.localMaxAge, after.localMaxAge)
+	change(&l.LocalMaxBytes, old[localBytes] != next[localBytes], before.localMaxBytes, after.localMaxBytes)
+	l.AppendTimestamps, l.Tiered = after.appendTimestamps, after.tiered
 }
 
 func change[T comparable](field *T, edited bool, before, after T) {
@@ -132,7 +144,16 @@ func (t *Table) reconcile(o Overrides, l *control.Log) {
 	if l.AppendTimestamps != f.appendTimestamps {
 		set(timestampType, logAppendTime, !l.AppendTimestamps)
 	}
+	if l.Tiered != f.tiered {
+		set(remoteStorage, "true", !l.Tiered)
+	}
 	f = t.fieldsFor(o)
+	if l.LocalMaxAge != f.localMaxAge {
+		set(localMillis, format(ceilMillis(l.LocalMaxAge)), l.LocalMaxAge == 0)
+	}
+	if l.LocalMaxBytes != f.localMaxBytes {
+		set(localBytes, format(l.LocalMaxBytes), l.LocalMaxBytes == 0)
+	}
 	if l.MaxBytes != f.maxBytes {
 		set(retentionBytes, format(l.MaxBytes), l.MaxBytes == 0)
 	}

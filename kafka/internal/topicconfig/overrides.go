@@ -141,6 +141,9 @@ func editList(current string, e Edit) string {
 // cannot honor them. The caller validates the result as it would any log.
 func (t *Table) Apply(l control.Log, w Wanted) (control.Log, *errcode.Error) {
 	o, policy := w.overrides, w.Policy()
+	if l.Tiered && o[remoteStorage] != "true" {
+		return l, invalid("%s must stay true: the store may hold the only copy of old records", remoteStorage)
+	}
 	t.update(&l, o)
 	if refusal := setCompaction(&l, policy); refusal != nil {
 		return l, refusal

@@ -39,6 +39,9 @@ const (
 	timestampBefore     = "message.timestamp.before.max.ms"
 	timestampAfter      = "message.timestamp.after.max.ms"
 	compressionType     = "compression.type"
+	remoteStorage       = "remote.storage.enable"
+	localMillis         = "local.retention.ms"
+	localBytes          = "local.retention.bytes"
 	expireUnknown       = control.KafkaExpireUnknown // Margay's own
 	consumerCodecs      = "margay.consumer.codecs"   // likewise
 )
@@ -209,12 +212,42 @@ func fileRows() []row {
 }
 
 func remoteRows() []row {
-	const doc = "No effect, as in Kafka without remote storage."
-	return []row{
-		{name: "remote.storage.enable", kind: boolean(), fallback: "false", doc: "Must be false.", refuse: refuseTrue("Margay has no tiered storage")},
-		{name: "remote.log.copy.disable", kind: boolean(), fallback: "false", doc: doc},
-		{name: "remote.log.delete.on.disable", kind: boolean(), fallback: "false", doc: doc},
-		{name: "local.retention.bytes", synonym: "log.local.retention.bytes", kind: long(-2), fallback: "-2", doc: doc},
-		{name: "local.retention.ms", synonym: "log.local.retention.ms", kind: long(-2), fallback: "-2", doc: doc},
+	return []row{{
+		name: remoteStorage, kind: boolean(), fallback: "false", refuse: refuseRemote,
+		doc: "Whether closed segments are copied to the brokers' store. It cannot be turned off.",
+	}, {
+		name: localMillis, synonym: "log." + localMillis, kind: long(-2), fallback: "-2",
+		doc: "With remote storage, how long after its append a copied record stays on the brokers' disks; -1 or -2 for as long as it is retained.",
+	}, {
+		name: localBytes, synonym: "log." + localBytes, kind: long(-2), fallback: "-2",
+		doc: "With remote storage, the size at which a partition's oldest copied segment leaves the brokers' disks; -1 or -2 for no separate limit.",
+	}, {
+		name: "remote.log.copy.disable", kind: boolean(), fallback: "false", refuse: refuseCopyPause,
+		doc: "Must be false with remote storage.",
+	}, {
+		name: "remote.log.delete.on.disable", kind: boolean(), fallback: "false",
+		doc: "No effect: remote storage cannot be turned off.",
+	}}
+}
+
+func refuseRemote(value string, l *control.Log, p Policy) string {
+	switch {
+	case value != "true":
+	case p.Compact || l.Preset == control.PresetCache:
+		return "a compacted topic cannot have remote storage"
+	case l.Keep == control.KeepUnsettled || l.Preset == control.PresetQueue:
+		return "the topic is a queue, which cannot have remote storage"
+	case l.Storage == control.StorageMemory:
+		return "the topic is stored in memory"
+	case l.OnFull == control.OnFullDropOldest:
+		return "the log's on_full setting must be " + control.OnFullRefuse
 	}
+	return ""
+}
+
+func refuseCopyPause(value string, l *control.Log, _ Policy) string {
+	if value == "true" && l.Tiered {
+		return "the uploads of a topic with remote storage cannot be stopped"
+	}
+	return ""
 }

@@ -54,6 +54,7 @@ func TestAcceptedEditsReadBackAndSurviveThePatch(t *testing.T) {
 		cleanupPolicy: {"delete", "delete", "", "compact", "compact,delete", "delete,compact"}, timestampType: {createTime, logAppendTime},
 		retentionMillis: numbers, retentionBytes: numbers, segmentBytes: numbers, segmentMillis: numbers,
 		tombstoneMillis: numbers, minCompactionLag: numbers, maxCompactionLag: numbers,
+		remoteStorage: {"true", "true", "false"}, localMillis: append([]string{"-2"}, numbers...), localBytes: append([]string{"-2"}, numbers...),
 	}
 	names := slices.Sorted(maps.Keys(values))
 	for seed := range uint64(300) {
@@ -96,6 +97,7 @@ func TestUnrelatedEditLeavesANativeLogAlone(t *testing.T) {
 	for _, l := range []control.Log{
 		newLog(t, control.PresetStream, control.LogSpec{}),
 		newLog(t, control.PresetStream, control.LogSpec{MaxAge: span(2 * control.MaxTTL), SegmentAge: span(time.Hour)}),
+		newLog(t, control.PresetStream, control.LogSpec{Tiered: new(true), LocalMaxBytes: new(int64(1 << 30))}),
 		newLog(t, control.PresetQueue, control.LogSpec{MaxAge: span(time.Hour), SegmentAge: span(time.Hour)}),
 		newLog(t, control.PresetCache, control.LogSpec{TTL: span(1500 * time.Microsecond)}),
 	} {
@@ -121,6 +123,13 @@ func TestPromisesDependOnTheLog(t *testing.T) {
 	}{
 		{control.LogSpec{}, minInSync, "2", true},
 		{control.LogSpec{}, minInSync, "3", false},
+		{control.LogSpec{}, remoteStorage, "true", true},
+		{control.LogSpec{OnFull: new(control.OnFullDropOldest)}, remoteStorage, "true", false},
+		{control.LogSpec{Keep: new(control.KeepNewest)}, remoteStorage, "true", false},
+		{control.LogSpec{Tiered: new(true)}, remoteStorage, "false", false},
+		{control.LogSpec{Tiered: new(true)}, cleanupPolicy, "compact", false},
+		{control.LogSpec{Tiered: new(true)}, "remote.log.copy.disable", "true", false},
+		{control.LogSpec{}, "remote.log.copy.disable", "true", true},
 		{control.LogSpec{Replicas: new(1)}, minInSync, "2", false},
 		{control.LogSpec{Ack: new(control.AckLeader)}, minInSync, "2", false},
 		{control.LogSpec{}, "flush.messages", "1", true},
