@@ -15,9 +15,10 @@ func (l *log) segments() []shard.Segment {
 	var out []shard.Segment
 	for _, b := range l.batches {
 		if b.IsCheckpointStart() {
-			out = append(out, shard.Segment{BaseSequence: b.Sequence(), BaseOffset: b.BaseOffset()})
+			out = append(out, shard.Segment{BaseSequence: b.Sequence(), BaseOffset: b.BaseOffset(), FirstAppendTime: b.AppendTime()})
 		}
 		s := &out[len(out)-1]
+		s.NextSequence = b.Sequence() + 1
 		s.Bytes += int64(b.Size())
 		s.LastAppendTime = max(s.LastAppendTime, b.AppendTime())
 	}

@@ -552,11 +552,26 @@ def read_schedule_entry(c):
     return entry | {"settings": read_schedule_settings(c)}
 
 
+def read_uploaded(c):
+    entry = {"type": "uploaded", "from_sequence": c.uvarint()}
+    entry |= {"to_sequence": entry["from_sequence"] + c.uvarint(), "generation": c.uvarint(), "hash": c.fixed("Q")}
+    entry["from_offset"] = c.uvarint()
+    entry["to_offset"] = entry["from_offset"] + c.uvarint()
+    entry |= {name: c.varint() for name in ("first_append_time", "last_append_time", "max_timestamp")}
+    entry["scheduled"] = read_bool(c)
+    sizes = {name: c.uvarint() for name in ("segment_bytes", "index_bytes", "time_index_bytes")}
+    need(entry["from_sequence"] < entry["to_sequence"] < 1 << 64 and entry["to_offset"] < 1 << 64, "entry")
+    need(max(sizes.values()) <= 1 << 40, "entry")
+    return entry | sizes
+
+
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
 ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged, 16: read_placement, 17: read_kafka_producer, 18: read_horizon}
 ENTRIES[19] = lambda c: read_producer(c) | {"type": "external_producer"}
 ENTRIES[20] = read_schedule_entry
+ENTRIES[21] = read_uploaded
+ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
 
 
 def check_batch(raw, want):

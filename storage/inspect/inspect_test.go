@@ -50,9 +50,10 @@ func build(t *testing.T, segments int) *memfs.FS {
 	return fs
 }
 
-func extend(t *testing.T, d *storage.Disk, batches int) {
+// extend appends a segment whose checkpoint has the given entries too.
+func extend(t *testing.T, d *storage.Disk, batches int, entries ...batch.Entry) {
 	t.Helper()
-	next := []batch.Batch{batch.BuildControl(batch.CheckpointPart{Total: 1}, batch.LogStart{})}
+	next := []batch.Batch{batch.BuildControl(append([]batch.Entry{batch.CheckpointPart{Total: 1}, batch.LogStart{}}, entries...)...)}
 	for range batches {
 		b := batch.NewBuilder(batch.Limits{})
 		for range 2 {
@@ -369,6 +370,37 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 	}
 	if again, err := inspect.Repair(fs, dir, now); err != nil || len(again.Files)+len(again.Losses) != 0 {
 		t.Errorf("repairing again: %+v, %v", again, err)
+	}
+}
+
+// The files of a tiered log begin at its local start. The archive before them is neither damage nor a gap.
+func TestRepairOfATieredLogLeavesItsArchive(t *testing.T) {
+	fs := build(t, 3)
+	d, _, err := storage.Open(options(fs), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	extend(t, d, 1, batch.LocalStart{Sequence: 11, Offset: 20},
+		batch.Uploaded{ToSequence: 11, ToOffset: 20}, batch.Uploaded{FromSequence: 11, ToSequence: 22, FromOffset: 20, ToOffset: 40})
+	if _, err := d.DropBefore(11); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := inspect.Plan(fs, dir); err != nil || len(r.Losses) > 0 {
+		t.Fatalf("the intact log would lose %+v, %v", r, err)
+	}
+
+	if err := fs.Remove(path.Join(dir, segment.Name(11))); err != nil {
+		t.Fatal(err)
+	}
+	r, err := inspect.Repair(fs, dir, now)
+	if err != nil || len(r.Losses) != 1 {
+		t.Fatalf("the repair lost %+v, %v", r, err)
+	}
+	if l := r.Losses[0]; l.FromOffset != 20 || l.ToOffset != 40 || !strings.Contains(l.Reason, "keeps its copy of the offsets below 40") {
+		t.Errorf("the repair lost %v", l)
 	}
 }
 

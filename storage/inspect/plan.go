@@ -159,11 +159,24 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 		p.gap(s, g, true)
 	}
 	if len(pieces) > 0 {
-		p.leadingGap(s, pieces[0].run, pieces[len(pieces)-1].f.start.Start)
+		found := pieces[len(pieces)-1].f.start
+		p.leadingGap(s, pieces[0].run, found.Start)
+		p.noteUploaded(found.Uploaded)
 	}
 }
 
-// leadingGap records the loss of everything between the log's start and the first batch that stays.
+// noteUploaded points out the losses of which a tiered log has a copy. They remain losses, because the
+// release of a transaction reads only files.
+func (p *plan) noteUploaded(end batch.LogStart) {
+	for i := range p.losses {
+		if l := &p.losses[i]; l.FromSequence < end.Sequence {
+			l.Reason += fmt.Sprintf("; the object store keeps its copy of the offsets below %d", min(l.ToOffset, end.Offset))
+		}
+	}
+}
+
+// leadingGap records the loss of everything between the first batch that the files must hold, and the
+// first that stays. The archive of a tiered log is before both.
 func (p *plan) leadingGap(s *survey, first run, start batch.LogStart) {
 	if p.gaps == nil && storage.MissingStart(s.fs, s.dir, s.gaps, start, first.from) == nil {
 		return

@@ -60,7 +60,7 @@ type file struct {
 	counts     counts
 	incomplete bool                // the next start removes it
 	offsetOK   bool                // its base offset is known
-	start      storage.StartFinder // the log's start at the end of its leading intact batches
+	start      storage.StartFinder // where the files must begin, at the end of its leading intact batches
 }
 
 // counts are the records of a file; see Segment.

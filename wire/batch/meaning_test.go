@@ -244,6 +244,10 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 				"headers": hex.EncodeToString(s.Headers), "value": hex.EncodeToString(s.Value),
 			},
 		}
+	case batch.Uploaded:
+		return uploadedMeaning(e)
+	case batch.LocalStart:
+		return map[string]any{"type": "local_start", "sequence": e.Sequence, "offset": e.Offset}
 	case batch.ExternalProducer:
 		meaning := entryMeaning(t, batch.Producer(e))
 		meaning["type"] = "external_producer"

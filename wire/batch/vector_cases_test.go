@@ -34,6 +34,7 @@ func vectorCases(t *testing.T) []vectorCase {
 	all = append(all, queueCases(t)...)
 	all = append(all, groupCases()...)
 	all = append(all, slotCases(t)...)
+	all = append(all, tierCases(t)...)
 	all = append(all, fieldCases()...)
 	all = append(all, refusedQueueCases(t)...)
 	all = append(all, refusedGroupCases()...)

@@ -265,6 +265,10 @@ func entryName(e batch.Entry) string {
 		return "horizon"
 	case batch.Schedule:
 		return "schedule"
+	case batch.Uploaded:
+		return "uploaded"
+	case batch.LocalStart:
+		return "local_start"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }
