@@ -57,6 +57,8 @@ type RestorePlan struct {
 	cfg  RestoreConfig
 	sets map[control.ShardRef][]string
 	sum  []byte // hash of the backup's id and the replica sets
+
+	version uint64 // see [RestorePlan.RestoredVersion]
 }
 
 // PlanRestore returns the plan for a configuration.
@@ -166,6 +168,10 @@ func (p *RestorePlan) WriteCatalog(ctx context.Context, dir, postgresURL string)
 	return errors.Join(s.Transact(ctx, p.write), s.Close())
 }
 
+// RestoredVersion returns the [control.Snapshot.RestoredVersion] of the catalog, once
+// [RestorePlan.WriteCatalog] has succeeded.
+func (p *RestorePlan) RestoredVersion() uint64 { return p.version }
+
 var errCatalogExists = fmt.Errorf("the destination already has a catalog: %w", fs.ErrExist)
 
 // beyond returns a generation or catalog version above any that can have followed stored. Clients
@@ -181,6 +187,7 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	}
 	e, now := p.cfg.Catalog, tx.Now()
 	version := beyond(e.Version, now)
+	p.version = version
 	tx.SkipPast(version)
 	tx.PutMeta(store.Meta{
 		Cluster: p.cfg.Cluster, Granted: now,

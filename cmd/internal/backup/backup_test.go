@@ -54,7 +54,7 @@ func take(t *testing.T, meanwhile func(*admin.Client) error) *Backup {
 		t.Fatal(err)
 	}
 	defer c.REST.Close()
-	b, err := Take(t.Context(), c, t.TempDir(), nil, new(Progress))
+	b, err := Take(t.Context(), c, t.TempDir(), Options{}, new(Progress))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -31,14 +33,19 @@ const (
 	// versionedFormat replaces both if the cluster's format version, which the catalog states, is above
 	// [control.FormatTransactions].
 	versionedFormat = 3
-	headerFormat    = "margay-backup %d %x"
+	// tieredFormat replaces all of them if a shard has objects.
+	tieredFormat = 4
+	headerFormat = "margay-backup %d %x"
 )
 
 // ErrDamaged is wrapped by the error for a backup that cannot be trusted.
 var ErrDamaged = errors.New("the backup is incomplete or damaged")
 
 // Progress counts the work done. It may be read while the work continues.
-type Progress struct{ Shards, TotalShards, Bytes atomic.Int64 }
+type Progress struct {
+	Shards, TotalShards, Bytes atomic.Int64
+	Objects, TotalObjects      atomic.Int64 // that a restore writes to a store
+}
 
 // manifest describes a backup. It is written last.
 type manifest struct {
@@ -52,12 +59,20 @@ type file struct {
 	Name   string `json:"name"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
+	// InStore marks an object of which the backup has only the name.
+	InStore bool `json:"in_store,omitempty"`
+}
+
+// isObject reports whether a shard's file is one of its objects, under the last part of that name.
+func isObject(name string) bool {
+	_, ok := tier.ParseName(tier.ShardPrefix(batch.LogID{}, 0) + name)
+	return ok
 }
 
 // validName reports whether a shard can have a file of that name, which is then no path.
 func validName(name string) bool {
 	_, suffix, ok := segment.ParseName(name)
-	return ok && suffix == segment.Suffix || name == storage.GapsName
+	return ok && suffix == segment.Suffix || name == storage.GapsName || isObject(name)
 }
 
 func shardDir(root string, ref control.ShardRef) string {
@@ -67,12 +82,25 @@ func shardDir(root string, ref control.ShardRef) string {
 // version returns the lowest version of the manifest whose readers can restore the logs.
 func (m *manifest) version() int {
 	switch {
+	case m.hasObjects():
+		return tieredFormat
 	case controlplane.ExportFormat(&m.Catalog) > control.FormatTransactions:
 		return versionedFormat
 	case controlplane.ExportHasTransactions(&m.Catalog):
 		return transactionsFormat
 	}
 	return format
+}
+
+func (m *manifest) hasObjects() bool {
+	for _, shards := range m.Logs {
+		for _, files := range shards {
+			if slices.ContainsFunc(files, func(f file) bool { return isObject(f.Name) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (m *manifest) write(dir string) error {
@@ -108,7 +136,7 @@ func Open(dir string) (*Backup, error) {
 	var version int
 	var want []byte
 	_, err = fmt.Sscanf(string(header), headerFormat, &version, &want)
-	if version > versionedFormat {
+	if version > tieredFormat {
 		return nil, fmt.Errorf("the backup was %w: its format is %d", storage.ErrNewerFormat, version)
 	}
 	if sum := sha256.Sum256(body); err != nil || version < format || !bytes.Equal(sum[:], want) {
@@ -156,6 +184,8 @@ type Summary struct {
 	Bytes   int64     `json:"bytes"`
 	// Memory names the memory logs, of which the backup holds only the settings.
 	Memory []string `json:"memory_logs,omitempty"`
+	// InStore names the tiered logs whose objects the backup lacks. A restore needs them in the store.
+	InStore []string `json:"logs_in_store,omitempty"`
 }
 
 // Summary describes the backup.
@@ -170,6 +200,9 @@ func (b *Backup) Summary() Summary {
 	for _, l := range b.logs {
 		if l.Storage == control.StorageMemory {
 			s.Memory = append(s.Memory, l.FullName())
+		}
+		if slices.ContainsFunc(slices.Concat(b.manifest.Logs[l.ID]...), func(f file) bool { return f.InStore }) {
+			s.InStore = append(s.InStore, l.FullName())
 		}
 	}
 	return s

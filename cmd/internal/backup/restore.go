@@ -11,11 +11,14 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"margay.dev/controlplane"
+	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -35,6 +38,14 @@ type Target struct {
 
 	NewTrust bool   // as in [controlplane.RestoreConfig]
 	Certs    string // the directory with the CA of Brokers
+
+	// Store is the restored cluster's store for tiered logs. If it is nil, a single node gets its default
+	// one. The restore of a broker does not use it.
+	Store tier.Store
+	// ClaimStore permits changes to Store, and makes the restored cluster its owner.
+	ClaimStore bool
+	// Warn, if set, is told what the operator has yet to do about the store.
+	Warn func(format string, args ...any)
 }
 
 // Check verifies every file against the manifest.
@@ -42,6 +53,9 @@ func (b *Backup) Check(ctx context.Context, p *Progress) error {
 	p.TotalShards.Store(int64(b.Summary().Shards))
 	for ref, files := range b.shards {
 		for _, f := range files {
+			if f.InStore {
+				continue
+			}
 			err := f.read(ctx, shardDir(b.dir, ref), func(data []byte) error {
 				p.Bytes.Add(int64(len(data)))
 				return nil
@@ -86,11 +100,53 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	if err := b.checkGaps(to.Replicas); err != nil {
 		return err
 	}
-	if to.Broker == "" {
-		return plan.WriteCatalog(ctx, to.Dir, to.Postgres)
+	if to.Broker != "" && !single {
+		return b.restoreBroker(ctx, plan, &to, written, func(*storage.Dir) error { return nil })
 	}
+	// The objects come first, so that no catalog exists whose logs lack them.
+	if err := b.prepareStore(ctx, &to, single, written); err != nil {
+		return err
+	}
+	if single {
+		err = b.restoreBroker(ctx, plan, &to, written, func(d *storage.Dir) error { return b.completeNode(ctx, plan, &to, d, written) })
+	} else {
+		err = plan.WriteCatalog(ctx, to.Dir, to.Postgres)
+	}
+	if err != nil {
+		return err
+	}
+	b.claimStore(ctx, &to, ownerOf(plan, &to))
+	return nil
+}
+
+// completeNode adds the catalog to a single node's directory, and its default store if it uses that.
+func (b *Backup) completeNode(ctx context.Context, plan *controlplane.RestorePlan, to *Target, d *storage.Dir, p *Progress) error {
+	if err := plan.WriteCatalog(ctx, filepath.Join(d.Path(), "control"), ""); err != nil {
+		return err
+	}
+	if to.Store != nil || !b.Tiered() {
+		return nil
+	}
+	store := tier.NewDir(d.FS(), node.DefaultTierDir(d.Path()))
+	if err := store.Create(); err != nil {
+		return err
+	}
+	if err := b.putObjects(ctx, store, b.objects(), p); err != nil {
+		return err
+	}
+	if b.manifest.hasObjects() {
+		to.warn("tier.url is not set, so the objects of tiered streams are in %s: start the node without tier.url too.", node.DefaultTierDir(to.Dir))
+	}
+	return tier.Claim(ctx, store, ownerOf(plan, to))
+}
+
+// restoreBroker creates a broker's data directory. It calls complete before the directory becomes valid.
+func (b *Backup) restoreBroker(
+	ctx context.Context, plan *controlplane.RestorePlan, to *Target, written *Progress, complete func(*storage.Dir) error,
+) error {
 	held := map[control.ShardRef][]file{}
 	for ref, files := range b.shards {
+		files = slices.DeleteFunc(slices.Clone(files), func(f file) bool { return isObject(f.Name) })
 		if plan.Holds(to.Broker, ref) && len(files) > 0 {
 			held[ref] = files
 		}
@@ -108,10 +164,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 			}
 			written.Shards.Add(1)
 		}
-		if single {
-			return plan.WriteCatalog(ctx, filepath.Join(d.Path(), "control"), "")
-		}
-		return nil
+		return complete(d)
 	})
 }
 

@@ -27,34 +27,41 @@ import (
 // parallel is the number of shards that are copied at once.
 const parallel = 4
 
+// Options select what a backup leaves out.
+type Options struct {
+	Exclude    []string // full names of logs
+	SkipRemote bool     // list the objects of tiered logs, and do not copy them
+}
+
 // taking is one run of [Take].
 type taking struct {
 	from     *copies.Client
 	dir      string
+	options  Options
 	progress *Progress
 	manifest manifest
 	deleted  sync.Map // ids of the logs that were deleted before they were copied
 }
 
 // Take writes a backup to dir, which must be missing or empty. The backup holds every write that
-// was committed before the call, except in memory logs and in the logs whose full names are in
-// exclude. After an error, it removes the files that it wrote.
-func Take(ctx context.Context, from *copies.Client, dir string, exclude []string, p *Progress) (*Backup, error) {
+// was committed before the call, except in memory logs and in what the options leave out.
+// After an error, it removes the files that it wrote.
+func Take(ctx context.Context, from *copies.Client, dir string, o Options, p *Progress) (*Backup, error) {
 	if err := storage.CheckEmpty(vfs.OS(), dir); err != nil {
 		return nil, err
 	}
-	t := &taking{from: from, dir: dir, progress: p}
+	t := &taking{from: from, dir: dir, options: o, progress: p}
 	t.manifest = manifest{Time: time.Now().UTC(), Logs: map[batch.LogID][][]file{}}
 	logs, err := t.readCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range exclude {
+	for _, name := range o.Exclude {
 		if !slices.ContainsFunc(logs, func(l control.Log) bool { return l.FullName() == name }) {
 			return nil, code.New(code.NotFound, "cannot exclude %s: there is no such log", name)
 		}
 	}
-	logs = slices.DeleteFunc(logs, func(l control.Log) bool { return slices.Contains(exclude, l.FullName()) })
+	logs = slices.DeleteFunc(logs, func(l control.Log) bool { return slices.Contains(o.Exclude, l.FullName()) })
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -113,7 +120,7 @@ func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error
 				shards, err := locate()
 				if err == nil && l.Storage != control.StorageMemory {
 					err = t.from.RetryShard(running, &l, shards[i], func(s control.ShardDocument) error {
-						return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard})
+						return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard}, t.kindOf(&l))
 					})
 				}
 				if errors.Is(err, copies.ErrDeleted) {
@@ -131,10 +138,18 @@ func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error
 	return ctx.Err()
 }
 
+// kindOf returns the request for a log's shards. A broker that knows no tiering refuses the other kind.
+func (t *taking) kindOf(l *control.Log) wire.CopyKind {
+	if l.Tiered && t.options.SkipRemote {
+		return wire.CopyLocalFiles
+	}
+	return wire.CopyFiles
+}
+
 // copyShard copies a shard from its beginning. It cannot resume an earlier attempt, because the
 // segments were not held in between.
-func (t *taking) copyShard(ctx context.Context, leader string, ref control.ShardRef) (err error) {
-	s, err := t.from.Open(ctx, leader, wire.ReadCopy{Log: ref.Log, Shard: ref.Shard, Kind: wire.CopyFiles})
+func (t *taking) copyShard(ctx context.Context, leader string, ref control.ShardRef, kind wire.CopyKind) (err error) {
+	s, err := t.from.Open(ctx, leader, wire.ReadCopy{Log: ref.Log, Shard: ref.Shard, Kind: kind})
 	if err != nil {
 		return err
 	}
@@ -143,9 +158,10 @@ func (t *taking) copyShard(ctx context.Context, leader string, ref control.Shard
 	if err := errors.Join(os.RemoveAll(w.dir), vfs.MakeDir(vfs.OS(), t.dir, w.dir)); err != nil {
 		return err
 	}
+	var inStore []file
 	defer func() {
 		err = errors.Join(err, w.close())
-		t.manifest.Logs[ref.Log][ref.Shard] = w.files
+		t.manifest.Logs[ref.Log][ref.Shard] = slices.Concat(w.files, inStore)
 	}()
 	for {
 		var f wire.CopyData
@@ -154,6 +170,10 @@ func (t *taking) copyShard(ctx context.Context, leader string, ref control.Shard
 		}
 		if !validName(f.File) {
 			return fmt.Errorf("broker %s sent an unknown file %q", leader, f.File)
+		}
+		if kind == wire.CopyLocalFiles && isObject(f.File) {
+			inStore = append(inStore, file{Name: f.File, InStore: true})
+			continue
 		}
 		if err := w.write(f.File, f.Data); err != nil {
 			return err

@@ -20,14 +20,15 @@ import (
 )
 
 func (a *app) backupCommand() *cobra.Command {
-	var exclude []string
+	var o backup.Options
 	wait := time.Minute
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
 		Short: "Copy the catalog and all logs of a running node or cluster",
 		Long: `Write a backup to DIR on this machine, which must be new or empty. Clients keep working meanwhile.
 The backup has every write that was committed before the command began, with cursors, groups,
-settings and API keys. Of a memory log it has only the settings.
+settings and API keys. Of a memory log it has only the settings. Of a tiered stream it also has
+the objects in the store, unless you add --skip-remote.
 
 The command needs all permissions on the cluster. Keep the backup secret: it is not encrypted, and
 that of a single node includes the CA's private key.`,
@@ -38,16 +39,16 @@ that of a single node includes the CA's private key.`,
 				return exit.Misuse("DIR must not be empty")
 			}
 			return a.WithCopies(wait, func(t *command.Target, c *copies.Client) error {
-				for i, log := range exclude {
+				for i, log := range o.Exclude {
 					tenant, namespace, name, err := t.FullName(strings.TrimSpace(log))
 					if err != nil {
 						return err
 					}
-					exclude[i] = control.FullName(tenant, namespace, name)
+					o.Exclude[i] = control.FullName(tenant, namespace, name)
 				}
 				var p backup.Progress
 				stop := a.LongProgress(func() string { return backupProgress("copied", &p) })
-				b, err := backup.Take(cmd.Context(), c, args[0], exclude, &p)
+				b, err := backup.Take(cmd.Context(), c, args[0], o, &p)
 				stop()
 				switch {
 				case err == nil:
@@ -59,20 +60,27 @@ that of a single node includes the CA's private key.`,
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&exclude, "exclude", nil, "logs to leave out")
+	cmd.Flags().StringSliceVar(&o.Exclude, "exclude", nil, "logs to leave out")
+	cmd.Flags().BoolVar(&o.SkipRemote, "skip-remote", false, "leave out the objects of tiered streams; a restore then needs their store")
 	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for an unavailable shard to return")
 	return cmd
 }
 
 func backupProgress(verb string, p *backup.Progress) string {
-	return fmt.Sprintf("%s %d of %d shards, %.1f MB",
-		verb, p.Shards.Load(), p.TotalShards.Load(), float64(p.Bytes.Load())/1e6)
+	done := fmt.Sprintf("%d of %d shards", p.Shards.Load(), p.TotalShards.Load())
+	if objects, total := p.Objects.Load(), p.TotalObjects.Load(); objects < total {
+		done = fmt.Sprintf("%d of %d objects", objects, total)
+	}
+	return fmt.Sprintf("%s %s, %.1f MB", verb, done, float64(p.Bytes.Load())/1e6)
 }
 
 func (a *app) printBackup(outcome string, b *backup.Backup, dir string) error {
 	s := b.Summary()
 	if len(s.Memory) > 0 {
 		a.Warn("the backup has no records of these memory logs: %s", strings.Join(s.Memory, ", "))
+	}
+	if len(s.InStore) > 0 {
+		a.Warn("the backup depends on the store for the old records of these tiered streams: %s", strings.Join(s.InStore, ", "))
 	}
 	return a.PrintOutcome(s, dir, fmt.Sprintf("%s %s (%s, %.1f MB) as of %s", outcome,
 		command.Count(s.Logs, "log"), command.Count(s.Shards, "shard"), float64(s.Bytes)/1e6, s.Time.Format(time.RFC3339)))

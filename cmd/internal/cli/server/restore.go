@@ -4,9 +4,9 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -17,11 +17,13 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
 type restoreFlags struct {
 	to             backup.Target
+	config         configFlags
 	certs          string
 	brokers        []string
 	catalog, check bool
@@ -42,7 +44,11 @@ Any backup can be restored either way, which is how a single node becomes a clus
 
 A restore keeps the API keys, and a single node also gets the CA of the backup. After a theft, add
 --new-trust, which keeps no CA, API key or single sign-on provider. A single node then creates its own CA
-and key. For --brokers, first create new certificates with "margay cert" in an empty directory.`,
+and key. For --brokers, first create new certificates with "margay cert" in an empty directory.
+
+The objects of tiered streams go to the store that tier.url names, with the single node or the catalog.
+That store is changed only with --claim-store. A single node without tier.url gets them in its data
+directory.`,
 		Example: `  margay restore ./backup --check
   margay restore ./backup --data ./data
   margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
@@ -57,13 +63,13 @@ and key. For --brokers, first create new certificates with "margay cert" in an e
 				return exit.Misuse("%w", err)
 			}
 			if f.to.Dir == "" && !f.catalog && !f.check {
-				r, err := a.loadOnce(cmd, &configFlags{})
+				r, err := a.loadOnce(cmd, &f.config)
 				if err != nil {
 					return err
 				}
 				f.to.Dir = r.Config.Data
 			}
-			return a.restore(cmd.Context(), args[0], &f)
+			return a.restore(cmd, args[0], &f)
 		},
 	}
 	flags := cmd.Flags()
@@ -75,6 +81,8 @@ and key. For --brokers, first create new certificates with "margay cert" in an e
 	flags.StringVar(&f.to.Postgres, "postgres", "", "connection URL of an empty database (or MARGAY_POSTGRES)")
 	flags.StringVar(&f.certs, "certs", "certs", "directory with the cluster's ca.crt")
 	flags.BoolVar(&f.to.NewTrust, "new-trust", false, "keep no CA, API key or single sign-on provider of the backup")
+	flags.StringVar(&f.config.file, "config", "", "configuration file (YAML) of the restored node or a broker, for tier.url and the data directory")
+	flags.BoolVar(&f.to.ClaimStore, "claim-store", false, "write the objects to the store of tier.url, and take it from its owner")
 	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
 	return cmd
 }
@@ -93,6 +101,8 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	switch {
 	case to.Postgres != "" && !f.catalog:
 		return errors.New("--postgres needs --catalog")
+	case to.ClaimStore && (f.check || to.Broker != ""):
+		return errors.New("--claim-store applies only to a single node or --catalog")
 	case len(to.Brokers) == 0 && (f.catalog || to.Broker != "" || to.Replicas > 1):
 		return errors.New("--catalog, --name and --replicas need --brokers")
 	case len(to.Brokers) == 0:
@@ -111,22 +121,29 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	return nil
 }
 
-func (a *app) restore(ctx context.Context, dir string, f *restoreFlags) error {
+func (a *app) restore(cmd *cobra.Command, dir string, f *restoreFlags) error {
+	b, err := backup.Open(dir)
+	if err != nil {
+		return backupFailure(err, "no existing data was changed")
+	}
+	if err := a.openRestoreStore(cmd, b, f); err != nil {
+		return err
+	}
+	if closer, ok := f.to.Store.(io.Closer); ok {
+		defer closer.Close() //nolint:errcheck // only idle connections
+	}
 	var checked, written backup.Progress
 	stop := a.LongProgress(func() string {
-		if written.TotalShards.Load() > 0 {
+		if written.TotalShards.Load()+written.TotalObjects.Load() > 0 {
 			return backupProgress("restored", &written)
 		}
 		return backupProgress("checked", &checked)
 	})
 	outcome := "restored " + cmp.Or(f.to.Dir, "the catalog") + " from a backup of"
-	b, err := backup.Open(dir)
-	switch {
-	case err != nil:
-	case f.check:
-		outcome, err = "the backup is intact:", b.Check(ctx, &checked)
-	default:
-		err = b.Restore(ctx, f.to, &checked, &written)
+	if f.check {
+		outcome, err = "the backup is intact:", b.Check(cmd.Context(), &checked)
+	} else {
+		err = b.Restore(cmd.Context(), f.to, &checked, &written)
 	}
 	stop()
 	if err != nil {
@@ -136,4 +153,21 @@ func (a *app) restore(ctx context.Context, dir string, f *restoreFlags) error {
 		a.Warn("No credential of the old cluster is valid. Check the roles, create the API keys and providers again, and give every client the new CA.")
 	}
 	return a.printBackup(outcome, b, dir)
+}
+
+// openRestoreStore sets the target's store, if the restore needs one and the configuration names one.
+func (a *app) openRestoreStore(cmd *cobra.Command, b *backup.Backup, f *restoreFlags) error {
+	if f.check || f.to.Broker != "" || !b.Tiered() && !f.to.ClaimStore {
+		return nil
+	}
+	f.to.Warn = a.Warn
+	r, err := a.loadOnce(cmd, &f.config)
+	if err != nil || r.Config.Tier.URL == "" {
+		return err
+	}
+	settings := r.Config.Tier.Node()
+	if f.to.Store, err = settings.Open(vfs.OS()); err != nil {
+		return configFailure(err)
+	}
+	return nil
 }
