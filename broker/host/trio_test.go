@@ -15,6 +15,7 @@ import (
 	"margay.dev/broker/replica"
 	"margay.dev/router"
 	"margay.dev/storage"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/batch"
@@ -33,6 +34,10 @@ type trio struct {
 	answers  *hosttest.Answers
 	sent     uint64
 	messages [256]int // delivered, by kind
+
+	// The store of all three, which is nil unless the log is tiered, and the faults of its directory.
+	store       tier.Store
+	storeFaults *faultfs.FS
 }
 
 type member struct {
@@ -57,10 +62,22 @@ func newTrio(t *testing.T, edit func(*control.Log)) *trio {
 	t.Helper()
 	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
 	x.catalog.Logs = []control.Log{hosttest.Log(edit)}
+	if x.catalog.Logs[0].Tiered {
+		x.addStore()
+	}
 	x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
 	x.assign("a", 1)
 	x.run(2 * time.Second)
 	return x
+}
+
+// addStore creates a store that the cluster owns.
+func (x *trio) addStore() {
+	x.catalog.Cluster, x.catalog.Format = "c1", control.FormatTiering
+	x.storeFaults = faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
+	dir := tier.NewDir(x.storeFaults, "/store")
+	x.store = dir
+	x.want(dir.Create() == nil && tier.Claim(x.t.Context(), dir, tier.Owner{Cluster: "c1"}) == nil, "the store cannot be claimed")
 }
 
 func (x *trio) add(name string) *member {
@@ -73,14 +90,20 @@ func (x *trio) add(name string) *member {
 }
 
 // forgetful is a control plane that only accepts the removal of deleted logs.
-type forgetful struct{ host.ControlPlane }
+type forgetful struct {
+	host.ControlPlane
+	forgotten int
+}
 
-func (forgetful) Forget(context.Context, ...batch.LogID) error { return nil }
+func (f *forgetful) Forget(_ context.Context, ids ...batch.LogID) error {
+	f.forgotten += len(ids)
+	return nil
+}
 
 // boot starts a host on m's disk.
 func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.Incarnation) {
 	if m.plane == nil {
-		m.plane = forgetful{}
+		m.plane = &forgetful{}
 	}
 	m.faults = faultfs.Wrap(m.disk)
 	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
@@ -95,7 +118,7 @@ func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.
 	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
 	m.Stepped = host.NewStepped(host.Config{
 		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Clock: clock, Reserve: 256 << 10,
-		Wall: func() time.Time { return clock().Add(m.ahead) }, ControlPlane: m.plane,
+		Wall: func() time.Time { return clock().Add(m.ahead) }, ControlPlane: m.plane, Tier: host.TierConfig{Store: x.store},
 	})
 }
 
