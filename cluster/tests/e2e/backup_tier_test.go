@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cluster"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
@@ -132,4 +133,41 @@ func TestBackupOfTieredStream(t *testing.T) {
 	copied, _ := filepath.Glob(filepath.Join(whole, "shards", "*", "0", filepath.Base(first)))
 	ok(nil, os.Remove(copied[0]))
 	refused(whole, "incomplete or damaged")
+}
+
+func TestRestoreTieredClusterToAnEmptyStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a cluster")
+	}
+	ok, store := succeeds(t), t.TempDir()
+	c := cluster.Start(t, cluster.Config{Settings: []string{"tier.url=file://" + store}})
+	operator.Run(t, c.Context(), 0, "tier", "claim")
+	createArchive(t, c)
+	archive(t, c, c.Process("b1").Data, 0)
+	operator.Run(t, c.Context(), 0, "shard", "verify", "events", "--wait=1m")
+	backup := t.TempDir()
+	operator.Run(t, c.Context(), 0, "backup", backup)
+
+	c.Kill(c.Brokers()...)
+	ok(nil, os.RemoveAll(store))
+	ok(nil, os.Mkdir(store, 0o700))
+	catalog := []string{"restore", backup, "--certs", c.Certs(), "--brokers=b1,b2,b3", "--catalog", "--data", t.TempDir()}
+	if out := operator.Run(t, c.Context(), 4, catalog...); !strings.Contains(out, "set tier.url") {
+		t.Errorf("a restore without a store:\n%s", out)
+	}
+	operator.Restore(t, c, backup, []string{"cp1"}, "--config", storeConfig(t, store), "--claim-store")
+	operator.Restore(t, c, backup, c.Brokers())
+	c.Start("cp1")
+	c.Start(c.Brokers()...)
+	archive(t, c, c.Process("b1").Data, archivedRecords)
+	leader := c.Leader("events", 0)
+	c.Kill(leader)
+	wantArchived(t, c, 2*archivedRecords)
+
+	c.Start(leader)
+	operator.Run(t, c.Context(), 0, "stream", "delete", "events", "--yes")
+	await.True(t, "the store to hold only its owner", func() bool {
+		left, err := os.ReadDir(store)
+		return err == nil && len(left) == 1
+	})
 }
