@@ -18,7 +18,7 @@ func (s *Shard) Export(emit func(file string, data []byte) error) error {
 // memory log has no files.
 //
 // The objects of a tiered shard follow, each under the last part of its name. Unless withObjects is set,
-// each is one call of emit without data. They come last, so that the files are held only briefly. If the
+// the data of each is only its size. They come last, so that the files are held only briefly. If the
 // leader changes meanwhile, the next one may delete an object, and the export then fails.
 func (s *Shard) ExportTiers(ctx context.Context, withObjects bool, emit func(file string, data []byte) error) error {
 	release := s.uploads.Hold()

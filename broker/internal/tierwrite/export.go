@@ -5,6 +5,7 @@ package tierwrite
 import (
 	"context"
 	"crypto/md5"
+	"encoding/binary"
 	"errors"
 	"path"
 	"time"
@@ -23,13 +24,13 @@ const (
 	exportPatience = 20 * time.Second
 )
 
-// Export passes the object of a row to emit, in pieces, under its name within the shard. If nameOnly is
-// set, it calls emit once without data. If Export fails, the pieces must be discarded. The caller must
-// have called [Shard.Hold] before it loaded the row.
-func (s *Shard) Export(ctx context.Context, row batch.TierRow, nameOnly bool, emit func(file string, data []byte) error) error {
+// Export passes the object of a row to emit, in pieces, under its name within the shard. If sizeOnly is
+// set, the only piece is the object's size, as a little-endian uint64. If Export fails, the pieces must be
+// discarded. The caller must have called [Shard.Hold] before it loaded the row.
+func (s *Shard) Export(ctx context.Context, row batch.TierRow, sizeOnly bool, emit func(file string, data []byte) error) error {
 	name := tier.NameOf(s.ID, s.Log.Shard, row).String()
-	if nameOnly {
-		return emit(path.Base(name), nil)
+	if sizeOnly {
+		return emit(path.Base(name), binary.LittleEndian.AppendUint64(nil, uint64(row.Size())))
 	}
 	store := s.Writer.store
 	if store == nil {

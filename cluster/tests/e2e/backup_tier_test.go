@@ -165,7 +165,7 @@ func TestRestoreTieredClusterToAnEmptyStore(t *testing.T) {
 	wantArchived(t, c, 2*archivedRecords)
 
 	c.Start(leader)
-	operator.Run(t, c.Context(), 0, "stream", "delete", "events", "--yes")
+	operator.Run(t, c.Context(), 0, "stream", "delete", "events")
 	await.True(t, "the store to hold only its owner", func() bool {
 		left, err := os.ReadDir(store)
 		return err == nil && len(left) == 1

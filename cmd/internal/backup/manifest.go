@@ -59,7 +59,7 @@ type file struct {
 	Name   string `json:"name"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
-	// InStore marks an object of which the backup has only the name.
+	// InStore marks an object of which the backup has only the name and size.
 	InStore bool `json:"in_store,omitempty"`
 }
 
@@ -194,7 +194,9 @@ func (b *Backup) Summary() Summary {
 	for _, files := range b.shards {
 		s.Shards++
 		for _, f := range files {
-			s.Bytes += f.Bytes
+			if !f.InStore {
+				s.Bytes += f.Bytes
+			}
 		}
 	}
 	for _, l := range b.logs {

@@ -139,29 +139,36 @@ func findAbsent(ctx context.Context, store tier.Store, objects []object) (absent
 	return absent, lost, err
 }
 
-// intactIn reports whether a store has the object. If the backup has it too, it compares all bytes.
+// intactIn reports whether a store has the object. It compares all bytes, or only the size if the backup
+// has none.
 func (o object) intactIn(ctx context.Context, store tier.Store) (bool, error) {
-	sum, length := sha256.New(), int64(compareBytes)
 	if o.InStore {
-		length = 1
+		last, err := o.get(ctx, store, o.Bytes-1, 2)
+		return len(last) == 1, err
 	}
-	for at := int64(0); ; at += length {
-		var data []byte
-		err := request(ctx, length, func(ctx context.Context) (err error) {
-			data, err = store.Get(ctx, o.name(), at, length)
-			return err
-		})
-		if errors.Is(err, tier.ErrNotFound) {
-			return false, nil
-		}
-		if err != nil || o.InStore {
-			return len(data) > 0, err
+	sum := sha256.New()
+	for at := int64(0); ; at += compareBytes {
+		data, err := o.get(ctx, store, at, compareBytes)
+		if err != nil {
+			return false, err
 		}
 		sum.Write(data)
-		if int64(len(data)) < length || at > o.Bytes {
+		if len(data) < compareBytes || at > o.Bytes {
 			return hex.EncodeToString(sum.Sum(nil)) == o.SHA256, nil
 		}
 	}
+}
+
+// get is [tier.Store.Get] with retries. A missing object counts as empty.
+func (o object) get(ctx context.Context, store tier.Store, at, length int64) (data []byte, err error) {
+	err = request(ctx, length, func(ctx context.Context) (err error) {
+		data, err = store.Get(ctx, o.name(), at, length)
+		return err
+	})
+	if errors.Is(err, tier.ErrNotFound) {
+		return nil, nil
+	}
+	return data, err
 }
 
 func (b *Backup) putObjects(ctx context.Context, store tier.Store, objects []object, p *Progress) error {

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -172,7 +173,10 @@ func (t *taking) copyShard(ctx context.Context, leader string, ref control.Shard
 			return fmt.Errorf("broker %s sent an unknown file %q", leader, f.File)
 		}
 		if kind == wire.CopyLocalFiles && isObject(f.File) {
-			inStore = append(inStore, file{Name: f.File, InStore: true})
+			if len(f.Data) != 8 {
+				return fmt.Errorf("broker %s sent no size for the object %s", leader, f.File)
+			}
+			inStore = append(inStore, file{Name: f.File, Bytes: int64(binary.LittleEndian.Uint64(f.Data)), InStore: true})
 			continue
 		}
 		if err := w.write(f.File, f.Data); err != nil {
