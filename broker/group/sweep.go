@@ -98,6 +98,7 @@ func (s *sweep) scanned(x *Scanned) {
 		return
 	}
 	s.running = 0
+	s.env.dirty = true // only a turn sets the timer for the next pass
 	if x.Err != nil || x.Next <= x.Scan.From {
 		s.schedule(s.env.asOf)
 		return

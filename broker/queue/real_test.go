@@ -438,3 +438,16 @@ func TestGroupMetrics(t *testing.T) {
 		}
 	})
 }
+
+func TestSweepIsRepeatedOnAnIdleLog(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		if err := r.push(0, nil, batch.Record{Value: []byte("v"), TTL: 90 * time.Second}); err != nil { // it outlives the first sweep
+			t.Fatal(err)
+		}
+		time.Sleep(150 * time.Second)
+		infos, err := queue.Infos(t.Context(), r.shard(0), &wire.GroupQuery{Group: "workers"})
+		if err != nil || infos.Infos[0].Totals.Expired != 1 {
+			t.Errorf("the message has not expired: %+v, %v", infos, err)
+		}
+	})
+}
