@@ -3,6 +3,7 @@
 package bubble
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -26,7 +27,8 @@ type brokers struct {
 	shared *client.Client // used by write
 }
 
-func startBrokers(t *testing.T, b *Bubble) *brokers {
+// startBrokers applies the edits at each start of a broker.
+func startBrokers(t *testing.T, b *Bubble, edits ...func(*node.Config)) *brokers {
 	b.Network.SetWeather(Weather{Delay: time.Millisecond})
 	began := time.Now().Add(-time.Hour)
 	network := trio.Network{
@@ -43,8 +45,14 @@ func startBrokers(t *testing.T, b *Bubble) *brokers {
 	}
 	cluster := trio.New(t, cfg, network)
 	x := &brokers{Node: &Node{b: b, scheme: "margay://", info: cluster.Info()}, t: t, nodes: map[string]*Node{}}
+	run := func(ctx context.Context, cfg node.Config) error {
+		for _, edit := range edits {
+			edit(&cfg)
+		}
+		return node.Run(ctx, cfg)
+	}
 	for i, at := range network.Brokers {
-		n := &Node{b: b, cfg: cluster.Config(i, cfg), disk: memfs.New(b.Rand("disk")), run: node.Run, listeners: []string{at.Client, at.Peer, at.HTTP}}
+		n := &Node{b: b, cfg: cluster.Config(i, cfg), disk: memfs.New(b.Rand("disk")), run: run, listeners: []string{at.Client, at.Peer, at.HTTP}}
 		n.cfg.Cluster.Dialer, n.cfg.Cluster.PeerTLS = brokerDialer{b.Network, n.host()}, false
 		n.Boot()
 		t.Cleanup(n.Stop)
