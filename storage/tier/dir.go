@@ -111,6 +111,7 @@ func (d *Dir) createUnfinished(file string) (f vfs.File, name string, err error)
 // fill durably writes the size bytes of body to f, if they match sum.
 func fill(ctx context.Context, f vfs.File, body io.Reader, size int64, sum MD5) error {
 	hash := md5.New()
+	_, checked := body.(CheckedBody)
 	buf := make([]byte, min(size, copyBytes))
 	for written := int64(0); written < size; {
 		if err := ctx.Err(); err != nil {
@@ -120,7 +121,9 @@ func fill(ctx context.Context, f vfs.File, body io.Reader, size int64, sum MD5) 
 		if _, err := io.ReadFull(body, piece); err != nil {
 			return fmt.Errorf("read the body after %d of %d bytes: %w", written, size, err)
 		}
-		hash.Write(piece)
+		if !checked {
+			hash.Write(piece)
+		}
 		if _, err := f.WriteAt(piece, written); err != nil {
 			return err
 		}
@@ -131,7 +134,7 @@ func fill(ctx context.Context, f vfs.File, body io.Reader, size int64, sum MD5) 
 			}
 		}
 	}
-	if MD5(hash.Sum(nil)) != sum {
+	if !checked && MD5(hash.Sum(nil)) != sum {
 		return fmt.Errorf("the body does not match its MD5: %w", ErrDamaged)
 	}
 	return f.Sync()

@@ -52,7 +52,11 @@ func await[T any](ctx context.Context, s *interruptible, verb, name string, call
 func (s *interruptible) Put(ctx context.Context, name string, body io.Reader, size int64, sum MD5) error {
 	lent := &lentReader{body: body}
 	defer lent.revoke()
-	_, err := await(ctx, s, "put", name, func() (struct{}, error) { return struct{}{}, s.Store.Put(ctx, name, lent, size, sum) })
+	var passed io.Reader = lent
+	if _, checked := body.(CheckedBody); checked {
+		passed = CheckedBody{lent}
+	}
+	_, err := await(ctx, s, "put", name, func() (struct{}, error) { return struct{}{}, s.Store.Put(ctx, name, passed, size, sum) })
 	return err
 }
 

@@ -48,6 +48,11 @@ type Store interface {
 	String() string
 }
 
+// CheckedBody is a body for [Store.Put] that fails before its end unless it has the bytes from which the
+// MD5 was computed. A store in this process need not compute that again, which would take a third of an
+// upload's CPU time.
+type CheckedBody struct{ io.Reader }
+
 // Object is an entry of [Store.List].
 type Object struct {
 	Name string

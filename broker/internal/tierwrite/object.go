@@ -5,8 +5,11 @@ package tierwrite
 import (
 	"context"
 	"crypto/md5"
+	"errors"
 	"fmt"
 	"io"
+
+	"github.com/cespare/xxhash/v2"
 
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
@@ -33,6 +36,7 @@ type source struct {
 type object struct {
 	row     batch.TierRow
 	sum     tier.MD5
+	batches uint64 // xxHash of the batches, for the second read
 	indexes []byte // the parts after the segment
 }
 
@@ -63,7 +67,7 @@ func (s *source) read(ctx context.Context, from uint64) (run []byte, next uint64
 // describe verifies, indexes and hashes the segment.
 func (s *source) describe(ctx context.Context) (*object, error) {
 	defer s.job.End()
-	hash := md5.New()
+	hash, quick := md5.New(), xxhash.New()
 	hash.Write(s.header())
 	x := indexer{summary: segment.Summary{Base: s.name.From, Size: segment.HeaderSize}}
 	x.cursor = segment.Cursor{Sequence: s.name.From, Fresh: true}
@@ -73,6 +77,7 @@ func (s *source) describe(ctx context.Context) (*object, error) {
 			return nil, err
 		}
 		hash.Write(run)
+		_, _ = quick.Write(run) // it never fails
 		for b := range logread.Batches(run) {
 			if err := x.add(b); err != nil {
 				return nil, err
@@ -81,7 +86,7 @@ func (s *source) describe(ctx context.Context) (*object, error) {
 	}
 	o := x.finish(s.name)
 	hash.Write(o.indexes)
-	o.sum = tier.MD5(hash.Sum(nil))
+	o.sum, o.batches = tier.MD5(hash.Sum(nil)), quick.Sum64()
 	o.row.Hash = tier.HashOf(o.sum)
 	return o, nil
 }
@@ -128,10 +133,16 @@ func (x *indexer) finish(name tier.Name) *object {
 	return &object{row: row, indexes: append(indexes, times...)}
 }
 
-// batches reads the batches of a source as a stream.
+// errChanged means that a repair has replaced the segment with another replica's, whose bytes differ.
+var errChanged = errors.New("the segment has changed during its upload")
+
+// batches reads the batches of a source a second time, as a stream. It withholds the last ones unless all
+// are as in the first read.
 type batches struct {
 	ctx    context.Context
 	source *source
+	want   uint64 // see [object.batches]
+	hash   *xxhash.Digest
 	next   uint64 // sequence after run
 	run    []byte // not yet returned
 	err    error  // why the log could not be read; a store may not pass it on
@@ -142,10 +153,22 @@ func (r *batches) Read(p []byte) (int, error) {
 		if r.next == r.source.name.To {
 			return 0, io.EOF
 		}
-		r.run, r.next, r.err = r.source.read(r.ctx, r.next)
-		r.source.job.End() // the store may block
+		r.run, r.err = r.readRun()
 	}
 	n := copy(p, r.run)
 	r.run = r.run[n:]
 	return n, r.err
+}
+
+func (r *batches) readRun() (run []byte, err error) {
+	defer r.source.job.End() // the store may block
+	run, r.next, err = r.source.read(r.ctx, r.next)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = r.hash.Write(run) // it never fails
+	if r.next == r.source.name.To && r.hash.Sum64() != r.want {
+		return nil, errChanged
+	}
+	return run, nil
 }

@@ -11,6 +11,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/time/rate"
 
 	"margay.dev/storage/tier"
@@ -65,12 +66,12 @@ func (w *Writer) put(ctx context.Context, name string, s *source, o *object) err
 	defer cancel(nil)
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer stall.Stop()
-	middle := &batches{ctx: ctx, source: s, next: s.name.From}
+	middle := &batches{ctx: ctx, source: s, want: o.batches, hash: xxhash.New(), next: s.name.From}
 	body := &pacedBody{
 		ctx: ctx, limiter: w.limiter, stall: stall,
 		from: io.MultiReader(bytes.NewReader(s.header()), middle, bytes.NewReader(o.indexes)),
 	}
-	err := w.store.Put(ctx, name, body, o.row.Size(), o.sum)
+	err := w.store.Put(ctx, name, tier.CheckedBody{Reader: body}, o.row.Size(), o.sum)
 	switch {
 	case err == nil:
 		return nil

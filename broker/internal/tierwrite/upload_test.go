@@ -65,6 +65,13 @@ func (r *rig) Put(ctx context.Context, name string, body io.Reader, size int64, 
 	return r.Store.Put(ctx, name, body, size, sum)
 }
 
+func (r *rig) overwrite(data []byte, at int64) error {
+	f, err := r.disk.OpenFile("/log/" + segment.Name(0))
+	r.must(err)
+	_, err = f.WriteAt(data, at)
+	return errors.Join(err, f.Close())
+}
+
 func (r *rig) writer(rate int64) *Writer {
 	return New(Config{Store: r, Rate: rate, Owner: func() (tier.Owner, bool) { return tier.Owner{Cluster: "c"}, true }})
 }
@@ -158,13 +165,20 @@ func TestSegmentThatChangesDuringItsUploadIsNotStored(t *testing.T) {
 			},
 			func(err error) bool { return errors.Is(err, storage.ErrDropped) },
 		},
-		"damaged": {
+		"replaced by another replica's": {
 			func(r *rig) error {
-				f, err := r.disk.OpenFile("/log/" + segment.Name(0))
+				data, err := r.log.Read(3, 4, 1)
 				r.must(err)
-				_, err = f.WriteAt([]byte("damage"), 900_000)
-				return errors.Join(err, f.Close())
+				file, err := vfs.ReadFile(r.disk, "/log/"+segment.Name(0), 2<<20)
+				r.must(err)
+				at, b := bytes.Index(file, data), batch.Batch(bytes.Clone(data))
+				b.Assign(batch.Assigned{Sequence: 3, BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Flushed: 2})
+				return r.overwrite(b, int64(at))
 			},
+			func(err error) bool { return errors.Is(err, errChanged) },
+		},
+		"damaged": {
+			func(r *rig) error { return r.overwrite([]byte("damage"), 900_000) },
 			func(err error) bool { return errors.As(err, new(*storage.CorruptError)) },
 		},
 	} {
