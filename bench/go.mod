@@ -10,6 +10,7 @@ require (
 	gonum.org/v1/plot v0.17.0
 	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0
+	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0
 	margay.dev/storage v0.0.0
 	margay.dev/wire v0.0.0
@@ -83,7 +84,6 @@ require (
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
-	margay.dev/node v0.0.0 // indirect
 )
 
 replace margay.dev/wire => ../wire

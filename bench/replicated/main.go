@@ -4,6 +4,7 @@
 // or takes one measurement and prints it as JSON.
 //
 //	replicated serve|steady|failover|shards|create|logs|move|restart|rebuild -margay BINARY -dir DIR [flags]
+//	replicated tier-publish|tier-replay|tier-memory|tier-rebuild -margay BINARY -dir DIR [flags]
 package main
 
 import (
@@ -13,12 +14,15 @@ import (
 	"flag"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/serve"
 	"margay.dev/client"
 	"margay.dev/cluster/local"
+	margay "margay.dev/node"
 )
 
 func main() { program.Main("replicated", run) }
@@ -26,10 +30,11 @@ func main() { program.Main("replicated", run) }
 // bench is a cluster and the parameters of its measurement.
 type bench struct {
 	*local.Cluster
-	transport      string
-	kills, keys, n int
-	mebibytes      int
-	idle           time.Duration
+	transport       string
+	kills, keys, n  int
+	mebibytes, size int
+	tier            margay.Tier
+	idle            time.Duration
 }
 
 func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
@@ -44,7 +49,8 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")
 	fs.IntVar(&b.n, "n", 2000, "shards, create, logs: number of shards or logs")
 	fs.DurationVar(&b.idle, "idle", 5*time.Second, "how long to measure the undisturbed cluster")
-	fs.IntVar(&b.mebibytes, "mib", 1024, "rebuild: size of the replica in MiB")
+	fs.IntVar(&b.mebibytes, "mib", 1024, "rebuild, tier-*: size of the stream in MiB")
+	fs.IntVar(&b.size, "size", 128, "tier-publish: bytes of a record")
 	fs.Func("set", "a setting for every broker, as KEY=VALUE", func(s string) error {
 		cfg.Settings = append(cfg.Settings, s)
 		return nil
@@ -52,15 +58,27 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	modes := map[string]func(context.Context) (any, error){
 		"serve": b.serve, "steady": b.steady, "failover": b.failover, "shards": b.shards, "create": b.create, "logs": b.logs,
 		"move": b.withStream(1, b.move), "restart": b.withStream(3, b.restart), "rebuild": b.withStream(1, b.rebuild),
+		"tier-publish": b.withTier((*tiering).publishCost), "tier-replay": b.withTier((*tiering).coldReplay),
+		"tier-memory": b.withTier((*tiering).memory), "tier-rebuild": b.withTier((*tiering).rebuildLocal),
 	}
 	if len(args) == 0 || modes[args[0]] == nil {
-		return errors.New("want serve, steady, failover, shards, create, logs, move, restart or rebuild; -h after it lists the flags")
+		return errors.New("want serve, steady, failover, shards, create, logs, move, restart, rebuild, tier-publish, tier-replay, " +
+			"tier-memory or tier-rebuild; -h after it lists the flags")
 	}
 	if err := fs.Parse(args[1:]); err != nil {
 		return err
 	}
 	if b.n < 1 || b.n < 10 && args[0] != "logs" || b.idle <= 0 {
 		return errors.New("-n must be at least 10 (1 for logs) and -idle above 0")
+	}
+	if strings.HasPrefix(args[0], "tier-") {
+		if b.size < 1 || b.mebibytes < 16 {
+			return errors.New("-size must be at least 1, and -mib at least 16")
+		}
+		if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
+			return err
+		}
+		b.tier, cfg.Settings = tierSettings(cfg.Settings, filepath.ToSlash(cfg.Dir))
 	}
 	cfg.ProcessFaultsOnly = args[0] != "logs"
 	cfg.Settings = append(cfg.Settings, "cluster.peer_transport="+b.transport)

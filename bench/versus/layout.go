@@ -86,6 +86,7 @@ var layout = []struct {
 		{row: "operate-rebuild-quic"},
 		{row: "operate-rebuild-tls"},
 	}},
+	{"Tiered streams", []entry{{row: "tier-publish"}, {row: "tier-publish-1k"}, {row: "tier-replay"}, {row: "tier-memory"}, {row: "tier-rebuild"}}},
 	{"QUIC or TLS on a lossy link", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}}},
 }
 

@@ -43,6 +43,7 @@ type options struct {
 	kills     int
 	baseline  string
 	kafka     string
+	tier      string
 	duration  time.Duration
 }
 
@@ -62,6 +63,7 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.IntVar(&o.kills, "kills", 20, "how many leaders the failover rows kill")
 	fs.StringVar(&o.baseline, "baseline", "", "compare Margay's rates with this margay `binary` instead of with the peers")
 	fs.StringVar(&o.kafka, "kafka", "", "also run the Kafka rows against the cluster at these comma-separated `addresses` (no TLS, no login)")
+	fs.StringVar(&o.tier, "tier", "", "comma-separated `settings` of the store for the tier rows, such as url=s3://BUCKET,endpoint=URL,credentials_file=FILE (default a directory)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -94,6 +96,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 		return err
 	}
 	p := planner{Binaries: systems.Binaries(o.binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills, kafkaBrokers: o.kafka}
+	p.tierSettings = o.tier
 	rows, err := choose(p.plan(), o.only, o.all || o.list)
 	if err != nil {
 		return err

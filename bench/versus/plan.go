@@ -28,13 +28,14 @@ type planner struct {
 	kills            int
 	quick            bool
 	kafkaBrokers     string // addresses of a Kafka cluster to compare with; empty for none
+	tierSettings     string // comma-separated settings of the brokers' store; empty for a directory
 }
 
 // plan returns all rows with all their cells.
 func (p planner) plan() []row {
 	return arrange(slices.Concat(
 		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
-		p.remembering(), p.replicating(), p.sharding(), p.kafka(), p.lossy(),
+		p.remembering(), p.replicating(), p.sharding(), p.tiering(), p.kafka(), p.lossy(),
 	))
 }
 
