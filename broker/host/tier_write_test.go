@@ -4,16 +4,20 @@ package host_test
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs/faultfs"
+	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )
 
@@ -196,4 +200,40 @@ func TestDeletionKeepsOnlyUploadsWithoutContact(t *testing.T) {
 		x.deleteLog()
 		x.want(slices.Equal(x.storedNames(), want) && x.forgotten() > 0, "the store has %q, want %q", x.storedNames(), want)
 	}
+}
+
+// With real goroutines: a store that hangs in the middle of an upload holds up neither publishes nor a stop.
+func TestHungStoreBlocksNoPublishAndNoStop(t *testing.T) {
+	var hang, hung atomic.Bool
+	back := make(chan struct{})
+	defer close(back)
+	hook := func(faultfs.Call) {
+		if hang.Load() {
+			hung.Store(true)
+			<-back
+		}
+	}
+	mount := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))), &faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Hook: hook})
+	dir := tier.NewDir(mount, "/store")
+	if err := errors.Join(dir.Create(), tier.Claim(t.Context(), dir, tier.Owner{Cluster: "c1"})); err != nil {
+		t.Fatal(err)
+	}
+	l := hosttest.Log(func(l *control.Log) { l.Tiered, l.SegmentBytes, l.MaxBytes = true, 4<<10, 12<<10 })
+	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l), func(c *host.Config) {
+		c.Tier = host.TierConfig{Store: tier.Interruptible(dir), UploadRate: 1 << 30}
+	})
+	s, answers, sent := r.Shard(l.ID, 0), hosttest.NewAnswers(), uint64(0)
+	publishUntil := func(what string, done func(host.TierStats) bool) {
+		hosttest.Eventually(t, what, func() bool {
+			sent++
+			if err := putBatch(t, s, answers, sent, 10); err != nil {
+				t.Fatal(err)
+			}
+			return done(r.Host.TierStats())
+		})
+	}
+	publishUntil("uploads and retention", func(stats host.TierStats) bool { return stats.RemoteBytes > 0 && s.View().Start.Offset > 0 })
+	hang.Store(true)
+	publishUntil("a backlog", func(stats host.TierStats) bool { return hung.Load() && stats.BacklogBytes > 8<<10 })
+	r.Stop()
 }

@@ -21,6 +21,7 @@ type Plane struct {
 // NewPlane returns a control plane with the logs.
 func NewPlane(logs ...control.Log) *Plane {
 	p := &Plane{changed: make(chan struct{}), gens: map[control.ShardRef]uint64{}}
+	p.snap.Cluster = "c1"
 	p.Set(logs...)
 	return p
 }
