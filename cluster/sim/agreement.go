@@ -64,6 +64,7 @@ func (l *ledger) noteCommitted(n *node, b batch.Batch) {
 	if other, ok := l.committed[b.Sequence()]; ok {
 		if other != sum {
 			l.w.violate("S3 %s: committed batch %d differs on %s", l.plan.Name, b.Sequence(), n.name)
+			l.noteDecision(b) // after a loss, the run continues in another history
 		}
 		return
 	}
@@ -100,7 +101,7 @@ func (w *world) auditReplicas() bool {
 					return gone
 				}
 				// A copy that lost its oldest segment is replaced only once the others have caught up.
-				incomplete := n.damaged && w.loss == nil && log.State().StartSequence > l.ledger.decided
+				incomplete := n.damaged && w.loss == nil && log.State().StartSequence > l.ledger.decidedLocally()
 				return log.State().Length >= mark && log.State().Generation >= l.ledger.gen && !incomplete
 			}) {
 				return false
@@ -116,7 +117,7 @@ func (w *world) auditReplicas() bool {
 				w.violate("S2 %s: %s cannot read committed batch %d", l.ledger.plan.Name, n.name, l.compared)
 			}
 			if log, _ := l.replica.Inspect(); log != nil && !l.ended {
-				l.ledger.checkDecided(n, log.State().StartSequence)
+				l.ledger.checkDecided(n, log.State().StartSequence, l.ledger.decidedLocally())
 			}
 		}
 	}

@@ -47,7 +47,8 @@ func newCatalog(w *world) *catalog {
 		c.createLogs()
 	}
 	c.scheduleFormat()
-	c.snap.Version = 1
+	c.scheduleTiering()
+	c.snap.Version, c.snap.Cluster = 1, clusterID
 	return c
 }
 
@@ -67,7 +68,7 @@ func (c *catalog) create(l *logPlan) {
 	if c.w.now >= c.w.plan.switchAt {
 		a, _ = election.NewView(c.snap.Nodes, nil).Switch(a)
 	}
-	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
+	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, c.settings(l, l.Log)), append(c.snap.Assignments, a)
 	c.see(a)
 }
 

@@ -64,6 +64,8 @@ func (w *world) inject(kind string, n *node) {
 		w.after(w.faultEnd(time.Second)-w.now, "space", func() { d.mem.SetCapacity(0) })
 	case retryStorm:
 		w.retryStorm(n)
+	case storeDown, storeFails, storePowerCut:
+		w.store.inject(kind)
 	default:
 		w.breakDisk(kind, n)
 		w.breakCluster(kind, n)
@@ -142,6 +144,9 @@ func (w *world) faultEnd(most time.Duration) time.Duration {
 func (w *world) heal() {
 	w.logf("faults stop")
 	w.calm = true
+	if w.store != nil {
+		w.store.faulty.Clear()
+	}
 	for _, n := range w.nodes {
 		n.disk.faulty.Clear()
 		n.disk.mem.SetCapacity(0)

@@ -84,6 +84,8 @@ func (w *world) breakCluster(kind string, n *node) {
 		w.stepClock(n)
 	case recreate:
 		w.recreate()
+	case majorityLost:
+		w.prepareForcedPromotion()
 	}
 }
 

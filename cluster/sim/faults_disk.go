@@ -40,7 +40,7 @@ func (w *world) destroy(kind string, n *node) {
 	}
 	n.crash(true)
 	if kind == wipe {
-		n.disk, n.saved, n.previous = newDisk(w), control.Snapshot{}, control.Snapshot{}
+		n.wipe()
 		return
 	}
 	if n.dir == nil {
@@ -63,6 +63,11 @@ func (w *world) destroy(kind string, n *node) {
 	if err != nil {
 		w.logf("nothing was damaged: %v", err)
 	}
+}
+
+// wipe gives a node whose broker is down an empty disk.
+func (n *node) wipe() {
+	n.disk, n.saved, n.previous = newDisk(n.w), control.Snapshot{}, control.Snapshot{}
 }
 
 // segmentsIn returns the paths of the segment files in a directory, oldest first.

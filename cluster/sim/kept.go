@@ -64,7 +64,7 @@ func (l *ledger) checkBallot(b ballot) {
 	w.loss = &loss{ledger: l, generation: b.generation, missing: map[uint64]uint32{}}
 	for sequence, c := range l.committed {
 		end := control.Position{Generation: c.generation, Length: sequence + 1}
-		if end.Compare(b.elected) > 0 && sequence >= l.decided {
+		if end.Compare(b.elected) > 0 && sequence >= l.decidedLocally() {
 			w.loss.missing[sequence] = c.digest
 		}
 	}
@@ -76,6 +76,8 @@ type loss struct {
 	ledger     *ledger
 	generation uint64            // of that leader
 	missing    map[uint64]uint32 // digests by sequence
+	forced     bool              // an operator has accepted the loss, so that nothing must be kept
+	holes      bool              // the promoted copy may lack its oldest files
 }
 
 func (x *loss) found(b batch.Batch) {
@@ -132,6 +134,10 @@ func scanSegment(fs vfs.FS, name string, visit func(batch.Batch)) (segment.Scan,
 func (w *world) auditLoss() {
 	x := w.loss
 	if !w.settle(quiet) || !w.auditReplicas() {
+		return
+	}
+	if x.forced {
+		w.auditForced()
 		return
 	}
 	w.blackout()

@@ -24,6 +24,7 @@ type ledger struct {
 	tail      control.Position          // the end of those batches
 	decided   uint64                    // the highest start sequence that one of them sets
 	retention retention
+	archive   archive
 	home      *node // the last leader of a deleted log
 	// flushed is the offset below which records survive a power cut, in a log that is not flushed
 	// at each append. lossy is set if later records may have been lost.
@@ -92,6 +93,7 @@ func (l *ledger) opened(s *host.Shard) {
 func (l *ledger) afterTurn(s *host.Shard) {
 	l.tip, l.mark = max(l.tip, s.View().Ceiling), max(l.mark, s.View().Mark)
 	l.readTicks(s)
+	l.checkManifest(s)
 	l.checkStart(s)
 }
 

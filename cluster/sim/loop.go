@@ -141,7 +141,8 @@ func (l *loop) observe() {
 		x.searchLog(l)
 	}
 	if v := l.shard.View(); l.replica != nil && l.compared >= v.Mark {
-		l.ledger.checkDecided(l.p.node, v.Start.Sequence)
+		l.ledger.checkDecided(l.p.node, v.Start.Sequence, l.ledger.decided)
+		l.ledger.checkDecided(l.p.node, v.LocalStart().Sequence, l.ledger.decidedLocally())
 	}
 	l.ledger.afterTurn(l.shard)
 	if l.ledger.checked != l.shard && l.shard.View().Keys != nil || l.p.w.chance(100) {

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	dataDir  = "data"
-	reserve  = 32 << 10 // reserved disk space, in bytes
-	saveKeys = 6 << 10  // log bytes between two snapshots of the key index
+	clusterID = "c1"
+	dataDir   = "data"
+	reserve   = 32 << 10 // reserved disk space, in bytes
+	saveKeys  = 6 << 10  // log bytes between two snapshots of the key index
 )
 
 // node is one machine: the state that outlives a broker process.
@@ -92,7 +93,7 @@ func (n *node) boot() {
 
 func (p *process) start() error {
 	w, n := p.w, p.node
-	dir, err := storage.OpenDir(p.gate, dataDir, storage.Identity{Node: n.name, Cluster: "c1", Random: (*source)(w.rng)})
+	dir, err := storage.OpenDir(p.gate, dataDir, storage.Identity{Node: n.name, Cluster: clusterID, Random: (*source)(w.rng)})
 	if err != nil {
 		return err
 	}
@@ -121,10 +122,14 @@ func (p *process) start() error {
 	case n.saved.Version == 0:
 		return errUnreachable
 	}
+	var tiering host.TierConfig
+	if w.store != nil {
+		tiering.Store = storeGate{w.store, p}
+	}
 	p.host = host.NewStepped(host.Config{
 		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
 		Wall: n.wall, Steady: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
-		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes,
+		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes, Tier: tiering,
 	})
 	w.logf("%s started", n.name)
 	p.atomically(func() { p.apply(n.saved) }) // no other step of the host's loop may overlap it

@@ -65,7 +65,7 @@ func (t *trimmer) trim() {
 	c.toBroker(64, func() {
 		c.post(func(s *host.Shard, to any) shard.Event {
 			ev := &shard.Trim{Offset: at, To: to}
-			if v := s.View(); at > v.Start.Offset {
+			if v := s.View(); at > v.Start.Offset && at >= v.LocalStart().Offset { // otherwise the core uses the manifest
 				seq, err := s.Find(at)
 				if err != nil {
 					return nil

@@ -39,6 +39,7 @@ type plan struct {
 	fieldsAt   time.Duration // from then on, the format version is the newest instead of 3
 	outlasting bool          // an outage of the control plane outlasts the other faults
 	stall      stall         // see drawStall
+	tiering    tieringPlan
 }
 
 func (p *plan) replicated() bool { return p.nodes > 1 }
@@ -56,6 +57,11 @@ type logPlan struct {
 	trims                                            bool
 	changes                                          bool // its settings change during the run
 	visited                                          bool // by short-lived clients that look it up by name
+
+	// The catalog applies these from tieringPlan.at on.
+	tiered        bool
+	localMaxBytes int64
+	localMaxAge   time.Duration
 }
 
 // fault is a scheduled fault.
@@ -318,6 +324,9 @@ func (p *plan) String() string {
 		l := &p.logs[i]
 		fmt.Fprintf(&b, " %s: %s fsync %s %s min-ack %s segments %d max-bytes %d max-age %s on-full %s keep %s;", l.Name, l.Storage, l.Fsync,
 			l.FsyncInterval, l.MinAck, l.SegmentBytes, l.MaxBytes, l.MaxAge, l.OnFull, l.Keep)
+		if l.tiered {
+			fmt.Fprintf(&b, " tiered from %s, local-max-bytes %d local-max-age %s;", p.tiering.at, l.localMaxBytes, l.localMaxAge)
+		}
 	}
 	for _, f := range p.faults {
 		fmt.Fprintf(&b, " %s at %s;", f.kind, f.at)

@@ -27,7 +27,7 @@ type agedRange struct {
 	at       time.Duration
 }
 
-// noteDecision records a committed entry that moves the log's start. A checkpoint only repeats what
+// noteDecision records a committed entry that moves the log's start or local start. A checkpoint only repeats what
 // its leader believes, so it decides nothing.
 func (l *ledger) noteDecision(b batch.Batch) {
 	if !b.IsControl() || b.IsCheckpoint() {
@@ -35,16 +35,22 @@ func (l *ledger) noteDecision(b batch.Batch) {
 	}
 	entries, _ := b.Entries() // the log has verified the batch
 	for _, e := range entries {
-		if start, ok := e.(batch.LogStart); ok {
-			l.decided = max(l.decided, start.Sequence)
+		switch e := e.(type) {
+		case batch.LogStart:
+			l.decided = max(l.decided, e.Sequence)
+		case batch.LocalStart:
+			l.archive.local = max(l.archive.local, e.Sequence)
 		}
 	}
 }
 
-// checkDecided checks that a copy's log starts no later than a committed entry says.
-func (l *ledger) checkDecided(n *node, start uint64) {
-	if start > l.decided {
-		l.w.violate("S11 %s: starts at sequence %d on %s, but the committed start is %d", l.plan.Name, start, n.name, l.decided)
+// decidedLocally returns the sequence below which committed entries have allowed files to be deleted.
+func (l *ledger) decidedLocally() uint64 { return max(l.decided, l.archive.local) }
+
+// checkDecided checks that a copy's log or its files start no later than a committed entry says.
+func (l *ledger) checkDecided(n *node, start, decided uint64) {
+	if start > decided {
+		l.w.violate("S11 %s: starts at sequence %d on %s, but the committed start is %d", l.plan.Name, start, n.name, decided)
 	}
 }
 
@@ -54,7 +60,7 @@ func (l *ledger) startMoved(s *host.Shard, from, to uint64) {
 	if p.Keep != control.KeepAll || !p.durable() || p.OnFull == control.OnFullDropOldest && l.w.plan.writesFail() {
 		return
 	}
-	if log, ok := s.LogState(); !ok || r.maxBytes > 0 && log.Bytes >= r.maxBytes {
+	if log, ok := s.LogState(); !ok || r.maxBytes > 0 && log.Bytes+remoteBytes(s, log.StartSequence) >= r.maxBytes {
 		return
 	}
 	if from = slices.Max(append([]uint64{from}, l.trims...)); from < to {

@@ -50,7 +50,8 @@ type Result struct {
 	Faults     map[string]int `json:"faults"` // by kind
 	Violations []string       `json:"violations"`
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
-	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run.
+	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run, and
+	// the uploads, remote reads and deleted objects of tiered streams.
 	Replication map[string]int `json:"replication,omitempty"`
 }
 
@@ -78,6 +79,7 @@ type world struct {
 	plan    plan
 	nodes   []*node
 	catalog *catalog
+	store   *store // nil unless a log is tiered
 	starts  int
 	actors  []actor
 	conns   []*conn
@@ -127,6 +129,10 @@ func newWorld(seed uint64, o Options) *world {
 	w.plan = draw(w.rng, o.Cluster)
 	w.plan.drawStall(rand.New(rand.NewPCG(seed, 0x7374616c6c)))
 	w.plan.drawFormat(rand.New(rand.NewPCG(seed, 0x666f726d6174)))
+	w.plan.drawTiering(rand.New(rand.NewPCG(seed, 0x74696572)))
+	if w.plan.tiering.on {
+		w.store = newStore(w)
+	}
 	for i := range w.plan.nodes {
 		w.nodes = append(w.nodes, newNode(w, i))
 	}
@@ -166,6 +172,9 @@ func (w *world) finish() bool {
 	}
 	w.logf("the last power cut")
 	w.blackout()
+	if w.store != nil {
+		w.store.inject(storePowerCut)
+	}
 	return w.settle(quiet/2) && w.loss == nil && w.audit("audit after the last power cut", true)
 }
 
@@ -186,7 +195,7 @@ func (w *world) checkHistories(audited bool) {
 }
 
 func (w *world) audit(name string, last bool) bool {
-	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditReplicas()
+	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditReplicas() && w.auditArchives()
 }
 
 // settle waits until the clients are done and every log is served. It then allows a further time

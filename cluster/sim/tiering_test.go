@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import "testing"
+
+func wantCounts(t *testing.T, counts map[string]int, kinds ...string) {
+	t.Helper()
+	for _, kind := range kinds {
+		if counts[kind] == 0 {
+			t.Errorf("the seeds had no %s", kind)
+		}
+	}
+}
+
+func TestTieredStreamsSurviveTheirLeaders(t *testing.T) {
+	counts := runSeedsWhere(t, 20, func(p *plan) bool { return p.tiering.aimed && !p.has(majorityLost) })
+	wantCounts(t, counts, "uploads", "remote reads", "deleted objects", "rebuilds")
+}
+
+func TestForcedPromotionKeepsTheArchive(t *testing.T) {
+	wantCounts(t, runSeedsWith(t, 20, majorityLost), "forced promotions", "holes")
+}
