@@ -182,7 +182,11 @@ func (l *loader) conflict(format string, args []any, paths ...string) {
 		}
 		from = append(from, fmt.Sprintf("%s is %s (%s)", p, cmp.Or(f.text(), "empty"), where))
 	}
-	l.faults = append(l.faults, Fault{From: "together", Message: fmt.Sprintf(format, args...) + ": " + strings.Join(from, ", ")})
+	message := fmt.Sprintf(format, args...)
+	if len(from) > 0 {
+		message += ": " + strings.Join(from, ", ")
+	}
+	l.faults = append(l.faults, Fault{From: "together", Message: message})
 }
 
 func (l *loader) named(path string) *field {

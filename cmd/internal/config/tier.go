@@ -39,7 +39,7 @@ func (t *Tier) check(fault func(format string, args []any, paths ...string)) {
 	settings := t.Node()
 	if err := settings.Validate(); err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			fault("%s", []any{line}, "tier.url")
+			fault("%s", []any{line}) // without the values, because a mistaken URL may hold a password
 		}
 	}
 }
