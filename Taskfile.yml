@@ -63,7 +63,8 @@ tasks:
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
       - tools/postgres.sh install
-      - tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
+      - tools/seaweedfs.sh install
+      - tools/seaweedfs.sh run tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
       - "{{.TEST}} ./cluster/tests/kafka -run '{{.KAFKA_CLIENTS}}' {{.CLI_ARGS}}"
 
   test-system:
@@ -94,7 +95,7 @@ tasks:
         ./gateway/internal/httpapi ./cluster/tests/node
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
         ./router/... ./client/... ./controlplane/...
-        ./node/internal/agent ./kafka/...
+        ./node/internal/... ./kafka/...
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
@@ -250,7 +251,8 @@ tasks:
   long:
     desc: run every test, including the long ones that -short skips
     cmds:
-      - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
+      - tools/seaweedfs.sh install
+      - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # The leak check skips under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run TestBrokersLeakNothing ./cluster/chaos

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tiertest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// SeaweedFSEnv is the environment variable with the path of SeaweedFS's program weed.
+// tools/seaweedfs.sh sets it.
+const SeaweedFSEnv = "MARGAY_TEST_SEAWEEDFS"
+
+const (
+	loopback   = "127.0.0.1"
+	startLimit = time.Minute
+)
+
+// S3 describes a server with one empty bucket.
+type S3 struct {
+	Endpoint, Bucket             string
+	AccessKeyID, SecretAccessKey string
+}
+
+// StartS3 runs SeaweedFS on loopback until the test ends. It takes about 17 s to start. If
+// [SeaweedFSEnv] is not set, the test is skipped.
+func StartS3(t testing.TB) S3 {
+	t.Helper()
+	program := os.Getenv(SeaweedFSEnv)
+	if program == "" {
+		t.Skip("needs SeaweedFS: run the test through tools/seaweedfs.sh")
+	}
+	dir, ports := t.TempDir(), freePorts(t, 8)
+	s := S3{Endpoint: "http://" + net.JoinHostPort(loopback, ports[0]), Bucket: "history", AccessKeyID: "margay", SecretAccessKey: "test-secret"}
+	// The key is no administrator's, for which the server would create a misspelled bucket.
+	identities := fmt.Appendf(nil, `{"identities": [{"name": "margay", "actions": ["Read", "Write", "List"],
+		"credentials": [{"accessKey": %q, "secretKey": %q}]}]}`, s.AccessKeyID, s.SecretAccessKey)
+	if err := os.WriteFile(filepath.Join(dir, "s3.json"), identities, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	// Without -ip it would listen on the machine's public address.
+	cmd := exec.CommandContext(t.Context(), program, "server", "-dir=.", "-ip="+loopback, "-ip.bind="+loopback, "-s3.ip.bind="+loopback,
+		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=1MiB",
+		"-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock",
+		"-s3.port="+ports[0], "-filer.port="+ports[1], "-master.port="+ports[2], "-volume.port="+ports[3],
+		"-s3.port.grpc="+ports[4], "-filer.port.grpc="+ports[5], "-master.port.grpc="+ports[6], "-volume.port.grpc="+ports[7])
+	// No setting, key or proxy of the user's applies. One volume for each bucket is enough.
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1"}
+	t.Cleanup(func() { // a killed server leaves these, whatever TMPDIR says
+		for i, part := range []string{"s3", "filer", "master", "volume"} {
+			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%s.sock", part, ports[4+i]))
+		}
+	})
+	startLogged(t, cmd, filepath.Join(dir, "output"))
+	filer := "http://" + net.JoinHostPort(loopback, ports[1])
+	await(t, http.MethodPost, filer+"/buckets/"+s.Bucket+"/", "")
+	// Once it has a volume, a new master accepts no write until it is 15 s old.
+	await(t, http.MethodGet, "http://"+net.JoinHostPort(loopback, ports[2])+"/dir/assign?collection="+s.Bucket, "")
+	await(t, http.MethodPut, filer+"/ready", "ready")
+	await(t, http.MethodGet, s.Endpoint+"/healthz", "")
+	return s
+}
+
+// startLogged starts a command that ends with the test's context, and shows its output if the test fails.
+func startLogged(t testing.TB, cmd *exec.Cmd, path string) {
+	t.Helper()
+	output, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = output.Close() }() // the process has its own descriptor
+	cmd.Stdout, cmd.Stderr = output, output
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Wait() // it was killed
+		if text, _ := os.ReadFile(path); t.Failed() {
+			t.Logf("the end of the server's output:\n%s", text[max(len(text)-2000, 0):])
+		}
+	})
+}
+
+func freePorts(t testing.TB, n int) (ports []string) {
+	t.Helper()
+	for range n {
+		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(loopback, "0"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = l.Close() }() // only at the end, so that the ports differ
+		ports = append(ports, strconv.Itoa(int(l.Addr().(*net.TCPAddr).AddrPort().Port())))
+	}
+	return ports
+}
+
+// await repeats a request until it succeeds.
+func await(t testing.TB, method, url, body string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), startLimit)
+	defer cancel()
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+		request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if response, err := client.Do(request); err == nil {
+			_ = response.Body.Close() // only the status matters
+			if response.StatusCode < http.StatusMultipleChoices {
+				return
+			}
+		}
+	}
+	t.Fatalf("%s %s did not succeed within %v", method, url, startLimit)
+}
