@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"margay.dev/cluster/local"
@@ -41,6 +42,10 @@ type run struct {
 	supervisor *supervisor // of the current round, if it has one
 	usage      []usage     // one sample for each round; empty without Config.Leaks
 	markers    int         // the number of those that were named; see [markers]
+
+	bucket     *bucket // nil without Config.Tiered
+	stopReplay func()  // of the latest round, if it has a replay
+	replaying  sync.WaitGroup
 }
 
 // Run performs a run and returns its report. It returns an error only if the run could not start.
@@ -69,20 +74,42 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 }
 
 func (r *run) perform(ctx context.Context) (err error) {
-	if r.cluster, err = local.Up(ctx, r.cfg.cluster(r.report.Dir)); err != nil {
+	cfg := r.cfg.cluster(r.report.Dir)
+	if r.cfg.Tiered {
+		if r.bucket, err = startBucket(ctx, filepath.Join(r.report.Dir, "bucket")); err != nil {
+			return err
+		}
+		defer r.bucket.close()
+		cfg.Settings = slices.Concat(cfg.Settings, r.bucket.settings())
+	}
+	if r.cluster, err = local.Up(ctx, cfg); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Down()) }()
 	defer r.load.close()
+	defer r.endReplay()
+	if r.cfg.Tiered {
+		if err := r.claimBucket(ctx); err != nil {
+			return err
+		}
+	}
 	active, stop := context.WithCancel(ctx)
 	defer stop()
 	if err := r.load.start(ctx, &r.cfg, r.cluster, stop); err != nil {
 		return err
 	}
+	if r.cfg.Tiered {
+		if err := r.tierStreams(ctx); err != nil {
+			return err
+		}
+	}
 	r.stop, r.report.began = active.Done(), time.Now()
 	detached := context.WithoutCancel(ctx) // an interrupt must not look like a failure to recover
 	failure := r.rounds(detached)
 	interrupted := ctx.Err() != nil
+	if failure == nil && !interrupted {
+		failure = r.awaitUploads(detached)
+	}
 	r.report.Seconds = r.report.elapsed()
 	found := r.load.check(detached)
 	if failure == nil && len(found) == 0 {
@@ -122,6 +149,9 @@ func (r *run) rounds(ctx context.Context) error {
 		first := len(r.report.Faults)
 		// A crash must be noticed before restore starts the process again.
 		err := errors.Join(r.inject(ctx, next), r.crashes(ctx), restore(ctx, r.cluster))
+		if r.bucket != nil {
+			r.bucket.set(bucketHealthy)
+		}
 		ended := r.report.elapsed()
 		if err == nil {
 			err = r.load.progress(ctx)
@@ -183,6 +213,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 			r.cfg.OnFault(f)
 		}
 	}
+	r.startReplay(ctx)
 	switch {
 	case !r.pause(next.hold):
 	case len(next.outage) == 0 && len(next.kinds) == 1 && next.kinds[0].deposes && len(t.shard.Replicas) > 2:

@@ -49,6 +49,9 @@ type Config struct {
 	// KafkaDev serves Kafka clients in developer mode. The Program finds them in KAFKA_BROKERS.
 	// If there is a Workload, built-in Kafka clients run too, with the faults that need them.
 	KafkaDev bool
+	// Tiered gives the brokers an S3 store in the run's own process, tiers the built-in streams, and
+	// adds the faults of that store. A Program can create tiered streams too.
+	Tiered bool
 	// Leaks fails the run if the brokers' memory, goroutines or descriptors grow. The run then has
 	// only faults that restart no broker. It must last four minutes, and cannot have a Program.
 	Leaks bool
@@ -95,6 +98,10 @@ func (c *Config) Resolve() error {
 		return errors.New("the faults postgres-freeze and postgres-failover need a standby")
 	case !c.hasKafkaClients() && slices.ContainsFunc(kafkaKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults kafka-grow, kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
+	case !c.Tiered && slices.ContainsFunc(tierKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults store-hang, store-fail and store-throttle need tiered streams")
+	case c.Tiered && slices.ContainsFunc(c.Settings, func(s string) bool { return strings.HasPrefix(s, "tier.url=") }):
+		return errors.New("a run with tiered streams has its own store: leave out tier.url")
 	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults controlplane, recreate and kafka-outage need a separate control plane")
 	case c.Store != local.Joined && slices.ContainsFunc(joinedKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
@@ -136,6 +143,9 @@ func (c *Config) arguments() []string {
 	}
 	if c.KafkaDev {
 		args = append(args, "--kafka-dev")
+	}
+	if c.Tiered {
+		args = append(args, "--tiered")
 	}
 	if c.Leaks {
 		args = append(args, "--leaks")

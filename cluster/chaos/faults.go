@@ -36,6 +36,7 @@ type kind struct {
 	kafka    bool // it needs the Kafka clients
 	separate bool // it needs control plane processes
 	joined   bool // it needs joined nodes
+	tier     bool // it needs Config.Tiered
 	early    bool // it comes before all others, so that even a short run has it
 	// log, if set, is the log whose leader it hits.
 	log string
@@ -67,7 +68,7 @@ func kinds() []kind {
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true, separate: true},
-	}, standbyKinds(), kafkaKinds(), joinedKinds())
+	}, standbyKinds(), kafkaKinds(), joinedKinds(), tierKinds())
 }
 
 // Faults returns the names of all kinds of fault.

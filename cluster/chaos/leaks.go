@@ -66,7 +66,7 @@ func (g Growth) String() string {
 func keepsBrokersRunning(fault string) bool {
 	return slices.Contains([]string{
 		"freeze", "partition", "link", "packet-loss", "disk-slow", "disk-stall", "disk-full", "clock", "move",
-		controlPlane, "postgres",
+		controlPlane, "postgres", "store-hang", "store-fail", "store-throttle",
 	}, fault)
 }
 

@@ -148,6 +148,14 @@ func (l *load) logs() []string {
 	return slices.Concat(l.builtIn, l.program.logs())
 }
 
+// builtInOnly returns the workloads without the user's program.
+func (l *load) builtInOnly() *load {
+	return &load{workloads: slices.DeleteFunc(slices.Clone(l.workloads), func(w namedWorkload) bool {
+		_, isProgram := w.Workload.(*program)
+		return isProgram
+	})}
+}
+
 // each calls do for all workloads concurrently, and returns the errors in their order.
 func (l *load) each(ctx context.Context, do func(workload.Workload, context.Context) []error) []error {
 	ctx, cancel := context.WithTimeout(ctx, patience)

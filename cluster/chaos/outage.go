@@ -55,10 +55,7 @@ func (r round) mustServe() bool {
 // them and waits for progress again. It leaves out the user's program, which may need the control
 // plane or use logs with one copy.
 func (r *run) outlast(ctx context.Context, next round) error {
-	builtIn := load{workloads: slices.DeleteFunc(slices.Clone(r.load.workloads), func(w namedWorkload) bool {
-		_, isProgram := w.Workload.(*program)
-		return isProgram
-	})}
+	builtIn := r.load.builtInOnly()
 	if next.mustServe() {
 		if err := builtIn.progress(ctx); err != nil {
 			return fmt.Errorf("no progress without the control plane: %w", err)

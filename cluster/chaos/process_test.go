@@ -59,6 +59,13 @@ func TestCatalogOfJoinedNodesSurvivesFaults(t *testing.T) {
 	}
 }
 
+func TestTieredStreamsSurviveFaultsOfTheStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute")
+	}
+	mustPass(t, Config{Tiered: true, Workload: "stream", Faults: []string{"store-hang", "store-fail", "store-throttle", "kill", "wipe"}})
+}
+
 func TestBrokersLeakNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes five minutes")

@@ -30,7 +30,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 		rng := rand.New(rand.NewPCG(cfg.Seed, 0))
 		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
 			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
-				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby ||
+				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby || k.tier && !cfg.Tiered ||
 				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined ||
 				k.joined && cfg.Store != local.Joined || cfg.Leaks && !keepsBrokersRunning(k.name)
 		})
