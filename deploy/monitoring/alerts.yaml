@@ -100,6 +100,28 @@ groups:
         annotations:
           summary: "Kafka group {{ $labels.group }} of {{ $labels.log }} is up to {{ $value | humanize }} records behind"
           runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
+      - alert: MargayStoreUnusable
+        expr: margay_tier_store_unusable == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the store of tiered streams"
+          runbook_url: docs/guide/runbook.md#the-store-is-not-usable
+      - alert: MargayUploadsBehind
+        # An old stream that has just been tiered has an old backlog too, but that one shrinks.
+        expr: margay_tier_backlog_age_seconds > 1800 and delta(margay_tier_backlog_bytes[15m]) >= 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has awaited its upload for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#the-store-is-not-usable
+      - alert: MargayTieredStreamWarning
+        expr: margay_tier_warnings > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports missing or stray objects, or a shard near its limit of objects"
+          runbook_url: docs/guide/runbook.md#a-tiered-stream-has-a-warning
       - alert: MargayClockSkew
         expr: min by (job, node) (abs(margay_controlplane_broker_clock_skew_seconds)) > 0.5
         for: 10m

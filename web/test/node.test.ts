@@ -236,3 +236,27 @@ test("links to the API reference", async () => {
   if (process.env.CONSOLE_SCREENSHOTS) await ui.audit("docs"); // too large to check on every run
   ui.expectClean();
 });
+
+test("tiers a stream after a warning, and shows its store", async () => {
+  await margay.run("stream create archive");
+  await ui.page.goto(await margay.link());
+  await ui.see("Largest logs");
+  await ui.go("streams/default/default/archive/settings");
+  await ui.button("Edit settings").click();
+  await ui.choose("Tiered", "yes");
+  await ui.submit();
+  await ui.confirm("Tiering cannot be turned off");
+  await ui.see(/^1d$/);
+  await ui.button("Edit settings").click();
+  await ui.submit({ "Retention on disk": "", "Size on disk per shard": "2GB" });
+  await ui.button("Save").click();
+  await ui.see("Upload backlog");
+  await ui.see(/^2(\.0+)? GB$/);
+  const { tiered, local_max_age, local_max_bytes } = JSON.parse(await margay.run("stream info archive -o json"));
+  assert.deepEqual([tiered, local_max_age, local_max_bytes], [true, undefined, 2e9]);
+  await ui.go("");
+  await ui.see("Store of tiered streams");
+  await ui.shoot("store");
+  await margay.run("stream delete archive");
+  ui.expectClean();
+});

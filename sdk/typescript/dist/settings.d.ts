@@ -28,6 +28,9 @@ export interface LogSettings {
     compactionLagMs?: number;
     appendTimestamps?: boolean;
     kafkaConfigs?: string;
+    tiered?: boolean;
+    localMaxAgeMs?: number;
+    localMaxBytes?: number;
 }
 export interface GroupSettings {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */

@@ -25,6 +25,9 @@ export const logNames = {
     compactionLagMs: true,
     appendTimestamps: true,
     kafkaConfigs: true,
+    tiered: true,
+    localMaxAgeMs: true,
+    localMaxBytes: true,
 };
 export const groupNames = {
     start: true,

@@ -34,6 +34,9 @@ export interface LogSettings {
   compactionLagMs?: number;
   appendTimestamps?: boolean;
   kafkaConfigs?: string;
+  tiered?: boolean;
+  localMaxAgeMs?: number;
+  localMaxBytes?: number;
 }
 
 export interface GroupSettings {
@@ -92,6 +95,9 @@ export const logNames: Names<LogSettings> = {
   compactionLagMs: true,
   appendTimestamps: true,
   kafkaConfigs: true,
+  tiered: true,
+  localMaxAgeMs: true,
+  localMaxBytes: true,
 };
 
 export const groupNames: Names<GroupSettings> = {

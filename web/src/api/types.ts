@@ -63,6 +63,10 @@ export interface Settings {
   max_age: string;
   max_bytes: number;
   on_full: string;
+  tiered?: boolean;
+  /** Absent if there is no limit. */
+  local_max_age?: string;
+  local_max_bytes?: number;
   dedup_window: string;
 }
 
@@ -74,6 +78,9 @@ export interface Measured {
 
 export interface Usage extends Measured {
   bytes?: number;
+  /** Absent unless the stream is tiered. */
+  remote_bytes?: number;
+  backlog_bytes?: number;
   records?: number;
   keys?: number;
   depth?: number;
@@ -169,6 +176,7 @@ export interface Status {
   checks: { name: string; ok: boolean; reason?: string }[];
   warnings?: { name: string; log?: string; reason: string }[];
   shards: { states: Record<string, number> };
+  tier?: { store: string; remote_bytes: number; backlog_bytes: number };
   connections: number;
   subscriptions: number;
 }

@@ -2,9 +2,9 @@
 
 import type { Status, Traffic } from "../../api/types";
 import { useQuery } from "../../hooks/query";
-import { byteRate, count, latency, plural, rate, sum } from "../../text/format";
+import { byteRate, bytes, count, latency, plural, rate, sum } from "../../text/format";
 import { Progress } from "../../ui/feedback";
-import { PageHeader, Stat } from "../../ui/layout";
+import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
 import { LaggingConsumers } from "../consumers/consumers";
 import { LargestLogs } from "../logs/list";
 import { Brokers } from "./brokers";
@@ -52,6 +52,17 @@ export function OverviewPage({ status }: { status?: Status }) {
       </div>
       <LaggingConsumers />
       <Brokers load={traffic.data?.nodes} />
+      {status?.tier && (
+        <Card title="Store of tiered streams">
+          <Facts
+            facts={{
+              URL: status.tier.store,
+              "In the store": bytes(status.tier.remote_bytes),
+              "Upload backlog": bytes(status.tier.backlog_bytes),
+            }}
+          />
+        </Card>
+      )}
       <LargestLogs />
       <Events latest={5} />
     </>

@@ -17,7 +17,7 @@ interface Setting {
   hint?: string;
   /** From the safest to the weakest. */
   options?: string[];
-  parse?(text: string): string | number;
+  parse?(text: string): string | number | boolean;
   /** Returns what a new value can lose. */
   risk?(text: string): string | false;
 }
@@ -93,6 +93,40 @@ function retention(d: Settings): Setting[] {
   ];
 }
 
+/** Only a stream on disk that keeps all records can be tiered. Its local limits delete no records. */
+function tiering(log: Log, d: Settings): Setting[] {
+  if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
+  if (!d.tiered)
+    return [
+      {
+        name: "tiered",
+        label: "Tiered",
+        initial: "no",
+        options: ["no", "yes"],
+        hint: "Copies closed segments to the brokers' store",
+        parse: (text) => text === "yes",
+        risk: () =>
+          "Tiering cannot be turned off. Gets, watches, conditions and counters stop working.",
+      },
+    ];
+  return [
+    {
+      name: "local_max_age",
+      label: "Retention on disk",
+      initial: limit(d.local_max_age),
+      hint: "Older records are read from the store",
+      parse: duration,
+    },
+    {
+      name: "local_max_bytes",
+      label: "Size on disk per shard",
+      initial: exactBytes(d.local_max_bytes ?? 0),
+      hint: "Such as 500MB or 10GiB",
+      parse: parseBytes,
+    },
+  ];
+}
+
 /** Only a stream on disk that keeps all records can get more shards. */
 function shards(log: Log, d: Settings): Setting[] {
   if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
@@ -160,7 +194,12 @@ export function EditSettings({
   path: string;
   current: Settings;
 }) {
-  const settings = [...retention(current), ...durability(current), ...shards(log, current)];
+  const settings = [
+    ...retention(current),
+    ...durability(current),
+    ...shards(log, current),
+    ...tiering(log, current),
+  ];
   const review = async (fields: Fields): Promise<Review> => {
     // The server lowers min_ack together with ack, so the review must list that change too.
     const lowered =
@@ -199,7 +238,13 @@ export function EditSettings({
     <Action label="Edit settings" confirm="Review" run={review}>
       <div class="pairs">
         {settings.map(({ name, label, initial, hint, options }) => {
-          const optional = ["ttl", "max_age", "max_bytes"].includes(name);
+          const optional = [
+            "ttl",
+            "max_age",
+            "max_bytes",
+            "local_max_age",
+            "local_max_bytes",
+          ].includes(name);
           return (
             <Field
               key={name}

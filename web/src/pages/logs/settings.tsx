@@ -13,6 +13,8 @@ import { QuotaCard } from "../tenants/quota";
 import { EditSettings } from "./edit";
 import { Trim } from "./trim";
 
+const sizeLimit = (size?: number) => (size ? bytes(size) : "unlimited");
+
 const describe = (d: Settings) => ({
   "Stored as": d.kafka_name && d.name,
   Shards: d.first_shards ? `${d.shards} (created with ${d.first_shards})` : String(d.shards),
@@ -25,8 +27,11 @@ const describe = (d: Settings) => ({
   "Keys per shard": d.max_keys?.toLocaleString("en"),
   "Tombstone retention": d.tombstone_retention,
   Retention: d.max_age === "0s" ? "unlimited" : d.max_age,
-  "Size per shard": d.max_bytes ? bytes(d.max_bytes) : "unlimited",
+  "Size per shard": sizeLimit(d.max_bytes),
   "When full": d.on_full,
+  Tiered: d.tiered ? "yes" : undefined,
+  "Retention on disk": d.tiered ? (d.local_max_age ?? "unlimited") : undefined,
+  "Size on disk per shard": d.tiered ? sizeLimit(d.local_max_bytes) : undefined,
   "Dedup window": d.dedup_window,
   Created: <Ago time={d.created_at} />,
   ID: <code>{d.id}</code>,
@@ -39,14 +44,15 @@ function DeleteLog({ log, path, name }: { log: Log; path: string; name: string }
     location.hash = `#/${log.preset}s`;
     return `Deleted ${name}`;
   };
-  const { state, keys, records, bytes: size } = log.usage ?? {};
+  const { state, keys, records, bytes: local, remote_bytes: remote } = log.usage ?? {};
+  const size = remote ? `${bytes(local)} on disk, ${bytes(remote)} in the store` : bytes(local);
   const contents = keys === undefined ? plural(records ?? 0, "record") : plural(keys, "key");
   return (
     <Action label={`Delete ${log.preset}`} tone="danger" run={remove}>
       <Warning>
         This permanently deletes {realName(log.log, log.kafka_name)} with{" "}
-        {state === "current" ? `its ${contents} (${bytes(size)})` : "all its records"} and the
-        positions of its consumers.
+        {state === "current" ? `its ${contents} (${size})` : "all its records"} and the positions of
+        its consumers.
       </Warning>
       <Field label={`Type ${name} to confirm`} name="name" required />
     </Action>

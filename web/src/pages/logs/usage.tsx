@@ -7,6 +7,7 @@ import { Figure } from "../../ui/figure";
 /** A log's size and traffic, below its title. */
 export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) {
   const { rates } = usage;
+  const tiered = usage.remote_bytes !== undefined;
   const item = (label: string, value: number | undefined, format: typeof count, note?: string) => (
     <div>
       <dt>{label}</dt>
@@ -19,7 +20,9 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
     <dl class="card strip">
       {preset === "queue" && item("Depth", usage.depth, count)}
       {preset === "cache" && item("Keys", usage.keys, count)}
-      {item("Size", usage.bytes, bytes)}
+      {item(tiered ? "On disk" : "Size", usage.bytes, bytes)}
+      {tiered && item("In the store", usage.remote_bytes, bytes)}
+      {tiered && item("Upload backlog", usage.backlog_bytes, bytes)}
       {item("Records", usage.records, count)}
       {item("In", rates?.records_in, rate, rates && byteRate(rates.bytes_in))}
       {item("Out", rates?.records_out, rate, rates && byteRate(rates.bytes_out))}
