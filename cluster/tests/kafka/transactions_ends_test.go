@@ -119,7 +119,7 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 		{"with-offsets", "delete", false, true, (*rawProducer).commit, 1},
 		{"aborted", "compact", false, true, (*rawProducer).abort, 0},
 		{"paused-processor", "compact", true, false, func(p *rawProducer) {
-			time.Sleep(3 * time.Second) // longer than the wait for a producer that is no processor
+			time.Sleep(6 * time.Second) // longer than the wait for a producer that is no processor
 			p.commit()
 		}, 1},
 	} {
@@ -149,43 +149,69 @@ func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
 
 // The first transaction of a processor looks like a sink's, so an end offset passes it. A successor that
 // assigns its partitions by hand may then have restored its state without those records.
-func TestPassedTransactionCommitsNoOffsetsByHand(t *testing.T) {
+func TestPassedTransactionCommitsNoOffsets(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"by-hand", "member"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := startNode(t, local.KafkaDev)
+			for _, topic := range []string{"in", "state"} {
+				s.createTopic(topic, 1)
+			}
+			p, g := s.rawProducer("first"), s.group("g")
+			if kind == "member" {
+				g.join("in")
+			}
+			p.write("state", "v")
+			if got := s.dial().endOf("state", uncommitted); got != 0 {
+				t.Fatalf("the state ends at %d", got)
+			}
+			expectCode(t, "the first offsets", p.tryGroup(g.name), kerr.GroupAuthorizationFailed)
+			p.abort()
+
+			// End offsets now wait for the processor, even if it returns with another id.
+			again := []*rawProducer{p, s.rawProducer("second")}
+			for _, p := range again {
+				p.write("state", "v")
+			}
+			time.Sleep(5 * time.Second) // the wait for a producer that is no processor
+			reader, r := s.dial(), endRequest("state", uncommitted)
+			reader.send(7, r)
+			time.Sleep(500 * time.Millisecond) // lets a broker that does not wait respond
+			for _, p := range again {
+				expectCode(t, "the next offsets of "+p.name, p.sendOffset(g, "in", 1), nil)
+				p.commit()
+			}
+			if got := reader.awaitEnd(r); got != 2 {
+				t.Errorf("the state ends at %d, want 2", got)
+			}
+		})
+	}
+}
+
+// aiokafka, which uses version 0, sends no abort after a group has refused it. kafkajs may continue instead.
+func TestRefusedTransactionIsAbortedOnlyIfItsClientForgetsIt(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
-	for _, topic := range []string{"in", "state"} {
-		s.createTopic(topic, 1)
-	}
-	p, byHand := s.rawProducer("first"), s.group("by-hand")
-	ofMember, member := s.rawProducer("member"), s.group("subscribed")
-	ofMember.write("in", "v")
-	p.write("state", "v")
-	for _, topic := range []string{"in", "state"} {
-		if got := s.dial().endOf(topic, uncommitted); got != 0 {
-			t.Fatalf("%s ends at %d", topic, got)
+	for _, c := range []struct {
+		topic   string
+		version int16
+		want    int64
+	}{{"forgets", 0, 1}, {"continues", 1, 2}} {
+		s.createTopic(c.topic, 1)
+		p, g := s.rawProducer(c.topic), s.group(c.topic)
+		p.write(c.topic, "refused")
+		s.dial().endOf(c.topic, uncommitted)
+		expectCode(t, "a group without members", p.tryGroup(g.name), kerr.GroupAuthorizationFailed)
+		expectCode(t, "AddPartitionsToTxn", p.addInVersion(c.version, c.topic), nil)
+		p.write(c.topic, "next")
+		if c.version == 0 {
+			expectCode(t, "the next offsets", p.sendOffset(g, c.topic, 1), nil)
 		}
-	}
-	member.join("in")
-	expectCode(t, "a member's offsets", ofMember.sendOffset(member, "in", 1), nil)
-	ofMember.commit()
-	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch, Group: byHand.name}
-	code := p.settled(func() int16 { return p.call(3, add).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
-	expectCode(t, "a group without members", code, kerr.GroupAuthorizationFailed)
-	p.abort()
-
-	// End offsets now wait for the processor, even if it returns with another id.
-	again := []*rawProducer{p, s.rawProducer("second")}
-	for _, p := range again {
-		p.write("state", "v")
-	}
-	reader, r := s.dial(), endRequest("state", uncommitted)
-	reader.send(7, r)
-	time.Sleep(3 * time.Second) // longer than the wait for a producer that is no processor
-	for _, p := range again {
-		expectCode(t, "the next offsets of "+p.name, p.sendOffset(byHand, "in", 1), nil)
 		p.commit()
-	}
-	if got := reader.awaitEnd(r); got != 2 {
-		t.Errorf("the state ends at %d, want 2", got)
+		if got := s.dial().endOf(c.topic, uncommitted); got != c.want {
+			t.Errorf("%s: %d records are committed, want %d", c.topic, got, c.want)
+		}
 	}
 }
 
@@ -216,8 +242,11 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 	busy.writeKey("table")
 	listed := make(chan struct{})
 	var writing sync.WaitGroup
-	defer writing.Wait()
-	defer close(listed)
+	stop := sync.OnceFunc(func() {
+		close(listed)
+		writing.Wait()
+	})
+	defer stop()
 	writing.Go(func() {
 		for {
 			select {
@@ -231,6 +260,8 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 	if got := reader.endOf("table", uncommitted); got != 0 {
 		t.Errorf("the compacted topic ends at %d", got)
 	}
+	stop()
+	expectCode(t, "the busy transaction's offsets", busy.sendOffset(member, "events", 1), nil)
 }
 
 // The leader of a Kafka Streams group asks for end offsets before it assigns tasks. Until then, no member

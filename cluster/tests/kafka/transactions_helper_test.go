@@ -67,8 +67,13 @@ func (p *rawProducer) init(current producerAt) int16 {
 // add adds partition 0 of a topic.
 func (p *rawProducer) add(topic string) int16 {
 	p.tb.Helper()
+	return p.addInVersion(3, topic)
+}
+
+func (p *rawProducer) addInVersion(version int16, topic string) int16 {
+	p.tb.Helper()
 	return p.settled(func() int16 {
-		return p.call(3, &kmsg.AddPartitionsToTxnRequest{
+		return p.call(version, &kmsg.AddPartitionsToTxnRequest{
 			TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch,
 			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{0}}},
 		}).(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode
@@ -106,8 +111,13 @@ func (p *rawProducer) writeKey(topic string) {
 
 func (p *rawProducer) addGroup(group string) {
 	p.tb.Helper()
+	expectCode(p.tb, "AddOffsetsToTxn", p.tryGroup(group), nil)
+}
+
+func (p *rawProducer) tryGroup(group string) int16 {
+	p.tb.Helper()
 	r := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch, Group: group}
-	expectCode(p.tb, "AddOffsetsToTxn", p.settled(func() int16 { return p.call(3, r).(*kmsg.AddOffsetsToTxnResponse).ErrorCode }), nil)
+	return p.settled(func() int16 { return p.call(3, r).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
 }
 
 func (p *rawProducer) offsetRequest(g *groupClient, topic string, offset int64) *kmsg.TxnOffsetCommitRequest {

@@ -245,7 +245,7 @@ func (w *world) takeOver() {
 	}
 	if g.successor == listing {
 		g.successor = awaitingSlots
-		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait(false) != txn.UntilEnd })
+		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait() != txn.UntilEnd })
 	}
 	isAwaited := func(p shard.KafkaProducer) bool {
 		return slices.ContainsFunc(g.awaited, func(a shard.KafkaProducer) bool { return a.Epoch == p.Epoch && a.Slot.Number == p.Slot.Number })

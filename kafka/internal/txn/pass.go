@@ -15,18 +15,23 @@ func (c *Coordinator) Pass(producer int64, number uint64) {
 }
 
 // Opened is [Coordinator.Done] for a group that has opened its slot and reported the committer. A passed
-// transaction's offsets could take a successor past input whose state it has not restored. If nothing
-// else fences the producer, Opened therefore acts as [Coordinator.Refused], and returns false.
+// transaction's offsets could take a successor past input whose state it has not restored. Opened then acts
+// as [Coordinator.Refused], and returns false. Members are no exception: their generation does not change
+// when a successor assigns by hand.
+//
+// name is the transactional id. Kafka Streams may add its own group, because all its successors join that;
+// see [StreamsGroup].
 //
 // The offsets themselves cannot be refused: aiokafka cannot abort after that, and kafka-python hangs.
-func (c *Coordinator) Opened(call Call, committer Committer) bool {
+func (c *Coordinator) Opened(name string, call Call, committer Committer) bool {
 	if !c.awaits(call) {
 		return true
 	}
 	if committer != c.record.Committer {
 		c.record.Committer, c.unsaved = committer, true
 	}
-	if committer == ByHand && c.record.Transaction.Passed {
+	ofStreams := committer == Member && call.Participant.Group == StreamsGroup(name)
+	if c.record.Transaction.Passed && !ofStreams {
 		c.Refused(call)
 		return false
 	}

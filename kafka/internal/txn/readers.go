@@ -46,7 +46,7 @@ func (s Standing) Aborts() bool { return s.State == Aborting || s.Outcome == bat
 const EarliestReport = time.Second
 
 // UsualDuration is how long a processor is expected to take from the start of a transaction to its offsets.
-const UsualDuration = 2 * time.Second
+const UsualDuration = 5 * time.Second
 
 // EndWait is what an end offset with read_uncommitted waits for, given a transaction with staged records
 // in the partition.
@@ -58,8 +58,8 @@ const (
 	NoWait EndWait = iota
 	// Pass leaves the transaction's records after the end offset, once [Coordinator.Pass] has stored that.
 	Pass
-	// UntilEndOrBatch waits until the slot ends, and passes it if it stages another batch. Kafka's offset
-	// would then be inside the transaction, so no reader can rely on seeing all of it.
+	// UntilEndOrBatch waits until the slot ends or stages another batch. Kafka's offset would then be inside
+	// the transaction, so no reader can rely on seeing all of it, and the transaction need not be passed.
 	UntilEndOrBatch
 	// UntilEnd waits until the slot ends.
 	UntilEnd
@@ -69,12 +69,12 @@ const (
 //
 // A processor restores its state by reading a topic up to the end offset, and then fetches its group's
 // offsets. If its predecessor commits in between, it would resume after input whose effects it has not
-// read. So either the end offset waits, or the predecessor's offsets are refused: by its generation if it
-// is a member, and otherwise because its transaction was passed.
+// read. So either the end offset waits, or the predecessor's transaction is passed, and its offsets are
+// refused.
 //
 // A sink's transaction may last for hours, and must not delay every reader of its partitions. A processor
 // sends its offsets last, so its first transaction looks like a sink's.
-func (s Standing) EndWait(compacted bool) EndWait {
+func (s Standing) EndWait() EndWait {
 	switch {
 	case s.Aborts():
 		return NoWait
@@ -84,10 +84,10 @@ func (s Standing) EndWait(compacted bool) EndWait {
 		return UntilEnd
 	case s.Committer == ByHand: // passing it would fail each transaction during which a monitor polls
 		return UntilEnd
+	case s.Committer == Member, s.HadGroup: // likewise, but a successor by hand is rare
+		return UntilEndOrBatch
 	case s.Young && !s.Passed: // spares most first transactions that failure
 		return UntilEnd
-	case compacted && s.HadGroup:
-		return UntilEndOrBatch
 	}
 	return Pass
 }

@@ -22,8 +22,17 @@ func TestStreamsGroup(t *testing.T) {
 	}
 }
 
-func TestPassedTransactionAddsOnlyAGroupWithMembers(t *testing.T) {
-	for committer, want := range map[Committer]int16{Member: errcode.None, ByHand: errcode.GroupAuthorizationFailed} {
+func TestPassedTransactionAddsOnlyTheGroupOfStreams(t *testing.T) {
+	for _, row := range []struct {
+		name      string
+		committer Committer
+		want      int16
+	}{
+		{"g-0_1", Member, errcode.None},
+		{"g-0_1", ByHand, errcode.GroupAuthorizationFailed},
+		{"other-0_1", Member, errcode.GroupAuthorizationFailed},
+		{"g", Member, errcode.GroupAuthorizationFailed},
+	} {
 		id := Identity{5, 3}
 		c := Load(now, Start{Record: &Record{Identity: id, Transaction: Transaction{Identity: id, Number: 9, State: Ongoing}}})
 		c.Effects()
@@ -33,11 +42,11 @@ func TestPassedTransactionAddsOnlyAGroupWithMembers(t *testing.T) {
 			c.Add(now, Request{Identity: id}, []Participant{{Group: "g"}})
 			effects := c.Effects()
 			for _, call := range effects.Calls {
-				c.Opened(call, committer)
+				c.Opened(row.name, call, row.committer)
 				effects = c.Effects()
 			}
-			if got := append(effects.Early, effects.Responses...); len(got) != 1 || got[0].Code != want {
-				t.Errorf("%s: the responses are %+v, want code %d", committer, got, want)
+			if got := append(effects.Early, effects.Responses...); len(got) != 1 || got[0].Code != row.want {
+				t.Errorf("%+v: the responses are %+v", row, got)
 			}
 		}
 	}

@@ -110,7 +110,7 @@ type Committer string
 
 // The committers.
 const (
-	// Member means that the group has members, whose generation or transactional id fences them.
+	// Member means that the group has members.
 	Member Committer = "member"
 	// ByHand means that the group has none, so nothing stops the producer when a successor starts.
 	ByHand Committer = "by_hand"

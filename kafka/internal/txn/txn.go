@@ -59,7 +59,9 @@ type Request struct {
 	Identity
 	// Connection is the number that the broker gave the connection. Later connections have higher ones.
 	Connection uint64
-	To         any // opaque; copied to Response.To
+	// Forgot is set if the producer has dropped its transaction without an abort, because a group refused it.
+	Forgot bool
+	To     any // opaque; copied to Response.To
 }
 
 // Response is the response to a request. Only [Decided] is followed by another.
@@ -276,6 +278,9 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 		return
 	}
 	t := &c.record.Transaction
+	if r.Forgot {
+		c.abortRefused()
+	}
 	if t.ending() {
 		c.wait(r.To, Again)
 		return
@@ -302,17 +307,6 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 	}
 	c.retryRefused(participants)
 	c.wait(r.To, errcode.None)
-}
-
-// retryRefused asks those of the participants again that have refused to open a slot.
-func (c *Coordinator) retryRefused(participants []Participant) {
-	for _, p := range participants {
-		if i := slices.Index(c.refused, p.key()); i >= 0 {
-			c.refused = slices.Delete(c.refused, i, i+1)
-			delete(c.calls, p.key())
-			c.call([]Participant{p})
-		}
-	}
 }
 
 // fits reports whether the transaction stays within its limits with more participants.
@@ -446,27 +440,6 @@ func (c *Coordinator) advance() {
 func (c *Coordinator) awaits(call Call) bool {
 	done, made := c.calls[call.Participant.key()]
 	return made && !done && call.Change == c.change()
-}
-
-// Refused reports that a participant has reached a limit and does not open a slot. The waiting requests
-// fail, and the transaction stays ongoing. The participant still learns the outcome, because an earlier
-// attempt may open the slot late.
-func (c *Coordinator) Refused(call Call) {
-	if !c.awaits(call) || call.Change.State != batch.SlotOpen {
-		return
-	}
-	key := call.Participant.key()
-	c.calls[key] = true
-	c.undone--
-	c.refused = append(c.refused, key)
-	code := errcode.PolicyViolation
-	if key.Group != "" { // Java's producer could not abort after the other code
-		code = errcode.GroupAuthorizationFailed
-	}
-	for _, w := range c.waiting {
-		c.respond(w.to, code)
-	}
-	c.waiting = nil
 }
 
 // Done reports that a participant has committed a change, or no longer exists.

@@ -7,6 +7,7 @@ package txnapi
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,6 +42,9 @@ type Handler struct {
 	Producers func(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
 	// CloseAsReplaced closes the user's connection with [protocol.ErrReplaced].
 	CloseAsReplaced func()
+
+	// refused is the producer that this connection has just told that a group refuses it, or nil.
+	refused atomic.Pointer[txn.Identity]
 }
 
 // transactionCode converts a coordinator's result. fencedIsKnown is set if the request's version has the
@@ -115,7 +119,12 @@ func (h *Handler) AddPartitionsToTxn(ctx context.Context, r *kmsg.AddPartitionsT
 	// As in Kafka, all partitions are added or none.
 	code = errcode.OperationNotAttempted
 	if !refused && len(participants) > 0 {
-		code = shard.Add(ctx, name, h.transactionRequest(r.ProducerID, r.ProducerEpoch), participants)
+		request := h.transactionRequest(r.ProducerID, r.ProducerEpoch)
+		request.Forgot = h.hasForgotten(request.Identity, r.Version)
+		code = shard.Add(ctx, name, request, participants)
+		if code == errcode.None {
+			h.refused.Store(nil)
+		}
 		code = h.transactionCode(code, r.Version >= 2)
 	}
 	for _, t := range out.Topics {
@@ -124,6 +133,16 @@ func (h *Handler) AddPartitionsToTxn(ctx context.Context, r *kmsg.AddPartitionsT
 		}
 	}
 	return out
+}
+
+// hasForgotten reports whether a producer that adds partitions has begun a new transaction without ending the
+// last. aiokafka does so after GROUP_AUTHORIZATION_FAILED: it forgets its partitions, and so sends no abort.
+//
+// A wrong guess would commit a part of a transaction. The producer must therefore have got the error on this
+// connection, and use version 0. The clients that do so cannot continue a transaction after that error.
+func (h *Handler) hasForgotten(producer txn.Identity, version int16) bool {
+	refused := h.refused.Load()
+	return version == 0 && refused != nil && *refused == producer
 }
 
 // transactionTopic finds a topic to which the user may produce.
@@ -147,8 +166,13 @@ func (h *Handler) AddOffsetsToTxn(ctx context.Context, r *kmsg.AddOffsetsToTxnRe
 	if _, refusal := h.User.GroupName(r.Group, token.Subscribe); refusal != nil {
 		code = cmp.Or(code, refusal.Code)
 	}
+	request := h.transactionRequest(r.ProducerID, r.ProducerEpoch)
 	if code == errcode.None {
-		code = shard.Add(ctx, name, h.transactionRequest(r.ProducerID, r.ProducerEpoch), []txn.Participant{{Group: r.Group}})
+		code = shard.Add(ctx, name, request, []txn.Participant{{Group: r.Group}})
+	}
+	h.refused.Store(nil)
+	if code == errcode.GroupAuthorizationFailed {
+		h.refused.Store(&request.Identity)
 	}
 	out.ErrorCode = h.transactionCode(code, r.Version >= 2)
 	return out
@@ -157,6 +181,7 @@ func (h *Handler) AddOffsetsToTxn(ctx context.Context, r *kmsg.AddOffsetsToTxnRe
 // EndTxn commits or aborts a transaction.
 func (h *Handler) EndTxn(ctx context.Context, r *kmsg.EndTxnRequest) kmsg.Response {
 	out := kmsg.NewPtrEndTxnResponse()
+	h.refused.Store(nil)
 	shard, name, code := h.transactionCoordinator(ctx, r.TransactionalID)
 	if code == errcode.None {
 		code = shard.End(ctx, name, h.transactionRequest(r.ProducerID, r.ProducerEpoch), r.Commit)

@@ -239,9 +239,9 @@ func (a *actor) finishCall(call txn.Call, result func(*txn.Coordinator, txn.Call
 
 // opened passes a group's reply to the core.
 func (a *actor) opened(call txn.Call, committer txn.Committer) {
-	if !a.core.Opened(call, committer) {
-		a.shard.cfg.Warn("a Kafka transaction may not commit offsets, because an end offset has left out its records and "+
-			"its group has no members: abort it and try again, and end offsets will wait for it",
+	if !a.core.Opened(a.name.Group, call, committer) {
+		a.shard.cfg.Warn("a Kafka transaction may not commit offsets, because an end offset has left out its records: "+
+			"abort it and try again, and end offsets will wait for it",
 			a.attributes("group", call.Participant.Group)...)
 	}
 }

@@ -133,7 +133,7 @@ func (s *Shard) Init(ctx context.Context, n groupstore.Name, current txn.Identit
 // Add adds participants to a transaction, and waits until their slots are open. It sets r.To.
 func (s *Shard) Add(ctx context.Context, n groupstore.Name, r txn.Request, participants []txn.Participant) int16 {
 	return s.request(ctx, n, func(_ context.Context, a *actor, to chan txn.Response) {
-		a.core.Add(time.Now(), txn.Request{Identity: r.Identity, Connection: r.Connection, To: to}, participants)
+		a.core.Add(time.Now(), txn.Request{Identity: r.Identity, Connection: r.Connection, Forgot: r.Forgot, To: to}, participants)
 	}).Code
 }
 

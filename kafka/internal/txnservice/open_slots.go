@@ -109,7 +109,7 @@ func (t *Service) classify(ctx context.Context, a *awaitedSlot, compacted bool) 
 	if err != nil {
 		return 0, err
 	}
-	next := standing.EndWait(compacted)
+	next := standing.EndWait()
 	if !standing.LacksOffsets() {
 		return next, nil
 	}
@@ -128,16 +128,22 @@ func (t *Service) classify(ctx context.Context, a *awaitedSlot, compacted bool) 
 			next = max(next, txn.UntilEndOrBatch)
 		}
 	}
-	if next == txn.UntilEnd || next == txn.UntilEndOrBatch && !a.hasStaged {
+	// A processor that takes a new id after each failure would otherwise be refused every time.
+	if last, found := t.passed.get(a.Shard); next == txn.Pass && found && last.id != a.slot.id {
+		earlier, err := t.callListener(ctx, listenerCall{ID: last.id, Change: last.call.Change})
+		if err != nil {
+			return 0, err
+		}
+		standing.Committer = earlier.Committer
+		next = standing.EndWait()
+	}
+	switch {
+	case next == txn.UntilEndOrBatch && a.hasStaged:
+		return txn.NoWait, nil
+	case next != txn.Pass:
 		return next, nil
 	}
-	// A processor that takes a new id after each failure would otherwise be refused every time.
-	if last, found := t.passed.get(a.Shard); found && last.id != a.slot.id && standing.Committer == "" {
-		earlier, err := t.callListener(ctx, listenerCall{ID: last.id, Change: last.call.Change})
-		if err != nil || earlier.Committer == txn.ByHand {
-			return txn.UntilEnd, err
-		}
-	}
+	t.passed.put(a.Shard, a.slot)
 	return t.pass(ctx, a)
 }
 
@@ -155,12 +161,11 @@ func (t *Service) pass(ctx context.Context, a *awaitedSlot) (txn.EndWait, error)
 	case !standing.Passed: // it has added a group or committed meanwhile
 		return txn.UntilEnd, nil
 	}
-	t.passed.put(a.Shard, a.slot)
 	return txn.NoWait, nil
 }
 
-// lastPassed remembers the slot that an end offset has last passed in each partition. The zero value is
-// ready, and safe for concurrent use.
+// lastPassed remembers the slot that an end offset has last passed in each partition, except those of
+// Kafka Streams. The zero value is ready, and safe for concurrent use.
 type lastPassed struct {
 	mu      sync.Mutex
 	byShard map[control.ShardRef]openSlot
