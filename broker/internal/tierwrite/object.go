@@ -139,7 +139,7 @@ var errChanged = errors.New("the segment has changed during its upload")
 // batches reads the batches of a source a second time, as a stream. It withholds the last ones unless all
 // are as in the first read.
 type batches struct {
-	ctx    context.Context
+	ctx    context.Context //nolint:containedctx // Read takes none
 	source *source
 	want   uint64 // see [object.batches]
 	hash   *xxhash.Digest

@@ -57,7 +57,7 @@ type Shard struct {
 	Logger *slog.Logger
 
 	// The loop owns these.
-	ctx    context.Context // of the tasks; nil until the shard is tiered
+	ctx    context.Context //nolint:containedctx // of all tasks; nil until the shard is tiered
 	cancel context.CancelFunc
 	sealed bool // a segment may await its upload
 

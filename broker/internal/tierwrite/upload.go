@@ -85,7 +85,7 @@ func (w *Writer) put(ctx context.Context, name string, s *source, o *object) err
 
 // pacedBody keeps an upload within the broker's rate, and reports its progress.
 type pacedBody struct {
-	ctx     context.Context
+	ctx     context.Context //nolint:containedctx // Read takes none
 	from    io.Reader
 	limiter *rate.Limiter // nil for no limit
 	stall   *time.Timer
