@@ -81,5 +81,10 @@ func tierRules() []mutation {
 			file: read, old: "if !dropped && offset > files.State().StartOffset {", new: "if !dropped {",
 			caught: by(host, "TestTrimByTimeIsExactInTheArchive"),
 		},
+		{
+			name: "tiered-claims-expire-while-the-store-hangs", why: "An outage of the store would turn messages into dead letters.",
+			file: "broker/queue/slice.go", old: "return min(h.ackWait/4-waited,", new: "return max(h.ackWait/4-waited,",
+			caught: by("cluster/bubble", "TestHungStoreDelaysOnlyItsReaders"),
+		},
 	}
 }

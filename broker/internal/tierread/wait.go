@@ -18,7 +18,7 @@ const Patience = 10 * time.Second
 
 // Pending is the error of a read whose bytes are being fetched. The caller repeats the read after the
 // fetch, with [Await] or a [Waiter], or else reports it like any other failure of the store.
-type Pending struct {
+type Pending struct { //nolint:errname // it describes a fetch, not a failure
 	name    tier.Name
 	fetched context.Context //nolint:containedctx // only a signal: ends with the fetch
 	quit    <-chan struct{} // closed when the shard ends
