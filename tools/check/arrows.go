@@ -47,7 +47,7 @@ var arrows = []arrow{
 	{"cmd", []string{
 		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data",
 	}},
-	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "cluster", "examples/data"}},
+	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
 }

@@ -152,6 +152,7 @@ var chapters = []struct {
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
 	{"Queues", "consumers consume settle group groups schedule"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
+	{"Tiering", "tier"},
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},
 	{"Replication", "replication peers"},
