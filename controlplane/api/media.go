@@ -120,6 +120,9 @@ func withDefaults(patch control.LogPatch, l *control.Log, names []string) (contr
 		Preset: l.Preset, Replicas: l.Replicas, Fsync: after("fsync", l.Fsync, patch.Fsync), Keep: after("keep", l.Keep, patch.Keep),
 	}
 	defaults.SetDefaults()
+	if l.Tiered || patch.Tiered != nil && *patch.Tiered {
+		defaults.LocalMaxAge = control.DefaultLocalMaxAge
+	}
 	// Each field of a patch points to a value for the log's field of the same name.
 	fields := reflect.VisibleFields(reflect.TypeFor[control.LogPatch]())
 	for _, name := range names {
