@@ -63,7 +63,7 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 	expectDirFormat(t, held.Data(), control.NewestFormat())
 
 	hold.Data = held.Data()
-	wantRefusal(t, process.New(t, hold), "format version 5", "max_format")
+	wantRefusal(t, process.New(t, hold), "format version 6", "max_format")
 
 	for backup, want := range map[string]control.Format{before: control.FormatTransactions, after: control.NewestFormat()} {
 		dir := filepath.Join(t.TempDir(), "data")

@@ -63,11 +63,11 @@ func TestFormatRisesWithTheLastBrokerAndThenKeepsEarlierReleasesOut(t *testing.T
 		r.expectFormat(control.NewestFormat())
 		events := r.Events(r.ctx, 0)
 		if !slices.ContainsFunc(events, func(e control.Event) bool {
-			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 5")
+			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 6")
 		}) {
 			r.t.Errorf("no event reports the new version: %+v", events)
 		}
-		r.refused(r.downgrade("b1"), code.PermissionDenied, "format version 5")
+		r.refused(r.downgrade("b1"), code.PermissionDenied, "format version 6")
 		r.nodes["b1"].formats = control.SupportedFormats(control.FormatTransactions)
 		r.refused(r.restart("b1"), code.PermissionDenied, "max_format")
 	})
