@@ -144,6 +144,10 @@ func (l *loop) observe() {
 		l.ledger.checkDecided(l.p.node, v.Start.Sequence, l.ledger.decided)
 		l.ledger.checkDecided(l.p.node, v.LocalStart().Sequence, l.ledger.decidedLocally())
 	}
+	if v := l.shard.View(); l.replica == nil && v.Tiered() {
+		// The entry may leave the disk before the shard gets replicas, whose batches are compared.
+		l.ledger.decided = max(l.ledger.decided, v.Start.Sequence)
+	}
 	l.ledger.afterTurn(l.shard)
 	if l.ledger.checked != l.shard && l.shard.View().Keys != nil || l.p.w.chance(100) {
 		l.ledger.checked = l.shard

@@ -45,6 +45,7 @@ func (p *plan) drawTiering(rng *rand.Rand) {
 		p.tiering.on = true
 		l.tiered, l.OnFull, l.conditional = true, control.OnFullRefuse, 0
 		l.SegmentBytes = min(l.SegmentBytes, 8<<10)
+		l.trims = l.trims || l.pushers == 0 && rng.IntN(2) == 0 // only a trim starts a log within a row
 		l.localMaxBytes = oneOf[int64](rng, 0, 1, 1, 8<<10)
 		l.localMaxAge = oneOf(rng, 100*time.Millisecond, 500*time.Millisecond, time.Hour)
 	}
