@@ -16,6 +16,7 @@ import (
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/tier/tiertest"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
@@ -128,13 +129,16 @@ func TestNewLeaderReportsAMissingObject(t *testing.T) {
 	x := newUploadingTrio(t)
 	x.fillSegments(x.a)
 	lost := x.storedNames()[0]
+	data, err := x.store.Get(t.Context(), lost, 0, 1<<20)
+	x.want(err == nil, "get: %v", err)
 	x.want(x.store.Delete(t.Context(), lost) == nil, "the deletion failed")
 	x.a.cutOff = true
 	x.elect(x.b, 2)
 	x.run(2 * time.Second)
 	warnings := x.b.Host().TierStats().Warnings
 	x.want(len(warnings) == 1 && strings.Contains(warnings[0].Message, lost), "the warnings are %v", warnings)
-	x.trimRows(x.b, 1)
+	tiertest.Put(t, x.store, lost, data)
+	x.run(retried)
 	x.wantOnlyRowsStored(x.b)
 }
 

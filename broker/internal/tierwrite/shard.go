@@ -26,7 +26,7 @@ const (
 	sweepEvery = 24 * time.Hour
 	// recheckEvery replaces sweepEvery while objects are missing, so that the warning ends soon after they
 	// are back.
-	recheckEvery = 5 * time.Minute
+	recheckEvery = 15 * time.Second
 )
 
 // Shard uploads and sweeps for the leader of one shard, in one generation. The exported fields must not
