@@ -188,6 +188,9 @@ func (a *Archive) failure(row batch.TierRow, err error) error {
 	if errors.Is(err, tier.ErrNotFound) {
 		return fmt.Errorf("object %s is missing from the store: put it back, or trim the log to offset %d", tier.NameOf(a.Log, a.Shard, row), row.ToOffset)
 	}
+	if errors.Is(err, tier.ErrDamaged) {
+		return fmt.Errorf("object %s: %s: restore it from a backup, or trim the log to offset %d", tier.NameOf(a.Log, a.Shard, row), err.Error(), row.ToOffset)
+	}
 	return fmt.Errorf("object %s: %s", tier.NameOf(a.Log, a.Shard, row), err.Error())
 }
 

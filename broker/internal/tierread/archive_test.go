@@ -116,12 +116,15 @@ func (a *archive) Get(ctx context.Context, name string, offset, length int64) ([
 	time.Sleep(latency)
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.failure != nil {
+		return nil, a.failure
+	}
 	if data := a.segments[n.Hash]; offset < int64(len(data)) {
-		return slices.Clone(data[offset:][:length]), a.failure
+		return slices.Clone(data[offset:][:length]), nil
 	}
 	index := a.indexes[n.Hash]
 	index.Shard = n.Shard
-	return index.Append(nil), a.failure
+	return index.Append(nil), nil
 }
 
 func (a *archive) change(f func()) {
@@ -266,7 +269,8 @@ func TestDamageIsReportedByNameAndHidesNoOtherBatch(t *testing.T) {
 		}
 		_, err := a.read(0, damaged, damaged+1, 1)
 		_, corrupt := errors.AsType[*storage.CorruptError](err)
-		if name := tier.NameOf(batch.LogID{}, 0, a.rows[0]).String(); err == nil || corrupt || !strings.Contains(err.Error(), name) {
+		if name := tier.NameOf(batch.LogID{}, 0, a.rows[0]).String(); err == nil || corrupt || !strings.Contains(err.Error(), name) ||
+			!strings.Contains(err.Error(), fmt.Sprint("trim the log to offset ", a.rows[0].ToOffset)) {
 			t.Errorf("the damaged batch: %v", err)
 		}
 		if _, err := a.read(0, damaged+1, damaged+2, 1); err != nil {
@@ -278,13 +282,13 @@ func TestDamageIsReportedByNameAndHidesNoOtherBatch(t *testing.T) {
 	})
 }
 
-func TestFailureIsNotRepeatedAtOnce(t *testing.T) {
+func TestUnmountedStoreIsNotAskedAgainAtOnceAndNoTrimIsAdvised(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newArchive(t, 1, 1<<20, 2000, 0)
-		a.failure = tier.ErrNotFound
+		a.failure = tier.ErrNotFound // also for OWNER, as on an unmounted volume
 		for range 100 {
-			if _, err := a.read(0, 0, 1, 1); err == nil || !strings.Contains(err.Error(), "is missing") {
-				t.Fatalf("read of a missing object: %v", err)
+			if _, err := a.read(0, 0, 1, 1); err == nil || strings.Contains(err.Error(), "trim") {
+				t.Fatalf("read of an empty store: %v", err)
 			}
 		}
 		if n := a.cache.Stats().Fetches; n != 1 {

@@ -105,6 +105,12 @@ func (c *Cache) start(p *piece) {
 func (c *Cache) fetch(ctx context.Context, p *piece, entries []segment.Entry) content {
 	o := p.object
 	data, err := tier.GetExact(ctx, c.cfg.Store, o.name.String(), p.position, p.size)
+	if errors.Is(err, tier.ErrNotFound) {
+		// An unmounted volume lacks every object. The advice to trim would then delete intact records.
+		if _, unusable := tier.ReadOwner(ctx, c.cfg.Store); unusable != nil {
+			err = fmt.Errorf("the store is not usable, so check its mount and tier.url: %s", unusable.Error())
+		}
+	}
 	if err != nil {
 		return content{entries: entries, err: err}
 	}
