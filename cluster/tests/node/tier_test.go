@@ -16,8 +16,8 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/node/s3test"
 	"margay.dev/storage/tier"
-	"margay.dev/storage/tier/tiertest"
 	"margay.dev/wire/control"
 )
 
@@ -125,7 +125,7 @@ func TestSingleNodeTiersToS3(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SeaweedFS takes 17 s to start")
 	}
-	server := tiertest.StartS3(t)
+	server := s3test.Start(t)
 	start := func() *margaytest.Node {
 		return margaytest.Start(t, margaytest.With(func(c *node.Config) {
 			c.Tier = node.Tier{

@@ -15,27 +15,27 @@ func TestTierSettingsAreCheckedTogether(t *testing.T) {
 		key    = "ACCESS_KEY_ID=id SECRET_ACCESS_KEY=hush "
 		role   = "WEB_IDENTITY_TOKEN_FILE=/token ROLE_ARN=arn "
 	)
-	for settings, fault := range map[string]string{
-		"URL=file:///mnt/tier":                            "",
-		bucket + key:                                      "",
-		bucket + "CREDENTIALS_FILE=/keys":                 "",
-		bucket + role + "STS_ENDPOINT=http://127.0.0.1:1": "",
-		bucket:                                                 "exactly one of",
-		bucket + key + "CREDENTIALS_FILE=/keys":                "exactly one of",
-		bucket + "ACCESS_KEY_ID=id":                            "tier.secret_access_key",
-		bucket + role:                                          "tier.sts_endpoint",
-		key + "URL=s3://history":                               "tier.endpoint must be",
-		key + "URL=s3://history ENDPOINT=127.0.0.1:1":          "tier.endpoint must be",
-		key + "URL=s3://127.0.0.1:1/b ENDPOINT=http://[::1]":   "not a bucket's name",
-		key + "URL=s3://history/../x ENDPOINT=http://[::1]":    "relative part",
-		key + "URL=s3://id:hush@history ENDPOINT=http://[::1]": "tier.url must be",
-		"URL=/mnt/tier":                                        "tier.url must be",
-		"URL=file://mnt/tier":                                  "absolute path",
-		key + "URL=file:///mnt/tier":                           "only if tier.url begins with s3://",
-		"ENDPOINT=http://127.0.0.1:1":                          "only if tier.url begins with s3://",
+	for _, c := range []struct{ settings, fault string }{
+		{"URL=file:///mnt/tier", ""},
+		{bucket + key, ""},
+		{bucket + "CREDENTIALS_FILE=/keys", ""},
+		{bucket + role + "STS_ENDPOINT=http://127.0.0.1:1", ""},
+		{bucket, "exactly one of"},
+		{bucket + key + "CREDENTIALS_FILE=/keys", "exactly one of"},
+		{bucket + "ACCESS_KEY_ID=id", "tier.secret_access_key"},
+		{bucket + role, "tier.sts_endpoint"},
+		{key + "URL=s3://history", "tier.endpoint must be"},
+		{key + "URL=s3://history ENDPOINT=127.0.0.1:1", "tier.endpoint must be"},
+		{key + "URL=s3://127.0.0.1:1/b ENDPOINT=http://[::1]", "not a bucket's name"},
+		{key + "URL=s3://history/../x ENDPOINT=http://[::1]", "relative part"},
+		{key + "URL=s3://id:hush@history ENDPOINT=http://[::1]", "tier.url must be"},
+		{"URL=/mnt/tier", "tier.url must be"},
+		{"URL=file://mnt/tier", "absolute path"},
+		{key + "URL=file:///mnt/tier", "only if tier.url begins with s3://"},
+		{"ENDPOINT=http://127.0.0.1:1", "only if tier.url begins with s3://"},
 	} {
 		environ := []string{"HOME=/home/ann"}
-		for setting := range strings.FieldsSeq(settings) {
+		for setting := range strings.FieldsSeq(c.settings) {
 			environ = append(environ, "MARGAY_TIER_"+setting)
 		}
 		r, err := Load(Input{Environ: environ})
@@ -43,8 +43,8 @@ func TestTierSettingsAreCheckedTogether(t *testing.T) {
 		if err == nil {
 			shown = fmt.Sprint(r.Settings)
 		}
-		if (err == nil) != (fault == "") || !strings.Contains(shown, fault) || strings.Contains(shown, "hush") {
-			t.Errorf("%s: got %.300s; want the fault %q, and no secret", settings, shown, fault)
+		if (err == nil) != (c.fault == "") || !strings.Contains(shown, c.fault) || strings.Contains(shown, "hush") {
+			t.Errorf("%s: got %.300s; want the fault %q, and no secret", c.settings, shown, c.fault)
 		}
 	}
 }

@@ -28,9 +28,9 @@ const (
 	tierPassLife = 2 * time.Second
 )
 
-// tierRefusal is the code for a fault of the store or its settings. Clients repeat a request after
+// errTierRefused is the code for a fault of the store or its settings. Clients repeat a request after
 // code.Conflict or code.Unavailable, which would hide the reason until their timeout.
-const tierRefusal = code.BadRequest
+const errTierRefused = code.BadRequest
 
 // tierOrders holds the one order that an instance has in flight.
 type tierOrders struct {
@@ -158,13 +158,13 @@ func (c *Coordinator) tierBrokers(ctx context.Context, action string) (brokers [
 func checkSameStore(action string, brokers []string, live fleet) error {
 	without := slices.DeleteFunc(slices.Clone(brokers), func(name string) bool { return live[name].Tier != nil })
 	if len(without) > 0 {
-		return code.New(tierRefusal, "%s: tier.url is not set on %s: give every broker the same store, and run `margay tier claim`",
+		return code.New(errTierRefused, "%s: tier.url is not set on %s: give every broker the same store, and run `margay tier claim`",
 			action, strings.Join(without, ", "))
 	}
 	first := live[brokers[0]].Tier.Store
 	for _, name := range brokers {
 		if other := live[name].Tier.Store; other != first {
-			return code.New(tierRefusal, "%s: tier.url is %s on %s, and %s on %s: give every broker the same store",
+			return code.New(errTierRefused, "%s: tier.url is %s on %s, and %s on %s: give every broker the same store",
 				action, first, brokers[0], other, name)
 		}
 	}
@@ -235,5 +235,5 @@ func tierFaults(action string, outcomes []tierOutcome) error {
 	if owned > 0 && owned < len(outcomes) {
 		faults = append(faults, "other brokers see the claim, so check that all reach the same bucket or shared directory")
 	}
-	return code.New(tierRefusal, "%s: %s", action, strings.Join(faults, "; "))
+	return code.New(errTierRefused, "%s: %s", action, strings.Join(faults, "; "))
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/node/s3test"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/tier/tiertest"
 )
@@ -39,7 +40,7 @@ func open(t *testing.T, endpoint string, cfg Config) *Store {
 }
 
 func TestOnSeaweedFS(t *testing.T) {
-	server := tiertest.StartS3(t)
+	server := s3test.Start(t)
 	key := Credentials{AccessKeyID: server.AccessKeyID, SecretAccessKey: server.SecretAccessKey}
 	tiertest.Conformance(t, func(t *testing.T) tier.Store {
 		return open(t, server.Endpoint, Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key})

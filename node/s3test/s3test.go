@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package tiertest
+// Package s3test gives tests a throwaway S3 server on loopback.
+package s3test
 
 import (
 	"context"
@@ -16,31 +17,31 @@ import (
 	"time"
 )
 
-// SeaweedFSEnv is the environment variable with the path of SeaweedFS's program weed.
+// Env is the environment variable with the path of SeaweedFS's program weed.
 // tools/seaweedfs.sh sets it.
-const SeaweedFSEnv = "MARGAY_TEST_SEAWEEDFS"
+const Env = "MARGAY_TEST_SEAWEEDFS"
 
 const (
 	loopback   = "127.0.0.1"
 	startLimit = time.Minute
 )
 
-// S3 describes a server with one empty bucket.
-type S3 struct {
+// Server describes a server with one empty bucket.
+type Server struct {
 	Endpoint, Bucket             string
 	AccessKeyID, SecretAccessKey string
 }
 
-// StartS3 runs SeaweedFS on loopback until the test ends. It takes about 17 s to start. If
-// [SeaweedFSEnv] is not set, the test is skipped.
-func StartS3(t testing.TB) S3 {
+// Start runs SeaweedFS on loopback until the test ends. It takes about 17 s to start. If
+// [Env] is not set, the test is skipped.
+func Start(t testing.TB) Server {
 	t.Helper()
-	program := os.Getenv(SeaweedFSEnv)
+	program := os.Getenv(Env)
 	if program == "" {
 		t.Skip("needs SeaweedFS: run the test through tools/seaweedfs.sh")
 	}
 	dir, ports := t.TempDir(), freePorts(t, 8)
-	s := S3{Endpoint: "http://" + net.JoinHostPort(loopback, ports[0]), Bucket: "history", AccessKeyID: "margay", SecretAccessKey: "test-secret"}
+	s := Server{Endpoint: "http://" + net.JoinHostPort(loopback, ports[0]), Bucket: "history", AccessKeyID: "margay", SecretAccessKey: "test-secret"}
 	// The key is no administrator's, for which the server would create a misspelled bucket.
 	identities := fmt.Appendf(nil, `{"identities": [{"name": "margay", "actions": ["Read", "Write", "List"],
 		"credentials": [{"accessKey": %q, "secretKey": %q}]}]}`, s.AccessKeyID, s.SecretAccessKey)
