@@ -31,7 +31,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		checks = slices.Concat(checks, s.confirmationCheck())
 		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
 		out.Format = formatView{st: s.State, live: s.live, own: c.Formats}.status()
-		checks = slices.Concat(checks, s.memberChecks(behind))
+		checks = slices.Concat(checks, s.memberChecks(behind), storeCheck(s.live))
 		for _, r := range s.live {
 			if r.Status != nil {
 				addStatus(&out, r.Status)

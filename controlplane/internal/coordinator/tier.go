@@ -171,6 +171,27 @@ func checkSameStore(action string, brokers []string, live fleet) error {
 	return nil
 }
 
+// storeCheck fails if logs are tiered and the live brokers name different stores. A copy of a store has
+// a valid claim, so no broker can notice that by itself. It returns no check if they agree.
+func storeCheck(live fleet) []control.StatusCheck {
+	users := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(live)) {
+		if s := live[name].Status; s != nil && s.Tier != nil {
+			users[s.Tier.Store] = append(users[s.Tier.Store], name)
+		}
+	}
+	if len(users) < 2 {
+		return nil
+	}
+	var uses []string
+	for _, url := range slices.Sorted(maps.Keys(users)) {
+		uses = append(uses, fmt.Sprintf("%s on %s", url, strings.Join(users[url], ", ")))
+	}
+	reason := fmt.Sprintf("tier.url is %s, so each store may hold the only copy of some records: "+
+		"stop the brokers, copy all objects into one store, and give that to every broker", strings.Join(uses, " and "))
+	return []control.StatusCheck{{Name: control.CheckTier, Advisory: true, Reason: reason}}
+}
+
 // orderTier returns an outcome for each of the brokers, in their order. The caller holds the slot.
 func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order brokerapi.TierOrder) []tierOutcome {
 	order.ID = rand.Text()

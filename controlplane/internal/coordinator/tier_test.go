@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
@@ -20,5 +21,19 @@ func TestBrokersMustNameOneStore(t *testing.T) {
 		if err := checkSameStore("claim", []string{"b1", "b2"}, fleet{"b1": with("s3://a"), "b2": second}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
+	}
+}
+
+func TestStatusNamesBrokersWithDifferentStores(t *testing.T) {
+	with := func(url string) report {
+		return report{Report: brokerapi.Report{Status: &control.Status{Tier: &control.StatusTier{Store: url}}}}
+	}
+	live := fleet{"b1": with("s3://a"), "b2": with("s3://a"), "b3": {}}
+	if checks := storeCheck(live); len(checks) > 0 {
+		t.Errorf("with one store: %+v", checks)
+	}
+	live["b3"] = with("s3://b")
+	if checks := storeCheck(live); len(checks) != 1 || checks[0].OK || !strings.Contains(checks[0].Reason, "s3://a on b1, b2 and s3://b on b3") {
+		t.Errorf("with two stores: %+v", checks)
 	}
 }
