@@ -62,7 +62,7 @@ func (t *tiering) openPrivate(n *node) error {
 		return err
 	}
 	t.private = tier.NewDir(n.cfg.FS, filepath.ToSlash(dir))
-	t.store = tier.Interruptible(t.private)
+	t.store = tier.Private(tier.Interruptible(t.private))
 	return nil
 }
 

@@ -191,6 +191,9 @@ func (r *retention) diskFilled() shard.Space {
 }
 
 func (r *retention) setFull(full bool) shard.Space {
+	if full && !r.full && r.cfg.Tiered {
+		r.tickSoon() // closes the open segment, so that it can leave the disk
+	}
 	r.full, r.spaceAt = full, r.store.clock().Add(spaceInterval)
 	return shard.Space{Full: full}
 }

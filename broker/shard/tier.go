@@ -189,6 +189,20 @@ func (c *compactor) retainTiered(now int64, tick Tick, eff *Effects) {
 		c.applyLimits(now, all, eff)
 	}
 	c.applyLocalLimits(now, tick, eff)
+	c.sealForSpace(now, eff)
+}
+
+// minSealedForSpace is the size from which a full disk closes a segment. Each one takes a row.
+const minSealedForSpace = 1 << 20
+
+// sealForSpace closes the open segment of a shard that refuses records, so that it can be uploaded and
+// deleted. One full follower is not enough: writes continue then, and each tick would add a small row.
+func (c *compactor) sealForSpace(now int64, eff *Effects) {
+	s := c.log.segment
+	if c.log.full && s.records && s.bytes >= max(minSealedForSpace, checkpointShare*s.checkpoint) && !c.log.keepsSegment() {
+		c.log.open(now, eff)
+		c.log.checkpoint(now, eff)
+	}
 }
 
 // bothTiers lists every part of the log once: the rows, and then the files after them. A hole counts as an

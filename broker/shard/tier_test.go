@@ -117,6 +117,24 @@ func TestLocalLimitsDeleteOnlyFilesWithACommittedRow(t *testing.T) {
 	}
 }
 
+func TestOpenSegmentIsClosedOnceWritesStopForSpace(t *testing.T) {
+	l := newLog(t, shard.Config{Tiered: true})
+	for size := int64(0); size < 2<<20; size = l.segments()[0].Bytes {
+		l.publish(0, 0, 0, 1000)
+		l.confirm()
+	}
+	l.retain(shard.Tick{DiskFull: true})
+	if n := len(l.segments()); n != 1 {
+		t.Fatalf("%d segments while only a follower is full", n)
+	}
+	l.step(shard.Space{Full: true})
+	l.retain(shard.Tick{DiskFull: true})
+	l.retain(shard.Tick{DiskFull: true})
+	if n := len(l.segments()); n != 2 {
+		t.Errorf("%d segments once writes have stopped, want 2", n)
+	}
+}
+
 func TestLocalStartNeedsAFlushedMajorityInEveryMode(t *testing.T) {
 	l := newReplicatedLog(t, shard.Config{Tiered: true, LocalMaxBytes: 1, Rule: shard.AckLeader, Fsync: shard.FsyncNever})
 	l.seal(1)

@@ -4,6 +4,7 @@ package tier
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/json"
@@ -24,6 +25,9 @@ var (
 	ErrUnclaimed = errors.New("the store has no OWNER object")
 	// ErrOtherOwner means that another cluster, or this one before or after a restore, owns the store.
 	ErrOtherOwner = errors.New("the store has another owner")
+	// ErrMoved means that the store was claimed under another URL, so it may be a copy of the one that the
+	// other brokers use.
+	ErrMoved = errors.New("the store was claimed under another URL")
 )
 
 // Owner identifies the only cluster that may change a store. A restored cluster has the same logs as
@@ -43,35 +47,62 @@ func (o Owner) String() string {
 type ownerObject struct {
 	Format int `json:"format"`
 	Owner
+	URL string `json:"url"` // empty for a private store
+}
+
+// Private returns s as a store that only one node uses, and that moves with that node's data directory.
+// Its claim does not depend on its URL. The result must not be wrapped again.
+func Private(s Store) Store { return private{s} }
+
+type private struct{ Store }
+
+// claimedURL returns the URL that a claim of the store holds.
+func claimedURL(s Store) string {
+	if _, ok := s.(private); ok {
+		return ""
+	}
+	return s.String()
 }
 
 // ReadOwner returns a store's owner. If it has none, the error matches [ErrUnclaimed].
 func ReadOwner(ctx context.Context, s Store) (Owner, error) {
+	stored, err := readClaim(ctx, s)
+	return stored.Owner, err
+}
+
+func readClaim(ctx context.Context, s Store) (ownerObject, error) {
 	data, err := s.Get(ctx, OwnerName, 0, maxOwnerBytes)
 	if errors.Is(err, ErrNotFound) {
-		return Owner{}, fmt.Errorf("use %s: %w; check that it is the right store and is mounted, or run `margay tier claim`", s, ErrUnclaimed)
+		return ownerObject{}, fmt.Errorf("use %s: %w; check that it is the right store and is mounted, or run `margay tier claim`", s, ErrUnclaimed)
 	}
 	if err != nil {
-		return Owner{}, err
+		return ownerObject{}, err
 	}
 	var stored ownerObject
 	if err := json.Unmarshal(data, &stored); err != nil || stored.Cluster == "" {
-		return Owner{}, fmt.Errorf("read %s from %s: %w", OwnerName, s, ErrDamaged)
+		return ownerObject{}, fmt.Errorf("read %s from %s: %w", OwnerName, s, ErrDamaged)
 	}
 	if stored.Format != ownerFormat {
-		return Owner{}, fmt.Errorf("read %s from %s: unsupported format %d", OwnerName, s, stored.Format)
+		return ownerObject{}, fmt.Errorf("read %s from %s: unsupported format %d", OwnerName, s, stored.Format)
 	}
-	return stored.Owner, nil
+	return stored, nil
 }
 
-// CheckOwner returns nil only if the store names want as its owner. If the store has no owner or
-// another one, the error matches [ErrUnclaimed] or [ErrOtherOwner].
+// CheckOwner returns nil only if want has claimed the store under its present URL. Otherwise the error of a
+// readable store matches [ErrUnclaimed], [ErrOtherOwner] or [ErrMoved].
 func CheckOwner(ctx context.Context, s Store, want Owner) error {
-	owner, err := ReadOwner(ctx, s)
-	if err == nil && owner != want {
-		return fmt.Errorf("use %s: %w: %s, not %s; if that cluster no longer runs, run `margay tier claim --force`", s, ErrOtherOwner, owner, want)
+	stored, err := readClaim(ctx, s)
+	switch {
+	case err != nil:
+		return err
+	case stored.Owner != want:
+		return fmt.Errorf("use %s: %w: %s, not %s; if that cluster no longer runs, run `margay tier claim --force`",
+			s, ErrOtherOwner, stored.Owner, want)
+	case stored.URL != claimedURL(s): // uploads to two copies would leave neither complete
+		return fmt.Errorf("use %s: %w, %q; once it has all objects and all brokers use it, run `margay tier claim --force`",
+			s, ErrMoved, cmp.Or(stored.URL, "a single node's own directory"))
 	}
-	return err
+	return nil
 }
 
 // Claim makes owner the store's owner, in place of any other.
@@ -79,7 +110,7 @@ func Claim(ctx context.Context, s Store, owner Owner) error {
 	if owner.Cluster == "" {
 		return fmt.Errorf("claim %s: the cluster is required", s)
 	}
-	data, err := json.Marshal(ownerObject{Format: ownerFormat, Owner: owner})
+	data, err := json.Marshal(ownerObject{Format: ownerFormat, Owner: owner, URL: claimedURL(s)})
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", s, err)
 	}

@@ -137,7 +137,7 @@ func (b *Backup) completeNode(ctx context.Context, plan *controlplane.RestorePla
 	if b.manifest.hasObjects() {
 		to.warn("tier.url is not set, so the objects of tiered streams are in %s: start the node without tier.url too.", node.DefaultTierDir(to.Dir))
 	}
-	return tier.Claim(ctx, store, ownerOf(plan, to))
+	return tier.Claim(ctx, tier.Private(store), ownerOf(plan, to))
 }
 
 // restoreBroker creates a broker's data directory. It calls complete before the directory becomes valid.

@@ -172,7 +172,7 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 func (c *Checker) claim(ctx context.Context, owner tier.Owner, found error, force bool) error {
 	unclaimed := errors.Is(found, tier.ErrUnclaimed)
 	switch {
-	case !unclaimed && !errors.Is(found, tier.ErrOtherOwner) && !errors.Is(found, tier.ErrDamaged):
+	case !unclaimed && !errors.Is(found, tier.ErrOtherOwner) && !errors.Is(found, tier.ErrMoved) && !errors.Is(found, tier.ErrDamaged):
 		return found // the owner is unknown, so even force must not overwrite it
 	case force:
 	case !unclaimed:

@@ -150,6 +150,11 @@ func endedContext(t *testing.T, s tier.Store) {
 	wantList(t, s, "a/", tier.Object{Name: "a/0/x", Size: 1})
 }
 
+// renamed is a store under another URL.
+type renamed struct{ tier.Store }
+
+func (r renamed) String() string { return r.Store.String() + "-copy" }
+
 func owner(t *testing.T, s tier.Store) {
 	original, restored := tier.Owner{Cluster: "c"}, tier.Owner{Cluster: "c", RestoredVersion: 7}
 	if err := tier.CheckOwner(t.Context(), s, original); !errors.Is(err, tier.ErrUnclaimed) {
@@ -162,6 +167,14 @@ func owner(t *testing.T, s tier.Store) {
 		if err := tier.CheckOwner(t.Context(), s, c[1]); !errors.Is(err, tier.ErrOtherOwner) {
 			t.Errorf("%s in a store of %s: %v", c[1], c[0], err)
 		}
+	}
+	copied := renamed{s}
+	if err := tier.CheckOwner(t.Context(), copied, tier.Owner{Cluster: "d"}); !errors.Is(err, tier.ErrMoved) {
+		t.Errorf("a copy of the store: %v", err)
+	}
+	err := errors.Join(tier.Claim(t.Context(), tier.Private(s), original), tier.CheckOwner(t.Context(), tier.Private(copied), original))
+	if err != nil {
+		t.Errorf("a private store that has moved: %v", err)
 	}
 	Put(t, s, tier.OwnerName, []byte("{}"))
 	if err := tier.CheckOwner(t.Context(), s, tier.Owner{}); !errors.Is(err, tier.ErrDamaged) {
