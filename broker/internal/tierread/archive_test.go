@@ -276,9 +276,15 @@ func TestDamageIsReportedByNameAndHidesNoOtherBatch(t *testing.T) {
 		if _, err := a.read(0, damaged+1, damaged+2, 1); err != nil {
 			t.Errorf("the batch after the damage: %v", err)
 		}
+		if got := a.cache.Damaged(); len(got) != 1 {
+			t.Errorf("the damaged objects are %v", got)
+		}
 		a.change(flip)
 		time.Sleep(2 * time.Second)
 		a.replay(0, 0)
+		if got := a.cache.Damaged(); len(got) != 0 {
+			t.Errorf("after the repair, the damaged objects are %v", got)
+		}
 	})
 }
 

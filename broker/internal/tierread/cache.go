@@ -80,6 +80,7 @@ type Cache struct {
 	recheck       *time.Timer // starts the fetch that waits for the end of a grace; may be nil
 	warnedAt      time.Time   // when a failure was last logged
 	stats         Stats
+	damaged       map[tier.Name]int64 // position of the damage in each object
 }
 
 // object is the cached part of an object. It exists while it has a piece.

@@ -106,8 +106,8 @@ func (c *Cache) fetch(ctx context.Context, p *piece, entries []segment.Entry) co
 	o := p.object
 	data, err := tier.GetExact(ctx, c.cfg.Store, o.name.String(), p.position, p.size)
 	if errors.Is(err, tier.ErrNotFound) {
-		// An unmounted volume lacks every object. The advice to trim would then delete intact records.
-		if _, unusable := tier.ReadOwner(ctx, c.cfg.Store); unusable != nil {
+		// An unmounted volume or an old copy lacks objects. The advice to trim would then delete intact records.
+		if unusable := checkClaim(ctx, c.cfg.Store); unusable != nil {
 			err = fmt.Errorf("the store is not usable, so check its mount and tier.url: %s", unusable.Error())
 		}
 	}
@@ -127,6 +127,16 @@ func (c *Cache) fetch(ctx context.Context, p *piece, entries []segment.Entry) co
 	}
 }
 
+// checkClaim returns an error unless some cluster has claimed the store under its URL. Reading needs no
+// claim of this cluster.
+func checkClaim(ctx context.Context, store tier.Store) error {
+	owner, err := tier.ReadOwner(ctx, store)
+	if err != nil {
+		return err
+	}
+	return tier.CheckOwner(ctx, store, owner)
+}
+
 // complete stores the result of a fetch, and wakes its waiters. The caller holds mu.
 func (c *Cache) complete(p *piece, result content) {
 	now := c.cfg.Clock()
@@ -137,6 +147,7 @@ func (c *Cache) complete(p *piece, result content) {
 	p.element = c.unread.PushBack(p)
 	p.touched, p.finished = now, now
 	p.finish()
+	c.noteDamage(p)
 	if result.err == nil {
 		c.stats.FetchedBytes += uint64(p.size)
 		return
