@@ -252,7 +252,9 @@ test("tiers a stream after a warning, and shows its store", async () => {
   await ui.button("Save").click();
   await ui.see("Upload backlog");
   await ui.see(/^2(\.0+)? GB$/);
-  const { tiered, local_max_age, local_max_bytes } = JSON.parse(await margay.run("stream info archive -o json"));
+  const { tiered, local_max_age, local_max_bytes } = JSON.parse(
+    await margay.run("stream info archive -o json"),
+  );
   assert.deepEqual([tiered, local_max_age, local_max_bytes], [true, undefined, 2e9]);
   await ui.go("");
   await ui.see("Store of tiered streams");
