@@ -346,9 +346,11 @@ func TestTenantsFetchInTurn(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if n := len(a.requests); n != 8 {
-			t.Errorf("%d requests are in flight", n)
-		}
+		a.change(func() {
+			if n := len(a.requests); n != 8 {
+				t.Errorf("%d requests are in flight", n)
+			}
+		})
 		time.Sleep(time.Second)
 		a.change(func() {
 			if at := slices.Index(a.requests, busy); at < 0 || at >= 16 {
