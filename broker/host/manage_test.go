@@ -269,6 +269,8 @@ func TestFailedRollRespondsToEveryRequest(t *testing.T) {
 			t.Errorf("publish %d is acknowledged with %+v", corr, ack)
 		}
 	}
+	// The responses precede the fan-out, up to which a reader sees the log.
+	hosttest.Eventually(t, "the acknowledged records", func() bool { return len(hosttest.Records(t, s)) >= len(a.Acks) })
 	if got := len(hosttest.Records(t, s)); got != len(a.Acks) {
 		t.Errorf("%d records are visible, want the %d acknowledged ones", got, len(a.Acks))
 	}
