@@ -9,7 +9,7 @@
 //
 //  1. Queued. Tenants take turns, and the first piece starts once a fetch slot and memory are free.
 //  2. Fetched and verified, on a goroutine that outlives its waiters.
-//  3. Unread. It is evicted only if nothing else can be, and nobody has touched it for [grace].
+//  3. Unread. It is evicted only if nothing else can be, and no reader has touched it for [grace].
 //  4. Spent, once a read has reached its end. Spent pieces are evicted in LRU order.
 //
 // Step 3 is what keeps many readers from evicting each other's downloads: a fetch waits for memory

@@ -76,7 +76,7 @@ func (c Credentials) open(transport http.RoundTripper) (*credentials.Credentials
 		return credentials.New(&roleKeys{credentials.STSWebIdentity{
 			Client: &http.Client{
 				Transport: transport, Timeout: stsTimeout,
-				// A redirect would send the token to a host that nobody configured.
+				// A redirect would send the token to a host that is not configured.
 				CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 			},
 			STSEndpoint: c.STSEndpoint, RoleARN: c.RoleARN, GetWebIDTokenExpiry: c.readToken,
