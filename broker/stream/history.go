@@ -63,6 +63,9 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	case waiting:
 		return false, nil
 	}
+	if err := p.checkTrimmed(); err != nil {
+		return false, err
+	}
 	start := p.shard.View().Start
 	if p.replay.page != nil || p.next < start.Offset && p.shard.Compacted() && !s.feed {
 		return true, s.replayRelocated(ctx, p)

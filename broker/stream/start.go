@@ -118,7 +118,24 @@ func (s *Subscription) startAt(ctx context.Context, x *part, offset, generation 
 		return refused.With(code.DetailShard, uint64(x.id))
 	}
 	x.next = offset
+	if err := x.checkTrimmed(); err != nil {
+		return err
+	}
 	return s.seek(x)
+}
+
+// checkTrimmed fails if the part is a Kafka consumer's, and a trim of a cache has deleted its position.
+// The consumer then applies its reset policy. Offsets that only compaction has removed need no reset.
+func (x *part) checkTrimmed() error {
+	if !x.kafka {
+		return nil
+	}
+	v := x.shard.View()
+	if x.next >= v.Trimmed {
+		return nil
+	}
+	v.Start.Offset = v.Earliest
+	return v.OutOfRange(x.next).With(code.DetailShard, uint64(x.id))
 }
 
 // seek finds the batch that holds the part's next offset. One at or above the live end waits there.

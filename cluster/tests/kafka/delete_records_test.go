@@ -56,12 +56,12 @@ func TestDeleteRecordsTrimsACompactedTopic(t *testing.T) {
 		if first := s.stored("t")[0].Offset; int64(first) < offset {
 			t.Errorf("%s: a native replay begins at %d, want at least %d", when, first, offset)
 		}
-		// A group that has read everything may have committed before silent expiries. A reset to the
-		// latest offset would skip new records.
-		before := c.fetch("t", offset-1, time.Second)
-		expectCode(t, when+": a fetch before the start", before.ErrorCode, nil)
-		if len(before.RecordBatches) == 0 {
-			t.Errorf("%s: a fetch before the start gets nothing", when)
+		expectCode(t, when+": a fetch before the trim", c.fetch("t", offset-1, time.Second).ErrorCode, kerr.OffsetOutOfRange)
+		// Compaction may have moved the start further, but that is no reason for a reset.
+		at := c.fetch("t", offset, patience)
+		expectCode(t, when+": a fetch at the trim", at.ErrorCode, nil)
+		if len(at.RecordBatches) == 0 {
+			t.Errorf("%s: a fetch at the trim gets nothing", when)
 		}
 	}
 
