@@ -3,7 +3,9 @@
 package kafka
 
 import (
+	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +98,31 @@ func TestCompressionTypeCompressesWhatIsStored(t *testing.T) {
 	expectCode(t, "alter", c.alter("t", "compression.type", "producer"), nil)
 	if got := c.fetchCodecs(12, "t", 0, 1); got != "zstd" {
 		t.Errorf("the batch is sent with %s, as if it were stored uncompressed", got)
+	}
+}
+
+func TestCompressionLevelAppliesToFetches(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	var value []byte
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 5000 {
+		value = fmt.Appendf(value, `{"user":%d,"page":"/items/%d"}`, random.IntN(50), random.IntN(300))
+	}
+	for name, levels := range map[string]struct{ fallback, high string }{"gzip": {"-1", "9"}, "lz4": {"9", "17"}, "zstd": {"3", "22"}} {
+		s.createTopic(name, 1, "compression.type", name)
+		must(t, s.franz().ProduceSync(within(t), &kgo.Record{Topic: name, Value: value}).FirstErr())
+		sizeAt := func(level string) int {
+			expectCode(t, "alter", s.dial().alter(name, "compression."+name+".level", level), nil)
+			if !bytes.Equal(s.fetch(name, 1)[0].Value, value) {
+				t.Errorf("%s at level %s: the record has changed", name, level)
+			}
+			response := s.dialWith("kgo").call(12, fetchRequest(name, 0, patience)).(*kmsg.FetchResponse)
+			return len(response.Topics[0].Partitions[0].RecordBatches)
+		}
+		if fastest, high := sizeAt(levels.fallback), sizeAt(levels.high); high >= fastest {
+			t.Errorf("%s: %d bytes at level %s, and %d at the default", name, high, levels.high, fastest)
+		}
 	}
 }
 

@@ -90,12 +90,17 @@ type Rule struct {
 	// Fixed is set unless compression.type is producer. Codec is then the one that it names.
 	Fixed bool
 	Codec Codec
+	// Level is the topic's level for Codec, on that codec's scale. Zero selects the fastest.
+	Level int
 	// Declared holds the codecs that all consumers of the topic have, according to its owner.
 	Declared Set
 }
 
 // Choice holds the codecs in which one consumer gets a topic's batches, by how they are stored.
-type Choice struct{ Compressed, Plain Codec }
+type Choice struct {
+	Compressed, Plain Codec
+	Level             int // see [Rule.Level]
+}
 
 // firstZstdFetch is the version of Fetch from which a response may hold zstd (KIP-110).
 const firstZstdFetch = 10
@@ -110,8 +115,8 @@ func (r Rule) Choose(known Set, version int16) Choice {
 	case !r.Fixed: // the log does not record the producer's codec
 		return Choice{Compressed: usable.Best()}
 	case r.Codec == None, usable.Has(r.Codec):
-		return Choice{r.Codec, r.Codec}
+		return Choice{Compressed: r.Codec, Plain: r.Codec, Level: r.Level}
 	default: // earlier releases ignored compression.type, so the topic may have such consumers
-		return Choice{usable.Best(), usable.Best()}
+		return Choice{Compressed: usable.Best(), Plain: usable.Best()}
 	}
 }

@@ -18,6 +18,7 @@ import (
 // format is how a consumer gets one stored batch. The leader epoch is set afterwards.
 type format struct {
 	codec      codec.Codec
+	level      int
 	appendTime bool // the topic's timestamp type is LogAppendTime
 }
 
@@ -104,7 +105,7 @@ func (c *Converter) convert(out *batches, job conversion) (sent uint64, err erro
 	if job.appendTime {
 		markAppendTime(added, job.appended) // before the compression, because it reads the records
 	}
-	packed := c.compressor.Compress(added, job.codec)
+	packed := c.compressor.Compress(added, job.codec, job.level)
 	*buf = (*buf)[:start+len(packed)]
 	out.saved += len(added) - len(packed)
 	return sent, nil

@@ -87,6 +87,7 @@ func TestCacheTellsBatchesAndFormatsApart(t *testing.T) {
 		"batch at the offset":          {control.ShardRef{}, storedBatch(t, "b", batch.Assigned{Generation: 1}), format{}},
 		"offset with the same records": {control.ShardRef{}, storedBatch(t, "a", batch.Assigned{Generation: 1, BaseOffset: 1}), format{}},
 		"codec":                        {control.ShardRef{}, first, format{codec: codec.LZ4}},
+		"level":                        {control.ShardRef{}, first, format{level: 1}},
 		"timestamp type":               {control.ShardRef{}, first, format{appendTime: true}},
 	} {
 		if !converts(t, c, other.shard, other.batch, other.format) {

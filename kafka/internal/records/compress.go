@@ -23,31 +23,51 @@ const minCompressed = 256
 
 // Compressor compresses fetched batches. Its zero value is ready, and it is safe for concurrent use.
 //
-// It uses each codec's fastest level. Consumers wait for it, and on JSON the default levels save
-// about a tenth for twice the time.
+// By default it uses each codec's fastest level. Consumers wait for it, and on JSON the libraries' default
+// levels save about a tenth for twice the time.
 type Compressor struct {
-	pool sync.Pool // of *encoders
+	pools [maxEffort + 1]sync.Pool // of *encoders, by their effort
+}
+
+// maxEffort is the highest result of [effortOf].
+const maxEffort = 9
+
+// effortOf returns the nearest level that the codec's library has, counted from its fastest.
+func effortOf(with codec.Codec, level int) int {
+	switch {
+	case level <= 0:
+		return 0
+	case with == codec.Gzip:
+		return min(level, gzip.BestCompression) - gzip.BestSpeed
+	case with == codec.LZ4:
+		return min(level, maxEffort)
+	case with == codec.Zstd: // an encoder of the next level would take over 30 MB
+		return int(min(zstd.EncoderLevelFromZstd(level), zstd.SpeedBetterCompression) - zstd.SpeedFastest)
+	}
+	return 0
 }
 
 // encoders keeps the encoders and their output buffer between batches. Each is created on first use.
 type encoders struct {
-	out  bytes.Buffer
-	gzip *gzip.Writer
-	lz4  *lz4.Writer
-	zstd *zstd.Encoder
+	effort int
+	out    bytes.Buffer
+	gzip   *gzip.Writer
+	lz4    *lz4.Writer
+	zstd   *zstd.Encoder
 }
 
 // Compress compresses complete, uncompressed Kafka batches in place, and returns the shortened slice.
-// A batch that is small, or that the codec does not shrink, stays uncompressed.
-func (c *Compressor) Compress(batches []byte, with codec.Codec) []byte {
+// A batch that is small, or that the codec does not shrink, stays uncompressed. level is [codec.Rule.Level].
+func (c *Compressor) Compress(batches []byte, with codec.Codec, level int) []byte {
 	if with == codec.None {
 		return batches
 	}
-	e, ok := c.pool.Get().(*encoders)
+	effort := effortOf(with, level)
+	e, ok := c.pools[effort].Get().(*encoders)
 	if !ok {
-		e = new(encoders)
+		e = &encoders{effort: effort}
 	}
-	defer c.pool.Put(e)
+	defer c.pools[effort].Put(e)
 	out := batches[:0] // no batch grows, so out never reaches the unread ones
 	for len(batches) > 0 {
 		plain := batches[:posLeaderEpoch+be.Uint32(batches[posLength:])]
@@ -82,7 +102,7 @@ func (e *encoders) encode(with codec.Codec, src []byte) (packed []byte, err erro
 	switch with {
 	case codec.Gzip:
 		if e.gzip == nil {
-			e.gzip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+			e.gzip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed+e.effort) // the level is valid
 		}
 		e.gzip.Reset(&e.out)
 		return e.stream(e.gzip, src)
@@ -94,13 +114,17 @@ func (e *encoders) encode(with codec.Codec, src []byte) (packed []byte, err erro
 			e.lz4 = lz4.NewWriter(nil)
 			// The Java client allocates the frame's block size for each batch.
 			_ = e.lz4.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false)) // both are valid
+			levels := [maxEffort + 1]lz4.CompressionLevel{
+				lz4.Fast, lz4.Level1, lz4.Level2, lz4.Level3, lz4.Level4, lz4.Level5, lz4.Level6, lz4.Level7, lz4.Level8, lz4.Level9,
+			}
+			_ = e.lz4.Apply(lz4.CompressionLevelOption(levels[e.effort])) // likewise
 		}
 		e.lz4.Reset(&e.out)
 		return e.stream(e.lz4, src)
 	case codec.Zstd:
 		if e.zstd == nil {
 			e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-				zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithLowerEncoderMem(true))
+				zstd.WithEncoderLevel(zstd.SpeedFastest+zstd.EncoderLevel(e.effort)), zstd.WithLowerEncoderMem(true))
 			if err != nil {
 				return nil, err
 			}

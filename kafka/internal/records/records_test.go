@@ -140,7 +140,7 @@ func TestCompressShrinksEachBatchThatItCan(t *testing.T) {
 	}
 	var c Compressor
 	for _, with := range []codec.Codec{codec.Gzip, codec.Snappy, codec.LZ4, codec.Zstd} {
-		rest := c.Compress(slices.Concat(plain...), with)
+		rest := c.Compress(slices.Concat(plain...), with, 0)
 		for i, want := range []codec.Codec{with, codec.None, codec.None, with} {
 			size := posLeaderEpoch + be.Uint32(rest[posLength:])
 			p, refusal := Check(rest[:size])

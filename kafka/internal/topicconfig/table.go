@@ -39,6 +39,9 @@ const (
 	timestampBefore     = "message.timestamp.before.max.ms"
 	timestampAfter      = "message.timestamp.after.max.ms"
 	compressionType     = "compression.type"
+	gzipLevelName       = "compression.gzip.level"
+	lz4LevelName        = "compression.lz4.level"
+	zstdLevelName       = "compression.zstd.level"
 	remoteStorage       = "remote.storage.enable"
 	localMillis         = "local.retention.ms"
 	localBytes          = "local.retention.bytes"
@@ -136,7 +139,7 @@ func refuseWithoutRetention(value string, _ *control.Log, p Policy) string {
 }
 
 func (t *Table) produceRows() []row {
-	const level = "No effect: Margay compresses at the fastest level."
+	const level = "The level of fetched batches, if compression.type names this codec. The default selects the fastest."
 	return []row{{
 		name: maxMessageBytes, synonym: "message.max.bytes", kind: integer(0), fallback: strconv.Itoa(t.broker.MaxBatch),
 		doc:    "The size of the largest batch that a Kafka producer may send, after its compression.",
@@ -161,11 +164,11 @@ func (t *Table) produceRows() []row {
 		name: consumerCodecs, kind: listOf("gzip", "snappy", "lz4", "zstd"),
 		doc: "The codecs that every Kafka consumer of the topic has, in addition to those that its library is known to have.",
 	}, {
-		name: "compression.gzip.level", synonym: "compression.gzip.level", kind: gzipLevel(), fallback: "-1", doc: level,
+		name: gzipLevelName, synonym: gzipLevelName, kind: gzipLevel(), fallback: defaultGzipLevel, doc: level,
 	}, {
-		name: "compression.lz4.level", synonym: "compression.lz4.level", kind: number(kmsg.ConfigTypeInt, 1, 17), fallback: "9", doc: level,
+		name: lz4LevelName, synonym: lz4LevelName, kind: number(kmsg.ConfigTypeInt, 1, 17), fallback: defaultLZ4Level, doc: level,
 	}, {
-		name: "compression.zstd.level", synonym: "compression.zstd.level", kind: number(kmsg.ConfigTypeInt, -131072, 22), fallback: "3", doc: level,
+		name: zstdLevelName, synonym: zstdLevelName, kind: number(kmsg.ConfigTypeInt, -131072, 22), fallback: defaultZstdLevel, doc: level,
 	}, {
 		name: "message.format.version", synonym: "log.message.format.version", kind: release(), fallback: "3.0-IV1",
 		doc: "No effect, as in Kafka since 3.0: batches have message format 2.",
