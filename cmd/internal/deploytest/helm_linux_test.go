@@ -119,6 +119,19 @@ func TestLoadBalancersCanUseOneProtocol(t *testing.T) {
 	}
 }
 
+func TestChartPassesTheStoresKeyFromASecret(t *testing.T) {
+	binary(t)
+	for mode, set := range map[string]string{"separate": brokers, "joined": "StatefulSet/m-node"} {
+		got := map[string]string{}
+		for _, e := range render("--set broker.tierSecret=s3,mode=" + mode)[set].Spec.Template.Spec.Containers[0].Env {
+			got[e.Name] = fmt.Sprint(e.ValueFrom.SecretKeyRef)
+		}
+		if got["MARGAY_TIER_ACCESS_KEY_ID"] != "{s3 access_key_id}" || got["MARGAY_TIER_SECRET_ACCESS_KEY"] != "{s3 secret_access_key}" {
+			t.Errorf("%s: the environment is %v", mode, got)
+		}
+	}
+}
+
 func TestChartAddsTheKafkaPort(t *testing.T) {
 	binary(t)
 	if strings.Contains(must(helm("template m", "")), "9092") {

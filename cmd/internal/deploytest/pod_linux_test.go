@@ -55,7 +55,10 @@ type containerSpec struct {
 	Args []string
 	Env  []struct {
 		Name, Value string
-		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+		ValueFrom   struct {
+			FieldRef     struct{ FieldPath string }
+			SecretKeyRef struct{ Name, Key string }
+		}
 	}
 	VolumeMounts []struct {
 		Name, MountPath string

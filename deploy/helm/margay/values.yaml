@@ -37,6 +37,8 @@ broker:
   storageClass: ""
   # The pods' grace period follows shutdown.timeout and shutdown.grace, so set those here, not in args.
   config: {} # see docs/guide/configuration.md; the chart sets the addresses and directories
+  # A secret with the keys access_key_id and secret_access_key, for an S3 store in config.tier.
+  tierSecret: ""
   resources:
     requests: { cpu: 1, memory: 2Gi }
     limits: { memory: 2Gi }

@@ -175,6 +175,12 @@ readinessProbe:
   valueFrom: { fieldRef: { fieldPath: status.podIP } }
 - name: MARGAY_CLUSTER_RACK
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+{{- with .Values.broker.tierSecret }}
+- name: MARGAY_TIER_ACCESS_KEY_ID
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: access_key_id } }
+- name: MARGAY_TIER_SECRET_ACCESS_KEY
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: secret_access_key } }
+{{- end }}
 {{- end }}
 
 {{/* The volume of a process that holds shards. Takes the root. */}}
