@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 )
 
 // The isolation levels.
@@ -262,6 +263,29 @@ func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
 	}
 	stop()
 	expectCode(t, "the busy transaction's offsets", busy.sendOffset(member, "events", 1), nil)
+}
+
+// A consumer that starts at the latest offset must get what others write while its request waits.
+func TestEndOffsetThatPassesATransactionIsFromBeforeTheWait(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	busy, member, reader, writer := s.rawProducer("busy"), s.group("g"), s.dial(), s.dial()
+	member.join("t")
+	expectCode(t, "TxnOffsetCommit", busy.sendOffset(member, "t", 0), nil) // makes it a processor
+	busy.commit()
+	busy.write("t", "open")
+	// Nothing shows when the request has arrived, so one attempt of several must succeed.
+	await.True(t, "an end offset from before a write", func() bool {
+		before := reader.endOf("t", committedOnly)
+		r := endRequest("t", uncommitted)
+		reader.send(7, r)
+		time.Sleep(200 * time.Millisecond)
+		expectOffset(t, "another producer", writer.produce("t", batchOf(noProducer, "plain")), before)
+		busy.write("t", "ends the wait")
+		p := reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+		return p.ErrorCode == 0 && p.Offset == before
+	})
 }
 
 // The leader of a Kafka Streams group asks for end offsets before it assigns tasks. Until then, no member

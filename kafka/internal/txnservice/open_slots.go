@@ -37,7 +37,7 @@ type awaitedSlot struct {
 
 // follow updates the wait, given the transactions that are open now.
 func (a *awaitedSlot) follow(open []control.KafkaProducer) {
-	i := slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == a.ID && p.Transaction == a.Transaction })
+	i := indexOf(open, a.KafkaProducer)
 	if i < 0 {
 		a.wait = txn.NoWait
 		return
@@ -45,13 +45,41 @@ func (a *awaitedSlot) follow(open []control.KafkaProducer) {
 	a.hasStaged = open[i].LastStaged != a.LastStaged
 }
 
-// awaitOpenSlots returns once each open transaction has ended or has been passed. Those that begin later do
-// not count, so a busy partition cannot starve it.
-func (t *Service) awaitOpenSlots(ctx context.Context, shard control.ShardRef, compacted bool) error {
+// uncommittedEnd returns the end offset from before the wait for the open transactions, unless one of them
+// has ended meanwhile. A consumer that starts at the later offset skips what others wrote during the wait.
+func (t *Service) uncommittedEnd(ctx context.Context, shard control.ShardRef, compacted bool) (uint64, error) {
+	// The list comes first. A transaction that ends between the two calls would otherwise be in neither.
 	open, err := t.Staging.StagingTransactions(ctx, shard)
-	if err != nil || len(open) == 0 {
-		return err
+	if err != nil {
+		return 0, err
 	}
+	before, err := t.Staging.AwaitEnd(ctx, shard)
+	if err != nil || len(open) == 0 {
+		return before, err
+	}
+	if err := t.awaitOpenSlots(ctx, shard, open, compacted); err != nil {
+		return 0, err
+	}
+	remaining, err := t.Staging.StagingTransactions(ctx, shard)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range open {
+		if indexOf(remaining, p) < 0 { // it may have committed
+			return t.Staging.AwaitEnd(ctx, shard)
+		}
+	}
+	return before, nil
+}
+
+// indexOf returns the position of a producer's transaction among the open ones, or -1.
+func indexOf(open []control.KafkaProducer, of control.KafkaProducer) int {
+	return slices.IndexFunc(open, func(p control.KafkaProducer) bool { return p.ID == of.ID && p.Transaction == of.Transaction })
+}
+
+// awaitOpenSlots returns once each of the open transactions has ended or has been passed. Those that begin
+// later do not count, so a busy partition cannot starve it.
+func (t *Service) awaitOpenSlots(ctx context.Context, shard control.ShardRef, open []control.KafkaProducer, compacted bool) (err error) {
 	awaited := make([]awaitedSlot, len(open))
 	for i, p := range open {
 		s, ok := t.partitionSlot(p)

@@ -49,13 +49,10 @@ func (t *Service) AffectEnds() bool { return t.Staging != nil && t.enabled.Load(
 // AwaitEnd returns an end offset that is inside no transaction. stable is set for read_committed. It
 // requires [Service.AffectEnds].
 func (t *Service) AwaitEnd(ctx context.Context, shard control.ShardRef, stable, compacted bool) (uint64, error) {
-	// As in Kafka, the stable offset may precede a transaction whose commit is in flight.
-	if !stable {
-		if err := t.awaitOpenSlots(ctx, shard, compacted); err != nil {
-			return 0, err
-		}
+	if stable { // as in Kafka, it may precede a transaction whose commit is in flight
+		return t.Staging.AwaitEnd(ctx, shard)
 	}
-	return t.Staging.AwaitEnd(ctx, shard)
+	return t.uncommittedEnd(ctx, shard, compacted)
 }
 
 // LeastEnd returns an offset that a shard is sure to reach, or 0. Fetch reports it as the high-water
