@@ -106,3 +106,17 @@ func TestExpiredRecordsAtTheEndAreNoLag(t *testing.T) {
 	publish(0)
 	awaitLags(t, s.control, "done", "stream/0:1+2 table/0:1+0")
 }
+
+func TestLibrdkafkaCommitsPastExpiriesAtTheEnd(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "cleanup.policy", "compact,delete")
+	s.writer("t")(0, "deleted", "a")
+	s.writer("t")(0, "kept", "b")
+	expectCode(t, "DeleteRecords", s.dial().deleteRecords("t", 1).ErrorCode, nil) // its expiry takes offset 2
+	out, err := s.kcat("-G", "g", "-e", "-q", "-X", "auto.offset.reset=earliest", "t").Output()
+	must(t, err)
+	if committed := s.group("g").offsets()["t/0"]; string(out) != "b\n" || committed != 3 {
+		t.Errorf("kcat read %q and committed %d, want b and the end offset, 3", out, committed)
+	}
+}

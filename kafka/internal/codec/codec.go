@@ -67,13 +67,18 @@ func OfSoftware(name string) Set {
 	case name == "apache-kafka-java":
 		// Its snappy and zstd need native libraries, which fail to load if /tmp is read-only or noexec.
 		return SetOf(Gzip, LZ4)
-	case name == "librdkafka", strings.HasPrefix(name, "confluent-kafka-"):
+	case IsLibrdkafka(name):
 		// zlib and zstd are options of the build. gzip would be smaller, but a build without it fails.
 		return SetOf(Snappy, LZ4)
 	case name == "kafka-python":
 		return SetOf(Gzip)
 	}
 	return 0
+}
+
+// IsLibrdkafka reports whether a software name is that of librdkafka or of one of Confluent's bindings.
+func IsLibrdkafka(name string) bool {
+	return name == "librdkafka" || strings.HasPrefix(name, "confluent-kafka-")
 }
 
 // OfClientID returns the codecs of the library whose default client.id this is. It serves the

@@ -314,7 +314,7 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 	full, err := r.read(&p.records, func(size int) bool { return f.fits(p, others, size) })
 	if p.size() == 0 && r.next > p.offset {
 		// Only a batch moves a consumer. Without one, it would never reach the end of the partition.
-		r.appendHole(&p.records)
+		r.appendHole(&p.records, f.needsMarkers)
 	}
 	p.next = r.next
 	f.size = others + p.size()

@@ -105,6 +105,9 @@ type Fetcher struct {
 	positions positions
 	session   session
 	codecs    codec.Set // that the client's library always has
+	// needsMarkers is set for librdkafka, which reports and commits its position after a control batch, but
+	// not after an empty one. Some other libraries would deliver a control record to the application.
+	needsMarkers bool
 
 	wake    chan struct{} // signals that a subscription has a new frame, or has ended
 	readers map[control.ShardRef]*partitionReader
@@ -188,4 +191,7 @@ func (fr *Fetcher) Prepare() {
 }
 
 // SetSoftware records the name of the client's library, from its ApiVersions request.
-func (fr *Fetcher) SetSoftware(name string) { fr.codecs = codec.OfSoftware(name) }
+func (fr *Fetcher) SetSoftware(name string) {
+	fr.codecs = codec.OfSoftware(name)
+	fr.needsMarkers = codec.IsLibrdkafka(name)
+}

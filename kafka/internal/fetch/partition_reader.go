@@ -252,10 +252,14 @@ func (r *partitionReader) pass(until uint64) {
 }
 
 // appendHole appends a batch without records that moves the consumer to the reader's position.
-func (r *partitionReader) appendHole(out *batches) {
+func (r *partitionReader) appendHole(out *batches, asMarker bool) {
 	start := out.Size()
 	buf := out.Grow(0)
-	*buf = records.AppendHole(*buf, r.next)
+	if asMarker {
+		*buf = records.AppendMarker(*buf, r.next)
+	} else {
+		*buf = records.AppendHole(*buf, r.next)
+	}
 	records.SetLeaderEpoch((*buf)[start:], r.epochs.At(r.next-1))
 }
 

@@ -62,6 +62,20 @@ func AppendHole(dst []byte, next uint64) []byte {
 	return dst
 }
 
+// AppendMarker is like [AppendHole], but appends the control batch that ends a transaction in Kafka.
+func AppendMarker(dst []byte, next uint64) []byte {
+	h := header{at: len(dst), base: next - 1, count: 1, firstTime: -1, maxTime: -1}
+	dst = append(dst, make([]byte, headerSize)...)
+	be.PutUint16(dst[h.at+posAttributes:], attrTransactional|attrControl)
+	commit := batch.Record{
+		Key:   []byte{0, 0, 0, 1}, // version 0 and type 1
+		Value: make([]byte, 6),    // version 0 and the coordinator's epoch
+	}
+	dst = appendRecord(dst, &commit, 0, 0)
+	h.seal(dst)
+	return dst
+}
+
 // header describes the batch that is being appended.
 type header struct {
 	at                 int // its position in the output
