@@ -75,8 +75,12 @@ func (e *engine) importGo(t *testing.T) {
 	var paths []string
 	for _, tree := range []string{checkout, releasedTree()} {
 		goCommand(tree, "list", "-deps", "./cmd/margay") // downloads what the build needs
-		for _, sums := range append(must(filepath.Glob(tree+"/*/go.sum")), tree+"/go.work.sum") {
-			paths = append(paths, cachedModules(proxy, read(sums))...)
+		paths = append(paths, cachedModules(proxy, read(tree+"/go.work.sum"))...)
+		// The build reads the requirements of every module in the workspace, also of nested ones.
+		for dir := range strings.SplitSeq(goCommand(tree, "list", "-m", "-f", "{{.Dir}}"), "\n") {
+			if sums, err := os.ReadFile(dir + "/go.sum"); err == nil { // a module without requirements has none
+				paths = append(paths, cachedModules(proxy, string(sums))...)
+			}
 		}
 	}
 	slices.Sort(paths)
