@@ -207,6 +207,17 @@ func fillTable(t *testing.T, s site, k *kgo.Client, format control.Format) (all 
 	return all
 }
 
+// seekingHolds checks that a consumer can start at a producer's timestamp.
+func seekingHolds(t *testing.T, s site, events []heldRecord) {
+	t.Helper()
+	since := time.Date(2020, time.January, 15, 0, 0, 0, 0, time.UTC).UnixMilli()
+	later := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Time < since })
+	seeker := kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since)))
+	if got := pollTo(t, seeker, later); !slices.Equal(got, later) {
+		t.Errorf("a consumer that seeks to time %d gets %v, want %v", since, got, later)
+	}
+}
+
 // kafkaHolds checks every record and offset, and that groups and producers continue from there.
 func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 	t.Helper()
@@ -222,11 +233,8 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 	if got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
 		t.Errorf("%s holds %v, want %v", eventsTopic, got, events)
 	}
-	since := time.Date(2020, time.January, 15, 0, 0, 0, 0, time.UTC).UnixMilli()
-	later := slices.DeleteFunc(slices.Clone(events), func(r heldRecord) bool { return r.Time < since })
-	seeker := kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since)))
-	if got := pollTo(t, seeker, later); !slices.Equal(got, later) {
-		t.Errorf("a consumer that seeks to time %d gets %v, want %v", since, got, later)
+	if !s.released || want.Clients != nil { // release c1645427 seeks by the time of the append
+		seekingHolds(t, s, events)
 	}
 	tableHolds(t, s, want.Records[tableTopic])
 
