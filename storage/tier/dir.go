@@ -22,6 +22,8 @@ const (
 	// flushBytes bounds the unflushed bytes of an upload. One large flush would delay those of the
 	// logs on the same disk.
 	flushBytes = 8 << 20
+	// createTries bounds the attempts to create a file whose directory vanishes.
+	createTries = 10
 )
 
 // Dir is a [Store] in a directory, which several brokers may share.
@@ -69,13 +71,12 @@ func (d *Dir) put(ctx context.Context, name string, body io.Reader, size int64, 
 	if err != nil {
 		return err
 	}
-	if _, err := d.fs.Stat(d.root); err != nil {
-		return err
-	}
-	if err := d.fs.MkdirAll(path.Dir(file)); err != nil {
-		return err
-	}
 	f, temp, err := d.createUnfinished(file)
+	// A Delete, perhaps by another broker, removes the directories while they are empty. If that happens
+	// just after MkdirAll has met one, it reports that the directory exists.
+	for try := 1; try < createTries && (errors.Is(err, vfs.ErrNotExist) || errors.Is(err, vfs.ErrExist)); try++ {
+		f, temp, err = d.createUnfinished(file)
+	}
 	if err != nil {
 		return err
 	}
@@ -97,8 +98,15 @@ func (d *Dir) put(ctx context.Context, name string, body io.Reader, size int64, 
 	return nil
 }
 
-// createUnfinished creates a file that no other upload writes to, in this process or another.
+// createUnfinished creates a file that no other upload writes to, in this process or another. It also
+// creates the file's directories, except the root.
 func (d *Dir) createUnfinished(file string) (f vfs.File, name string, err error) {
+	if _, err := d.fs.Stat(d.root); err != nil {
+		return nil, "", err
+	}
+	if err := d.fs.MkdirAll(path.Dir(file)); err != nil {
+		return nil, "", err
+	}
 	for {
 		name = unfinishedName(file, d.attempts.Add(1))
 		f, err = d.fs.Create(name)

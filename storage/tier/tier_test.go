@@ -62,6 +62,22 @@ func TestPowerCutDuringPut(t *testing.T) {
 	}
 }
 
+// Brokers probe a shared store at the same time, and each deletion removes the directory if it is empty.
+func TestPutOutlastsTheRemovalOfItsEmptyDirectory(t *testing.T) {
+	disk := newDisk(t)
+	other := tier.NewDir(disk, "/store")
+	tiertest.Put(t, other, "probe/a", []byte{1})
+	racing := faultfs.Wrap(disk, &faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Max: 1, Hook: func(faultfs.Call) {
+		if err := other.Delete(t.Context(), "probe/a"); err != nil {
+			t.Error(err)
+		}
+	}})
+	tiertest.Put(t, tier.NewDir(racing, "/store"), "probe/b", []byte{2})
+	if got, err := other.Get(t.Context(), "probe/b", 0, 1); !bytes.Equal(got, []byte{2}) {
+		t.Errorf("got %v: %v", got, err)
+	}
+}
+
 func TestDirChangesNothingOutsideItsRoot(t *testing.T) {
 	disk := newDisk(t)
 	for _, name := range []string{"../x", "/x", "a/../../x", "", "."} {
