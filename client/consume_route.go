@@ -81,9 +81,13 @@ func (g *Consumer) allJoined() bool {
 // rejoin makes one attempt to join shards that have no lane.
 func (g *Consumer) rejoin(shards []*consumeShard) {
 	defer wait.Signal(g.kick)
+	lacking := g.lackingGroup(shards)
 	l, shards, err := g.join(g.ctx, shards)
 	if err != nil {
-		if err = g.extendGroup(g.ctx, shards, err); err == nil {
+		lacking = slices.DeleteFunc(lacking, func(id uint32) bool { // another broker leads it
+			return !slices.ContainsFunc(shards, func(s *consumeShard) bool { return s.id == id })
+		})
+		if err = g.extendGroup(g.ctx, lacking, err); err == nil {
 			return
 		}
 	}

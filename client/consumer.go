@@ -170,7 +170,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 		if err == nil {
 			return g.start(l)
 		}
-		if err = g.extendGroup(ctx, shards, err); err == nil {
+		if err = g.extendGroup(ctx, g.lackingGroup(shards), err); err == nil {
 			continue
 		}
 		switch {

@@ -96,17 +96,23 @@ func (g *Consumer) addShards(n int) {
 	wait.Signal(g.kick)
 }
 
-// extendGroup handles a join of shards that failed with err. If some were added and may lack the
-// group, it creates the group there and returns nil, or the reason that it could not.
-func (g *Consumer) extendGroup(ctx context.Context, shards []*consumeShard, err *Error) *Error {
-	var lacking []uint32
+// lackingGroup returns those of the shards that were added and may lack the group. A running consumer
+// must ask before its join. A concurrent attempt may create the group just after the refusal, which would
+// then pass for a deletion.
+func (g *Consumer) lackingGroup(shards []*consumeShard) (lacking []uint32) {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, s := range shards {
 		if s.mayLackGroup && s.joined.IsZero() {
 			lacking = append(lacking, s.id)
 		}
 	}
-	g.mu.Unlock()
+	return lacking
+}
+
+// extendGroup handles a join that failed with err. If it included shards from [Consumer.lackingGroup],
+// extendGroup creates the group there and returns nil, or the reason that it could not.
+func (g *Consumer) extendGroup(ctx context.Context, lacking []uint32, err *Error) *Error {
 	if err.Code != code.NotFound || len(lacking) == 0 {
 		return err
 	}
