@@ -15,6 +15,8 @@ vars:
   LONGEST: ./cluster/tests/kafka ./cluster/tests/e2e
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
+  # At full length these compute for hours, and the race detector would multiply that.
+  SIMULATIONS: "^margay.dev/(cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
   OVER_TLS: ./cluster/tests/node ./cluster/margaytest
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
@@ -251,8 +253,26 @@ tasks:
   long:
     desc: run every test, including the long ones that -short skips
     cmds:
+      - task: long-simulations
+      - task: long-race
+      - task: long-variants
+
+  long-simulations:
+    desc: run the simulations and model checks at full length, with 20,000 seeds
+    cmds:
+      - go test -timeout 180m $(go list work | grep -E '{{.SIMULATIONS}}') {{.CLI_ARGS}}
+
+  long-race:
+    desc: run all other tests at full length, under the race detector; needs gcc
+    cmds:
       - tools/seaweedfs.sh install
-      - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
+      - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -race -timeout 120m $(go list work | grep -vE '{{.SIMULATIONS}}') {{.CLI_ARGS}}
+      # These two simulations run the product's goroutines concurrently.
+      - CGO_ENABLED=1 go test -race -short -timeout 120m ./cluster/bubble ./storage/storagetest {{.CLI_ARGS}}
+
+  long-variants:
+    desc: run the scenarios over TLS and on three brokers, the leak check, `test-release`, `fuzz` and `peers`
+    cmds:
       - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # The leak check skips under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run TestBrokersLeakNothing ./cluster/chaos
