@@ -131,7 +131,9 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 	opts := []SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart(), givenShardsOnly()}
 	opts = append(opts, filters...)
 	sent := false
-	for retry := c.backoff(); ; {
+	retry := c.backoff()
+	retry.Cap = takeoverRetryCap
+	for {
 		s, err := c.Subscribe(ctx, stream, opts...)
 		e := code.From(err)
 		if e == nil {

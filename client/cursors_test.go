@@ -3,8 +3,10 @@
 package client_test
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
@@ -44,5 +46,33 @@ func TestCommitCursorStopsAtATruncationDuringTheCommit(t *testing.T) {
 	}
 	if got := committed.Load(); got != cut {
 		t.Errorf("committed offset %d, want %d", got, cut)
+	}
+}
+
+// Concurrent commits take the name from each other. If each needs longer than the pause between ordinary
+// retries, none ends until the others wait for longer than that.
+func TestCommitCursorOutwaitsSlowRivals(t *testing.T) {
+	const rival = 1200 * time.Millisecond
+	b := fakebroker.New(t)
+	feed(t, b, b.AddLog(stream, 1), 0, 1, 1)
+	c := connect(t, b)
+	reader := subscribe(t, c, client.FromEarliest())
+	take(t, reader, 1)
+	position := reader.Position()
+	reader.Close()
+
+	var last atomic.Pointer[time.Time]
+	b.Script(func(s *fakebroker.Script) {
+		s.Commit = func(*wire.Commit) error {
+			if before := last.Swap(new(time.Now())); before != nil && time.Since(*before) > rival {
+				return nil
+			}
+			return code.New(code.TakenOver, "the rival has begun again")
+		}
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := c.CommitCursor(ctx, "orders", "reports", position); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -23,6 +23,9 @@ const (
 	retryCap  = time.Second
 	// clusterRetryCap is lower than retryCap so that work resumes promptly after an election.
 	clusterRetryCap = 200 * time.Millisecond
+	// takeoverRetryCap must be several times the length of a slow commit. Each attempt takes the name from
+	// the commits in flight, so with shorter pauses none of them would end.
+	takeoverRetryCap = 5 * time.Second
 	// lookupPatience is how long the first attempt of a lookup waits before another broker is
 	// tried. Each further attempt waits that much longer.
 	lookupPatience = 500 * time.Millisecond

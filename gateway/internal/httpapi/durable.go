@@ -5,6 +5,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net/http"
 	"time"
 
@@ -13,8 +14,12 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// takeoverPause is the time before a cursor is opened again, after another request took it over.
-const takeoverPause = 10 * time.Millisecond
+// After another request has taken a cursor over, the pause before it is opened again is random, and its
+// bound doubles. Otherwise requests that outlast the pause would take it from each other forever.
+const (
+	minTakeoverPause = 20 * time.Millisecond
+	maxTakeoverPause = 5 * time.Second
+)
 
 // KeyFilters selects records by their keys.
 type KeyFilters struct {
@@ -58,7 +63,7 @@ func commitCursor(ctx context.Context, c *call, in *commitInput) error {
 func (in *readInput) atCursor(ctx context.Context, c *call, start client.SubscribeOption) (client.SubscribeOption, error) {
 	opts := in.options(start, client.Shards(in.Shards...), client.Durable(in.Durable), client.ManualCommit(),
 		client.SkipLost(), client.UntilMark(), client.ReceiveBuffer(1))
-	for {
+	for pause := minTakeoverPause; ; pause = min(2*pause, maxTakeoverPause) {
 		sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
 		if err == nil {
 			position := sub.Position()
@@ -68,7 +73,7 @@ func (in *readInput) atCursor(ctx context.Context, c *call, start client.Subscri
 		if !errors.Is(err, code.TakenOver) {
 			return nil, err
 		}
-		if !wait.Sleep(ctx, takeoverPause) {
+		if !wait.Sleep(ctx, rand.N(pause)) {
 			return nil, err
 		}
 	}
