@@ -35,7 +35,9 @@ func TestChaosPassesThroughEveryFault(t *testing.T) {
 		t.Skip("takes three minutes")
 	}
 	t.Parallel()
-	t.Log(newHome(t).ok("cluster", "chaos", "--seed", "1", "--minutes", "3"))
+	h := newHome(t)
+	h.env = append(h.env, "TMPDIR="+os.TempDir()) // under root, Postgres runs as a user who cannot enter the home
+	t.Log(h.ok("cluster", "chaos", "--seed", "1", "--minutes", "3"))
 }
 
 func TestChaosReportsAFaultyProgram(t *testing.T) {

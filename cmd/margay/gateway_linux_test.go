@@ -26,6 +26,7 @@ import (
 	"github.com/coder/websocket"
 
 	"margay.dev/client"
+	processes "margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
 
@@ -241,6 +242,9 @@ func TestGatewayServesDuringShutdownDelay(t *testing.T) {
 func TestSlowReadersStayWithinTheMemoryLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("replays several hundred megabytes")
+	}
+	if processes.RaceDetector() {
+		t.Skip("the race detector's own memory exceeds the limit")
 	}
 	const readers, limit = 280, 256 << 20
 	h := newHome(t)

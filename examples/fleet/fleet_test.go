@@ -22,6 +22,8 @@ func TestFleet(t *testing.T) {
 	cfg := config{devices: 8, kills: 1, duration: 2 * time.Second, interval: 100 * time.Millisecond, idle: 2 * time.Second}
 	if !testing.Short() {
 		cfg.devices, cfg.kills, cfg.duration = 30, 3, 20*time.Second
+		// All devices run in this process. Under the race detector, more readings would starve their handshakes.
+		cfg.interval = 400 * time.Millisecond
 	}
 	t.Setenv("MARGAY_TEST_TRANSPORT", "") // a power cut closes only UDP sockets
 	ctx, c := t.Context(), cluster.Start(t, cfg.cluster(""))

@@ -174,7 +174,8 @@ func testLongAbsence(t *testing.T, url string) {
 		}
 	}
 	var rows int
-	if must(0, direct(t, url).QueryRow(ctx, `SELECT count(*) FROM margay_rows`).Scan(&rows)); rows > 1024+1000 {
+	must(0, direct(t, url).QueryRow(ctx, `SELECT count(*) FROM margay_rows WHERE kind IN ('commit', 'event')`).Scan(&rows))
+	if rows == 0 || rows > 1024+1000 {
 		t.Errorf("%d rows of commits and events are retained", rows)
 	}
 }
