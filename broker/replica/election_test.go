@@ -426,3 +426,21 @@ func TestWinnerThatWasTooSlowLetsAnotherCampaignFirst(t *testing.T) {
 		e.want(e.find("b", replica.Vote) != nil, "a campaign once the others have had their turn")
 	}
 }
+
+// After a restart of all members, the longest log goes first even if its broker is unfit.
+func TestOpeningBatchDoesNotKeepAnUnfitLeader(t *testing.T) {
+	for length, yields := range map[uint64]bool{3: false, 4: true} {
+		a := elected("c", 2, 0, "abc")
+		a.Replication.Elected = at(1, 2)
+		e := newElector(t, a, 1, 1)
+		e.revive("b", "c")
+		e.from("c", replica.Message{Kind: replica.Resign, Generation: 2})
+		e.wait(0)
+		e.wait(replica.LeaseDuration)
+		e.support("c", 0, at(2, length), replica.Election{Restarted: true, Unfit: true})
+		e.support("b", 0, at(1, 2), replica.Election{Restarted: true, Unfit: true})
+		if waits := e.find("b", replica.Vote) == nil; waits != yields {
+			t.Errorf("the leader has %d batches, and had 2 when it was elected: yields = %t, want %t", length, waits, yields)
+		}
+	}
+}

@@ -111,7 +111,7 @@ func (c *Core) bestCandidate(willing []voter) voter {
 		}
 		// Unless voters that have not restarted prove a log complete, position counts before fitness. A
 		// damaged copy may be unable to lead.
-		outdone := slices.ContainsFunc(willing, func(x voter) bool { return x.position.Compare(v.position) > 0 && !x.Damaged })
+		outdone := slices.ContainsFunc(willing, func(x voter) bool { return c.mayHoldMore(x.position, v.position) && !x.Damaged })
 		return trusted < majority && outdone
 	})
 	return slices.MinFunc(candidates, func(x, y voter) int {
@@ -123,6 +123,19 @@ func (c *Core) bestCandidate(willing []voter) voter {
 			cmp.Compare(c.hash(x.node), c.hash(y.node)),
 		)
 	})
+}
+
+// mayHoldMore reports whether a log that ends at x may hold records that one ending at y lacks.
+//
+// The opening batch of the current generation does not count, because it has none. Otherwise a leader
+// whose disk is too slow to replicate that batch would have the longest log, and win every election.
+func (c *Core) mayHoldMore(x, y control.Position) bool {
+	elected := c.assigned.Replication.Elected
+	opening := control.Position{Generation: c.assigned.Generation, Length: elected.Length + 1}
+	if x == opening {
+		x = elected
+	}
+	return x.Compare(y) > 0
 }
 
 func (v voter) isFit() bool { return !v.Unfit && !v.Damaged }
