@@ -149,6 +149,7 @@ func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
 	var sockets []*socket
 	for i := range int64(connections) {
 		r := produceRequest("t", nil)
+		r.TimeoutMillis = int32(patience.Milliseconds())
 		r.Topics[0].Partitions = nil
 		for id := i * each; id < (i+1)*each; id++ {
 			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Records: batchOf(producerAt{id: id}, "x")})

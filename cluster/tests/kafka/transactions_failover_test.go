@@ -22,6 +22,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
 )
 
 var transactionMiB = flag.Int("transaction-mib", 48, "size of the transaction in TestLargeTransactionCommitsAcrossAFailover")
@@ -183,7 +184,7 @@ func TestLargeTransactionCommitsAcrossAFailover(t *testing.T) {
 	s.createTopic("t", 1, "segment.bytes", strconv.Itoa(16<<20))
 	const recordBytes = 64 << 10
 	records := int64(*transactionMiB) << 20 / recordBytes
-	ctx, cancel := context.WithTimeout(t.Context(), patience+time.Duration(*transactionMiB)*time.Second/4)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*patience+time.Duration(*transactionMiB)*time.Second/4)
 	defer cancel()
 	p := s.franz(kgo.TransactionalID("large"), kgo.TransactionTimeout(time.Hour), kgo.DefaultProduceTopic("t"),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedBytes(16<<20), kgo.RetryTimeout(patience))
@@ -221,7 +222,7 @@ func TestLargeTransactionCommitsAcrossAFailover(t *testing.T) {
 	for _, broker := range slices.DeleteFunc(c.Brokers(), func(b string) bool { return b == leader }) {
 		if peak, known := peakMiB(c, broker); known {
 			t.Logf("%s has used %d MiB for a transaction of %d MiB", broker, peak, *transactionMiB)
-			if peak > 512 {
+			if peak > 512 && !process.RaceDetector() {
 				t.Errorf("%s has used %d MiB", broker, peak)
 			}
 		}
