@@ -16,6 +16,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,7 +28,6 @@ import (
 	"github.com/coder/websocket"
 
 	"margay.dev/client"
-	processes "margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
 
@@ -243,7 +244,7 @@ func TestSlowReadersStayWithinTheMemoryLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("replays several hundred megabytes")
 	}
-	if processes.RaceDetector() {
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("the race detector's own memory exceeds the limit")
 	}
 	const readers, limit = 280, 256 << 20
