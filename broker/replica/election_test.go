@@ -444,3 +444,18 @@ func TestOpeningBatchDoesNotKeepAnUnfitLeader(t *testing.T) {
 		}
 	}
 }
+
+// The leader of generation 3 has committed a batch of generation 1 with b, whose disk then went back
+// unnoticed. This member led generation 2 without that batch.
+func TestDivergedLogWaitsForAnUnfitLeader(t *testing.T) {
+	a := elected("c", 3, 0, "abc")
+	a.Replication.Elected = at(1, 3)
+	e := newElector(t, a, 1, 1, 2)
+	e.revive("b", "c")
+	e.from("c", replica.Message{Kind: replica.Resign, Generation: 3})
+	e.wait(0)
+	e.wait(replica.LeaseDuration)
+	e.support("c", 0, at(3, 4), replica.Election{Unfit: true})
+	e.support("b", 0, at(1, 2), replica.Election{Restarted: true})
+	e.want(e.find("b", replica.Vote) == nil, "no campaign before the only member that has the batch")
+}

@@ -129,11 +129,15 @@ func (c *Core) bestCandidate(willing []voter) voter {
 //
 // The opening batch of the current generation does not count, because it has none. Otherwise a leader
 // whose disk is too slow to replicate that batch would have the longest log, and win every election.
+// Positions identify only that one batch, so any other batch without records still counts.
 func (c *Core) mayHoldMore(x, y control.Position) bool {
 	elected := c.assigned.Replication.Elected
 	opening := control.Position{Generation: c.assigned.Generation, Length: elected.Length + 1}
-	if x == opening {
-		x = elected
+	// Only within one generation does a longer log contain a shorter one. A log that ends in a later
+	// generation may have diverged before elected.
+	hasElected := y.Generation == elected.Generation && y.Length >= elected.Length
+	if x == opening && hasElected {
+		return false
 	}
 	return x.Compare(y) > 0
 }

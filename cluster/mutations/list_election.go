@@ -30,6 +30,22 @@ func electionRules() []mutation {
 			caught: by("broker/replica", "TestAssignmentIsStoredBeforeItIsConfirmed"),
 		},
 		{
+			name:   "elect-prefer-a-log-for-its-opening-batch",
+			why:    "A leader with a slow disk would win every election, and commit nothing.",
+			file:   "broker/replica/preference.go",
+			old:    "if x == opening && hasElected {",
+			new:    "if false && x == opening && hasElected {",
+			caught: by("broker/replica", "TestOpeningBatchDoesNotKeepAnUnfitLeader"),
+		},
+		{
+			name:   "elect-prefer-a-diverged-log-to-an-opening-batch",
+			why:    "After an unnoticed rollback, the winner would lack a record that a reachable copy holds.",
+			file:   "broker/replica/preference.go",
+			old:    "y.Generation == elected.Generation && y.Length >= elected.Length",
+			new:    "y.Compare(elected) >= 0",
+			caught: by("broker/replica", "TestDivergedLogWaitsForAnUnfitLeader"),
+		},
+		{
 			name:   "elect-apply-a-loss-to-a-rebuilt-copy",
 			why:    "A late heartbeat would exclude a healthy copy.",
 			file:   "controlplane/election/election.go",
