@@ -271,11 +271,13 @@ tasks:
       - CGO_ENABLED=1 go test -race -short -timeout 120m ./cluster/bubble ./storage/storagetest {{.CLI_ARGS}}
 
   long-variants:
-    desc: run the scenarios over TLS and on three brokers, the memory checks, `test-release`, `fuzz` and `peers`
+    desc: run the scenarios over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
     cmds:
       - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run 'TestBrokersLeakNothing|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cmd/margay
+      # These skip or shrink under the race detector, which would make their load time out.
+      - "{{.TEST}} -short=false -run 'TestFranzGo.*ETL|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }

@@ -40,24 +40,29 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 		size uint32
 		most uint32 // the frame limit for this connection
 	}
-	peers := make([]peer, connections)
-	for i := range peers {
-		conn := rawConn(t, p)
-		x := peer{conn: conn, size: sizes[i/2%len(sizes)], most: wire.MaxFrameBeforeAuth}
-		if i%2 == 0 {
-			x.lane, x.most = authenticate(t, p, conn), wire.MaxFrame
-		}
-		// Before authentication only the first lane is served, once it has sent something.
-		if x.lane = openLane(t, conn); i%2 == 1 {
-			ask(t, x.lane, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "e2e"}, &wire.HelloOk{})
-		}
-		peers[i] = x
-	}
-	before := used(t, p)
-	for _, x := range peers {
+	declare := func(x peer) {
 		if err := x.lane.Write(announce(x.size)); err != nil {
 			t.Fatal(err)
 		}
+	}
+	var peers []peer
+	for i := range connections / 2 {
+		conn := rawConn(t, p)
+		authenticate(t, p, conn)
+		peers = append(peers, peer{conn, openLane(t, conn), sizes[i%len(sizes)], wire.MaxFrame})
+	}
+	before := used(t, p)
+	for _, x := range peers {
+		declare(x)
+	}
+	// These declare at once, because the node closes a connection that does not authenticate in time.
+	for i := range connections / 2 {
+		conn := rawConn(t, p)
+		x := peer{conn, openLane(t, conn), sizes[i%len(sizes)], wire.MaxFrameBeforeAuth}
+		// Before authentication only the first lane is served, once it has sent something.
+		ask(t, x.lane, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "e2e"}, &wire.HelloOk{})
+		declare(x)
+		peers = append(peers, x)
 	}
 	for _, x := range peers {
 		if x.size <= x.most {

@@ -25,7 +25,10 @@ const recovery = 25 * time.Second
 // without waiting for the idle timeout.
 func TestRestartIsNoticedAtOnce(t *testing.T) {
 	t.Parallel()
-	const publishers, idle = 50, 50
+	publishers, idle := 50, 50
+	if process.RaceDetector() { // handshakes would time out behind the publishers' load
+		publishers, idle = 5, 10
+	}
 	p := process.Start(t, process.Config{})
 	create(t, p, control.StreamSpec{Name: "busy", Shards: new(2)})
 	create(t, p, control.StreamSpec{Name: "quiet"})

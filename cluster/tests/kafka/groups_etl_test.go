@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
 )
 
 // franz-go's own test passes records through a chain of three groups whose members come and go, and
@@ -33,6 +34,9 @@ func TestFranzGoTransactionalETL(t *testing.T) {
 
 func runFranzGoETL(t *testing.T, test string) {
 	t.Helper()
+	if process.RaceDetector() {
+		t.Skip("under the race detector, this load outlasts the timeouts of franz-go's test")
+	}
 	binary := filepath.Join(t.TempDir(), "kgo.test")
 	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
 		t.Fatalf("build franz-go's tests: %v\n%s", err, out)

@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
 
@@ -140,6 +141,9 @@ func TestPipelinedBatchDoesNotOvertakeARefusedFirstBatch(t *testing.T) {
 }
 
 func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
+	if process.RaceDetector() {
+		t.Skip("under the race detector, this many batches outlast the broker's longest timeout")
+	}
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
 )
 
 // sessionRequest lists partitions of topic t with their offsets. It does not wait.
@@ -121,7 +122,7 @@ func (f *fetchSizes) small() bool {
 func TestIdleConsumerOfManyPartitionsListsNone(t *testing.T) {
 	t.Parallel()
 	perTopic := int32(1000)
-	if testing.Short() {
+	if testing.Short() || process.RaceDetector() {
 		perTopic = 10
 	}
 	s := startNode(t, local.KafkaDev)
