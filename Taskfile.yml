@@ -275,7 +275,7 @@ tasks:
     cmds:
       - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
-      - tools/postgres.sh run {{.TEST}} -short=false -run 'TestBrokersLeakNothing|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cmd/margay
+      - tools/postgres.sh run {{.TEST}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.
       - "{{.TEST}} -short=false -run 'TestFranzGo.*ETL|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
       - task: test-replicated

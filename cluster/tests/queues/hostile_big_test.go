@@ -48,7 +48,7 @@ func TestHugeMessagesAreNotHeld(t *testing.T) {
 	trio.Skip(t, "runs a serve process")
 	t.Parallel()
 	count := 3
-	if !testing.Short() {
+	if !testing.Short() && !process.RaceDetector() { // only the check of memory needs many
 		count = 60
 	}
 	p := process.Start(t, process.Config{Env: []string{"GOMEMLIMIT=off"}})
