@@ -158,7 +158,7 @@ func (g *Gateway) enter() error {
 
 func (g *Gateway) addReader() error {
 	if g.memory.full() {
-		return code.New(code.Overloaded, "the gateway is close to its memory limit of %d MiB", g.cfg.Memory>>20).Retry(time.Second)
+		return g.memory.refusal()
 	}
 	select {
 	case g.readers <- struct{}{}:

@@ -84,8 +84,13 @@ func listKeys(ctx context.Context, c *call, in *keysInput, selector client.Selec
 	if in.KeysOnly {
 		opts = append(opts, client.KeysOnly())
 	}
+	ctx, done := c.g.memory.evictable(ctx)
+	defer done()
 	page, size, last := entryPage{Items: []Entry{}}, 0, ""
 	for e, err := range c.session.cache(c.log).List(ctx, opts...) {
+		if evicted(ctx) {
+			return c.g.memory.refusal()
+		}
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,9 @@
 package httpapi
 
 import (
+	"container/list"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"runtime"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
 
@@ -22,6 +25,10 @@ const (
 	// Percentages of the limit that live memory may take. Above shedPercent, slow readers are
 	// disconnected until targetPercent is expected. Above refusePercent, new readers are refused.
 	targetPercent, shedPercent, refusePercent = 45, 55, 70
+	// evictPercent is the garbage collector's limit. Above it, readers end even if they are not slow.
+	evictPercent = 75
+	// readerBytes is what a reader takes while it receives a frame of large batches.
+	readerBytes = 1 << 20
 
 	memorySample = 20 * time.Millisecond
 	// slowWrite is how long a write must have waited for its caller to count as slow.
@@ -34,6 +41,9 @@ const (
 // take megabytes, while an idle one takes kilobytes. The number of readers therefore cannot bound
 // memory. A disconnected reader loses nothing, since it resumes from its last event id.
 //
+// Readers also take memory before they write anything, for the frames that they are receiving. If many
+// begin at once, all are admitted before that shows. The guard then evicts the newest.
+//
 // A nil guard admits everything.
 type memoryGuard struct {
 	limit   int64
@@ -41,8 +51,9 @@ type memoryGuard struct {
 	shed    prometheus.Counter
 	log     *slog.Logger
 
-	mu     sync.Mutex
-	writes map[*pendingWrite]struct{}
+	mu      sync.Mutex
+	writes  map[*pendingWrite]struct{}
+	readers list.List // the context.CancelCauseFunc of each evictable reader, oldest first
 }
 
 type pendingWrite struct {
@@ -68,6 +79,33 @@ func (m *memoryGuard) writing(abort func()) (done func()) {
 	}
 }
 
+// refusal is the error of a reader for which there is no memory.
+func (m *memoryGuard) refusal() error {
+	return code.New(code.Overloaded, "the gateway is close to its memory limit of %d MiB", m.limit>>20).Retry(time.Second)
+}
+
+var errEvicted = errors.New("the reader was evicted to free memory")
+
+// evictable registers a reader until done is called. Eviction ends the returned context.
+func (m *memoryGuard) evictable(ctx context.Context) (_ context.Context, done func()) {
+	if m == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	e := m.readers.PushBack(cancel)
+	return ctx, func() {
+		cancel(nil)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.readers.Remove(e) // does nothing after an eviction
+	}
+}
+
+// evicted reports whether the guard has ended a context from [memoryGuard.evictable].
+func evicted(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errEvicted) }
+
 func (m *memoryGuard) run(ctx context.Context) {
 	samples := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	var collected, warned time.Time
@@ -83,7 +121,9 @@ func (m *memoryGuard) run(ctx context.Context) {
 		runtimemetrics.Read(samples)
 		percent := int64(samples[0].Value.Uint64()+samples[1].Value.Uint64()) * 100 / m.limit
 		m.percent.Store(percent)
-		if shed, pause = m.relieve(percent), memorySample; shed > 0 {
+		shed = m.relieve(percent)
+		shed += m.evict(percent, shed)
+		if pause = memorySample; shed > 0 {
 			pause = shedPause
 			if m.shed.Add(float64(shed)); time.Since(warned) >= time.Minute {
 				warned = time.Now()
@@ -109,4 +149,21 @@ func (m *memoryGuard) relieve(percent int64) int {
 		delete(m.writes, w)
 	}
 	return int(n)
+}
+
+// evict ends the newest readers, until targetPercent is expected. The given number of readers are
+// ending already. It returns how many it has added.
+func (m *memoryGuard) evict(percent int64, ending int) int {
+	if percent < evictPercent {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	excess := int(m.limit * (percent - targetPercent) / 100 / readerBytes)
+	n := min(max(excess-ending, 0), m.readers.Len())
+	for range n {
+		cancel := m.readers.Remove(m.readers.Back()).(context.CancelCauseFunc)
+		cancel(errEvicted)
+	}
+	return n
 }

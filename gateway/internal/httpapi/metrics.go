@@ -26,7 +26,7 @@ func newMetrics(g *Gateway) metrics {
 			Name: "margay_gateway_requests_total", Help: "Finished requests.",
 		}, []string{"operation", "status"}),
 		shed: f.NewCounter(prometheus.CounterOpts{
-			Name: "margay_gateway_shed_readers_total", Help: "Slow readers that were disconnected to free memory.",
+			Name: "margay_gateway_shed_readers_total", Help: "Readers that were ended to free memory.",
 		}),
 		stalled: f.NewCounter(prometheus.CounterOpts{
 			Name: "margay_gateway_stalled_readers_total", Help: "Tails closed because they were not read.",

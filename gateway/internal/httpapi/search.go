@@ -133,7 +133,13 @@ func searchStream(ctx context.Context, c *call, in *searchInput) error {
 	}
 	shares := max(len(scans), 1)
 	s.records, s.bytes, s.deadline = searchRecords/shares, searchBytes/shares, time.Now().Add(searchTime)
-	if err := eachOf(ctx, scans, func(ctx context.Context, sc *scan) error { return sc.run(ctx) }); err != nil {
+	ctx, done := c.g.memory.evictable(ctx)
+	defer done()
+	err = eachOf(ctx, scans, func(ctx context.Context, sc *scan) error { return sc.run(ctx) })
+	if evicted(ctx) {
+		return c.g.memory.refusal()
+	}
+	if err != nil {
 		return err
 	}
 	return c.ok(s.page(info.ID, scans))

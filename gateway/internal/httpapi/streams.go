@@ -128,8 +128,13 @@ func recordFeed(sub *client.Subscription) feed[client.Record] {
 }
 
 func readPage(ctx context.Context, c *call, sub *client.Subscription, limit int) error {
+	ctx, done := c.g.memory.evictable(ctx)
+	defer done()
 	page, size, start := recordPage{Items: []Record{}}, 0, sub.Position()
 	for rec, err := range sub.Records(ctx) {
+		if evicted(ctx) {
+			return c.g.memory.refusal()
+		}
 		if err != nil {
 			if sub.Position() == start {
 				return err

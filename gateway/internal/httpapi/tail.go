@@ -72,13 +72,18 @@ func (f feed[T]) tail(c *call) {
 	}
 }
 
-// run returns an error if a write to the caller fails.
+// run returns an error if a write to the caller fails, or if the tail is evicted.
 func (f feed[T]) run(ctx context.Context, c *call, out sink) error {
+	ctx, done := c.g.memory.evictable(ctx)
+	defer done()
 	events := []event{{eventReady, f.position(), f.ready}}
 	for _, data := range f.preface {
 		events = append(events, event{eventMessage, f.position(), data})
 	}
 	for ended := false; ; events, ended = f.next(ctx, c) {
+		if evicted(ctx) { // without an end event, so that the caller resumes as after any disconnection
+			return errEvicted
+		}
 		var err error
 		began := time.Now()
 		if len(events) > 0 {

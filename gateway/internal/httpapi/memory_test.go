@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"io"
+	"testing"
+)
+
+func TestGuardEvictsOnlyTheNewestReadersThatExceedTheLimit(t *testing.T) {
+	for _, c := range []struct {
+		percent      int64
+		ending, kept int
+	}{
+		{evictPercent - 1, 0, 50},
+		{evictPercent, 0, 20},
+		{evictPercent, 10, 30},
+		{evictPercent, 40, 50},
+		{200, 0, 0},
+	} {
+		m := &memoryGuard{limit: 100 * readerBytes}
+		readers := make([]context.Context, 50)
+		for i := range readers {
+			ctx, done := m.evictable(t.Context())
+			t.Cleanup(done)
+			readers[i] = ctx
+		}
+		_, done := m.evictable(t.Context())
+		done() // a reader that has ended frees nothing
+		if n := m.evict(c.percent, c.ending); n != len(readers)-c.kept {
+			t.Errorf("%+v: evicted %d readers", c, n)
+		}
+		for i, ctx := range readers {
+			if evicted(ctx) != (i >= c.kept) {
+				t.Errorf("%+v: reader %d: evicted = %t", c, i, evicted(ctx))
+			}
+		}
+	}
+}
+
+func TestEvictedTailResumes(t *testing.T) {
+	f := start(t, Config{Memory: 1 << 40})
+	tail := f.tail("/streams/s/records")
+	f.want(200, post+"?key=k", "a")
+	tail.wantValue("a")
+	if n := f.gateway.memory.evict(100, 0); n != 1 {
+		t.Fatalf("evicted %d readers, want 1", n)
+	}
+	if rest, _ := io.ReadAll(tail.lines); len(rest) > 1 { // the blank line of the last event remains
+		t.Errorf("the evicted tail got %q", rest)
+	}
+	eventually(t, "the tail to close", func() bool { return len(f.gateway.readers) == 0 })
+	f.want(200, post+"?key=k", "b")
+	f.tail("/streams/s/records", "Last-Event-ID", tail.id).wantValue("b")
+}
