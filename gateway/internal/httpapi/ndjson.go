@@ -108,7 +108,7 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 	switch {
 	case fields.Err() != nil:
 		return fmt.Errorf("invalid JSON: %w", fields.Err())
-	case !errors.Is(d.json.Skip(), io.EOF):
+	case !d.atEnd():
 		return errors.New("text follows the object: put each record on its own line")
 	case !d.hasValue:
 		return errors.New(`field "value" is missing`)
@@ -123,6 +123,12 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 		return err
 	}
 	return checkRecord(rec)
+}
+
+// atEnd reports whether only white space remains. Each test alone is too weak: Next also returns
+// Invalid for a stray character, and Skip also returns [io.EOF] for a truncated value.
+func (d *lineDecoder) atEnd() bool {
+	return d.json.Next() == jx.Invalid && errors.Is(d.json.Skip(), io.EOF)
 }
 
 func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {

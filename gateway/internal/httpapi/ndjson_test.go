@@ -35,7 +35,7 @@ var badLines = []string{
 	`{"value":1}{"value":2}`, `{"value":1},`, `{"value":1}{`, `{"value":1}"`, `{"value":1}-`, `{"value":1,"key":2}`,
 	`{"value":"!","encoding":"base64"}`, `{"value":"","encoding":"hex"}`, `{"value":1,"ttl":5}`, `{"value":1,"priority":10}`,
 	`{"value":1,"ttl":"1s","delay":"2s"}`, `{"value":1,"headers":{"a":"b"}}`, "{\"value\":\"\xe9\"}", "\xff\xfe{\x00",
-	"{\"value\":1}\r{\"value\":2}",
+	"{\"value\":1}\r{\"value\":2}", `{"value":1}{"value":`, `{"value":1}[1,`, `{"value":1}}`, "{\"value\":1}\x00",
 }
 
 func TestBadLines(t *testing.T) {
