@@ -20,11 +20,11 @@ func TestGuardEvictsOnlyTheNewestReadersThatExceedTheLimit(t *testing.T) {
 		{200, 0, 0},
 	} {
 		m := &memoryGuard{limit: 100 * readerBytes}
-		readers := make([]context.Context, 50)
-		for i := range readers {
+		var readers []context.Context
+		for range 50 {
 			ctx, done := m.evictable(t.Context())
 			t.Cleanup(done)
-			readers[i] = ctx
+			readers = append(readers, ctx)
 		}
 		_, done := m.evictable(t.Context())
 		done() // a reader that has ended frees nothing
