@@ -123,7 +123,8 @@ func (m *memoryGuard) run(ctx context.Context) {
 		m.percent.Store(percent)
 		shed = m.relieve(percent)
 		shed += m.evict(percent, shed)
-		if pause = memorySample; shed > 0 {
+		pause = memorySample
+		if shed > 0 {
 			pause = shedPause
 			if m.shed.Add(float64(shed)); time.Since(warned) >= time.Minute {
 				warned = time.Now()
@@ -151,8 +152,8 @@ func (m *memoryGuard) relieve(percent int64) int {
 	return int(n)
 }
 
-// evict ends the newest readers, until targetPercent is expected. The given number of readers are
-// ending already. It returns how many it has added.
+// evict ends enough of the newest readers to reach targetPercent, and returns their number. ending is
+// the number of slow readers that have just been aborted, which also free memory.
 func (m *memoryGuard) evict(percent int64, ending int) int {
 	if percent < evictPercent {
 		return 0
