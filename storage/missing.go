@@ -44,8 +44,12 @@ func repairedAt(fsys vfs.FS, dir string, base uint64) bool {
 // [MissingStart].
 func (l *Disk) CheckStart(start batch.LogStart) error {
 	l.mu.Lock()
-	gaps, first := l.gaps, l.start()
+	gaps, first, empty := l.gaps, l.start(), len(l.segs) == 0
 	l.mu.Unlock()
+	// A repair that deletes every segment also deletes the entries that moved the start.
+	if empty && len(gaps) > 0 {
+		return nil
+	}
 	if err := MissingStart(l.o.FS, l.o.Dir, gaps, start, first); err != nil {
 		return err
 	}
