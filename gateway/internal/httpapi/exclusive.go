@@ -48,7 +48,7 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 	g, text := c.g, rand.Text()
 	ended := holder{credential: c.session.key, log: c.log, cursor: in.Durable}
 	g.holders.Store(text, &holder{ended.credential, ended.log, ended.cursor, sub})
-	var takenOver atomic.Bool
+	var takenOver, wasEvicted atomic.Bool
 	c.onFinish(func() {
 		defer sub.Close()
 		if takenOver.Load() {
@@ -56,11 +56,14 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 			time.AfterFunc(takeoverMemory, func() { g.holders.Delete(text) })
 			return
 		}
-		wait.Sleep(g.stopping, g.cfg.holderLinger)
+		if !wasEvicted.Load() { // the subscription holds the memory that an eviction must free
+			wait.Sleep(g.stopping, g.cfg.holderLinger)
+		}
 		g.holders.Delete(text)
 	})
 	f := recordFeed(sub)
 	f.ready.Holder = text
+	f.onEvict = func() { wasEvicted.Store(true) }
 	f.items = func(ctx context.Context) iter.Seq2[client.Record, error] {
 		return func(yield func(client.Record, error) bool) {
 			for rec, err := range sub.Records(ctx) {

@@ -35,6 +35,8 @@ const (
 	slowWrite = 20 * time.Millisecond
 	// shedPause lets disconnected readers release their buffers before memory is measured again.
 	shedPause = 100 * time.Millisecond
+	// busyFor is how long a reader can be evicted after it has begun, or has made a full write.
+	busyFor = 15 * time.Second
 )
 
 // memoryGuard keeps the process within a memory limit. A reader that lags fills its buffers, which
@@ -42,7 +44,8 @@ const (
 // memory. A disconnected reader loses nothing, since it resumes from its last event id.
 //
 // Readers also take memory before they write anything, for the frames that they are receiving. If many
-// begin at once, all are admitted before that shows. The guard then evicts the newest.
+// begin at once, all are admitted before that shows. The guard then evicts the newest. It spares
+// idle ones, which would free little, and could not return while the memory is another component's.
 //
 // A nil guard admits everything.
 type memoryGuard struct {
@@ -53,7 +56,19 @@ type memoryGuard struct {
 
 	mu      sync.Mutex
 	writes  map[*pendingWrite]struct{}
-	readers list.List // the context.CancelCauseFunc of each evictable reader, oldest first
+	readers list.List // of *evictableReader, oldest first
+}
+
+type evictableReader struct {
+	cancel context.CancelCauseFunc
+	busyAt atomic.Pointer[time.Time]
+}
+
+// busy notes that the reader may hold frames. It does nothing on a nil reader.
+func (r *evictableReader) busy() {
+	if r != nil {
+		r.busyAt.Store(new(time.Now()))
+	}
 }
 
 type pendingWrite struct {
@@ -88,14 +103,22 @@ var errEvicted = errors.New("the reader was evicted to free memory")
 
 // evictable registers a reader until done is called. Eviction ends the returned context.
 func (m *memoryGuard) evictable(ctx context.Context) (_ context.Context, done func()) {
+	ctx, _, done = m.register(ctx)
+	return ctx, done
+}
+
+// register is [memoryGuard.evictable] for a reader that can become busy again.
+func (m *memoryGuard) register(ctx context.Context) (_ context.Context, _ *evictableReader, done func()) {
 	if m == nil {
-		return ctx, func() {}
+		return ctx, nil, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
+	r := &evictableReader{cancel: cancel}
+	r.busy()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e := m.readers.PushBack(cancel)
-	return ctx, func() {
+	e := m.readers.PushBack(r)
+	return ctx, r, func() {
 		cancel(nil)
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -128,7 +151,7 @@ func (m *memoryGuard) run(ctx context.Context) {
 			pause = shedPause
 			if m.shed.Add(float64(shed)); time.Since(warned) >= time.Minute {
 				warned = time.Now()
-				m.log.Warn("the gateway is close to its memory limit; disconnecting slow readers", "limit", m.limit, "readers", shed)
+				m.log.Warn("the gateway is close to its memory limit; disconnecting readers", "limit", m.limit, "readers", shed)
 			}
 		}
 	}
@@ -152,7 +175,7 @@ func (m *memoryGuard) relieve(percent int64) int {
 	return int(n)
 }
 
-// evict ends enough of the newest readers to reach targetPercent, and returns their number. ending is
+// evict ends enough of the newest busy readers to reach targetPercent, and returns their number. ending is
 // the number of slow readers that have just been aborted, which also free memory.
 func (m *memoryGuard) evict(percent int64, ending int) int {
 	if percent < evictPercent {
@@ -161,10 +184,15 @@ func (m *memoryGuard) evict(percent int64, ending int) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	excess := int(m.limit * (percent - targetPercent) / 100 / readerBytes)
-	n := min(max(excess-ending, 0), m.readers.Len())
-	for range n {
-		cancel := m.readers.Remove(m.readers.Back()).(context.CancelCauseFunc)
-		cancel(errEvicted)
+	n := 0
+	for e := m.readers.Back(); e != nil && n < excess-ending; {
+		r, older := e.Value.(*evictableReader), e.Prev()
+		if time.Since(*r.busyAt.Load()) < busyFor {
+			m.readers.Remove(e)
+			r.cancel(errEvicted)
+			n++
+		}
+		e = older
 	}
 	return n
 }

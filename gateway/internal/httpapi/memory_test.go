@@ -5,7 +5,9 @@ package httpapi
 import (
 	"context"
 	"io"
+	"strings"
 	"testing"
+	"time"
 )
 
 func TestGuardEvictsOnlyTheNewestReadersThatExceedTheLimit(t *testing.T) {
@@ -53,4 +55,41 @@ func TestEvictedTailResumes(t *testing.T) {
 	eventually(t, "the tail to close", func() bool { return len(f.gateway.readers) == 0 })
 	f.want(200, post+"?key=k", "b")
 	f.tail("/streams/s/records", "Last-Event-ID", tail.id).wantValue("b")
+}
+
+// age makes the guard's readers look as if they were last busy d ago.
+func (m *memoryGuard) age(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for e := m.readers.Front(); e != nil; e = e.Next() {
+		e.Value.(*evictableReader).busyAt.Store(new(time.Now().Add(-d)))
+	}
+}
+
+func TestIdleTailIsNotEvictedUntilItReadsInBulk(t *testing.T) {
+	f := start(t, Config{Memory: 1 << 40})
+	tail := f.tail("/streams/s/records")
+	f.gateway.memory.age(busyFor)
+	f.want(200, post, "a")
+	tail.wantValue("a")
+	if n := f.gateway.memory.evict(100, 0); n != 0 {
+		t.Fatalf("evicted %d idle readers", n)
+	}
+	large := strings.Repeat("b", writeChunk)
+	f.want(200, post, large)
+	tail.wantValue(large)
+	if n := f.gateway.memory.evict(100, 0); n != 1 {
+		t.Fatalf("evicted %d busy readers, want 1", n)
+	}
+}
+
+func TestEvictedExclusiveTailDoesNotLinger(t *testing.T) {
+	f := start(t, Config{Memory: 1 << 40, holderLinger: time.Hour})
+	f.want(200, post, "a")
+	tail, _ := f.hold()
+	tail.wantValue("a")
+	if n := f.gateway.memory.evict(100, 0); n != 1 {
+		t.Fatalf("evicted %d readers, want 1", n)
+	}
+	eventually(t, "the tail to close", func() bool { return len(f.gateway.readers) == 0 })
 }

@@ -52,7 +52,8 @@ type feed[T any] struct {
 	position func() string
 	view     func(T) (data any, size int)
 	ready    readyData
-	preface  []any // messages to send first
+	preface  []any  // messages to send first
+	onEvict  func() // optional; called before an evicted tail ends
 }
 
 // tail sends the feed's items until the feed fails, the caller leaves or the gateway stops. It reads
@@ -74,13 +75,18 @@ func (f feed[T]) tail(c *call) {
 
 // run returns an error if a write to the caller fails, or if the tail is evicted.
 func (f feed[T]) run(ctx context.Context, c *call, out sink) error {
-	ctx, done := c.g.memory.evictable(ctx)
+	ctx, reader, done := c.g.memory.register(ctx)
 	defer done()
+	defer func() {
+		if evicted(ctx) && f.onEvict != nil {
+			f.onEvict()
+		}
+	}()
 	events := []event{{eventReady, f.position(), f.ready}}
 	for _, data := range f.preface {
 		events = append(events, event{eventMessage, f.position(), data})
 	}
-	for ended := false; ; events, ended = f.next(ctx, c) {
+	for ended := false; ; events, ended = f.next(ctx, c, reader) {
 		if evicted(ctx) { // without an end event, so that the caller resumes as after any disconnection
 			return errEvicted
 		}
@@ -101,7 +107,7 @@ func (f feed[T]) run(ctx context.Context, c *call, out sink) error {
 }
 
 // next returns the events for one write, or none if a keepalive is due.
-func (f feed[T]) next(ctx context.Context, c *call) (events []event, ended bool) {
+func (f feed[T]) next(ctx context.Context, c *call, reader *evictableReader) (events []event, ended bool) {
 	total := 0
 	err := gather(ctx, f.items, c.g.cfg.KeepAlive, tailLinger, func(item T) bool {
 		data, size := f.view(item)
@@ -109,6 +115,9 @@ func (f feed[T]) next(ctx context.Context, c *call) (events []event, ended bool)
 		events, total = append(events, e), total+size+len(e.ID)+eventOverhead
 		return total < writeChunk
 	})
+	if total >= writeChunk {
+		reader.busy()
+	}
 	if err != nil {
 		events = append(events, event{eventEnd, f.position(), c.problem(err)})
 	}
