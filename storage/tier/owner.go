@@ -25,8 +25,8 @@ var (
 	ErrUnclaimed = errors.New("the store has no OWNER object")
 	// ErrOtherOwner means that another cluster, or this one before or after a restore, owns the store.
 	ErrOtherOwner = errors.New("the store has another owner")
-	// ErrMoved means that the store was claimed under another URL, so it may be a copy of the one that the
-	// other brokers use.
+	// ErrMoved means that the store was claimed under another URL or endpoint, so it may be a copy of the
+	// one that the other brokers use.
 	ErrMoved = errors.New("the store was claimed under another URL")
 )
 
@@ -47,7 +47,8 @@ func (o Owner) String() string {
 type ownerObject struct {
 	Format int `json:"format"`
 	Owner
-	URL string `json:"url"` // empty for a private store
+	URL      string `json:"url"`                // empty for a private store
+	Endpoint string `json:"endpoint,omitempty"` // see [Served]
 }
 
 // Private returns s as a store that only one node uses, and that moves with that node's data directory.
@@ -62,6 +63,20 @@ func claimedURL(s Store) string {
 		return ""
 	}
 	return s.String()
+}
+
+// Served is a [Store] whose URL names another store on each server.
+type Served interface {
+	// Endpoint returns the server's URL, without credentials.
+	Endpoint() string
+}
+
+// claimedEndpoint returns the endpoint that a claim of the store holds, if any.
+func claimedEndpoint(s Store) string {
+	if served, ok := s.(Served); ok {
+		return served.Endpoint()
+	}
+	return ""
 }
 
 // ReadOwner returns a store's owner. If it has none, the error matches [ErrUnclaimed].
@@ -101,6 +116,9 @@ func CheckOwner(ctx context.Context, s Store, want Owner) error {
 	case stored.URL != claimedURL(s): // uploads to two copies would leave neither complete
 		return fmt.Errorf("use %s: %w, %q; once it has all objects and all brokers use it, run `margay tier claim --force`",
 			s, ErrMoved, cmp.Or(stored.URL, "a single node's own directory"))
+	case stored.Endpoint != claimedEndpoint(s):
+		return fmt.Errorf("use %s at %s: %w, at %q; once it has all objects and all brokers use it, run `margay tier claim --force`",
+			s, claimedEndpoint(s), ErrMoved, stored.Endpoint)
 	}
 	return nil
 }
@@ -110,7 +128,7 @@ func Claim(ctx context.Context, s Store, owner Owner) error {
 	if owner.Cluster == "" {
 		return fmt.Errorf("claim %s: the cluster is required", s)
 	}
-	data, err := json.Marshal(ownerObject{Format: ownerFormat, Owner: owner, URL: claimedURL(s)})
+	data, err := json.Marshal(ownerObject{Format: ownerFormat, Owner: owner, URL: claimedURL(s), Endpoint: claimedEndpoint(s)})
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", s, err)
 	}

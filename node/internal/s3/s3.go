@@ -108,6 +108,9 @@ func (s *Store) String() string {
 	return strings.TrimSuffix("s3://"+s.cfg.Bucket+"/"+s.cfg.Prefix, "/")
 }
 
+// Endpoint implements [tier.Served].
+func (s *Store) Endpoint() string { return s.cfg.Endpoint.Scheme + "://" + s.cfg.Endpoint.Host }
+
 // Put implements [tier.Store]. The server compares the body with sum.
 func (s *Store) Put(ctx context.Context, name string, body io.Reader, size int64, sum tier.MD5) error {
 	lent := &lentReader{r: io.LimitReader(body, size)}

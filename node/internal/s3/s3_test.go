@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -44,6 +45,20 @@ func TestOnSeaweedFS(t *testing.T) {
 	key := Credentials{AccessKeyID: server.AccessKeyID, SecretAccessKey: server.SecretAccessKey}
 	tiertest.Conformance(t, func(t *testing.T) tier.Store {
 		return open(t, server.Endpoint, Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key})
+	})
+	t.Run("SameURLOnAnotherServerIsACopy", func(t *testing.T) {
+		cfg, owner := Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key}, tier.Owner{Cluster: "c"}
+		first := open(t, server.Endpoint, cfg)
+		second := open(t, serve(t, httputil.NewSingleHostReverseProxy(first.cfg.Endpoint).ServeHTTP), cfg)
+		for _, stores := range [][2]*Store{{first, second}, {second, first}} {
+			claimed, other := stores[0], stores[1]
+			if err := errors.Join(tier.Claim(t.Context(), claimed, owner), tier.CheckOwner(t.Context(), claimed, owner)); err != nil {
+				t.Fatal(err)
+			}
+			if err := tier.CheckOwner(t.Context(), other, owner); !errors.Is(err, tier.ErrMoved) || !strings.Contains(err.Error(), claimed.Endpoint()) {
+				t.Errorf("got %v, want an error that names %s", err, claimed.Endpoint())
+			}
+		}
 	})
 	t.Run("WrongSettingsAreNamed", func(t *testing.T) {
 		for want, cfg := range map[string]Config{
