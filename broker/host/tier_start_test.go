@@ -69,11 +69,16 @@ func (x *archivedLog) restart(t *testing.T) {
 // wantRecordsFrom checks that the log starts at an offset, and that each record from there on can be found.
 func (x *archivedLog) wantRecordsFrom(t *testing.T, start uint64) {
 	t.Helper()
+	x.wantRecords(t, start, archivedRecords)
+}
+
+func (x *archivedLog) wantRecords(t *testing.T, start, end uint64) {
+	t.Helper()
 	s := x.Shard(x.log.ID, 0)
 	if got := s.View().Start.Offset; got != start {
 		t.Fatalf("the log starts at offset %d, want %d", got, start)
 	}
-	for offset := start; offset < archivedRecords; offset++ {
+	for offset := start; offset < end; offset++ {
 		b, err := tierread.Await(hosttest.Within(t), nil, func() (batch.Batch, error) {
 			seq, err := s.Find(offset)
 			if err != nil {
@@ -133,7 +138,7 @@ func TestTieredFilesMustReachBackToTheLocalStart(t *testing.T) {
 		return x.Table.Load().Resolve(router.LogID(x.log.ID), 0).Reason == router.Quarantined
 	})
 	x.Stop()
-	if _, err := inspect.Repair(x.FS, dir, time.Now()); err != nil {
+	if _, err := inspect.RepairWithoutStore(x.FS, dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	x.restart(t)

@@ -68,5 +68,23 @@ func tierStoreRules() []mutation {
 
 			caught: by("storage/tier", "TestPowerCutDuringPut"),
 		},
+		{
+			name: "repair-a-tiered-shard-without-a-fetch",
+			why:  "A damaged checkpoint would cost the whole archive, although its objects are intact.",
+			file: "storage/inspect/repair.go",
+			old:  "if p.needsOlder && s.tiered && !withoutStore {",
+			new:  "if false {",
+
+			caught: by("broker/host", "TestFetchKeepsTheArchiveThroughARepair"),
+		},
+		{
+			name: "fetch-only-one-segment",
+			why:  "A segment's checkpoint has no row for the segment before it.",
+			file: "storage/inspect/fetch.go",
+			old:  "(resume == nil || next.base > resume.start.Start.Sequence) {",
+			new:  "len(fetched.Files) == 0 {",
+
+			caught: by("broker/host", "TestFetchKeepsTheArchiveThroughARepair"),
+		},
 	}
 }

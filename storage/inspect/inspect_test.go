@@ -395,7 +395,10 @@ func TestRepairOfATieredLogLeavesItsArchive(t *testing.T) {
 	if err := fs.Remove(path.Join(dir, segment.Name(11))); err != nil {
 		t.Fatal(err)
 	}
-	r, err := inspect.Repair(fs, dir, now)
+	if _, err := inspect.Repair(fs, dir, now); !errors.Is(err, inspect.ErrFetchFirst) {
+		t.Fatalf("a repair without a fetch returned %v", err)
+	}
+	r, err := inspect.RepairWithoutStore(fs, dir, now)
 	if err != nil || len(r.Losses) != 1 {
 		t.Fatalf("the repair lost %+v, %v", r, err)
 	}

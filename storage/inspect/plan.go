@@ -39,6 +39,9 @@ type plan struct {
 	saves   []save
 	gaps    []storage.Gap // including those of earlier repairs
 	losses  []Loss
+	resume  *file // the segment that the next start replays; nil if no checkpoint is readable
+	// needsOlder means that segments before the oldest file were part of the state that the log returns to.
+	needsOlder bool
 }
 
 // change is a planned modification of a segment file.
@@ -83,8 +86,27 @@ func (s *survey) plan() (*plan, error) {
 		pieces, lost = pieces[:len(pieces)-1], true
 	}
 	p := &plan{}
+	if len(pieces) > 0 {
+		p.resume = pieces[len(pieces)-1].f
+	}
+	p.needsOlder = s.needsOlder(p.resume)
 	p.fill(s, pieces, lost)
 	return p, nil
+}
+
+// needsOlder reports whether the files begin too late for a log that resumes from a segment, or from none.
+func (s *survey) needsOlder(resume *file) bool {
+	if len(s.found) == 0 || s.report().Sound {
+		return false
+	}
+	first := s.found[0].base
+	if _, accepted := s.gapBefore(first); accepted {
+		return false
+	}
+	if resume == nil {
+		return first > 0
+	}
+	return first > resume.start.Start.Sequence
 }
 
 func (s *survey) pieces(last *file) []piece {
@@ -158,10 +180,9 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 		}
 		p.gap(s, g, true)
 	}
-	if len(pieces) > 0 {
-		found := pieces[len(pieces)-1].f.start
-		p.leadingGap(s, pieces[0].run, found.Start)
-		p.noteUploaded(found.Uploaded)
+	if p.resume != nil {
+		p.leadingGap(s, pieces[0].run, p.resume.start.Start)
+		p.noteUploaded(p.resume.start.Uploaded)
 	}
 }
 

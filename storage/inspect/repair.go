@@ -29,7 +29,15 @@ type Repaired struct {
 	// Kept are the entries of the data directory's lost/ with the shard's batches from a journal. It is
 	// set only by a [Repair] that deletes something.
 	Kept []string
+	// FetchFirst means that [Repair] refuses the shard with [ErrFetchFirst]. Only [Plan] sets it.
+	FetchFirst bool
+	// NoCheckpoint means that the shard has had earlier segments, and nothing readable says whether they are
+	// in a store. Only [Plan] sets it.
+	NoCheckpoint bool
 }
+
+// ErrFetchFirst means that a repair would lose segments that a tiered log's store should have. See [Fetch].
+var ErrFetchFirst = errors.New("the shard is tiered, and would lose segments that are in its store")
 
 // Plan reports what [Repair] would delete, without changing anything.
 func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
@@ -41,7 +49,10 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 	if err != nil {
 		return nil, fmt.Errorf("plan repair of %s: %w", dir, err)
 	}
-	return p.result(""), nil
+	r := p.result("")
+	r.FetchFirst = p.needsOlder && s.tiered
+	r.NoCheckpoint = p.needsOlder && !s.tiered && p.resume == nil
+	return r, nil
 }
 
 // Repair deletes the unreadable data of a shard so that it can be opened. The caller must have an
@@ -50,38 +61,66 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 // Repair replays the journal, if there is one. It then copies the original files durably to lost/<time>/. It records deleted ranges as
 // gaps, which are reported to readers. Sequences and offsets are never reused. An undamaged shard
 // is left unchanged. If Repair is interrupted, calling it again completes it.
+//
+// If the shard needs a [Fetch], Repair changes no segment, and its error matches [ErrFetchFirst].
 func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
-	r, err := repair(fsys, dir, now)
+	r, err := repair(fsys, dir, now, false)
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", dir, err)
 	}
 	return r, nil
 }
 
-func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
-	// Lock the data directory: a running broker would keep using the old files.
+// RepairWithoutStore is like [Repair], but also accepts the loss of the segments that [Fetch] would copy.
+func RepairWithoutStore(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
+	r, err := repair(fsys, dir, now, true)
+	if err != nil {
+		return nil, fmt.Errorf("repair %s: %w", dir, err)
+	}
+	return r, nil
+}
+
+// lookToChange locks the data directory, replays its journal and examines a shard. Unless it fails, the
+// caller must call unlock.
+func lookToChange(fsys vfs.FS, dir string) (_ *survey, unlock func(), err error) {
+	unlock = func() {}
+	// A running broker would keep using the old files.
 	lock := path.Join(dir, lockPath)
-	if _, err := fsys.Stat(lock); err == nil {
-		held, err := fsys.Lock(lock)
-		if err != nil {
-			return nil, err
+	if _, absent := fsys.Stat(lock); absent == nil {
+		held, lockErr := fsys.Lock(lock)
+		if lockErr != nil {
+			return nil, nil, lockErr
 		}
-		defer func() { _ = held.Close() }() // an error here does not affect the repair
+		unlock = func() { _ = held.Close() } // an error here does not affect the change
 		// A killed node may have left the journal's removal unflushed.
-		if err := fsys.SyncDir(path.Dir(lock)); err != nil {
-			return nil, err
-		}
+		err = fsys.SyncDir(path.Dir(lock))
 	}
-	if err := storage.ReplayJournal(fsys, dir); err != nil {
-		return nil, err
+	if err == nil {
+		err = storage.ReplayJournal(fsys, dir)
 	}
-	s, err := look(fsys, dir, Options{})
+	var s *survey
+	if err == nil {
+		s, err = look(fsys, dir, Options{})
+	}
+	if err != nil {
+		unlock()
+		return nil, nil, err
+	}
+	return s, unlock, nil
+}
+
+func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaired, error) {
+	s, unlock, err := lookToChange(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
+	defer unlock()
 	p, err := s.plan()
 	if err != nil {
 		return nil, err
+	}
+	if p.needsOlder && s.tiered && !withoutStore {
+		return nil, ErrFetchFirst
 	}
 	if err := s.flushCuts(); err != nil {
 		return nil, err

@@ -42,8 +42,11 @@ type survey struct {
 	found   []*file // oldest first
 	flushed storage.FlushNote
 	marked  *storage.CorruptError // see [storage.JournalLostName]
-	done    int64
-	total   int64
+	// rows are those that any intact batch names, even after damage, by the sequence after their last batch.
+	rows   map[uint64]batch.TierRow
+	tiered bool // an intact batch has a row or a local start
+	done   int64
+	total  int64
 }
 
 // file is one segment file.
@@ -81,7 +84,7 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{fs: fsys, dir: path.Clean(dir), o: o}
+	s := &survey{fs: fsys, dir: path.Clean(dir), o: o, rows: map[uint64]batch.TierRow{}}
 	names, err := fsys.List(s.dir)
 	if err != nil {
 		return nil, err
@@ -201,7 +204,9 @@ func (s *survey) index(f *file, newest bool) *segment.Index {
 
 func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 	if b.IsControl() {
-		if _, err := b.Entries(); err != nil {
+		entries, err := b.Entries()
+		s.noteTiering(entries)
+		if err != nil {
 			severity, remedy := Damage, "a repair cannot help: the checksum is valid, so the data was invalid when written"
 			if errors.Is(err, batch.ErrUnknownEntry) {
 				severity, remedy = Unknown, "open it with the newer release"
@@ -218,6 +223,18 @@ func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 		return s.o.Visit(path.Join(s.dir, segment.Name(f.base)), pos, b)
 	}
 	return nil
+}
+
+func (s *survey) noteTiering(entries []batch.Entry) {
+	for _, e := range entries {
+		switch e := e.(type) {
+		case batch.Uploaded:
+			s.rows[e.ToSequence] = batch.TierRow(e)
+			s.tiered = true
+		case batch.LocalStart:
+			s.tiered = true
+		}
+	}
 }
 
 func (c *counts) add(b batch.Batch) {

@@ -24,15 +24,15 @@ func (a *app) logCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
 		Short: "Inspect and repair a node's data files",
-		Long: `DIR is a node's data directory, or the directory of one log or shard inside it. Only repair changes
-files, and it needs the node to be stopped. The other commands also work on a running node, whose
+		Long: `DIR is a node's data directory, or the directory of one log or shard inside it. Only fetch and repair
+change files, and they need the node to be stopped. The other commands also work on a running node, whose
 last batches may appear partly written.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log dump DATA/shards/ID/0 --output json`,
 		Args: cobra.ArbitraryArgs,
 		RunE: command.Group,
 	}
-	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logRepairCommand())
+	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logFetchCommand(), a.logRepairCommand())
 	return cmd
 }
 

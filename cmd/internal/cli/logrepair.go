@@ -17,8 +17,10 @@ import (
 	"margay.dev/storage/vfs"
 )
 
+type repairFlags struct{ accept, skipRemote bool }
+
 func (a *app) logRepairCommand() *cobra.Command {
-	var accept bool
+	var f repairFlags
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
 		Short: "Remove damaged data from a shard so that the rest can be served",
@@ -26,49 +28,89 @@ func (a *app) logRepairCommand() *cobra.Command {
 
 Without --accept-loss, print the offsets that would be lost and change nothing. With it, save the
 original files under DIR/lost, remove the damaged data and record a gap. Readers are notified of the
-gap, and its offsets are never reused.`,
+gap, and its offsets are never reused. A shard of a tiered stream may need "margay log fetch" first.`,
 		Example: `  margay log repair DATA/shards/ID/0
   margay log repair DATA/shards/ID/0 --accept-loss`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
-			refused := 0
-			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
-				repaired, err := a.repairShard(files, dir, accept)
-				if err == nil && !repaired {
-					refused++
-				}
-				return err
-			})
-			if err != nil || refused == 0 {
-				return err
-			}
-			return &exit.Error{
-				Err:  fmt.Errorf("%s cannot be repaired without losing data", command.Count(refused, "shard")),
-				Code: exit.Refused,
-				Data: "nothing was changed",
-				Do:   "restore them from a backup, or accept the loss: `margay log repair " + command.QuoteForShell(args[0]) + " --accept-loss`",
-			}
+			return a.repairShards(args[0], f)
 		},
 	}
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "perform the repair, deleting the records that the preview lists")
+	cmd.Flags().BoolVar(&f.accept, "accept-loss", false, "perform the repair, deleting the records that the preview lists")
+	cmd.Flags().BoolVar(&f.skipRemote, "skip-remote", false, "also accept the loss of a tiered stream's segments that were not fetched")
 	return cmd
 }
 
-// repairShard reports false if the repair would lose data and that was not accepted.
-func (a *app) repairShard(files vfs.FS, dir string, accept bool) (bool, error) {
-	if !accept {
-		plan, err := inspect.Plan(files, dir)
-		if err != nil {
-			return false, repairFailure(err)
+func (a *app) repairShards(root string, f repairFlags) error {
+	lossy, unfetched := 0, 0
+	err := a.eachShard(root, func(files vfs.FS, dir string) error {
+		repaired, err := a.repairShard(files, dir, f)
+		switch {
+		case errors.Is(err, inspect.ErrFetchFirst):
+			unfetched++
+			return nil
+		case err == nil && !repaired:
+			lossy++
 		}
-		return len(plan.Losses) == 0, a.printRepair(dir, plan, false)
+		return err
+	})
+	quoted := command.QuoteForShell(root)
+	switch {
+	case err != nil:
+		return err
+	case unfetched > 0:
+		return &exit.Error{
+			Err:  fmt.Errorf("%s would lose segments that are in the store of tiered streams", command.Count(unfetched, "shard")),
+			Code: exit.Refused,
+			Data: "those shards were not changed",
+			Do:   "run `margay log fetch " + quoted + "` first; if the store lacks the segments, add --skip-remote",
+		}
+	case lossy > 0:
+		return &exit.Error{
+			Err:  fmt.Errorf("%s cannot be repaired without losing data", command.Count(lossy, "shard")),
+			Code: exit.Refused,
+			Data: "nothing was changed",
+			Do:   "restore them from a backup, or accept the loss: `margay log repair " + quoted + " --accept-loss`",
+		}
 	}
-	done, err := inspect.Repair(vfs.OS(), dir, time.Now())
+	return nil
+}
+
+// repairShard reports false if the repair would lose data and that was not accepted.
+func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error) {
+	if !f.accept {
+		return a.previewRepair(files, dir, f)
+	}
+	repair := inspect.Repair
+	if f.skipRemote {
+		repair = inspect.RepairWithoutStore
+	}
+	done, err := repair(vfs.OS(), dir, time.Now())
+	if errors.Is(err, inspect.ErrFetchFirst) {
+		return false, err
+	}
 	if err != nil {
 		return false, repairFailure(err)
 	}
 	return true, a.printRepair(dir, done, true)
+}
+
+func (a *app) previewRepair(files vfs.FS, dir string, f repairFlags) (lossless bool, _ error) {
+	plan, err := inspect.Plan(files, dir)
+	if err != nil {
+		return false, repairFailure(err)
+	}
+	if err := a.printRepair(dir, plan, false); err != nil {
+		return false, err
+	}
+	if plan.NoCheckpoint {
+		a.Warn("%s has no readable checkpoint. If its stream is tiered, run `margay log fetch` first, or it loses its history.", dir)
+	}
+	if plan.FetchFirst && !f.skipRemote {
+		return false, inspect.ErrFetchFirst
+	}
+	return len(plan.Losses) == 0, nil
 }
 
 func repairFailure(err error) error {

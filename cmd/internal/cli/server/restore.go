@@ -17,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -156,18 +157,26 @@ func (a *app) restore(cmd *cobra.Command, dir string, f *restoreFlags) error {
 }
 
 // openRestoreStore sets the target's store, if the restore needs one and the configuration names one.
-func (a *app) openRestoreStore(cmd *cobra.Command, b *backup.Backup, f *restoreFlags) error {
+func (a *app) openRestoreStore(cmd *cobra.Command, b *backup.Backup, f *restoreFlags) (err error) {
 	if f.check || f.to.Broker != "" || !b.Tiered() && !f.to.ClaimStore {
 		return nil
 	}
 	f.to.Warn = a.Warn
-	r, err := a.loadOnce(cmd, &f.config)
+	f.to.Store, err = OpenStore(a.App, cmd, f.config.file)
+	return err
+}
+
+// OpenStore returns the store that tier.url names in a node's configuration file or the environment. If
+// it is not set, OpenStore returns nil.
+func OpenStore(run *command.App, cmd *cobra.Command, configFile string) (tier.Store, error) {
+	r, err := (&app{run}).loadOnce(cmd, &configFlags{file: configFile})
 	if err != nil || r.Config.Tier.URL == "" {
-		return err
+		return nil, err
 	}
 	settings := r.Config.Tier.Node()
-	if f.to.Store, err = settings.Open(vfs.OS()); err != nil {
-		return configFailure(err)
+	store, err := settings.Open(vfs.OS())
+	if err != nil {
+		return nil, configFailure(err)
 	}
-	return nil
+	return store, nil
 }

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/server"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/node"
+	"margay.dev/storage/inspect"
+	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
+)
+
+func (a *app) logFetchCommand() *cobra.Command {
+	var configFile string
+	cmd := &cobra.Command{
+		Use:   "fetch DIR",
+		Short: "Copy from the store the segments that a tiered stream's repair needs",
+		Long: `Run this before "margay log repair" on a shard of a tiered stream. The node must be stopped.
+
+A shard's files list its objects in the store. If that list is damaged, a repair would lose the objects
+that it names. This command copies back the newest of them, which hold an earlier list. It only adds
+files, and does not change the store.
+
+The store is that of tier.url, in --config or the environment. Without it, it is tier/ in the data directory.`,
+		Example: `  margay log fetch DATA/shards/ID/0
+  margay log fetch DATA/shards/ID/0 --config margay.yaml`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			store, err := server.OpenStore(a.App, cmd, configFile)
+			if err != nil {
+				return err
+			}
+			if closer, ok := store.(io.Closer); ok {
+				defer closer.Close() //nolint:errcheck // only idle connections
+			}
+			return a.eachShard(args[0], func(_ vfs.FS, dir string) error { return a.fetchShard(cmd.Context(), dir, store) })
+		},
+	}
+	cmd.Flags().StringVar(&configFile, "config", "", "the node's configuration file (YAML), for tier.url and its credentials")
+	return cmd
+}
+
+// fetchView is a fetch in JSON.
+type fetchView struct {
+	Dir        string   `json:"dir"`
+	Files      []string `json:"files"`
+	Incomplete bool     `json:"incomplete"`
+}
+
+// fetchShard uses a single node's own store if store is nil.
+func (a *app) fetchShard(ctx context.Context, dir string, store tier.Store) error {
+	if store == nil {
+		store = tier.NewDir(vfs.OS(), filepath.ToSlash(node.DefaultTierDir(filepath.Join(dir, "../../.."))))
+	}
+	fetched, err := inspect.Fetch(ctx, vfs.OS(), dir, store)
+	if err != nil {
+		return fetchFailure(err)
+	}
+	text := dir + ": nothing to fetch"
+	if len(fetched.Files) > 0 {
+		text = dir + ": fetched " + command.Count(len(fetched.Files), "segment")
+	}
+	if fetched.Incomplete {
+		a.Warn("%s lacks an earlier segment of %s. If retention or a trim has deleted it, repair the shard with --skip-remote.", store, dir)
+	}
+	return a.PrintOutcome(fetchView{dir, append([]string{}, fetched.Files...), fetched.Incomplete}, dir, text)
+}
+
+func fetchFailure(err error) error {
+	f := &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was deleted; the command can be repeated"}
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
+		f.Do = "stop the node first"
+	case errors.Is(err, tier.ErrUnclaimed):
+		f.Do = "give the node's configuration with --config"
+	}
+	return f
+}
