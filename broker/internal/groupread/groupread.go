@@ -72,15 +72,13 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 			return tierread.Await(ctx, nil, func() ([]byte, error) { return g.Log.Read(nil, seq, until, scanBytes) })
 		},
 		OnGap: func(gap *storage.GapError) bool {
-			if gap.ToOffset > into.Next {
-				into.Lost = append(into.Lost, group.Span{From: max(gap.FromOffset, into.Next), To: gap.ToOffset})
-				into.Next = gap.ToOffset
-			}
+			loseUntil(into, gap.ToOffset)
 			return true
 		},
 	}, seq, mark)
 	for it.Fill() {
 		for b := range it.Chunk() {
+			loseUntil(into, b.BaseOffset()) // Find skips a gap at the scan's offset without reporting it
 			into.Next = max(into.Next, b.NextOffset())
 			into.Batches = append(into.Batches, b)
 		}
@@ -89,6 +87,15 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 		}
 	}
 	return it.Err()
+}
+
+// loseUntil notes that the log has no record between a scan's position and an offset. Offsets are
+// consecutive, so only a repair or a forced promotion can have caused that.
+func loseUntil(into *shard.GroupsScanned, offset uint64) {
+	if offset > into.Next {
+		into.Lost = append(into.Lost, group.Span{From: into.Next, To: offset})
+		into.Next = offset
+	}
 }
 
 // BuildPlaces finds, in the background, the messages that compaction relocated.
