@@ -60,8 +60,6 @@ func (l *Disk) CheckStart(start batch.LogStart) error {
 // is the later of the log's start and, if the log is tiered, its local start.
 type StartFinder struct {
 	Start batch.LogStart
-	// Uploaded is the position after the newest segment in the object store, or zero.
-	Uploaded batch.LogStart
 }
 
 // Visit reads one batch. It never fails: entries that it cannot decode are for the shard to refuse.
@@ -74,8 +72,6 @@ func (f *StartFinder) Visit(b batch.Batch) error {
 			start = e // only the last of a batch is one; see docs/formats/batch.md
 		case batch.LocalStart:
 			local = batch.LogStart(e)
-		case batch.Uploaded:
-			f.Uploaded = batch.LogStart{Sequence: e.ToSequence, Offset: e.ToOffset}
 		}
 	}
 	// Neither start ever moves back.

@@ -41,38 +41,67 @@ func segmentsIn(t *testing.T, fsys vfs.FS, dir string) []inspect.Segment {
 	return r.Segments
 }
 
-// damageNewest stops the host, and damages the checkpoints of the newest n segments. It returns the first
-// offset of the oldest of them.
-func (x *archivedLog) damageNewest(t *testing.T, n int) (dir string, offset uint64) {
-	t.Helper()
-	x.Stop()
-	dir = x.Dir.ShardDir(x.log.ID, 0)
-	segments := segmentsIn(t, x.FS, dir)
-	segments = segments[max(len(segments)-n, 0):]
-	for _, s := range segments {
-		flipBit(t, x.FS, path.Join(dir, s.File), segment.HeaderSize+s.Checkpoint-1)
-	}
-	return dir, segments[0].Summary.BaseOffset
+// stopped is the shard of a stopped [archivedLog].
+type stopped struct {
+	*archivedLog
+	t        *testing.T
+	dir      string
+	segments []inspect.Segment
 }
 
-// The rows of the newest objects, or of all, are only in the damaged segments.
-func TestFetchKeepsTheArchiveThroughARepair(t *testing.T) {
-	for name, damaged := range map[string]int{"the newest checkpoint": 1, "every checkpoint": archivedRecords} {
+func (x *archivedLog) stop(t *testing.T) stopped {
+	t.Helper()
+	x.Stop()
+	dir := x.Dir.ShardDir(x.log.ID, 0)
+	return stopped{x, t, dir, segmentsIn(t, x.FS, dir)}
+}
+
+func (x stopped) damageCheckpoints(segments ...inspect.Segment) {
+	for _, s := range segments {
+		flipBit(x.t, x.FS, path.Join(x.dir, s.File), segment.HeaderSize+s.Checkpoint-1)
+	}
+}
+
+func (x stopped) remove(segments ...inspect.Segment) {
+	for _, s := range segments {
+		if err := x.FS.Remove(path.Join(x.dir, s.File)); err != nil {
+			x.t.Fatal(err)
+		}
+	}
+}
+
+func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage   func(x stopped, sealed []inspect.Segment, open inspect.Segment)
+		lossless bool
+	}{
+		"the newest checkpoint": {damage: func(x stopped, _ []inspect.Segment, open inspect.Segment) { x.damageCheckpoints(open) }},
+		"every checkpoint":      {damage: func(x stopped, _ []inspect.Segment, _ inspect.Segment) { x.damageCheckpoints(x.segments...) }},
+		"two files gone":        {damage: func(x stopped, sealed []inspect.Segment, open inspect.Segment) { x.remove(sealed[len(sealed)-1], open) }},
+		"every file gone":       {damage: func(x stopped, _ []inspect.Segment, _ inspect.Segment) { x.remove(x.segments...) }},
+		"sealed segments":       {lossless: true, damage: func(x stopped, sealed []inspect.Segment, _ inspect.Segment) { x.damageCheckpoints(sealed...) }},
+		"a sealed file gone":    {lossless: true, damage: func(x stopped, sealed []inspect.Segment, _ inspect.Segment) { x.remove(sealed[len(sealed)-1]) }},
+	} {
 		t.Run(name, func(t *testing.T) {
-			x := newArchivedLog(t)
-			dir, intact := x.damageNewest(t, damaged)
-			if _, err := inspect.Repair(x.FS, dir, time.Now()); !errors.Is(err, inspect.ErrFetchFirst) {
-				t.Fatalf("a repair without a fetch returned %v", err)
+			x := newArchivedLog(t).stop(t)
+			dir, sealed, open := x.dir, x.segments[:len(x.segments)-1], x.segments[len(x.segments)-1]
+			c.damage(x, sealed, open)
+			intact, losses := open.Summary.BaseOffset, 1
+			if c.lossless {
+				intact, losses = archivedRecords, 0
+				if _, err := inspect.Repair(x.FS, dir, time.Now()); !errors.Is(err, inspect.ErrFetchFirst) {
+					t.Fatalf("a repair without a fetch returned %v", err)
+				}
 			}
 			store := tier.NewDir(x.storeFS, "tier")
-			if f, err := inspect.Fetch(t.Context(), x.FS, dir, store); err != nil || f.Incomplete || len(f.Files) == 0 {
+			if f, err := inspect.Fetch(t.Context(), x.FS, dir, store, time.Now()); err != nil || f.Incomplete || len(f.Files) == 0 {
 				t.Fatalf("fetched %+v, %v", f, err)
 			}
-			if f, err := inspect.Fetch(t.Context(), x.FS, dir, store); err != nil || len(f.Files) > 0 {
+			if f, err := inspect.Fetch(t.Context(), x.FS, dir, store, time.Now()); err != nil || len(f.Files) > 0 {
 				t.Fatalf("the second call fetched %+v, %v", f, err)
 			}
 			r, err := inspect.Repair(x.FS, dir, time.Now())
-			if err != nil || len(r.Losses) != 1 || r.Losses[0].FromOffset != intact {
+			if err != nil || len(r.Losses) != losses || losses > 0 && r.Losses[0].FromOffset != intact {
 				t.Fatalf("the repair lost %+v, %v; want only the offsets from %d", r, err, intact)
 			}
 			for range 2 {
@@ -88,25 +117,25 @@ func TestFetchKeepsTheArchiveThroughARepair(t *testing.T) {
 }
 
 func TestFetchAddsNothingFromABadStore(t *testing.T) {
-	x := newArchivedLog(t)
+	x := newArchivedLog(t).stop(t)
 	m := x.shard.View().Manifest
-	row, _ := m.Row(m.LocalStart.Sequence - 1)
+	dir, before := x.dir, len(x.segments)-1
+	x.remove(x.segments[0])
+	row, _ := m.Row(m.LocalStart.Sequence)
 	object := tier.NameOf(x.log.ID, 0, row).String()
-	dir, _ := x.damageNewest(t, archivedRecords)
-	before := len(segmentsIn(t, x.FS, dir))
 	store := tier.NewDir(x.storeFS, "tier")
 
-	if _, err := inspect.Fetch(t.Context(), x.FS, dir, tier.NewDir(x.storeFS, "unmounted")); !errors.Is(err, tier.ErrUnclaimed) {
+	if _, err := inspect.Fetch(t.Context(), x.FS, dir, tier.NewDir(x.storeFS, "unmounted"), time.Now()); !errors.Is(err, tier.ErrUnclaimed) {
 		t.Errorf("a fetch from an unmounted store returned %v", err)
 	}
 	flipBit(t, x.storeFS, path.Join("tier", object), row.SegmentBytes-1)
-	if _, err := inspect.Fetch(t.Context(), x.FS, dir, store); !errors.Is(err, tier.ErrDamaged) {
+	if _, err := inspect.Fetch(t.Context(), x.FS, dir, store, time.Now()); !errors.Is(err, tier.ErrDamaged) {
 		t.Errorf("a fetch of a damaged object returned %v", err)
 	}
 	if err := store.Delete(t.Context(), object); err != nil {
 		t.Fatal(err)
 	}
-	if f, err := inspect.Fetch(t.Context(), x.FS, dir, store); err != nil || !f.Incomplete {
+	if f, err := inspect.Fetch(t.Context(), x.FS, dir, store, time.Now()); err != nil || !f.Incomplete {
 		t.Errorf("a fetch of a missing object returned %+v, %v", f, err)
 	}
 	if after := len(segmentsIn(t, x.FS, dir)); after != before {

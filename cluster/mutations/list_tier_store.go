@@ -72,19 +72,19 @@ func tierStoreRules() []mutation {
 			name: "repair-a-tiered-shard-without-a-fetch",
 			why:  "A damaged checkpoint would cost the whole archive, although its objects are intact.",
 			file: "storage/inspect/repair.go",
-			old:  "if p.needsOlder && s.tiered && !withoutStore {",
+			old:  "if p.needsFetch(s) && !withoutStore {",
 			new:  "if false {",
 
-			caught: by("broker/host", "TestFetchKeepsTheArchiveThroughARepair"),
+			caught: by("broker/host", "TestRepairAfterAFetchLosesOnlyTheOpenSegment"),
 		},
 		{
 			name: "fetch-only-one-segment",
 			why:  "A segment's checkpoint has no row for the segment before it.",
 			file: "storage/inspect/fetch.go",
 			old:  "(resume == nil || next.base > resume.start.Start.Sequence) {",
-			new:  "len(fetched.Files) == 0 {",
+			new:  "len(f.result.Files) == 0 {",
 
-			caught: by("broker/host", "TestFetchKeepsTheArchiveThroughARepair"),
+			caught: by("broker/host", "TestRepairAfterAFetchLosesOnlyTheOpenSegment"),
 		},
 	}
 }

@@ -3,81 +3,88 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
-	"crypto/md5"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"time"
 
+	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/batch"
 )
 
-const (
-	fetchRange   = 4 << 20
-	fetchTimeout = time.Minute // for each request
-)
+// replacedSuffix ends the name of a saved original. Under its own name, it would count as a segment whose
+// loss a repair has accepted; see [storage.MissingStart].
+const replacedSuffix = ".replaced"
 
 // Fetched is the result of [Fetch].
 type Fetched struct {
-	Files []string // the new segments, newest first
+	Files []string // the segments that were copied
 	// Incomplete means that a repair needs an earlier segment too, and the store does not have it.
 	Incomplete bool
 }
 
-// Fetch copies from a store the segments that a damaged shard of a tiered log needs before a [Repair].
+// Fetch copies segments from a store into a damaged shard of a tiered log, so that a [Repair] loses only
+// what was never uploaded. It copies:
 //
-// A repair returns the shard to the state before its damage. Segments that have left the disk since then
-// have no row in that state, so the log would lose them. If no checkpoint is readable, it would lose its
-// whole history. With those segments back, the next leader uploads them again.
+//  1. The segments that are damaged or missing. It saves damaged files under lost/<time>/.
+//  2. The segments that have left the disk since the last intact batch. A repair returns the shard to that
+//     batch, when they had no row yet. The next leader uploads them again.
 //
-// Fetch only adds files, and changes nothing in the store. If it is interrupted, calling it again
-// completes it.
-func Fetch(ctx context.Context, fsys vfs.FS, dir string, store tier.Store) (*Fetched, error) {
-	f, err := fetch(ctx, fsys, dir, store)
-	if err != nil {
+// Fetch changes nothing in the store. If it is interrupted, calling it again completes it.
+func Fetch(ctx context.Context, fsys vfs.FS, dir string, store tier.Store, now time.Time) (*Fetched, error) {
+	f := &fetcher{store: store, aside: path.Join(dir, asideName(now))}
+	if err := f.run(ctx, fsys, dir); err != nil {
 		return nil, fmt.Errorf("fetch segments for %s: %w", dir, err)
 	}
-	return f, nil
+	return &f.result, nil
 }
 
-func fetch(ctx context.Context, fsys vfs.FS, dir string, store tier.Store) (*Fetched, error) {
-	s, unlock, err := lookToChange(fsys, dir)
+type fetcher struct {
+	*survey
+	store   tier.Store
+	objects map[uint64]tier.Name // by the sequence after their last batch
+	aside   string
+	result  Fetched
+}
+
+func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
+	unlock, err := prepareChange(fsys, dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer unlock()
-	p, err := s.plan()
-	if err != nil {
-		return nil, err
-	}
-	fetched := &Fetched{}
-	if !p.needsOlder {
-		return fetched, nil
-	}
-	objects, err := s.listObjects(ctx, store)
-	if err != nil {
-		return nil, err
-	}
-	// Newest first, so that the files are consecutive at any time.
-	next, resume := s.found[0], p.resume
-	for next.base > 0 && (resume == nil || next.base > resume.start.Start.Sequence) {
-		name, ok := objects[next.base]
-		if !ok {
-			fetched.Incomplete = true
-			break
-		}
-		if next, err = s.fetchBefore(ctx, store, name, next); err != nil {
-			return nil, err
-		}
-		fetched.Files = append(fetched.Files, segment.Name(next.base))
-		if resume == nil && next.scan.Checkpoint != 0 {
-			resume = next
+	// The directory is created again if it is gone, but only for a shard that has held records.
+	if _, err := fsys.Stat(storage.MarkerOf(dir)); err == nil {
+		if err := vfs.MakeDir(fsys, path.Join(dir, "../.."), dir); err != nil {
+			return err
 		}
 	}
-	return fetched, nil
+	if f.survey, err = lookEvenIfEmpty(fsys, dir, Options{}); err != nil {
+		return err
+	}
+	if _, err := f.plan(); err != nil { // the files may be a newer release's
+		return err
+	}
+	if len(f.found) > 0 && f.report().Sound {
+		return nil
+	}
+	if f.objects, err = f.listObjects(ctx, f.store); err != nil {
+		return err
+	}
+	if err := f.fetchDamaged(ctx); err != nil {
+		return err
+	}
+	if len(f.result.Files) > 0 {
+		if f.survey, err = look(fsys, dir, Options{}); err != nil {
+			return err
+		}
+	}
+	return f.fetchOlder(ctx)
 }
 
 // listObjects returns the shard's objects by the sequence after their last batch.
@@ -110,72 +117,129 @@ func (s *survey) listObjects(ctx context.Context, store tier.Store) (map[uint64]
 	return objects, nil
 }
 
+// newestLost returns the newest object whose segment came after the last intact batch of the files.
+func (f *fetcher) newestLost() (newest tier.Name, ok bool) {
+	if f.cut != nil { // later batches are to be removed
+		return newest, false
+	}
+	var end, generation uint64
+	for _, x := range f.found {
+		end, generation = max(end, x.scan.Cursor.Sequence), max(generation, x.scan.Summary.Generation)
+	}
+	// The flush note must prove that the log was longer than the object. Otherwise the shard would look
+	// whole with it, and would reuse the offsets that followed.
+	length := f.flushed.Floor(f.gaps)
+	for _, name := range f.objects {
+		// An object of an earlier generation belongs to a history that a forced promotion has ended.
+		if name.To <= end || name.To >= length || name.Generation < generation {
+			continue
+		}
+		if cmp.Or(cmp.Compare(name.Generation, newest.Generation), cmp.Compare(name.To, newest.To)) > 0 {
+			newest, ok = name, true
+		}
+	}
+	return newest, ok
+}
+
+// fetchDamaged copies the segments that are damaged, or missing after the oldest file.
+func (f *fetcher) fetchDamaged(ctx context.Context) (err error) {
+	files := slices.DeleteFunc(slices.Clone(f.found), func(x *file) bool { return x.incomplete })
+	var next *file // the oldest segment that is dealt with
+	if name, ok := f.newestLost(); ok {
+		if next, err = f.fetchBefore(ctx, name, &file{}); err != nil {
+			return err
+		}
+	}
+	for _, previous := range slices.Backward(files) {
+		for next != nil && next.base > previous.base {
+			name, ok := f.objectBetween(previous, next)
+			if !ok {
+				break
+			}
+			if next, err = f.fetchBefore(ctx, name, next); err != nil {
+				return err
+			}
+		}
+		if next == nil || next.base > previous.base { // it was not replaced
+			next = previous
+		}
+	}
+	return nil
+}
+
+// objectBetween returns the object that ends at next, unless previous is intact up to there.
+func (f *fetcher) objectBetween(previous, next *file) (tier.Name, bool) {
+	x := previous.scan
+	whole := x.HeaderErr == nil && x.Damage == nil && x.Cursor.Sequence == next.base
+	_, accepted := f.gapBefore(next.base)
+	name, stored := f.objects[next.base]
+	// After an earlier repair, segments may begin where no object does.
+	fits := name.From == previous.base || name.From >= x.Cursor.Sequence
+	return name, stored && fits && !whole && !accepted
+}
+
+// fetchOlder copies the segments that were files at the last intact batch, and no longer are.
+func (f *fetcher) fetchOlder(ctx context.Context) error {
+	p, err := f.plan()
+	if err != nil || !p.needsOlder {
+		return err
+	}
+	// Newest first, so that the files are consecutive at any time.
+	next, resume := f.found[0], p.resume
+	for next.base > 0 && (resume == nil || next.base > resume.start.Start.Sequence) {
+		name, ok := f.objects[next.base]
+		if !ok {
+			f.result.Incomplete = f.tiered || len(f.objects) > 0
+			break
+		}
+		if next, err = f.fetchBefore(ctx, name, next); err != nil {
+			return err
+		}
+		if resume == nil && next.scan.Checkpoint != 0 {
+			resume = next
+		}
+	}
+	return nil
+}
+
 // fetchBefore makes an object the segment file that precedes next.
-func (s *survey) fetchBefore(ctx context.Context, store tier.Store, name tier.Name, next *file) (*file, error) {
-	temp := s.path(name.From) + vfs.TempSuffix
-	if err := s.fs.Remove(temp); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+func (f *fetcher) fetchBefore(ctx context.Context, name tier.Name, next *file) (*file, error) {
+	temp := f.path(name.From) + vfs.TempSuffix
+	if err := f.fs.Remove(temp); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, err
 	}
-	dst, err := s.fs.Create(temp)
+	dst, err := f.fs.Create(temp)
 	if err != nil {
 		return nil, err
 	}
-	f, err := downloadSegment(ctx, store, name, dst)
-	if err == nil && next.offsetOK && f.scan.Summary.NextOffset != next.scan.Summary.BaseOffset {
-		err = fmt.Errorf("%s ends at offset %d, but the next segment begins at %d", name, f.scan.Summary.NextOffset, next.scan.Summary.BaseOffset)
+	got, err := downloadSegment(ctx, f.store, name, dst)
+	if err == nil && next.offsetOK && got.scan.Summary.NextOffset != next.scan.Summary.BaseOffset {
+		err = fmt.Errorf("%s ends at offset %d, but the next segment begins at %d", name, got.scan.Summary.NextOffset, next.scan.Summary.BaseOffset)
 	}
 	if err = errors.Join(err, dst.Close()); err != nil {
-		return nil, errors.Join(err, s.fs.Remove(temp))
+		return nil, errors.Join(err, f.fs.Remove(temp))
 	}
-	if err := s.fs.Rename(temp, s.path(name.From)); err != nil {
+	if err := f.saveOriginal(name.From); err != nil {
 		return nil, err
 	}
-	return f, s.fs.SyncDir(s.dir)
+	if err := f.fs.Rename(temp, f.path(name.From)); err != nil {
+		return nil, err
+	}
+	f.result.Files = append(f.result.Files, segment.Name(name.From))
+	return got, f.fs.SyncDir(f.dir)
 }
 
-// downloadSegment writes the segment of an object to dst, verifies it, and flushes it.
-func downloadSegment(ctx context.Context, store tier.Store, name tier.Name, dst vfs.File) (*file, error) {
-	size, err := download(ctx, store, name, dst)
-	if err != nil {
-		return nil, err
+// saveOriginal copies the segment file with this base, if there is one.
+func (f *fetcher) saveOriginal(base uint64) error {
+	i := slices.IndexFunc(f.found, func(x *file) bool { return x.base == base })
+	if i < 0 {
+		return nil
 	}
-	f := &file{base: name.From, offsetOK: true}
-	f.scan, err = segment.Read(dst, size, segment.Options{
-		Base: name.From, Stop: name.To, // the indexes follow
-		Visit: func(b batch.Batch, _ int64) error { return f.start.Visit(b) },
-	})
-	if err != nil {
-		return nil, err
+	if err := vfs.MakeDir(f.fs, f.dir, f.aside); err != nil {
+		return err
 	}
-	h := f.scan.Header
-	if f.scan.HeaderErr != nil || h.ID != name.Log || h.Shard != name.Shard || f.scan.Cursor.Sequence != name.To {
-		return nil, fmt.Errorf("read %s from %s: %w: it has another segment than its name says", name, store, tier.ErrDamaged)
+	if err := f.copyFile(f.path(base), path.Join(f.aside, segment.Name(base)+replacedSuffix), nil, 0, f.found[i].size); err != nil {
+		return fmt.Errorf("back up the original: %w", err)
 	}
-	if err := dst.Truncate(f.scan.Summary.Size); err != nil {
-		return nil, err
-	}
-	return f, dst.Sync()
-}
-
-// download writes a whole object to dst, and compares it with the hash in its name.
-func download(ctx context.Context, store tier.Store, name tier.Name, dst vfs.File) (size int64, _ error) {
-	sum := md5.New()
-	for more := true; more; {
-		limited, cancel := context.WithTimeout(ctx, fetchTimeout)
-		data, err := store.Get(limited, name.String(), size, fetchRange)
-		cancel()
-		if err != nil {
-			return 0, err
-		}
-		if _, err := dst.WriteAt(data, size); err != nil {
-			return 0, err
-		}
-		sum.Write(data)
-		size += int64(len(data))
-		more = len(data) == fetchRange
-	}
-	if tier.HashOf(tier.MD5(sum.Sum(nil))) != name.Hash {
-		return 0, fmt.Errorf("read %s from %s: %w", name, store, tier.ErrDamaged)
-	}
-	return size, nil
+	return f.fs.SyncDir(f.aside)
 }

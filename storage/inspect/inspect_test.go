@@ -402,8 +402,34 @@ func TestRepairOfATieredLogLeavesItsArchive(t *testing.T) {
 	if err != nil || len(r.Losses) != 1 {
 		t.Fatalf("the repair lost %+v, %v", r, err)
 	}
-	if l := r.Losses[0]; l.FromOffset != 20 || l.ToOffset != 40 || !strings.Contains(l.Reason, "keeps its copy of the offsets below 40") {
+	if l := r.Losses[0]; l.FromOffset != 20 || l.ToOffset != 40 {
 		t.Errorf("the repair lost %v", l)
+	}
+}
+
+func TestRepairNamesTheTrimThatItUndoes(t *testing.T) {
+	for damaged, want := range map[uint64]bool{12: true, 23: false} {
+		fs := build(t, 2)
+		d, _, err := storage.Open(options(fs), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 3 { // sequences 22 to 24
+			b, s := batch.BuildControl(batch.LogStart{Offset: 7}), d.State()
+			b.Assign(batch.Assigned{Sequence: s.Length, BaseOffset: s.NextOffset, Generation: 3, AppendTime: 5000, Flushed: s.Flushed})
+			err := d.Append(b)
+			if _, flushErr := d.Flush(); err != nil || flushErr != nil {
+				t.Fatal(err, flushErr)
+			}
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+		spoil(t, fs, 11, damaged)
+		r, err := inspect.Plan(fs, dir)
+		if err != nil || len(r.Losses) != 1 || strings.Contains(r.Losses[0].Reason, "began at offset 7, so trim") != want {
+			t.Errorf("with batch %d damaged, the repair would lose %+v, %v", damaged, r, err)
+		}
 	}
 }
 

@@ -182,18 +182,36 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 	}
 	if p.resume != nil {
 		p.leadingGap(s, pieces[0].run, p.resume.start.Start)
-		p.noteUploaded(p.resume.start.Uploaded)
+		p.noteUndoneStart(s)
 	}
 }
 
-// noteUploaded points out the losses of which a tiered log has a copy. They remain losses, because the
-// release of a transaction reads only files.
-func (p *plan) noteUploaded(end batch.LogStart) {
+// noteUndoneStart points out a trim or retention whose entry the repair deletes.
+func (p *plan) noteUndoneStart(s *survey) {
+	latest := uint64(0)
+	for _, f := range s.found {
+		latest = max(latest, f.startOffset)
+	}
 	for i := range p.losses {
-		if l := &p.losses[i]; l.FromSequence < end.Sequence {
-			l.Reason += fmt.Sprintf("; the object store keeps its copy of the offsets below %d", min(l.ToOffset, end.Offset))
+		if l := &p.losses[i]; l.AtMost && latest > p.resume.keptStartOffset {
+			l.Reason += fmt.Sprintf("; the log also forgets that it began at offset %d, so trim it to there again", latest)
 		}
 	}
+}
+
+// needsFetch reports whether the log's store should have some of what the plan would lose.
+func (p *plan) needsFetch(s *survey) bool {
+	if p.needsOlder {
+		return s.tiered
+	}
+	for _, row := range s.rows {
+		for _, l := range p.losses {
+			if row.FromSequence < l.ToSequence && l.FromSequence < row.ToSequence {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // leadingGap records the loss of everything between the first batch that the files must hold, and the

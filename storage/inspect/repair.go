@@ -36,8 +36,8 @@ type Repaired struct {
 	NoCheckpoint bool
 }
 
-// ErrFetchFirst means that a repair would lose segments that a tiered log's store should have. See [Fetch].
-var ErrFetchFirst = errors.New("the shard is tiered, and would lose segments that are in its store")
+// ErrFetchFirst means that a repair would lose records that a tiered log's store should have. See [Fetch].
+var ErrFetchFirst = errors.New("the shard is tiered, and its store may have records that the repair would lose")
 
 // Plan reports what [Repair] would delete, without changing anything.
 func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
@@ -50,7 +50,7 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 		return nil, fmt.Errorf("plan repair of %s: %w", dir, err)
 	}
 	r := p.result("")
-	r.FetchFirst = p.needsOlder && s.tiered
+	r.FetchFirst = p.needsFetch(s)
 	r.NoCheckpoint = p.needsOlder && !s.tiered && p.resume == nil
 	return r, nil
 }
@@ -80,16 +80,16 @@ func RepairWithoutStore(fsys vfs.FS, dir string, now time.Time) (*Repaired, erro
 	return r, nil
 }
 
-// lookToChange locks the data directory, replays its journal and examines a shard. Unless it fails, the
+// prepareChange locks the data directory above a shard, and replays its journal. Unless it fails, the
 // caller must call unlock.
-func lookToChange(fsys vfs.FS, dir string) (_ *survey, unlock func(), err error) {
+func prepareChange(fsys vfs.FS, dir string) (unlock func(), err error) {
 	unlock = func() {}
 	// A running broker would keep using the old files.
 	lock := path.Join(dir, lockPath)
 	if _, absent := fsys.Stat(lock); absent == nil {
 		held, lockErr := fsys.Lock(lock)
 		if lockErr != nil {
-			return nil, nil, lockErr
+			return nil, lockErr
 		}
 		unlock = func() { _ = held.Close() } // an error here does not affect the change
 		// A killed node may have left the journal's removal unflushed.
@@ -98,28 +98,33 @@ func lookToChange(fsys vfs.FS, dir string) (_ *survey, unlock func(), err error)
 	if err == nil {
 		err = storage.ReplayJournal(fsys, dir)
 	}
-	var s *survey
-	if err == nil {
-		s, err = look(fsys, dir, Options{})
-	}
 	if err != nil {
 		unlock()
-		return nil, nil, err
+		return nil, err
 	}
-	return s, unlock, nil
+	return unlock, nil
+}
+
+// asideName returns the subdirectory of a shard for the originals of files that change now.
+func asideName(now time.Time) string {
+	return path.Join(LostDir, now.UTC().Format("20060102T150405.000000Z"))
 }
 
 func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaired, error) {
-	s, unlock, err := lookToChange(fsys, dir)
+	unlock, err := prepareChange(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+	s, err := look(fsys, dir, Options{})
+	if err != nil {
+		return nil, err
+	}
 	p, err := s.plan()
 	if err != nil {
 		return nil, err
 	}
-	if p.needsOlder && s.tiered && !withoutStore {
+	if p.needsFetch(s) && !withoutStore {
 		return nil, ErrFetchFirst
 	}
 	if err := s.flushCuts(); err != nil {
@@ -128,7 +133,7 @@ func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaire
 	if len(p.changes) == 0 && len(p.saves) == 0 && p.gaps == nil && s.note == nil {
 		return p.result(""), nil
 	}
-	aside := path.Join(LostDir, now.UTC().Format("20060102T150405.000000Z"))
+	aside := asideName(now)
 	if err := s.setAside(p, aside); err != nil {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package inspect examines a shard's directory offline and reports its contents and any damage.
-// Only [Repair] changes files, and it backs them up first. [Fetch] adds some.
+// Only [Fetch] and [Repair] change files, and they back them up first.
 package inspect
 
 import (

@@ -64,6 +64,8 @@ type file struct {
 	incomplete bool                // the next start removes it
 	offsetOK   bool                // its base offset is known
 	start      storage.StartFinder // where the files must begin, at the end of its leading intact batches
+	// startOffset is the latest start of the log in any intact batch, and keptStartOffset that in the leading ones.
+	startOffset, keptStartOffset uint64
 }
 
 // counts are the records of a file; see Segment.
@@ -80,6 +82,14 @@ type run struct {
 }
 
 func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
+	s, err := lookEvenIfEmpty(fsys, dir, o)
+	if err == nil && len(s.found) == 0 && len(s.gaps) == 0 && s.note == nil {
+		return nil, fmt.Errorf("the directory contains no segment files: %w", storage.ErrNotExist)
+	}
+	return s, err
+}
+
+func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*survey, error) {
 	fsys, err := storage.ReplayedView(fsys, dir)
 	if err != nil {
 		return nil, err
@@ -116,9 +126,6 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 		s.found = append(s.found, &file{base: base, size: info.Size})
 		s.total += info.Size
 	}
-	if len(s.found) == 0 && len(s.gaps) == 0 && s.note == nil {
-		return nil, fmt.Errorf("the directory contains no segment files: %w", storage.ErrNotExist)
-	}
 	for i, f := range s.found {
 		if err := s.read(f, i == len(s.found)-1); err != nil {
 			return nil, fmt.Errorf("%s: %w", segment.Name(f.base), err)
@@ -153,7 +160,11 @@ func (s *survey) read(f *file, newest bool) error {
 	}
 	f.scan, err = segment.Read(r, f.size, segment.Options{
 		Base: f.base, Stop: stop,
-		Visit: func(b batch.Batch, pos int64) error { return errors.Join(f.start.Visit(b), visit(b, pos)) },
+		Visit: func(b batch.Batch, pos int64) error {
+			err := errors.Join(f.start.Visit(b), visit(b, pos))
+			f.keptStartOffset = f.startOffset
+			return err
+		},
 		Beyond: func(b batch.Batch, pos int64) error {
 			f.extend(b, pos)
 			return visit(b, pos)
@@ -205,7 +216,7 @@ func (s *survey) index(f *file, newest bool) *segment.Index {
 func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 	if b.IsControl() {
 		entries, err := b.Entries()
-		s.noteTiering(entries)
+		s.noteEntries(f, entries)
 		if err != nil {
 			severity, remedy := Damage, "a repair cannot help: the checksum is valid, so the data was invalid when written"
 			if errors.Is(err, batch.ErrUnknownEntry) {
@@ -225,9 +236,12 @@ func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 	return nil
 }
 
-func (s *survey) noteTiering(entries []batch.Entry) {
+func (s *survey) noteEntries(f *file, entries []batch.Entry) {
+	var start batch.LogStart
 	for _, e := range entries {
 		switch e := e.(type) {
+		case batch.LogStart:
+			start = e // only the last of a batch is one; see docs/formats/batch.md
 		case batch.Uploaded:
 			s.rows[e.ToSequence] = batch.TierRow(e)
 			s.tiered = true
@@ -235,6 +249,7 @@ func (s *survey) noteTiering(entries []batch.Entry) {
 			s.tiered = true
 		}
 	}
+	f.startOffset = max(f.startOffset, start.Offset)
 }
 
 func (c *counts) add(b batch.Batch) {

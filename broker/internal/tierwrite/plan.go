@@ -29,8 +29,9 @@ type sweepFacts struct {
 
 // sweepPlan is the result of [planSweep]. The lists hold names in the store.
 type sweepPlan struct {
-	remove  []string
-	missing []string // objects of rows that are absent, or have another size
+	remove       []string
+	missing      []string // objects of rows that are absent, or have another size
+	missingUntil uint64   // the offset after the last of them
 	// strays are objects with sequences that no row or file has as a segment. They may hold the only copy
 	// of records that a forced promotion has lost.
 	strays []string
@@ -79,6 +80,7 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 	for _, r := range f.rows {
 		if name := tier.NameOf(f.log, f.shard, r); sizes[name] != r.Size() {
 			plan.missing = append(plan.missing, name.String())
+			plan.missingUntil = r.ToOffset
 			plan.again = min(plan.again, name.To)
 		}
 	}

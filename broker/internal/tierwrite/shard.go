@@ -223,11 +223,11 @@ func (s *Shard) noteSwept(plan sweepPlan) {
 	now := s.Log.Clock()
 	s.mu.Lock()
 	was := s.swept
-	s.swept = sweepPlan{missing: plan.missing, strays: plan.strays}
+	s.swept = sweepPlan{missing: plan.missing, missingUntil: plan.missingUntil, strays: plan.strays}
 	s.sweepAt, s.sweepFrom, s.marked = now.Add(every), plan.again, plan.marked
 	s.mu.Unlock()
 	if len(plan.missing) > len(was.missing) {
-		s.Logger.Error(missingText(s.Writer.store, plan.missing))
+		s.Logger.Error(missingText(s.Writer.store, plan))
 	}
 	if len(plan.strays) > len(was.strays) {
 		s.Logger.Warn(straysText(s.Writer.store, plan.strays))

@@ -49,7 +49,7 @@ func (s *Shard) Warnings() (all []string) {
 	swept := s.swept
 	s.mu.Unlock()
 	if len(swept.missing) > 0 {
-		all = append(all, missingText(s.Writer.store, swept.missing))
+		all = append(all, missingText(s.Writer.store, swept))
 	}
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
@@ -61,13 +61,13 @@ func (s *Shard) Warnings() (all []string) {
 	return all
 }
 
-func missingText(store tier.Store, names []string) string {
-	return fmt.Sprintf("objects are missing from %s or have the wrong size (%s): put them back, or trim the log past them",
-		store, sample(names))
+func missingText(store tier.Store, swept sweepPlan) string {
+	return fmt.Sprintf("objects are missing from %s or have the wrong size (%s): put them back, or trim the log past them, to offset %d",
+		store, sample(swept.missing), swept.missingUntil)
 }
 
 func straysText(store tier.Store, names []string) string {
-	return fmt.Sprintf("objects in %s are not part of the log (%s): they may hold records that a forced promotion or a restore "+
+	return fmt.Sprintf("objects in %s are not part of the log (%s): they may hold records that a forced promotion, a repair or a restore "+
 		"has lost, and stay until the log's start passes them or you delete them", store, sample(names))
 }
 

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/cli/server"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/node"
+	"margay.dev/storage"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
@@ -26,9 +29,9 @@ func (a *app) logFetchCommand() *cobra.Command {
 		Short: "Copy from the store the segments that a tiered stream's repair needs",
 		Long: `Run this before "margay log repair" on a shard of a tiered stream. The node must be stopped.
 
-A shard's files list its objects in the store. If that list is damaged, a repair would lose the objects
-that it names. This command copies back the newest of them, which hold an earlier list. It only adds
-files, and does not change the store.
+Copy back the uploaded segments that are damaged or missing, and those that the shard needs to find its
+other objects. A repair then loses only what was never uploaded. Damaged files are saved under DIR/lost,
+and the store is not changed. If a shard has no files left, DIR must be its own directory.
 
 The store is that of tier.url, in --config or the environment. Without it, it is tier/ in the data directory.`,
 		Example: `  margay log fetch DATA/shards/ID/0
@@ -43,11 +46,23 @@ The store is that of tier.url, in --config or the environment. Without it, it is
 			if closer, ok := store.(io.Closer); ok {
 				defer closer.Close() //nolint:errcheck // only idle connections
 			}
+			if dir, ok := asShardDir(args[0]); ok {
+				return a.fetchShard(cmd.Context(), dir, store)
+			}
 			return a.eachShard(args[0], func(_ vfs.FS, dir string) error { return a.fetchShard(cmd.Context(), dir, store) })
 		},
 	}
 	cmd.Flags().StringVar(&configFile, "config", "", "the node's configuration file (YAML), for tier.url and its credentials")
 	return cmd
+}
+
+// asShardDir recognizes a shard's directory by its marker, because it may be empty or gone.
+func asShardDir(name string) (dir string, ok bool) {
+	dir, err := filepath.Abs(name)
+	if err == nil {
+		_, err = os.Stat(storage.MarkerOf(dir))
+	}
+	return dir, err == nil && filepath.Base(filepath.Join(dir, "../..")) == "shards"
 }
 
 // fetchView is a fetch in JSON.
@@ -62,7 +77,7 @@ func (a *app) fetchShard(ctx context.Context, dir string, store tier.Store) erro
 	if store == nil {
 		store = tier.NewDir(vfs.OS(), filepath.ToSlash(node.DefaultTierDir(filepath.Join(dir, "../../.."))))
 	}
-	fetched, err := inspect.Fetch(ctx, vfs.OS(), dir, store)
+	fetched, err := inspect.Fetch(ctx, vfs.OS(), dir, store, time.Now())
 	if err != nil {
 		return fetchFailure(err)
 	}
@@ -71,7 +86,7 @@ func (a *app) fetchShard(ctx context.Context, dir string, store tier.Store) erro
 		text = dir + ": fetched " + command.Count(len(fetched.Files), "segment")
 	}
 	if fetched.Incomplete {
-		a.Warn("%s lacks an earlier segment of %s. If retention or a trim has deleted it, repair the shard with --skip-remote.", store, dir)
+		a.Warn("%s lacks an earlier segment of %s. It was never uploaded, or retention or a trim has deleted it. Repair the shard with --skip-remote.", store, dir)
 	}
 	return a.PrintOutcome(fetchView{dir, append([]string{}, fetched.Files...), fetched.Incomplete}, dir, text)
 }

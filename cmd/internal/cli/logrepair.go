@@ -61,12 +61,15 @@ func (a *app) repairShards(root string, f repairFlags) error {
 		return err
 	case unfetched > 0:
 		return &exit.Error{
-			Err:  fmt.Errorf("%s would lose segments that are in the store of tiered streams", command.Count(unfetched, "shard")),
+			Err:  fmt.Errorf("%s would lose records that the store of tiered streams may have", command.Count(unfetched, "shard")),
 			Code: exit.Refused,
 			Data: "those shards were not changed",
-			Do:   "run `margay log fetch " + quoted + "` first; if the store lacks the segments, add --skip-remote",
+			Do:   "run `margay log fetch " + quoted + "` first; if the store lacks them, add --skip-remote",
 		}
 	case lossy > 0:
+		if f.skipRemote {
+			quoted += " --skip-remote"
+		}
 		return &exit.Error{
 			Err:  fmt.Errorf("%s cannot be repaired without losing data", command.Count(lossy, "shard")),
 			Code: exit.Refused,
@@ -101,14 +104,14 @@ func (a *app) previewRepair(files vfs.FS, dir string, f repairFlags) (lossless b
 	if err != nil {
 		return false, repairFailure(err)
 	}
+	if plan.FetchFirst && !f.skipRemote { // a fetch changes the losses
+		return false, inspect.ErrFetchFirst
+	}
 	if err := a.printRepair(dir, plan, false); err != nil {
 		return false, err
 	}
 	if plan.NoCheckpoint {
 		a.Warn("%s has no readable checkpoint. If its stream is tiered, run `margay log fetch` first, or it loses its history.", dir)
-	}
-	if plan.FetchFirst && !f.skipRemote {
-		return false, inspect.ErrFetchFirst
 	}
 	return len(plan.Losses) == 0, nil
 }
