@@ -23,6 +23,10 @@ func (l *Disk) FindOffset(offset uint64) (uint64, error) {
 		}
 		// The first segment that ends after the offset holds it, or holds the next record.
 		s := l.firstWith(func(s *seg) bool { return s.NextOffset > offset })
+		for s != nil && s.BaseOffset == s.NextOffset { // it follows a gap, and has no record
+			end := s.NextOffset
+			s = l.firstWith(func(s *seg) bool { return s.NextOffset > end })
+		}
 		if err != nil || s == nil {
 			seq = l.cursor.Sequence
 			l.mu.Unlock()

@@ -30,6 +30,15 @@ func MissingStart(fsys vfs.FS, dir string, gaps []Gap, start batch.LogStart, fir
 	}
 }
 
+// MissingAfterGap returns the error for a log without segments that was flushed up to a length beyond
+// its last gap.
+func MissingAfterGap(dir string, last Gap, flushed uint64) *CorruptError {
+	return &CorruptError{
+		File: path.Join(dir, segment.Name(last.ToSequence)), Sequence: last.ToSequence, Offset: last.ToOffset,
+		Reason: fmt.Sprintf("all segments are missing, but batches up to sequence %d were flushed", flushed),
+	}
+}
+
 // repairedAt reports whether a repair has set aside the segment with this base sequence. Repairs by
 // earlier releases record no gap before the first segment.
 func repairedAt(fsys vfs.FS, dir string, base uint64) bool {
@@ -46,7 +55,8 @@ func (l *Disk) CheckStart(start batch.LogStart) error {
 	l.mu.Lock()
 	gaps, first, empty := l.gaps, l.start(), len(l.segs) == 0
 	l.mu.Unlock()
-	// A repair that deletes every segment also deletes the entries that moved the start.
+	// A repair that deletes every segment also deletes the entries that moved the start. If the
+	// segments are missing for another reason, Open has refused the log.
 	if empty && len(gaps) > 0 {
 		return nil
 	}

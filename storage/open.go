@@ -178,9 +178,13 @@ func (r *opening) list() error {
 
 // newest finds the segment in which the log resumes, and marks later ones for removal.
 func (r *opening) newest() error {
+	onlyGaps := len(r.bases) == 0 // before bounds, which drops truncated segments
 	floor, stop, err := r.bounds()
 	if err != nil {
 		return err
+	}
+	if gaps := r.l.gaps; onlyGaps && stop == 0 && floor > gaps[len(gaps)-1].ToSequence {
+		return MissingAfterGap(r.l.o.Dir, gaps[len(gaps)-1], floor)
 	}
 	for len(r.bases) > 0 {
 		base := r.bases[len(r.bases)-1]

@@ -116,6 +116,31 @@ func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 	}
 }
 
+func TestSecondFetchCrossesTheFirstRepairsGap(t *testing.T) {
+	log := newArchivedLog(t)
+	store := tier.NewDir(log.storeFS, "tier")
+	var intact uint64
+	for round := range 2 {
+		x := log.stop(t)
+		if round == 0 {
+			intact = x.segments[len(x.segments)-1].Summary.BaseOffset
+		}
+		x.damageCheckpoints(x.segments...)
+		if f, err := inspect.Fetch(t.Context(), x.FS, x.dir, store, time.Now()); err != nil || f.Incomplete {
+			t.Fatalf("round %d: fetched %+v, %v", round, f, err)
+		}
+		if _, err := inspect.Repair(x.FS, x.dir, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		log.restart(t)
+		log.wantRecords(t, 0, intact)
+		if err := put(t, log.Shard(log.log.ID, 0), hosttest.NewAnswers(), 0); err != nil {
+			t.Fatal(err)
+		}
+		hosttest.Eventually(t, "the uploads", func() bool { return log.Host.TierStats().BacklogBytes == 0 })
+	}
+}
+
 func TestFetchAddsNothingFromABadStore(t *testing.T) {
 	x := newArchivedLog(t).stop(t)
 	m := x.shard.View().Manifest

@@ -102,8 +102,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-outlives-a-repair", why: "A later replay would write to the repaired files.",
 			file: "storage/inspect/repair.go",
-			old:  "storage.ReplayJournal(fsys, dir); err != nil",
-			new:  "error(nil); err != nil",
+			old:  "err = storage.ReplayJournal(fsys, dir)",
+			new:  "err = nil",
 
 			caught: by(tests, "TestOfflineToolsSeeTheJournal"),
 		},

@@ -81,8 +81,8 @@ func tierStoreRules() []mutation {
 			name: "fetch-only-one-segment",
 			why:  "A segment's checkpoint has no row for the segment before it.",
 			file: "storage/inspect/fetch.go",
-			old:  "(resume == nil || next.base > resume.start.Start.Sequence) {",
-			new:  "len(f.result.Files) == 0 {",
+			old:  "for f.beforeGaps(next.base) > startOf(resume) {",
+			new:  "for len(f.result.Files) == 0 {",
 
 			caught: by("broker/host", "TestRepairAfterAFetchLosesOnlyTheOpenSegment"),
 		},

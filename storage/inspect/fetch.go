@@ -79,6 +79,9 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 	if err := f.fetchDamaged(ctx); err != nil {
 		return err
 	}
+	if len(f.found)+len(f.result.Files) == 0 && len(f.objects) > 0 && len(f.gaps) == 0 {
+		return fmt.Errorf("%s has objects, but %s does not say how long the log was: restore a backup", f.store, storage.MarkerOf(dir))
+	}
 	if len(f.result.Files) > 0 {
 		if f.survey, err = look(fsys, dir, Options{}); err != nil {
 			return err
@@ -152,8 +155,10 @@ func (f *fetcher) fetchDamaged(ctx context.Context) (err error) {
 	}
 	for _, previous := range slices.Backward(files) {
 		for next != nil && next.base > previous.base {
-			name, ok := f.objectBetween(previous, next)
-			if !ok {
+			intact := previous.scan.Cursor.Sequence
+			name, ok := f.objectBefore(next, intact, previous.scan.Summary.Generation)
+			// After an earlier repair, a segment may begin where no object does.
+			if !ok || name.From != previous.base && name.From < intact {
 				break
 			}
 			if next, err = f.fetchBefore(ctx, name, next); err != nil {
@@ -167,15 +172,24 @@ func (f *fetcher) fetchDamaged(ctx context.Context) (err error) {
 	return nil
 }
 
-// objectBetween returns the object that ends at next, unless previous is intact up to there.
-func (f *fetcher) objectBetween(previous, next *file) (tier.Name, bool) {
-	x := previous.scan
-	whole := x.HeaderErr == nil && x.Damage == nil && x.Cursor.Sequence == next.base
-	_, accepted := f.gapBefore(next.base)
-	name, stored := f.objects[next.base]
-	// After an earlier repair, segments may begin where no object does.
-	fits := name.From == previous.base || name.From >= x.Cursor.Sequence
-	return name, stored && fits && !whole && !accepted
+// objectBefore returns the newest object with batches that the files lack before next. The files are intact up
+// to the sequence from, where the log has a generation.
+func (f *fetcher) objectBefore(next *file, from, generation uint64) (newest tier.Name, ok bool) {
+	end := f.beforeGaps(next.base)
+	if end <= from {
+		return newest, false
+	}
+	for _, name := range f.objects {
+		// Segments in between may never have been uploaded. Only a row then shows that an object is the log's.
+		_, hasRow := f.rows[name.To]
+		ours := (hasRow || name.To == end) && name.Generation >= generation
+		// A file must not contradict an earlier repair.
+		inGap := slices.ContainsFunc(f.gaps, func(g storage.Gap) bool { return g.FromSequence < name.To && name.From < g.ToSequence })
+		if ours && !inGap && name.To > max(from, newest.To) && name.To <= end {
+			newest, ok = name, true
+		}
+	}
+	return newest, ok
 }
 
 // fetchOlder copies the segments that were files at the last intact batch, and no longer are.
@@ -186,8 +200,8 @@ func (f *fetcher) fetchOlder(ctx context.Context) error {
 	}
 	// Newest first, so that the files are consecutive at any time.
 	next, resume := f.found[0], p.resume
-	for next.base > 0 && (resume == nil || next.base > resume.start.Start.Sequence) {
-		name, ok := f.objects[next.base]
+	for f.beforeGaps(next.base) > startOf(resume) {
+		name, ok := f.objectBefore(next, startOf(resume), 0)
 		if !ok {
 			f.result.Incomplete = f.tiered || len(f.objects) > 0
 			break
@@ -213,7 +227,7 @@ func (f *fetcher) fetchBefore(ctx context.Context, name tier.Name, next *file) (
 		return nil, err
 	}
 	got, err := downloadSegment(ctx, f.store, name, dst)
-	if err == nil && next.offsetOK && got.scan.Summary.NextOffset != next.scan.Summary.BaseOffset {
+	if err == nil && name.To == next.base && next.offsetOK && got.scan.Summary.NextOffset != next.scan.Summary.BaseOffset {
 		err = fmt.Errorf("%s ends at offset %d, but the next segment begins at %d", name, got.scan.Summary.NextOffset, next.scan.Summary.BaseOffset)
 	}
 	if err = errors.Join(err, dst.Close()); err != nil {

@@ -433,6 +433,67 @@ func TestRepairNamesTheTrimThatItUndoes(t *testing.T) {
 	}
 }
 
+// repairedEnd returns a log whose repair has deleted the offsets from 22 on, and opens it with a flush note.
+func repairedEnd(t *testing.T) (*memfs.FS, storage.Options, *storage.Disk) {
+	t.Helper()
+	fs := build(t, 2)
+	spoil(t, fs, 11, 13)
+	if _, err := inspect.Repair(fs, dir, now); err != nil {
+		t.Fatal(err)
+	}
+	o := options(fs)
+	o.FlushNote = storage.MarkerOf(dir)
+	if err := errors.Join(vfs.MakeDir(fs, "data", path.Dir(o.FlushNote)), vfs.WriteFile(fs, o.FlushNote, nil)); err != nil {
+		t.Fatal(err)
+	}
+	d, _, err := storage.Open(o, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fs, o, d
+}
+
+func TestFindOffsetInAGapSkipsSegmentsWithoutRecords(t *testing.T) {
+	_, _, d := repairedEnd(t)
+	defer d.Close()
+	extend(t, d, 0)
+	if seq, err := d.FindOffset(22); err != nil || seq != d.State().Length {
+		t.Errorf("found sequence %d, %v; want the log's end", seq, err)
+	}
+	extend(t, d, 1)
+	if seq, err := d.FindOffset(22); err != nil || seq != d.State().Length-1 {
+		t.Errorf("found sequence %d, %v; want the last batch", seq, err)
+	}
+}
+
+func TestOldGapDoesNotExcuseMissingSegments(t *testing.T) {
+	fs, o, d := repairedEnd(t)
+	extend(t, d, 3)
+	used, segments := d.State().NextOffset, d.Segments()
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range segments {
+		if err := fs.Remove(path.Join(dir, segment.Name(s.BaseSequence))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, _, err := storage.Open(o, nil)
+	if _, damaged := errors.AsType[*storage.CorruptError](err); !damaged {
+		t.Fatalf("opening the log returned %v", err)
+	}
+	if _, err := inspect.Repair(fs, dir, now); err != nil {
+		t.Fatal(err)
+	}
+	if d, _, err = storage.Open(o, nil); err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if got := d.State().NextOffset; got < used {
+		t.Errorf("the log resumes at offset %d, but had reached %d", got, used)
+	}
+}
+
 func TestRepairRefuses(t *testing.T) {
 	fs := build(t, 1)
 	lock, err := fs.Lock("data/LOCK")

@@ -81,7 +81,7 @@ func (s *survey) plan() (*plan, error) {
 	if lost && last.scan.HeaderErr != nil && last.scan.Damage == nil && last.scan.Checkpoint != 0 {
 		lost = false // only its header is damaged, and that is written again
 	}
-	lost = lost || s.marked != nil
+	lost = lost || s.marked != nil || s.missingEnd() != nil
 	for len(pieces) > 0 && !pieces[len(pieces)-1].checkpoint {
 		pieces, lost = pieces[:len(pieces)-1], true
 	}
@@ -99,14 +99,15 @@ func (s *survey) needsOlder(resume *file) bool {
 	if len(s.found) == 0 || s.report().Sound {
 		return false
 	}
-	first := s.found[0].base
-	if _, accepted := s.gapBefore(first); accepted {
-		return false
-	}
+	return s.beforeGaps(s.found[0].base) > startOf(resume)
+}
+
+// startOf returns the sequence from which the files must hold a log that resumes from a segment, or from none.
+func startOf(resume *file) uint64 {
 	if resume == nil {
-		return first > 0
+		return 0
 	}
-	return first > resume.start.Start.Sequence
+	return resume.start.Start.Sequence
 }
 
 func (s *survey) pieces(last *file) []piece {
@@ -177,6 +178,8 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 			g.FromSequence, g.FromOffset = pieces[n-1].to, pieces[n-1].toOff
 		} else if len(s.found) > 0 {
 			g.FromSequence, g.FromOffset = s.found[0].base, s.found[0].scan.Summary.BaseOffset
+		} else if m := s.missingEnd(); m != nil {
+			g.FromSequence, g.FromOffset = m.Sequence, m.Offset
 		}
 		p.gap(s, g, true)
 	}

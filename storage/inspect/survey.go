@@ -3,6 +3,7 @@
 package inspect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -366,6 +367,25 @@ func (s *survey) missingStart() *storage.CorruptError {
 	return storage.MissingStart(s.fs, s.dir, s.gaps, last.start.Start, s.found[0].base)
 }
 
+// missingEnd returns the damage if only the gaps of earlier repairs are left of a longer log.
+func (s *survey) missingEnd() *storage.CorruptError {
+	floor := s.flushed.Floor(s.gaps)
+	if len(s.found) > 0 || len(s.gaps) == 0 || s.cut != nil || floor == 0 {
+		return nil
+	}
+	return storage.MissingAfterGap(s.dir, s.gaps[len(s.gaps)-1], floor)
+}
+
+// beforeGaps returns the sequence at which the batches before a segment end, if nothing more is lost.
+func (s *survey) beforeGaps(base uint64) uint64 {
+	for _, g := range slices.Backward(s.gaps) {
+		if g.ToSequence == base {
+			base = g.FromSequence
+		}
+	}
+	return base
+}
+
 func (s *survey) gapBefore(base uint64) (storage.Gap, bool) {
 	for _, g := range s.gaps {
 		if g.ToSequence == base {
@@ -392,7 +412,7 @@ func (s *survey) report() *Report {
 		}
 		r.Problems = append(r.Problems, p)
 	}
-	if m := s.missingStart(); m != nil {
+	if m := cmp.Or(s.missingStart(), s.missingEnd()); m != nil {
 		r.Problems = append(r.Problems, Problem{
 			Severity: Damage, File: m.File, Sequence: m.Sequence, Offset: m.Offset, Reason: m.Reason,
 			Remedy: "restore the file, or let a repair record its loss; a replica that is still being rebuilt needs neither",
