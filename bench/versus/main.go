@@ -216,7 +216,7 @@ func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 
 // limit returns the time after which a cell of the row fails, so that a hang does not end the run.
 func (c *comparison) limit(r row) time.Duration {
-	if r.Rounds == 1 {
+	if r.Rounds == 1 || r.slow {
 		return 3*time.Minute + time.Duration(c.kills)*30*time.Second
 	}
 	return time.Minute + 10*c.duration

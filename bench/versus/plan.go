@@ -16,6 +16,8 @@ type row struct {
 	cells []cell
 	// partial is set if -only chose fewer cells than the report shows.
 	partial bool
+	// slow is set if a cell moves a fixed amount of data, which can take minutes.
+	slow bool
 	// overBaseline holds the claims that -baseline adds to a row of one cell, which then keeps its own.
 	// Each is against the same value of the baseline.
 	overBaseline []table.Claim

@@ -16,7 +16,11 @@ func (p planner) tiering() []row {
 	if p.quick {
 		mib = 64
 	}
-	return []row{p.tierPublish("tier-publish", 128, mib/2), p.tierPublish("tier-publish-1k", 1024, mib), p.tierReplay(mib), p.tierMemory(mib), p.tierRebuild(mib)}
+	rows := []row{p.tierPublish("tier-publish", 128, mib/2), p.tierPublish("tier-publish-1k", 1024, mib), p.tierReplay(mib), p.tierMemory(mib), p.tierRebuild(mib)}
+	for i := range rows {
+		rows[i].slow = true
+	}
+	return rows
 }
 
 func (p planner) tierJob(mode string, mib int, args ...string) systems.Job {
