@@ -70,6 +70,17 @@ func (x stopped) remove(segments ...inspect.Segment) {
 	}
 }
 
+// wantServing restarts the host. The log must have the offsets below end, take a record and upload its segments.
+func (x *archivedLog) wantServing(t *testing.T, end uint64) {
+	t.Helper()
+	x.restart(t)
+	x.wantRecords(t, 0, end)
+	if err := put(t, x.Shard(x.log.ID, 0), hosttest.NewAnswers(), 0); err != nil {
+		t.Fatal(err)
+	}
+	hosttest.Eventually(t, "the uploads", func() bool { return x.Host.TierStats().BacklogBytes == 0 })
+}
+
 func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 	for name, c := range map[string]struct {
 		damage   func(x stopped, sealed []inspect.Segment, open inspect.Segment)
@@ -105,12 +116,7 @@ func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 				t.Fatalf("the repair lost %+v, %v; want only the offsets from %d", r, err, intact)
 			}
 			for range 2 {
-				x.restart(t)
-				x.wantRecords(t, 0, intact)
-				if err := put(t, x.Shard(x.log.ID, 0), hosttest.NewAnswers(), 0); err != nil {
-					t.Fatal(err)
-				}
-				hosttest.Eventually(t, "the uploads", func() bool { return x.Host.TierStats().BacklogBytes == 0 })
+				x.wantServing(t, intact)
 			}
 		})
 	}
@@ -132,12 +138,7 @@ func TestSecondFetchCrossesTheFirstRepairsGap(t *testing.T) {
 		if _, err := inspect.Repair(x.FS, x.dir, time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		log.restart(t)
-		log.wantRecords(t, 0, intact)
-		if err := put(t, log.Shard(log.log.ID, 0), hosttest.NewAnswers(), 0); err != nil {
-			t.Fatal(err)
-		}
-		hosttest.Eventually(t, "the uploads", func() bool { return log.Host.TierStats().BacklogBytes == 0 })
+		log.wantServing(t, intact)
 	}
 }
 

@@ -52,7 +52,7 @@ func TestSweepRemovesOnlyWhatTheStartHasPassed(t *testing.T) {
 
 func TestSweepReportsMissingAndStrayObjects(t *testing.T) {
 	row := func(from, to uint64, size int64) batch.TierRow {
-		return batch.TierRow{FromSequence: from, ToSequence: to, Generation: 5, SegmentBytes: size}
+		return batch.TierRow{FromSequence: from, ToSequence: to, ToOffset: 2 * to, Generation: 5, SegmentBytes: size}
 	}
 	f := sweepFacts{
 		generation: 5, rows: []batch.TierRow{row(0, 10, 100), row(10, 20, 100), row(20, 30, 101)},
@@ -62,6 +62,9 @@ func TestSweepReportsMissingAndStrayObjects(t *testing.T) {
 	plan := planSweep(f, listed(named(10, 20, 4), named(10, 20, 5), named(20, 30, 5), named(30, 40, 4), named(30, 45, 3)))
 	if want := []string{named(0, 10, 5), named(20, 30, 5)}; !slices.Equal(plan.missing, want) {
 		t.Errorf("missing are %v, want %v", plan.missing, want)
+	}
+	if plan.missingUntil != 60 {
+		t.Errorf("the missing objects end at offset %d, want 60", plan.missingUntil)
 	}
 	if !slices.Equal(plan.strays, []string{named(30, 45, 3)}) || plan.again != 10 || plan.remove != nil {
 		t.Errorf("the plan is %+v", plan)

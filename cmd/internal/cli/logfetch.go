@@ -65,6 +65,18 @@ func asShardDir(name string) (dir string, ok bool) {
 	return dir, err == nil && filepath.Base(filepath.Join(dir, "../..")) == "shards"
 }
 
+// ownStoreOf returns the directory that is a single node's default store, given that of one of its shards.
+func ownStoreOf(shardDir string) string {
+	return node.DefaultTierDir(filepath.Join(shardDir, "../../.."))
+}
+
+// inOwnStore reports whether a single node's default store has objects of a shard.
+func inOwnStore(shardDir string) bool {
+	log, shard := filepath.Base(filepath.Dir(shardDir)), filepath.Base(shardDir)
+	objects, _ := os.ReadDir(filepath.Join(ownStoreOf(shardDir), log, shard)) // most shards have no such directory
+	return len(objects) > 0
+}
+
 // fetchView is a fetch in JSON.
 type fetchView struct {
 	Dir        string   `json:"dir"`
@@ -75,7 +87,7 @@ type fetchView struct {
 // fetchShard uses a single node's own store if store is nil.
 func (a *app) fetchShard(ctx context.Context, dir string, store tier.Store) error {
 	if store == nil {
-		store = tier.NewDir(vfs.OS(), filepath.ToSlash(node.DefaultTierDir(filepath.Join(dir, "../../.."))))
+		store = tier.NewDir(vfs.OS(), filepath.ToSlash(ownStoreOf(dir)))
 	}
 	fetched, err := inspect.Fetch(ctx, vfs.OS(), dir, store, time.Now())
 	if err != nil {

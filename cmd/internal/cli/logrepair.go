@@ -82,6 +82,12 @@ func (a *app) repairShards(root string, f repairFlags) error {
 
 // repairShard reports false if the repair would lose data and that was not accepted.
 func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error) {
+	// Without a readable batch, only its objects show that a shard is tiered.
+	if !f.skipRemote && inOwnStore(dir) {
+		if plan, err := inspect.Plan(files, dir); err == nil && plan.NoCheckpoint { // an error recurs below
+			return false, inspect.ErrFetchFirst
+		}
+	}
 	if !f.accept {
 		return a.previewRepair(files, dir, f)
 	}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
+	"margay.dev/storage/storagetest"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
+)
+
+// zeroedShard returns a data directory and its shard, whose only segment is not its first, and has only zeros.
+func zeroedShard(t *testing.T, id batch.LogID) (data, shard string) {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	data = t.TempDir()
+	d, err := storage.OpenDir(vfs.OS(), data, storage.Identity{Node: "n", Cluster: "c"})
+	must(err)
+	must(d.SetMade(id, 0))
+	shard = d.ShardDir(id, 0)
+	l, err := storage.Create(storage.Options{FS: d.FS(), Dir: shard, ID: id, FlushNote: d.Marker(id, 0)})
+	must(err)
+	w := storagetest.NewWriter()
+	for range 2 {
+		must(l.Append(w.Checkpoint(1, 0)...))
+		must(l.Append(w.Record(10)))
+		_, err = l.Flush()
+		must(err)
+	}
+	_, err = l.DropBefore(2)
+	must(errors.Join(err, l.Close(), d.Close()))
+	must(os.WriteFile(filepath.Join(shard, segment.Name(2)), make([]byte, 4096), 0o600))
+	return data, shard
+}
+
+func TestRepairOfAnUnreadableShardAsksForAFetchIfItHasObjects(t *testing.T) {
+	id := batch.LogID{15: 1}
+	data, shard := zeroedShard(t, id)
+	objects := filepath.Join(data, "tier", id.String(), "0")
+	if err := errors.Join(os.MkdirAll(objects, 0o700), os.WriteFile(filepath.Join(objects, "object"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	got := shell{}.run(t.Context(), "log", "repair", data, "--accept-loss")
+	if got.code != 4 || !strings.Contains(got.err, "margay log fetch") {
+		t.Fatalf("repair: %+v", got)
+	}
+	got = shell{env: map[string]string{"HOME": t.TempDir()}}.run(t.Context(), "log", "fetch", shard)
+	if got.code != 4 || !strings.Contains(got.err, "--config") {
+		t.Errorf("fetch from a store without an owner: %+v", got)
+	}
+	got = shell{}.run(t.Context(), "log", "repair", data, "--accept-loss", "--skip-remote")
+	if got.code != 0 || !strings.Contains(got.out, "deleted at most") {
+		t.Errorf("repair with --skip-remote: %+v", got)
+	}
+}
