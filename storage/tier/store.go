@@ -19,6 +19,12 @@ var (
 	ErrNotFound = errors.New("no such object")
 	// ErrDamaged means that an object's bytes are not those that were to be stored.
 	ErrDamaged = errors.New("the object is damaged")
+	// ErrArchived means that the store has the object, but cannot read it until an operator restores it.
+	ErrArchived = errors.New("the object is archived")
+	// ErrExpiring means that a rule of the store will delete the object.
+	ErrExpiring = errors.New("a lifecycle rule will delete the object")
+	// ErrUnavailable means that the store was unreachable or overloaded, so the same call may work later.
+	ErrUnavailable = errors.New("the store is unavailable")
 )
 
 // MD5 is the checksum of a whole object.
@@ -26,7 +32,8 @@ type MD5 = [md5.Size]byte
 
 // Store is an object store. Names are slash-separated paths, relative to the store's root.
 //
-// A call makes one attempt, and the caller retries. All methods are safe for concurrent use.
+// A store may repeat a request for a few seconds. The caller retries through a longer outage. All methods
+// are safe for concurrent use.
 type Store interface {
 	// Put stores the size bytes of body under name, and replaces any object of that name.
 	//

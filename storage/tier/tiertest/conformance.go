@@ -26,6 +26,7 @@ func Conformance(t *testing.T, open func(*testing.T) tier.Store) {
 	}{
 		{"Ranges", ranges},
 		{"BadBodyStoresNothing", badBody},
+		{"Verify", verify},
 		{"List", list},
 		{"ListOfSeveralPages", longList},
 		{"Delete", deletion},
@@ -76,6 +77,20 @@ func ranges(t *testing.T, s tier.Store) {
 	for _, name := range []string{"a/0/y", "b/0/x"} {
 		if _, err := s.Get(t.Context(), name, 0, 1); !errors.Is(err, tier.ErrNotFound) {
 			t.Errorf("get of the missing %s: %v", name, err)
+		}
+	}
+}
+
+func verify(t *testing.T, s tier.Store) {
+	Put(t, s, "a/0/x", noise(100))
+	for object, want := range map[tier.Object]error{
+		{Name: "a/0/x", Size: 100}: nil,
+		{Name: "a/0/x", Size: 99}:  tier.ErrDamaged,
+		{Name: "a/0/x", Size: 101}: tier.ErrDamaged,
+		{Name: "a/0/y", Size: 100}: tier.ErrNotFound,
+	} {
+		if err := tier.Verify(t.Context(), s, object); !errors.Is(err, want) {
+			t.Errorf("%v: got %v, want %v", object, err, want)
 		}
 	}
 }
