@@ -35,6 +35,9 @@ type sequencer struct {
 	gens      generations
 	lastLossy uint64 // latest generation with a lossy opening
 
+	openings   *batch.Generations // copy of gens that views share
+	lastShared generation         // last of gens when that copy was made
+
 	opened          bool // this generation's opening batch is appended
 	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
 	lost            *code.Error

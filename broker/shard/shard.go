@@ -461,6 +461,8 @@ type View struct {
 	StoredPlacement batch.Placement // Placement with its flags
 	ScheduleBytes   int64           // of the schedules' names and settings
 	Manifest        *Manifest       // nil unless the log is tiered
+
+	openings *batch.Generations // see [View.Lineage]
 }
 
 // View returns the shard's state.
@@ -477,6 +479,7 @@ func (c *Core) View() View {
 
 		ScheduleBytes: c.schedules.bytes,
 		Manifest:      c.log.manifest(),
+		openings:      c.log.sharedOpenings(),
 	}
 }
 
