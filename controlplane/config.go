@@ -31,8 +31,10 @@ type Config struct {
 	// Hosts are the certificate's names and addresses, in addition to loopback and the host of
 	// Address.
 	Hosts []string
-	// MaxFormat holds the format version at or below this one. Zero selects the newest.
+	// MaxFormat holds the format version at or below this one. Zero sets no limit.
 	MaxFormat control.Format
+	// RecordedFormat is the format version in the broker's data directory. An older catalog rises to it.
+	RecordedFormat control.Format
 	// Wall gives the time of day. Default time.Now.
 	Wall func() time.Time
 	// BrokerTime returns the broker's time, or zero before it runs. If it is set, audit entries,

@@ -31,22 +31,9 @@ func checkCatalogFormat(ctx context.Context, s *store.Store, limit control.Forma
 	return s.View(ctx, func(st *store.State) error { return CheckMaxFormat(limit, st.RequiredFormat(), "the catalog") })
 }
 
-// raiseFormat gives a single node the highest version that it may use. Its broker records that version in
-// the data directory before it opens a shard.
-func (s *Server) raiseFormat(ctx context.Context) {
-	version := control.SupportedFormats(s.cfg.MaxFormat).Max
-	err := s.store.Transact(ctx, func(tx *store.Tx) error {
-		tx.RaiseFormat(version, 0)
-		return nil
-	})
-	if err != nil { // a node must start on a full disk, so that its operator can free space
-		s.cfg.Logger.Warn("cannot raise the format version; keeping it until the next start", "format", version, "error", err)
-	}
-}
-
 func validateMaxFormat(limit control.Format) error {
 	if limit < 0 || limit > control.NewestFormat() {
-		return fmt.Errorf("%d is not a format version: want 1 to %d, or 0 for the newest", limit, control.NewestFormat())
+		return fmt.Errorf("%d is not a format version: want 1 to %d, or 0 for no limit", limit, control.NewestFormat())
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
 	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
 	cluster.Formats = control.SupportedFormats(s.cfg.MaxFormat)
-	s.raiseFormat(ctx)
+	cluster.AdvanceLocalFormat(ctx, s.cfg.RecordedFormat)
 	cluster.WithdrawAnnounced(ctx)
 	s.brokers, s.logs.Grow = cluster, cluster.Grow
 	cluster.LocalTier, s.logs.CheckTier = s.cfg.Tier, cluster.CheckTier

@@ -104,6 +104,7 @@ func (a *API) registerCluster() {
 		})
 	}
 	a.registerMoves(c, op)
+	a.registerFormat(c, op)
 	a.registerOverview(c)
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")

@@ -3,13 +3,15 @@
 package control
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"strings"
 )
 
 // Format is a version of what the processes of a cluster, or a single node, may store and send to each
 // other. A process reads every version that it supports, and writes only the cluster's. The catalog
-// raises the version once every process supports a higher one, and never lowers it.
+// raises the version only if every process supports the higher one, and never lowers it.
 type Format int
 
 // The format versions. Each permits what the earlier ones do. Their numbers are stored.
@@ -28,11 +30,18 @@ const (
 	// FormatSchedules permits the schedules of queues.
 	FormatSchedules Format = 5
 	// FormatTiering permits tiered logs, and their entries for uploaded segments and the local start.
+	// Releases from e2901bff serve it.
 	FormatTiering Format = 6
+	// FormatRecovery permits the entries that repair and recover tiered logs.
+	FormatRecovery Format = 7
 )
 
+// FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
+// for one of its features, or [Client.RaiseFormat].
+const FormatAutomatic = FormatTiering
+
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatTiering }
+func NewestFormat() Format { return FormatRecovery }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.
@@ -69,14 +78,28 @@ func (r FormatRange) Check(have Format) error {
 type StatusFormat struct {
 	Version Format         `json:"version" doc:"The version that is written"`
 	Next    Format         `json:"next,omitempty" doc:"The version that it is rising to. Releases without that one are already refused"`
-	Newest  Format         `json:"newest" doc:"The highest version that the responding release supports"`
-	HeldBy  []FormatHolder `json:"held_by,omitempty" doc:"The processes that keep the version below the newest"`
+	Newest  Format         `json:"newest" doc:"The highest version that the responding release supports. Versions above 6 are used only on demand"`
+	HeldBy  []FormatHolder `json:"held_by,omitempty" doc:"The processes that delay a rise that is due, or have max_format set"`
 }
 
 // FormatHolder is a process that keeps the format version from rising.
 type FormatHolder struct {
 	Name   string `json:"name" doc:"A broker's name, or the URL of a control plane instance"`
 	Reason string `json:"reason"`
+}
+
+// FormatRaisePath is the path of the request that raises the format version.
+const FormatRaisePath = "/v1/format/raise"
+
+// FormatRaiseRequest is the request body that raises the format version.
+type FormatRaiseRequest struct {
+	Version Format `json:"version" minimum:"1" doc:"The version to rise to. Releases without it can never serve the cluster again"`
+}
+
+// RaiseFormat permanently raises the format version, and waits until the cluster has it. If a process
+// holds the version back, the error names it. The call is idempotent, and for operators only.
+func (c *Client) RaiseFormat(ctx context.Context, version Format) (StatusFormat, error) {
+	return fetch[StatusFormat](ctx, c, http.MethodPost, FormatRaisePath, 0, FormatRaiseRequest{Version: version})
 }
 
 // Release 6567854b has no ranges. Its brokers announce [FormatTransactions] by [TransactionsPrefix], and

@@ -46,7 +46,7 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 	operator.Run(t, held.Context(), 0, "cache", "create", "k")
 	ok(held.Connect().Cache("k").Put(within(t), "key", []byte("x")))
 	status := operator.Run(t, held.Context(), 0, "status", "--output", "text")
-	if !strings.Contains(status, "version 3 of 6") || !strings.Contains(status, "has max_format set to 3") {
+	if !strings.Contains(status, "version 3 of 7") || !strings.Contains(status, "has max_format set to 3") {
 		t.Errorf("the status does not show the hold:\n%s", status)
 	}
 	before, after := filepath.Join(t.TempDir(), "before"), filepath.Join(t.TempDir(), "after")
@@ -60,12 +60,12 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 	operator.Run(t, free.Context(), 0, "backup", after)
 	expectBackupHeader(t, after, "margay-backup 3 ")
 	free.Kill()
-	expectDirFormat(t, held.Data(), control.NewestFormat())
+	expectDirFormat(t, held.Data(), control.FormatAutomatic)
 
 	hold.Data = held.Data()
 	wantRefusal(t, process.New(t, hold), "format version 6", "max_format")
 
-	for backup, want := range map[string]control.Format{before: control.FormatTransactions, after: control.NewestFormat()} {
+	for backup, want := range map[string]control.Format{before: control.FormatTransactions, after: control.FormatAutomatic} {
 		dir := filepath.Join(t.TempDir(), "data")
 		operator.Run(t, free.Context(), 0, "restore", backup, "--data", dir)
 		expectDirFormat(t, dir, want)

@@ -252,6 +252,8 @@ func (d *driver) driveCluster() {
 		200 find-shards
 		200 export-catalog
 		204 confirm-catalog
+		200 raise-format {"version":7}
+		400 raise-format {"version":6}
 		200 set-log-level {"level":"warn"}
 		200 get-log-level
 		200 list-orphans

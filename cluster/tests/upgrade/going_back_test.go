@@ -117,7 +117,7 @@ func TestReleasedBinaryReturnsToANodeOnlyWhileTheFormatIsHeld(t *testing.T) {
 	old.Stop()
 
 	p = process.Start(t, process.Config{Data: old.Data()})
-	awaitFormat(t, p.Control(), control.NewestFormat())
+	awaitFormat(t, p.Control(), control.FormatAutomatic)
 	p.Stop()
 	_, refusal := startReleasedOrRefusal(t, p.Data())
 	wantReason(t, "the upgraded directory", refusal)

@@ -144,7 +144,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					r.progress()
 				}
 			}
-			awaitFormat(t, r.Control(), control.NewestFormat())
+			awaitFormat(t, r.Control(), control.FormatAutomatic)
 			r.addSchedules()
 			if planes := r.ControlPlanes(); len(planes) > 0 {
 				awaitSwitch(t, r.Cluster)

@@ -43,7 +43,7 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
 	format := needReleasedCluster(t)
 	p, s := startKafkaNode(t, "")
-	fillKafka(t, s, control.NewestFormat())
+	fillKafka(t, s, control.FormatAutomatic)
 	steps := []step{
 		{command: "sub mixed --from earliest --end", want: "n k"},
 		{command: "sub shared --from earliest --end", want: "n k"},

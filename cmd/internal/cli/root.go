@@ -107,6 +107,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.moveCommand(),
 		a.eventCommand(),
 		a.catalogCommand(),
+		a.formatCommand(),
 		a.tierCommand(),
 		a.connectionCommand(),
 		a.caCommand(),

@@ -169,6 +169,8 @@ func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
 		return nil
 	case f.Version >= f.Newest:
 		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
+	case f.Version >= control.FormatAutomatic && f.Next == 0 && len(f.HeldBy) == 0:
+		return [][]string{{"format", fmt.Sprintf("version %d; nothing has needed %d", f.Version, f.Newest)}}
 	}
 	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Newest)})
 	if f.Next != 0 {

@@ -60,7 +60,7 @@ func TestFormatRisesWithTheLastBrokerAndThenKeepsEarlierReleasesOut(t *testing.T
 		r.upgrade(0, "b1", "b2")
 		r.expectFormat(control.FormatTransactions, "b3")
 		r.upgrade(0, "b3")
-		r.expectFormat(control.NewestFormat())
+		r.expectFormat(control.FormatAutomatic)
 		events := r.Events(r.ctx, 0)
 		if !slices.ContainsFunc(events, func(e control.Event) bool {
 			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 6")
@@ -79,12 +79,12 @@ func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
 		r.upgrade(0, "b1", "b2", "b3")
 		r.expectFormat(control.FormatTransactions, "b2")
 		r.refused(r.downgrade("b1"), code.PermissionDenied, "upgrade") // the others have recorded it
-		if s := r.Status(r.ctx).Format; s.Next != control.NewestFormat() {
+		if s := r.Status(r.ctx).Format; s.Next != control.FormatAutomatic {
 			t.Errorf("the status hides that the way back is closed: %+v", s)
 		}
 		r.nodes["b2"].readOnly = false
 		r.upgrade(0, "b1")
-		r.expectFormat(control.NewestFormat())
+		r.expectFormat(control.FormatAutomatic)
 	})
 }
 
@@ -99,7 +99,7 @@ func TestOneBrokerHoldsTheFormatBackEvenWhileItIsDown(t *testing.T) {
 		r.expectFormat(control.FormatTransactions, "b1")
 		r.must(r.downgrade("b2"))
 		r.upgrade(0, "b1", "b2")
-		r.expectFormat(control.NewestFormat())
+		r.expectFormat(control.FormatAutomatic)
 	})
 }
 
@@ -142,15 +142,15 @@ func TestInstancesHoldTheFormatBack(t *testing.T) {
 				r.expectFormat(control.FormatTransactions, "this control plane instance")
 				r.use(r.store)
 				r.run(3)
-				r.expectFormat(control.NewestFormat())
+				r.expectFormat(control.FormatAutomatic)
 			})
 		})
 	}
 }
 
-func TestNewClusterHasTheNewestFormatWithItsFirstLog(t *testing.T) {
+func TestNewClusterHasTheAutomaticFormatWithItsFirstLog(t *testing.T) {
 	runRig(t, true, 3, control.Log{Replicas: 3}, func(r *rig) {
-		r.expectFormat(control.NewestFormat())
+		r.expectFormat(control.FormatAutomatic)
 		if events := r.Events(r.ctx, 0); slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventFormat }) {
 			r.t.Errorf("the first log began in an earlier version: %+v", events)
 		}
@@ -186,10 +186,10 @@ func TestTransactionsAndAddedShardsNeedTheirFormat(t *testing.T) {
 func TestCatalogFromBeforeARiseLearnsTheFormatFromABroker(t *testing.T) {
 	withReleasedCluster(t, func(r *rig) {
 		later := r.snapshot()
-		later.Format = control.NewestFormat()
+		later.Format = control.FormatAutomatic
 		_, err := r.recover(r.ctx, caller{node: "b1", head: store.Head{Version: later.Version + 9, Tag: "lost"}}, brokerapi.Recovery{Snapshot: later})
 		r.must(err)
-		r.expectFormat(control.NewestFormat())
+		r.expectFormat(control.FormatAutomatic)
 	})
 }
 
