@@ -44,6 +44,8 @@ type retention struct {
 	spaceAt    time.Time // when to check the free space again
 	doubted    bool      // the operator was told of records whose retention is in doubt
 
+	pressure shard.Pressure // at the latest round
+
 	producers expiry.Producers // Kafka producers that the last expiry scan found, for the next one
 	unknown   atomic.Int64     // see [Shard.RecordsOfUnknownOrigin], which any goroutine may call
 }
@@ -80,7 +82,11 @@ func (r *retention) tick() (event shard.Tick, due bool) {
 	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0 ||
 		c.LocalMaxAge > 0 || c.LocalMaxBytes > 0
 	stale := limited && !c.Memory && r.guard.limitsSuspended() // memory is too scarce to keep more meanwhile
-	return shard.Tick{Segments: l.ForCore(), StaleLimits: stale, DiskFull: r.diskFull}, true
+	if r.pressure != shard.NoPressure {
+		r.store.space.Measure() // the estimate does not count deletions
+		r.pressure = r.estimatePressure()
+	}
+	return shard.Tick{Segments: l.ForCore(), StaleLimits: stale, DiskFull: r.diskFull, Pressure: r.pressure}, true
 }
 
 // tickSoon makes the next step apply retention.
@@ -160,12 +166,33 @@ func (r *retention) outOfSpace() bool {
 	return r.cfg.KeepNewest && l != nil && l.State().Bytes > memoryFull
 }
 
-// observeDisks records whether any member's disk is full. A tiered log then deletes its uploaded files.
+// observeDisks records whether any member's disk is full, and whether this one is filling up. A tiered log
+// then deletes its uploaded files.
 func (r *retention) observeDisks(full bool) {
-	if full && !r.diskFull && r.cfg.Tiered {
+	pressure := r.estimatePressure()
+	if full && !r.diskFull && r.cfg.Tiered || pressure > r.pressure {
 		r.tickSoon()
 	}
-	r.diskFull = full
+	r.diskFull, r.pressure = full, pressure
+}
+
+// tierHeadroom is the space above the reserve from which only the local limits apply.
+const tierHeadroom = 1 << 30
+
+// estimatePressure compares a tiered shard's files with the space that is left for records. Keeping as
+// much free as the shard uses gives its uploads and checks time, on a disk of any size.
+func (r *retention) estimatePressure() shard.Pressure {
+	l, spare := r.log.Load(), r.store.space.Spare()
+	if !r.cfg.Tiered || l == nil || spare >= tierHeadroom {
+		return shard.NoPressure
+	}
+	switch state := l.State(); {
+	case state.SegmentBytes > max(spare, shard.MinSealedForSpace):
+		return shard.PressureOnOpenSegment
+	case state.Bytes > spare:
+		return shard.PressureOnUploaded
+	}
+	return shard.NoPressure
 }
 
 // observeSpace records whether space is short. If that changes whether records are refused, it

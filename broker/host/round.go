@@ -53,13 +53,26 @@ func (s *Shard) step(r *round) {
 	}
 	s.postponeReleaseIfHeld(r)
 	s.stepEvents(r.now, r.events)
-	if tick, due := s.retention.tick(); due {
-		s.core.Step(r.now, tick, &s.eff)
-		s.uploads.Look() // a tick follows every roll
-	}
+	s.retain(r.now)
 	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
 		s.core.Step(r.now, limit, &s.eff)
 	}
+}
+
+// retain has the core apply retention if that is due, or if an object has passed its check.
+func (s *Shard) retain(now int64) {
+	checked := s.uploads.TakeChecked()
+	if checked.Valid() {
+		s.retention.tickSoon()
+	}
+	tick, due := s.retention.tick()
+	if !due {
+		return
+	}
+	tick.CheckObjects, tick.Checked = true, checked
+	s.core.Step(now, tick, &s.eff)
+	s.uploads.RequestCheck(s.eff.Check)
+	s.uploads.Look() // a tick follows every roll
 }
 
 // append writes the batches in eff to the log, and reports the result to the core. If it returns an

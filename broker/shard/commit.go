@@ -29,6 +29,7 @@ func (c *Core) commit(eff *Effects) {
 		eff.Committed = append(eff.Committed, Committed{Batch: e.batch, To: e.to})
 	}
 	c.log.commit(to)
+	c.log.tier.commitReplacement(c.log.mark)
 	c.cursors.commit(c.log.mark)
 	c.lasts.commit(c.log.mark)
 	c.schedules.commit(c.log.mark)

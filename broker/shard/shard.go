@@ -125,6 +125,8 @@ type Effects struct {
 	Drop      uint64      // delete the segments wholly below this sequence, if not 0
 	Rows      int         // newly committed rows of the manifest
 
+	Check batch.TierRow // if valid, its file leaves the disks once it is [Tick.Checked]
+
 	CursorsExpired int // for metrics, like the next three
 	LastsPublished int
 	Expired        int // keys
@@ -185,6 +187,12 @@ type Tick struct {
 	StaleLimits bool
 	// DiskFull means that a member's disk is full. A tiered log then keeps no file that is in the store.
 	DiskFull bool
+	// Pressure has a tiered log free the leader's disk before that is full.
+	Pressure Pressure
+	// CheckObjects keeps each file of a tiered log until its row is Checked. [Effects.Check] requests that.
+	CheckObjects bool
+	// Checked is the row whose object the caller has just found intact, or the zero row.
+	Checked batch.TierRow
 }
 
 // Segment describes one segment of the log.
@@ -359,6 +367,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.trim(now, ev, eff)
 	case *Upload:
 		c.compactor.upload(now, ev, eff)
+	case *ReplaceRows:
+		c.compactor.replaceRows(now, ev, eff)
 	case *TrimKeys:
 		c.compactor.trimKeys(now, ev, eff)
 	case Reclaim:

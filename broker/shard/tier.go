@@ -22,8 +22,9 @@ func (*Upload) shardEvent() {}
 // tiering is the state of a log whose old segments move to an object store. A segment takes these steps:
 //
 //  1. The leader stores it as an object, and appends an [batch.Uploaded] entry, which becomes a row.
-//  2. A [batch.LocalStart] entry passes it. That commits only when it is permanent, like a log start, and
-//     so makes the earlier row permanent too. Every replica then deletes the file.
+//  2. The leader checks the object, and a [batch.LocalStart] entry passes it. That commits only when it is
+//     permanent, like a log start, and so makes the earlier row permanent too. Every replica then deletes
+//     the file.
 //  3. A [batch.LogStart] entry passes it, which removes the row. Only then may the object be deleted.
 //
 // Step 3 may also come first. The oldest file is therefore not the log's start: whatever moves that start
@@ -34,6 +35,8 @@ type tiering struct {
 	rows    []batch.TierRow // committed; manifests share the array, so no element may change
 	bytes   int64           // sum of the rows' SegmentBytes
 	pending []pendingRow
+
+	replacing replacement
 
 	manifest *Manifest // nil if it must be built again
 }
@@ -71,6 +74,7 @@ func (t *tiering) forgetBelow(start LogStart) {
 // cut rolls back the pending rows from sequence at onwards.
 func (t *tiering) cut(at uint64) {
 	t.pending = slices.DeleteFunc(t.pending, func(p pendingRow) bool { return p.sequence >= at })
+	t.cutReplacement(at)
 }
 
 // last returns the newest row, pending or not, or the zero row.
@@ -125,7 +129,7 @@ func (seq *sequencer) tierEntries() []batch.Entry {
 		}
 	}
 	for _, row := range t.rows {
-		add(row)
+		add(t.replaced(row))
 	}
 	for _, p := range t.pending {
 		add(p.row)
@@ -189,17 +193,29 @@ func (c *compactor) retainTiered(now int64, tick Tick, eff *Effects) {
 		c.applyLimits(now, all, eff)
 	}
 	c.applyLocalLimits(now, tick, eff)
-	c.sealForSpace(now, eff)
+	c.sealForSpace(now, tick, eff)
 }
 
-// minSealedForSpace is the size from which a full disk closes a segment. Each one takes a row.
-const minSealedForSpace = 1 << 20
+// Pressure is how much of a tiered log should leave the leader's disk before that is full.
+type Pressure uint8
 
-// sealForSpace closes the open segment of a shard that refuses records, so that it can be uploaded and
-// deleted. One full follower is not enough: writes continue then, and each tick would add a small row.
-func (c *compactor) sealForSpace(now int64, eff *Effects) {
+// The degrees of pressure, in rising order.
+const (
+	NoPressure            Pressure = iota
+	PressureOnUploaded             // the segments that are in the store
+	PressureOnOpenSegment          // the open segment too, which must be closed first
+)
+
+// MinSealedForSpace is the size from which a lack of space closes a segment. Each one takes a row.
+const MinSealedForSpace = 1 << 20
+
+// sealForSpace closes the open segment of a shard that refuses records or soon will, so that it can be
+// uploaded and deleted. One full follower is not enough: writes continue then, and each tick would add a
+// small row.
+func (c *compactor) sealForSpace(now int64, tick Tick, eff *Effects) {
 	s := c.log.segment
-	if c.log.full && s.records && s.bytes >= max(minSealedForSpace, checkpointShare*s.checkpoint) && !c.log.keepsSegment() {
+	short := c.log.full || tick.Pressure == PressureOnOpenSegment
+	if short && s.records && s.bytes >= max(MinSealedForSpace, checkpointShare*s.checkpoint) && !c.log.keepsSegment() {
 		c.log.open(now, eff)
 		c.log.checkpoint(now, eff)
 	}
@@ -233,7 +249,8 @@ func (seq *sequencer) bothTiers(files []Segment) []Segment {
 }
 
 // applyLocalLimits moves the local start past the oldest files that are in the store and exceed the local
-// limits. If a member's disk is full, it passes all that are in the store.
+// limits. If disk space is short, the limits do not matter. It stops at a file whose object has not just
+// been checked, and requests that check.
 func (c *compactor) applyLocalLimits(now int64, tick Tick, eff *Effects) {
 	files := tick.Segments
 	var total int64
@@ -250,9 +267,15 @@ func (c *compactor) applyLocalLimits(now int64, tick Tick, eff *Effects) {
 		}
 		old := c.cfg.LocalMaxAge > 0 && now-s.LastAppendTime > c.cfg.LocalMaxAge.Microseconds()
 		surplus := c.cfg.LocalMaxBytes > 0 && total >= c.cfg.LocalMaxBytes // at least the limit remains
-		due := tick.DiskFull || (old || surplus) && !tick.StaleLimits
+		due := tick.DiskFull || tick.Pressure != NoPressure || (old || surplus) && !tick.StaleLimits
 		// The release of a transaction reads only files, so its staged batches stay local.
 		if !due || !c.log.hasRow(s) || !c.mayDeleteBelow(next.BaseSequence) {
+			break
+		}
+		// Not even a full disk excuses the check: refused records can be sent again, and lost ones cannot.
+		row, _ := c.log.manifest().Row(s.BaseSequence)
+		if tick.CheckObjects && row != tick.Checked {
+			eff.Check = row
 			break
 		}
 		to = LogStart{next.BaseSequence, next.BaseOffset}

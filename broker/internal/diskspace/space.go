@@ -73,6 +73,9 @@ func (s *Space) Free() uint64 { return uint64(s.free.Load()) }
 // estimate returns the free bytes if only this broker's logs have grown since the last measurement.
 func (s *Space) estimate() int64 { return s.free.Load() - s.written.Load() }
 
+// Spare estimates how many more bytes of records a leader accepts. It never touches the disk.
+func (s *Space) Spare() int64 { return s.estimate() - int64(s.cfg.Reserve) - s.promised.Load() }
+
 // Measure queries the disk. If the query fails, the last result stays.
 func (s *Space) Measure() {
 	free, err := s.cfg.Disk.Free(s.cfg.Dir)

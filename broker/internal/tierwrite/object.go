@@ -27,7 +27,7 @@ const runBytes = 256 << 10
 // with its size: [source.describe] finds the name and checksum, which precede the body.
 type source struct {
 	log  storage.Log
-	name tier.Name // without its hash
+	name tier.Name // an upload ignores its hash
 	job  *historypool.Job
 	buf  []byte
 }

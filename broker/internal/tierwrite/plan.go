@@ -30,8 +30,9 @@ type sweepFacts struct {
 // sweepPlan is the result of [planSweep]. The lists hold names in the store.
 type sweepPlan struct {
 	remove       []string
-	missing      []string // objects of rows that are absent, or have another size
-	missingUntil uint64   // the offset after the last of them
+	heal         []batch.TierRow // rows with a file whose objects are absent, or have another size
+	missing      []string        // such objects of rows without a file
+	missingUntil uint64          // the offset after the last of them
 	// strays are objects with sequences that no row or file has as a segment. They may hold the only copy
 	// of records that a forced promotion has lost.
 	strays []string
@@ -78,10 +79,14 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 		}
 	}
 	for _, r := range f.rows {
-		if name := tier.NameOf(f.log, f.shard, r); sizes[name] != r.Size() {
+		plan.again = min(plan.again, r.ToSequence)
+		switch name := tier.NameOf(f.log, f.shard, r); {
+		case sizes[name] == r.Size():
+		case hasFile(f.files, r):
+			plan.heal = append(plan.heal, r)
+		default:
 			plan.missing = append(plan.missing, name.String())
 			plan.missingUntil = r.ToOffset
-			plan.again = min(plan.again, name.To)
 		}
 	}
 	return plan

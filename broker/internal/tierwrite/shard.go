@@ -37,8 +37,15 @@ const (
 //  1. The task stores the oldest sealed segment without a row, and posts [shard.Upload].
 //  2. The core responds once the row has committed. That ends the task.
 //
+// A file leaves the disks in these steps:
+//
+//  1. The core finds it beyond the local limits, and the loop calls [Shard.RequestCheck].
+//  2. A task checks its object. If that is faulty, another task uploads the segment again, and the check
+//     is repeated.
+//  3. The loop passes the result of [Shard.TakeChecked] to the core, which moves the local start.
+//
 // A sweep is due at the beginning, when the log's start passes an object, when markers can be
-// removed, and daily.
+// removed, when an object is found faulty, and daily.
 //
 // Invariants:
 //
@@ -65,6 +72,8 @@ type Shard struct {
 	busy      bool // a task is in flight
 	jitter    *rand.PCG
 	upload    retry
+	check     checks
+	heal      heals
 	sweep     retry
 	sweepAt   time.Time // when the next periodic sweep is due
 	sweepFrom uint64    // the start that makes a sweep due earlier
@@ -98,6 +107,15 @@ func (s *Shard) Step() {
 		s.Tasks.Start(func() { s.runSweep(facts) })
 		return
 	}
+	// Checks come before uploads, because only they free disk space.
+	if row, due := s.beginCheck(now); due {
+		s.Tasks.Start(func() { s.runCheck(row) })
+		return
+	}
+	if rows := s.beginHeal(now, v); len(rows) > 0 {
+		s.Tasks.Start(func() { s.runHeal(rows, v.Generation) })
+		return
+	}
 	if name, due := s.beginUpload(now, v); due {
 		s.Tasks.Start(func() { s.runUpload(name) })
 	}
@@ -114,8 +132,10 @@ func (s *Shard) Pause(now time.Time) time.Duration {
 	if s.busy { // its end wakes the loop
 		return d
 	}
-	if s.upload.err != nil {
-		d = s.upload.at.Sub(now)
+	for _, r := range [...]*retry{&s.upload, &s.check.retry, &s.heal.retry} {
+		if r.err != nil {
+			d = min(d, r.at.Sub(now))
+		}
 	}
 	if s.sweep.err != nil {
 		return min(d, s.sweep.at.Sub(now))
@@ -151,13 +171,7 @@ func (s *Shard) beginUpload(now time.Time, v *shard.View) (name tier.Name, due b
 }
 
 func (s *Shard) runUpload(name tier.Name) {
-	mark := !s.Writer.vouched()
-	if mark {
-		s.mu.Lock()
-		s.marked = true
-		s.mu.Unlock()
-	}
-	row, err := s.Writer.upload(s.ctx, &source{log: s.Log.Load().Log, name: name, job: s.Log.Job(historypool.Upkeep)}, mark)
+	row, err := s.Writer.upload(s.ctx, s.sourceOf(name), s.needsMarker())
 	if errors.Is(err, storage.ErrDropped) { // the log's start has passed it
 		s.end(&s.upload, nil)
 		return
@@ -166,15 +180,37 @@ func (s *Shard) runUpload(name tier.Name) {
 		s.end(&s.upload, fmt.Errorf("upload the segment at sequence %d: %w", name.From, s.Log.Check(err)))
 		return
 	}
-	done := shardloop.Func(func(a shard.Answer) {
+	done := s.endOnResponse(&s.upload, fmt.Sprintf("record the upload of the segment at sequence %d", name.From), nil)
+	s.post(&shard.Upload{Row: row, To: done}, done)
+}
+
+func (s *Shard) sourceOf(name tier.Name) *source {
+	return &source{log: s.Log.Load().Log, name: name, job: s.Log.Job(historypool.Upkeep)}
+}
+
+// needsMarker reports whether an object that is stored now must get a marker, and notes that for the sweep.
+func (s *Shard) needsMarker() bool {
+	mark := !s.Writer.vouched()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.marked = s.marked || mark
+	return mark
+}
+
+// endOnResponse returns a waiter that ends the task in flight with the core's error, or else with earlier.
+func (s *Shard) endOnResponse(r *retry, action string, earlier error) shardloop.Func {
+	return func(a shard.Answer) {
 		if a.Err != nil {
-			s.end(&s.upload, fmt.Errorf("record the upload of the segment at sequence %d: %w", name.From, a.Err))
+			s.end(r, fmt.Errorf("%s: %w", action, a.Err))
 			return
 		}
-		s.end(&s.upload, nil)
-	})
-	// Not Tasks.Post, which does not report the refusal of a leader that has no lease.
-	if refused := s.Inbox.Post(&shard.Upload{Row: row, To: done}, done); refused != nil {
+		s.end(r, earlier)
+	}
+}
+
+// post is unlike Tasks.Post in that it reports the refusal of a leader that has no lease.
+func (s *Shard) post(e shard.Event, done shardloop.Func) {
+	if refused := s.Inbox.Post(e, done); refused != nil {
 		done(shard.Answer{Err: refused})
 	}
 }
@@ -216,12 +252,13 @@ func (s *Shard) runSweep(f sweepFacts) {
 }
 
 func (s *Shard) noteSwept(plan sweepPlan) {
-	every := sweepEvery
-	if len(plan.missing) > 0 {
-		every = recheckEvery
-	}
 	now := s.Log.Clock()
 	s.mu.Lock()
+	s.heal.add(plan.heal...)
+	every := sweepEvery
+	if len(plan.missing) > 0 || len(s.heal.faulty) > 0 {
+		every = recheckEvery
+	}
 	was := s.swept
 	s.swept = sweepPlan{missing: plan.missing, missingUntil: plan.missingUntil, strays: plan.strays}
 	s.sweepAt, s.sweepFrom, s.marked = now.Add(every), plan.again, plan.marked

@@ -35,19 +35,23 @@ func BacklogOf(v *shard.View, files []storage.SegmentInfo) (b Backlog) {
 	return b
 }
 
-// Failure returns the error of an upload or sweep that has not succeeded since, or nil. Any goroutine may
-// call it.
+// Failure returns the error of an upload, check or sweep that has not succeeded since, or nil. Any
+// goroutine may call it.
 func (s *Shard) Failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.upload.err, s.sweep.err)
+	return cmp.Or(s.heal.err, s.upload.err, s.check.err, s.sweep.err)
 }
 
 // Warnings describes what needs an operator's attention. Any goroutine may call it.
 func (s *Shard) Warnings() (all []string) {
 	s.mu.Lock()
-	swept := s.swept
+	swept, faulty := s.swept, len(s.heal.faulty)
 	s.mu.Unlock()
+	if faulty > 0 {
+		all = append(all, fmt.Sprintf("objects in %s are missing, damaged or archived (%d): their segments stay on the disks, "+
+			"and are uploaded again", s.Writer.store, faulty))
+	}
 	if len(swept.missing) > 0 {
 		all = append(all, missingText(s.Writer.store, swept))
 	}

@@ -46,6 +46,10 @@ func (w *Writer) upload(ctx context.Context, s *source, mark bool) (row batch.Ti
 		if err := w.put(ctx, name, s, o); err != nil {
 			return err
 		}
+		// A proxy or a faulty store may report success for an upload that it has dropped.
+		if err := w.verify(ctx, name, o.row.Size()); err != nil {
+			return fmt.Errorf("the store accepted the object, but: %w", err)
+		}
 		row = o.row
 		w.uploadedBytes.Add(float64(row.Size()))
 		// If a directory was unmounted meanwhile, the object is on the wrong disk and must get no row.

@@ -29,6 +29,7 @@ type rig struct {
 	disk      *memfs.FS
 	log       *storage.Disk
 	beforePut func(ctx context.Context) error
+	dropsPuts bool
 }
 
 func newRig(t *testing.T) *rig {
@@ -61,6 +62,9 @@ func (r *rig) Put(ctx context.Context, name string, body io.Reader, size int64, 
 		if err := r.beforePut(ctx); err != nil {
 			return err
 		}
+	}
+	if r.dropsPuts {
+		return nil
 	}
 	return r.Store.Put(ctx, name, body, size, sum)
 }
@@ -100,6 +104,14 @@ func TestObjectBeginsWithTheSegmentAndItsIndex(t *testing.T) {
 	want.Generation, want.MaxTimestamp = 9, s.LastAppendTime/1000
 	if row != want {
 		t.Errorf("the row is %+v, want %+v", row, want)
+	}
+}
+
+func TestDroppedUploadGetsNoRow(t *testing.T) {
+	r := newRig(t)
+	r.dropsPuts = true
+	if row, err := r.upload(r.writer(0)); !errors.Is(err, tier.ErrNotFound) {
+		t.Errorf("the upload returned %+v, %v", row, err)
 	}
 }
 

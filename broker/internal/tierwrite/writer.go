@@ -26,6 +26,7 @@ import (
 
 const (
 	maxUploads = 2 // at once, per broker
+	maxChecks  = 2 // likewise; they free disk space, so they wait for no other shard's upload
 	maxSweeps  = 4 // likewise; deleted logs count
 
 	callTimeout = 30 * time.Second // for a request without a body
@@ -57,6 +58,7 @@ type Writer struct {
 	vouched func() bool
 	limiter *rate.Limiter // nil for no limit
 	uploads slots
+	checks  slots
 	sweeps  slots
 
 	uploadedBytes, deleted, failures prometheus.Counter
@@ -66,7 +68,8 @@ type Writer struct {
 func New(cfg Config) *Writer {
 	on := meter.On(cfg.Registerer)
 	w := &Writer{
-		store: cfg.Store, owner: cfg.Owner, vouched: cfg.Vouched, uploads: make(slots, maxUploads), sweeps: make(slots, maxSweeps),
+		store: cfg.Store, owner: cfg.Owner, vouched: cfg.Vouched,
+		uploads: make(slots, maxUploads), checks: make(slots, maxChecks), sweeps: make(slots, maxSweeps),
 		uploadedBytes: on.Counter("margay_tier_uploaded_bytes_total", "Bytes of the objects that were stored for tiered logs."),
 		deleted:       on.Counter("margay_tier_deleted_objects_total", "Objects deleted from the store of tiered logs."),
 		failures:      on.Counter("margay_tier_write_failures_total", "Uploads, sweeps and deletions in the store that failed; each is retried."),
@@ -80,7 +83,7 @@ func New(cfg Config) *Writer {
 
 // Simulate removes the limits that wait, because a simulation runs all jobs on one goroutine. It must
 // precede any other call.
-func (w *Writer) Simulate() { w.limiter, w.uploads, w.sweeps = nil, nil, nil }
+func (w *Writer) Simulate() { w.limiter, w.uploads, w.checks, w.sweeps = nil, nil, nil, nil }
 
 // slots bounds concurrent work, in order of arrival. If it is nil, there is no bound.
 type slots chan struct{}
