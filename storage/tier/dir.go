@@ -22,7 +22,7 @@ const (
 	// flushBytes bounds the unflushed bytes of an upload. One large flush would delay those of the
 	// logs on the same disk.
 	flushBytes = 8 << 20
-	// createTries bounds the attempts to create a file whose directory vanishes.
+	// createTries bounds the attempts to create or find a file whose directory vanishes.
 	createTries = 10
 )
 
@@ -75,6 +75,7 @@ func (d *Dir) put(ctx context.Context, name string, body io.Reader, size int64, 
 	// A Delete, perhaps by another broker, removes the directories while they are empty. If that happens
 	// just after MkdirAll has met one, it reports that the directory exists.
 	for try := 1; try < createTries && (errors.Is(err, vfs.ErrNotExist) || errors.Is(err, vfs.ErrExist)); try++ {
+		_, _ = lookUp(d, path.Dir(file), d.fs.Stat) // NFS may hide a directory that exists; the next try reports any fault
 		f, temp, err = d.createUnfinished(file)
 	}
 	if err != nil {
@@ -168,7 +169,7 @@ func (d *Dir) get(ctx context.Context, name string, offset, length int64) ([]byt
 	if offset < 0 || length <= 0 {
 		return nil, fmt.Errorf("the range of %d bytes at %d is invalid", length, offset)
 	}
-	f, err := d.fs.OpenRead(file)
+	f, err := lookUp(d, file, d.fs.OpenRead)
 	if err != nil {
 		return nil, err
 	}
@@ -184,9 +185,32 @@ func (d *Dir) get(ctx context.Context, name string, offset, length int64) ([]byt
 	return data, nil
 }
 
+// lookUp calls find on a file or directory in the store, and believes that it is missing only if a listing
+// agrees. An NFS client remembers a missing name for up to a minute, even if another broker has created it
+// since. Opening the directory makes it ask the server again.
+func lookUp[T any](d *Dir, file string, find func(string) (T, error)) (T, error) {
+	found, err := find(file)
+	if !errors.Is(err, vfs.ErrNotExist) || file == d.root {
+		return found, err
+	}
+	for range createTries { // other brokers may create and delete it between the two calls
+		names, err := lookUp(d, path.Dir(file), d.fs.List)
+		if err != nil {
+			return found, err
+		}
+		if !slices.Contains(names, path.Base(file)) {
+			return found, vfs.ErrNotExist
+		}
+		if found, err := find(file); !errors.Is(err, vfs.ErrNotExist) {
+			return found, err
+		}
+	}
+	return found, fmt.Errorf("%w: %s is listed but cannot be opened; mount NFS with lookupcache=positive", ErrUnavailable, file)
+}
+
 // List implements [Store].
 func (d *Dir) List(ctx context.Context, prefix string) ([]Object, error) {
-	objects, err := d.list(ctx, nil, strings.TrimSuffix(prefix, "/"))
+	objects, err := d.listFresh(ctx, strings.TrimSuffix(prefix, "/"))
 	if err != nil {
 		return nil, fmt.Errorf("list %s in %s: %w", prefix, d, err)
 	}
@@ -194,12 +218,28 @@ func (d *Dir) List(ctx context.Context, prefix string) ([]Object, error) {
 	return objects, nil
 }
 
-// list appends the objects at or below name. It skips those that are deleted meanwhile.
-func (d *Dir) list(ctx context.Context, objects []Object, name string) ([]Object, error) {
+// listFresh returns the objects at or below name. Only that name needs [lookUp], because the others come
+// from listings.
+func (d *Dir) listFresh(ctx context.Context, name string) ([]Object, error) {
+	if name == "" {
+		return d.list(ctx, nil, "")
+	}
 	file, err := d.path(ctx, name)
 	if err != nil {
 		return nil, err
 	}
+	if _, err := lookUp(d, file, d.fs.Stat); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return nil, err
+	}
+	return d.list(ctx, nil, name)
+}
+
+// list appends the objects at or below name. It skips those that are deleted meanwhile.
+func (d *Dir) list(ctx context.Context, objects []Object, name string) ([]Object, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	file := path.Join(d.root, name)
 	info, err := d.fs.Stat(file)
 	if err == nil && !info.Dir {
 		return append(objects, Object{Name: name, Size: info.Size}), nil
@@ -212,7 +252,10 @@ func (d *Dir) list(ctx context.Context, objects []Object, name string) ([]Object
 		return nil, err
 	}
 	for _, entry := range entries {
-		if objects, err = d.list(ctx, objects, name+"/"+entry); err != nil {
+		if name == "" && entry == "lost+found" { // a volume's root has it, and only root may read it
+			continue
+		}
+		if objects, err = d.list(ctx, objects, path.Join(name, entry)); err != nil {
 			return nil, err
 		}
 	}

@@ -47,7 +47,8 @@ type Store interface {
 	// error matches [ErrNotFound]. The caller owns the bytes.
 	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
 	// List returns all objects below a prefix that ends with a slash, at any depth, sorted by name.
-	// They may include the remains of interrupted uploads; see [Unfinished].
+	// They may include the remains of interrupted uploads; see [Unfinished]. In Margay's own stores, the
+	// empty prefix lists all objects.
 	List(ctx context.Context, prefix string) ([]Object, error)
 	// Delete removes an object. If there is no such object, it returns nil.
 	Delete(ctx context.Context, name string) error

@@ -143,3 +143,13 @@ func FuzzName(f *testing.F) {
 		}
 	})
 }
+
+func TestEmptyPrefixListsTheWholeDir(t *testing.T) {
+	s := tier.NewDir(newDisk(t), "/store")
+	for _, name := range []string{"OWNER", "a/0/x", "lost+found/1"} {
+		tiertest.Put(t, s, name, []byte("x"))
+	}
+	if got, err := s.List(t.Context(), ""); err != nil || len(got) != 2 || got[0].Name != "OWNER" || got[1].Name != "a/0/x" {
+		t.Errorf("got %v and %v", got, err)
+	}
+}
