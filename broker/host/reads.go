@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logsearch"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/shard"
@@ -14,7 +15,11 @@ import (
 )
 
 // This file has the reads of a shard. Any goroutine may call them. Those without a context never wait for
-// the object store. Their error is then a [tierread.Pending], which [ReadError] makes a retryable one.
+// the object store. They start the download and fail, with an error that [ReadError] makes retryable.
+
+// Reader returns the reads that wait for the object store. They free the slot of job, which may be nil,
+// meanwhile.
+func (s *Shard) Reader(job *historypool.Job) shardlog.Reader { return s.log.Reader(job) }
 
 // Read returns consecutive committed batches starting at seq. They may alias buf.
 func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 )
@@ -42,7 +41,7 @@ func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err e
 // TrimTime deletes the records appended before t, in Unix microseconds.
 func (s *Shard) TrimTime(ctx context.Context, t int64) (earliest uint64, err error) {
 	ceiling := s.View().Ceiling
-	offset, err := tierread.Await(ctx, nil, func() (uint64, error) { return s.FindTime(t) })
+	offset, err := s.Reader(nil).FindTime(ctx, t)
 	if err != nil {
 		return 0, ReadError(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/historypool"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire"
@@ -47,8 +46,8 @@ type browser struct {
 	rec     batch.Record
 }
 
-// Browse returns messages of a group, or records of the log, without claiming them. Its error may be a
-// [tierread.Pending].
+// Browse returns messages of a group, or records of the log, without claiming them. It does not wait for
+// the object store.
 func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error) {
 	b := &browser{
 		s: s, f: f, now: s.Now(), until: time.Now().Add(browseWithin),
@@ -70,8 +69,8 @@ func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error)
 		walk = b.log
 	}
 	err := walk(ctx, from)
-	// The caller waits for the object store only if there is no progress to report.
-	if _, fetching := errors.AsType[*tierread.Pending](err); fetching && (len(b.out.Messages) > 0 || b.out.Next > f.After) {
+	// Progress is reported first. The next request begins at the batch that is unavailable.
+	if errors.Is(err, code.Unavailable) && (len(b.out.Messages) > 0 || b.out.Next > f.After) {
 		b.out.More = true
 		return b.out, nil
 	}

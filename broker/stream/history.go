@@ -76,15 +76,8 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 		p.seeks = p.isArchived()
 	}
 	if p.seeks {
-		err := p.find()
-		if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
-			return false, nil
-		}
-		if errors.Is(err, storage.ErrDropped) {
-			return true, nil // retention passed us: the new start is in the view
-		}
-		if err != nil {
-			return false, p.failure(host.ReadError(err))
+		if err := p.find(); err != nil {
+			return s.readFailed(p, err)
 		}
 	}
 	hub := p.shard.Hub()
@@ -105,23 +98,29 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	c := chunks.Get().(*chunk)
 	defer c.recycle() // the lane copies what is written to it
 	stored, err := p.shard.Read(c.buf[:], p.seq, min(s.throttle.bytes, cmp.Or(p.readBytes, readChunk)))
-	if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
-		return false, nil
-	}
 	switch {
-	case errors.Is(err, storage.ErrDropped):
-		return true, nil // retention passed us: the new start is in the view
 	case errors.As(err, &gap):
 		s.gap(p, p.next, gap.ToOffset, wire.GapAcceptedLoss)
 		p.seq = gap.ToSequence
 		return true, nil
 	case err != nil:
-		return false, p.failure(host.ReadError(err))
+		return s.readFailed(p, err)
 	case ctx.Err() != nil: // the chunk may have records from after the end of a grant
 		return false, ctx.Err()
 	}
 	s.examine(p, c, stored)
 	return true, s.deliverStored(p, c)
+}
+
+// readFailed returns the result of [Subscription.history] after a read has failed.
+func (s *Subscription) readFailed(p *part, err error) (busy bool, _ error) {
+	if errors.Is(err, storage.ErrDropped) {
+		return true, nil // retention passed us: the new start is in the view
+	}
+	if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
+		return false, nil
+	}
+	return false, p.failure(host.ReadError(err))
 }
 
 // failure returns the error that ends the subscription after a failed read. The shard's end explains more.

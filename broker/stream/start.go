@@ -4,13 +4,11 @@ package stream
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -147,19 +145,18 @@ func (s *Subscription) seek(x *part) error {
 		}
 		return nil
 	}
-	if v := x.shard.View(); x.next < v.LocalStart().Offset {
-		// A Kafka fetch opens its partitions one by one, so the store is left to the first read.
-		x.seq, x.seeks = v.Start.Sequence, true
-		return nil
+	archived := func() bool { return x.next < x.shard.View().LocalStart().Offset }
+	if !archived() {
+		err := x.find()
+		if err == nil {
+			return nil
+		}
+		if !archived() { // or else its file was deleted just now
+			return host.ReadError(err)
+		}
 	}
-	err := x.find()
-	if _, archived := errors.AsType[*tierread.Pending](err); archived { // its file was deleted just now
-		x.seq, x.seeks = x.shard.View().Start.Sequence, true
-		return nil
-	}
-	if err != nil {
-		return host.ReadError(err)
-	}
+	// A Kafka fetch opens its partitions one by one, so the store is left to the first read.
+	x.seq, x.seeks = x.shard.View().Start.Sequence, true
 	return nil
 }
 
@@ -199,18 +196,20 @@ func fetchStartTimes(ctx context.Context, parts []Part) error {
 	waiting := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool {
 		return p.Start.Kind != wire.StartTime || !p.Shard.View().Tiered()
 	})
-	_, err := tierread.Await(ctx, nil, func() (_ struct{}, last error) {
+	for {
 		waiting = slices.DeleteFunc(waiting, func(p Part) bool {
-			_, err := p.Shard.FindTime(int64(p.Start.At))
-			_, pending := errors.AsType[*tierread.Pending](err)
-			if pending {
-				last = err
-			}
-			return !pending // the start reports any other error
+			_, err := p.Shard.FindTime(int64(p.Start.At)) // starts the part's next fetch
+			return err == nil
 		})
-		return struct{}{}, last
-	})
-	return err
+		if len(waiting) == 0 {
+			return nil
+		}
+		p := waiting[0]
+		if _, err := p.Shard.Reader(nil).FindTime(ctx, int64(p.Start.At)); err != nil {
+			return checkStart(p, host.ReadError(err))
+		}
+		waiting = waiting[1:]
+	}
 }
 
 func (s *Subscription) startTime(ctx context.Context, x *part, at uint64, now time.Time) error {
@@ -218,7 +217,7 @@ func (s *Subscription) startTime(ctx context.Context, x *part, at uint64, now ti
 		return err
 	}
 	t := int64(at)
-	offset, err := tierread.Await(ctx, nil, func() (uint64, error) { return x.shard.FindTime(t) })
+	offset, err := x.shard.Reader(nil).FindTime(ctx, t)
 	if err != nil {
 		return host.ReadError(err)
 	}

@@ -15,7 +15,6 @@ import (
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
@@ -41,7 +40,7 @@ func (g *Reader) Scan(x group.Scan, mark uint64) {
 		done := &shard.GroupsScanned{}
 		done.Scan = x
 		if err := g.readBatches(done, mark); err != nil {
-			done.Err = shardlog.ReadError(g.Log.Check(err))
+			done.Err = shardlog.ReadError(err)
 			if !errors.Is(err, storage.ErrDropped) && !g.Tasks.Closing() { // after a drop, the group continues at the new start
 				g.Logger.Error("reading the log for a consumer group failed", "offset", x.From, "error", err)
 			}
@@ -60,7 +59,8 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 		}
 	}
 	ctx := context.Background() // a wait for the store ends with the shard
-	seq, err := tierread.Await(ctx, nil, func() (uint64, error) { return g.Log.Find(into.Scan.From) })
+	log := g.Log.Reader(nil)
+	seq, err := log.Find(ctx, into.Scan.From)
 	if err != nil {
 		return err
 	}
@@ -68,9 +68,7 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 		return storage.ErrDropped
 	}
 	it := logread.New(logread.Source{
-		Read: func(seq, until uint64) ([]byte, error) {
-			return tierread.Await(ctx, nil, func() ([]byte, error) { return g.Log.Read(nil, seq, until, scanBytes) })
-		},
+		Read: func(seq, until uint64) ([]byte, error) { return log.Read(ctx, seq, until, scanBytes) },
 		OnGap: func(gap *storage.GapError) bool {
 			loseUntil(into, gap.ToOffset)
 			return true

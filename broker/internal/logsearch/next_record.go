@@ -9,7 +9,6 @@ import (
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire/batch"
 )
 
@@ -26,10 +25,8 @@ type hole struct{ from, until uint64 }
 // Log is a shard whose batches can be read in order.
 type Log interface {
 	Shard
-	// Find returns the sequence of the batch that holds offset.
-	Find(offset uint64) (uint64, error)
-	// Read returns about limit bytes of committed batches, starting at seq.
-	Read(buf []byte, seq uint64, limit int) ([]byte, error)
+	// Reader is [shardlog.Log.Reader].
+	Reader(job *historypool.Job) shardlog.Reader
 }
 
 // Holes remembers the last long hole that a search has found in one shard. The zero value is ready, and
@@ -85,11 +82,12 @@ func (r *recordSearch) step(ctx context.Context) error {
 
 func (r *recordSearch) readLog(ctx context.Context) error {
 	r.job.Wait()
-	sequence, err := tierread.Await(ctx, r.job, func() (uint64, error) { return r.shard.Find(r.next) })
+	log := r.shard.Reader(r.job)
+	sequence, err := log.Find(ctx, r.next)
 	if err != nil {
 		return shardlog.ReadError(err)
 	}
-	chunk, err := tierread.Await(ctx, r.job, func() ([]byte, error) { return r.shard.Read(nil, sequence, nextRecordRead) })
+	chunk, err := log.Read(ctx, sequence, r.shard.View().Mark, nextRecordRead)
 	if err != nil {
 		return shardlog.ReadError(err)
 	}

@@ -3,6 +3,9 @@
 package shardlog
 
 import (
+	"context"
+
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -13,10 +16,9 @@ type Indexed struct{ Log *Log }
 // Segments lists the log's files. The log must exist.
 func (x Indexed) Segments() []storage.SegmentInfo { return x.Log.Load().Segments() }
 
-// Read is like [Log.ReadChunk], but checks the error.
-func (x Indexed) Read(seq, until uint64) ([]byte, error) {
-	chunk, err := x.Log.ReadChunk(seq, until)
-	return chunk, x.Log.Check(err)
+// Read is [Reader.Read] for one chunk.
+func (x Indexed) Read(ctx context.Context, job *historypool.Job, seq, until uint64) ([]byte, error) {
+	return x.Log.Reader(job).Read(ctx, seq, until, chunkBytes)
 }
 
 // Rows lists the log's segments in the store.
@@ -27,5 +29,7 @@ func (x Indexed) Rows() []batch.TierRow {
 	return nil
 }
 
-// TimeIndex is [tierread.Archive.TimeIndex].
-func (x Indexed) TimeIndex(row batch.TierRow) ([]byte, error) { return x.Log.Archive.TimeIndex(row) }
+// TimeIndex is [Reader.TimeIndex].
+func (x Indexed) TimeIndex(ctx context.Context, job *historypool.Job, row batch.TierRow) ([]byte, error) {
+	return x.Log.Reader(job).TimeIndex(ctx, row)
+}

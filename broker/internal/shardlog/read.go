@@ -15,8 +15,8 @@ import (
 // them, because the files of a tiered log report its uploaded batches as deleted.
 //
 // Each reads the files first, and only then loads the manifest. The view is published before files are
-// deleted, so that order finds a batch that moves meanwhile. None waits for the store: the error is then a
-// [tierread.Pending].
+// deleted, so that order finds a batch that moves meanwhile. None waits for the store: it starts the
+// download and fails. A [Reader] waits.
 
 // Read is [storage.Log.ReadTo] for both tiers. The log must exist. The caller must pass its error to
 // [Log.Check].

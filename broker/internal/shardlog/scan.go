@@ -9,7 +9,6 @@ import (
 
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
@@ -64,7 +63,10 @@ func (c *Scan) Advance(log *Log, v *shard.View, visit func(batch.Batch) error) *
 	began := log.Clock()
 	job := log.Job(historypool.Upkeep).Exempt() // most requests add only the latest batches
 	defer job.End()
-	it := logread.New(logread.Source{Read: log.ReadChunk, Job: job}, max(c.Next, v.Start.Sequence), v.Mark)
+	slice, cancel := context.WithTimeout(context.Background(), scanSlice)
+	defer cancel()
+	read := func(seq, until uint64) ([]byte, error) { return log.Reader(job).Read(slice, seq, until, chunkBytes) }
+	it := logread.New(logread.Source{Read: read, Job: job}, max(c.Next, v.Start.Sequence), v.Mark)
 	defer func() { c.Next = it.Sequence() }()
 	for !it.Done() {
 		if log.Clock().Sub(began) > scanSlice {
@@ -80,14 +82,13 @@ func (c *Scan) Advance(log *Log, v *shard.View, visit func(batch.Batch) error) *
 		}
 	}
 	err := it.Err()
-	_, fetching := errors.AsType[*tierread.Pending](err)
 	switch {
-	case fetching: // the fetch continues, and the lock is free meanwhile
+	case errors.Is(err, code.Unavailable) && slice.Err() != nil: // a download continues, and the lock is free meanwhile
 		return Scanning()
 	case errors.Is(err, storage.ErrDropped), errors.Is(err, logread.ErrNoBatch), errors.Is(err, ErrClosing):
 		return Scanning() // the next request has a newer view, or another shard
 	case err != nil:
-		return ReadError(log.Check(err))
+		return ReadError(err)
 	}
 	return nil
 }

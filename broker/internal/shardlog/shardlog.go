@@ -3,7 +3,7 @@
 // Package shardlog is an open shard's log as its readers use it. A [Log] reads the files and
 // the object store, caches single batches, creates the jobs that read its history, and records the damage
 // that any read finds. A [Scan] visits a whole log in slices of time, on the goroutines of the requests
-// that need its result.
+// that need its result. Only a [Reader] waits for the store.
 package shardlog
 
 import (
@@ -104,11 +104,18 @@ func (l *Log) Job(class historypool.Class) *historypool.Job {
 // ReadChunk reads one chunk for an index, or returns [ErrClosing]. The caller must pass its error to
 // [Log.Check].
 func (l *Log) ReadChunk(seq, until uint64) ([]byte, error) {
+	if l.closing() {
+		return nil, ErrClosing
+	}
+	return l.Read(nil, seq, until, chunkBytes)
+}
+
+func (l *Log) closing() bool {
 	select {
 	case <-l.Quit:
-		return nil, ErrClosing
+		return true
 	default:
-		return l.Read(nil, seq, until, chunkBytes)
+		return false
 	}
 }
 

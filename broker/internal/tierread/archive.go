@@ -16,7 +16,7 @@ import (
 
 // Archive is the objects of one shard. It is safe for concurrent use.
 //
-// If a method needs bytes that are not cached, its error is a [Pending]. Any other error is a failure of
+// If a method needs bytes that are not cached, its error is a [pendingError]. Any other error is a failure of
 // the store or of the object, names the object, and may pass.
 type Archive struct {
 	Cache  *Cache
@@ -160,11 +160,11 @@ func (a *Archive) indexOf(row batch.TierRow) (*piece, error) {
 	return p, a.failure(row, p.err)
 }
 
-// ready touches p, and returns a [Pending] until its fetch has ended. The caller holds Cache.mu.
+// ready touches p, and returns a [pendingError] until its fetch has ended. The caller holds Cache.mu.
 func (a *Archive) ready(p *piece) error {
 	a.Cache.touch(p)
 	if p.state == queued || p.state == fetching {
-		return &Pending{name: p.object.name, fetched: p.fetched, quit: a.Quit}
+		return &pendingError{name: p.object.name, fetched: p.fetched, quit: a.Quit}
 	}
 	return nil
 }

@@ -2,8 +2,9 @@
 
 // Package tierread reads the segments of tiered logs from the store, through one [Cache] per broker.
 //
-// A read never waits for the store. If the cache lacks its bytes, it requests a fetch and returns
-// [Pending]. So neither a shard's turn nor the holder of a slot can be delayed by accident.
+// A read never waits for the store. If the cache lacks its bytes, it requests a fetch and fails.
+// So neither a shard's turn nor the holder of a slot can be delayed by accident. A goroutine that may block
+// reads through shardlog.Reader, which waits in [Await]. One that also serves live traffic uses a [Waiter].
 //
 // The cache holds pieces of objects: an index, a time index, or a range of whole batches. A piece is:
 //
@@ -49,7 +50,7 @@ type Config struct {
 	History *historypool.Pool // in which fetched batches are verified; may be nil
 	Clock   func() time.Time
 	Logger  *slog.Logger
-	// Inline makes a read fetch on its own goroutine, and never return [Pending]. A simulation needs that.
+	// Inline makes a read fetch on its own goroutine, so that nothing has to wait. A simulation needs that.
 	Inline bool
 }
 

@@ -16,32 +16,32 @@ import (
 // Patience is how long a reader waits for the store before its client is told to try again.
 const Patience = 10 * time.Second
 
-// Pending is the error of a read whose bytes are being fetched. The caller repeats the read after the
-// fetch, with [Await] or a [Waiter], or else reports it like any other failure of the store.
-type Pending struct { //nolint:errname // it describes a fetch, not a failure
+// pendingError is the error of a read whose bytes are being fetched. Only [Await] and [Waiter] recognize
+// it. To all other code it is a failure of the store, which a client retries.
+type pendingError struct {
 	name    tier.Name
 	fetched context.Context //nolint:containedctx // only a signal: ends with the fetch
 	quit    <-chan struct{} // closed when the shard ends
 }
 
-func (p *Pending) Error() string {
+func (p *pendingError) Error() string {
 	return fmt.Sprintf("object %s is still being fetched from the store", p.name)
 }
 
-// late returns the error for a reader that has stopped waiting. It does not match [Pending], so no outer
+// late returns the error for a reader that has stopped waiting. It is no [pendingError], so no outer
 // caller waits again.
-func (p *Pending) late() *code.Error {
+func (p *pendingError) late() *code.Error {
 	return code.New(code.Unavailable, "read object %s: the store has not delivered it in time", p.name).Retry(retryDelay)
 }
 
-// Await calls read until its error is no [Pending]. It waits for the store for at most [Patience] in all,
+// Await calls read until it needs no more fetches. It waits for the store for at most [Patience] in all,
 // and not beyond the end of ctx or of the shard. It ends job, which may be nil, before each wait. The
 // caller must hold nothing else that other readers need, except inside read.
 func Await[T any](ctx context.Context, job *historypool.Job, read func() (T, error)) (T, error) {
 	var expired <-chan time.Time
 	for {
 		result, err := read()
-		pending, ok := errors.AsType[*Pending](err)
+		pending, ok := errors.AsType[*pendingError](err)
 		if !ok {
 			return result, err
 		}
@@ -65,15 +65,15 @@ func Await[T any](ctx context.Context, job *historypool.Job, read func() (T, err
 // Waiter waits for a fetch on behalf of a goroutine that has other work. It is not safe for concurrent
 // use. The zero value waits for nothing, and a Waiter that is abandoned frees itself at its deadline.
 type Waiter struct {
-	pending *Pending
+	pending *pendingError
 	over    context.Context //nolint:containedctx // only a signal: ends with the fetch, or at the deadline
 	release context.CancelFunc
 }
 
-// Begin reports whether err is a [Pending]. If so, wake is called once the fetch has ended or patience
-// has passed. wake must not block.
+// Begin reports whether err is that of a read that needs a fetch. If so, wake is called once the fetch has
+// ended or patience has passed. wake must not block.
 func (w *Waiter) Begin(err error, patience time.Duration, wake func()) bool {
-	pending, ok := errors.AsType[*Pending](err)
+	pending, ok := errors.AsType[*pendingError](err)
 	if !ok {
 		return false
 	}

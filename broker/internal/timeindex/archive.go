@@ -5,19 +5,18 @@ package timeindex
 import (
 	"context"
 
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
 
-// Archive is implemented by a [Log] that may have segments in an object store. Both its Read and TimeIndex
-// may return a [tierread.Pending].
+// Archive is implemented by a [Log] that may have segments in an object store.
 type Archive interface {
 	// Rows lists the uploaded segments, oldest first. They include every segment that an earlier call of
 	// [Log.Segments] has left out for its upload.
 	Rows() []batch.TierRow
 	// TimeIndex returns what [Builder.Encode] has returned for a row.
-	TimeIndex(row batch.TierRow) ([]byte, error)
+	TimeIndex(ctx context.Context, job *historypool.Job, row batch.TierRow) ([]byte, error)
 }
 
 // infoOf returns the description of a row's segment that is in the header of its time index. It
@@ -53,7 +52,7 @@ func (s *search) archivedCandidates(firstFile uint64) []candidate {
 // batches instead.
 func (x *Index) archivedBlocks(ctx context.Context, row batch.TierRow) ([]block, error) {
 	defer x.job.End()
-	data, err := tierread.Await(ctx, x.job, func() ([]byte, error) { return x.log.(Archive).TimeIndex(row) })
+	data, err := x.log.(Archive).TimeIndex(ctx, x.job, row)
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,6 @@ import (
 
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/logread"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
@@ -33,7 +32,8 @@ type Log interface {
 	// Segments is [storage.Log.Segments].
 	Segments() []storage.SegmentInfo
 	// Read returns some batches with sequences in [seq, until), and errors like [storage.Log.Read].
-	Read(seq, until uint64) ([]byte, error)
+	// It frees the slot of job while it waits for an object store.
+	Read(ctx context.Context, job *historypool.Job, seq, until uint64) ([]byte, error)
 }
 
 // Index is the time index of one shard. It is safe for concurrent use; searches run one at a time.
@@ -131,7 +131,7 @@ func (x *Index) eachBatch(ctx context.Context, from, until uint64, f func(batch.
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		return tierread.Await(ctx, x.job, func() ([]byte, error) { return x.log.Read(seq, until) })
+		return x.log.Read(ctx, x.job, seq, until)
 	}
 	defer x.job.End()
 	it := logread.New(logread.Source{Read: read, Job: x.job}, from, until)

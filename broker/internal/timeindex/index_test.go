@@ -3,11 +3,13 @@
 package timeindex
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -69,7 +71,7 @@ func (l *fakeLog) Segments() (infos []storage.SegmentInfo) {
 	return infos
 }
 
-func (l *fakeLog) Read(seq, _ uint64) ([]byte, error) {
+func (l *fakeLog) Read(_ context.Context, _ *historypool.Job, seq, _ uint64) ([]byte, error) {
 	l.read += len(l.batches[seq])
 	return l.batches[seq], nil
 }
