@@ -405,7 +405,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 	if i >= 0 {
 		s := l.shards[i]
 		l.shards = slices.Delete(slices.Clone(l.shards), i, i+1)
-		g.detach(s, time.Now().Add(max(s.wait.Next(), err.RetryAfter)))
+		g.detach(s, time.Now().Add(s.pauseAfter(err)))
 		g.book.Down(s.id)
 		l.parted, s.damaged = true, err.Code == code.Quarantined
 		for corr, asked := range l.asked {

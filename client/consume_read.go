@@ -164,7 +164,7 @@ func (l *consumeLane) takeEnd(f *wire.ConsumeEnd) (over bool, _ error) {
 	}
 	err := code.New(code.Unavailable, "the broker ended the claims of shard %d", f.Shard)
 	if f.Code != 0 {
-		err = code.New(f.Code, "consume %s: %s", l.g.q.name, f.Message)
+		err = endedByBroker(f.Code, "consume "+l.g.q.name+": "+f.Message)
 	}
 	if f.Shard == wire.AllShards {
 		return false, err

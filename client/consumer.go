@@ -105,6 +105,8 @@ type consumeShard struct {
 	joined time.Time
 	// mayLackGroup is set for a shard that was added to the stream; see [Group.extend].
 	mayLackGroup bool
+
+	interruptedAt time.Time // of the latest [ErrInterrupted]
 }
 
 // Consume joins a group of the queue. A missing group is created with default settings, unless

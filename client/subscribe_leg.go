@@ -5,6 +5,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -185,6 +186,10 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 		s.report(1, Status{Err: e})
 		if end := s.settle(e); end != nil {
 			return end
+		}
+		retry.Cap = s.c.retryCap
+		if errors.Is(e, ErrInterrupted) { // a new leader ends the pause, so it may be long
+			retry.Cap = interruptedCap
 		}
 		if st.useful {
 			retry.Reset()

@@ -322,7 +322,7 @@ func (s *subscribeLeg) receiveNote(h wire.Header, body []byte) error {
 // receiveEnd processes the End frame for one shard or for all.
 func (s *subscribeLeg) receiveEnd(e *wire.End) error {
 	if e.Code != 0 {
-		err := code.New(e.Code, "subscription of %s: %s", s.name, e.Message)
+		err := endedByBroker(e.Code, "subscription of "+s.name+": "+e.Message)
 		for _, r := range e.Resume {
 			if e.Shard != wire.AllShards && r.Shard != e.Shard {
 				continue

@@ -99,7 +99,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 	s.log = shardlog.Log{
 		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: f.hot, Quit: s.tasks.Quit(), Clock: store.clock,
 		History: f.history, Tenant: l.Tenant, Damage: links.damage, View: &s.view,
-		Archive: tierread.Archive{Cache: f.archives, Log: ref.Log, Shard: ref.Shard, Tenant: l.Tenant, Quit: s.tasks.Quit()},
+		Archive: tierread.Archive{Cache: f.archives, Log: ref.Log, Shard: ref.Shard, Tenant: l.Tenant, Quit: s.tasks.Quit(), Lists: s.listsRow},
 	}
 	if links.lease != nil {
 		s.log.OnDamage = links.reportDamage

@@ -62,7 +62,6 @@ func (h *Host) newTierWriter() *tierwrite.Writer {
 func (h *Host) TierStats() (stats TierStats) {
 	shards := slices.DeleteFunc(h.Shards(), func(s *Shard) bool { return !s.View().Tiered() })
 	slices.SortFunc(shards, func(a, b *Shard) int { return compareRefs(a.Ref, b.Ref) })
-	damaged := h.shards.archives.Damaged()
 	for _, s := range shards {
 		v := s.View()
 		backlog := s.backlog(&v)
@@ -75,24 +74,12 @@ func (h *Host) TierStats() (stats TierStats) {
 		if err := s.uploads.Failure(); err != nil && stats.Failure == nil {
 			stats.Failure = fmt.Errorf("shard %d of %s: %w", s.Ref.Shard, s.uploads.Name, err)
 		}
-		for _, message := range append(s.uploads.Warnings(), damageWarnings(s.Ref, v.Manifest, damaged)...) {
+		for _, message := range append(s.uploads.Warnings(), s.log.Archive.Warnings(v.Manifest)...) {
 			stats.Warnings = append(stats.Warnings, TierWarning{Shard: s.Ref, Log: s.uploads.Name, Message: message})
 		}
 	}
 	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
 	return stats
-}
-
-// damageWarnings describes the damaged objects that a shard's manifest still lists.
-func damageWarnings(ref Ref, m *shard.Manifest, damaged []tier.Name) (warnings []string) {
-	for _, name := range damaged {
-		if row, ok := m.Row(name.From); ok && tier.NameOf(ref.Log, ref.Shard, row) == name {
-			warnings = append(warnings, fmt.Sprintf("object %s is damaged: restore it from a backup and read it again, "+
-				"or trim the log to offset %d", name, row.ToOffset))
-		}
-	}
-	slices.Sort(warnings)
-	return warnings
 }
 
 func (s *Shard) backlog(v *shard.View) tierwrite.Backlog {

@@ -5,6 +5,7 @@ package host
 import (
 	"margay.dev/broker/internal/meter"
 	"margay.dev/broker/internal/tierread"
+	"margay.dev/wire/batch"
 )
 
 // This file connects the readers of tiered logs to the broker's [tierread.Cache].
@@ -12,6 +13,12 @@ import (
 // tierCacheConfig returns the settings of the cache outside a simulation.
 func (h *Host) tierCacheConfig() tierread.Config {
 	return tierread.Config{Store: h.cfg.Tier.Store, Bytes: h.cfg.Tier.CacheBytes, History: h.History(), Clock: h.cfg.Clock, Logger: h.log}
+}
+
+// listsRow implements [tierread.Archive.Lists].
+func (s *Shard) listsRow(row batch.TierRow) bool {
+	listed, ok := s.View().Manifest.Row(row.FromSequence)
+	return ok && listed == row
 }
 
 func (h *Host) tierReadMetrics(on meter.Set) {

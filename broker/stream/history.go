@@ -117,10 +117,11 @@ func (s *Subscription) readFailed(p *part, err error) (busy bool, _ error) {
 	if errors.Is(err, storage.ErrDropped) {
 		return true, nil // retention passed us: the new start is in the view
 	}
-	if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) {
+	failure := host.ReadError(err)
+	if p.fetch.Begin(err, tierread.Patience, s.queue.Wake) || p.fetch.Delay(failure, s.queue.Wake) {
 		return false, nil
 	}
-	return false, p.failure(host.ReadError(err))
+	return false, p.failure(failure)
 }
 
 // failure returns the error that ends the subscription after a failed read. The shard's end explains more.

@@ -3,7 +3,6 @@
 package tierread
 
 import (
-	"errors"
 	"fmt"
 	"iter"
 	"sort"
@@ -24,6 +23,8 @@ type Archive struct {
 	Shard  uint32
 	Tenant string
 	Quit   <-chan struct{} // closed when the shard ends
+	// Lists reports whether the manifest still has a row.
+	Lists func(batch.TierRow) bool
 }
 
 // target selects a batch. It reports whether an index entry comes after that batch.
@@ -176,22 +177,6 @@ func (a *Archive) objectOf(row batch.TierRow) *object {
 		return o
 	}
 	return &object{name: name, layout: tier.Layout{Segment: row.SegmentBytes, Index: row.IndexBytes, TimeIndex: row.TimeIndexBytes}}
-}
-
-// failure adds the object's name to err, which may be nil.
-func (a *Archive) failure(row batch.TierRow, err error) error {
-	if err == nil {
-		return nil
-	}
-	// The cause is not wrapped. The errors of a directory store could pass for those of the log's own
-	// files, and a reader would then take the records for deleted, or the replica for damaged.
-	if errors.Is(err, tier.ErrNotFound) {
-		return fmt.Errorf("object %s is missing from the store: put it back, or trim the log to offset %d", tier.NameOf(a.Log, a.Shard, row), row.ToOffset)
-	}
-	if errors.Is(err, tier.ErrDamaged) {
-		return fmt.Errorf("object %s: %s: restore it from a backup, or trim the log to offset %d", tier.NameOf(a.Log, a.Shard, row), err.Error(), row.ToOffset)
-	}
-	return fmt.Errorf("object %s: %s", tier.NameOf(a.Log, a.Shard, row), err.Error())
 }
 
 // rangeAt returns the range that holds a target, or nil.

@@ -64,12 +64,14 @@ type Stats struct {
 }
 
 // Cache holds parts of objects, and fetches them. It is safe for concurrent use. It has goroutines only
-// while it fetches.
+// while it fetches, or watches an absent object.
 type Cache struct {
-	cfg     Config
-	closing context.Context //nolint:containedctx // ends the fetches, which outlive their callers
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	cfg      Config
+	closing  context.Context //nolint:containedctx // ends the fetches, which outlive their callers
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+	starting sync.Mutex // orders background and Close; may be taken while mu is held
+	absent   absences
 
 	mu            sync.Mutex
 	objects       map[tier.Name]*object
@@ -142,6 +144,7 @@ func (p *piece) memory() int64 { return p.size + pieceBytes }
 func New(cfg Config) *Cache {
 	cfg.Bytes = cmp.Or(cfg.Bytes, DefaultBytes)
 	c := &Cache{cfg: cfg, objects: map[tier.Name]*object{}}
+	c.absent.byName = map[tier.Name]*absence{}
 	c.closing, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -149,13 +152,24 @@ func New(cfg Config) *Cache {
 // Close ends all fetches, and waits for them. Later fetches fail.
 func (c *Cache) Close() {
 	c.mu.Lock()
+	c.starting.Lock()
 	c.cancel()
+	c.starting.Unlock()
 	c.dispatch()
 	if c.recheck != nil {
 		c.recheck.Stop()
 	}
 	c.mu.Unlock()
 	c.running.Wait()
+}
+
+// background runs f on a goroutine for which Close waits. It does nothing after Close, or in a simulation.
+func (c *Cache) background(f func()) {
+	c.starting.Lock()
+	defer c.starting.Unlock()
+	if c.closing.Err() == nil && !c.cfg.Inline {
+		c.running.Go(f)
+	}
 }
 
 // Stats returns the cache's current figures.

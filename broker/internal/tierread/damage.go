@@ -3,16 +3,85 @@
 package tierread
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
+	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
 )
 
-// This file remembers the damaged objects that readers have met, so that the status can name them.
+// This file describes the failures that readers meet, and remembers the damaged objects for the status.
 
-// maxDamaged bounds that memory. Further objects are named only in errors and in the log.
+// storeError is a failure of the store or of an object. It does not wrap its cause. The errors of a
+// directory store could pass for those of the log's own files, and a reader would then take the records for
+// deleted, or the replica for damaged.
+type storeError struct {
+	text   string
+	inline bool // see [Config.Inline]
+}
+
+func (e *storeError) Error() string { return e.text }
+
+// failure converts the error of a read, which may be nil, and records an object that is absent.
+func (a *Archive) failure(row batch.TierRow, err error) error {
+	if err == nil {
+		return nil
+	}
+	text := a.describe(row, err)
+	if isAbsent(err) {
+		a.noteAbsent(row, text)
+	}
+	return &storeError{text: text, inline: a.Cache.cfg.Inline}
+}
+
+// Report handles the error of a read that has bypassed the cache, like that of any other. It returns the
+// error for the reader, and whether that will last until an operator acts.
+func (a *Archive) Report(ctx context.Context, row batch.TierRow, err error) (lasting bool, _ error) {
+	err = a.Cache.confirmMissing(ctx, err)
+	return isAbsent(err) || errors.Is(err, tier.ErrDamaged), a.failure(row, err)
+}
+
+func (a *Archive) describe(row batch.TierRow, err error) string {
+	name := tier.NameOf(a.Log, a.Shard, row)
+	switch {
+	case errors.Is(err, tier.ErrNotFound):
+		return fmt.Sprintf("object %s is missing from the store: put it back, or %s", name, remedy(row))
+	case errors.Is(err, tier.ErrDamaged):
+		return fmt.Sprintf("object %s: %v: restore it from a backup and read it again, or %s", name, err, remedy(row))
+	default:
+		return fmt.Sprintf("the store has not delivered object %s: %v", name, err)
+	}
+}
+
+// remedy is the advice for an object that cannot be put back.
+func remedy(row batch.TierRow) string { return fmt.Sprint("trim the log to offset ", row.ToOffset) }
+
+// Warnings describes the objects of a manifest that readers have found absent or damaged.
+func (a *Archive) Warnings(m *shard.Manifest) (warnings []string) {
+	listed := func(name tier.Name) (batch.TierRow, bool) {
+		row, ok := m.Row(name.From)
+		return row, ok && tier.NameOf(a.Log, a.Shard, row) == name
+	}
+	for _, name := range a.Cache.Damaged() {
+		if row, ok := listed(name); ok {
+			warnings = append(warnings, fmt.Sprintf("object %s is damaged: restore it from a backup and read it again, or %s", name, remedy(row)))
+		}
+	}
+	for name, x := range a.Cache.absent.all() {
+		if _, ok := listed(name); ok {
+			warnings = append(warnings, x.warning)
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
+}
+
+// maxDamaged bounds the damaged objects that are remembered, and the absent ones. Further objects are named
+// only in errors and in the log.
 const maxDamaged = 1024
 
 // noteDamage records the result of a fetch. The caller holds mu.

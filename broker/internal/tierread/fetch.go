@@ -105,14 +105,8 @@ func (c *Cache) start(p *piece) {
 func (c *Cache) fetch(ctx context.Context, p *piece, entries []segment.Entry) content {
 	o := p.object
 	data, err := tier.GetExact(ctx, c.cfg.Store, o.name.String(), p.position, p.size)
-	if errors.Is(err, tier.ErrNotFound) {
-		// An unmounted volume or an old copy lacks objects. The advice to trim would then delete intact records.
-		if unusable := checkClaim(ctx, c.cfg.Store); unusable != nil {
-			err = fmt.Errorf("the store is not usable, so check its mount and tier.url: %s", unusable.Error())
-		}
-	}
 	if err != nil {
-		return content{entries: entries, err: err}
+		return content{entries: entries, err: c.confirmMissing(ctx, err)}
 	}
 	job := c.cfg.History.Blocking(p.tenant, historypool.Reading, ctx.Done())
 	defer job.End()
@@ -125,6 +119,18 @@ func (c *Cache) fetch(ctx context.Context, p *piece, entries []segment.Entry) co
 	default: // the time index's reader verifies it
 		return content{data: data}
 	}
+}
+
+// confirmMissing returns err, unless that reports a missing object and the whole store is not usable. An
+// unmounted volume or an old copy lacks objects. The advice to give them up would then lose intact records.
+func (c *Cache) confirmMissing(ctx context.Context, err error) error {
+	if !errors.Is(err, tier.ErrNotFound) {
+		return err
+	}
+	if unusable := checkClaim(ctx, c.cfg.Store); unusable != nil {
+		return fmt.Errorf("the store is not usable, so check its mount and tier.url: %s", unusable.Error())
+	}
+	return err
 }
 
 // checkClaim returns an error unless some cluster has claimed the store under its URL. Reading needs no
@@ -149,6 +155,7 @@ func (c *Cache) complete(p *piece, result content) {
 	p.finish()
 	c.noteDamage(p)
 	if result.err == nil {
+		c.absent.remove(p.object.name)
 		c.stats.FetchedBytes += uint64(p.size)
 		return
 	}

@@ -16,6 +16,9 @@ import (
 // Patience is how long a reader waits for the store before its client is told to try again.
 const Patience = 10 * time.Second
 
+// failurePause is the least time between a failed read of the store and the end of its subscription.
+const failurePause = 2 * time.Second
+
 // pendingError is the error of a read whose bytes are being fetched. Only [Await] and [Waiter] recognize
 // it. To all other code it is a failure of the store, which a client retries.
 type pendingError struct {
@@ -65,7 +68,8 @@ func Await[T any](ctx context.Context, job *historypool.Job, read func() (T, err
 // Waiter waits for a fetch on behalf of a goroutine that has other work. It is not safe for concurrent
 // use. The zero value waits for nothing, and a Waiter that is abandoned frees itself at its deadline.
 type Waiter struct {
-	pending *pendingError
+	pending *pendingError   // nil unless it waits for a fetch
+	failure *code.Error     // nil unless it delays a failure
 	over    context.Context //nolint:containedctx // only a signal: ends with the fetch, or at the deadline
 	release context.CancelFunc
 }
@@ -83,11 +87,24 @@ func (w *Waiter) Begin(err error, patience time.Duration, wake func()) bool {
 	return true
 }
 
+// Delay reports whether err is a failure of the store. If so, wake is called after a pause, and
+// [Waiter.Waiting] then returns the failure. Clients subscribe again at once if any shard has made progress,
+// so the pause is what bounds their rate. The subscription's other shards are served meanwhile.
+func (w *Waiter) Delay(err *code.Error, wake func()) bool {
+	if failed, ok := errors.AsType[*storeError](err); !ok || failed.inline {
+		return false
+	}
+	w.failure = err
+	w.over, w.release = context.WithTimeout(context.Background(), failurePause)
+	context.AfterFunc(w.over, wake)
+	return true
+}
+
 // Waiting reports whether the read cannot be repeated yet. If the wait has ended at its deadline, it
 // returns the error for the client, once.
 func (w *Waiter) Waiting() (bool, *code.Error) {
-	pending := w.pending
-	if pending == nil {
+	pending, failure := w.pending, w.failure
+	if w.over == nil {
 		return false, nil
 	}
 	if w.over.Err() == nil {
@@ -95,8 +112,8 @@ func (w *Waiter) Waiting() (bool, *code.Error) {
 	}
 	w.release()
 	*w = Waiter{}
-	if pending.fetched.Err() == nil {
+	if pending != nil && pending.fetched.Err() == nil {
 		return false, pending.late()
 	}
-	return false, nil
+	return false, failure
 }

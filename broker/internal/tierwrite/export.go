@@ -40,7 +40,7 @@ func (s *Shard) Export(ctx context.Context, row batch.TierRow, sizeOnly bool, em
 	for at := int64(0); at < row.Size(); at += exportRange {
 		data, err := getPatiently(ctx, store, name, at, min(row.Size()-at, exportRange))
 		if err != nil {
-			return code.New(code.Unavailable, "%w", err)
+			return s.exportError(ctx, row, err)
 		}
 		hash.Write(data)
 		for ; len(data) > 0; data = data[min(len(data), exportPiece):] {
@@ -50,9 +50,26 @@ func (s *Shard) Export(ctx context.Context, row batch.TierRow, sizeOnly bool, em
 		}
 	}
 	if tier.HashOf(tier.MD5(hash.Sum(nil))) != row.Hash {
-		return code.New(code.Unavailable, "read %s from %s: %w", name, store, tier.ErrDamaged)
+		return s.exportError(ctx, row, tier.ErrDamaged)
 	}
 	return nil
+}
+
+// exportError returns the error for an object that cannot be read. It is fatal if copying the shard again
+// would end at the same object.
+func (s *Shard) exportError(ctx context.Context, row batch.TierRow, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, exportPatience)
+	defer cancel()
+	lasting, err := s.Log.Archive.Report(ctx, row, cause)
+	failure := code.New(code.Unavailable, "%w", err)
+	switch {
+	case !lasting:
+	case s.Tasks.Closing(): // the next leader may have deleted the object
+	case !s.Log.Archive.Lists(row): // the next attempt does not need it
+	default:
+		return failure.WithClass(code.ClassFatal)
+	}
+	return failure
 }
 
 // getPatiently retries a range, because a failure makes the backup copy the whole shard again.
@@ -61,7 +78,7 @@ func getPatiently(ctx context.Context, store tier.Store, name string, at, length
 	defer cancel()
 	for backoff := firstBackoff; ; backoff *= 2 {
 		data, err := tier.GetExact(ctx, store, name, at, length)
-		if err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) || !wait.Sleep(ctx, backoff) {
+		if err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) || errors.Is(err, tier.ErrArchived) || !wait.Sleep(ctx, backoff) {
 			return data, err
 		}
 	}

@@ -84,9 +84,9 @@ func TestBackupOfTieredStream(t *testing.T) {
 	objects, _ := filepath.Glob(filepath.Join(oldStore, "*", "0", "*"))
 	first, aside := objects[0], filepath.Join(t.TempDir(), "object")
 	ok(nil, flipBit(first))
-	expect(4, filepath.Base(first), "backup", t.TempDir(), "--wait=1ms")
+	expect(4, filepath.Base(first), "backup", t.TempDir(), "--wait=1h")
 	ok(nil, os.Rename(first, aside))
-	expect(4, filepath.Base(first), "backup", t.TempDir(), "--wait=1ms")
+	expect(4, filepath.Base(first), "backup", t.TempDir(), "--wait=1h")
 	old.Stop()
 
 	// restored restores a node, checks its records, and has it upload more.

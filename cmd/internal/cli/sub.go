@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -201,14 +202,23 @@ func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]cl
 	return options, nil
 }
 
+// interruptedEvery is the least time between two warnings that a broker cannot deliver.
+const interruptedEvery = 30 * time.Second
+
 // tellStatus reports connection changes on standard error, once per loss rather than per retry.
 func (a *app) tellStatus(log, goingOn string) func(client.Status) {
 	var lost atomic.Bool
+	var warnedAt atomic.Pointer[time.Time]
 	return func(s client.Status) {
 		switch {
 		case s.Connected && !lost.Swap(false): // for the first time
 		case s.Connected:
 			a.Warn("%s: reconnected, resuming%s", log, goingOn)
+		case errors.Is(s.Err, client.ErrInterrupted): // every retry connects, and is interrupted again
+			if last := warnedAt.Load(); last == nil || time.Since(*last) >= interruptedEvery {
+				warnedAt.Store(new(time.Now()))
+				a.Warn("%s: waiting and retrying (%s)", log, client.AsError(s.Err).Message)
+			}
 		case s.Attempt == 0:
 			lost.Store(true)
 			why := ""

@@ -82,6 +82,8 @@ func temporary(err error) bool {
 	switch e.Code {
 	case code.PermissionDenied, code.Unauthenticated, code.Unsupported, code.BadRequest, code.Quarantined:
 		return false
+	case code.Unavailable:
+		return e.Class != code.ClassFatal // such as an object that is missing from the store
 	default:
 		return true
 	}
