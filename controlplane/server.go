@@ -140,6 +140,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	cluster.WithdrawAnnounced(ctx)
 	s.brokers, s.logs.Grow = cluster, cluster.Grow
 	cluster.LocalTier, s.logs.CheckTier = s.cfg.Tier, cluster.CheckTier
+	s.logs.NeedFormat = cluster.NeedFormat
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,

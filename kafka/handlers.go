@@ -86,7 +86,7 @@ func (c *conn) newHandlers() handlers {
 	s := c.srv
 	var h handlers
 	h.producer = s.produce.NewProducer(c.user, c.drain, c.openRelay)
-	h.fetcher = s.fetch.NewFetcher(c.user)
+	h.fetcher = s.fetch.NewFetcher(c.user, func() bool { return len(c.queue) > 0 })
 	h.admin = s.admin.NewHandler(c.user, h.fetcher.Learn)
 
 	h.metadata = &metadata.Handler{User: c.user, Catalog: s.catalog, Cluster: s.cfg.Cluster, Report: s.report}

@@ -9,7 +9,6 @@ func kafkaTransactionRules() []mutation {
 		slots, start            = "broker/shard/slots.go", "broker/shard/start.go"
 		coordinator, groupSlots = "kafka/internal/txn/txn.go", "kafka/internal/txn/group_slots.go"
 		readers, system         = "kafka/internal/txn/readers.go", "cluster/tests/kafka"
-		openSlots               = "kafka/internal/txnservice/open_slots.go"
 	)
 	explorer := byLong("kafka/internal/explore", "TestEveryFaultAtEveryStep")
 	partitionDown := by(system, "TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder")
@@ -52,7 +51,7 @@ func kafkaTransactionRules() []mutation {
 		},
 		{
 			name: "kafka-transaction-assigns-despite-pending-offsets",
-			why:  "A new owner would restore its store without its predecessor's committed records.",
+			why:  "During an upgrade, a new owner would restore its store without its predecessor's committed records.",
 			file: groupSlots, old: "return s != nil && s.Change == c", new: "return s != nil && false",
 			caught: explorer,
 		},
@@ -88,15 +87,15 @@ func kafkaTransactionRules() []mutation {
 		},
 		{
 			name: "kafka-transaction-end-offset-ignores-pending-offsets",
-			why:  "A new owner would restore its store without its predecessor's committed records.",
-			file: readers, old: "case s.HasGroup:", new: "case false:",
+			why:  "During an upgrade, a new owner would restore its store without its predecessor's committed records.",
+			file: readers, old: " || w == ForGroups && s.HasGroup", new: "",
 			caught: explorer,
 		},
 		{
 			name: "kafka-transaction-end-offset-ignores-decided-commits",
 			why:  "An end offset would miss a commit that has been reported.",
-			file: readers, old: "case s.Commits():", new: "case s.Commits():\n\t\treturn NoWait\n\tcase false:",
-			caught: explorer,
+			file: readers, old: "case s.Commits():", new: "case false:",
+			caught: by("kafka/internal/txn", "TestEndOffsetWaitsOnlyForWhatItsRuleIncludes"),
 		},
 		{
 			name: "kafka-transaction-commit-overtakes-an-earlier-one",
@@ -105,46 +104,22 @@ func kafkaTransactionRules() []mutation {
 			caught: partitionDown,
 		},
 		{
-			name: "kafka-transaction-end-offset-blocks-a-rebalance",
-			why:  "The transactions of healthy Kafka Streams members would time out.",
-			file: openSlots, old: "case err != nil || !reply.Settled:", new: "case err != nil && !reply.Settled:",
-			caught: by(system, "TestEndOffsetDoesNotWaitForARebalancingStreamsApplication"),
+			name: "kafka-transaction-open-one-blocks-end-offsets",
+			why:  "A consumer that starts at the end would skip what others write meanwhile.",
+			file: "kafka/internal/fetch/offsets_end.go", old: "return txn.ForCommits", new: "return txn.ForAll",
+			caught: by(system, "TestConsumerThatStartsAtTheEndDuringATransactionSkipsNothing"),
 		},
 		{
-			name: "kafka-transaction-idle-sink-blocks-end-offsets",
-			why:  "No consumer could start at the end of a compacted topic.",
-			file: readers, old: "case s.Committer == Member, s.HadGroup:", new: "case true:",
-			caught: by(system, "TestEndOffsetDoesNotWaitForALongTransactionOfASink"),
-		},
-		{
-			name: "kafka-transaction-end-offset-passes-a-paused-processor",
-			why:  "Its successor would resume after input whose state it lacks.",
-			file: readers, old: "case s.Committer == Member, s.HadGroup:", new: "case false:",
-			caught: by(system, "TestEndOffsetOfStateWaitsForThePredecessor"),
-		},
-		{
-			name: "kafka-transaction-passed-commits-offsets-by-hand",
-			why:  "A successor that assigns by hand would resume after input whose state it lacks.",
-			file: "kafka/internal/txn/pass.go", old: "if c.record.Transaction.Passed && !ofStreams {", new: "if false && !ofStreams {",
-			caught: by(system, "TestPassedTransactionCommitsNoOffsets"),
-		},
-		{
-			name: "kafka-transaction-passed-member-commits-offsets",
-			why:  "Its generation does not change when a successor assigns by hand.",
-			file: "kafka/internal/txn/pass.go", old: "committer == Member && call.Participant.Group == StreamsGroup(name)", new: "committer == Member",
-			caught: by(system, "TestPassedTransactionCommitsNoOffsets"),
+			name: "kafka-transaction-assignment-ignores-pending-offsets",
+			why:  "A new owner would restore its store without its predecessor's committed records.",
+			file: "kafka/internal/coordinator/transactions.go", old: "return a.transactions.bytes > 0", new: "return false",
+			caught: by("kafka/internal/coordinator", "TestAssignmentWaitsForAnExpelledMembersPendingOffsets"),
 		},
 		{
 			name: "kafka-transaction-forgotten-records-join-the-next",
 			why:  "aiokafka would commit the records that it has aborted.",
 			file: "kafka/internal/txn/txn.go", old: "if r.Forgot {", new: "if false {",
-			caught: by(system, "TestRefusedTransactionIsAbortedOnlyIfItsClientForgetsIt"),
-		},
-		{
-			name: "kafka-transaction-monitor-fails-each-new-id",
-			why:  "A processor that takes a new id after a failure would never commit while a monitor polls.",
-			file: openSlots, old: "standing.Committer = earlier.Committer", new: "_ = earlier",
-			caught: by(system, "TestPassedTransactionCommitsNoOffsets"),
+			caught: by("kafka/internal/txn", "TestRefusedTransactionIsAbortedOnlyIfItsClientForgetsIt"),
 		},
 		{
 			name: "kafka-transaction-put-overtakes-a-reported-commit",

@@ -32,6 +32,9 @@ type Service struct {
 	Grow func(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error)
 	// CheckTier returns why no log can become tiered now, or nil. If it is nil, tiering is refused.
 	CheckTier func(context.Context) error
+	// NeedFormat permanently raises the format version for an action, or returns why it cannot. If it is nil,
+	// the settings that need a rise are refused.
+	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 }
 
 // Create creates a log or returns an identical one. If the name is taken otherwise, it returns
@@ -59,6 +62,9 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 		if err := s.AdmitTiered(ctx, catalog.NameOf(&want)); err != nil {
 			return control.Log{}, false, err
 		}
+	}
+	if err := s.raiseForCreate(ctx, &want); err != nil {
+		return control.Log{}, false, Coded(err)
 	}
 	want.OneCopy = oneCopy
 	want.ID, want.CreatedAt = batch.NewLogID(), s.Wall().UTC()
@@ -137,6 +143,11 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			err = s.AdmitTiered(ctx, n)
 		}
 		if err != nil {
+			return control.Log{}, Coded(err)
+		}
+	}
+	if patch.KafkaConfigs != nil {
+		if err := s.raiseForUpdate(ctx, n, version, change); err != nil {
 			return control.Log{}, Coded(err)
 		}
 	}

@@ -2,7 +2,10 @@
 
 package control
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // KafkaProducer is what one shard knows about an idempotent or transactional Kafka producer.
 type KafkaProducer struct {
@@ -27,4 +30,13 @@ type KafkaProducer struct {
 	LastStaged uint64
 	// Quiet is the time since that batch. It is very long if an earlier leader has staged it.
 	Quiet time.Duration
+}
+
+// KafkaAwaitOpen is the topic config that makes end offsets with read_uncommitted wait for every open
+// transaction. It is "true" or "false". "true" needs [FormatRecovery].
+const KafkaAwaitOpen = "margay.await.open.transactions"
+
+// AwaitsOpenTransactions reports whether [KafkaAwaitOpen] is true.
+func (l *Log) AwaitsOpenTransactions() bool {
+	return strings.EqualFold(l.kafkaConfig(KafkaAwaitOpen), "true")
 }

@@ -200,20 +200,25 @@ func TestClientsTransformExactlyOnce(t *testing.T) {
 	s.group("first").offsets() // creates the coordinators' shards
 	for name, run := range loops(t) {
 		t.Run(name, func(t *testing.T) {
-			p, relay := s.newPipeline(t, name), startProxy(t, s.seeds)
-			before := p.generations()
-			p.start(run, relay.seeds)
-			p.advance(18)
-			p.finish()
-			p.logTimes()
-			if p.generations() != before {
-				t.Skip("the output is exact, but a stall of the machine has moved a leader, which may disturb clients")
+			const attempts = 5
+			for attempt := range attempts {
+				p, relay := s.newPipeline(t, fmt.Sprint(name, "-", attempt)), startProxy(t, s.seeds)
+				before := p.generations()
+				p.start(run, relay.seeds)
+				p.advance(18)
+				p.finish()
+				p.logTimes()
+				if p.generations() != before { // a stall of the machine has moved a leader, which may disturb clients
+					continue
+				}
+				transactions, errors := p.counts()
+				relay.expectUndisturbed(transactions)
+				if errors > 0 {
+					t.Errorf("the application saw %d errors", errors)
+				}
+				return
 			}
-			transactions, errors := p.counts()
-			relay.expectUndisturbed(transactions)
-			if errors > 0 {
-				t.Errorf("the application saw %d errors", errors)
-			}
+			t.Errorf("a leader has moved in each of %d attempts", attempts)
 		})
 	}
 }

@@ -4,15 +4,19 @@ package kafka
 
 import (
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/IBM/sarama"
+	kafkago "github.com/segmentio/kafka-go"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
-	"margay.dev/wire/await"
+	"margay.dev/node"
+	"margay.dev/wire/control"
 )
 
 // The isolation levels.
@@ -105,219 +109,168 @@ func TestEndOffsetIncludesACommitThatAnotherTopicShows(t *testing.T) {
 	}
 }
 
-// A successor restores its state up to the end offset, and then fetches its group's offsets.
-func TestEndOffsetOfStateWaitsForThePredecessor(t *testing.T) {
-	t.Parallel()
+// startProcessor creates the topics "in" and "out". The producer has committed one record to "out" with a
+// group member's offset, and has another in an open transaction.
+func startProcessor(t *testing.T) (*server, *rawProducer, *groupClient) {
+	t.Helper()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("in", 1)
-	for _, c := range []struct {
-		topic, policy string
-		earlier       bool // the id has committed offsets before
-		offsets       bool
-		finish        func(*rawProducer)
-		want          int64
-	}{
-		{"with-offsets", "delete", false, true, (*rawProducer).commit, 1},
-		{"aborted", "compact", false, true, (*rawProducer).abort, 0},
-		{"paused-processor", "compact", true, false, func(p *rawProducer) {
-			time.Sleep(6 * time.Second) // longer than the wait for a producer that is no processor
-			p.commit()
-		}, 1},
-	} {
-		s.createTopic(c.topic, 1, "cleanup.policy", c.policy)
-		p, reader, member := s.rawProducer(c.topic), s.dial(), s.group(c.topic)
-		member.join("in")
-		if c.earlier {
-			expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 0), nil)
-			p.commit()
-		}
-		p.writeKey(c.topic)
-		if c.offsets {
-			expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 1), nil)
-		}
-		if got := reader.endOf(c.topic, committedOnly); got != 0 {
-			t.Errorf("%s: the stable offset is %d", c.topic, got)
-		}
-		r := endRequest(c.topic, uncommitted)
-		reader.send(7, r)
-		time.Sleep(100 * time.Millisecond) // lets a broker that does not wait respond
-		c.finish(p)
-		if got := reader.awaitEnd(r); got != c.want {
-			t.Errorf("%s: the end offset is %d, want %d", c.topic, got, c.want)
-		}
+	s.createTopic("out", 1)
+	p, member := s.rawProducer("processor"), s.group("g")
+	member.join("in")
+	p.write("out", "committed")
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 1), nil)
+	p.commit()
+	p.write("out", "open")
+	return s, p, member
+}
+
+// listedHook notes that a client has received a response to ListOffsets.
+type listedHook struct{ atomic.Bool }
+
+func (h *listedHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+	if key == kmsg.ListOffsets.Int16() && err == nil {
+		h.Store(true)
 	}
 }
 
-// The first transaction of a processor looks like a sink's, so an end offset passes it. A successor that
-// assigns its partitions by hand may then have restored its state without those records.
-func TestPassedTransactionCommitsNoOffsets(t *testing.T) {
+func TestConsumerThatStartsAtTheEndDuringATransactionSkipsNothing(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"by-hand", "member"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			s := startNode(t, local.KafkaDev)
-			for _, topic := range []string{"in", "state"} {
-				s.createTopic(topic, 1)
-			}
-			p, g := s.rawProducer("first"), s.group("g")
-			if kind == "member" {
-				g.join("in")
-			}
-			p.write("state", "v")
-			if got := s.dial().endOf("state", uncommitted); got != 0 {
-				t.Fatalf("the state ends at %d", got)
-			}
-			expectCode(t, "the first offsets", p.tryGroup(g.name), kerr.GroupAuthorizationFailed)
-			p.abort()
-
-			// End offsets now wait for the processor, even if it returns with another id.
-			again := []*rawProducer{p, s.rawProducer("second")}
-			for _, p := range again {
-				p.write("state", "v")
-			}
-			time.Sleep(5 * time.Second) // the wait for a producer that is no processor
-			reader, r := s.dial(), endRequest("state", uncommitted)
-			reader.send(7, r)
-			time.Sleep(500 * time.Millisecond) // lets a broker that does not wait respond
-			for _, p := range again {
-				expectCode(t, "the next offsets of "+p.name, p.sendOffset(g, "in", 1), nil)
-				p.commit()
-			}
-			if got := reader.awaitEnd(r); got != 2 {
-				t.Errorf("the state ends at %d, want 2", got)
-			}
-		})
-	}
-}
-
-// aiokafka, which uses version 0, sends no abort after a group has refused it. kafkajs may continue instead.
-func TestRefusedTransactionIsAbortedOnlyIfItsClientForgetsIt(t *testing.T) {
-	t.Parallel()
-	s := startNode(t, local.KafkaDev)
-	for _, c := range []struct {
-		topic   string
-		version int16
-		want    int64
-	}{{"forgets", 0, 1}, {"continues", 1, 2}} {
-		s.createTopic(c.topic, 1)
-		p, g := s.rawProducer(c.topic), s.group(c.topic)
-		p.write(c.topic, "refused")
-		s.dial().endOf(c.topic, uncommitted)
-		expectCode(t, "a group without members", p.tryGroup(g.name), kerr.GroupAuthorizationFailed)
-		expectCode(t, "AddPartitionsToTxn", p.addInVersion(c.version, c.topic), nil)
-		p.write(c.topic, "next")
-		if c.version == 0 {
-			expectCode(t, "the next offsets", p.sendOffset(g, c.topic, 1), nil)
-		}
-		p.commit()
-		if got := s.dial().endOf(c.topic, uncommitted); got != c.want {
-			t.Errorf("%s: %d records are committed, want %d", c.topic, got, c.want)
+	s, p, _ := startProcessor(t)
+	var listed listedHook
+	consumer := s.franz(kgo.ConsumeTopics("out"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.WithHooks(&listed))
+	eventually(t, "the consumer has asked for the end", listed.Load)
+	other := s.dial()
+	write := func(records int) {
+		for range records {
+			expectCode(t, "Produce", other.produce("out", batchOf(noProducer, "plain")).ErrorCode, nil)
 		}
 	}
-}
-
-func TestEndOffsetDoesNotWaitForALongTransactionOfASink(t *testing.T) {
-	t.Parallel()
-	s := startNode(t, local.KafkaDev)
-	s.createTopic("events", 1)
-	s.createTopic("table", 1, "cleanup.policy", "compact")
-	reader := s.dial()
-	s.rawProducer("idle").write("events", "open")
-	expectOffset(t, "another producer", reader.produce("events", batchOf(noProducer, "plain")), 0)
-	if got := reader.endOf("events", uncommitted); got != 1 {
-		t.Errorf("the topic ends at %d", got)
-	}
-
-	s.rawProducer("idle in the table").writeKey("table")
-	r := endRequest("table", uncommitted)
-	reader.send(7, r)
-	expectCode(t, "an idle transaction", reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode, nil)
-	if t.Failed() { // the next end offset would be asked for forever
-		return
-	}
-
-	busy, member := s.rawProducer("busy"), s.group("g")
-	member.join("events")
-	expectCode(t, "TxnOffsetCommit", busy.sendOffset(member, "events", 0), nil) // makes it a processor
-	busy.commit()
-	busy.writeKey("table")
-	listed := make(chan struct{})
-	var writing sync.WaitGroup
-	stop := sync.OnceFunc(func() {
-		close(listed)
-		writing.Wait()
+	write(20)
+	p.abort()
+	eventually(t, "the consumer has a position", func() bool {
+		write(10)
+		return consumer.BufferedFetchRecords() > 0
 	})
-	defer stop()
-	writing.Go(func() {
-		for {
-			select {
-			case <-listed:
-				return
-			case <-time.After(10 * time.Millisecond):
-				busy.writeKey("table")
-			}
-		}
-	})
-	if got := reader.endOf("table", uncommitted); got != 0 {
-		t.Errorf("the compacted topic ends at %d", got)
+	if first := poll(t, consumer, 1)[0].Offset; first != 1 {
+		t.Errorf("the consumer has skipped %d records", first-1)
 	}
-	stop()
-	expectCode(t, "the busy transaction's offsets", busy.sendOffset(member, "events", 1), nil)
 }
 
-// A consumer that starts at the latest offset must get what others write while its request waits.
-func TestEndOffsetThatPassesATransactionIsFromBeforeTheWait(t *testing.T) {
+// Both libraries ask for the end offset with read_uncommitted, wherever they start.
+func TestDeadMembersTransactionStopsNoReader(t *testing.T) {
+	t.Parallel()
+	s, p, member := startProcessor(t)
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 2), nil)
+	must(t, p.Close())
+
+	consumer, err := sarama.NewConsumer(s.seeds, s.saramaConfig())
+	must(t, err)
+	defer consumer.Close()
+	partition, err := consumer.ConsumePartition("out", 0, sarama.OffsetOldest)
+	must(t, err)
+	defer partition.Close()
+	select {
+	case <-partition.Messages():
+	case <-within(t).Done():
+		t.Error("sarama reads nothing")
+	}
+
+	reader := kafkago.NewReader(kafkago.ReaderConfig{Brokers: s.seeds, Topic: "out", MaxWait: time.Second})
+	defer reader.Close()
+	_, err = reader.ReadMessage(within(t))
+	must(t, err)
+}
+
+func TestEndOffsetLeavesAFirstTransactionAlone(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
-	busy, member, reader, writer := s.rawProducer("busy"), s.group("g"), s.dial(), s.dial()
-	member.join("t")
-	expectCode(t, "TxnOffsetCommit", busy.sendOffset(member, "t", 0), nil) // makes it a processor
-	busy.commit()
-	busy.write("t", "open")
-	// Nothing shows when the request has arrived, so one attempt of several must succeed.
-	await.True(t, "an end offset from before a write", func() bool {
-		before := reader.endOf("t", committedOnly)
-		r := endRequest("t", uncommitted)
-		reader.send(7, r)
-		time.Sleep(200 * time.Millisecond)
-		expectOffset(t, "another producer", writer.produce("t", batchOf(noProducer, "plain")), before)
-		busy.write("t", "ends the wait")
-		p := reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
-		return p.ErrorCode == 0 && p.Offset == before
+	p := s.rawProducer("first")
+	p.write("t", "v")
+	if got := s.dial().endOf("t", uncommitted); got != 0 {
+		t.Errorf("the topic ends at %d", got)
+	}
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(s.group("g"), "t", 1), nil)
+	p.commit()
+	s.expectRecords("t", "v")
+}
+
+// endBeforeFetch asks for the end offset of "out", and fetches "in" without waiting for the response. It
+// returns the end offset's error code once the fetch is served.
+func (c *socket) endBeforeFetch() int16 {
+	c.tb.Helper()
+	end, fetch := endRequest("out", uncommitted), fetchRequest("in", 0, 0)
+	c.send(7, end)
+	c.send(11, fetch)
+	code := c.receive(end).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode
+	expectCode(c.tb, "Fetch", c.receive(fetch).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode, nil)
+	return code
+}
+
+func TestEndOffsetDoesNotHoldUpAFetch(t *testing.T) {
+	t.Parallel()
+	s, _, _ := startProcessor(t)
+	c := s.dial()
+	// A stall of the machine can spoil an attempt.
+	eventually(t, "the end offset does not wait", func() bool { return c.endBeforeFetch() == 0 })
+
+	expectCode(t, "set the config", c.edit("out", kmsg.IncrementalAlterConfigOpSet, awaitOpen), nil)
+	eventually(t, "a waiting end offset yields before its limit", func() bool {
+		began := time.Now()
+		expectCode(t, "ListOffsets", c.endBeforeFetch(), kerr.OffsetNotAvailable)
+		return time.Since(began) < 8*time.Second
 	})
 }
 
-// The leader of a Kafka Streams group asks for end offsets before it assigns tasks. Until then, no member
-// commits.
-func TestEndOffsetDoesNotWaitForARebalancingStreamsApplication(t *testing.T) {
+const awaitOpen = control.KafkaAwaitOpen + "=true"
+
+func TestConfigMakesEndOffsetsWaitForOpenTransactions(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)
-	s.createTopic("changelog", 1, "cleanup.policy", "compact")
-	g, reader := s.group("word-count"), s.dial()
-	g.join("changelog")
-	p := s.rawProducer("word-count-5b0e4c6e-1f0a-4d7b-9c3e-2a8f6d1b7e90-1")
-
-	p.writeKey("changelog")
-	r := endRequest("changelog", uncommitted)
-	reader.send(7, r)
-	time.Sleep(100 * time.Millisecond) // lets a broker that does not wait respond
-	p.commit()
-	if got := reader.awaitEnd(r); got != 1 {
-		t.Errorf("the end offset is %d while the group is stable, want 1", got)
+	s.createTopic("in", 1)
+	s.createTopic("out", 1, pairs(awaitOpen)...)
+	p, reader := s.rawProducer("id"), s.dial()
+	reader.expectOverrides("out", awaitOpen)
+	for committed, finish := range []func(){p.abort, p.commit} {
+		p.write("out", "v")
+		if got := reader.endOf("out", committedOnly); got != 0 {
+			t.Errorf("the stable offset is %d", got)
+		}
+		r := endRequest("out", uncommitted)
+		reader.send(7, r)
+		expectCode(t, "a later ListOffsets", s.dial().endBeforeFetch(), kerr.OffsetNotAvailable)
+		finish()
+		if got := reader.awaitEnd(r); got != int64(committed) {
+			t.Errorf("the end offset is %d, want %d", got, committed)
+		}
 	}
-
-	p.writeKey("changelog")
-	joined := ask[*kmsg.JoinGroupResponse](g, &kmsg.JoinGroupRequest{
-		Group: g.name, MemberID: g.member, SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000, ProtocolType: "consumer",
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: (&kmsg.ConsumerMemberMetadata{}).AppendTo(nil)}},
-	})
-	expectCode(t, "JoinGroup", joined.ErrorCode, nil)
-	reader.send(7, r)
-	end := reader.receive(r).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
-	expectCode(t, "ListOffsets during the rebalance", end.ErrorCode, nil)
-	if end.Offset != 1 {
-		t.Errorf("the end offset is %d during the rebalance, want 1", end.Offset)
+	p.write("out", "v")
+	expectCode(t, "delete the config", reader.edit("out", kmsg.IncrementalAlterConfigOpDelete, awaitOpen), nil)
+	if got := reader.endOf("out", uncommitted); got != 1 {
+		t.Errorf("the end offset is %d without the config", got)
 	}
-	p.commit()
+}
+
+// An earlier release would ignore the config.
+func TestConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTiering })
+	s.createTopic("off", 1, control.KafkaAwaitOpen, "false")
+	c := s.dial()
+	expectCode(t, "create", c.createWith("on", awaitOpen).ErrorCode, kerr.PolicyViolation)
+	expectCode(t, "change", c.edit("off", kmsg.IncrementalAlterConfigOpSet, awaitOpen), kerr.PolicyViolation)
+	expectCode(t, "create with a taken name", c.createWith("off", awaitOpen).ErrorCode, kerr.TopicAlreadyExists)
+}
+
+func TestSuccessorThatFencesItsPredecessorMissesNoState(t *testing.T) {
+	t.Parallel()
+	s, p, member := startProcessor(t)
+	expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 2), nil)
+	successor := s.rawProducer(p.name)
+	end := successor.endOf("out", uncommitted)
+	expectCode(t, "the predecessor's commit", p.end(true), kerr.ProducerFenced)
+	if offset := stableOffset(t, successor.socket, member.name, "in"); end != 1 || offset != "1" {
+		t.Errorf("the successor restores %d records, and resumes at %s", end, offset)
+	}
 }

@@ -67,13 +67,8 @@ func (p *rawProducer) init(current producerAt) int16 {
 // add adds partition 0 of a topic.
 func (p *rawProducer) add(topic string) int16 {
 	p.tb.Helper()
-	return p.addInVersion(3, topic)
-}
-
-func (p *rawProducer) addInVersion(version int16, topic string) int16 {
-	p.tb.Helper()
 	return p.settled(func() int16 {
-		return p.call(version, &kmsg.AddPartitionsToTxnRequest{
+		return p.call(3, &kmsg.AddPartitionsToTxnRequest{
 			TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch,
 			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{0}}},
 		}).(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode
@@ -99,25 +94,11 @@ func (p *rawProducer) write(topic string, values ...string) int64 {
 	return r.BaseOffset
 }
 
-// writeKey is like write, for one record that a compacted topic accepts.
-func (p *rawProducer) writeKey(topic string) {
-	p.tb.Helper()
-	expectCode(p.tb, "AddPartitionsToTxn", p.add(topic), nil)
-	record := kmsg.Record{Key: []byte("k"), Value: []byte("v")}
-	record.Length = int32(len(record.AppendTo(nil)) - 1)
-	expectCode(p.tb, "Produce", p.produce(topic, transactional(encodeBatch(p.at, 0, 1, record.AppendTo(nil)))).ErrorCode, nil)
-	p.at.sequence++
-}
-
 func (p *rawProducer) addGroup(group string) {
 	p.tb.Helper()
-	expectCode(p.tb, "AddOffsetsToTxn", p.tryGroup(group), nil)
-}
-
-func (p *rawProducer) tryGroup(group string) int16 {
-	p.tb.Helper()
 	r := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.name, ProducerID: p.at.id, ProducerEpoch: p.at.epoch, Group: group}
-	return p.settled(func() int16 { return p.call(3, r).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
+	code := p.settled(func() int16 { return p.call(3, r).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
+	expectCode(p.tb, "AddOffsetsToTxn", code, nil)
 }
 
 func (p *rawProducer) offsetRequest(g *groupClient, topic string, offset int64) *kmsg.TxnOffsetCommitRequest {

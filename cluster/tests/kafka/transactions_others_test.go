@@ -40,53 +40,6 @@ func TestOpenTransactionDoesNotStopRetention(t *testing.T) {
 	slow.commit()
 }
 
-func TestSurvivorKeepsItsPartitionWhileADeadMembersOffsetsArePending(t *testing.T) {
-	t.Parallel()
-	s := startNode(t, local.KafkaDev)
-	s.createTopic("dead", 1)
-	s.createTopic("own", 1)
-	for name, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
-		former, p := s.group(name), s.rawProducer(name)
-		former.join("dead")
-		expectCode(t, "TxnOffsetCommit", p.sendOffset(former, "dead", 0), nil)
-		ask[*kmsg.LeaveGroupResponse](former, &kmsg.LeaveGroupRequest{Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: former.member}}})
-
-		produce := func(topic string) {
-			expectCode(t, "Produce", p.produce(topic, batchOf(noProducer, name)).ErrorCode, nil)
-		}
-		inherited := make(chan struct{})
-		survivor := s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("own"),
-			kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
-			kgo.OnPartitionsAssigned(whenAssigned("dead", inherited)))...)
-		next := func() *kgo.Record {
-			for {
-				if all := poll(t, survivor, 1); string(all[len(all)-1].Value) == name {
-					return all[len(all)-1]
-				}
-			}
-		}
-		produce("own")
-		next()
-		survivor.AddConsumeTopics("dead")
-		select {
-		case <-inherited:
-		case <-within(t).Done():
-			t.Fatalf("%s: the survivor gets no assignment", name)
-		}
-		produce("dead")
-		produce("own")
-		r := next()
-		if r.Topic != "own" {
-			t.Fatalf("%s: the survivor reads a partition whose offset is pending", name)
-		}
-		must(t, survivor.CommitRecords(within(t), r))
-		p.abort()
-		if r := next(); r.Topic != "dead" {
-			t.Errorf("%s: the survivor reads %s again", name, r.Topic)
-		}
-	}
-}
-
 func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	s, c := startGroupCluster(t, local.Embedded)
@@ -140,11 +93,11 @@ func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 	})
 	time.Sleep(500 * time.Millisecond) // lets a coordinator that does not wait respond
 	c.Start(only)
-	if offset := <-fetched; offset != 7 {
-		t.Errorf("the group's offset is %d after the commit", offset)
-	}
 	if end := endOffset(t, g, "t"); end < int64(len(want)) {
 		t.Errorf("the topic ends at %d after the commits", end)
+	}
+	if offset := <-fetched; offset != 7 {
+		t.Errorf("the group's offset is %d after the commit", offset)
 	}
 	must(t, writing.Wait())
 	want = append(want, "plain")

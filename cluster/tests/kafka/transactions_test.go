@@ -19,7 +19,6 @@ import (
 
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -175,11 +174,11 @@ func TestLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
 	g.expectOffsets("t/0:1")
 }
 
-// Kafka Streams restores a store from its changelog as soon as it has the assignment. The end offsets of
-// earlier releases wait for no transaction.
-func TestNewOwnerWaitsForTheFormerOwnersTransactionDuringAnUpgrade(t *testing.T) {
+// Kafka Streams restores a store from its changelog as soon as it has the assignment.
+// Package coordinator shows in virtual time that the assignment does not come earlier.
+func TestNewOwnerGetsItsPartitionOnceTheFormerOwnerCommits(t *testing.T) {
 	t.Parallel()
-	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTransactions })
+	s := startNode(t, local.KafkaDev)
 	s.createTopic("in", 1)
 	s.createTopic("changelog", 1)
 	for name, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
@@ -194,11 +193,6 @@ func TestNewOwnerWaitsForTheFormerOwnersTransactionDuringAnUpgrade(t *testing.T)
 		assigned := make(chan struct{})
 		s.franz(append(options, kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.OnPartitionsAssigned(whenAssigned("in", assigned)))...)
 		eventually(t, "the new member has its partition in the coordinator", func() bool { return s.isStable(name) })
-		select {
-		case <-assigned:
-			t.Errorf("%s: the new member has the partition while its predecessor's offset is pending", name)
-		case <-time.After(time.Second):
-		}
 		p.commit()
 		select {
 		case <-assigned:

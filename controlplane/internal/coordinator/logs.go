@@ -25,7 +25,7 @@ const applyWait = 3 * time.Second
 // Logs returns the service that manages a cluster's logs. It places new shards, and returns from a
 // change once the live brokers have applied it.
 func (c *Coordinator) Logs() *logs.Service {
-	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow, CheckTier: c.CheckTier}
+	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow, CheckTier: c.CheckTier, NeedFormat: c.NeedFormat}
 }
 
 func (c *Coordinator) brokers(ctx context.Context) (n int, err error) {

@@ -3,7 +3,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -82,25 +81,9 @@ func offsetsSize(offsets Offsets) (bytes int) {
 }
 
 // ChangeSlot opens or ends a transaction in a group. Opening creates the group if necessary, and fails with
-// INVALID_COMMIT_OFFSET_SIZE at a limit of the tenant. An end is never refused. An opening also returns the
-// committer, if the format version lets the transaction's coordinator store it.
-func (s *Shard) ChangeSlot(ctx context.Context, n groupstore.Name, transactionalID string, c txn.Change) (txn.Committer, int16) {
-	type result struct {
-		committer txn.Committer
-		code      int16
-	}
-	r, code := call(ctx, s, n, func(a *actor, respond func(result)) {
-		r := result{code: a.changeSlot(transactionalID, c)}
-		switch {
-		case c.State != batch.SlotOpen || !s.store.HasFields():
-		case a.core.Len() > 0:
-			r.committer = txn.Member
-		default:
-			r.committer = txn.ByHand
-		}
-		respond(r)
-	})
-	return r.committer, cmp.Or(code, r.code)
+// INVALID_COMMIT_OFFSET_SIZE at a limit of the tenant. An end is never refused.
+func (s *Shard) ChangeSlot(ctx context.Context, n groupstore.Name, transactionalID string, c txn.Change) int16 {
+	return callForCode(ctx, s, n, func(a *actor) int16 { return a.changeSlot(transactionalID, c) })
 }
 
 func (a *actor) changeSlot(transactionalID string, c txn.Change) int16 {
@@ -225,7 +208,7 @@ func (s *Shard) EachOpenSlot(ctx context.Context, visit func(OpenSlot)) {
 }
 
 // needsHandover reports whether assignments must wait for pending offsets; see [txn.Handover].
-func (a *actor) needsHandover() bool { return a.transactions.bytes > 0 && !a.shard.store.HasFields() }
+func (a *actor) needsHandover() bool { return a.transactions.bytes > 0 }
 
 // holdSync returns a function that sends a classic member its assignment, once the handover has ended.
 func (a *actor) holdSync(ctx context.Context, who group.Identity, respond func(group.SyncResult)) func(group.SyncResult) {

@@ -67,7 +67,7 @@ func (w *world) stepCoordinator(m message) {
 	case endCommit, endAbort:
 		c.core.End(r, m.kind == endCommit)
 	case askAbout:
-		c.core.Outcome(now, m.identity.Producer, m.sequence, m)
+		c.core.Outcome(m.identity.Producer, m.sequence, m)
 	default:
 		if m.term == c.term {
 			c.core.Done(m.call)
@@ -119,7 +119,7 @@ func (w *world) reportEarly() {
 // standing returns what the coordinator reports about a slot's transaction.
 func (w *world) standing(s *batch.Slot) txn.Standing {
 	c := txn.Load(now, txn.Start{Record: w.coordinator.stored})
-	c.Outcome(now.Add(txn.UsualDuration), int64(s.Producer-1), s.Number, nil)
+	c.Outcome(int64(s.Producer-1), s.Number, nil)
 	return c.Effects().Responses[0].Standing
 }
 
@@ -158,6 +158,7 @@ type group struct {
 	// The member that takes the input over, like an instance of Kafka Streams with a store in shard 0.
 	successor progress
 	handover  txn.Handover
+	rule      txn.EndWait
 	awaited   []shard.KafkaProducer // the open slots for which its end offset waits
 	restored  []int                 // the records of shard 0 that it has read
 	inherited int                   // the transactions before this one are its predecessor's
@@ -206,16 +207,17 @@ func (w *world) stepGroup(m message) {
 
 // The ways in which a new member is kept from missing its predecessor's records.
 const (
-	byEndOffset = iota
-	byHandover  // with partitions on an earlier release
+	byHandover  = iota
+	byEndOffset // with a group on release e2901bff
 )
 
 func (w *world) rebalance(way int) {
 	g := &w.group
 	g.generation++
-	g.successor, g.inherited = listing, len(w.producer.attempts)
+	g.successor, g.inherited, g.rule = listing, len(w.producer.attempts), txn.ForGroups
 	if way == byHandover {
-		g.successor, g.handover = syncing, g.slots.Handover("second", func(int, int) bool { return true })
+		g.successor, g.rule = syncing, txn.ForCommits
+		g.handover = g.slots.Handover("second", func(int, int) bool { return true })
 	}
 }
 
@@ -241,11 +243,11 @@ func (w *world) restore(end shard.Answer) {
 func (w *world) takeOver() {
 	g := &w.group
 	if g.successor == syncing && g.slots.Ended(g.handover) {
-		g.successor, g.restored = fetchingOffsets, slices.Clone(w.shards[0].visible)
+		g.successor = listing
 	}
 	if g.successor == listing {
 		g.successor = awaitingSlots
-		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return w.standing(p.Slot).EndWait() != txn.UntilEnd })
+		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return !g.rule.Includes(w.standing(p.Slot)) })
 	}
 	isAwaited := func(p shard.KafkaProducer) bool {
 		return slices.ContainsFunc(g.awaited, func(a shard.KafkaProducer) bool { return a.Epoch == p.Epoch && a.Slot.Number == p.Slot.Number })

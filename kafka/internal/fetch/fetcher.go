@@ -36,6 +36,7 @@ import (
 	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/txn"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -80,10 +81,13 @@ type Service struct {
 
 // Ends finds the end offsets of partitions that may have transactions.
 type Ends interface {
-	// AffectEnds reports whether there may be any. Otherwise AwaitEnd must not be called.
+	// AffectEnds reports whether there may be any. Otherwise only LeastEnd may be called.
 	AffectEnds() bool
-	// AwaitEnd returns an end offset that is inside no transaction. stable is set for read_committed.
-	AwaitEnd(ctx context.Context, shard control.ShardRef, stable, compacted bool) (uint64, error)
+	// StableEnd returns the end offset for read_committed. It waits for the commits that are being appended,
+	// so that the offset is inside no transaction.
+	StableEnd(ctx context.Context, shard control.ShardRef) (uint64, error)
+	// UncommittedEnd also waits for the open slots that the rule includes. forSlots limits that part.
+	UncommittedEnd(ctx, forSlots context.Context, shard control.ShardRef, rule txn.EndWait) (uint64, error)
 	// LeastEnd returns an offset that a shard is sure to reach, or 0. It does not block.
 	LeastEnd(shard control.ShardRef) uint64
 }
@@ -93,15 +97,17 @@ type TimestampFinder interface {
 	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
 }
 
-// NewFetcher returns the fetcher of one connection, which the caller must close.
-func (s *Service) NewFetcher(u *user.User) *Fetcher {
-	return &Fetcher{Service: s, user: u, session: session{limit: s.Sessions}, wake: make(chan struct{}, 1)}
+// NewFetcher returns the fetcher of one connection, which the caller must close. hasQueued reports
+// whether later requests wait for the current one, and must be safe for concurrent use.
+func (s *Service) NewFetcher(u *user.User, hasQueued func() bool) *Fetcher {
+	return &Fetcher{Service: s, user: u, hasQueued: hasQueued, session: session{limit: s.Sessions}, wake: make(chan struct{}, 1)}
 }
 
 // Fetcher is the fetch state of a connection. Only the connection's responder may use it.
 type Fetcher struct {
 	*Service
 	user      *user.User
+	hasQueued func() bool // see [Service.NewFetcher]
 	positions positions
 	session   session
 	codecs    codec.Set // that the client's library always has

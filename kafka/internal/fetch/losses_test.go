@@ -19,7 +19,7 @@ func TestLossIsReportedTwiceAndNotAgainAfterAnExit(t *testing.T) {
 			}
 		}
 	}
-	from := func(host string) *Fetcher { return shared.NewFetcher(&user.User{Host: host}) }
+	from := func(host string) *Fetcher { return shared.NewFetcher(&user.User{Host: host}, nil) }
 	expect(from("a"), errcode.CorruptMessage, errcode.UnknownServerError, errcode.None)
 
 	exiting := from("a")

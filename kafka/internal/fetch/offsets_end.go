@@ -4,6 +4,8 @@ package fetch
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
@@ -11,8 +13,10 @@ import (
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 // This file finds end offsets in a cluster with transactions. A commit appends its records in steps, so
@@ -21,6 +25,8 @@ import (
 const (
 	// maxAwaitedEnds limits the partitions of one request that wait concurrently.
 	maxAwaitedEnds = 1024
+	// maxHoldUp is how long a wait for open slots may delay the connection's next request.
+	maxHoldUp = time.Second
 
 	readCommitted = 1 // Kafka's isolation level read_committed; 0 is read_uncommitted
 )
@@ -29,7 +35,7 @@ const (
 type awaitedEnd struct {
 	offset uint64
 	err    error
-	late   bool // the wait for transactions has exceeded protocol.EndPatience
+	late   bool // the wait for transactions was abandoned
 }
 
 // awaitEnds finds the end offsets that a request asks for. It returns nil if the cluster has no transactions.
@@ -39,6 +45,8 @@ func (fr *Fetcher) awaitEnds(ctx context.Context, r *kmsg.ListOffsetsRequest) ma
 	}
 	ctx, cancel := context.WithTimeout(ctx, protocol.EndPatience)
 	defer cancel()
+	forSlots, stop := fr.untilOthersWait(ctx)
+	defer stop()
 	ends := map[control.ShardRef]*awaitedEnd{}
 	var waiting errgroup.Group
 	waiting.SetLimit(maxAwaitedEnds)
@@ -55,14 +63,44 @@ func (fr *Fetcher) awaitEnds(ctx context.Context, r *kmsg.ListOffsetsRequest) ma
 			end := &awaitedEnd{}
 			ends[shard] = end
 			waiting.Go(func() error {
-				end.offset, end.err = fr.Ends.AwaitEnd(ctx, shard, r.IsolationLevel == readCommitted, topic.Compacted())
-				end.late = end.err != nil && ctx.Err() != nil
+				if r.IsolationLevel == readCommitted {
+					end.offset, end.err = fr.Ends.StableEnd(ctx, shard)
+				} else {
+					end.offset, end.err = fr.Ends.UncommittedEnd(ctx, forSlots, shard, endWaitOf(topic))
+				}
+				end.late = end.err != nil && forSlots.Err() != nil
 				return nil
 			})
 		}
 	}
 	_ = waiting.Wait() // the results are in ends
 	return ends
+}
+
+func endWaitOf(t catalog.Topic) txn.EndWait {
+	if t.AwaitsOpenTransactions() {
+		return txn.ForAll
+	}
+	return txn.ForCommits
+}
+
+// untilOthersWait returns a context that ends if the current request holds up another. Responses must keep
+// the order of their requests, so a Fetch can only get past a waiting end offset if that fails. The client
+// then asks for it again.
+func (fr *Fetcher) untilOthersWait(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for wait.Sleep(ctx, maxHoldUp) {
+			if fr.hasQueued() {
+				cancel()
+			}
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+	}
 }
 
 // reportEnd sets an awaited end offset, and returns the error code.

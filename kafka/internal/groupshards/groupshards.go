@@ -53,7 +53,7 @@ type Config struct {
 }
 
 // Deliver is [txncoordinator.Config.Deliver].
-type Deliver = func(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error)
+type Deliver = func(ctx context.Context, id groupstore.Name, call txn.Call) error
 
 // Shards runs a coordinator for each shard of the groups' cache that this broker leads.
 type Shards struct {

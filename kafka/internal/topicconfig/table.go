@@ -47,6 +47,7 @@ const (
 	localBytes          = "local.retention.bytes"
 	expireUnknown       = control.KafkaExpireUnknown // Margay's own
 	consumerCodecs      = "margay.consumer.codecs"   // likewise
+	awaitOpen           = control.KafkaAwaitOpen     // likewise
 )
 
 // maxLong is how Kafka spells "no limit" for most times.
@@ -163,6 +164,9 @@ func (t *Table) produceRows() []row {
 	}, {
 		name: consumerCodecs, kind: listOf("gzip", "snappy", "lz4", "zstd"),
 		doc: "The codecs that every Kafka consumer of the topic has, in addition to those that its library is known to have.",
+	}, {
+		name: awaitOpen, kind: boolean(), fallback: "false",
+		doc: "Whether an end offset with read_uncommitted waits for every open transaction in its partition.",
 	}, {
 		name: gzipLevelName, synonym: gzipLevelName, kind: gzipLevel(), fallback: defaultGzipLevel, doc: level,
 	}, {

@@ -208,8 +208,8 @@ func (g *GroupSlots[P, O]) Forget(now time.Time) {
 // former owner's staged records are not below that end yet. Without the wait, the new owner would miss
 // them, and still resume after the input that they stem from.
 //
-// It is needed only while some partition's leader may be of a release without [Standing.EndWait]. It
-// also stops the member's other partitions.
+// Transactions without pending offsets do not count, because the group refuses a former owner's offsets.
+// The wait also stops the member's other partitions.
 type Handover []Change
 
 // Handover returns the transactions of other members that have pending offsets in the assigned

@@ -64,9 +64,6 @@ type Transaction struct {
 	State    State  `json:"state"`
 	// Fenced is set if the producer did not ask for the abort. Participants then refuse its epoch.
 	Fenced bool `json:"fenced,omitempty"`
-	// Passed is set if an end offset has left out the transaction's records; see [Coordinator.Pass]. It
-	// needs format version 4.
-	Passed bool `json:"passed,omitempty"`
 	// Started is only for display. Timeouts use the coordinator's monotonic clock.
 	Started      time.Time     `json:"started,omitzero"`
 	Participants []Participant `json:"participants,omitempty"` // until all have ended
@@ -93,7 +90,8 @@ func (t *Transaction) Op() batch.SlotState {
 	}
 }
 
-// Record is the stored state of a transactional id.
+// Record is the stored state of a transactional id. Release e2901bff also stored "committer" and the
+// transaction's "passed". They are ignored, and their names must not be reused.
 type Record struct {
 	Identity
 	Timeout time.Duration `json:"timeout"`
@@ -101,20 +99,7 @@ type Record struct {
 	// it asked for the change itself and may have missed the response, or its transaction timed out.
 	Previous    *Identity   `json:"previous,omitempty"`
 	Transaction Transaction `json:"transaction,omitzero"`
-	// Committer describes the last group that the id has added. It needs format version 4.
-	Committer Committer `json:"committer,omitempty"`
 }
-
-// Committer says how a producer's consumer gets its partitions. It is empty if that is unknown.
-type Committer string
-
-// The committers.
-const (
-	// Member means that the group has members.
-	Member Committer = "member"
-	// ByHand means that the group has none, so nothing stops the producer when a successor starts.
-	ByHand Committer = "by_hand"
-)
 
 // State returns the state that Kafka would report for the id.
 func (r *Record) State() State {

@@ -117,12 +117,11 @@ type Start struct {
 
 // Coordinator is the state of one transactional id. It is not safe for concurrent use.
 type Coordinator struct {
-	record   Record
-	exists   bool
-	unsaved  bool
-	floor    uint64 // the lowest connection that the producer may use
-	seed     uint64
-	hadGroup bool // see [Standing.HadGroup]
+	record  Record
+	exists  bool
+	unsaved bool
+	floor   uint64 // the lowest connection that the producer may use
+	seed    uint64
 
 	maxBytes   int           // see Start.MaxBytes
 	maxTimeout time.Duration // see Start.MaxTimeout
@@ -302,7 +301,6 @@ func (c *Coordinator) Add(now time.Time, r Request, participants []Participant) 
 	}
 	if len(added) > 0 {
 		t.Participants, c.unsaved = slices.Concat(t.Participants, added), true
-		c.hadGroup = c.hadGroup || t.hasGroup()
 		c.call(added)
 	}
 	c.retryRefused(participants)
@@ -344,13 +342,10 @@ func (c *Coordinator) End(r Request, commit bool) {
 
 // Outcome reports the standing of a transaction whose slot is open. A number that the record does not
 // have is one that a rollback has lost, or that all of its participants have ended.
-func (c *Coordinator) Outcome(now time.Time, producer int64, number uint64, to any) {
-	standing := Standing{Outcome: batch.SlotAborted, Committer: c.record.Committer}
+func (c *Coordinator) Outcome(producer int64, number uint64, to any) {
+	standing := Standing{Outcome: batch.SlotAborted}
 	if t := &c.record.Transaction; t.is(producer, number) {
-		standing.Outcome, standing.State, standing.Passed = t.Op(), t.State, t.Passed
-		standing.HasGroup, standing.HadGroup = t.hasGroup(), c.hadGroup
-		began := c.deadline.Add(-c.record.Timeout)
-		standing.Young = now.Sub(began) < UsualDuration
+		standing = Standing{Outcome: t.Op(), State: t.State, HasGroup: t.hasGroup()}
 		if t.ending() { // the coordinator's own calls keep the order of step 4, and carry a raised epoch
 			standing.Outcome = batch.SlotOpen
 		}

@@ -3,6 +3,7 @@
 package txn
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"testing"
@@ -98,7 +99,7 @@ func TestRollbackAbortsOnlyWhatIsUndecided(t *testing.T) {
 		c.Add(now, Request{Identity: old}, partition)
 		only(t, c, errcode.InvalidProducerIDMapping)
 		for number, want := range map[uint64]batch.SlotState{9: want, 10: batch.SlotAborted} {
-			c.Outcome(now, 5, number, nil)
+			c.Outcome(5, number, nil)
 			if got := only(t, c, errcode.None).Standing.Outcome; got != want {
 				t.Errorf("%s: transaction %d has the outcome %d", state, number, got)
 			}
@@ -192,6 +193,53 @@ func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
 		}
 		if !maps.Equal(got, c.want) {
 			t.Errorf("%s: the group has the offsets %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestEndOffsetWaitsOnlyForWhatItsRuleIncludes(t *testing.T) {
+	for standing, want := range map[Standing][3]bool{
+		{State: Ongoing}:                  {false, false, true},
+		{State: Ongoing, HasGroup: true}:  {false, true, true},
+		{State: Committing}:               {true, true, true},
+		{State: Aborting, HasGroup: true}: {},
+		{Outcome: batch.SlotAborted}:      {},
+	} {
+		if got := [3]bool{ForCommits.Includes(standing), ForGroups.Includes(standing), ForAll.Includes(standing)}; got != want {
+			t.Errorf("%+v: the rules wait %v, want %v", standing, got, want)
+		}
+	}
+}
+
+func TestTransactionThatAnEarlierReleaseHasPassedCommitsOffsets(t *testing.T) {
+	const stored = `{"producer":5,"epoch":3,"timeout":60000000000,"committer":"by_hand",
+		"transaction":{"producer":5,"epoch":3,"number":9,"state":"Ongoing","passed":true}}`
+	var record Record
+	if err := json.Unmarshal([]byte(stored), &record); err != nil {
+		t.Fatal(err)
+	}
+	c, r := Load(now, Start{Record: &record}), Request{Identity: Identity{5, 3}}
+	c.Add(now, r, []Participant{{Group: "g"}})
+	only(t, c, errcode.None)
+	c.End(r, true)
+	only(t, c, errcode.None)
+	if got := c.Record().Transaction; got.Number != 9 || got.State != Committed {
+		t.Errorf("the transaction is %+v", got)
+	}
+}
+
+// aiokafka sends no abort after a group has refused it. kafkajs may continue instead.
+func TestRefusedTransactionIsAbortedOnlyIfItsClientForgetsIt(t *testing.T) {
+	for forgot, want := range map[bool]State{true: Aborted, false: Ongoing} {
+		id := Identity{5, 3}
+		c := Load(now, Start{Record: &Record{Identity: id}})
+		c.Add(now, Request{Identity: id}, []Participant{{Group: "g"}})
+		c.Refused(c.Effects().Calls[0])
+		only(t, c, errcode.GroupAuthorizationFailed)
+		c.Add(now, Request{Identity: id, Forgot: forgot}, partition)
+		finish(c)
+		if got := c.Record().Transaction.State; got != want {
+			t.Errorf("forgot=%t: the transaction is %s, want %s", forgot, got, want)
 		}
 	}
 }

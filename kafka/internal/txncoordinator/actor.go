@@ -208,12 +208,9 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 		case <-ctx.Done():
 			return
 		}
-		committer, err := a.shard.cfg.Deliver(ctx, a.name, call)
+		err := a.shard.cfg.Deliver(ctx, a.name, call)
 		<-attempts
 		switch {
-		case err == nil && committer != "":
-			a.mailbox.Post(func(_ context.Context, a *actor) { a.opened(call, committer) })
-			return
 		case err == nil:
 			a.finishCall(call, (*txn.Coordinator).Done)
 			return
@@ -235,15 +232,6 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 // finishCall passes a call's result to the core, on the actor's goroutine.
 func (a *actor) finishCall(call txn.Call, result func(*txn.Coordinator, txn.Call)) {
 	a.mailbox.Post(func(_ context.Context, a *actor) { result(a.core, call) })
-}
-
-// opened passes a group's reply to the core.
-func (a *actor) opened(call txn.Call, committer txn.Committer) {
-	if !a.core.Opened(a.name.Group, call, committer) {
-		a.shard.cfg.Warn("a Kafka transaction may not commit offsets, because an end offset has left out its records: "+
-			"abort it and try again, and end offsets will wait for it",
-			a.attributes("group", call.Participant.Group)...)
-	}
 }
 
 func (a *actor) warnOfCall(msg string, call txn.Call, err error) {

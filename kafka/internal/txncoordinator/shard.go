@@ -38,8 +38,7 @@ type Config struct {
 	Index uint32 // of the shard
 	// Deliver makes one attempt at a call, and returns nil once the participant has committed the change
 	// or is known to be deleted. If a limit keeps it from opening a slot, the error is [code.ProducersFull].
-	// A group that opens a slot may also report the committer.
-	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error)
+	Deliver func(ctx context.Context, id groupstore.Name, call txn.Call) error
 	// MaxTimeout is the longest timeout that a producer may ask for.
 	MaxTimeout time.Duration
 	// Warn logs failures, which can repeat with each request.
@@ -149,8 +148,8 @@ func (s *Shard) End(ctx context.Context, n groupstore.Name, r txn.Request, commi
 type Question struct {
 	Producer int64
 	Number   uint64
-	// Expire and Pass first apply [txn.Coordinator.Expire] and [txn.Coordinator.Pass].
-	Expire, Pass bool
+	// Expire first applies [txn.Coordinator.Expire].
+	Expire bool
 }
 
 // Outcome reports the standing of a transaction; see [txn.Coordinator.Outcome].
@@ -159,10 +158,7 @@ func (s *Shard) Outcome(ctx context.Context, n groupstore.Name, q Question) (txn
 		if q.Expire {
 			a.core.Expire(q.Producer, q.Number)
 		}
-		if q.Pass {
-			a.core.Pass(q.Producer, q.Number)
-		}
-		a.core.Outcome(time.Now(), q.Producer, q.Number, to)
+		a.core.Outcome(q.Producer, q.Number, to)
 	})
 	return r.Standing, r.Code
 }

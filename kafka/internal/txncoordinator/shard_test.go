@@ -103,17 +103,17 @@ func (r *rig) publish(f *wire.Publish, done *wire.Published) error {
 	return nil
 }
 
-func (r *rig) deliver(_ context.Context, _ groupstore.Name, call txn.Call) (txn.Committer, error) {
+func (r *rig) deliver(_ context.Context, _ groupstore.Name, call txn.Call) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.down {
-		return "", code.New(code.Unavailable, "the shard has no leader")
+		return code.New(code.Unavailable, "the shard has no leader")
 	}
 	if r.full && call.Change.State == batch.SlotOpen {
-		return "", code.New(code.ProducersFull, "the shard has reached its limit")
+		return code.New(code.ProducersFull, "the shard has reached its limit")
 	}
 	r.delivered = slices.Compact(append(r.delivered, call.Change.State))
-	return "", nil
+	return nil
 }
 
 func (r *rig) expect(what string, got, want int16) {

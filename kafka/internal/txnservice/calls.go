@@ -8,9 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
-	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/txn"
@@ -28,18 +26,24 @@ import (
 const callTimeout = 6 * time.Second
 
 // listenerCall is the body of a [wire.ListenerCall], in JSON. It changes a group's slot, or else asks a
-// transaction's coordinator for the outcome of Change. The reply is a [txn.Standing].
+// transaction's coordinator for the outcome of Change. The reply is a [listenerReply].
 type listenerCall struct {
 	ID     groupstore.Name `json:"id"`
 	Group  string          `json:"group,omitempty"`
 	Change txn.Change      `json:"change"`
 	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
 	Expire bool `json:"expire,omitempty"`
-	// Pass asks the coordinator for [txn.Coordinator.Pass] first. It needs format version 4.
+	// Pass is sent only by release e2901bff; see [replyTo].
 	Pass bool `json:"pass,omitempty"`
-	// AskSettled makes ID the name of a group, and asks only for the state of that. Some releases
-	// ignore it, and report a transaction that they do not know.
-	AskSettled bool `json:"ask_settled,omitempty"`
+}
+
+// listenerReply is the body of a [wire.ListenerReply], in JSON.
+type listenerReply struct {
+	txn.Standing
+	// Handover is set by the releases whose groups have a [txn.Handover] at every format version.
+	Handover bool `json:"handover,omitempty"`
+	// Passed is read only by release e2901bff; see [replyTo].
+	Passed bool `json:"passed,omitempty"`
 }
 
 // receiver returns the group or the transactional id whose coordinator serves the call.
@@ -52,12 +56,12 @@ func (c *listenerCall) receiver() groupstore.Name {
 }
 
 // Deliver implements txncoordinator.Config.Deliver.
-func (t *Service) Deliver(ctx context.Context, id groupstore.Name, call txn.Call) (txn.Committer, error) {
+func (t *Service) Deliver(ctx context.Context, id groupstore.Name, call txn.Call) error {
 	if group := call.Participant.Group; group != "" {
-		reply, err := t.callListener(ctx, listenerCall{ID: id, Group: group, Change: call.Change})
-		return reply.Committer, err
+		_, err := t.callListener(ctx, listenerCall{ID: id, Group: group, Change: call.Change})
+		return err
 	}
-	return "", t.deliverToShard(ctx, id, call.Participant, call.Change)
+	return t.deliverToShard(ctx, id, call.Participant, call.Change)
 }
 
 func (t *Service) deliverToShard(ctx context.Context, id groupstore.Name, p txn.Participant, change txn.Change) error {
@@ -81,7 +85,7 @@ func (t *Service) deliverToShard(ctx context.Context, id groupstore.Name, p txn.
 	return t.callLeader(ctx, id.Tenant, router.LogID(p.Log), p.Shard, request, &wire.Done{})
 }
 
-func (t *Service) callListener(ctx context.Context, call listenerCall) (reply txn.Standing, err error) {
+func (t *Service) callListener(ctx context.Context, call listenerCall) (reply listenerReply, err error) {
 	cache := t.Groups.Cache()
 	if cache == nil {
 		return reply, code.New(code.Unavailable, "the cache of Kafka groups does not exist")
@@ -101,25 +105,20 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 	if err := json.Unmarshal(body, &call); err != nil {
 		return nil, code.New(code.BadRequest, "read another Kafka listener's call: %w", err)
 	}
-	var reply txn.Standing
+	var standing txn.Standing
 	led, failure := t.Groups.Led(ctx, call.receiver().Shard())
 	switch {
 	case failure != errcode.None:
-	case call.AskSettled:
-		var described coordinator.Description
-		described, failure = led.Describe(ctx, call.ID)
-		reply.Settled = described.State != group.Preparing && described.State != group.Completing
-		reply.HasMembers = described.State != "" && described.State != group.Empty
 	case call.Group != "":
-		reply.Committer, failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
+		failure = led.ChangeSlot(ctx, call.receiver(), call.ID.Group, call.Change)
 	default:
-		reply, failure = led.Transactions.Outcome(ctx, call.ID, txncoordinator.Question{
-			Producer: call.Change.Producer, Number: call.Change.Number, Expire: call.Expire, Pass: call.Pass,
+		standing, failure = led.Transactions.Outcome(ctx, call.ID, txncoordinator.Question{
+			Producer: call.Change.Producer, Number: call.Change.Number, Expire: call.Expire,
 		})
 	}
 	switch failure {
 	case errcode.None:
-		return json.Marshal(reply)
+		return json.Marshal(replyTo(call, standing))
 	case errcode.InvalidCommitOffsetSize:
 		return nil, code.New(code.ProducersFull, "the group or its tenant has reached a limit of Kafka groups")
 	}

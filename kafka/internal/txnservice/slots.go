@@ -36,6 +36,7 @@ func (t *Service) Run(ctx context.Context) {
 	defer watching.Wait()
 	if t.Staging != nil {
 		watching.Go(func() { inRounds(ctx, overrunInterval, t.abortOverrun) })
+		watching.Go(func() { t.watchHandovers(ctx) })
 	}
 	inRounds(ctx, overdueInterval, t.resolveOverdue)
 }
@@ -109,7 +110,7 @@ func (t *Service) resolveOverdue(ctx context.Context, before slotSet) slotSet {
 		}
 		if outcome != batch.SlotOpen {
 			s.call.Change.State = outcome
-			_, _ = t.Deliver(ctx, s.id, s.call) // the next round repeats it
+			_ = t.Deliver(ctx, s.id, s.call) // the next round repeats it
 		}
 	}
 	return open

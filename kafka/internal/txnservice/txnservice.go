@@ -55,7 +55,8 @@ type Service struct {
 	undecided recent[openSlot] // slots whose transactions were seen undecided
 	// clear and blocked hold the shards of caches by the result of their last check for a publish.
 	clear, blocked recent[control.ShardRef]
-	passed         lastPassed
+	// lacksHandover is set if a group may have assigned partitions without a [txn.Handover].
+	lacksHandover atomic.Bool
 
 	enabled   atomic.Bool   // the catalog allows transactions
 	enabling  chan struct{} // held while the control plane is asked; guards the two fields below

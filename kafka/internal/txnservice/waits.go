@@ -13,7 +13,6 @@ import (
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // A decision reaches a transaction's partitions and groups at different times, and its producer may hear
@@ -35,33 +34,13 @@ func (t *Service) standings(ctx context.Context, slots []openSlot) ([]txn.Standi
 	asking, ctx := errgroup.WithContext(ctx)
 	asking.SetLimit(maxQuestions)
 	for i, s := range slots {
-		asking.Go(func() (err error) {
-			replies[i], err = t.callListener(ctx, listenerCall{ID: s.id, Change: s.call.Change})
+		asking.Go(func() error {
+			reply, err := t.callListener(ctx, listenerCall{ID: s.id, Change: s.call.Change})
+			replies[i] = reply.Standing
 			return err
 		})
 	}
 	return replies, asking.Wait()
-}
-
-// AffectEnds reports whether an end offset may have to wait for transactions.
-func (t *Service) AffectEnds() bool { return t.Staging != nil && t.enabled.Load() }
-
-// AwaitEnd returns an end offset that is inside no transaction. stable is set for read_committed. It
-// requires [Service.AffectEnds].
-func (t *Service) AwaitEnd(ctx context.Context, shard control.ShardRef, stable, compacted bool) (uint64, error) {
-	if stable { // as in Kafka, it may precede a transaction whose commit is in flight
-		return t.Staging.AwaitEnd(ctx, shard)
-	}
-	return t.uncommittedEnd(ctx, shard, compacted)
-}
-
-// LeastEnd returns an offset that a shard is sure to reach, or 0. Fetch reports it as the high-water
-// mark, so that a consumer does not take the middle of a transaction for the end of its partition.
-func (t *Service) LeastEnd(shard control.ShardRef) uint64 {
-	if !t.AffectEnds() {
-		return 0
-	}
-	return t.Staging.LeastEnd(shard)
 }
 
 // AnyCommits reports whether one of a group's open transactions is committed, or may be.
