@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/url"
 	"path"
 	"path/filepath"
@@ -36,6 +37,10 @@ type Tier struct {
 	Endpoint string // http://HOST[:PORT] or https://HOST[:PORT]
 	Region   string // default us-east-1
 	CA       string // file with the certificates that verify the endpoints; default the system's
+	// Addressing is "path" or "virtual". By default, only Amazon, Google and Alibaba get virtual hosts.
+	Addressing string
+	// Encryption is sent with each upload: AES256, aws:kms or aws:kms:dsse. KMSKeyID may name the KMS key.
+	Encryption, KMSKeyID string
 
 	// AccessKeyID and SecretAccessKey are a fixed key.
 	AccessKeyID, SecretAccessKey string
@@ -43,6 +48,11 @@ type Tier struct {
 	CredentialsFile string
 	// WebIdentityTokenFile holds a token that STSEndpoint exchanges for temporary keys of RoleARN.
 	WebIdentityTokenFile, RoleARN, STSEndpoint string
+	// InstanceRoleEndpoint is the metadata service that has the keys of an EC2 instance's role.
+	InstanceRoleEndpoint string
+	// ContainerRoleEndpoint is the whole URL of the keys from ECS or EKS Pod Identity. The latter also needs
+	// ContainerTokenFile.
+	ContainerRoleEndpoint, ContainerTokenFile string
 }
 
 // DefaultTierDir returns the store of a single node without [Tier.URL], given its data directory.
@@ -52,6 +62,7 @@ func (t *Tier) credentials() s3.Credentials {
 	return s3.Credentials{
 		AccessKeyID: t.AccessKeyID, SecretAccessKey: t.SecretAccessKey, File: t.CredentialsFile,
 		TokenFile: t.WebIdentityTokenFile, RoleARN: t.RoleARN, STSEndpoint: t.STSEndpoint,
+		InstanceEndpoint: t.InstanceRoleEndpoint, ContainerEndpoint: t.ContainerRoleEndpoint, ContainerTokenFile: t.ContainerTokenFile,
 	}
 }
 
@@ -96,8 +107,9 @@ func (t *Tier) parse() (dir string, bucket *s3.Config, _ error) {
 	default:
 		dir = path.Clean(u.Path)
 	}
-	if t.Endpoint+t.Region+t.CA != "" || t.credentials() != (s3.Credentials{}) {
-		return "", nil, errors.New("tier.endpoint, tier.region, tier.ca and credentials apply only if tier.url begins with s3://")
+	if t.Endpoint+t.Region+t.CA+t.Addressing+t.Encryption+t.KMSKeyID != "" || t.credentials() != (s3.Credentials{}) {
+		return "", nil, errors.New("tier.endpoint, tier.region, tier.ca, tier.addressing, encryption and credentials " +
+			"apply only if tier.url begins with s3://")
 	}
 	return dir, nil, nil
 }
@@ -105,6 +117,7 @@ func (t *Tier) parse() (dir string, bucket *s3.Config, _ error) {
 func (t *Tier) parseS3(u *url.URL) (*s3.Config, error) {
 	cfg := &s3.Config{
 		Bucket: u.Host, Prefix: strings.Trim(u.Path, "/"), Region: cmp.Or(t.Region, defaultRegion), CA: t.CA, Credentials: t.credentials(),
+		Addressing: t.Addressing, Encryption: s3.Encryption{Algorithm: t.Encryption, KMSKeyID: t.KMSKeyID},
 	}
 	faults := []error{cfg.Credentials.Validate()}
 	if s3utils.CheckValidBucketName(cfg.Bucket) != nil || strings.Contains(cfg.Bucket, ":") {
@@ -115,20 +128,59 @@ func (t *Tier) parseS3(u *url.URL) (*s3.Config, error) {
 	}
 	var err error
 	cfg.Endpoint, err = parseEndpoint("tier.endpoint", t.Endpoint, "https://s3.eu-west-1.amazonaws.com")
-	faults = append(faults, err)
-	if t.STSEndpoint != "" {
-		_, err = parseEndpoint("tier.sts_endpoint", t.STSEndpoint, "https://sts.eu-west-1.amazonaws.com")
-		faults = append(faults, err)
-	}
+	faults = append(faults, err, t.checkAddressing(cfg.Endpoint), t.checkEncryption(), t.checkRoleEndpoint())
 	return cfg, errors.Join(faults...)
+}
+
+// checkAddressing takes a nil endpoint if that is invalid.
+func (t *Tier) checkAddressing(endpoint *url.URL) error {
+	switch {
+	case t.Addressing == "" || t.Addressing == s3.PathStyle:
+	case t.Addressing != s3.VirtualHost:
+		return errors.New("tier.addressing must be path or virtual")
+	case endpoint != nil && net.ParseIP(endpoint.Hostname()) != nil:
+		return errors.New("tier.addressing virtual needs a host name in tier.endpoint, not an IP address")
+	}
+	return nil
+}
+
+func (t *Tier) checkEncryption() error {
+	switch {
+	case t.Encryption == "aws:kms" || t.Encryption == "aws:kms:dsse":
+	case t.Encryption != "" && t.Encryption != "AES256":
+		return errors.New("tier.encryption must be AES256, aws:kms or aws:kms:dsse")
+	case t.KMSKeyID != "":
+		return errors.New("tier.kms_key_id needs tier.encryption aws:kms or aws:kms:dsse")
+	}
+	return nil
+}
+
+func (t *Tier) checkRoleEndpoint() (err error) {
+	switch {
+	case t.STSEndpoint != "":
+		_, err = parseEndpoint("tier.sts_endpoint", t.STSEndpoint, "https://sts.eu-west-1.amazonaws.com")
+	case t.InstanceRoleEndpoint != "":
+		_, err = parseEndpoint("tier.instance_role_endpoint", t.InstanceRoleEndpoint, "http://169.254.169.254")
+	case t.ContainerRoleEndpoint != "":
+		u, invalid := url.Parse(t.ContainerRoleEndpoint)
+		if invalid != nil || !isHTTP(u) || strings.Trim(u.Path, "/") == "" {
+			err = errors.New("tier.container_role_endpoint must be a URL with a path, such as http://169.254.170.23/v1/credentials; " +
+				"on ECS, the path comes from AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
+		}
+	}
+	return err
 }
 
 func parseEndpoint(key, text, example string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || !isPlain(u) || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
+	if err != nil || !isHTTP(u) || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("%s must be http://HOST[:PORT] or https://HOST[:PORT], such as %s", key, example)
 	}
 	return u, nil
+}
+
+func isHTTP(u *url.URL) bool {
+	return isPlain(u) && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
 }
 
 // isPlain reports whether a URL has only a scheme, a host and a path.

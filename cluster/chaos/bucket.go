@@ -4,9 +4,11 @@ package chaos
 
 import (
 	"context"
+	"crypto/md5"
 	"encoding/base64"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -117,6 +119,7 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet:
 		err = b.get(w, r)
 	default:
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
 		if err = b.change(r, string(body)); err == nil && r.Method == http.MethodDelete {
 			w.WriteHeader(http.StatusNoContent)
 		}

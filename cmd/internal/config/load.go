@@ -99,6 +99,7 @@ func Load(in Input) (*Result, error) {
 	l.read()
 	l.data(c)
 	l.fitMemory(c)
+	c.Tier.addTaskPath(l.env["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"])
 	l.capDefault(&c.Session.ConnectionWindow, c.Session.MaxConnectionWindow)
 	if len(l.faults) == 0 { // constraints between invalid values are meaningless
 		c.check(l.conflict)

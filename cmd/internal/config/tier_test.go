@@ -20,6 +20,18 @@ func TestTierSettingsAreCheckedTogether(t *testing.T) {
 		{bucket + key, ""},
 		{bucket + "CREDENTIALS_FILE=/keys", ""},
 		{bucket + role + "STS_ENDPOINT=http://127.0.0.1:1", ""},
+		{bucket + "INSTANCE_ROLE_ENDPOINT=http://127.0.0.1:1", ""},
+		{bucket + "CONTAINER_ROLE_ENDPOINT=http://127.0.0.1:1/hush CONTAINER_TOKEN_FILE=/token", ""},
+		{bucket + key + "ADDRESSING=path ENCRYPTION=aws:kms KMS_KEY_ID=k", ""},
+		{bucket + key + "INSTANCE_ROLE_ENDPOINT=http://127.0.0.1:1", "exactly one of"},
+		{bucket + "INSTANCE_ROLE_ENDPOINT=true", "tier.instance_role_endpoint must be"},
+		{bucket + "CONTAINER_ROLE_ENDPOINT=http://127.0.0.1:1", "with a path"},
+		{bucket + "CONTAINER_TOKEN_FILE=/token", "needs tier.container_role_endpoint"},
+		{bucket + key + "ADDRESSING=dns", "path or virtual"},
+		{bucket + key + "ADDRESSING=virtual", "needs a host name"},
+		{bucket + key + "ENCRYPTION=kms", "tier.encryption must be"},
+		{bucket + key + "KMS_KEY_ID=k", "needs tier.encryption"},
+		{"URL=file:///mnt/tier ENCRYPTION=AES256", "only if tier.url begins with s3://"},
 		{bucket, "exactly one of"},
 		{bucket + key + "CREDENTIALS_FILE=/keys", "exactly one of"},
 		{bucket + "ACCESS_KEY_ID=id", "tier.secret_access_key"},
@@ -45,6 +57,25 @@ func TestTierSettingsAreCheckedTogether(t *testing.T) {
 		}
 		if (err == nil) != (c.fault == "") || !strings.Contains(shown, c.fault) || strings.Contains(shown, "hush") {
 			t.Errorf("%s: got %.300s; want the fault %q, and no secret", c.settings, shown, c.fault)
+		}
+	}
+}
+
+func TestECSVariableOnlyCompletesAConfiguredEndpoint(t *testing.T) {
+	environ := []string{
+		"HOME=/home/ann", "MARGAY_TIER_URL=s3://history", "MARGAY_TIER_ENDPOINT=http://127.0.0.1:1",
+		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/v2/task",
+	}
+	if _, err := Load(Input{Environ: environ}); !strings.Contains(fmt.Sprint(err), "exactly one of") {
+		t.Errorf("without the setting: %v", err)
+	}
+	for path, want := range map[string]string{"": "/v2/task", "/": "/v2/task", "/own": "/own"} {
+		r, err := Load(Input{Environ: append(environ, "MARGAY_TIER_CONTAINER_ROLE_ENDPOINT=http://127.0.0.1:2"+path)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := r.Config.Tier.Node().ContainerRoleEndpoint; got != "http://127.0.0.1:2"+want {
+			t.Errorf("with the path %q: %s", path, got)
 		}
 	}
 }

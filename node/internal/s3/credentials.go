@@ -4,10 +4,12 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -18,12 +20,8 @@ import (
 // The library's providers for files and for IAM roles each try several sources, which environment
 // variables select. A mistake could then store records under another identity, so they are not used.
 
-const (
-	// fileLife is how long the keys from a file are used before it is read again.
-	fileLife = time.Minute
-	// stsTimeout bounds a renewal, which other requests wait for.
-	stsTimeout = 10 * time.Second
-)
+// defaultLife is how long keys without an expiry are used before their source is read again.
+const defaultLife = time.Minute
 
 // Credentials selects exactly one source of keys.
 type Credentials struct {
@@ -33,22 +31,32 @@ type Credentials struct {
 	File string
 	// TokenFile holds a web identity token, which STSEndpoint exchanges for temporary keys of RoleARN.
 	TokenFile, RoleARN, STSEndpoint string
+	// InstanceEndpoint is the metadata service that has the keys of an EC2 instance's role.
+	InstanceEndpoint string
+	// ContainerEndpoint is the URL of a container's keys. ContainerTokenFile, if set, authorizes the request.
+	ContainerEndpoint, ContainerTokenFile string
 }
 
 // Validate returns an error unless exactly one source is given, and is complete.
 func (c Credentials) Validate() error {
 	sources := 0
-	for _, given := range []string{c.AccessKeyID + c.SecretAccessKey, c.File, c.TokenFile + c.RoleARN + c.STSEndpoint} {
+	webIdentity := c.TokenFile + c.RoleARN + c.STSEndpoint
+	for _, given := range []string{
+		c.AccessKeyID + c.SecretAccessKey, c.File, webIdentity, c.InstanceEndpoint, c.ContainerEndpoint + c.ContainerTokenFile,
+	} {
 		if given != "" {
 			sources++
 		}
 	}
 	switch {
 	case sources != 1:
-		return errors.New("S3 needs exactly one of tier.access_key_id, tier.credentials_file and tier.web_identity_token_file")
+		return errors.New("S3 needs exactly one of tier.access_key_id, tier.credentials_file, tier.web_identity_token_file, " +
+			"tier.instance_role_endpoint and tier.container_role_endpoint")
 	case (c.AccessKeyID == "") != (c.SecretAccessKey == ""):
 		return errors.New("tier.access_key_id and tier.secret_access_key need each other")
-	case cmp.Or(c.AccessKeyID, c.File) == "" && (c.TokenFile == "" || c.RoleARN == "" || c.STSEndpoint == ""):
+	case c.ContainerTokenFile != "" && c.ContainerEndpoint == "":
+		return errors.New("tier.container_token_file needs tier.container_role_endpoint")
+	case webIdentity != "" && (c.TokenFile == "" || c.RoleARN == "" || c.STSEndpoint == ""):
 		return errors.New("tier.web_identity_token_file, tier.role_arn and tier.sts_endpoint need each other")
 	}
 	return nil
@@ -60,78 +68,78 @@ func (c Credentials) source() string {
 	case c.File != "":
 		return "the key in tier.credentials_file"
 	case c.TokenFile != "":
-		return "tier.role_arn " + c.RoleARN
+		return "tier.role_arn " + c.RoleARN + " at " + c.STSEndpoint
+	case c.InstanceEndpoint != "":
+		return "the role at tier.instance_role_endpoint"
+	case c.ContainerEndpoint != "":
+		return "the role at tier.container_role_endpoint"
 	}
 	return fmt.Sprintf("the key with tier.access_key_id %q", c.AccessKeyID)
 }
 
-func (c Credentials) open(transport http.RoundTripper) (*credentials.Credentials, error) {
+func (c Credentials) open(transport http.RoundTripper) (*keyring, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
+	client := &http.Client{
+		Transport: transport,
+		// A redirect would send a token to a host that is not configured.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return &keyring{fetch: func(ctx context.Context) (credentials.Value, error) { return c.fetch(ctx, client) }}, nil
+}
+
+// fetch returns complete keys, with an expiry.
+func (c Credentials) fetch(ctx context.Context, client *http.Client) (keys credentials.Value, err error) {
 	switch {
 	case c.File != "":
-		return credentials.New(&fileKeys{path: c.File}), nil
+		keys, err = fileKeys(c.File)
 	case c.TokenFile != "":
-		return credentials.New(&roleKeys{credentials.STSWebIdentity{
-			Client: &http.Client{
-				Transport: transport, Timeout: stsTimeout,
-				// A redirect would send the token to a host that is not configured.
-				CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-			},
-			STSEndpoint: c.STSEndpoint, RoleARN: c.RoleARN, GetWebIDTokenExpiry: c.readToken,
-		}}), nil
+		keys, err = c.webIdentityKeys(ctx, client)
+	case c.InstanceEndpoint != "":
+		keys, err = c.instanceKeys(ctx, client)
+	case c.ContainerEndpoint != "":
+		keys, err = c.containerKeys(ctx, client)
+	default:
+		keys = credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey}
 	}
-	return credentials.NewStaticV4(c.AccessKeyID, c.SecretAccessKey, ""), nil
-}
-
-// readToken reads the file for each renewal, because its issuer replaces it.
-func (c Credentials) readToken() (*credentials.WebIdentityToken, error) {
-	token, err := os.ReadFile(c.TokenFile)
-	return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, err
-}
-
-// roleKeys provides a role's temporary keys, which the library renews before they expire.
-type roleKeys struct{ credentials.STSWebIdentity }
-
-func (r *roleKeys) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	keys, err := r.STSWebIdentity.RetrieveWithCredContext(cc)
-	if err == nil && keys.AccessKeyID == "" {
+	if err == nil && (keys.AccessKeyID == "" || keys.SecretAccessKey == "") { // the library would not sign
 		err = errors.New("the response has no key")
 	}
 	if err != nil {
-		return keys, fmt.Errorf("assume tier.role_arn %s at %s: %w", r.RoleARN, r.STSEndpoint, err)
+		return credentials.Value{}, fmt.Errorf("use %s: %w", c.source(), err)
+	}
+	keys.SignerType = credentials.SignatureV4
+	if keys.Expiration.IsZero() {
+		keys.Expiration = time.Now().Add(defaultLife)
 	}
 	return keys, nil
 }
 
-// fileKeys provides the keys in a file that another program may replace.
-type fileKeys struct {
-	credentials.Expiry
-	path string
-}
+// inlineComment matches a comment after a value. Without white space before it, a # or ; belongs to the
+// value, as it may in a secret that an operator chose.
+var inlineComment = regexp.MustCompile(`(?m)^([^=:\n]+[=:][ \t]*\S.*?)[ \t]+[#;].*$`)
 
-func (f *fileKeys) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
-	return f.Retrieve()
-}
-
-func (f *fileKeys) Retrieve() (credentials.Value, error) {
-	text, err := os.ReadFile(f.path)
+// fileKeys reads the profile "default". As for AWS's tools, the case of a key's name does not matter.
+func fileKeys(path string) (credentials.Value, error) {
+	data, err := os.ReadFile(path)
 	if err != nil {
-		return credentials.Value{}, fmt.Errorf("read tier.credentials_file: %w", err)
+		return credentials.Value{}, err
 	}
-	file, err := ini.LoadSources(ini.LoadOptions{IgnoreInlineComment: true}, text)
+	text := strings.ReplaceAll(string(data), "\r", "\n")
+	text = inlineComment.ReplaceAllString(text, "$1")
+	file, err := ini.LoadSources(ini.LoadOptions{IgnoreInlineComment: true, InsensitiveKeys: true}, []byte(text))
 	if err != nil { // its text may quote a secret
-		return credentials.Value{}, fmt.Errorf("tier.credentials_file %s is not in INI format", f.path)
+		return credentials.Value{}, fmt.Errorf("%s is not an INI file in UTF-8", path)
 	}
-	profile := file.Section("default")
+	value := func(name string) string { return file.Section("default").Key(name).String() }
 	keys := credentials.Value{
-		AccessKeyID: profile.Key("aws_access_key_id").String(), SecretAccessKey: profile.Key("aws_secret_access_key").String(),
-		SessionToken: profile.Key("aws_session_token").String(), SignerType: credentials.SignatureV4,
+		AccessKeyID:     value("aws_access_key_id"),
+		SecretAccessKey: value("aws_secret_access_key"),
+		SessionToken:    cmp.Or(value("aws_session_token"), value("aws_security_token")),
 	}
-	if keys.AccessKeyID == "" || keys.SecretAccessKey == "" { // the library would send unsigned requests
-		return credentials.Value{}, fmt.Errorf("tier.credentials_file %s needs aws_access_key_id and aws_secret_access_key under [default]", f.path)
+	if keys.AccessKeyID == "" || keys.SecretAccessKey == "" {
+		return credentials.Value{}, fmt.Errorf("%s needs aws_access_key_id and aws_secret_access_key under [default]", path)
 	}
-	f.SetExpiration(time.Now().Add(fileLife), 0)
 	return keys, nil
 }

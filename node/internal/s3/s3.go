@@ -10,7 +10,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +19,7 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -29,7 +28,7 @@ import (
 	"margay.dev/storage/tier"
 )
 
-// Config locates a store. Only Prefix and CA are optional.
+// Config locates a store. Endpoint, Region, Bucket and Credentials are required.
 type Config struct {
 	Endpoint *url.URL // scheme and host
 	Region   string
@@ -37,41 +36,51 @@ type Config struct {
 	Prefix   string // without a slash at either end
 	CA       string // file with the certificates that verify the endpoints; default the system's
 
+	// Addressing is [PathStyle] or [VirtualHost]. By default, only well-known endpoints get virtual hosts.
+	Addressing  string
+	Encryption  Encryption
 	Credentials Credentials
 }
 
 // Store implements [tier.Store].
 type Store struct {
-	cfg       Config
-	prefix    string // of every key; empty, or ends with a slash
-	core      *minio.Core
-	keys      *credentials.Credentials
-	transport *http.Transport
+	cfg         Config
+	prefix      string // of every key; empty, or ends with a slash
+	core        *minio.Core
+	keys        *keyring
+	transport   http.RoundTripper
+	ownerExpiry atomic.Pointer[error] // see [Store.Expiry]
 }
 
 // Open returns a store. It sends no request.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg}
-	if cfg.Prefix != "" {
-		s.prefix = cfg.Prefix + "/"
+	transport, err := newTransport(cfg.CA)
+	if err == nil {
+		err = s.open(transport)
 	}
-	if err := s.open(); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", s, err)
 	}
 	return s, nil
 }
 
-func (s *Store) open() (err error) {
-	if s.transport, err = newTransport(s.cfg.CA); err != nil {
-		return err
+// open prepares a store that sends all requests through transport, including those for keys.
+func (s *Store) open(transport http.RoundTripper) (err error) {
+	s.transport = transport
+	if s.cfg.Prefix != "" {
+		s.prefix = s.cfg.Prefix + "/"
 	}
-	if s.keys, err = s.cfg.Credentials.open(s.transport); err != nil {
+	if s.keys, err = s.cfg.Credentials.open(retrier{transport}); err != nil {
 		return err
 	}
 	s.core, err = minio.NewCore(s.cfg.Endpoint.Host, &minio.Options{
-		Creds: s.keys, Secure: s.cfg.Endpoint.Scheme == "https", Transport: s.transport,
-		Region:     s.cfg.Region, // without one, the library would ask the server for it
-		MaxRetries: 1,            // the number of attempts; callers retry with their own backoff
+		Creds:        credentials.New(s.keys),
+		Secure:       s.cfg.Endpoint.Scheme == "https",
+		Transport:    pinHost(&s.cfg, s.keys, retrier{transport}),
+		BucketLookup: s.cfg.lookup(),
+		Region:       s.cfg.Region, // without one, the library would ask the server for it
+		MaxRetries:   1,            // the number of attempts; its policy would not cover a response's body
 	})
 	return err
 }
@@ -98,9 +107,11 @@ func newTransport(caFile string) (*http.Transport, error) {
 	}, nil
 }
 
-// Close closes the idle connections.
+// Close ends a renewal of keys, and closes the idle connections.
 func (s *Store) Close() error {
-	s.transport.CloseIdleConnections()
+	s.keys.close()
+	client := http.Client{Transport: s.transport}
+	client.CloseIdleConnections()
 	return nil
 }
 
@@ -111,58 +122,79 @@ func (s *Store) String() string {
 // Endpoint implements [tier.Served].
 func (s *Store) Endpoint() string { return s.cfg.Endpoint.Scheme + "://" + s.cfg.Endpoint.Host }
 
-// Put implements [tier.Store]. The server compares the body with sum.
-func (s *Store) Put(ctx context.Context, name string, body io.Reader, size int64, sum tier.MD5) error {
-	lent := &lentReader{r: io.LimitReader(body, size)}
-	defer lent.withdraw()
-	// The signature covers Content-MD5, so a second hash of the body would only cost time.
-	options := minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"}
-	_, err := s.core.PutObject(ctx, s.cfg.Bucket, s.prefix+name, lent, size, base64.StdEncoding.EncodeToString(sum[:]), "", options)
+// Get implements [tier.Store]. If the object is archived, the error matches [tier.ErrArchived].
+func (s *Store) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	data, header, err := s.get(ctx, name, offset, length)
 	if err != nil {
-		return fmt.Errorf("put %s in %s: %w", name, s, s.explain(err))
+		return nil, fmt.Errorf("get %s from %s: %w", name, s, err)
+	}
+	if name == tier.OwnerName {
+		s.ownerExpiry.Store(new(expiryOf(header)))
+	}
+	return data, nil
+}
+
+// Verify implements [tier.Verifier]. A HEAD would not do, because it succeeds for an archived object.
+func (s *Store) Verify(ctx context.Context, o tier.Object) error {
+	last, header, err := s.get(ctx, o.Name, o.Size-1, 2) // a longer object has a second byte
+	switch {
+	case err != nil:
+	case len(last) != 1:
+		err = fmt.Errorf("its size is not %d bytes: %w", o.Size, tier.ErrDamaged)
+	case strings.Contains(header.Get("X-Amz-Restore"), "expiry-date"):
+		err = fmt.Errorf("%w, and is restored only for a time", tier.ErrArchived)
+	default:
+		err = expiryOf(header)
+	}
+	if err != nil {
+		return fmt.Errorf("verify %s in %s: %w", o.Name, s, err)
 	}
 	return nil
 }
 
-// lentReader keeps the HTTP transport from reading a body after its request has returned.
-type lentReader struct {
-	mu sync.Mutex // held during a read, which withdraw must wait for
-	r  io.Reader
-}
-
-func (l *lentReader) Read(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.r == nil {
-		return 0, io.ErrClosedPipe
+// Expiry returns an error if the latest read of the store's owner showed a rule that deletes objects. It
+// sends no request. Such a rule fails no read, because the records must stay readable.
+func (s *Store) Expiry() error {
+	if err := s.ownerExpiry.Load(); err != nil && *err != nil {
+		return fmt.Errorf("keep %s in %s: %w", tier.OwnerName, s, *err)
 	}
-	return l.r.Read(p)
+	return nil
 }
 
-func (l *lentReader) withdraw() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.r = nil
-}
-
-// Get implements [tier.Store].
-func (s *Store) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	data, err := s.get(ctx, name, offset, length)
-	switch {
-	case err == nil:
-		return data, nil
-	case codeOf(err) == minio.InvalidRange: // the object ends before the offset
-		return nil, nil
-	case codeOf(err) == minio.NoSuchKey:
-		err = tier.ErrNotFound
+// expiryOf returns an error if a response announces the deletion of its object.
+func expiryOf(header http.Header) error {
+	rule := header.Get("X-Amz-Expiration")
+	if !strings.Contains(rule, "expiry-date") { // a directory bucket sends "NotImplemented"
+		rule = header.Get("X-Goog-Expiration")
 	}
-	return nil, fmt.Errorf("get %s from %s: %w", name, s, s.explain(err))
+	if rule == "" {
+		return nil
+	}
+	return fmt.Errorf("%w (%#.200q): remove the rule from the bucket, and limit streams with --max-age", tier.ErrExpiring, rule)
 }
 
-func (s *Store) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+func (s *Store) get(ctx context.Context, name string, offset, length int64) (data []byte, header http.Header, err error) {
 	if offset < 0 || length <= 0 {
-		return nil, fmt.Errorf("the range of %d bytes at %d is invalid", length, offset)
+		return nil, nil, fmt.Errorf("the range of %d bytes at %d is invalid", length, offset)
 	}
+	if err := s.keys.await(ctx); err != nil {
+		return nil, nil, err
+	}
+	err = retry(ctx, maxAttempts, func(ctx context.Context, a *attempt) (err error) {
+		data, err = s.download(ctx, name, offset, length)
+		header = a.header
+		switch codeOf(err) {
+		case minio.InvalidRange: // the object ends before the offset
+			return nil
+		case minio.NoSuchKey:
+			return tier.ErrNotFound
+		}
+		return s.explain(err)
+	})
+	return data, header, err
+}
+
+func (s *Store) download(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	var options minio.GetObjectOptions
 	options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
 	body, info, header, err := s.core.GetObject(ctx, s.cfg.Bucket, s.prefix+name, options)
@@ -194,6 +226,9 @@ func (s *Store) List(ctx context.Context, prefix string) ([]tier.Object, error) 
 }
 
 func (s *Store) list(ctx context.Context, prefix string) (objects []tier.Object, _ error) {
+	if err := s.keys.await(ctx); err != nil {
+		return nil, err
+	}
 	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
 	for o := range s.core.ListObjectsIter(ctx, s.cfg.Bucket, options) {
 		if o.Err != nil {
@@ -209,7 +244,10 @@ func (s *Store) list(ctx context.Context, prefix string) (objects []tier.Object,
 
 // Delete implements [tier.Store].
 func (s *Store) Delete(ctx context.Context, name string) error {
-	err := s.core.RemoveObject(ctx, s.cfg.Bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	err := s.keys.await(ctx)
+	if err == nil {
+		err = s.core.RemoveObject(ctx, s.cfg.Bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	}
 	if err != nil && codeOf(err) != minio.NoSuchKey {
 		return fmt.Errorf("delete %s from %s: %w", name, s, s.explain(err))
 	}
@@ -231,13 +269,15 @@ func (s *Store) explain(err error) error {
 	// The text comes from the server, and ends up in terminals.
 	refusal := fmt.Sprintf("%s responded with status %d, %.60q: %.200q", s.cfg.Endpoint.Host, response.StatusCode, response.Code, response.Message)
 	switch {
+	case response.Code == "InvalidObjectState": // its status is 403, but the keys are not at fault
+		return fmt.Errorf("%w: %s: remove the bucket's rule that archives objects, and restore them", tier.ErrArchived, refusal)
 	case response.Code == minio.NoSuchBucket:
 		return fmt.Errorf("%s: create the bucket %q, or correct tier.url", refusal, s.cfg.Bucket)
 	case response.Region != "" && response.Region != s.cfg.Region:
 		return fmt.Errorf("%s: the bucket is in the region %.40q, and tier.region is %q", refusal, response.Region, s.cfg.Region)
 	case response.Code == "ExpiredToken", response.Code == "InvalidToken", response.Code == "TokenRefreshRequired",
 		response.StatusCode == http.StatusForbidden:
-		s.keys.Expire()
+		s.keys.refuse()
 		return fmt.Errorf("%s: check %s, and its permissions on the bucket", refusal, s.cfg.Credentials.source())
 	}
 	return errors.New(refusal)

@@ -41,10 +41,17 @@ func open(t *testing.T, endpoint string, cfg Config) *Store {
 }
 
 func TestOnSeaweedFS(t *testing.T) {
+	t.Parallel()
 	server := s3test.Start(t)
 	key := Credentials{AccessKeyID: server.AccessKeyID, SecretAccessKey: server.SecretAccessKey}
 	tiertest.Conformance(t, func(t *testing.T) tier.Store {
 		return open(t, server.Endpoint, Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key})
+	})
+	t.Run("WrongSumIsNoOutage", func(t *testing.T) {
+		s := open(t, server.Endpoint, Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key})
+		if err := s.Put(t.Context(), "x", strings.NewReader("x"), 1, tier.MD5{1}); err == nil || errors.Is(err, tier.ErrUnavailable) {
+			t.Errorf("got %v", err)
+		}
 	})
 	t.Run("SameURLOnAnotherServerIsACopy", func(t *testing.T) {
 		cfg, owner := Config{Bucket: server.Bucket, Prefix: t.Name(), Credentials: key}, tier.Owner{Cluster: "c"}
@@ -90,7 +97,8 @@ func sendError(w http.ResponseWriter, status int, code string) {
 }
 
 // A short or missing object would be reported as damage, and other bytes as records.
-func TestFaultyResponsesAreErrorsOfOneAttempt(t *testing.T) {
+func TestFaultyResponsesAreErrors(t *testing.T) {
+	t.Parallel()
 	for name, handler := range map[string]http.HandlerFunc{
 		"throttled": func(w http.ResponseWriter, _ *http.Request) { sendError(w, http.StatusServiceUnavailable, "SlowDown") },
 		"range ignored": func(w http.ResponseWriter, r *http.Request) {
@@ -110,7 +118,7 @@ func TestFaultyResponsesAreErrorsOfOneAttempt(t *testing.T) {
 			requests.Add(1)
 			handler(w, r)
 		}), Config{})
-		if data, err := s.Get(t.Context(), "x", 2, 4); err == nil || errors.Is(err, tier.ErrNotFound) || requests.Load() != 1 {
+		if data, err := s.Get(t.Context(), "x", 2, 4); err == nil || errors.Is(err, tier.ErrNotFound) || requests.Load() > maxAttempts {
 			t.Errorf("%s: got %q and %v after %d requests", name, data, err, requests.Load())
 		}
 	}
