@@ -132,6 +132,23 @@ func TestChartPassesTheStoresKeyFromASecret(t *testing.T) {
 	}
 }
 
+func TestChartAddsAnAccountVariablesAndVolumes(t *testing.T) {
+	binary(t)
+	const flags = "--set broker.serviceAccountName=history,broker.env[0].name=MARGAY_TIER_CA,broker.env[0].value=/s3/ca.crt " +
+		"--set broker.volumes[0].name=s3,broker.volumes[0].secret.secretName=s3-ca " +
+		"--set broker.volumeMounts[0].name=s3,broker.volumeMounts[0].mountPath=/s3,mode="
+	for mode, set := range map[string]string{"separate": brokers, "joined": "StatefulSet/m-node"} {
+		spec := render(flags + mode)[set].Spec.Template.Spec
+		env, mounts := spec.Containers[0].Env, spec.Containers[0].VolumeMounts
+		if env[len(env)-1].Value != "/s3/ca.crt" || mounts[len(mounts)-1].MountPath != "/s3" || spec.Volumes[len(spec.Volumes)-1].Name != "s3" {
+			t.Errorf("%s: the pod is %+v", mode, spec)
+		}
+		if n := strings.Count(must(helm("template m", flags+mode)), "\n      serviceAccountName: \"history\"\n"); n != 1 {
+			t.Errorf("%s: %d workloads have the account", mode, n)
+		}
+	}
+}
+
 func TestChartAddsTheKafkaPort(t *testing.T) {
 	binary(t)
 	if strings.Contains(must(helm("template m", "")), "9092") {

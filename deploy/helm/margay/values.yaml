@@ -39,6 +39,11 @@ broker:
   config: {} # see docs/guide/configuration.md; the chart sets the addresses and directories
   # A secret with the keys access_key_id and secret_access_key, for an S3 store in config.tier.
   tierSecret: ""
+  serviceAccountName: "" # an existing account, such as one that has a role for the store
+  # Added to the broker's container and pod, in Kubernetes' own format. Mount outside /etc/margay.
+  env: []
+  volumes: []
+  volumeMounts: []
   resources:
     requests: { cpu: 1, memory: 2Gi }
     limits: { memory: 2Gi }

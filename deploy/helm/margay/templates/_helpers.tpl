@@ -79,6 +79,9 @@ automountServiceAccountToken: false
 enableServiceLinks: false # they would add MARGAY_* variables
 imagePullSecrets: {{ toJson .root.Values.imagePullSecrets }}
 securityContext: {{ toJson .root.Values.podSecurityContext }}
+{{- with $values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 {{- with pick $values "nodeSelector" "tolerations" "priorityClassName" }}
 {{ toYaml . }}
 {{- end }}
@@ -180,6 +183,9 @@ readinessProbe:
   valueFrom: { secretKeyRef: { name: {{ quote . }}, key: access_key_id } }
 - name: MARGAY_TIER_SECRET_ACCESS_KEY
   valueFrom: { secretKeyRef: { name: {{ quote . }}, key: secret_access_key } }
+{{- end }}
+{{- with .Values.broker.env }}
+{{ toYaml . }}
 {{- end }}
 {{- end }}
 

@@ -21,6 +21,7 @@ spec:
       {{- include "margay.podWithCertificate" $c | nindent 6 }}
         - name: config
           configMap: { name: {{ include "margay.name" $c }} }
+        {{- with .Values.broker.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
       containers:
         - name: broker
           {{- include "margay.container" $c | nindent 10 }}
@@ -52,6 +53,7 @@ spec:
             - { name: data, mountPath: /var/lib/margay }
             - { name: run, mountPath: /run/margay, readOnly: true }
             - { name: config, mountPath: /etc/margay, readOnly: true }
+            {{- with .Values.broker.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
   {{- include "margay.claims" . | nindent 2 }}
 ---
 apiVersion: v1

@@ -47,6 +47,7 @@ spec:
             secretName: {{ .Values.joinSecret | default (include "margay.name" $join) | quote }}
             defaultMode: 0440 # owned by root and fsGroup
             items: [{ key: secret, path: secret }]
+        {{- with .Values.broker.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
       containers:
         - name: node
           {{- include "margay.container" $c | nindent 10 }}
@@ -79,6 +80,7 @@ spec:
             - { name: data, mountPath: /var/lib/margay }
             - { name: join, mountPath: /run/margay, readOnly: true }
             - { name: config, mountPath: /etc/margay, readOnly: true }
+            {{- with .Values.broker.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
   {{- include "margay.claims" . | nindent 2 }}
 ---
 apiVersion: v1
