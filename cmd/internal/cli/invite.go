@@ -53,6 +53,8 @@ that did not ask for one replica get three copies.`,
 func (a *app) invite(ctx context.Context, c *control.Client, r control.InvitationRequest) error {
 	nodes, _ := c.Nodes(ctx) // Invite reports a failure
 	first := !slices.ContainsFunc(nodes, func(n control.NodeDocument) bool { return n.Voter })
+	// The status comes first, because it is incomplete while a single node returns as a cluster.
+	status, _ := c.Status(ctx)
 	i, err := c.Invite(ctx, r)
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{
@@ -73,7 +75,19 @@ func (a *app) invite(ctx context.Context, c *control.Client, r control.Invitatio
 		a.Warn("warning: only this machine can reach %s. For other hosts, restart the node with --listen 0.0.0.0:7420 "+
 			"--advertise HOST, and invite again.", i.Addresses[0])
 	}
+	if status.Tier != nil {
+		a.Warn("Streams are tiered. Start the new node with tier.url %q%s. Until it can use the store, other nodes lead those streams.",
+			status.Tier.Store, storeNeeds(status.Tier.Store))
+	}
 	return a.PrintOutcome(i, i.Token, "margay serve --join "+i.Token)
+}
+
+// storeNeeds describes what a node needs in addition to the store's URL.
+func storeNeeds(url string) string {
+	if strings.HasPrefix(url, "file:") {
+		return " (--set or --config), and mount that directory"
+	}
+	return ", this node's tier.endpoint, tier.region and other tier settings, and credentials (--set or --config)"
 }
 
 // awaitVoter reports whether the cluster serves, so that the user's next command finds it.
