@@ -198,6 +198,9 @@ func (b *Broker) Format() control.Format { return b.host.Format() }
 // TierOwner returns the owner that the store must name; see [host.Host.TierOwner].
 func (b *Broker) TierOwner() (owner tier.Owner, known bool) { return b.host.TierOwner() }
 
+// StoreSuspect reports a sign that the store fails; see [host.Host.StoreSuspect].
+func (b *Broker) StoreSuspect() bool { return b.host.StoreSuspect() }
+
 // TierStats describes the tiered shards that the broker leads; see [host.Host.TierStats].
 func (b *Broker) TierStats() host.TierStats { return b.host.TierStats() }
 

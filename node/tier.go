@@ -31,7 +31,7 @@ type tiering struct {
 // openTier sends no request: a broker must start, and serve its files, while the store is down.
 func (n *node) openTier(cfg *broker.Config) (err error) {
 	n.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "margay_tier_store_unusable", Help: "1 while logs are tiered, and this broker cannot read its cluster's claim from the store.",
+		Name: "margay_tier_store_unusable", Help: "1 while logs are tiered, and this broker fails its check of the store.",
 	}, func() float64 {
 		if n.tierInUse() && n.storeProblem() != nil {
 			return 1
@@ -50,9 +50,13 @@ func (n *node) openTier(cfg *broker.Config) (err error) {
 	}
 	t.checker = tiercheck.New(tiercheck.Config{
 		Store: t.store, Node: n.id.Node, InUse: n.tierInUse,
-		Owner: func() (tier.Owner, bool) { return n.broker.TierOwner() }, // the broker does not exist yet
+		Owner:   func() (tier.Owner, bool) { return n.broker.TierOwner() }, // the broker does not exist yet
+		Suspect: func() bool { return n.broker.StoreSuspect() },
 	})
 	cfg.Tier = host.TierConfig{Store: t.store, UploadRate: n.cfg.Tier.UploadRate, CacheBytes: n.cfg.Tier.CacheBytes}
+	if t.watched() {
+		cfg.Tier.Access = t.checker
+	}
 	return nil
 }
 

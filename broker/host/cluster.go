@@ -19,6 +19,7 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // TickInterval is how often [Cluster.Tick] must be called. Silence is counted in ticks, so a broker
@@ -98,6 +99,8 @@ type brokerResources struct {
 	roles   *rolelog.Log
 	runner  *shardloop.Runner
 	woken   chan struct{} // wakes the host's loop
+
+	storeAccess func() brokerapi.StoreAccess
 }
 
 // attach gives the cluster its broker's resources. It precedes every other use of the cluster.

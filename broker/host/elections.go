@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // This file implements [replica.Elector], and tells replicas which leaders are alive. Liveness is
@@ -16,6 +17,7 @@ import (
 // fitness is this broker's state as its replicas last saw it.
 type fitness struct {
 	unfit, leaving, hasTime bool
+	hasStore, storeLost     bool // neither is set while the store is in doubt
 }
 
 // Store implements [replica.Elector].
@@ -41,11 +43,15 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 	if node == r.node {
 		return replica.Broker{
 			Unfit: c.self.unfit, Leaving: c.self.leaving, NotReady: !c.mayCampaign(r),
-			Damaged: r.log.damaged != nil || r.log.flaw.Load() != nil,
+			Damaged:    r.log.damaged != nil || r.log.flaw.Load() != nil,
+			LacksStore: r.settings.Tiered && !c.self.hasStore,
+			LostStore:  r.settings.Tiered && c.self.storeLost,
 		}
 	}
 	if p := c.peers.Peer(node); p != nil {
-		return p.Status()
+		peer := p.Status()
+		peer.LacksStore = r.settings.Tiered && p.LacksStore()
+		return peer
 	}
 	return replica.Broker{}
 }
@@ -72,9 +78,12 @@ func (c *Cluster) mayCampaign(r *Replica) bool {
 
 // reviewFitness wakes the replicas if this broker's fitness has changed. The caller holds mu.
 func (c *Cluster) reviewFitness() {
+	access := c.storeAccess()
 	next := fitness{
-		leaving: c.stopping || c.time.Wrong(),
-		hasTime: c.time.Known() || c.needsTime && c.time.HasTime(),
+		hasStore:  access == brokerapi.StoreUsable,
+		storeLost: access == brokerapi.StoreLost,
+		leaving:   c.stopping || c.time.Wrong(),
+		hasTime:   c.time.Known() || c.needsTime && c.time.HasTime(),
 	}
 	diskFails := c.space.KnownFull() || c.ticks < c.unfitUntil || c.disk.Failing()
 	diskStalls := c.pace.Hung() || c.disk.Slow()

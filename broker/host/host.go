@@ -210,7 +210,7 @@ func New(cfg Config) *Host {
 	if c := cfg.Cluster; c != nil {
 		c.attach(brokerResources{
 			node: cfg.Node, log: h.log, wall: cfg.Wall, time: h.time, space: h.space, disk: h.disk,
-			metrics: h.metrics, roles: &h.roles, runner: &h.runner, woken: h.woken,
+			metrics: h.metrics, roles: &h.roles, runner: &h.runner, woken: h.woken, storeAccess: cfg.Tier.access,
 		})
 	}
 	return h

@@ -136,7 +136,7 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 	}
 	pong := peersession.Pong{
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
-		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit,
+		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit, LacksStore: !c.self.hasStore,
 	}
 	pong.Wall, pong.Agreed = c.time.ForPeer()
 	s.Respond(pong.Message())

@@ -21,6 +21,8 @@ type TierConfig struct {
 	Store      tier.Store
 	UploadRate int64 // bytes per second, over all shards; 0 for no limit
 	CacheBytes int64 // memory for the objects that are being read; default 256 MiB
+	// Access is optional. Without it, a Store counts as usable.
+	Access StoreChecker
 }
 
 // TierStats describes the tiered shards that a broker leads.

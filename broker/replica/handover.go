@@ -16,7 +16,8 @@ import (
 const cutOffWait = time.Second
 
 // Successor returns the member to which the leader should hand over, or "" if it should stay. That is
-// the catalog's choice. Without one, an elected leader that is leaving or damaged chooses by itself.
+// the catalog's choice. Without one, an elected leader chooses by itself if it is leaving or damaged, or
+// has lost the store.
 func (c *Core) Successor(env Env) string { return c.mode.successor(c, env) }
 
 func (elected) successor(c *Core, env Env) string {
@@ -25,7 +26,9 @@ func (elected) successor(c *Core, env Env) string {
 		return set.Successor
 	}
 	brokers := env.(Elector)
-	if self := brokers.Broker(c.cfg.Node); !self.Leaving && !self.Damaged {
+	self := brokers.Broker(c.cfg.Node)
+	mustGo := self.Leaving || self.Damaged
+	if !mustGo && !self.LostStore {
 		return ""
 	}
 	best := ""
@@ -34,17 +37,20 @@ func (elected) successor(c *Core, env Env) string {
 		switch {
 		case !f.inSync || !set.Counts(f.node): // it could not win the election
 		case f.unfit || brokers.Broker(f.node).Unfit: // it would have to hand over again
-		case best == "" || c.compareSuccessors(f.node, best) < 0:
+		case !mustGo && brokers.Broker(f.node).LacksStore: // it would do no better
+		case best == "" || c.compareSuccessors(brokers, f.node, best) < 0:
 			best = f.node
 		}
 	}
 	return best
 }
 
-// compareSuccessors orders two possible successors: those that a move keeps come first.
-func (c *Core) compareSuccessors(x, y string) int {
+// compareSuccessors orders two possible successors: those with the store come first, and then those that a
+// move keeps.
+func (c *Core) compareSuccessors(brokers Elector, x, y string) int {
 	move := cmp.Or(c.assigned.Replication.Move, &control.Move{})
 	return cmp.Or(
+		trueFirst(!brokers.Broker(x).LacksStore, !brokers.Broker(y).LacksStore),
 		trueFirst(x == move.Leader, y == move.Leader),
 		trueFirst(slices.Contains(move.To, x), slices.Contains(move.To, y)),
 		cmp.Compare(c.hash(x), c.hash(y)),

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"margay.dev/wire/control"
@@ -163,10 +164,20 @@ func (c *Core) refusingBallot(now time.Duration, env Env, generation uint64) bal
 			Assignment: c.record.Assignment,
 			Absent:     !c.counts(),
 			Restarted:  !c.caughtUp,
-			Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil,
+			Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil || self.LacksStore && c.peerHasStore(env),
 			Damaged:    self.Damaged,
 		},
 	}
+}
+
+// peerHasStore reports whether another live member can use the store. If none can, lacking it must not make
+// all members unfit, because a full disk would then be as good as any other.
+func (c *Core) peerHasStore(env Env) bool {
+	set := c.assigned.Replication
+	return slices.ContainsFunc(set.Members, func(node string) bool {
+		peer := env.(Elector).Broker(node)
+		return peer.Alive && set.Counts(node) && !peer.LacksStore && !peer.Unfit
+	})
 }
 
 // noteBallot records the response to a poll or to a request for a vote. The next call of

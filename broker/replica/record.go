@@ -28,11 +28,15 @@ type Broker struct {
 
 	// Unfit means that the broker should lead only if no other can, for example with a full disk.
 	Unfit bool
+	// LacksStore means that the shard is tiered, and the broker is not known to be able to use the store.
+	LacksStore bool
 
 	// Of this broker.
 	Damaged  bool // its copy has an unreadable part
 	Leaving  bool // it should hand over the shards that it leads, for example because it is stopping
 	NotReady bool // it can vote, but must not campaign yet
+	// LostStore means that it has lacked the store for long enough to hand over to a member that has it.
+	LostStore bool
 }
 
 // Record is what a broker stores about a shard whose replicas elect the leader. It outlives the

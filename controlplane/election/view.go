@@ -16,6 +16,8 @@ type View struct {
 	// Leads is the number of shards that each broker leads. It breaks ties between candidates. The
 	// caller may fill it in; [View.Decide] keeps it up to date.
 	Leads map[string]int
+	// Avoid, if set, reports a further reason why a broker should not be given the lead of a shard.
+	Avoid func(shard control.ShardRef, node string) bool
 
 	registered map[string]control.Incarnation
 	fresh      map[string]*control.Heartbeat
@@ -129,6 +131,9 @@ func majority(r *control.Replication, f func(member string) bool) bool {
 
 // fit reports whether node is a good choice to lead a shard.
 func (v *View) fit(shard control.ShardRef, node string) bool {
+	if v.Avoid != nil && v.Avoid(shard, node) {
+		return false
+	}
 	h := v.fresh[node]
 	return h != nil && h.Unfit == "" && !h.Stopping && !v.damaged(shard, node)
 }

@@ -12,7 +12,8 @@ import (
 // A ping and a pong reuse the fields of [replica.Message], as docs/formats/peer.md describes. Only
 // this file knows which. Earlier releases leave the later additions zero.
 
-// flagSet is the Round of a ping that asks for a disk test, and of a pong whose sender is unfit.
+// flagSet is the Round of a ping that asks for a disk test, and of a pong whose sender is unfit. As a
+// pong's Position.Generation, it means that the sender lacks the store.
 const flagSet = 1
 
 // Ping renews the leases of all shards that the sender leads, and asks for the receiver's state.
@@ -48,6 +49,7 @@ type Pong struct {
 	Delay          time.Duration // the longest recent wait for the sender's disk, in whole milliseconds
 	HasDelay       bool          // false for earlier releases
 	Unfit          bool          // the sender should lead only if no other broker can
+	LacksStore     bool          // the same holds for tiered shards
 
 	// MissedCount is a write count that the receiver's directory reached and has lost. If it is set,
 	// no other field is, so the pong renews no lease.
@@ -59,6 +61,7 @@ func PongOf(m *replica.Message) Pong {
 	p := Pong{
 		Sent: m.Sent, Steady: int64(m.Mark), Wall: int64(m.Start), Agreed: int64(m.Received),
 		CatalogVersion: m.Written, Unfit: m.Round == flagSet, MissedCount: m.FlushTo,
+		LacksStore: m.Position.Generation == flagSet,
 	}
 	if m.Position.Length > 0 {
 		p.HasDelay = true
@@ -76,6 +79,9 @@ func (p Pong) Message() *replica.Message {
 	}
 	if p.HasDelay {
 		m.Position.Length = uint64(p.Delay.Milliseconds()) + 1 // zero means no report
+	}
+	if p.LacksStore {
+		m.Position.Generation = flagSet
 	}
 	if p.Unfit {
 		m.Round = flagSet

@@ -133,6 +133,10 @@ func (s *Session) HearPong(pong Pong) {
 	if p.Disk().Hangs() != hung {
 		s.broker().WakeLeaders()
 	}
+	if pong.LacksStore != p.LacksStore() {
+		p.hasStore = !pong.LacksStore
+		s.broker().WakeLeaders()
+	}
 	if pong.Unfit != p.unfit {
 		p.unfit = pong.Unfit
 		s.broker().WakeElectors()

@@ -79,6 +79,7 @@ type Peer struct {
 
 	// From its last pong.
 	unfit          bool
+	hasStore       bool
 	catalogVersion uint64
 	delay          time.Duration
 	reportsDelay   bool
@@ -101,6 +102,9 @@ func (p *Peer) Absent() bool { return max(p.sincePing, p.sincePong) >= absentTic
 
 // CatalogVersion returns the version in the peer's last pong. Earlier releases send zero.
 func (p *Peer) CatalogVersion() uint64 { return p.catalogVersion }
+
+// LacksStore reports whether the peer is not known to be able to use the store of tiered logs.
+func (p *Peer) LacksStore() bool { return !p.hasStore }
 
 // Disk returns what the peer has reported about its disk.
 func (p *Peer) Disk() diskhealth.PeerDisk {
@@ -219,6 +223,7 @@ func (p *Peer) meet(incarnation control.Incarnation) {
 	p.incarnation = incarnation
 	p.alive = false // until the new process sends a ping
 	p.unfit = false
+	p.hasStore = false
 	p.table.cfg.Broker.WakeElectors()
 	p.outbound.Close()
 	p.inbound.Close()

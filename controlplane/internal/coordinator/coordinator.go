@@ -140,6 +140,7 @@ func (f fleet) view(st *store.State) *election.View {
 	}
 	v := election.NewView(st.NodeList(), beats)
 	maps.Copy(v.Leads, st.Leads)
+	v.Avoid = func(shard control.ShardRef, node string) bool { return f.yieldsForStore(st, shard, node) }
 	return v
 }
 
@@ -159,12 +160,15 @@ func (f fleet) suspects() map[string]bool {
 // it may be this instance that is cut off.
 func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]placement.Broker {
 	brokers, suspects := make(map[string]placement.Broker, len(st.Nodes)), live.suspects()
+	storeWorks := live.anyHasStore()
 	for id, n := range st.Nodes {
 		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining}
 		if r, up := live[id]; up {
 			cutOff := suspects[id] && len(r.Unreachable) > 0
 			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || cutOff
 			b.WrongClock = election.WrongClock(&r.Heartbeat) && !r.Stopping && !cutOff
+			b.LacksStore = !live.hasStore(id)
+			b.LostStore = storeWorks && r.storeAccess() == brokerapi.StoreLost
 		} else if suspects[id] && !c.expected(n) {
 			b.Down, b.For = true, min(time.Since(c.started), time.Since(all[id].received), time.Since(n.Registered).Abs())
 		}

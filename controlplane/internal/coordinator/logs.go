@@ -100,6 +100,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	}
 	live := c.fleet().live(tx.State)
 	suspects := live.suspects()
+	needsStore := l.Tiered && live.anyHasStore()
 	var nodes []placement.Node
 	for id, n := range tx.Nodes {
 		if n.Draining {
@@ -108,7 +109,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 		r, up := live[id]
 		nodes = append(nodes, placement.Node{
 			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id], LogLeads: logLeads[id], LogCopies: logCopies[id],
-			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit(),
+			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit() || needsStore && !live.hasStore(id),
 		})
 	}
 	view, elects := election.NewView(tx.NodeList(), nil), c.formatForLog(tx) >= control.FormatElections

@@ -57,7 +57,8 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 }
 
 // plan computes the next changes. The catalog is locked only while the input is copied, so that
-// elections need not wait. Away lists the brokers that were last seen down or unfit.
+// elections need not wait. Away lists the brokers that were last seen down or unfit, and as NAME/store
+// those that had lost the store.
 func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 	var cluster placement.Cluster
 	c.store.Cached(func(st *store.State) {
@@ -69,6 +70,12 @@ func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 		case b.Down || b.Unfit || wasAway && !b.Up:
 			nowAway = append(nowAway, b.ID)
 		case wasAway:
+			p.returned = true
+		}
+		switch hadLost := slices.Contains(away, b.ID+"/store"); {
+		case b.LostStore || hadLost && (b.LacksStore || !b.Up):
+			nowAway = append(nowAway, b.ID+"/store")
+		case hadLost:
 			p.returned = true
 		}
 	}
@@ -153,6 +160,7 @@ func (s *survey) cluster() placement.Cluster {
 	for ref, a := range s.Shards {
 		c.Shards = append(c.Shards, placement.Shard{
 			Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref], Damaged: s.onlyCopyDamaged(a),
+			Tiered: s.Logs[a.Log].Tiered,
 		})
 	}
 	return c

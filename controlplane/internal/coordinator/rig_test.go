@@ -55,6 +55,7 @@ type fakeNode struct {
 	ahead                time.Duration // of its clock
 	unfit                string
 	formats              control.FormatRange // unless the rig's elects is set
+	tier                 *brokerapi.TierReport
 	startPrefix          string
 	readOnly             bool // it records no format version
 }
@@ -172,7 +173,7 @@ func (r *rig) beat() {
 			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings}
 			beat := brokerapi.Report{
 				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),
-				Formats: r.formatsOf(n), Instances: r.instances,
+				Formats: r.formatsOf(n), Instances: r.instances, Tier: n.tier,
 			}
 			if !n.readOnly {
 				beat.RecordedFormat = max(snap.Format, snap.NextFormat)

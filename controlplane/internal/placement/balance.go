@@ -169,7 +169,8 @@ func (b *balancer) spreadRacks(shards []*shard) {
 		if crowd < 2 || !slices.ContainsFunc(racks, better) {
 			continue
 		}
-		if to := b.emptiest(allCopies, func(n *peer) bool { return better(n.rack) && !slices.Contains(s.target, n.broker) }); to != nil {
+		allowed := func(n *peer) bool { return better(n.rack) && s.suits(n.broker) && !slices.Contains(s.target, n.broker) }
+		if to := b.emptiest(allCopies, allowed); to != nil {
 			b.moveCopy(s, from, to.broker)
 		}
 	}
@@ -236,7 +237,7 @@ func (b *balancer) shedCopy(from *peer, load func(*peer) int) *peer {
 			}
 			closed[to.rack] = false
 			held := b.logCopies(s.Log)
-			return !slices.Contains(s.target, to.broker) && held[to.broker] < held[from.broker]
+			return s.suits(to.broker) && !slices.Contains(s.target, to.broker) && held[to.broker] < held[from.broker]
 		}
 		// A leader's copy takes the leadership along, which can save a second move.
 		lists := [][]*shard{from.followed, from.led}
@@ -307,7 +308,7 @@ func (b *balancer) levelLeads(load func(*peer) int) {
 				if s.planned || n == nil || n.gave || load(n)+2 > load(from) || to != nil && compare(n, to) >= 0 {
 					continue
 				}
-				if b.logLeads[logLeader{s.Log, m}] < b.logLeads[logLeader{s.Log, from.broker}] {
+				if s.suits(m) && b.logLeads[logLeader{s.Log, m}] < b.logLeads[logLeader{s.Log, from.broker}] {
 					best, to = s, n
 				}
 			}

@@ -39,6 +39,9 @@ type Broker struct {
 	For             time.Duration // how long it has been up or down
 	Unfit, Draining bool
 	WrongClock      bool // it is unfit only because of its clock, which does no harm to a copy
+	// LacksStore means that it gets a tiered shard only if no other broker can take it. With LostStore, it
+	// should not keep leading one either.
+	LacksStore, LostStore bool
 }
 
 // Shard is a shard and the number of copies that it should have.
@@ -47,6 +50,7 @@ type Shard struct {
 	Replicas int
 	Exempt   bool // a rebalance leaves it in place
 	Damaged  bool // it has one copy, which cannot be read in full
+	Tiered   bool
 }
 
 // OnlyCopyDamaged is the reason why a shard with [Shard.Damaged] does not move.
@@ -83,6 +87,7 @@ type Result struct {
 func Plan(c Cluster) Result {
 	p := newPlanner(c)
 	p.repair()
+	p.reachStore()
 	if c.Rebalance {
 		p.rebalance()
 	}

@@ -100,6 +100,7 @@ func (p *planner) choose(s *shard) (to []*broker) {
 		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && (!b.Unfit || b.WrongClock)
 	})
 	fill(s.intact, mayKeep)
+	to = p.extend(s, to, func(b *broker) bool { return b.usable() && s.suits(b) })
 	to = p.extend(s, to, (*broker).usable)
 	to = p.extend(s, to, (*broker).canHold)
 	// Without enough good brokers, a copy that should leave is better than none, and so is a copy

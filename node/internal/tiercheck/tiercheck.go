@@ -3,7 +3,8 @@
 // Package tiercheck finds out whether a broker can use its store for tiered logs, and claims the store.
 //
 // A [Checker] carries out the control plane's orders. While logs are tiered, it also rereads the store's
-// owner, so that a follower reports a bad key or a missing mount before it has to lead.
+// owner, so that a follower reports a bad key or a missing mount before it has to lead. [Checker.Access]
+// decides whether the broker should lead tiered shards.
 package tiercheck
 
 import (
@@ -24,9 +25,15 @@ import (
 const (
 	// timeout bounds one examination. The control plane waits a little longer.
 	timeout = 4 * time.Second
+	// watchTimeout bounds a periodic check, for which no request waits. A slow store is still usable.
+	watchTimeout = 10 * time.Second
 	// The owner is reread at healthyInterval, and at faultyInterval after a failure.
 	healthyInterval = 15 * time.Second
 	faultyInterval  = 2 * time.Second
+	// startInterval applies until the broker has a catalog.
+	startInterval = 100 * time.Millisecond
+	// probeNames is how many names a broker's probes use in turn.
+	probeNames = 4
 	// maxOrders bounds the waiting orders, and the results. Each instance has one order at a time.
 	maxOrders = 8
 )
@@ -39,17 +46,21 @@ type Config struct {
 	Owner func() (owner tier.Owner, known bool)
 	// InUse reports whether the catalog has tiered logs.
 	InUse func() bool
+	// Suspect reports whether an upload fails, or another broker cannot use the store. The checker then tests
+	// every kind of request, because a store may be readable and still refuse changes.
+	Suspect func() bool
 }
 
 // Checker examines one store. It is safe for concurrent use.
 type Checker struct {
 	cfg    Config
 	orders chan submission
+	probes int // names used so far; only the goroutine that probes uses it
 
 	mu        sync.Mutex
 	submitted []string               // ids of the latest orders
 	results   []brokerapi.TierResult // replaced, never modified
-	problem   error                  // from the latest reading of the owner
+	health    health
 }
 
 type submission struct {
@@ -64,7 +75,7 @@ func New(cfg Config) *Checker {
 
 // Run carries out submitted orders and rereads the owner, until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
-	timer := time.NewTimer(faultyInterval)
+	timer := time.NewTimer(startInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -74,13 +85,32 @@ func (c *Checker) Run(ctx context.Context) {
 			c.record(c.Examine(ctx, order.TierOrder))
 			order.done()
 		case <-timer.C:
-			if c.cfg.InUse() && c.Reread(ctx) != nil {
-				timer.Reset(faultyInterval)
-			} else {
-				timer.Reset(healthyInterval)
-			}
+			timer.Reset(c.watch(ctx))
 		}
 	}
+}
+
+// watch checks the store if logs are tiered, and returns the pause until the next call.
+func (c *Checker) watch(ctx context.Context) time.Duration {
+	owner, known := c.cfg.Owner()
+	if !known {
+		return startInterval
+	}
+	if !c.cfg.InUse() {
+		return faultyInterval
+	}
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	err := c.checkOwner(ctx, owner)
+	// A store bills each request, so a healthy one gets only that read.
+	if err == nil && (!c.state().passed || c.cfg.Suspect()) {
+		err = c.probe(ctx)
+	}
+	c.note(err)
+	if err != nil {
+		return faultyInterval
+	}
+	return healthyInterval
 }
 
 // Submit queues an order for [Checker.Run], which calls done once [Checker.Report] has its result. It
@@ -109,18 +139,11 @@ func appendLatest[T any](items []T, item T) []T {
 	return slices.Concat(items[max(len(items)+1-maxOrders, 0):], []T{item})
 }
 
-// Report returns the store's URL and the results of the latest submitted orders.
+// Report returns the store's URL, the broker's access to it, and the results of the latest submitted orders.
 func (c *Checker) Report() *brokerapi.TierReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return &brokerapi.TierReport{Store: c.cfg.Store.String(), Results: c.results}
-}
-
-// Problem returns the error of the latest reading of the owner, or nil. It does not block.
-func (c *Checker) Problem() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.problem
+	return &brokerapi.TierReport{Store: c.cfg.Store.String(), Results: c.results, Access: c.health.access(time.Now())}
 }
 
 // Reread returns an error unless the store names this cluster as its owner. It returns nil while the
@@ -130,21 +153,17 @@ func (c *Checker) Reread(ctx context.Context) error {
 	if !known {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	return c.checkOwner(ctx, owner)
 }
 
 func (c *Checker) checkOwner(ctx context.Context, owner tier.Owner) error {
-	err := tier.CheckOwner(ctx, c.cfg.Store, owner)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.problem = err
-	return err
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return tier.CheckOwner(ctx, c.cfg.Store, owner)
 }
 
 // Examine carries out an order within a bounded time. It changes nothing in a store of another owner or
-// of none, except by a claim. Calls must not overlap, because they use the same object.
+// of none, except by a claim. Calls must not overlap, because they use the same objects.
 func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) brokerapi.TierResult {
 	result := brokerapi.TierResult{ID: order.ID}
 	owner, known := c.cfg.Owner()
@@ -162,6 +181,7 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 		result.Owned = true
 		err = c.probe(ctx)
 	}
+	c.note(err)
 	if err != nil {
 		result.Problem = err.Error()
 	}
@@ -188,16 +208,27 @@ func (c *Checker) claim(ctx context.Context, owner tier.Owner, found error, forc
 	return c.checkOwner(ctx, owner)
 }
 
+const probePrefix = "probe/"
+
+// nextProbeName varies the name, because Google allows one change of a name each second. Names recur, so
+// failed probes leave only a few objects.
+func (c *Checker) nextProbeName() string {
+	c.probes++
+	return fmt.Sprintf("%s%s.%d", probePrefix, c.cfg.Node, c.probes%probeNames)
+}
+
 // probe makes every kind of request that tiering needs.
 func (c *Checker) probe(ctx context.Context) error {
-	const prefix = "probe/"
-	// The name is the same each time, so failed probes leave at most one object for each broker.
-	store, name, data := c.cfg.Store, prefix+c.cfg.Node, []byte(rand.Text())
+	store, data := c.cfg.Store, []byte(rand.Text())
 	size := int64(len(data))
 	// Segments are deleted from the disks on the strength of this checksum.
-	if store.Put(ctx, name, bytes.NewReader(data), size, md5.Sum(nil)) == nil {
+	switch err := store.Put(ctx, c.nextProbeName(), bytes.NewReader(data), size, md5.Sum(nil)); {
+	case err == nil:
 		return fmt.Errorf("%s accepted an object with a wrong Content-MD5, so it cannot prove that an upload is intact", store)
+	case errors.Is(err, tier.ErrUnavailable): // the store has not judged the checksum
+		return err
 	}
+	name := c.nextProbeName()
 	if err := store.Put(ctx, name, bytes.NewReader(data), size, md5.Sum(data)); err != nil {
 		return err
 	}
@@ -208,7 +239,7 @@ func (c *Checker) probe(ctx context.Context) error {
 	if !bytes.Equal(read, data[1:]) {
 		return fmt.Errorf("%s returned other bytes than were stored in %s", store, name)
 	}
-	listed, err := store.List(ctx, prefix)
+	listed, err := store.List(ctx, probePrefix)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ var own = tier.Owner{Cluster: "own"}
 func newChecker(store tier.Store, inUse bool) *Checker {
 	return New(Config{
 		Store: store, Node: "b1", Owner: func() (tier.Owner, bool) { return own, true }, InUse: func() bool { return inUse },
+		Suspect: func() bool { return false },
 	})
 }
 
@@ -78,12 +79,16 @@ func TestOnlyAClaimChangesAStoreThatIsNotOwned(t *testing.T) {
 type faultyStore struct {
 	tier.Store
 	trusting bool
+	busyPuts int64 // so many fail at first
+	expiry   error
 	hung     atomic.Bool
 	puts     atomic.Int64
 }
 
 func (s *faultyStore) Put(ctx context.Context, name string, body io.Reader, size int64, sum tier.MD5) error {
-	s.puts.Add(1)
+	if s.puts.Add(1) <= s.busyPuts {
+		return tier.ErrUnavailable
+	}
 	data, _ := io.ReadAll(body)
 	if s.trusting {
 		sum = md5.Sum(data)
@@ -96,6 +101,29 @@ func (s *faultyStore) Get(ctx context.Context, name string, offset, length int64
 		<-ctx.Done()
 	}
 	return s.Store.Get(ctx, name, offset, length)
+}
+
+func (s *faultyStore) Expiry() error { return s.expiry }
+
+func TestOutageDoesNotPassForAChecksumRefusal(t *testing.T) {
+	dir := tier.NewDir(vfs.OS(), t.TempDir())
+	if err := tier.Claim(t.Context(), dir, own); err != nil {
+		t.Fatal(err)
+	}
+	store := &faultyStore{Store: dir, trusting: true, busyPuts: 1}
+	if r := newChecker(store, false).Examine(t.Context(), brokerapi.TierOrder{}); r.Problem == "" {
+		t.Error("a store that ignores checksums has passed")
+	}
+}
+
+func TestRuleThatIsAddedLaterIsReported(t *testing.T) {
+	store := &faultyStore{Store: tier.NewDir(vfs.OS(), t.TempDir())}
+	c := newChecker(store, false)
+	c.Examine(t.Context(), brokerapi.TierOrder{Claim: true})
+	store.expiry = tier.ErrExpiring
+	if err := c.Problem(); !errors.Is(err, tier.ErrExpiring) {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestStoreThatIgnoresChecksumsIsRefused(t *testing.T) {
@@ -119,6 +147,10 @@ func TestRunServesEachOrderOnceAndNoticesAnOutage(t *testing.T) {
 			t.Fatalf("done was called %d times, and the results are %+v", done.Load(), results)
 		}
 		puts := store.puts.Load()
+		time.Sleep(time.Hour)
+		if store.puts.Load() != puts {
+			t.Errorf("a healthy store got %d more puts", store.puts.Load()-puts)
+		}
 		store.hung.Store(true)
 		time.Sleep(healthyInterval + timeout + time.Millisecond)
 		if err := c.Problem(); !errors.Is(err, context.DeadlineExceeded) {
@@ -126,8 +158,8 @@ func TestRunServesEachOrderOnceAndNoticesAnOutage(t *testing.T) {
 		}
 		store.hung.Store(false)
 		time.Sleep(timeout + faultyInterval)
-		if err := c.Problem(); err != nil || store.puts.Load() != puts {
-			t.Errorf("afterwards: %v, and %d more puts", err, store.puts.Load()-puts)
+		if err := c.Problem(); err != nil {
+			t.Errorf("afterwards: %v", err)
 		}
 	})
 }

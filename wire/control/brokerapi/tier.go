@@ -13,10 +13,24 @@ type TierOrder struct {
 
 // TierReport describes a broker's store.
 type TierReport struct {
-	Store string `json:"store"` // URL
+	Store  string      `json:"store"` // URL
+	Access StoreAccess `json:"access,omitempty"`
 	// Results holds the outcomes of the latest orders.
 	Results []TierResult `json:"results,omitempty"`
 }
+
+// StoreAccess says whether a broker should lead tiered shards.
+type StoreAccess string
+
+const (
+	// StoreUsable is also assumed of earlier releases, which do not report their access.
+	StoreUsable StoreAccess = ""
+	// StoreDoubtful means that the broker keeps its tiered shards, but others go first for new ones. Its store
+	// is untested, or has only just failed or recovered.
+	StoreDoubtful StoreAccess = "doubtful"
+	// StoreLost means that the broker passes its tiered shards to brokers with [StoreUsable], if there are any.
+	StoreLost StoreAccess = "lost"
+)
 
 // TierResult is the outcome of a [TierOrder].
 type TierResult struct {

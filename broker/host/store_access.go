@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import "margay.dev/wire/control/brokerapi"
+
+// StoreChecker watches a broker's access to the store of tiered logs.
+type StoreChecker interface {
+	// Access must not block or call the host.
+	Access() brokerapi.StoreAccess
+}
+
+func (t TierConfig) access() brokerapi.StoreAccess {
+	switch {
+	case t.Store == nil:
+		return brokerapi.StoreLost
+	case t.Access == nil:
+		return brokerapi.StoreUsable
+	}
+	return t.Access.Access()
+}
+
+// StoreSuspect reports whether this broker fails to change the store, or a live peer cannot use it. It is
+// safe for concurrent use, and does not block.
+func (h *Host) StoreSuspect() bool {
+	return h.TierStats().Failure != nil || h.cfg.Cluster != nil && h.cfg.Cluster.peerLacksStore()
+}
+
+func (c *Cluster) peerLacksStore() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := range c.peers.All() {
+		if !p.Unreachable() && p.LacksStore() {
+			return true
+		}
+	}
+	return false
+}

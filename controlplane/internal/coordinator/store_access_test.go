@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"testing"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// runTiered tiers the rig's log once the format version permits that.
+func runTiered(t *testing.T, l control.Log, f func(*rig)) {
+	l.Tiered = false
+	runRig(t, true, 3, l, func(r *rig) {
+		_, err := r.store.Update(r.ctx, orders, 0, func(l *control.Log) error {
+			l.Tiered = true
+			return nil
+		})
+		r.must(err)
+		f(r)
+	})
+}
+
+func TestJoinedBrokerGetsTieredShardsOnlyWithTheStore(t *testing.T) {
+	for _, replicas := range []int{1, 3} {
+		l := control.Log{Shards: 8, Replicas: replicas, Tiered: true}
+		runTiered(t, l, func(r *rig) {
+			leads := func() int { return r.Nodes(r.ctx)[3].Leads }
+			for _, n := range r.nodes {
+				n.tier = &brokerapi.TierReport{}
+			}
+			r.wipe("b4")
+			r.run(30)
+			l.ID, l.Name = batch.LogID{2}, "added"
+			l.SetDefaults()
+			_, err := r.store.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
+			r.must(err)
+			if n := leads(); n != 0 || len(r.Moves(r.ctx)) > 0 {
+				r.t.Errorf("without the store, b4 leads %d shards; moves: %v", n, r.Moves(r.ctx))
+			}
+			r.nodes["b4"].tier = &brokerapi.TierReport{}
+			r.settle()
+			if n := leads(); n != 4 {
+				r.t.Errorf("with the store, b4 leads %d of 16 shards", n)
+			}
+		})
+	}
+}
+
+func TestStoppingLeaderGetsASuccessorWithTheStore(t *testing.T) {
+	for _, with := range []string{"b2", "b3"} {
+		runTiered(t, control.Log{Shards: 1, Replicas: 3, Tiered: true}, func(r *rig) {
+			r.must(r.move(control.MoveRequest{Leader: "b1"}))
+			r.settle()
+			r.nodes[with].tier = &brokerapi.TierReport{}
+			r.nodes["b1"].stopping = true
+			r.run(3)
+			if got := r.shard().Leader; got != with {
+				r.t.Errorf("%s leads, and only %s has the store", got, with)
+			}
+		})
+	}
+}
