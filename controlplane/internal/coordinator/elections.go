@@ -122,7 +122,7 @@ func links(st *store.State, live fleet) string {
 	fmt.Fprintln(&b, st.Format)
 	for _, n := range st.NodeList() {
 		r, ok := live[n.ID]
-		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", slices.Sorted(slices.Values(r.Unreachable)))
+		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", r.storeAccess(), slices.Sorted(slices.Values(r.Unreachable)))
 	}
 	return b.String()
 }
