@@ -51,7 +51,9 @@ type fetchPart struct {
 	out            *kmsg.FetchResponseTopicPartition
 	reader         *partitionReader // nil once the partition has nothing more to add
 	records        batches
-	reopened       bool // this fetch has already replaced a reader that ended
+	reopened       bool   // this fetch has already replaced a reader that ended
+	crowdedOut     bool   // the response's limit refused a batch that the partition's own limit allowed
+	lastServed     uint64 // its stamp in the [servingOrder]
 }
 
 func (p *fetchPart) size() int { return p.records.plainSize() }
@@ -91,9 +93,8 @@ func (fr *Fetcher) fetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.Fe
 	deadline := time.NewTimer(patience)
 	defer deadline.Stop()
 	for waiting := true; waiting; {
-		// The first partition rotates, or a busy one could fill every response and starve the rest.
-		for i := range f.parts {
-			f.collect(ctx, f.parts[(uint64(i)+fr.fetches)%uint64(len(f.parts))])
+		for _, p := range f.parts {
+			f.collect(ctx, p)
 		}
 		if f.full || f.failed || f.size >= enough {
 			break
@@ -117,6 +118,7 @@ func (fr *Fetcher) fetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.Fe
 			fr.positions.served(p.name, span{p.topic.ID, p.offset, p.next})
 		}
 	}
+	fr.order.advance(f.parts)
 	fr.last = f
 }
 
@@ -155,8 +157,12 @@ func (fr *Fetcher) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *km
 			}
 			p.ref = control.ShardRef{Log: t.ID, Shard: uint32(part.Partition)}
 			f.parts = append(f.parts, p)
-			f.attach(ctx, p)
 		}
+	}
+	// New readers also open in this order, because the first to open is the first to have records.
+	fr.order.sort(f.parts)
+	for _, p := range f.parts {
+		f.attach(ctx, p)
 	}
 	return f
 }
@@ -347,18 +353,19 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 }
 
 // fits reports whether a batch of the given size may be added to p. others is the size of the other
-// partitions' records.
+// partitions' records. It notes in p if the response's limit is the only obstacle.
 func (f *fetching) fits(p *fetchPart, others, size int) bool {
 	own := p.size()
 	switch {
 	case others+own == 0: // a first batch may exceed the limits, or a large one would block its consumer
 		return true
-	case others+own+size > f.responseLimit:
+	case own > 0 && own+size > p.partitionLimit: // a partition's first batch may exceed its own limit
 		return false
-	case own == 0: // likewise for the partition's own limit
-		return true
+	case others+own+size > f.responseLimit:
+		p.crowdedOut = true
+		return false
 	}
-	return own+size <= p.partitionLimit
+	return true
 }
 
 // meetLoss fails or passes a partition whose next offsets are lost; see lossNotice.

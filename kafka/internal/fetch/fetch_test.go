@@ -23,3 +23,29 @@ func TestOnlyAFirstBatchExceedsTheLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestPartitionThatGotOnlyARemainderGoesFirst(t *testing.T) {
+	var order servingOrder
+	var got [3]int
+	for range 30 {
+		f := &fetching{responseLimit: 201}
+		for shard := range uint32(len(got)) {
+			p := &fetchPart{partitionLimit: 100}
+			p.ref.Shard = shard
+			f.parts = append(f.parts, p)
+		}
+		order.sort(f.parts)
+		for _, p := range f.parts {
+			for f.fits(p, f.size, 1) {
+				buf := p.records.Grow(1)
+				*buf = append(*buf, 0)
+			}
+			f.size += p.size()
+			got[p.ref.Shard] += p.size()
+		}
+		order.advance(f.parts)
+	}
+	if got != [3]int{2010, 2010, 2010} {
+		t.Errorf("the partitions got %v bytes", got)
+	}
+}

@@ -110,6 +110,7 @@ type Fetcher struct {
 	hasQueued func() bool // see [Service.NewFetcher]
 	positions positions
 	session   session
+	order     servingOrder
 	codecs    codec.Set // that the client's library always has
 	// needsMarkers is set for librdkafka, which reports and commits its position after a control batch, but
 	// not after an empty one. Some other libraries would deliver a control record to the application.
@@ -133,6 +134,7 @@ func (fr *Fetcher) Close() {
 // every [SweepInterval].
 func (fr *Fetcher) Sweep() {
 	fr.closeIdle(readerIdle)
+	fr.order.forgetDeleted(fr.Catalog.Routes().Load())
 	fr.session.closeIfIdle(time.Now())
 }
 
@@ -189,6 +191,7 @@ func (fr *Fetcher) Prepare() {
 	}
 	fr.last = nil
 	left := last.responseLimit
+	fr.order.sort(last.parts) // the budget goes to the partitions that the next fetch serves first
 	for _, p := range last.parts {
 		if p.reader != nil && !last.FetchBytes.Exhausted() {
 			left -= p.reader.prepare(left)
