@@ -45,6 +45,9 @@ type Config struct {
 	// SessionTimeout is how long a member with group.protocol=consumer keeps its partitions without a
 	// heartbeat. Classic members choose their own. The default is 45 s, and the range 3 s to 30 minutes.
 	SessionTimeout time.Duration
+	// InitialRebalanceDelay is how long an empty classic group waits for more members after each new one,
+	// from 0 to 5 minutes. If it is nil, the delay is 3 s, or 0 in developer mode.
+	InitialRebalanceDelay *time.Duration
 	// MaxTransactionTimeout is the longest timeout that a transactional producer may ask for. The default
 	// is 24 h, and the range 1 s to 24 h.
 	MaxTransactionTimeout time.Duration
@@ -102,10 +105,27 @@ func (c *Config) Validate() error {
 	if d := c.MaxTransactionTimeout; d != 0 && (d < time.Second || d > txn.MaxTimeout) {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: a longest transaction timeout of %v is not between 1s and %v", d, txn.MaxTimeout))
 	}
+	if d := c.initialRebalanceDelay(); d < 0 || d > maxInitialRebalanceDelay {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: an initial rebalance delay of %v is not between 0s and %v", d, maxInitialRebalanceDelay))
+	}
 	return errors.Join(errs...)
 }
 
+func (c *Config) initialRebalanceDelay() time.Duration {
+	switch {
+	case c.InitialRebalanceDelay != nil:
+		return *c.InitialRebalanceDelay
+	case c.DevKey != "":
+		return 0
+	}
+	return defaultInitialRebalanceDelay
+}
+
 const (
+	// defaultInitialRebalanceDelay is that of Kafka.
+	defaultInitialRebalanceDelay = 3 * time.Second
+	// maxInitialRebalanceDelay is Java's default rebalance timeout, which would end a longer delay.
+	maxInitialRebalanceDelay = 5 * time.Minute
 	// defaultSessionTimeout is that of Kafka.
 	defaultSessionTimeout = 45 * time.Second
 	// minSessionTimeout leaves a second for each of the three heartbeats of a session.

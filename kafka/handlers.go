@@ -99,7 +99,7 @@ func (c *conn) newHandlers() handlers {
 
 	h.groups = &groupapi.Handler{
 		User: c.user, Budget: c.budget, Catalog: s.catalog, Groups: s.groups, Transactions: s.transactions,
-		Report: s.report, SessionTimeout: s.cfg.SessionTimeout,
+		Report: s.report, SessionTimeout: s.cfg.SessionTimeout, InitialRebalanceDelay: s.cfg.initialRebalanceDelay(),
 	}
 	if dialer, ok := s.cfg.Groups.(PeerDialer); ok {
 		h.groups.DialBroker = dialer.DialBroker

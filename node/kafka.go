@@ -47,6 +47,9 @@ type Kafka struct {
 	// SessionTimeout is how long a group member with group.protocol=consumer keeps its partitions
 	// without a heartbeat. The default is 45 s.
 	SessionTimeout time.Duration
+	// InitialRebalanceDelay is how long an empty classic group waits for more members after each new one,
+	// from 0 to 5 minutes. If it is nil, the delay is 3 s, or 0 in developer mode.
+	InitialRebalanceDelay *time.Duration
 	// MaxTransactionTimeout is the longest timeout that a transactional producer may ask for. The default
 	// is 24 h.
 	MaxTransactionTimeout time.Duration
@@ -175,6 +178,7 @@ func (k *kafkaListener) open(_ context.Context, h Host) (_ session.Listener, err
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer, Plaintext: k.cfg.Plaintext,
 		SessionTimeout: n.cfg.Kafka.SessionTimeout, MaxTransactionTimeout: k.cfg.MaxTransactionTimeout,
+		InitialRebalanceDelay: k.cfg.InitialRebalanceDelay,
 		Topics: kafka.Topics{
 			CreateOnUse: k.cfg.CreateTopics, Partitions: k.cfg.DefaultPartitions, Retention: k.cfg.DefaultRetention,
 		},

@@ -23,6 +23,8 @@ type Kafka struct {
 
 	SessionTimeout Duration `yaml:"session_timeout" default:"45s" min:"3s" max:"30m" doc:"How long a group member with group.protocol=consumer keeps its partitions without a heartbeat. Classic members choose their own"`
 
+	InitialRebalanceDelay Duration `yaml:"initial_rebalance_delay" default:"3s" min:"0s" max:"5m" doc:"How long an empty classic group waits for more members after each new one, as Kafka's group.initial.rebalance.delay.ms. With kafka.dev the default is 0s"`
+
 	MaxTransactionTimeout Duration `yaml:"max_transaction_timeout" default:"24h" min:"1s" max:"24h" doc:"Longest transaction.timeout.ms that a producer may ask for. A running producer keeps its timeout"`
 }
 
@@ -39,6 +41,13 @@ func (k *Kafka) check(fault func(format string, args []any, paths ...string)) {
 	}
 }
 
+// kafkaDevDefaults applies the defaults that differ with kafka.dev.
+func (l *loader) kafkaDevDefaults(k *Kafka) {
+	if k.Dev && l.named("kafka.initial_rebalance_delay").origin == Default {
+		k.InitialRebalanceDelay = 0
+	}
+}
+
 func (k *Kafka) enabled() bool { return k.Listen != "" || k.Dev || k.Plaintext }
 
 // node returns nil if the listener is off.
@@ -50,5 +59,6 @@ func (k *Kafka) node() *node.Kafka {
 		Listen: string(k.Listen), Advertise: string(k.Advertise), Dev: k.Dev, Plaintext: k.Plaintext,
 		CreateTopics: k.CreateTopics, DefaultPartitions: k.DefaultPartitions, DefaultRetention: time.Duration(k.DefaultRetention),
 		SessionTimeout: time.Duration(k.SessionTimeout), MaxTransactionTimeout: time.Duration(k.MaxTransactionTimeout),
+		InitialRebalanceDelay: new(time.Duration(k.InitialRebalanceDelay)),
 	}
 }

@@ -5,6 +5,7 @@ package config
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestOnlyPlaintextOpensDeveloperModeToTheNetwork(t *testing.T) {
@@ -18,5 +19,22 @@ func TestOnlyPlaintextOpensDeveloperModeToTheNetwork(t *testing.T) {
 	}
 	if k := r.Config.Kafka.node(); !k.Dev || !k.Plaintext {
 		t.Errorf("the listener is %+v", k)
+	}
+}
+
+func TestInitialRebalanceDelayDefaultsToZeroOnlyInDeveloperMode(t *testing.T) {
+	for variables, want := range map[string]time.Duration{
+		"MARGAY_KAFKA_PLAINTEXT=true":                                         3 * time.Second,
+		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_INITIAL_REBALANCE_DELAY=0s": 0,
+		"MARGAY_KAFKA_DEV=true":                                               0,
+		"MARGAY_KAFKA_DEV=true MARGAY_KAFKA_INITIAL_REBALANCE_DELAY=3s":       3 * time.Second,
+	} {
+		r, err := Load(Input{Environ: append(strings.Fields(variables), "HOME=/home/ann")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := *r.Config.Kafka.node().InitialRebalanceDelay; got != want {
+			t.Errorf("%s: the delay is %v, want %v", variables, got, want)
+		}
 	}
 }

@@ -100,6 +100,7 @@ func Load(in Input) (*Result, error) {
 	l.data(c)
 	l.fitMemory(c)
 	c.Tier.addTaskPath(l.env["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"])
+	l.kafkaDevDefaults(&c.Kafka)
 	l.capDefault(&c.Session.ConnectionWindow, c.Session.MaxConnectionWindow)
 	if len(l.faults) == 0 { // constraints between invalid values are meaningless
 		c.check(l.conflict)

@@ -19,6 +19,7 @@ import (
 const (
 	session   = 10 * time.Second
 	rebalance = time.Minute
+	gathering = 250 * time.Millisecond
 )
 
 // rig runs a group in virtual time, and keeps what the group asks to store.
@@ -60,7 +61,7 @@ func newClient(instance string) *client {
 func (r *rig) request(c *client) JoinRequest {
 	r.ids++
 	m := Member{ID: c.ID, InstanceID: c.InstanceID, SessionTimeout: session, RebalanceTimeout: rebalance, Protocols: c.protocols}
-	return JoinRequest{Member: m, ProtocolType: ConsumerProtocol, NewID: fmt.Sprint("m", r.ids)}
+	return JoinRequest{Member: m, ProtocolType: ConsumerProtocol, NewID: fmt.Sprint("m", r.ids), InitialDelay: gathering}
 }
 
 func (r *rig) send(c *client, request JoinRequest) {

@@ -19,9 +19,6 @@ const (
 	MaxName = 255
 	// MaxProtocols limits the protocols that a member offers.
 	MaxProtocols = 32
-	// gathering is how long the first rebalance waits after each new member, so that clients that
-	// start together need only one.
-	gathering = 250 * time.Millisecond
 )
 
 // ValidName reports whether s is 1 to [MaxName] bytes of UTF-8.
@@ -39,6 +36,9 @@ type JoinRequest struct {
 	Confirm bool
 	// CanSkip is set if the client understands [JoinResult.SkipAssignment].
 	CanSkip bool
+	// InitialDelay is how long an empty group's first rebalance waits after this member, so that clients
+	// that start together need only one. The rebalance timeout bounds the whole wait.
+	InitialDelay time.Duration
 }
 
 // JoinResult is the response to a [JoinRequest]. Only the leader's has Members.
@@ -87,7 +87,7 @@ func (g *Group) addNew(now time.Time, r JoinRequest, respond func(JoinResult)) {
 	r.ID = cmp.Or(r.ID, r.NewID)
 	if g.state == Empty || !g.notUntil.IsZero() { // the first rebalance is still gathering members
 		g.protocolType = r.ProtocolType
-		g.notUntil = now.Add(gathering)
+		g.notUntil = now.Add(r.InitialDelay)
 		g.schedule(g.notUntil)
 	}
 	m := g.add(r.Member)

@@ -30,6 +30,8 @@ type Handler struct {
 	Report       protocol.Report
 	// SessionTimeout is how long a member with group.protocol=consumer may go without a heartbeat.
 	SessionTimeout time.Duration
+	// InitialRebalanceDelay is the [group.JoinRequest.InitialDelay] of classic members.
+	InitialRebalanceDelay time.Duration
 	// DialBroker opens a native connection to another broker; see kafka.PeerDialer.
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
 }

@@ -41,7 +41,7 @@ func (h *Handler) JoinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.
 	}
 	request := group.JoinRequest{
 		Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(),
-		Confirm: r.Version >= 4, CanSkip: r.Version >= 9,
+		Confirm: r.Version >= 4, CanSkip: r.Version >= 9, InitialDelay: h.InitialRebalanceDelay,
 	}
 	// A rebalance can last for minutes. Meanwhile the member counts towards its tenant's limit instead.
 	*r = kmsg.JoinGroupRequest{Version: r.Version}
