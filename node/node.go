@@ -388,6 +388,12 @@ func (n *node) serve(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
+	if n.tier.checker != nil {
+		g.Go(func() error {
+			n.tier.checker.KeepPresence(brokerRuns)
+			return nil
+		})
+	}
 	if n.tier.watched() {
 		g.Go(func() error {
 			n.tier.checker.Run(ctx)

@@ -23,8 +23,8 @@ import (
 type tiering struct {
 	store   tier.Store
 	checker *tiercheck.Checker
-	// private is a single node's default store. It is created for the first tiered log, and no goroutine
-	// watches it, so that a node without such logs has no trace of tiering.
+	// private is a single node's default store. It is created for the first tiered log, so that a node
+	// without such logs has no trace of tiering. Its owner is read on demand.
 	private *tier.Dir
 }
 

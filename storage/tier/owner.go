@@ -3,10 +3,8 @@
 package tier
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/md5"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -132,6 +130,5 @@ func Claim(ctx context.Context, s Store, owner Owner) error {
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", s, err)
 	}
-	data = append(data, '\n')
-	return s.Put(ctx, OwnerName, bytes.NewReader(data), int64(len(data)), md5.Sum(data))
+	return putBytes(ctx, s, OwnerName, append(data, '\n'))
 }

@@ -135,6 +135,27 @@ func TestBackupOfTieredStream(t *testing.T) {
 	refused(whole, "incomplete or damaged")
 }
 
+func TestRestoreRefusesTheStoreOfARunningNode(t *testing.T) {
+	t.Parallel() // it mostly waits for the node's next reading of the store
+	original := process.Start(t, process.Config{})
+	cc, store, backup := original.Context(), filepath.Join(original.Data(), "tier"), t.TempDir()
+	createArchive(t, original)
+	archive(t, original, original.Data(), 0)
+	operator.Run(t, cc, 0, "backup", backup)
+	await.True(t, "the node to show its presence", func() bool {
+		present, _ := filepath.Glob(filepath.Join(store, "running", "*"))
+		return len(present) == 1 && filepath.Ext(present[0]) != ".tmp"
+	})
+	restore := []string{"restore", backup, "--data", t.TempDir(), "--config", storeConfig(t, store), "--claim-store"}
+	if out := operator.Run(t, cc, 4, restore...); !strings.Contains(out, "still running") {
+		t.Errorf("the refusal does not name its cause:\n%s", out)
+	}
+	archive(t, original, original.Data(), archivedRecords) // it still owns the store
+	if out := operator.Run(t, cc, 0, append(restore, "--force-claim")...); !strings.Contains(out, "must stay stopped") {
+		t.Errorf("a forced claim gave no warning:\n%s", out)
+	}
+}
+
 func TestRestoreTieredClusterToAnEmptyStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("restarts a cluster")

@@ -84,6 +84,9 @@ func (b *Backup) prepareStore(ctx context.Context, to *Target, single bool, p *P
 		}
 		return nil
 	}
+	if err := to.checkOwnerStopped(ctx); err != nil {
+		return err
+	}
 	absent, lost, err := findAbsent(ctx, to.Store, objects)
 	if err != nil {
 		return err
@@ -104,11 +107,7 @@ func (b *Backup) prepareStore(ctx context.Context, to *Target, single bool, p *P
 // passed them since, which can only have happened in a store that the backup's cluster owns.
 func (b *Backup) checkLost(ctx context.Context, to *Target, lost []object) error {
 	what := fmt.Sprintf("the backup was taken with --skip-remote, and %s lacks %d of its objects, such as %s", to.Store, len(lost), lost[0].name())
-	var owner tier.Owner
-	err := request(ctx, 0, func(ctx context.Context) (err error) {
-		owner, err = tier.ReadOwner(ctx, to.Store)
-		return err
-	})
+	owner, err := to.storeOwner(ctx)
 	switch {
 	case err != nil && !errors.Is(err, tier.ErrUnclaimed):
 		return err
@@ -197,20 +196,6 @@ func (b *Backup) putObjects(ctx context.Context, store tier.Store, objects []obj
 	})
 }
 
-// claimStore ends a restore that has succeeded, so it can only warn.
-func (b *Backup) claimStore(ctx context.Context, to *Target, owner tier.Owner) {
-	const remedy = "The restored cluster uploads and deletes nothing there until you run `margay tier claim --force`."
-	switch {
-	case to.Store == nil:
-	case to.ClaimStore:
-		if err := request(ctx, 0, func(ctx context.Context) error { return tier.Claim(ctx, to.Store, owner) }); err != nil {
-			to.warn("%v. %s", err, remedy)
-		}
-	case b.Tiered():
-		to.warn("%s keeps its owner, which may delete objects if it still runs. %s", to.Store, remedy)
-	}
-}
-
 // forEach calls f for the index of each object, for several at once, until one fails.
 func forEach(ctx context.Context, objects []object, f func(ctx context.Context, i int) error) error {
 	g, running := errgroup.WithContext(ctx)
@@ -230,7 +215,7 @@ func request(ctx context.Context, bytes int64, call func(context.Context) error)
 		limited, cancel := context.WithTimeout(ctx, storeTimeout+time.Duration(bytes/minStoreRate)*time.Second)
 		err := call(limited)
 		cancel()
-		responded := err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrUnclaimed)
+		responded := err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrUnclaimed) || errors.Is(err, tier.ErrOwnerRunning)
 		if responded || attempt == storeAttempts || !wait.Sleep(ctx, 100*time.Millisecond<<attempt) {
 			return err
 		}

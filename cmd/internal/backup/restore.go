@@ -44,6 +44,8 @@ type Target struct {
 	Store tier.Store
 	// ClaimStore permits changes to Store, and makes the restored cluster its owner.
 	ClaimStore bool
+	// ForceClaim lets ClaimStore take the store from an owner that still runs.
+	ForceClaim bool
 	// Warn, if set, is told what the operator has yet to do about the store.
 	Warn func(format string, args ...any)
 }

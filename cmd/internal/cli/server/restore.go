@@ -84,6 +84,7 @@ directory.`,
 	flags.BoolVar(&f.to.NewTrust, "new-trust", false, "keep no CA, API key or single sign-on provider of the backup")
 	flags.StringVar(&f.config.file, "config", "", "configuration file (YAML) of the restored node or a broker, for tier.url and the data directory")
 	flags.BoolVar(&f.to.ClaimStore, "claim-store", false, "write the objects to the store of tier.url, and take it from its owner")
+	flags.BoolVar(&f.to.ForceClaim, "force-claim", false, "with --claim-store, do not check whether the owner still runs")
 	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
 	return cmd
 }
@@ -102,6 +103,8 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	switch {
 	case to.Postgres != "" && !f.catalog:
 		return errors.New("--postgres needs --catalog")
+	case to.ForceClaim && !to.ClaimStore:
+		return errors.New("--force-claim needs --claim-store")
 	case to.ClaimStore && (f.check || to.Broker != ""):
 		return errors.New("--claim-store applies only to a single node or --catalog")
 	case len(to.Brokers) == 0 && (f.catalog || to.Broker != "" || to.Replicas > 1):
