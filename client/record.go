@@ -70,7 +70,7 @@ const (
 	GapRetention = GapReason(wire.GapRetention)
 	// GapCut: the log was truncated after a failure and no longer holds these records.
 	GapCut = GapReason(wire.GapCut)
-	// GapAcceptedLoss: an operator accepted their loss in a repair.
+	// GapAcceptedLoss: an operator accepted their loss, in a repair or with [Client.AcceptLoss].
 	GapAcceptedLoss = GapReason(wire.GapAcceptedLoss)
 	// GapUnreadable: the records cannot be decompressed.
 	GapUnreadable = GapReason(wire.GapUnreadable)

@@ -153,6 +153,10 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 	switch f := request.(type) {
 	case *wire.Offsets:
 		return f.Log, f.Shard, true
+	case *wire.FindLoss:
+		return f.Log, f.Shard, true
+	case *wire.AcceptLoss:
+		return f.Log, f.Shard, true
 	case *wire.Trim:
 		return f.Log, f.Shard, true
 	case *wire.ProducerState:

@@ -61,6 +61,8 @@ const (
 	FeaturePostpone Features = 1 << 26
 	// FeatureSchedules: ScheduleCommand and ScheduleQuery.
 	FeatureSchedules Features = 1 << 27
+	// FeatureLoss: FindLoss and AcceptLoss.
+	FeatureLoss Features = 1 << 28
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -129,6 +129,10 @@ const (
 	TypeScheduleDone    Type = 111
 	TypeScheduleQuery   Type = 112
 	TypeSchedules       Type = 113
+
+	TypeFindLoss   Type = 120
+	TypeLoss       Type = 121
+	TypeAcceptLoss Type = 122
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -162,6 +166,8 @@ var typeNames = [...]string{
 
 	TypeScheduleCommand: "schedule_command", TypeScheduleDone: "schedule_done",
 	TypeScheduleQuery: "schedule_query", TypeSchedules: "schedules",
+
+	TypeFindLoss: "find_loss", TypeLoss: "loss", TypeAcceptLoss: "accept_loss",
 }
 
 // Known reports whether this build knows the type.

@@ -18,7 +18,7 @@ const (
 	GapRetention GapReason = 2
 	// GapCut: a failover truncated the log.
 	GapCut GapReason = 3
-	// GapAcceptedLoss: an operator accepted their loss in a repair.
+	// GapAcceptedLoss: an operator accepted their loss, in a repair or with [AcceptLoss].
 	GapAcceptedLoss GapReason = 4
 	// GapUnreadable: the records cannot be decompressed.
 	GapUnreadable GapReason = 5

@@ -10,9 +10,24 @@ import "iter"
 // Repaired reports the offsets that repairs have deleted from the log. The spans may overlap.
 func (s *Groups) Repaired(deleted []Span) {
 	s.env.log.deleted = ranges{}
+	s.AddDeleted(deleted)
+}
+
+// AddDeleted adds to the offsets of [Groups.Repaired].
+func (s *Groups) AddDeleted(deleted []Span) {
 	for _, x := range deleted {
 		if x.From < x.To {
 			s.env.log.deleted.add(x.From, x.To)
+		}
+	}
+}
+
+// LoseSpans is like [Groups.Lose] for offsets in the middle of the log. A scan would not find the messages
+// that are already loaded, await a retry or are dead letters.
+func (s *Groups) LoseSpans(lost []Span) {
+	for _, g := range s.groups.inOrder() {
+		for _, x := range lost {
+			g.lose(x.From, x.To, func(uint64) bool { return false }, nil)
 		}
 	}
 }

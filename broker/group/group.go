@@ -126,14 +126,15 @@ func (g *Group) serve() {
 	}
 }
 
-// lose implements [Groups.Lose]. relocated lists the kept messages that were relocated.
-func (g *Group) lose(below uint64, kept func(uint64) bool, relocated []uint64) {
+// lose implements [Groups.Lose] for the offsets in [from, below). relocated lists the kept messages that
+// were relocated.
+func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated []uint64) {
 	var lost []batch.OffsetRange
-	for gap := range g.passed.gaps(0, below) {
+	for gap := range g.passed.gaps(from, below) {
 		lost = notKept(lost, gap, relocated)
 	}
 	for _, o := range sortedKeys(g.parked) {
-		if o < below && !kept(o) {
+		if from <= o && o < below && !kept(o) {
 			lost = append(lost, batch.OffsetRange{From: o, To: o + 1})
 			if a := g.parked[o]; a.Retry && !g.claimed(o) {
 				g.freeLater(a.Key)
@@ -141,7 +142,7 @@ func (g *Group) lose(below uint64, kept func(uint64) bool, relocated []uint64) {
 		}
 	}
 	for _, o := range sortedKeys(g.dead) {
-		if o < below && !kept(o) {
+		if from <= o && o < below && !kept(o) {
 			g.removeDead(g.dead[o], batch.DeadLost)
 		}
 	}

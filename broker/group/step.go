@@ -246,7 +246,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 		})
 	}
 	for _, g := range s.groups.inOrder() {
-		g.lose(below, kept, relocated)
+		g.lose(0, below, kept, relocated)
 	}
 }
 

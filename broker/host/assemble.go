@@ -121,6 +121,7 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 		Writer: f.tierWriter, ID: ref.Log, Name: l.FullName(), Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,
 		Wake: s.inbox.kick, Logger: logger,
 	}
+	s.parts = s.uploads.Parts()
 	s.groups = groupread.Reader{Log: &s.log, Tasks: s.tasks, Logger: logger}
 	s.staging = staging.Stage{Config: &s.cfg, Log: &s.log, Inbox: &s.inbox, Tasks: s.tasks, Space: store.space, Logger: logger}
 	if c := f.guard.cluster; c != nil {

@@ -29,6 +29,7 @@ func (s *Shard) ExportTiers(ctx context.Context, withObjects bool, emit func(fil
 	}
 	for _, row := range manifest.Rows {
 		if err := s.uploads.Export(ctx, row, !withObjects, emit); err != nil {
+			s.uploads.Suspect(row)
 			return err
 		}
 	}

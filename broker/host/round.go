@@ -73,6 +73,7 @@ func (s *Shard) retain(now int64) {
 	s.core.Step(now, tick, &s.eff)
 	s.uploads.RequestCheck(s.eff.Check)
 	s.uploads.Look() // a tick follows every roll
+	s.noteOverdue(now, tick)
 }
 
 // append writes the batches in eff to the log, and reports the result to the core. If it returns an
@@ -157,6 +158,7 @@ func (s *Shard) deliver() {
 	}
 	if s.writer.failure == nil { // likewise for the objects below that start
 		s.uploads.Step()
+		s.startOverdue()
 	}
 	s.metrics.did(&s.eff)
 	s.eff.Reset()

@@ -74,6 +74,8 @@ type Shard struct {
 	hub       *fanout.Hub
 	times     *timeindex.Index
 	uploads   tierwrite.Shard
+	parts     *tierwrite.Parts
+	aging     ageSearch
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil

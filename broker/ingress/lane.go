@@ -91,7 +91,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
 		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
-		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery:
+		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -136,6 +136,10 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return replyAsync(l, h, body, &wire.ScheduleCommand{}, func(f *wire.ScheduleCommand) (wire.Frame, error) { return l.scheduleCommand(ctx, f) })
 	case wire.TypeScheduleQuery:
 		return replyAsync(l, h, body, &wire.ScheduleQuery{}, func(f *wire.ScheduleQuery) (wire.Frame, error) { return l.scheduleQuery(ctx, f) })
+	case wire.TypeFindLoss:
+		return replyAsync(l, h, body, &wire.FindLoss{}, func(f *wire.FindLoss) (wire.Frame, error) { return l.findLoss(ctx, f) })
+	case wire.TypeAcceptLoss:
+		return replyAsync(l, h, body, &wire.AcceptLoss{}, func(f *wire.AcceptLoss) (wire.Frame, error) { return l.acceptLoss(ctx, f) })
 	case wire.TypeTrim:
 		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
 	case wire.TypeProducerState:
@@ -271,7 +275,7 @@ func badFrame(err error) error {
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
-	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules
+	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/stream"
-	"margay.dev/router"
 	"margay.dev/wire"
-	"margay.dev/wire/token"
 )
 
 // trimWithin limits the wait for a trim to become as durable as the log's records.
@@ -17,17 +15,12 @@ const trimWithin = 30 * time.Second
 
 // trim deletes a shard's oldest records. It requires the manage grant.
 func (l *lane) trim(ctx context.Context, f *wire.Trim) (wire.Frame, error) {
-	m := l.conn.srv.cfg.Table.Load()
-	rl, found := m.ByID(router.LogID(f.Log))
-	if err := l.allow(rl, found, token.Manage); err != nil {
+	s, err := l.managedShard(f.Log, f.Shard)
+	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, trimWithin) // in case the disk hangs
 	defer cancel()
-	s, refused := l.led(m, f.Log, f.Shard)
-	if refused != nil {
-		return nil, refused
-	}
 	if f.Kind == wire.StartOffset && s.KeepsNewest() && l.conn.servesKafka() {
 		return trimmed(s.TrimKeys(ctx, f.At)) // the listener has checked the cleanup policy
 	}

@@ -120,6 +120,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.CursorList{Log: id}, &wire.Cursors{}, "subscribe manage", false},
 		{&wire.CursorDelete{Log: id, Name: owner}, &wire.Done{}, "subscribe manage", true},
 		{&wire.Trim{Log: id, Kind: wire.StartOffset}, &wire.Trimmed{}, "manage", false},
+		{&wire.FindLoss{Log: id}, &wire.Loss{}, "manage", false},
+		{&wire.AcceptLoss{Log: id}, &wire.Done{}, "manage", false},
 		{&wire.Get{Log: id, Keys: [][]byte{[]byte(key)}}, &wire.Got{}, readers, true},
 		{&wire.List{Log: id, Filter: filter, Limit: 1}, &wire.Listed{}, readers, true},
 		{&wire.GetNewest{Log: id, Keys: [][]byte{[]byte(key)}}, &wire.Newest{}, readers, true},

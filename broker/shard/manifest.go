@@ -9,7 +9,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// MaxRows is the most rows that a manifest holds. Every checkpoint repeats them.
+// RowLimit is the most rows that a manifest holds. Every checkpoint repeats them, and then takes about the
+// share of a segment of the default size that [sequencer.rollFor] allows.
+const RowLimit = 1 << 18
+
+// MaxRows is the number of rows at which release e2901bff stops uploading. It reads any number.
+//
+// Deprecated: Use [RowLimit].
 const MaxRows = 1 << 16
 
 // Manifest is the committed list of a tiered shard's segments in the object store. It never changes, so
@@ -26,8 +32,8 @@ type Manifest struct {
 	Bytes int64 // sum of the rows' SegmentBytes
 }
 
-// Hole is a range of a tiered log that is neither in a row nor in the files. Only a repair or a forced
-// promotion leaves one.
+// Hole is a range of a tiered log that is neither in a row nor in the files. Only a repair, a forced
+// promotion or an [AcceptLoss] leaves one.
 type Hole struct{ From, To LogStart }
 
 // Tiered reports whether the log's settings enable tiering, or the shard has ever used it.
@@ -44,7 +50,7 @@ func (v View) LocalStart() LogStart {
 // NextUpload returns the index of the segment to upload next, if there is one. That is the oldest without
 // a row, once the checkpoint after it has committed. segments lists the files, oldest first.
 func (v View) NextUpload(segments []Segment) (index int, ok bool) {
-	if v.Manifest == nil || len(v.Manifest.Rows) >= MaxRows {
+	if v.Manifest == nil || len(v.Manifest.Rows) >= RowLimit {
 		return 0, false
 	}
 	for i := 0; i+1 < len(segments); i++ {

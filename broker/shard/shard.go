@@ -369,6 +369,10 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.upload(now, ev, eff)
 	case *ReplaceRows:
 		c.compactor.replaceRows(now, ev, eff)
+	case *AcceptLoss:
+		c.compactor.acceptLoss(now, ev, eff)
+	case *AgeOut:
+		c.compactor.ageOut(now, ev, eff)
 	case *TrimKeys:
 		c.compactor.trimKeys(now, ev, eff)
 	case Reclaim:

@@ -33,7 +33,8 @@ type move struct {
 	to       LogStart
 	cause    Cause
 	horizon  horizon
-	local    LogStart // zero unless the local start moves
+	local    LogStart        // zero unless the local start moves
+	lost     []batch.TierRow // rows that become holes; see [AcceptLoss]
 }
 
 // Trim deletes the records below Offset.
@@ -235,7 +236,9 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 		return
 	}
 	c.dropAgain(segments, eff)
-	c.log.rollByAge(now, eff)
+	if !c.log.tooSmallForRow(now, segments) {
+		c.log.rollByAge(now, eff)
+	}
 	if c.log.tiered() { // never compacted, whatever a restored catalog says
 		c.retainTiered(now, tick, eff)
 		return

@@ -124,7 +124,7 @@ func (seq *sequencer) tierEntries() []batch.Entry {
 	entries := make([]batch.Entry, 0, 1+len(t.rows)+len(t.pending))
 	entries = append(entries, batch.LocalStart(seq.pendingLocalStart()))
 	add := func(row batch.TierRow) {
-		if row.ToSequence > start.Sequence {
+		if row.ToSequence > start.Sequence && !seq.isLosing(row) {
 			entries = append(entries, batch.Uploaded(row))
 		}
 	}
@@ -170,9 +170,9 @@ func (c *compactor) checkUpload(row batch.TierRow) *code.Error {
 		return code.New(code.Conflict, "record an upload: the checkpoint at sequence %d is not committed", row.ToSequence)
 	case row.FromSequence < t.last().ToSequence:
 		return code.New(code.Conflict, "record an upload from sequence %d: the manifest already reaches %d", row.FromSequence, t.last().ToSequence)
-	case len(t.rows)+len(t.pending) >= MaxRows:
-		return code.New(code.TooMany, "record an upload: the shard has %d segments in the object store: trim the log or lower its limits", MaxRows).
-			With(code.DetailLimit, MaxRows)
+	case len(t.rows)+len(t.pending) >= RowLimit:
+		return code.New(code.TooMany, "record an upload: the shard has %d segments in the object store: trim the log or lower its limits", RowLimit).
+			With(code.DetailLimit, RowLimit)
 	}
 	return nil
 }
@@ -298,6 +298,7 @@ func (seq *sequencer) hasRow(s Segment) bool {
 
 // startedLocally applies a new local start that is committed.
 func (c *compactor) startedLocally(to LogStart, eff *Effects) {
+	c.forgetLost(c.log.moves[0].lost)
 	c.log.moves = c.log.moves[1:]
 	c.log.tier.beginAt(to)
 	eff.Drop = c.log.localStart().Sequence

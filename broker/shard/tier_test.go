@@ -348,12 +348,15 @@ func TestUploadWaitsForTheNextCheckpoint(t *testing.T) {
 }
 
 func TestFullManifestSurvivesACheckpointAndStopsUploads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("appends half a million batches")
+	}
 	l := newLog(t, shard.Config{Tiered: true})
-	for range shard.MaxRows + 1 {
+	for range shard.RowLimit + 1 {
 		l.publish(0, 0, 0, 1)
 	}
 	l.seal(1)
-	for i := range uint64(shard.MaxRows + 1) {
+	for i := range uint64(shard.RowLimit + 1) {
 		row := batch.TierRow{FromSequence: i, ToSequence: i + 1, Generation: 1, FirstAppendTime: l.now, LastAppendTime: l.now}
 		l.step(&shard.Upload{Row: row})
 	}
@@ -363,7 +366,7 @@ func TestFullManifestSurvivesACheckpointAndStopsUploads(t *testing.T) {
 	l.seal(1)
 	l.reopen()
 	v := l.core.View()
-	if _, ok := v.NextUpload(l.segments()); ok || len(want) != shard.MaxRows || !slices.Equal(v.Manifest.Rows, want) {
+	if _, ok := v.NextUpload(l.segments()); ok || len(want) != shard.RowLimit || !slices.Equal(v.Manifest.Rows, want) {
 		t.Errorf("%d of %d rows were replayed; uploads continue: %t", len(v.Manifest.Rows), len(want), ok)
 	}
 }

@@ -246,11 +246,10 @@ func TestMissingObjectIsNamedAndATrimPassesIt(t *testing.T) {
 		})))(t)
 		err := <-told
 		s.Close()
-		_, advice, _ := strings.Cut(err.Error(), "trim the log to offset ")
-		var offset int
-		if _, scanErr := fmt.Sscan(advice, &offset); scanErr != nil || !errors.Is(err, code.Unavailable) || !strings.Contains(err.Error(), name) {
+		if !strings.Contains(err.Error(), "margay tier accept-loss") || !errors.Is(err, code.Unavailable) || !strings.Contains(err.Error(), name) {
 			t.Fatalf("the subscriber is told: %v", err)
 		}
+		offset := int(must(x.client.LostObjects(t.Context(), "s"))(t)[0].To)
 		must(x.client.Trim(t.Context(), "s", client.TrimBeforeOffset(0, uint64(offset))))(t)
 		x.wantOffsets(offset, 1, client.FromEarliest())
 	})

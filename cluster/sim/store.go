@@ -117,6 +117,9 @@ func (g storeGate) Put(ctx context.Context, name string, body io.Reader, size in
 	}
 	g.w.debugf("%s stores %s", g.p.node.name, name)
 	g.w.replication["uploads"]++
+	if _, ok := tier.ParsePart(name); ok {
+		g.w.replication["parts"]++
+	}
 	return g.leave("an upload")
 }
 

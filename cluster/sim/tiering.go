@@ -79,6 +79,9 @@ func (p *plan) loseMajority(at time.Duration) {
 func (c *catalog) settings(l *logPlan, settings control.Log) control.Log {
 	if l.tiered && c.w.now >= c.w.plan.tiering.at {
 		settings.Tiered, settings.LocalMaxBytes, settings.LocalMaxAge = true, l.localMaxBytes, l.localMaxAge
+		if l.hasSegmentAge() {
+			settings.SegmentAge = time.Millisecond
+		}
 	}
 	return settings
 }
@@ -182,7 +185,7 @@ func (l *ledger) archiveSettled() bool {
 	v := s.View()
 	backlog := p.host.Host().TierStats().BacklogBytes > 0
 	objects, err := l.w.store.dir.List(context.Background(), tier.ShardPrefix(l.plan.ID, 0))
-	return err == nil && v.Tiered() && !backlog && !slices.ContainsFunc(objects, func(o tier.Object) bool {
+	return err == nil && v.Tiered() && !backlog && l.partsSettled(v, objects) && !slices.ContainsFunc(objects, func(o tier.Object) bool {
 		name, ok := tier.ParseName(o.Name)
 		return ok && name.To <= v.Start.Sequence && name.Generation <= v.Generation
 	})

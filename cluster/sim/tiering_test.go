@@ -21,3 +21,11 @@ func TestTieredStreamsSurviveTheirLeaders(t *testing.T) {
 func TestForcedPromotionKeepsTheArchive(t *testing.T) {
 	wantCounts(t, runSeedsWith(t, 20, majorityLost), "forced promotions", "holes")
 }
+
+func TestOpenSegmentsReachTheStoreInParts(t *testing.T) {
+	counts := runSeedsWhere(t, 10, func(p *plan) bool {
+		l := &p.logs[0]
+		return l.hasSegmentAge() && !l.trims && l.MaxBytes == 0
+	})
+	wantCounts(t, counts, "parts")
+}

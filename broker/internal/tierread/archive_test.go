@@ -270,7 +270,7 @@ func TestDamageIsReportedByNameAndHidesNoOtherBatch(t *testing.T) {
 		_, err := a.read(0, damaged, damaged+1, 1)
 		_, corrupt := errors.AsType[*storage.CorruptError](err)
 		if name := tier.NameOf(batch.LogID{}, 0, a.rows[0]).String(); err == nil || corrupt || !strings.Contains(err.Error(), name) ||
-			!strings.Contains(err.Error(), fmt.Sprint("trim the log to offset ", a.rows[0].ToOffset)) {
+			!strings.Contains(err.Error(), "margay tier accept-loss") {
 			t.Errorf("the damaged batch: %v", err)
 		}
 		if _, err := a.read(0, damaged+1, damaged+2, 1); err != nil {
@@ -293,7 +293,7 @@ func TestUnmountedStoreIsNotAskedAgainAtOnceAndNoTrimIsAdvised(t *testing.T) {
 		a := newArchive(t, 1, 1<<20, 2000, 0)
 		a.failure = tier.ErrNotFound // also for OWNER, as on an unmounted volume
 		for range 100 {
-			if _, err := a.read(0, 0, 1, 1); err == nil || strings.Contains(err.Error(), "trim") {
+			if _, err := a.read(0, 0, 1, 1); err == nil || strings.Contains(err.Error(), "accept-loss") {
 				t.Fatalf("read of an empty store: %v", err)
 			}
 		}

@@ -49,30 +49,30 @@ func (a *Archive) describe(row batch.TierRow, err error) string {
 	name := tier.NameOf(a.Log, a.Shard, row)
 	switch {
 	case errors.Is(err, tier.ErrNotFound):
-		return fmt.Sprintf("object %s is missing from the store: put it back, or %s", name, remedy(row))
+		return fmt.Sprintf("object %s is missing from the store: put it back, or %s", name, remedy)
 	case errors.Is(err, tier.ErrDamaged):
-		return fmt.Sprintf("object %s: %v: restore it from a backup and read it again, or %s", name, err, remedy(row))
+		return fmt.Sprintf("object %s: %v: restore it from a backup and read it again, or %s", name, err, remedy)
 	default:
 		return fmt.Sprintf("the store has not delivered object %s: %v", name, err)
 	}
 }
 
 // remedy is the advice for an object that cannot be put back.
-func remedy(row batch.TierRow) string { return fmt.Sprint("trim the log to offset ", row.ToOffset) }
+const remedy = "let readers pass it with `margay tier accept-loss`"
 
 // Warnings describes the objects of a manifest that readers have found absent or damaged.
 func (a *Archive) Warnings(m *shard.Manifest) (warnings []string) {
-	listed := func(name tier.Name) (batch.TierRow, bool) {
+	listed := func(name tier.Name) bool {
 		row, ok := m.Row(name.From)
-		return row, ok && tier.NameOf(a.Log, a.Shard, row) == name
+		return ok && tier.NameOf(a.Log, a.Shard, row) == name
 	}
 	for _, name := range a.Cache.Damaged() {
-		if row, ok := listed(name); ok {
-			warnings = append(warnings, fmt.Sprintf("object %s is damaged: restore it from a backup and read it again, or %s", name, remedy(row)))
+		if listed(name) {
+			warnings = append(warnings, fmt.Sprintf("object %s is damaged: restore it from a backup and read it again, or %s", name, remedy))
 		}
 	}
 	for name, x := range a.Cache.absent.all() {
-		if _, ok := listed(name); ok {
+		if listed(name) {
 			warnings = append(warnings, x.warning)
 		}
 	}

@@ -102,6 +102,8 @@ func planPurge(objects []tier.Object) (remove, keep []string) {
 	}
 	for _, o := range objects {
 		switch name, kind := parseListed(o.Name); {
+		case isPart(o): // it needs no marker, because its segment stays on the disks until it has an object
+			remove = append(remove, o.Name)
 		case kind == foreign, kind == marker: // a marker must also stop the other brokers
 		case kind == whole && marked[name]:
 			keep = append(keep, o.Name)

@@ -63,6 +63,9 @@ type Shard struct {
 	Wake   func() // makes the loop call Step
 	Logger *slog.Logger
 
+	parts   Parts
+	suspect atomic.Pointer[tier.Name] // see [Shard.Suspect]
+
 	// The loop owns these.
 	ctx    context.Context //nolint:containedctx // of all tasks; nil until the shard is tiered
 	cancel context.CancelFunc
@@ -238,6 +241,7 @@ func (s *Shard) runSweep(f sweepFacts) {
 		if err != nil {
 			return err
 		}
+		s.parts.noteListed(objects)
 		plan := planSweep(f, objects)
 		if err := w.deleteAll(s.ctx, plan.remove); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 )
 
 // warnRows is the size of a manifest from which the operator is warned of its limit.
-const warnRows = shard.MaxRows / 10 * 8
+const warnRows = shard.RowLimit / 10 * 8
 
 // Backlog describes the sealed segments of a shard that have no row.
 type Backlog struct {
@@ -40,7 +40,7 @@ func BacklogOf(v *shard.View, files []storage.SegmentInfo) (b Backlog) {
 func (s *Shard) Failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.heal.err, s.upload.err, s.check.err, s.sweep.err)
+	return cmp.Or(s.heal.err, s.upload.err, s.check.err, s.sweep.err, s.parts.failure())
 }
 
 // Warnings describes what needs an operator's attention. Any goroutine may call it.
@@ -58,9 +58,12 @@ func (s *Shard) Warnings() (all []string) {
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
 	}
+	if strays := s.parts.strays(); len(strays) > 0 {
+		all = append(all, straysText(s.Writer.store, strays))
+	}
 	if m := s.View.Load().Manifest; m != nil && len(m.Rows) >= warnRows {
 		all = append(all, fmt.Sprintf("the shard has %d segments in the store, and uploads stop at %d: "+
-			"trim the log, lower max_age or max_bytes, or raise segment_bytes", len(m.Rows), shard.MaxRows))
+			"trim the log, lower max_age or max_bytes, or raise segment_bytes", len(m.Rows), shard.RowLimit))
 	}
 	return all
 }

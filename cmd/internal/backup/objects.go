@@ -114,7 +114,7 @@ func (b *Backup) checkLost(ctx context.Context, to *Target, lost []object) error
 	case err != nil, owner.Cluster != b.manifest.Catalog.Cluster && owner.Cluster != to.Cluster:
 		return fmt.Errorf("%s: set tier.url to the store of the cluster that was backed up", what)
 	}
-	to.warn("%s. Retention or a trim may have deleted them. Reads of their records fail until you trim the logs past them.", what)
+	to.warn("%s. Retention or a trim may have deleted them. Reads of their records fail until you run `margay tier accept-loss`.", what)
 	return nil
 }
 

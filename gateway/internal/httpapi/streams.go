@@ -64,6 +64,7 @@ func (g *Gateway) registerStreams() {
 	}, commitCursor)
 	g.registerSearch()
 	g.registerTrim()
+	g.registerLoss()
 }
 
 func readOffsets(ctx context.Context, c *call, _ *LogPath) error {
