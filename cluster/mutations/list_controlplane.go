@@ -38,6 +38,16 @@ func controlPlaneRules() []mutation {
 			caught: by("controlplane/internal/coordinator", "TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt"),
 		},
 		{
+			name: "raise-a-format-without-a-demand", why: "O6: one start of a new release would close the way back.",
+			file: internal + "coordinator/format_rules.go", old: "goal := control.FormatAutomatic", new: "goal := control.NewestFormat()",
+			caught: by("controlplane/internal/coordinator", "TestFormatAbove6RisesOnlyOnDemand"),
+		},
+		{
+			name: "demand-a-format-that-is-held", why: "O6: a demand would lock out a process of an earlier release.",
+			file: internal + "coordinator/format_demand.go", old: "return step, v.checkDemand(needed, action)", new: "return step, nil",
+			caught: by("controlplane/internal/coordinator", "TestRefusedFormatDemandNamesTheHolderAndLeavesNoTrace"),
+		},
+		{
 			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",
 			file: view, old: "return n >= r.Majority()", new: "return n >= r.Majority()-1", caught: elected,
 		},

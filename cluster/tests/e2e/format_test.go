@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -70,6 +72,50 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 		operator.Run(t, free.Context(), 0, "restore", backup, "--data", dir)
 		expectDirFormat(t, dir, want)
 	}
+}
+
+func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
+	t.Parallel()
+	p := process.Start(t, process.Config{Args: []string{"--max-format", "6"}})
+	expect := func(exit int, command, text string) {
+		t.Helper()
+		if out := operator.Run(t, p.Context(), exit, strings.Fields(command+" --output text")...); !strings.Contains(out, text) {
+			t.Errorf("margay %s: want %q, got:\n%s", command, text, out)
+		}
+	}
+	expect(4, "format raise 7 --yes", "max_format set to 6")
+	p.Stop()
+
+	p = process.Start(t, process.Config{Data: p.Data()})
+	expect(0, "stream create events --tiered", "events")
+	expect(2, "format raise 7", "--yes")
+	expect(2, "format raise seven --yes", "not a format version")
+	expect(4, "format raise 99 --yes", "supports 1 to 7")
+	expect(4, "format raise 5 --yes", "cannot be lowered")
+	user := p.Context()
+	user.APIKey = strings.TrimSpace(p.Must(nil, "key", "create", "user", "--grant", "manage:default/*", "--output", "raw"))
+	api, err := control.NewClient(user.Client())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer api.Close()
+	if _, err := api.RaiseFormat(within(t), control.FormatRecovery); !errors.Is(err, code.PermissionDenied) {
+		t.Errorf("a key that is not an operator's got %v", err)
+	}
+	expect(0, "status", "version 6; nothing has needed 7")
+	expectDirFormat(t, p.Data(), control.FormatTiering)
+
+	expect(0, "format raise 7 --yes", "the format version is 7")
+	expect(0, "format raise 7 --yes", "the format version is 7")
+	expect(0, "event list", "is closed: `margay format raise` needs it")
+	backup, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
+	operator.Run(t, p.Context(), 0, "backup", backup)
+	operator.Run(t, p.Context(), 0, "restore", backup, "--data", restored)
+	expectDirFormat(t, restored, control.FormatRecovery)
+	if log := p.Stop().Stderr; strings.Count(log, "the way back") != 1 {
+		t.Errorf("want one line about the way back:\n%s", log)
+	}
+	expectDirFormat(t, p.Data(), control.FormatRecovery)
 }
 
 // Releases before 6567854b cannot serve a restored cluster, whichever release took the backup. Its
