@@ -22,6 +22,9 @@ func fillAndCrash(t *testing.T, p *process.Process) held {
 	p.Must(nil, "stream", "create", "wide", "--shards", "8")
 	h, pub := held{Records: map[string][]string{}}, p.Connect().Publisher("wide")
 	for ctx, n, entries := within(t), 0, 0.0; entries < 20; {
+		if n > 5000 {
+			t.Fatal("the flushes are too fast to be shared, so the fixture would be large: set TMPDIR to a directory on a disk")
+		}
 		var records []client.Record
 		var futures []client.Future
 		for range 24 {

@@ -23,7 +23,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// logs returns the logs that [fill] and [fillKafka] have created.
+// logs returns the logs that [fillSite] has created.
 func (h held) logs() []string {
 	logs := append(h.streams(), "sessions", queueName)
 	if h.Kafka != nil {
@@ -31,6 +31,9 @@ func (h held) logs() []string {
 	}
 	if h.Kafka != nil && h.Kafka.Clients != nil {
 		logs = append(logs, mixedTopic, sharedCache)
+	}
+	if h.Schedules != nil {
+		logs = append(logs, timedQueue)
 	}
 	return logs
 }
@@ -43,6 +46,9 @@ func (h held) streams() []string {
 	}
 	if h.Kafka != nil && h.Kafka.Clients != nil {
 		streams = append(streams, epochsTopic, ledgerTopic, scatteredTopic, grownStream)
+	}
+	if h.Tiered > 0 {
+		streams = append(streams, tieredStream)
 	}
 	return streams
 }
@@ -140,6 +146,9 @@ func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Clust
 	t.Helper()
 	cfg := clusterConfig(t)
 	cfg.Kafka, cfg.Settings = want.kafkaMode(), []string{longSessionSetting}
+	if want.Tiered > 0 {
+		cfg.Settings = append(cfg.Settings, storeSetting(copyStore(t, fixture)))
+	}
 	must(t, os.WriteFile(filepath.Join(cfg.Dir, "certs", identity.SecretFile), readFile(t, fixture, identity.SecretFile), 0o600))
 	c := cluster.Start(t, cfg)
 	ports := listenPorts(t, c)
@@ -207,8 +216,17 @@ func TestReleasedBackupRestores(t *testing.T) {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
 			t.Parallel()
 			want := loadHeld(t, fixture)
-			c := cluster.Start(t, cluster.Config{Kafka: want.kafkaMode()})
-			operator.Restore(t, c, filepath.Join(fixture, "data"), append(c.Brokers(), "cp1"))
+			cfg := cluster.Config{Kafka: want.kafkaMode()}
+			var storeFlags []string
+			if want.Tiered > 0 { // the store is empty, so every object must come from the backup
+				store, config := t.TempDir(), filepath.Join(t.TempDir(), "margay.yaml")
+				must(t, os.WriteFile(config, []byte("tier:\n  url: file://"+store+"\n"), 0o600))
+				cfg.Settings = []string{storeSetting(store)}
+				storeFlags = []string{"--config", config, "--claim-store"}
+			}
+			c := cluster.Start(t, cfg)
+			operator.Restore(t, c, filepath.Join(fixture, "data"), c.Brokers())
+			operator.Restore(t, c, filepath.Join(fixture, "data"), c.ControlPlanes(), storeFlags...)
 			c.Start("cp1")
 			c.Start(c.Brokers()...)
 			for i, old := range want.Caches {

@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// One broker holds the format version back while every process is upgraded. The new release then stores
-// all that the version permits, and the processes return to the old one, which must serve it.
+// Every process is upgraded. One broker holds the format version back, if it would rise by itself. The new
+// release then stores all that the version permits, and the processes return to the old one, which must serve it.
 func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -41,7 +41,13 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 				}
 				r.replace(name, process.Binary(t), flags...)
 			}
-			awaitFormat(t, r.Control(), format, holder)
+			var holders []string
+			if holdAt(format) != nil {
+				holders = []string{holder}
+			}
+			awaitFormat(t, r.Control(), format, holders...)
+			tiered := fillTiered(t, siteOf(r.Cluster), format)
+			schedules := fillSchedules(t, siteOf(r.Cluster), format)
 			var meanwhile *heldKafka
 			if format >= control.FormatElections {
 				meanwhile = fillKafka(t, siteOf(r.Cluster), format)
@@ -54,6 +60,8 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			returned := siteOf(r.Cluster)
 			returned.released = true
 			kafkaHolds(t, returned, meanwhile, false)
+			tieredHolds(t, returned, tiered)
+			schedulesHold(t, returned, schedules)
 		})
 	}
 }
@@ -117,12 +125,46 @@ func TestReleasedBinaryReturnsToANodeOnlyWhileTheFormatIsHeld(t *testing.T) {
 	old.Stop()
 
 	p = process.Start(t, process.Config{Data: old.Data()})
-	awaitFormat(t, p.Control(), control.FormatAutomatic)
+	closeWayBack(t, p.Control(), format)
 	p.Stop()
 	_, refusal := startReleasedOrRefusal(t, p.Data())
 	wantReason(t, "the upgraded directory", refusal)
 	p.Start()
 	runSteps(t, *released, p, "margay", []step{{command: "get flags hits", want: "7"}})
+}
+
+// A node and a cluster that this tree has created need no setting to run on the release.
+func TestReleasedBinaryServesWhatThisTreeCreated(t *testing.T) {
+	format := needReleasedFormat(t, control.FormatAutomatic)
+	p := process.Start(t, process.Config{})
+	tiered := fillTiered(t, site{context: p.Context()}, format)
+	p.Kill()
+	old := process.Start(t, process.Config{Binary: *released, Data: p.Data()})
+	tieredHolds(t, site{context: old.Context()}, tiered)
+	old.Stop()
+
+	in, names := install(t), []string{"cp1", "b1"}
+	for _, name := range names {
+		in.use(name, process.Binary(t))
+	}
+	c := cluster.Start(t, cluster.Config{Binary: in.launcher, Brokers: 1})
+	operator.Run(t, c.Context(), 0, "stream", "create", "orders")
+	operator.Run(t, c.Context(), 0, "pub", "orders", "a")
+	goBack := func(name string) {
+		in.use(name, *released)
+		c.Stop(name)
+		c.Start(name)
+		c.Await("orders", local.Online)
+	}
+	goBack("b1")
+	if out := operator.Run(t, c.Context(), 4, "format", "raise", "7", "--yes"); !strings.Contains(out, "b1 runs a release") {
+		t.Errorf("the refusal does not name the released broker: %s", out)
+	}
+	goBack("cp1")
+	if out := operator.Run(t, c.Context(), 4, "format", "raise", "7", "--yes"); !strings.Contains(out, "upgrade") {
+		t.Errorf("the released control plane's refusal has no remedy: %s", out)
+	}
+	step{command: "sub orders --from earliest --end", want: "a"}.run(t, *released, c.ContextFile(), "")
 }
 
 // A release must never start on restored data whose shards it leaves unavailable.
@@ -136,6 +178,9 @@ func TestReleasedBinaryServesARestoredBackupOrRefusesToStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, backup := process.Start(t, source), t.TempDir()
+			if name == "newest" {
+				closeWayBack(t, p.Control(), format)
+			}
 			runSteps(t, source.Binary, p, "margay", append(slices.Clip(writeSteps), step{command: "backup " + backup}))
 			check := step{command: "restore --check " + backup}
 			if name == "newest" {

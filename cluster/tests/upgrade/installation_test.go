@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/cluster"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -44,8 +46,33 @@ func (in installation) script(name, command string) {
 	must(in.t, os.WriteFile(in.launcher+"."+name, []byte(command), 0o600))
 }
 
-// holdAt returns the flags that hold the format version back.
-func holdAt(format control.Format) []string { return []string{"--max-format", fmt.Sprint(format)} }
+// holdAt returns the flags that keep the format version from rising further by itself, if it needs any.
+func holdAt(format control.Format) []string {
+	if format >= control.FormatAutomatic {
+		return nil
+	}
+	return []string{"--max-format", fmt.Sprint(format)}
+}
+
+// closeWayBack waits until the format version is above the release's. If that takes a demand, it makes one.
+func closeWayBack(t *testing.T, api *control.Client, release control.Format) {
+	t.Helper()
+	awaitFormat(t, api, control.FormatAutomatic)
+	if release >= control.FormatAutomatic {
+		raiseToNewest(t, api)
+	}
+}
+
+func raiseToNewest(t *testing.T, api *control.Client) {
+	t.Helper()
+	var err error
+	wait := await.Poll{Every: 100 * time.Millisecond, Explain: func() string { return fmt.Sprint(err) }}
+	wait.True(t, "the format version to rise", func() bool {
+		_, err = api.RaiseFormat(t.Context(), control.NewestFormat()) // the last upgrade may not have been reported yet
+		return err == nil
+	})
+	awaitFormat(t, api, control.NewestFormat())
+}
 
 // startOrRefusal starts a process. If that exits instead, it returns what this run has logged.
 func startOrRefusal(t *testing.T, c *cluster.Cluster, name string) (refusal string, started bool) {

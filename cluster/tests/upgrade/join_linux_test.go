@@ -76,6 +76,8 @@ func newMachine(t *testing.T, n int) *machine {
 	shell(t, fmt.Sprintf(`ip link add host%d master lab up type veth peer name eth0 netns %d
 		%s sh -ec 'ip link set lo up; ip address add %s/24 dev eth0; ip link set eth0 up'`, n, holder.PID(), strings.Join(m.enter, " "), m.ip))
 	t.Cleanup(func() {
+		// The kernel removes a namespace's link only some time later, and the next subtest reuses its name and address.
+		shell(t, fmt.Sprintf("ip link delete host%d; ip neighbour flush dev lab", n))
 		if log, _ := os.ReadFile(filepath.Join(m.dir, "log")); t.Failed() {
 			t.Logf("log of %s:\n%s", m.ip, log[max(0, len(log)-12<<10):])
 		}

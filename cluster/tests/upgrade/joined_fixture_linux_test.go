@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"os"
@@ -26,8 +27,13 @@ import (
 
 func nodeName(i int) string { return fmt.Sprint("n", i+1) }
 
-func nodeFlags(i int, m *machine) []string {
-	return []string{"--name", nodeName(i), "--listen", "0.0.0.0:7420", "--advertise", m.ip, "--set", longSessionSetting}
+// nodeFlags returns the flags of a fixture's node. The store's directory may be empty, for none.
+func nodeFlags(i int, m *machine, store string) []string {
+	flags := []string{"--name", nodeName(i), "--listen", "0.0.0.0:7420", "--advertise", m.ip, "--set", longSessionSetting}
+	if store != "" {
+		flags = append(flags, "--set", storeSetting(store))
+	}
+	return flags
 }
 
 func (o *outsider) site(machines []*machine) site {
@@ -44,14 +50,25 @@ func TestWriteFixturesOfJoinedNodes(t *testing.T) {
 		return
 	}
 	machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
-	machines[0].serve(*released, nodeFlags(0, machines[0])...)
+	var store string
+	if format >= control.FormatTiering {
+		store = t.TempDir()
+	}
+	machines[0].serve(*released, nodeFlags(0, machines[0], store)...)
 	o := newOutsider(t, machines[0].context())
 	invitation := o.margay("node", "invite", "--count", "2", "-o", "raw")
 	for i := 1; i < len(machines); i++ {
-		machines[i].serve(*released, append(nodeFlags(i, machines[i]), "--join", invitation)...)
+		machines[i].serve(*released, append(nodeFlags(i, machines[i], store), "--join", invitation)...)
 	}
 	o.awaitRedundancy()
+	var rotated *control.CAAuthority
+	if format >= control.FormatFields {
+		o.margay("stream", "create", "versions") // a cluster gets its format version with its first log
+		o = o.rotateCA()
+		rotated = new(o.onlyCA())
+	}
 	h := fillSite(t, o.site(machines), format)
+	h.CA = rotated
 	o.awaitRedundancy(h.logs()...)
 
 	for _, m := range machines {
@@ -62,7 +79,33 @@ func TestWriteFixturesOfJoinedNodes(t *testing.T) {
 		<-m.node.Exited()
 		keep(t, fixture, nodeName(i), m.data())
 	}
+	if h.Tiered > 0 {
+		keepStore(t, fixture, store)
+	}
 	must(t, control.SaveContext(filepath.Join(fixture, "context.yaml"), o.cc))
+}
+
+// rotateCA replaces the nodes' CA, and returns a workstation that trusts only the new one.
+func (o *outsider) rotateCA() *outsider {
+	o.t.Helper()
+	for _, command := range []string{"rotate", "finish"} {
+		o.margay("ca", command)
+		cc := *o.cc
+		cc.CA = o.margay("ca", "status", "-o", "raw") + "\n"
+		o = newOutsider(o.t, &cc)
+	}
+	return o
+}
+
+// onlyCA returns the nodes' CA. It fails the test if a rotation is unfinished.
+func (o *outsider) onlyCA() control.CAAuthority {
+	o.t.Helper()
+	var status control.CAStatus
+	must(o.t, json.Unmarshal([]byte(o.margay("ca", "status", "-o", "json")), &status))
+	if len(status.Authorities) != 1 || len(status.Pending) > 0 {
+		o.t.Fatalf("a rotation of the CA is unfinished: %+v", status)
+	}
+	return status.Authorities[0]
 }
 
 // extendCA signs a member's CA again, so that the fixture outlives it, and returns the certificate.
@@ -88,24 +131,37 @@ func TestReleasedJoinedClusterOpens(t *testing.T) {
 	}
 	for _, fixture := range fixturesOf(t, "joined") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
+			want := loadHeld(t, fixture)
+			if want.CA != nil && time.Until(want.CA.ExpiresAt) < 365*24*time.Hour {
+				t.Skip("a rotated CA is in the catalog, where it cannot be extended: write the fixture again")
+			}
+			var store string
+			if want.Tiered > 0 {
+				store = copyStore(t, fixture)
+			}
 			cc, err := control.LoadContext(filepath.Join(fixture, "context.yaml"))
 			must(t, err)
 			machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
 			for i, m := range machines {
 				copyDir(t, m.data(), filepath.Join(fixture, nodeName(i)))
-				cc.CA = string(extendCA(t, m.data()))
-				m.spawn(process.Binary(t), nodeFlags(i, m)...)
+				if want.CA == nil {
+					cc.CA = string(extendCA(t, m.data()))
+				}
+				m.spawn(process.Binary(t), nodeFlags(i, m, store)...)
 			}
 			for _, m := range machines {
 				m.awaitReady()
 			}
 
-			o, want := newOutsider(t, cc), loadHeld(t, fixture)
+			o := newOutsider(t, cc)
 			o.awaitRedundancy(want.logs()...)
 			for _, log := range want.logs() {
 				if out := operator.Run(t, *cc, 0, "shard", "verify", log, "--wait=1m"); !strings.Contains(out, "n1,n2,n3") {
 					t.Errorf("%s is not on all nodes:\n%s", log, out)
 				}
+			}
+			if want.CA != nil && o.onlyCA().Fingerprint != want.CA.Fingerprint {
+				t.Errorf("the CA is %+v, want %+v", o.onlyCA(), want.CA)
 			}
 			s := o.site(machines)
 			holds(t, *cc, s.connect(t), want)

@@ -41,6 +41,8 @@ func releasedFormat(t *testing.T) control.Format {
 		return string(out)
 	}
 	switch serve := help("serve"); {
+	case strings.Contains(serve, "--max-format"):
+		return control.FormatTiering
 	case strings.Contains(serve, "--join"):
 		return control.FormatTransactions
 	case strings.Contains(serve, "--kafka-dev"):

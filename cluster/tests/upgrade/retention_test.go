@@ -4,7 +4,6 @@ package upgrade_test
 
 import (
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -31,14 +30,10 @@ func setTopicConfig(t *testing.T, k *kgo.Client, topic, name, value string) {
 }
 
 // The release marked none of these records, and told them apart by their timestamps.
-func TestRetentionOfAReleasedTopicFollowsStoredFacts(t *testing.T) {
-	needReleased(t)
-	help, err := exec.CommandContext(within(t), *released, "--help").Output()
-	must(t, err)
-	if !strings.Contains(string(help), "kafka-transaction") {
-		t.Skip("the release does not log its Kafka producers")
+func TestReleasedBinaryTopicRetentionFollowsStoredFacts(t *testing.T) {
+	if needReleasedFormat(t, control.FormatTransactions) >= control.FormatFields {
+		t.Skip("the release stores the origin of every record")
 	}
-	t.Parallel()
 	free, err := ports.Free(1)
 	must(t, err)
 	address := ports.Address(free[0])

@@ -50,6 +50,9 @@ func startRolling(t *testing.T, format control.Format, names []string) *rolling 
 	} else if cfg.Store == local.Joined {
 		t.Skip("the release cannot join nodes")
 	}
+	if format >= control.FormatTiering {
+		cfg.Settings = append(cfg.Settings, storeSetting(t.TempDir()))
+	}
 	r.Cluster = cluster.Start(t, cfg)
 	r.logs, r.workloads = startLoad(t, r.Cluster)
 	return r
@@ -126,6 +129,10 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
 				r.addTransactions()
 			}
+			if format >= control.FormatSchedules {
+				r.addSchedules()
+			}
+			tiered := fillTiered(t, siteOf(r.Cluster), format)
 			r.progress()
 			for i, name := range order {
 				r.replace(name, process.Binary(t))
@@ -144,8 +151,10 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					r.progress()
 				}
 			}
-			awaitFormat(t, r.Control(), control.FormatAutomatic)
-			r.addSchedules()
+			closeWayBack(t, r.Control(), format)
+			if format < control.FormatSchedules {
+				r.addSchedules()
+			}
 			if planes := r.ControlPlanes(); len(planes) > 0 {
 				awaitSwitch(t, r.Cluster)
 				leader := r.Leader(control.PresetCache, 0)
@@ -157,6 +166,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			r.refusesToGoBack(order[0])
 			r.refusesToGoBack(order[len(order)-1])
 			r.check()
+			tieredHolds(t, siteOf(r.Cluster), tiered)
 			r.use("b4", *released)
 			if _, err := r.Cluster.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
 				t.Errorf("a released broker joins the upgraded cluster: %v", err)

@@ -31,7 +31,7 @@ func (r *rolling) refusesSchedules() {
 	}
 }
 
-// addSchedules adds schedules to the load of an upgraded cluster.
+// addSchedules adds schedules to the load of a cluster whose format version permits them.
 func (r *rolling) addSchedules() {
 	r.t.Helper()
 	const name = "scheduled"

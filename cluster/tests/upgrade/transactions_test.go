@@ -43,7 +43,8 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
 	format := needReleasedCluster(t)
 	p, s := startKafkaNode(t, "")
-	fillKafka(t, s, control.FormatAutomatic)
+	raiseToNewest(t, p.Control())
+	fillKafka(t, s, control.NewestFormat())
 	steps := []step{
 		{command: "sub mixed --from earliest --end", want: "n k"},
 		{command: "sub shared --from earliest --end", want: "n k"},

@@ -39,6 +39,10 @@ type held struct {
 	Keys    []heldKey           `json:"keys,omitempty"`  // of the cache
 	Ports   []int               `json:"ports,omitempty"` // that a cluster's brokers listened on
 	Kafka   *heldKafka          `json:"kafka,omitempty"`
+
+	Schedules []client.ScheduleInfo `json:"schedules,omitempty"`
+	Tiered    int                   `json:"tiered,omitempty"` // number of records in the tiered stream
+	CA        *control.CAAuthority  `json:"ca,omitempty"`     // the CA that a rotation has given joined nodes
 }
 
 func within(t *testing.T) context.Context {
@@ -110,6 +114,8 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	}
 	settings(t, cc, &want)
 	queue(ctx, t, c, want.Queue)
+	schedulesHold(t, site{context: cc}, want.Schedules)
+	tieredHolds(t, site{context: cc}, want.Tiered)
 	p := c.Publisher("versions")
 	if _, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("late")}, client.IfVersion(1)); err == nil {
 		t.Error("a publish conditional on an overwritten version succeeded")

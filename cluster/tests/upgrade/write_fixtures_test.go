@@ -50,6 +50,8 @@ func keep(t *testing.T, fixture, name, data string) {
 func fillSite(t *testing.T, s site, format control.Format) held {
 	t.Helper()
 	h := fill(t, s.context, s.connect(t))
+	h.Schedules = fillSchedules(t, s, format)
+	h.Tiered = fillTiered(t, s, format)
 	if s.kafka != nil {
 		h.Kafka = fillKafka(t, s, format)
 		h.Caches = caches(t, s.admin(t))
@@ -89,6 +91,10 @@ func TestWriteFixturesOfClusterAndBackup(t *testing.T) {
 	if format >= control.FormatTransactions {
 		cfg.Settings = []string{longSessionSetting}
 	}
+	store := t.TempDir()
+	if format >= control.FormatTiering {
+		cfg.Settings = append(cfg.Settings, storeSetting(store))
+	}
 	c := cluster.Start(t, cfg)
 	h := fillSite(t, siteOf(c), format)
 	for _, log := range h.logs() {
@@ -102,6 +108,9 @@ func TestWriteFixturesOfClusterAndBackup(t *testing.T) {
 	fixture := newFixture(t, "cluster", h)
 	for _, name := range c.Brokers() {
 		keep(t, fixture, name, c.Process(name).Data)
+	}
+	if h.Tiered > 0 {
+		keepStore(t, fixture, store)
 	}
 	dump, err := c.Postgres().Dump(within(t))
 	must(t, err)
