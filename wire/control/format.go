@@ -32,7 +32,7 @@ const (
 	// FormatTiering permits tiered logs, and their entries for uploaded segments and the local start.
 	// Releases from e2901bff serve it.
 	FormatTiering Format = 6
-	// FormatRecovery permits the entries that repair and recover tiered logs.
+	// FormatRecovery permits the topic config [KafkaAwaitOpen].
 	FormatRecovery Format = 7
 )
 
