@@ -201,6 +201,11 @@ func (b *Broker) TierOwner() (owner tier.Owner, known bool) { return b.host.Tier
 // StoreSuspect reports a sign that the store fails; see [host.Host.StoreSuspect].
 func (b *Broker) StoreSuspect() bool { return b.host.StoreSuspect() }
 
+// StoreJob reads the store for a recovery; see [host.Host.StoreJob].
+func (b *Broker) StoreJob(job brokerapi.StoreJob, ended func()) (result brokerapi.StoreResult, done bool) {
+	return b.host.StoreJob(job, ended)
+}
+
 // TierStats describes the tiered shards that the broker leads; see [host.Host.TierStats].
 func (b *Broker) TierStats() host.TierStats { return b.host.TierStats() }
 

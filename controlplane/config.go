@@ -58,6 +58,8 @@ type Config struct {
 	// Tier has the broker examine or claim its store, within a bounded time. If it is not set, logs cannot
 	// become tiered.
 	Tier func(context.Context, brokerapi.TierOrder) brokerapi.TierReport
+	// StoreJobs has the broker read its store. If it is not set, streams cannot be recovered.
+	StoreJobs brokerapi.StoreJobs
 	// PrivateTier reports that no other node can reach the store. The node then cannot become a cluster
 	// while a log is tiered.
 	PrivateTier bool

@@ -139,6 +139,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	cluster.AdvanceLocalFormat(ctx, s.cfg.RecordedFormat)
 	cluster.WithdrawAnnounced(ctx)
 	s.brokers, s.logs.Grow = cluster, cluster.Grow
+	cluster.LocalStoreJobs = s.cfg.StoreJobs
 	cluster.LocalTier, s.logs.CheckTier = s.cfg.Tier, cluster.CheckTier
 	s.logs.NeedFormat = cluster.NeedFormat
 	s.handler, err = api.New(api.Config{

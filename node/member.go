@@ -169,6 +169,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	if n.tier.checker != nil {
 		registration.Tier = n.tier.checker
+		registration.StoreJobs = n.storeJob
 	}
 	if m.Dialer != nil {
 		registration.Dial = m.Dialer.DialContext

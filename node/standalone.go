@@ -93,7 +93,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
 		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime, Measure: s.measure, MaxFormat: n.cfg.MaxFormat,
-		Tier: n.examineTier, PrivateTier: n.tier.private != nil, RecordedFormat: n.recordedFormat(),
+		Tier: n.examineTier, StoreJobs: n.storeJob, PrivateTier: n.tier.private != nil, RecordedFormat: n.recordedFormat(),
 	}
 	if n.cfg.Membership != nil {
 		plane.MemberAddress, plane.Invited = n.memberAddress, s.found

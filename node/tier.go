@@ -53,7 +53,7 @@ func (n *node) openTier(cfg *broker.Config) (err error) {
 		Owner:   func() (tier.Owner, bool) { return n.broker.TierOwner() }, // the broker does not exist yet
 		Suspect: func() bool { return n.broker.StoreSuspect() },
 	})
-	cfg.Tier = host.TierConfig{Store: t.store, UploadRate: n.cfg.Tier.UploadRate, CacheBytes: n.cfg.Tier.CacheBytes}
+	cfg.Tier = host.TierConfig{Store: t.store, UploadRate: n.cfg.Tier.UploadRate, CacheBytes: n.cfg.Tier.CacheBytes, Describe: true}
 	if t.watched() {
 		cfg.Tier.Access = t.checker
 	}
@@ -103,6 +103,11 @@ func (n *node) examineTier(ctx context.Context, order brokerapi.TierOrder) broke
 	}
 	report.Results = []brokerapi.TierResult{t.checker.Examine(ctx, order)}
 	return report
+}
+
+// storeJob implements [brokerapi.StoreJobs] for parts that are configured before the broker exists.
+func (n *node) storeJob(job brokerapi.StoreJob, ended func()) (brokerapi.StoreResult, bool) {
+	return n.broker.StoreJob(job, ended)
 }
 
 // storeProblem returns why the broker cannot use its store, as far as it knows.

@@ -20,6 +20,7 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
 	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/tierrecover"
 	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/internal/timetable"
@@ -53,6 +54,7 @@ type shardFactory struct {
 	format      func() control.Format
 	charge      func(log string, bytes int) *code.Error // may be nil
 	tierWriter  *tierwrite.Writer
+	recovery    *tierrecover.Service // may be nil
 	zones       timetable.Zones
 	history     *historypool.Pool // nil in a simulation
 	archives    *tierread.Cache
@@ -122,6 +124,8 @@ func (f *shardFactory) newShard(ref Ref, l *control.Log, generation uint64, link
 		Wake: s.inbox.kick, Logger: logger,
 	}
 	s.parts = s.uploads.Parts()
+	s.describer = tierrecover.Describer{Service: f.recovery, Shard: ref.Shard, Tasks: s.tasks}
+	s.describer.Settings.Store(l)
 	s.groups = groupread.Reader{Log: &s.log, Tasks: s.tasks, Logger: logger}
 	s.staging = staging.Stage{Config: &s.cfg, Log: &s.log, Inbox: &s.inbox, Tasks: s.tasks, Space: store.space, Logger: logger}
 	if c := f.guard.cluster; c != nil {

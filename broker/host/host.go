@@ -29,6 +29,7 @@ import (
 	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/tierrecover"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -141,6 +142,7 @@ type loop struct {
 	catalog  catalog
 	routes   *router.Map
 	entries  map[Ref]*shardEntry
+	seeds    map[Ref]*tierrecover.Seed // to install before their shards open
 	retries  map[batch.LogID]time.Time // when to reconcile a log again
 	opening  int                       // shards with one copy that are being opened
 	running  int                       // background tasks whose result is outstanding
@@ -195,6 +197,7 @@ func New(cfg Config) *Host {
 		loop: loop{
 			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
 			routes:  router.New(0, cfg.Node, nil), entries: map[Ref]*shardEntry{}, retries: map[batch.LogID]time.Time{},
+			seeds: map[Ref]*tierrecover.Seed{},
 		},
 	}
 	h.trackDisk()
@@ -205,6 +208,7 @@ func New(cfg Config) *Host {
 	h.store.cycle.scheduler = h.scheduler
 	h.shards = h.newShardFactory()
 	h.shards.archives = tierread.New(h.tierCacheConfig())
+	h.shards.recovery = h.newRecovery()
 	h.metrics = newMetrics(h)
 	h.store.metrics = h.metrics
 	if c := cfg.Cluster; c != nil {
@@ -236,6 +240,9 @@ func (h *Host) Run(ctx context.Context) error {
 		h.History().Run(gctx)
 		return nil
 	})
+	if recovery := h.shards.recovery; recovery != nil {
+		h.workers.Go(func() { recovery.Run(gctx) })
+	}
 	g.Go(func() error { return writeBackJournal(gctx, h.cfg.Dir.Journal()) })
 	if h.cfg.Cluster != nil {
 		pruner := pendingPruner{store: h.store, cluster: h.cfg.Cluster, copies: h.Copies}

@@ -196,6 +196,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
 	retired := l.live() && h.catalog.current && !assigned && isRetired(h.cfg.Node, l.listed[ref.Shard], a)
 	lost := l.live() && h.cfg.Cluster.lostUnrecorded(a)
+	seed := h.dueSeed(ref, l)
 	if s.removed && !retired {
 		s.removed = false
 		h.cfg.Cluster.reportDeleted(ref)
@@ -213,6 +214,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	switch {
 	case !l.live():
 		s.close(code.New(code.Deleted, "the log was deleted"))
+	case seed != nil: // first, so that the old files never serve the new generation
+		h.installSeed(ref, s, l.log, seed)
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
 	case assigned && h.appointedTooEarly(a):

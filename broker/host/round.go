@@ -157,6 +157,7 @@ func (s *Shard) deliver() {
 		s.retention.drop(s.eff.Drop)
 	}
 	if s.writer.failure == nil { // likewise for the objects below that start
+		s.describer.Step(s.view.Load())
 		s.uploads.Step()
 		s.startOverdue()
 	}

@@ -22,6 +22,7 @@ func (f *shardFactory) update(s *Shard, old, l *control.Log) bool {
 		return false
 	}
 	if *old != *l {
+		s.describer.Settings.Store(l)
 		s.settings.Store(&shardSettings{core: f.config(l, s.cfg.Generation), fsyncInterval: l.FsyncInterval})
 		s.inbox.kick()
 	}

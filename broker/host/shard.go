@@ -18,6 +18,7 @@ import (
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/staging"
+	"margay.dev/broker/internal/tierrecover"
 	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
@@ -76,6 +77,7 @@ type Shard struct {
 	uploads   tierwrite.Shard
 	parts     *tierwrite.Parts
 	aging     ageSearch
+	describer tierrecover.Describer
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil
@@ -141,6 +143,7 @@ func (s *Shard) Pause() time.Duration {
 func (s *Shard) release(why *code.Error) {
 	s.tasks.Stop()
 	s.uploads.Stop()
+	s.describer.Stop()
 	s.refuseQueued(why, func(shard.Event) bool { return true })
 	s.publishView()
 	s.staging.Promise(0)

@@ -23,6 +23,8 @@ type TierConfig struct {
 	CacheBytes int64 // memory for the objects that are being read; default 256 MiB
 	// Access is optional. Without it, a Store counts as usable.
 	Access StoreChecker
+	// Describe makes leaders describe their shards in the store, and enables [Host.StoreJob]. It needs [Host.Run].
+	Describe bool
 }
 
 // TierStats describes the tiered shards that a broker leads.
@@ -73,7 +75,7 @@ func (h *Host) TierStats() (stats TierStats) {
 		if backlog.Bytes > 0 {
 			stats.BacklogAge = max(stats.BacklogAge, time.Duration(s.Now()-backlog.Since)*time.Microsecond)
 		}
-		if err := s.uploads.Failure(); err != nil && stats.Failure == nil {
+		if err := cmp.Or(s.uploads.Failure(), s.describer.Failure()); err != nil && stats.Failure == nil {
 			stats.Failure = fmt.Errorf("shard %d of %s: %w", s.Ref.Shard, s.uploads.Name, err)
 		}
 		for _, message := range append(s.uploads.Warnings(), s.log.Archive.Warnings(v.Manifest)...) {

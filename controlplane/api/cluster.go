@@ -104,6 +104,7 @@ func (a *API) registerCluster() {
 		})
 	}
 	a.registerMoves(c, op)
+	a.registerRecovery(c, op)
 	a.registerFormat(c, op)
 	a.registerOverview(c)
 

@@ -54,6 +54,11 @@ func (v *View) Force(a control.Assignment, node string, now time.Time) control.A
 	return forceOnto(a, node, v.registered[node].Disk, max(known+forcedSkip, uint64(max(now.UnixMicro(), 0))))
 }
 
+// ForceAt is like [View.Force] at a given generation, which must be as far above all others.
+func (v *View) ForceAt(a control.Assignment, node string, generation uint64) control.Assignment {
+	return forceOnto(v.Latest(a).Expand(), node, v.registered[node].Disk, generation)
+}
+
 func forceOnto(a control.Assignment, node, disk string, generation uint64) control.Assignment {
 	a = abandonOthers(a, node)
 	a.Leader, a.Generation = "", generation

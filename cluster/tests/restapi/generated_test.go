@@ -279,9 +279,12 @@ func (d *driver) driveCluster() {
 	d.run("%s", moves)
 	if d.cluster == nil {
 		d.run("200 claim-tier {}")
+		d.run("200 list-stored-streams")
 	} else {
 		d.run("400 claim-tier {}") // its brokers have no store
+		d.run("400 list-stored-streams")
 	}
+	d.run(`400 recover-stream {"attempt":"a","id":"none"}`)
 	if _, ok := d.operations["create-invitation"]; ok { // a valid one would restart the node
 		d.run(`
 			400 create-invitation {"count":101}

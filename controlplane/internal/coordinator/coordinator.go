@@ -42,6 +42,8 @@ type Coordinator struct {
 	// LocalTier has the broker of a single node carry out an order. It must be set before the first use,
 	// if at all.
 	LocalTier func(context.Context, brokerapi.TierOrder) brokerapi.TierReport
+	// LocalStoreJobs is like LocalTier, for the jobs of a recovery.
+	LocalStoreJobs brokerapi.StoreJobs
 	// Voters returns the ids of the joined nodes that vote on the catalog. It must be set before the
 	// first use, if at all.
 	Voters func() []string
@@ -57,6 +59,7 @@ type Coordinator struct {
 
 	measurements *measurements
 	tier         *tierOrders
+	storeJobs    storeJobs
 
 	mu      sync.Mutex
 	reports map[string]report

@@ -133,6 +133,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 		c.receive(report{Report: r, head: from.head, received: out.Time})
 		out.Version, out.Usage = st.Head.Version, c.usageElsewhere(from.node)
 		out.Tier = c.tier.orderFor(from.node)
+		out.StoreJobs = c.storeJobs.exchange(from.node, r.StoreResults)
 	})
 	c.noteDenial(from.node, err)
 	return out, err

@@ -54,6 +54,8 @@ type Config struct {
 	Stored func() ([]control.ShardRef, error) // lists the shards on disk
 	// RecordedFormat returns the format version in the data directory. It must not block.
 	RecordedFormat func() control.Format
+	// StoreJobs is nil if Tier is.
+	StoreJobs brokerapi.StoreJobs
 	// Tier is nil if the broker has no store for tiered logs.
 	Tier   Tier
 	Logger *slog.Logger

@@ -89,6 +89,7 @@ func (a *Agent) relayChanges(ctx context.Context) error {
 // them and resolves refusals.
 func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 	interval, degraded := brokerapi.HeartbeatInterval, 0
+	var jobs []brokerapi.StoreJob // of the last receipt
 	for sequence := uint64(1); ; sequence++ {
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
@@ -99,6 +100,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if a.cfg.Tier != nil {
 			r.Tier = a.cfg.Tier.Report()
 		}
+		r.RunsStoreJobs, r.StoreResults = a.cfg.StoreJobs != nil, a.runStoreJobs(jobs)
 		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
@@ -108,6 +110,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		sent, wall := time.Now(), a.cfg.Wall()
 		err := a.call(ctx, in, brokerapi.HeartbeatPath, head, r, &receipt)
 		in.rejects.Store(errors.Is(err, ErrRejected))
+		jobs = receipt.StoreJobs
+		a.runStoreJobs(jobs) // the next heartbeat takes the results
 		if err == nil && (!a.cfg.HostsInstance || !in.stale.Load()) {
 			// The instance read its clock during the request, so only the excess is certainly skew.
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)

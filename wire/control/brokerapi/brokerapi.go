@@ -123,6 +123,10 @@ type Report struct {
 	Instances []Instance `json:"instances,omitempty"`
 	// Tier is nil if the broker has no store for tiered logs.
 	Tier *TierReport `json:"tier,omitempty"`
+	// RunsStoreJobs announces that the broker carries out [Receipt.StoreJobs].
+	RunsStoreJobs bool `json:"runs_store_jobs,omitempty"`
+	// StoreResults holds the outcomes of the jobs in the instance's last receipt that have ended.
+	StoreResults []StoreResult `json:"store_results,omitempty"`
 }
 
 // Instance is what a broker has last heard from a control plane instance.
@@ -144,6 +148,8 @@ type Receipt struct {
 	Formats control.FormatRange `json:"formats,omitzero"`
 	// Tier is set while a request waits for this broker to examine its store.
 	Tier *TierOrder `json:"tier,omitempty"`
+	// StoreJobs lists the jobs whose results the instance waits for.
+	StoreJobs []StoreJob `json:"store_jobs,omitempty"`
 }
 
 // Changes is the response to a request for changes or to a [Recovery].

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierrecover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// maxHistories bounds the objects of a shard that are read whole. Each loss adds at most one history.
+const maxHistories = 32
+
+// extent is a history of a shard, and its start.
+type extent struct {
+	shard.Lineage
+	start shard.LogStart
+}
+
+// history is the log that a shard serves, or one that ends with an object.
+type history struct {
+	extent
+	id         string
+	manifest   *shard.Manifest
+	lastAppend int64
+	core       *shard.Core // has replayed the last object; nil if the shard serves this history
+}
+
+func newHistory(id string, v *shard.View) *history {
+	return &history{extent: extent{v.Lineage(), v.Start}, id: id, manifest: v.Manifest, lastAppend: v.LastAppend}
+}
+
+func idOf(name tier.Name) string { return fmt.Sprintf("%d-%08x", name.Shard, name.Hash>>32) }
+
+// rowOf returns the row that the history has for exactly this object.
+func (h *history) rowOf(o *object) (batch.TierRow, bool) {
+	row, ok := h.manifest.Row(o.name.From)
+	return row, ok && tier.NameOf(o.name.Log, o.name.Shard, row) == o.name
+}
+
+// hasName reports whether an object's name shows that it is part of the history.
+func (h *history) hasName(o *object) bool {
+	_, listed := h.rowOf(o)
+	return listed || h.Covers(o.name.Generation, o.name.To)
+}
+
+// survey is what a store has of one shard.
+type survey struct {
+	objects   []*object  // the highest end first
+	current   *history   // nil unless the shard is open
+	histories []*history // including current; none is the beginning of another in the store
+	damaged   []*object  // unreadable, and in no known history
+}
+
+func listObjects(ctx context.Context, store tier.Store, ref control.ShardRef) (objects []*object, _ error) {
+	listed, err := list(ctx, store, tier.ShardPrefix(ref.Log, ref.Shard))
+	for _, o := range listed {
+		if name, ok := tier.ParseName(o.Name); ok {
+			objects = append(objects, &object{store: store, name: name, size: o.Size})
+		}
+	}
+	slices.SortStableFunc(objects, func(a, b *object) int {
+		return cmp.Or(cmp.Compare(b.name.To, a.name.To), cmp.Compare(b.name.Generation, a.name.Generation))
+	})
+	return objects, err
+}
+
+// findHistories assigns each object to a history. The first one that fits none is the end of another.
+func (s *survey) findHistories(ctx context.Context, newCore func() *shard.Core) error {
+	for _, o := range s.objects {
+		err := s.place(ctx, o, newCore)
+		if isGone(err) {
+			s.damaged = append(s.damaged, o)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *survey) place(ctx context.Context, o *object, newCore func() *shard.Core) error {
+	if slices.ContainsFunc(s.histories, func(h *history) bool { return h.hasName(o) }) {
+		return nil
+	}
+	if err := o.readTail(ctx); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(s.histories, func(h *history) bool { return h.Holds(o.last, o.end()) }) {
+		return nil
+	}
+	if len(s.histories) == maxHistories {
+		return fmt.Errorf("it has more than %d histories: move the objects of unwanted generations away", maxHistories)
+	}
+	core := newCore()
+	if err := o.replay(ctx, core); err != nil {
+		return err
+	}
+	h := newHistory(idOf(o.name), new(core.View()))
+	h.core = core
+	s.histories = append(s.histories, h)
+	return nil
+}
+
+// rows returns a row for each of a history's segments between two sequences that the store has, in order.
+func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []batch.TierRow, _ error) {
+	for _, o := range s.objects {
+		if o.name.To > to || o.name.To <= from || slices.Contains(s.damaged, o) {
+			continue
+		}
+		row, ok, err := h.admit(ctx, o)
+		if err != nil && !isGone(err) {
+			return nil, err
+		}
+		if ok {
+			rows = append(rows, row)
+			to = row.FromSequence // other leaders may have uploaded the segment too
+		}
+	}
+	slices.Reverse(rows)
+	return rows, nil
+}
+
+// admit returns an object's row if it is part of the history.
+func (h *history) admit(ctx context.Context, o *object) (row batch.TierRow, ok bool, err error) {
+	if row, listed := h.rowOf(o); listed {
+		return row, row.Size() == o.size, nil
+	}
+	if err := o.readTail(ctx); err != nil {
+		return row, false, err
+	}
+	if !h.Holds(o.last, o.end()) { // another history has used these sequences too
+		return row, false, nil
+	}
+	if _, lost := h.manifest.Hole(o.name.To - 1); lost { // it may have been given up because it is damaged
+		err = o.scan(ctx, func(batch.Batch) error { return nil })
+	}
+	return o.row, err == nil, err
+}

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tierrecover
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+func list(ctx context.Context, store tier.Store, prefix string) ([]tier.Object, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return store.List(ctx, prefix)
+}
+
+// listLogs describes the logs in a store in order of id, or only the given one.
+func listLogs(ctx context.Context, store tier.Store, only batch.LogID) ([]brokerapi.StoredLog, error) {
+	prefix := ""
+	if !only.IsZero() {
+		prefix = tier.LogPrefix(only)
+	}
+	listed, err := list(ctx, store, prefix)
+	if err != nil {
+		return nil, err
+	}
+	if len(listed) == 0 { // an unmounted directory must not pass for a store without streams
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		_, err := tier.ReadOwner(ctx, store)
+		return nil, err
+	}
+	logs, described := map[batch.LogID]brokerapi.StoredLog{}, map[batch.LogID][]uint32{}
+	for _, o := range listed {
+		id, shard, isDescription := tier.ParseDescriptionName(o.Name)
+		name, isObject := tier.ParseName(o.Name)
+		if isObject {
+			id, shard = name.Log, name.Shard
+		}
+		l := logs[id]
+		switch {
+		case shard >= control.MaxShards, !isObject && !isDescription:
+			continue
+		case isObject:
+			l.Objects++
+			l.Bytes += o.Size
+		default:
+			described[id] = append(described[id], shard)
+		}
+		l.ID, l.Shards = id, max(l.Shards, int(shard)+1)
+		logs[id] = l
+	}
+	all := slices.SortedFunc(maps.Values(logs), func(a, b brokerapi.StoredLog) int { return brokerapi.CompareLogs(a.ID, b.ID) })
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallel)
+	for i := range all {
+		g.Go(func() error { return readSettings(ctx, store, &all[i], described[all[i].ID]) })
+	}
+	return all, g.Wait()
+}
+
+// readSettings adds the latest settings that any of the shards describes.
+func readSettings(ctx context.Context, store tier.Store, l *brokerapi.StoredLog, shards []uint32) error {
+	var latest *description
+	for _, shard := range shards {
+		d, err := readDescription(ctx, store, control.ShardRef{Log: l.ID, Shard: shard})
+		if err != nil {
+			return err
+		}
+		if d != nil && d.supersedes(latest) {
+			latest = d
+		}
+	}
+	if latest != nil {
+		l.Settings = &latest.Log
+		l.Shards = max(l.Shards, latest.Log.Shards)
+	}
+	return nil
+}

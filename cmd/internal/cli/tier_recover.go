@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func (a *app) tierListCommand() *cobra.Command {
+	return a.onCluster(&cobra.Command{
+		Use:   "list",
+		Short: "List the streams in the store, whether or not the cluster has them",
+		Long: `A broker lists the store in its tier.url, which the cluster need not own. A stream that only a release
+without "margay tier recover" has uploaded has no name there.`,
+		Example: exampleLines("tier list", "", "--output json"),
+		Args:    cobra.NoArgs,
+	}, func(ctx context.Context, c tenantCall) error {
+		streams, err := storedStreams(ctx, c.client)
+		if err != nil {
+			return err
+		}
+		return printItems(a, streams, "ID NAME SHARDS OBJECTS SIZE IN-CLUSTER", func(s control.StoredStream) []any {
+			return []any{s.ID, s.Name, s.Shards, s.Objects, about(s.Bytes), s.InCluster}
+		})
+	})
+}
+
+func storedStreams(ctx context.Context, c *control.Client) ([]control.StoredStream, error) {
+	streams, err := c.StoredStreams(ctx)
+	if errors.Is(err, code.NotFound) { // the route
+		return nil, &exit.Error{Err: code.New(code.Unsupported, "the server's release cannot list or recover streams"), Do: "upgrade the server"}
+	}
+	return streams, err
+}
+
+func (a *app) tierRecoverCommand() *cobra.Command {
+	var (
+		req control.RecoverRequest
+		all bool
+	)
+	cmd := &cobra.Command{
+		Use:   "recover [NAME|ID]",
+		Short: "Bring a stream's uploaded records back from the store",
+		Long: `Make everything that a stream has uploaded readable again, at its offsets: in a new cluster, or after a
+restore, a forced promotion or the loss of a shard's files. A stream that the cluster lacks is created
+with its name and settings. The cluster must own the store; see "margay tier claim".
+
+Only each shard's newest object is downloaded. Cursors and groups return to their state at its end. Files
+that are replaced move to lost/, and no object is deleted. The command can be repeated.
+
+If a shard has several histories, or would lose something, the command describes that, leaves the stream
+as it is, and exits with code 4.`,
+		Example:     exampleLines("tier recover", "--all", "events --history longest", "5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --as events"),
+		Annotations: command.Writes(),
+		Args: func(_ *cobra.Command, args []string) error {
+			switch {
+			case len(args) > 1, all == (len(args) == 1):
+				return exit.Misuse("give one stream's name or id, or --all; `margay tier list` shows them")
+			case all && (req.Name != "" || req.Shards != 0 || req.FirstShards != 0 || req.Partitioner != ""):
+				return exit.Misuse("--as, --shards, --first-shards and --partitioner apply to one stream, not to --all")
+			}
+			return nil
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&all, "all", false, "recover every stream in the store")
+	f.StringVar(&req.Name, "as", "", "name for a stream that the cluster lacks (default: its name in the store)")
+	f.StringSliceVar(&req.Histories, "history", nil, "for shards with several histories: longest, newest, or the ids that the command shows")
+	f.BoolVar(&req.AcceptLoss, "accept-loss", false, "go on without missing or damaged objects, and without copies that are damaged or down")
+	f.BoolVar(&req.DryRun, "dry-run", false, "only describe the recovery; the cluster need not own the store")
+	f.IntVar(&req.Shards, "shards", 0, "if the store has no settings: the number of shards (default: up to the last one with an object)")
+	f.IntVar(&req.FirstShards, "first-shards", 0, "if the store has no settings, and shards were added: their original number")
+	f.StringVar(&req.Partitioner, "partitioner", "", "if the store has no settings: the stream's partitioner (default xxh64)")
+	command.Complete(cmd, "history", control.HistoryLongest, control.HistoryNewest)
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		streams, err := storedStreams(ctx, c.client)
+		if err != nil {
+			return err
+		}
+		if all {
+			return a.recoverAll(ctx, c.client, streams, req)
+		}
+		if req.Name != "" {
+			if req.Name, err = fullNameIn(c.target, req.Name); err != nil {
+				return err
+			}
+		}
+		s, err := findStored(streams, c)
+		if err != nil {
+			return err
+		}
+		return a.recoverStream(ctx, c.client, s, req)
+	})
+}
+
+func fullNameIn(t *command.Target, name string) (string, error) {
+	tenant, namespace, log, err := t.FullName(name)
+	return control.FullName(tenant, namespace, log), err
+}
+
+// findStored returns the stream whose id or name is the command's argument.
+func findStored(streams []control.StoredStream, c tenantCall) (found control.StoredStream, _ error) {
+	if i := slices.IndexFunc(streams, func(s control.StoredStream) bool { return s.ID == c.name }); i >= 0 {
+		return streams[i], nil
+	}
+	name, err := fullNameIn(c.target, c.name)
+	if err != nil {
+		return found, err
+	}
+	const byID = "find its id with `margay tier list`, and run `margay tier recover ID --as NAME`"
+	switch named := slices.DeleteFunc(streams, func(s control.StoredStream) bool { return s.Name != name }); len(named) {
+	case 0:
+		return found, &exit.Error{Err: code.New(code.NotFound, "the store has no stream with the name %s", name), Do: byID}
+	case 1:
+		return named[0], nil
+	default:
+		return found, &exit.Error{Err: code.New(code.Conflict, "the store has %d streams with the name %s", len(named), name), Do: byID}
+	}
+}
+
+// recoverAll goes on after a stream that is refused, so that one decision does not hold up the others.
+func (a *app) recoverAll(ctx context.Context, c *control.Client, streams []control.StoredStream, req control.RecoverRequest) error {
+	if len(streams) == 0 {
+		return &exit.Error{Err: code.New(code.NotFound, "the store has no stream"), Do: "check the brokers' tier.url"}
+	}
+	uses := map[string]int{}
+	for _, s := range streams {
+		uses[s.Name]++
+	}
+	failed := 0
+	for _, s := range streams {
+		err := errors.New("several streams have this name: recover this one by its id")
+		if s.InCluster || s.Name == "" || uses[s.Name] == 1 {
+			err = a.recoverStream(ctx, c, s, req)
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			a.Warn("%s (%s): %s", cmp.Or(s.Name, "a stream without a name"), s.ID, command.Message(err))
+			failed++
+		}
+	}
+	if failed == 0 {
+		return nil
+	}
+	return &exit.Error{
+		Err: fmt.Errorf("could not recover %d of %s", failed, command.Count(len(streams), "stream")), Code: exit.Refused,
+		Data: "no object was deleted", Do: "deal with the causes above, and repeat the command",
+	}
+}
+
+func (a *app) recoverStream(ctx context.Context, c *control.Client, s control.StoredStream, req control.RecoverRequest) error {
+	req.ID = s.ID
+	r, err := c.RecoverStream(ctx, req)
+	if err != nil {
+		return &exit.Error{Err: err, Data: "no object was deleted", Do: "deal with the cause, and repeat the command"}
+	}
+	if err := a.printRecovery(r); err != nil {
+		return err
+	}
+	if err := openDecision(r); err != nil {
+		return err
+	}
+	switch l := r.Stream; {
+	case s.InCluster:
+	case s.Settings == nil:
+		a.Warn("The store has no settings for %s, so it gets %s, and no limit of age or size.", l.Name, command.Count(l.Shards, "shard"))
+	case l.Replicas < s.Settings.Replicas:
+		a.Warn("%s had %d replicas, but this cluster has brokers for only %d.", l.Name, s.Settings.Replicas, l.Replicas)
+	}
+	return nil
+}
+
+// openDecision returns an error if a recovery waits for the operator.
+func openDecision(r control.Recovery) error {
+	var need string
+	for _, s := range r.Shards {
+		switch s.State {
+		case control.RecoveryUndecided:
+			need = "a choice among its histories: add --history with longest, newest, or one id for each shard"
+		case control.RecoveryLossy:
+			need = cmp.Or(need, "what is missing: bring that back, or add --accept-loss")
+		}
+	}
+	if need == "" {
+		return nil
+	}
+	return &exit.Error{Err: fmt.Errorf("the recovery of %s needs %s", r.Stream.Name, need), Code: exit.Refused, Data: "the stream is unchanged"}
+}
+
+func (a *app) printRecovery(r control.Recovery) error {
+	name := control.FullName(r.Stream.Tenant, r.Stream.Namespace, r.Stream.Name)
+	if a.Format() != output.Text {
+		return a.PrintOutcome(r, name, "")
+	}
+	for _, s := range r.Shards {
+		for _, line := range recoveryLines(name, s) {
+			if err := a.Line("%s", line); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func recoveryLines(name string, s control.ShardRecovery) []string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s shard %d: ", name, s.Shard)
+	switch offsets := offsetRange(s.FromOffset, s.ToOffset); s.State {
+	case control.RecoveryUndecided:
+		fmt.Fprintf(&text, "has %d histories", len(s.Histories))
+		for _, h := range s.Histories {
+			fmt.Fprintf(&text, "\n  %s: its own %s, last written %s", h.ID, offsetRange(h.ForkOffset, h.ToOffset), h.LastAppend.Format(time.RFC3339))
+		}
+	case control.RecoveryComplete:
+		text.WriteString("needs nothing more; it has " + offsets)
+	case control.RecoveryDone:
+		text.WriteString("recovered " + offsets)
+	default:
+		text.WriteString("would recover " + offsets)
+	}
+	for _, loss := range s.Losses {
+		text.WriteString("\n  loss: " + loss)
+	}
+	if s.Replaced > 0 {
+		fmt.Fprintf(&text, "\n  this replaces %s of another history, whose files move to lost/", command.Count(int(s.Replaced), "record"))
+	}
+	if s.Aborted > 0 {
+		fmt.Fprintf(&text, "\n  this aborts %s", command.Count(s.Aborted, "unfinished Kafka transaction"))
+	}
+	return strings.Split(text.String(), "\n")
+}
+
+func offsetRange(from, to uint64) string {
+	if from == to {
+		return fmt.Sprintf("no records, and continues at offset %d", to)
+	}
+	return fmt.Sprintf("offsets %d to %d", from, to-1)
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/wire/control"
+)
+
+// streamRecoverer is a [Cluster] that can bring streams back from its brokers' store.
+type streamRecoverer interface {
+	StoredStreams(ctx context.Context, attempt string) (control.StoredStreams, error)
+	RecoverStream(ctx context.Context, req control.RecoverRequest) (control.Recovery, error)
+}
+
+type storedStreamsInput struct {
+	Attempt string `query:"attempt" maxLength:"64" doc:"That of a pending response"`
+}
+
+func (a *API) registerRecovery(c Cluster, op func(id, method, path, summary string) huma.Operation) {
+	r, ok := c.(streamRecoverer)
+	if !ok {
+		return
+	}
+	registerResult(a, op("list-stored-streams", http.MethodGet, control.TierStreamsPath, "List the streams in the store"),
+		func(ctx context.Context, in *storedStreamsInput) (control.StoredStreams, error) {
+			return r.StoredStreams(ctx, in.Attempt)
+		})
+	registerResult(a, op("recover-stream", http.MethodPost, control.TierRecoverPath, "Bring a stream back from the store"),
+		func(ctx context.Context, in *payload[control.RecoverRequest]) (control.Recovery, error) {
+			return r.RecoverStream(ctx, in.Body)
+		})
+}
