@@ -130,6 +130,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		}
 		g.seek(cursor)
 		c.sweep.schedule(c.env.asOf)
+		c.env.survey.rewind(cursor)
 		return 1, nil
 	case Reset:
 		cursor, err := c.env.log.cursorAt(0)
@@ -141,6 +142,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		}
 		g.seek(cursor)
 		c.sweep.schedule(c.env.asOf)
+		c.env.survey.rewind(cursor)
 		return 1, nil
 	case Redrive:
 		return g.redrive(x)
@@ -186,5 +188,6 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	g := c.groups.byID[e.ID]
 	g.skip(cursor)
 	c.sweep.schedule(c.env.asOf)
+	c.env.survey.rewind(cursor)
 	return &Done{Group: x.Group, Count: 1, Created: true}, nil
 }

@@ -20,7 +20,8 @@
 // [Groups] routes each step to the registry of groups, the command processor or the expiry sweep.
 // A [Group] has durable state and, while it is active, four parts: a loader reads messages into a
 // backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
-// settled. A group knows its shard only through an env.
+// settled. A group knows its shard only through an env. In a tiered log, a survey stands in for reads of
+// the object store that no consumer needs.
 package group
 
 import (
@@ -181,7 +182,7 @@ type Effects struct {
 
 // Scan asks the caller to read committed batches from an offset and pass them to [Groups.Scanned].
 type Scan struct {
-	Group *Group // nil for the expiry sweep
+	Group *Group // nil if only batches with TTLs or delays are needed
 	From  uint64
 	id    uint64
 }

@@ -15,6 +15,7 @@ type env struct {
 	log        logView
 	limits     Limits
 	memory     *Budget
+	survey     *survey
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]

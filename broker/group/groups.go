@@ -20,6 +20,7 @@ type Groups struct {
 func New(generation uint64, relocated Carried) *Groups {
 	e := &env{generation: generation, log: logView{relocated: relocated}}
 	groups := &registry{env: e, byID: map[uint64]*Group{}, byName: map[string]*Group{}}
+	e.survey = &survey{env: e, groups: groups, runs: timedRuns{env: e}}
 	s := &Groups{env: e, groups: groups, sweep: &sweep{env: e, groups: groups}}
 	s.commands = &commands{env: e, groups: groups, sweep: s.sweep, ids: newCommandIDs()}
 	s.SetLimits(Limits{}, nil)

@@ -89,6 +89,7 @@ func (g *Group) charge(u usage) {
 
 // Close returns the groups' memory to the budget. They must not be stepped afterwards.
 func (s *Groups) Close() {
+	s.env.survey.reset()
 	for _, g := range slices.Concat(s.groups.inOrder(), s.groups.active, s.groups.deleting) {
 		g.charge(usage{})
 	}

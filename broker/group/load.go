@@ -39,6 +39,8 @@ type loader struct {
 	unloadAt   int64       // unloadDelayed is futile before this time
 	pollAt     int64       // when to check whether other groups have freed memory (us), or 0
 	damage     *code.Error // why the log cannot be read at scan
+
+	lastScanned uint64 // ready messages that the latest scan has added
 }
 
 // HashKey returns the hash that represents a key. It is 0 only for a nil key.
@@ -136,6 +138,9 @@ func (l *loader) wantScan() {
 			return
 		}
 	}
+	if g.env.log.inStore(l.scan) && !l.mayDownload() {
+		return
+	}
 	if f := &g.failedScan; f.from == l.scan && g.env.asOf < f.retryAt {
 		l.scanAfter, l.damage = f.retryAt, f.damage
 		return
@@ -193,7 +198,7 @@ func (l *loader) scanned(x *Scanned) {
 		l.scanAfter = g.env.asOf + scanAgain
 		return
 	}
-	next := x.Next
+	next, held := x.Next, g.work.backlog.held
 	l.followStart()
 	for _, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > l.scan {
@@ -204,8 +209,14 @@ func (l *loader) scanned(x *Scanned) {
 		}
 	}
 	l.scan = max(l.scan, next)
+	l.lastScanned = g.work.backlog.held - held
+	g.settleLost(x.Lost)
+}
+
+// settleLost settles the outstanding offsets among those that the log lacks.
+func (g *Group) settleLost(spans []Span) {
 	var lost []batch.OffsetRange
-	for _, span := range x.Lost {
+	for _, span := range spans {
 		for gap := range g.passed.gaps(span.From, span.To) {
 			lost = append(lost, batch.OffsetRange{From: gap.from, To: gap.to})
 		}
@@ -266,5 +277,6 @@ func (l *loader) loadMessage(m Message) {
 		l.unloaded++
 		return
 	}
+	g.env.log.notePriority(m.Priority)
 	g.work.backlog.place(itemOf(m, g.keyed()), m.Due)
 }

@@ -17,6 +17,10 @@ type logView struct {
 	deleted   ranges      // by repairs
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
+
+	tiered      bool
+	localStart  uint64 // offset at which a tiered log's files begin; 0 for other logs
+	prioritized bool   // this leader has seen a message with a priority
 }
 
 // CursorEnd starts a group after the last committed message.

@@ -57,12 +57,16 @@ func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
 }
 
 // Command applies a command, within a step.
-func (s *Groups) Command(x *Command) (*Done, *code.Error) { return s.commands.apply(x) }
+func (s *Groups) Command(x *Command) (*Done, *code.Error) {
+	defer s.env.survey.followSettings()
+	return s.commands.apply(x)
+}
 
 // Scanned accepts the result of a [Scan], within a step.
 func (s *Groups) Scanned(x *Scanned) {
 	if g := x.Scan.Group; g == nil {
-		s.sweep.scanned(x)
+		s.sweep.scanned(x) // each ignores the scans of the other
+		s.env.survey.scanned(x)
 	} else if g.work != nil {
 		g.work.loader.scanned(x)
 	}
@@ -94,6 +98,7 @@ func (s *Groups) Turn(mayAppend bool) {
 		s.sweep.settleExpired()
 	}
 	s.sweep.beginIfDue()
+	s.env.survey.turn()
 	s.groups.finishDeletions()
 	s.env.scanning = 0
 	for _, g := range s.groups.active {
@@ -133,6 +138,7 @@ func (s *Groups) next() int64 {
 		}
 	}
 	soonest(s.sweep.at)
+	soonest(s.env.survey.reviewAt)
 	if len(s.env.expired) > 0 {
 		soonest(1)
 	}
@@ -256,6 +262,7 @@ func (s *Groups) Committed(b batch.Batch) {
 		s.sweep.schedule(s.env.asOf)
 	}
 	s.env.log.end = b.NextOffset()
+	s.env.survey.committed(b)
 	for _, g := range s.groups.active {
 		if g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {
 			g.work.loader.loadBatch(b, b.BaseOffset())

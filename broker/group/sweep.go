@@ -5,7 +5,8 @@ package group
 import "margay.dev/wire/batch"
 
 // sweep periodically scans the outstanding part of the log, once for all groups, for messages that
-// expired while waiting. It does not run while no message can have expired.
+// expired while waiting. It does not run while no message can have expired. It reads only files, and
+// leaves the object store to the survey.
 type sweep struct {
 	env     *env
 	groups  *registry
@@ -21,8 +22,13 @@ func (s *sweep) schedule(now int64) {
 	}
 }
 
-// scanFrom requests the next scan of a pass.
+// scanFrom requests the next scan of a pass, or ends the pass.
 func (s *sweep) scanFrom(offset uint64) {
+	offset = max(offset, s.env.log.localStart)
+	if offset >= s.env.log.end {
+		s.finish()
+		return
+	}
 	s.env.scans++
 	s.running = s.env.scans
 	s.env.fx.Scans = append(s.env.fx.Scans, Scan{From: offset, id: s.env.scans})
@@ -46,10 +52,6 @@ func (s *sweep) beginIfDue() {
 	from := s.env.log.end
 	for _, g := range s.groups.byID {
 		from = min(from, max(g.passed.gap(0), s.env.log.start))
-	}
-	if from >= s.env.log.end {
-		s.finish()
-		return
 	}
 	s.scanFrom(from)
 }
@@ -112,16 +114,13 @@ func (s *sweep) scanned(x *Scanned) {
 			if ok, err := metas.Next(&m); !ok || err != nil {
 				break
 			}
+			s.env.log.notePriority(m.Priority)
 			if m.TTL > 0 && metas.Offset() >= s.env.log.start {
 				s.checkMessage(MessageOf(&m, metas.Offset(), b.AppendTime()))
 			}
 		}
 	}
-	if x.Next < s.env.log.end {
-		s.scanFrom(x.Next)
-		return
-	}
-	s.finish()
+	s.scanFrom(x.Next)
 }
 
 // finish plans the next pass.
@@ -134,7 +133,7 @@ func (s *sweep) finish() {
 	}
 }
 
-// expiredMessage is a message whose TTL ended while it was waiting.
+// expiredMessage is a message whose TTL ended while it was waiting, or a range of them from the survey.
 type expiredMessage struct {
 	group *Group
 	item  item
@@ -147,8 +146,21 @@ func (s *sweep) settleExpired() {
 	gone := map[*Group][]batch.OffsetRange{}
 	touched := map[*Group]bool{}
 	var order []*Group
+	settle := func(g *Group, offsets ...batch.OffsetRange) {
+		if len(gone[g]) == 0 && len(offsets) > 0 {
+			order = append(order, g)
+		}
+		gone[g] = append(gone[g], offsets...)
+	}
 	for _, x := range list {
 		g, it := x.group, &x.item
+		if it.to > it.offset+1 {
+			// If the group has just turned to dead letters, the survey finds the messages again, one by one.
+			if s.groups.byID[g.id] == g && !g.settings.DeadExpired {
+				settle(g, g.expiredRanges(it)...)
+			}
+			continue
+		}
 		if s.groups.byID[g.id] != g || !g.outstanding(it.offset) || g.work != nil && g.claimed(it.offset) {
 			continue
 		}
@@ -165,10 +177,7 @@ func (s *sweep) settleExpired() {
 			})
 			continue
 		}
-		if gone[g] == nil {
-			order = append(order, g)
-		}
-		gone[g] = append(gone[g], batch.OffsetRange{From: it.offset, To: it.offset + 1})
+		settle(g, batch.OffsetRange{From: it.offset, To: it.offset + 1})
 	}
 	for _, g := range order {
 		g.add(batch.Settled{Group: g.id, How: batch.SettledExpired, Ranges: joined(gone[g])})

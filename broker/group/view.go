@@ -11,24 +11,25 @@ import (
 
 // Info describes the state of a group.
 type Info struct {
-	ID        uint64
-	Name      string
-	Resets    uint32
-	Settings  batch.GroupSettings
-	Totals    batch.GroupTotals
-	Created   int64
-	Start     uint64 // first offset of the log
-	Next      uint64 // first outstanding offset, or End
-	End       uint64
-	Ready     uint64
-	InFlight  uint64
-	Delayed   uint64
-	Dead      uint64
-	Ranges    uint64
-	Held      Held
-	Exact     bool // if false, Ready and Delayed are estimates
-	Consumers []ConsumerInfo
-	StalledAt int64 // since when an available consumer has not received a ready message, or 0
+	ID           uint64
+	Name         string
+	Resets       uint32
+	Settings     batch.GroupSettings
+	Totals       batch.GroupTotals
+	Created      int64
+	Start        uint64 // first offset of the log
+	Next         uint64 // first outstanding offset, or End
+	End          uint64
+	Ready        uint64
+	InFlight     uint64
+	Delayed      uint64
+	Dead         uint64
+	Ranges       uint64
+	Held         Held
+	Exact        bool // if false, Ready and Delayed are estimates
+	Consumers    []ConsumerInfo
+	StalledAt    int64 // since when an available consumer has not received a ready message, or 0
+	NextAppended int64 // append time of the message at Next (us), or 0 if that needs a read of the log
 
 	// Recent counts what this leader has appended for the group. Unlike Totals, it starts at zero
 	// when the shard opens, and neither a reset nor a rollback lowers it.
@@ -81,10 +82,15 @@ func (g *Group) info(consumers bool) Info {
 		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
 	i.Recent = g.recent
+	i.NextAppended = g.env.survey.runs.appendTime(i.Next)
 	outstanding := g.backlogSize()
 	if w := g.work; w != nil {
 		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded
 		i.Exact = w.loader.scan >= g.env.log.end && w.loader.unloaded == 0
+		if g.env.log.inStore(w.loader.scan) {
+			i.Delayed += g.env.survey.delayed(g, w.loader.scan)
+			i.Exact = g.env.survey.to >= g.env.log.end && w.loader.unloaded == 0
+		}
 		if consumers {
 			for _, c := range w.dispatcher.consumers {
 				i.Consumers = append(i.Consumers, ConsumerInfo{Name: c.Name, InFlight: c.out, Starved: c.starved})
@@ -198,13 +204,16 @@ func (v *View) Outstanding(name string, from uint64) (uint64, bool) {
 func (v *View) Now() int64 { return v.s.env.asOf }
 
 // Look loads a group's messages for [LookKept] even if it has no consumers, so that they can be
-// counted.
+// counted. Those in the object store are surveyed instead.
 func (v *View) Look(name string) {
 	g := v.s.groups.byName[name]
 	if g == nil {
 		return
 	}
 	v.s.groups.activate(g)
+	if v.s.env.log.inStore(g.work.loader.scan) {
+		v.s.env.survey.scan()
+	}
 	g.work.lookedAt = v.s.env.asOf
 	v.s.env.dirty = true
 }

@@ -15,6 +15,16 @@ func (h *Host) tierCacheConfig() tierread.Config {
 	return tierread.Config{Store: h.cfg.Tier.Store, Bytes: h.cfg.Tier.CacheBytes, History: h.History(), Clock: h.cfg.Clock, Logger: h.log}
 }
 
+// ArchivedAppendTime is [tierread.Archive.AppendTime] for an offset below the local start. It returns 0 if
+// the log has no such record.
+func (s *Shard) ArchivedAppendTime(offset uint64) (micros int64, fetching bool) {
+	row, ok := s.View().Manifest.RowFromOffset(offset)
+	if !ok || offset < row.FromOffset {
+		return 0, false
+	}
+	return s.log.Archive.AppendTime(row, offset)
+}
+
 // listsRow implements [tierread.Archive.Lists].
 func (s *Shard) listsRow(row batch.TierRow) bool {
 	listed, ok := s.View().Manifest.Row(row.FromSequence)

@@ -27,8 +27,8 @@ const (
 func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
 	until := time.Now().Add(lookWithin)
 	for {
-		out, err := infos(ctx, s, f)
-		if err != nil || !f.Look || exact(out) || time.Now().After(until) {
+		out, exact, err := infos(ctx, s, f)
+		if err != nil || !f.Look || exact || time.Now().After(until) {
 			return out, err
 		}
 		if !wait.Sleep(ctx, lookAgain) {
@@ -37,18 +37,9 @@ func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, 
 	}
 }
 
-func exact(f *wire.GroupInfos) bool {
-	for i := range f.Infos {
-		if !f.Infos[i].Exact {
-			return false
-		}
-	}
-	return true
-}
-
 // infos queries the shard once. It lists consumers only for a single group, since each may have
-// thousands.
-func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
+// thousands. Unless exact is true, a later query may know more.
+func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (_ *wire.GroupInfos, exact bool, _ error) {
 	out := &wire.GroupInfos{Shard: f.Shard, Generation: s.View().Generation}
 	var list []group.Info
 	err := inspect(ctx, s, func(v *group.View) {
@@ -69,22 +60,25 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, 
 		}
 	})
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if f.Group != "" && len(list) == 0 {
-		return nil, code.New(code.NotFound, "the log has no group %q", f.Group)
+		return nil, false, code.New(code.NotFound, "the log has no group %q", f.Group)
 	}
 	size := 0
+	exact = true
 	for i := range list {
 		one := wire.GroupInfos{Infos: []wire.GroupInfo{infoOf(&list[i])}}
-		one.Infos[0].OldestAppend = Oldest(s, &list[i])
+		appended, fetching := oldestAppend(s, &list[i])
+		one.Infos[0].OldestAppend = appended
 		if size += one.Size(); i > 0 && (i == int(f.Limit) || size > browseBytes) {
 			out.More = true
 			break
 		}
 		out.Infos = append(out.Infos, one.Infos[0])
+		exact = exact && list[i].Exact && !fetching
 	}
-	return out, nil
+	return out, exact, nil
 }
 
 func infoOf(x *group.Info) wire.GroupInfo {
@@ -103,18 +97,36 @@ func infoOf(x *group.Info) wire.GroupInfo {
 	return out
 }
 
+// archive is the part of [host.Shard] that describes records in the object store.
+type archive interface {
+	ArchivedAppendTime(offset uint64) (micros int64, fetching bool)
+}
+
 // Oldest returns the append time of a group's oldest outstanding message (us), or 0 if there is
 // none or it is unknown.
 func Oldest(s Shard, x *group.Info) int64 {
+	appended, _ := oldestAppend(s, x)
+	return appended
+}
+
+// oldestAppend is [Oldest]. While fetching is true, the result is an estimate.
+func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 	if x.Next >= x.End {
-		return 0
+		return 0, false
+	}
+	if x.NextAppended != 0 {
+		return x.NextAppended, false
+	}
+	v := s.View()
+	if a, ok := s.(archive); ok && v.Tiered() && x.Next < v.LocalStart().Offset {
+		return a.ArchivedAppendTime(x.Next)
 	}
 	var l last
 	b, _, err := l.find(s, x.Next, 0)
 	if err != nil || !has(b, x.Next) {
-		return 0 // relocated or deleted
+		return 0, false // relocated or deleted
 	}
-	return b.AppendTime()
+	return b.AppendTime(), false
 }
 
 // Messages reads the metadata of the messages at the given offsets, omitting deleted ones.

@@ -129,6 +129,9 @@ func (q *groupDriver) stepAppending(now int64, eff *Effects, step func()) {
 // step runs a group step and collects its effects. If the step can append entries, the caller
 // must have called beginControl.
 func (q *groupDriver) step(now int64, eff *Effects, step func()) {
+	if q.log.tiered() {
+		q.groups.Tiered(q.log.localStart().Offset)
+	}
 	q.groups.Begin(q.log.at(now), q.log.length)
 	step()
 	fx := q.groups.End()

@@ -30,7 +30,7 @@ func TestObjectThatAReaderMissesIsInTheStatusUntilItIsBack(t *testing.T) {
 		if !reported() {
 			t.Fatal("the status does not name the object")
 		}
-		time.Sleep(40 * time.Second)
+		time.Sleep(15 * time.Second)
 		if !reported() {
 			t.Fatal("the status has forgotten the object")
 		}
@@ -56,5 +56,34 @@ func TestReplayBacksOffWhileTheStoreIsDown(t *testing.T) {
 		}
 		x.store.Clear()
 		take(t, s, tieredRecords)
+	})
+}
+
+func TestConsumerBacksOffWhileTheStoreIsDown(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startTiered(t, b, nil)
+		ctx, q := t.Context(), x.client.Queue("s")
+		g := x.consume("g", client.GroupConfig{From: client.PlaceEarliest()})
+		x.wantMessages(g, 0, 1, func(m *client.Message) error { return m.Reject(ctx, "for now") })
+		g.Close()
+		x.store.Add(&faultfs.Rule{Err: errors.New("connection refused")})
+		before := x.shard()
+		x.leader().Kill() // the next leader's cache is empty
+		x.awaitLeaderAfter(before.Generation)
+		must(q.Group("g").Redrive(ctx, client.RedriveOptions{}))(t) // the group assigns it without a read
+
+		var failures atomic.Int64
+		g = must(q.Consume(ctx, "g", client.OnStatus(func(s client.Status) {
+			if s.Err != nil {
+				failures.Add(1)
+			}
+		})))(t)
+		defer g.Close()
+		time.Sleep(20 * time.Second)
+		if n := failures.Load(); n == 0 || n > 30 {
+			t.Errorf("%d failures were reported in 20 s", n)
+		}
+		x.store.Clear()
+		x.wantMessages(g, 0, 1, x.ack)
 	})
 }

@@ -4,9 +4,11 @@ package logsearch
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 
 	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/wire/batch"
@@ -31,12 +33,41 @@ type Log interface {
 
 // Holes remembers the last long hole that a search has found in one shard. The zero value is ready, and
 // safe for concurrent use.
-type Holes struct{ last atomic.Pointer[hole] }
+type Holes struct {
+	last atomic.Pointer[hole]
+	// archived has the searches that began in the object store, by their offset. A monitor repeats them for
+	// the lag of an idle group.
+	archived hot.Memo[uint64, nextRecord]
+}
+
+// nextRecord is the result of a search.
+type nextRecord struct {
+	offset uint64
+	until  int64 // when the record at offset expires (us); 0 if none was found
+}
 
 // NextRecord returns the offset of the first record from an offset on that a Kafka consumer would get,
 // or the end of the log. If it has read nextRecordBudget in vain, it returns how far it got, and the
 // next call continues there.
 func (h *Holes) NextRecord(ctx context.Context, s Log, from uint64) (uint64, error) {
+	v := s.View()
+	if !v.Tiered() || max(from, v.Start.Offset) >= v.LocalStart().Offset {
+		next, err := h.search(ctx, s, from)
+		return next.offset, err
+	}
+	known, _ := h.archived.Get(from)
+	row, listed := v.Manifest.RowFromOffset(known.offset) // a trim or an accepted loss may have removed the record
+	if listed && known.offset >= max(row.FromOffset, v.Start.Offset) && s.Now() < known.until {
+		return known.offset, nil
+	}
+	next, err := h.search(ctx, s, max(from, known.offset))
+	if err == nil {
+		h.archived.Put(from, next)
+	}
+	return next.offset, err
+}
+
+func (h *Holes) search(ctx context.Context, s Log, from uint64) (nextRecord, error) {
 	end := s.View().Ceiling
 	search := recordSearch{shard: s, job: s.SearchJob(), next: from}
 	defer search.job.End()
@@ -48,14 +79,14 @@ func (h *Holes) NextRecord(ctx context.Context, s Log, from uint64) (uint64, err
 			continue
 		}
 		if err := search.step(ctx); err != nil {
-			return 0, err
+			return nextRecord{}, err
 		}
 	}
 	// A cheap search must not displace the progress through a long hole.
 	if search.read >= nextRecordBudget/8 {
 		h.last.Store(&hole{from, search.next})
 	}
-	return min(search.next, end), nil
+	return nextRecord{min(search.next, end), search.until}, nil
 }
 
 // recordSearch is the progress of a [Holes.NextRecord].
@@ -64,6 +95,7 @@ type recordSearch struct {
 	job   *historypool.Job
 	next  uint64 // first offset that may have a record
 	found bool   // next has a record
+	until int64  // when that record expires (us)
 	read  int    // bytes read so far
 }
 
@@ -144,10 +176,14 @@ func (r *recordSearch) find(b batch.Batch, until uint64) error {
 			return nil
 		}
 		inRange := metas.Offset() >= r.next && metas.Offset() < until
-		expired := m.TTL > 0 && metas.AppendTime()+m.TTL.Microseconds() <= now
-		if inRange && !expired && !metas.IsSilentExpiry(&m) {
+		expires := int64(math.MaxInt64)
+		if m.TTL > 0 {
+			expires = metas.AppendTime() + m.TTL.Microseconds()
+		}
+		if inRange && now < expires && !metas.IsSilentExpiry(&m) {
 			r.next = metas.Offset()
 			r.found = true
+			r.until = expires
 			return nil
 		}
 	}

@@ -119,15 +119,15 @@ func archivedFromOffset(m *shard.Manifest, offset uint64) []batch.TierRow {
 	return rows[sort.Search(len(rows), func(i int) bool { return rows[i].ToOffset > offset }):]
 }
 
-// SkipUnscheduled returns an offset before which no archived record from an offset on has a TTL. It needs
-// no store.
+// SkipUnscheduled returns an offset before which no archived record from an offset on has a TTL or a
+// delay, or is lost. It needs no store.
 func (l *Log) SkipUnscheduled(offset uint64) uint64 {
 	m := l.manifest()
 	if m == nil {
 		return offset
 	}
 	for _, row := range archivedFromOffset(m, offset) {
-		if row.Scheduled {
+		if row.Scheduled || row.FromOffset > offset {
 			break
 		}
 		offset = row.ToOffset

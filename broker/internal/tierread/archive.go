@@ -7,6 +7,7 @@ import (
 	"iter"
 	"sort"
 
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
@@ -25,6 +26,8 @@ type Archive struct {
 	Quit   <-chan struct{} // closed when the shard ends
 	// Lists reports whether the manifest still has a row.
 	Lists func(batch.TierRow) bool
+
+	appendTimes hot.Memo[uint64, appendTime] // by offset
 }
 
 // target selects a batch. It reports whether an index entry comes after that batch.
@@ -62,17 +65,26 @@ func (a *Archive) Read(rows []batch.TierRow, buf []byte, seq, until uint64, maxB
 
 // FindOffset returns the sequence of the batch that holds one of the row's offsets.
 func (a *Archive) FindOffset(row batch.TierRow, offset uint64) (uint64, error) {
-	at := func(e segment.Entry) bool { return e.Offset > offset }
-	_, found, err := a.rangeAt(row, at)
+	b, err := a.batchAt(row, offset)
 	if err != nil {
 		return 0, err
 	}
+	return b.Sequence(), nil
+}
+
+// batchAt returns the batch that holds one of the row's offsets. It aliases the cache.
+func (a *Archive) batchAt(row batch.TierRow, offset uint64) (batch.Batch, error) {
+	at := func(e segment.Entry) bool { return e.Offset > offset }
+	_, found, err := a.rangeAt(row, at)
+	if err != nil {
+		return nil, err
+	}
 	for _, b := range found.batches(at) {
 		if b.HasOffsets() && b.NextOffset() > offset {
-			return b.Sequence(), nil
+			return b, nil
 		}
 	}
-	return 0, a.failure(row, found.missing())
+	return nil, a.failure(row, found.missing())
 }
 
 // FindTime returns the base offset of the row's first batch that was appended at or after t (us). The

@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"slices"
+
+	"margay.dev/wire/batch"
+)
+
+// maxSurveyAgain bounds the delay after a failed scan, which doubles while they keep failing (us).
+const maxSurveyAgain = 60 * SweepEvery
+
+// survey remembers the TTLs and delays in a tiered log. With it, the messages in the object store expire and
+// are counted without another download. The sweep covers only the files.
+//
+//  1. Below the offset to, each message with a TTL or a running delay is in a run, unless all groups have
+//     passed it.
+//  2. While the survey is at the end of the log, it follows the commits and reads nothing.
+//  3. Otherwise it scans. It downloads only for a count, or for a group without consumers. A group with
+//     consumers downloads its messages anyway, and finds the expired ones as it delivers.
+//  4. If the runs fill their memory, the survey pauses until some have ended.
+//
+// It is kept in memory, so a new leader begins again. It only ever makes a message expire earlier than its
+// delivery would, so a message that it misses, such as after a rollback, is still never delivered late.
+type survey struct {
+	env    *env
+	groups *registry
+
+	runs     timedRuns
+	to       uint64 // first offset that is not surveyed
+	complete uint64 // offset from which no message was left out for having been passed
+
+	reviewAt int64  // time of the next review (us), or 0
+	running  uint64 // ID of the scan in flight, or 0
+	failure  scanFailure
+}
+
+func (s *survey) needed() bool { return s.env.log.tiered && len(s.groups.byID) > 0 }
+
+// unfinished reports whether a review may find work.
+func (s *survey) unfinished() bool { return len(s.runs.list) > 0 || s.to < s.env.log.end }
+
+// reset forgets everything, and abandons the scan in flight.
+func (s *survey) reset() {
+	s.runs.clear()
+	s.to, s.complete, s.running = 0, 0, 0
+}
+
+// turn reviews the runs if it is time, and plans the next review.
+func (s *survey) turn() {
+	if !s.needed() {
+		s.reset()
+		s.reviewAt = 0
+		return
+	}
+	if s.reviewAt != 0 && s.reviewAt <= s.env.asOf {
+		s.reviewAt = 0
+		s.review()
+	}
+	if s.reviewAt == 0 && s.unfinished() {
+		s.reviewAt = s.env.asOf + SweepEvery
+	}
+}
+
+func (s *survey) review() {
+	s.followSettings()
+	s.dropEnded()
+	s.expire()
+	s.skipPassed()
+	if !s.env.log.inStore(s.to) || s.unattendedInStore() {
+		s.scan()
+	}
+}
+
+// unattendedInStore reports whether a group without consumers has unsurveyed messages in the store.
+func (s *survey) unattendedInStore() bool {
+	for _, g := range s.groups.byID {
+		if !g.attended() && s.env.log.inStore(g.passed.gap(s.to)) {
+			return true
+		}
+	}
+	return false
+}
+
+// followSettings keeps the messages apart if a group needs their fields for its dead letters.
+func (s *survey) followSettings() {
+	if !s.needed() {
+		return
+	}
+	s.runs.apart = false
+	for _, g := range s.groups.byID {
+		s.runs.apart = s.runs.apart || g.settings.DeadExpired
+	}
+	if s.runs.apart && slices.ContainsFunc(s.runs.list, timedRun.merged) {
+		s.reset()
+	}
+}
+
+// rewind is called when a group starts at an offset, and so may need messages that were left out.
+func (s *survey) rewind(cursor uint64) {
+	if cursor < s.complete {
+		s.reset()
+	}
+}
+
+// dropEnded frees the runs that no group needs any more.
+func (s *survey) dropEnded() {
+	s.runs.deleteFunc(func(r timedRun) bool {
+		if r.Expires == 0 && r.Due <= s.env.asOf {
+			return true
+		}
+		for _, g := range s.groups.byID {
+			if g.passed.gap(r.Offset) < r.to {
+				return false
+			}
+		}
+		s.complete = max(s.complete, r.to)
+		return true
+	})
+}
+
+// expire adds the expired messages in the store to env.expired.
+func (s *survey) expire() {
+	groups := s.groups.inOrder()
+	for _, r := range s.runs.list {
+		if r.Expires == 0 || r.Expires > s.env.asOf || !s.env.log.inStore(r.Offset) {
+			continue
+		}
+		for _, g := range groups {
+			for gap := range g.passed.gaps(r.Offset, r.to) {
+				it := itemOf(r.Message, g.keyed())
+				it.offset, it.to = gap.from, gap.to
+				s.env.expired = append(s.env.expired, expiredMessage{g, it})
+			}
+		}
+	}
+}
+
+// skipPassed moves past the messages that all groups have passed.
+func (s *survey) skipPassed() {
+	first := s.env.log.end
+	for _, g := range s.groups.byID {
+		first = min(first, g.passed.gap(max(s.to, s.env.log.start)))
+	}
+	if first > s.to {
+		s.to, s.complete = first, first
+	}
+}
+
+// scan requests the next part of the log, if the survey can take it.
+func (s *survey) scan() {
+	if s.running != 0 || s.to >= s.env.log.end || s.runs.full() {
+		return
+	}
+	s.skipPassed()
+	if s.to >= s.env.log.end || s.failure.from == s.to && s.env.asOf < s.failure.retryAt {
+		return
+	}
+	s.env.scans++
+	s.running = s.env.scans
+	s.env.fx.Scans = append(s.env.fx.Scans, Scan{From: s.to, id: s.running})
+}
+
+// scanned takes the result of a scan, and requests the next.
+func (s *survey) scanned(x *Scanned) {
+	if s.running != x.Scan.id {
+		return
+	}
+	s.running = 0
+	s.env.dirty = true
+	if x.Err != nil || x.Next <= x.Scan.From {
+		delay := min(max(scanAgain, 2*s.failure.delay), maxSurveyAgain)
+		s.failure = scanFailure{from: x.Scan.From, delay: delay, retryAt: s.env.asOf + delay}
+		return
+	}
+	s.failure = scanFailure{}
+	if len(x.Lost) > 0 { // or they would be counted as ready
+		for _, g := range s.groups.inOrder() {
+			g.settleLost(x.Lost)
+		}
+		s.complete = max(s.complete, x.Lost[len(x.Lost)-1].To)
+	}
+	if s.add(x.Batches...) {
+		s.to = max(s.to, x.Next)
+		s.scan()
+	}
+	if s.running == 0 {
+		s.expire()
+	}
+}
+
+// committed takes a batch that has just been committed.
+func (s *survey) committed(b batch.Batch) {
+	if !s.needed() {
+		return
+	}
+	if s.to == b.BaseOffset() {
+		s.add(b)
+	}
+	if s.reviewAt == 0 && s.unfinished() {
+		s.env.dirty = true // only a turn sets the timer
+	}
+}
+
+// add surveys consecutive batches, and reports whether all have fitted.
+func (s *survey) add(batches ...batch.Batch) bool {
+	for _, b := range batches {
+		if !b.HasOffsets() {
+			continue
+		}
+		if b.Scheduled() && !s.addMessages(b) {
+			return false
+		}
+		s.to = max(s.to, b.NextOffset())
+	}
+	return true
+}
+
+func (s *survey) addMessages(b batch.Batch) bool {
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		if ok, err := metas.Next(&m); !ok || err != nil { // the batch was validated on arrival
+			return true
+		}
+		if metas.Offset() < s.to {
+			continue
+		}
+		if s.runs.full() {
+			return false
+		}
+		s.env.log.notePriority(m.Priority)
+		s.runs.add(MessageOf(&m, metas.Offset(), b.AppendTime()))
+		s.to = metas.Offset() + 1
+	}
+}
+
+// delayed counts a group's surveyed messages from an offset on that are not yet due.
+func (s *survey) delayed(g *Group, from uint64) (n uint64) {
+	for _, r := range s.runs.list {
+		if r.Due > s.env.asOf && r.to > from {
+			n += g.passed.missing(max(from, r.Offset), r.to)
+		}
+	}
+	return n
+}
