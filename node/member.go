@@ -168,7 +168,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 		l.register(&registration)
 	}
 	if n.tier.checker != nil {
-		registration.Tier = n.tier.checker
+		registration.Tier = n.tier.pruner
 		registration.StoreJobs = n.storeJob
 	}
 	if m.Dialer != nil {

@@ -387,6 +387,10 @@ func (n *node) serve(ctx context.Context) error {
 		n.beginStop(brokerRuns)
 		return nil
 	})
+	g.Go(func() error {
+		n.tendTier(ctx)
+		return nil
+	})
 	g.Go(func() error { return n.serveHTTP(web) })
 	if n.tier.checker != nil {
 		g.Go(func() error {

@@ -23,6 +23,7 @@ import (
 type tiering struct {
 	store   tier.Store
 	checker *tiercheck.Checker
+	pruner  *tiercheck.Pruner
 	// private is a single node's default store. It is created for the first tiered log, so that a node
 	// without such logs has no trace of tiering. Its owner is read on demand.
 	private *tier.Dir
@@ -52,7 +53,9 @@ func (n *node) openTier(cfg *broker.Config) (err error) {
 		Store: t.store, Node: n.id.Node, InUse: n.tierInUse,
 		Owner:   func() (tier.Owner, bool) { return n.broker.TierOwner() }, // the broker does not exist yet
 		Suspect: func() bool { return n.broker.StoreSuspect() },
+		Claimed: func() { n.broker.ReviewTier() },
 	})
+	t.pruner = tiercheck.NewPruner(t.checker, n.pruneTier)
 	cfg.Tier = host.TierConfig{Store: t.store, UploadRate: n.cfg.Tier.UploadRate, CacheBytes: n.cfg.Tier.CacheBytes, Describe: true}
 	if t.watched() {
 		cfg.Tier.Access = t.checker
@@ -93,6 +96,10 @@ func (n *node) tierInUse() bool {
 func (n *node) examineTier(ctx context.Context, order brokerapi.TierOrder) brokerapi.TierReport {
 	t := &n.tier
 	report := brokerapi.TierReport{Store: t.store.String()}
+	if order.Prune != nil {
+		report.Results = []brokerapi.TierResult{t.pruner.Prune(ctx, order)}
+		return report
+	}
 	// If logs are tiered already, a directory without a claim has lost their objects. An operator must decide.
 	if t.private != nil && (order.Force || !n.tierInUse()) {
 		order.Claim = true
@@ -123,11 +130,11 @@ func (n *node) storeProblem() error {
 	return n.tier.checker.Reread(ctx)
 }
 
-// addTierStatus adds nothing unless a log is tiered, so that a store that has yet to be claimed leaves a
-// new cluster healthy. The check is not among [node.checks], because probes need no token.
+// addTierStatus adds nothing unless a log is tiered or has left objects, so that a store that has yet to be
+// claimed leaves a new cluster healthy. The check is not among [node.checks], because probes need no token.
 func (n *node) addTierStatus(s *control.Status) {
 	stats := n.broker.TierStats()
-	if stats.Shards == 0 && stats.Failure == nil && !n.tierInUse() {
+	if stats.Shards == 0 && stats.Failure == nil && len(stats.Warnings) == 0 && !n.tierInUse() {
 		return
 	}
 	check := control.StatusCheck{Name: control.CheckTier, OK: true, Advisory: true}

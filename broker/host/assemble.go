@@ -55,6 +55,7 @@ type shardFactory struct {
 	charge      func(log string, bytes int) *code.Error // may be nil
 	tierWriter  *tierwrite.Writer
 	recovery    *tierrecover.Service // may be nil
+	tierSurvey  *tierwrite.Survey
 	zones       timetable.Zones
 	history     *historypool.Pool // nil in a simulation
 	archives    *tierread.Cache
@@ -64,12 +65,13 @@ type shardFactory struct {
 
 func (h *Host) newShardFactory() *shardFactory {
 	cfg := &h.cfg
+	tierWriter := h.newTierWriter()
 	return &shardFactory{
 		node: cfg.Node, limits: cfg.ShardLimits, saveKeys: cfg.SaveKeys,
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
 		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, history: historypool.New(runtime.GOMAXPROCS(0)),
-		tierWriter: h.newTierWriter(),
+		tierWriter: tierWriter, tierSurvey: tierwrite.NewSurvey(tierWriter),
 	}
 }
 

@@ -104,7 +104,10 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
 	h.catalog.merge(change)
 	h.noteFormat(change)
-	h.tierOwner.Store(&tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion})
+	owner := tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion}
+	if was := h.tierOwner.Swap(&owner); was == nil || *was != owner {
+		defer h.shards.tierSurvey.Repeat() // once it knows the logs
+	}
 	if c := h.cfg.Cluster; c != nil {
 		defer c.catalogVersion.Store(change.Version) // once the shards have been sent their settings
 	}
@@ -145,6 +148,7 @@ func (h *Host) apply(ctx context.Context) {
 		if l == nil {
 			continue
 		}
+		h.shards.tierSurvey.NoteLog(l.log, !l.absent)
 		inUse := false
 		for i := range l.assignments {
 			ref := Ref{Log: id, Shard: uint32(i)}

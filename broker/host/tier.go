@@ -38,7 +38,8 @@ type TierStats struct {
 	Warnings []TierWarning
 }
 
-// TierWarning reports a shard whose objects or manifest need an operator's attention.
+// TierWarning reports a shard whose objects or manifest need an operator's attention. Shard and Log are
+// zero for objects that belong to no shard.
 type TierWarning struct {
 	Shard   Ref
 	Log     string // full name
@@ -82,6 +83,7 @@ func (h *Host) TierStats() (stats TierStats) {
 			stats.Warnings = append(stats.Warnings, TierWarning{Shard: s.Ref, Log: s.uploads.Name, Message: message})
 		}
 	}
+	stats.Warnings = append(stats.Warnings, h.surveyWarnings()...)
 	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
 	return stats
 }

@@ -3,12 +3,11 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
-	"crypto/md5"
 	"encoding/base64"
 	"encoding/xml"
 	"errors"
-	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -36,6 +35,8 @@ const (
 	bucketFailing
 	// bucketThrottled refuses half of the requests, and delays the others.
 	bucketThrottled
+	// bucketDropping confirms half of the segments' uploads without storing them.
+	bucketDropping
 )
 
 // bucket serves the part of S3 that brokers use, on loopback and without authentication. It keeps the
@@ -46,6 +47,7 @@ type bucket struct {
 	endpoint string
 	server   http.Server
 	serving  sync.WaitGroup
+	reads    readCounts
 
 	mu      sync.Mutex
 	fault   bucketFault
@@ -98,6 +100,11 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch fault, changed := b.state(); fault {
 	case bucketHealthy:
+	case bucketDropping:
+		if r.Method == http.MethodPut && isSegment(objectOf(r)) && rand.IntN(2) == 0 {
+			w.Header().Set("ETag", etagOf(body))
+			return
+		}
 	case bucketHung:
 		<-changed
 	case bucketFailing:
@@ -119,7 +126,7 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet:
 		err = b.get(w, r)
 	default:
-		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
+		w.Header().Set("ETag", etagOf(body))
 		if err = b.change(r, string(body)); err == nil && r.Method == http.MethodDelete {
 			w.WriteHeader(http.StatusNoContent)
 		}
@@ -155,12 +162,18 @@ func (b *bucket) change(r *http.Request, body string) error {
 }
 
 func (b *bucket) get(w http.ResponseWriter, r *http.Request) error {
+	b.reads.begin(objectOf(r))
 	f, err := os.OpenInRoot(b.dir, filepath.FromSlash(objectOf(r)))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }() // nothing was written through it
-	http.ServeContent(w, r, "", time.Now(), f)
+	data, err := io.ReadAll(f)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("ETag", etagOf(data))
+	http.ServeContent(w, r, "", time.Now(), bytes.NewReader(data))
 	return nil
 }
 

@@ -99,7 +99,7 @@ func (c *Config) Resolve() error {
 	case !c.hasKafkaClients() && slices.ContainsFunc(kafkaKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults kafka-grow, kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
 	case !c.Tiered && slices.ContainsFunc(tierKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
-		return errors.New("the faults store-hang, store-fail and store-throttle need tiered streams")
+		return errors.New("the faults store-hang, store-fail, store-throttle, store-drop and store-lose need tiered streams")
 	case c.Tiered && slices.ContainsFunc(c.Settings, func(s string) bool { return strings.HasPrefix(s, "tier.url=") }):
 		return errors.New("a run with tiered streams has its own store: leave out tier.url")
 	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):

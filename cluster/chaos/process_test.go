@@ -63,7 +63,7 @@ func TestTieredStreamsSurviveFaultsOfTheStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
 	}
-	mustPass(t, Config{Tiered: true, Workload: "stream", Faults: []string{"store-hang", "store-fail", "store-throttle", "kill", "wipe"}})
+	mustPass(t, Config{Tiered: true, Workload: "stream", Faults: []string{"store-hang", "store-fail", "store-throttle", "store-drop", "store-lose", "kill", "wipe"}})
 }
 
 func TestBrokersLeakNothing(t *testing.T) {

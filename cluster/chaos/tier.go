@@ -26,6 +26,8 @@ func tierKinds() []kind {
 		{name: "store-hang", inject: onBucket(bucketHung, "requests hang"), await: serves, overlaps: true, tier: true},
 		{name: "store-fail", inject: onBucket(bucketFailing, "requests fail"), await: serves, overlaps: true, tier: true},
 		{name: "store-throttle", inject: onBucket(bucketThrottled, "requests are slow or refused"), await: serves, overlaps: true, tier: true},
+		{name: "store-drop", inject: onBucket(bucketDropping, "uploads are confirmed and dropped"), await: serves, overlaps: true, tier: true},
+		{name: "store-lose", inject: target.loseObjects, await: serves, overlaps: true, tier: true},
 	}
 }
 

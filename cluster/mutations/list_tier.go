@@ -19,7 +19,7 @@ func tierRules() []mutation {
 		{
 			name: "tiered-file-is-deleted-without-a-row", why: "S11: its records would be in neither tier.",
 			file: tier, old: "!due || !c.log.hasRow(s) ||", new: "!due ||",
-			caught: by(sim, survive),
+			caught: by(core, "TestLocalLimitsDeleteOnlyFilesWithACommittedRow"),
 		},
 		{
 			name: "tiered-staged-batch-leaves-the-disk", why: "S2: the commit of its transaction would find it deleted.",
@@ -68,8 +68,8 @@ func tierRules() []mutation {
 		},
 		{
 			name: "tiered-sweep-deletes-objects-without-a-row", why: "S11: after a forced promotion they may be the only copy.",
-			file: sweep, old: "plan.strays = append(plan.strays, o.Name)", new: "plan.remove = append(plan.remove, o.Name)",
-			caught: by(sim, forced),
+			file: sweep, old: "!inHistory:\n\t\t\tplan.strays = append(plan.strays,", new: "!inHistory:\n\t\t\tplan.remove = append(plan.remove,",
+			caught: by("broker/internal/tierwrite", "TestSweepRemovesOnlyWhatTheStartHasPassed"),
 		},
 		{
 			name: "tiered-read-takes-the-archive-for-deleted", why: "S2: readers would skip acknowledged records, or retry forever.",

@@ -187,7 +187,7 @@ func (l *ledger) archiveSettled() bool {
 	objects, err := l.w.store.dir.List(context.Background(), tier.ShardPrefix(l.plan.ID, 0))
 	return err == nil && v.Tiered() && !backlog && l.partsSettled(v, objects) && !slices.ContainsFunc(objects, func(o tier.Object) bool {
 		name, ok := tier.ParseName(o.Name)
-		return ok && name.To <= v.Start.Sequence && name.Generation <= v.Generation
+		return ok && name.To <= v.Start.Sequence && v.Lineage().Covers(name.Generation, name.To)
 	})
 }
 

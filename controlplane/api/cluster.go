@@ -103,6 +103,7 @@ func (a *API) registerCluster() {
 			return claimer.ClaimTier(ctx, in.Body)
 		})
 	}
+	a.registerTierPrune(c, op)
 	a.registerMoves(c, op)
 	a.registerRecovery(c, op)
 	a.registerFormat(c, op)

@@ -82,7 +82,7 @@ func (s *Shard) runCheck(row batch.TierRow) {
 	}
 	if needsUpload(err) {
 		s.heal.add(row)
-		s.sweepAt = time.Time{} // other objects may have been lost with it
+		s.sweepSoon = true // other objects may have been lost with it
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -116,8 +116,17 @@ func (w *Writer) verify(ctx context.Context, name string, size int64) error {
 	return tier.Verify(ctx, w.store, tier.Object{Name: name, Size: size})
 }
 
-// checkContents reads a whole object, and compares it with the checksum in its name.
+// checkContents compares an object with the checksum in its name. It reads the whole object, unless the
+// store has the same checksum.
 func (w *Writer) checkContents(ctx context.Context, name tier.Name, size int64) error {
+	if store, ok := w.store.(tier.Checksummer); ok {
+		call, cancel := context.WithTimeout(ctx, callTimeout)
+		sum, err := store.Checksum(call, name.String())
+		cancel()
+		if err != nil || tier.HashOf(sum) == name.Hash {
+			return err
+		}
+	}
 	hash := md5.New()
 	for at := int64(0); at < size; at += checkRange {
 		call, cancel := context.WithTimeout(ctx, callTimeout)

@@ -90,7 +90,7 @@ func (s *Shard) AcceptLoss(ctx context.Context, names []string) error {
 	for _, lost := range all {
 		s.Logger.Warn("an operator has accepted the loss of an object", "object", lost.Name, "from", lost.From, "to", lost.To)
 	}
-	s.sweepSoon() // ends the warning
+	s.SweepSoon() // ends the warning
 	return nil
 }
 
@@ -142,13 +142,6 @@ func (s *Shard) examine(ctx context.Context, row batch.TierRow) (*wire.LostObjec
 	}
 	from := min(max(row.FromOffset, start.Offset), row.ToOffset)
 	return &wire.LostObject{Name: name.String(), From: from, To: row.ToOffset, Damaged: damaged}, nil
-}
-
-func (s *Shard) sweepSoon() {
-	s.mu.Lock()
-	s.sweepFrom = 0
-	s.mu.Unlock()
-	s.Wake()
 }
 
 func (s *Shard) errNotTiered() error {

@@ -199,7 +199,7 @@ func (t *partsTask) deleteUnneeded(ctx context.Context) error {
 	for _, r := range t.plan.replaced {
 		err := s.Writer.verify(ctx, s.nameOf(r.row).String(), r.row.Size())
 		if errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) {
-			s.sweepSoon() // it reports the object, and leads to another plan
+			s.SweepSoon() // it reports the object, and leads to another plan
 			continue
 		}
 		if err != nil {

@@ -4,6 +4,7 @@ package tierwrite
 
 import (
 	"math"
+	"slices"
 	"strings"
 
 	"margay.dev/broker/shard"
@@ -25,6 +26,8 @@ type sweepFacts struct {
 	vouched bool
 	rows    []batch.TierRow
 	files   []shard.Segment
+	lineage shard.Lineage
+	passed  []batch.TierRow // rows of this leader that the log's start has passed, and that are not yet swept
 }
 
 // sweepPlan is the result of [planSweep]. The lists hold names in the store.
@@ -33,9 +36,11 @@ type sweepPlan struct {
 	heal         []batch.TierRow // rows with a file whose objects are absent, or have another size
 	missing      []string        // such objects of rows without a file
 	missingUntil uint64          // the offset after the last of them
-	// strays are objects with sequences that no row or file has as a segment. They may hold the only copy
-	// of records that a forced promotion has lost.
+	// strays are objects that are not known to be a segment of the log. They may hold the only copy of
+	// records that a forced promotion has lost.
 	strays []string
+	// duplicates are earlier leaders' objects without a row, for segments that a row or a file holds.
+	duplicates []string
 	// again is the lowest start at which another sweep would have a different result.
 	again  uint64
 	marked bool // some markers remain
@@ -45,7 +50,7 @@ type sweepPlan struct {
 type span struct{ from, to uint64 }
 
 // planSweep compares a shard's objects with its log. An object is removed only because the log's start has
-// passed it, never because it lacks a row.
+// passed it, never because it lacks a row. That start says nothing about the objects of another history.
 func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 	plan := sweepPlan{again: math.MaxUint64}
 	known := map[span]bool{}
@@ -55,15 +60,22 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 	for _, s := range f.files {
 		known[span{s.BaseSequence, s.NextSequence}] = true
 	}
+	hasRow := map[tier.Name]bool{}
+	for _, r := range slices.Concat(f.passed, f.rows) {
+		hasRow[tier.NameOf(f.log, f.shard, r)] = true
+	}
 	sizes := map[tier.Name]int64{}
 	for _, o := range objects {
 		name, kind := parseListed(o.Name)
+		inHistory := hasRow[name] || name.Generation == f.generation || f.lineage.Covers(name.Generation, name.To)
 		switch {
 		case kind == foreign || name.Log != f.log || name.Shard != f.shard: // not ours to judge
 		case name.Generation > f.generation:
 			// This leader is deposed. After a forced promotion, the sequences may be used again.
 		case kind == unfinished: // no row refers to it, and an upload that still writes it only fails
 			plan.remove = append(plan.remove, o.Name)
+		case kind == whole && !inHistory:
+			plan.strays = append(plan.strays, o.Name)
 		case name.To <= f.start:
 			plan.remove = append(plan.remove, o.Name)
 		case kind == marker && f.vouched: // the log has outlived the marked records
@@ -73,8 +85,12 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 		default:
 			sizes[name] = o.Size
 			plan.again = min(plan.again, name.To)
-			if !known[span{name.From, name.To}] {
+			switch {
+			case hasRow[name]:
+			case !known[span{name.From, name.To}]:
 				plan.strays = append(plan.strays, o.Name)
+			case name.Generation < f.generation: // this leader's own may yet get a row
+				plan.duplicates = append(plan.duplicates, o.Name)
 			}
 		}
 	}
@@ -92,12 +108,30 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 	return plan
 }
 
+// planPrune returns the objects that an operator may remove from a shard. Uploads may be in flight. The
+// caller must load the objects, the files and the view in that order, which is the order in which a segment
+// passes through them.
+func planPrune(f sweepFacts, v *shard.View, objects []tier.Object) (duplicates, strays []string) {
+	plan := planSweep(f, objects)
+	return plan.duplicates, slices.DeleteFunc(plan.strays, func(listed string) bool {
+		name, _ := tier.ParseName(listed)
+		held := f.start < name.To && name.To <= v.Start.Sequence // a backup may have its row
+		// Only this leader's objects can still get a row, and only while their batches are in its files.
+		uploading := name.Generation == f.generation && name.To > v.LocalStart().Sequence
+		return held || uploading
+	})
+}
+
 // planPurge divides the objects of a deleted log. It ignores what no broker can have written.
 func planPurge(objects []tier.Object) (remove, keep []string) {
 	marked := map[tier.Name]bool{}
 	for _, o := range objects {
 		if name, kind := parseListed(o.Name); kind == marker {
 			marked[name] = true
+		}
+		// Descriptions go first, so that a log that is half deleted is not offered for recovery.
+		if _, _, ok := tier.ParseDescriptionName(o.Name); ok {
+			remove = append(remove, o.Name)
 		}
 	}
 	for _, o := range objects {

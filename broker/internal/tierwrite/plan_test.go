@@ -23,7 +23,14 @@ func listed(names ...string) (objects []tier.Object) {
 	return objects
 }
 
+// history has forgotten generation 1, and has lost what generation 3 wrote from sequence 5 on.
+var history = shard.Lineage{
+	Openings: []batch.GenerationStart{{Generation: 3}, {Generation: 4, Sequence: 5}, {Generation: 5, Sequence: 50}},
+	End:      shard.LogStart{Sequence: 100},
+}
+
 func TestSweepRemovesOnlyWhatTheStartHasPassed(t *testing.T) {
+	passed := []batch.TierRow{{ToSequence: 2, Generation: 1}}
 	for why, c := range map[string]struct {
 		name             string
 		vouched, removed bool
@@ -31,6 +38,9 @@ func TestSweepRemovesOnlyWhatTheStartHasPassed(t *testing.T) {
 		"ends at the start":           {name: named(0, 10, 5), removed: true},
 		"an earlier leader's":         {name: named(0, 9, 4), removed: true},
 		"ends after the start":        {name: named(0, 11, 5)},
+		"of another history":          {name: named(0, 9, 3)},
+		"of a forgotten leader":       {name: named(0, 3, 1)},
+		"likewise, but had a row":     {name: named(0, 2, 1), removed: true},
 		"has no row":                  {name: named(20, 30, 4)},
 		"a later leader's":            {name: named(0, 10, 6)},
 		"another shard's":             {name: tier.Name{Shard: 1, To: 10}.String()},
@@ -43,7 +53,7 @@ func TestSweepRemovesOnlyWhatTheStartHasPassed(t *testing.T) {
 		"a later leader's marker":     {name: named(20, 30, 6) + markerSuffix, vouched: true},
 		"a passed marker":             {name: named(0, 10, 4) + markerSuffix, removed: true},
 	} {
-		plan := planSweep(sweepFacts{generation: 5, start: 10, vouched: c.vouched}, listed(c.name))
+		plan := planSweep(sweepFacts{lineage: history, passed: passed, generation: 5, start: 10, vouched: c.vouched}, listed(c.name))
 		if removed := len(plan.remove) > 0; removed != c.removed {
 			t.Errorf("%s: removed is %v", why, removed)
 		}
@@ -55,13 +65,16 @@ func TestSweepReportsMissingAndStrayObjects(t *testing.T) {
 		return batch.TierRow{FromSequence: from, ToSequence: to, ToOffset: 2 * to, Generation: 5, SegmentBytes: size}
 	}
 	f := sweepFacts{
-		generation: 5, rows: []batch.TierRow{row(0, 10, 100), row(10, 20, 100), row(20, 30, 101)},
+		lineage: history, generation: 5, rows: []batch.TierRow{row(0, 10, 100), row(10, 20, 100), row(20, 30, 101)},
 		files: []shard.Segment{{BaseSequence: 30, NextSequence: 40}},
 	}
 	// Failovers have left second copies of a row's segment and of a file.
 	plan := planSweep(f, listed(named(10, 20, 4), named(10, 20, 5), named(20, 30, 5), named(30, 40, 4), named(30, 45, 3)))
 	if want := []string{named(0, 10, 5), named(20, 30, 5)}; !slices.Equal(plan.missing, want) {
 		t.Errorf("missing are %v, want %v", plan.missing, want)
+	}
+	if want := []string{named(10, 20, 4), named(30, 40, 4)}; !slices.Equal(plan.duplicates, want) {
+		t.Errorf("the duplicates are %v, want %v", plan.duplicates, want)
 	}
 	if plan.missingUntil != 60 {
 		t.Errorf("the missing objects end at offset %d, want 60", plan.missingUntil)
@@ -79,5 +92,36 @@ func TestPurgeKeepsMarkedAndForeignObjects(t *testing.T) {
 	remove, keep := planPurge(listed(plain, marked, marked+markerSuffix, interrupted, plain+".copy"))
 	if !slices.Equal(remove, []string{plain, interrupted}) || !slices.Equal(keep, []string{marked}) {
 		t.Errorf("removes %v and keeps %v", remove, keep)
+	}
+}
+
+func TestPruneSparesRowsUploadsAndBackups(t *testing.T) {
+	f := sweepFacts{
+		lineage: history, generation: 5, start: 2, // a backup holds the sweep back
+		rows:  []batch.TierRow{{FromSequence: 20, ToSequence: 30, Generation: 4, SegmentBytes: 100}},
+		files: []shard.Segment{{BaseSequence: 20, NextSequence: 30}, {BaseSequence: 30, NextSequence: 40}},
+	}
+	v := shard.View{Start: shard.LogStart{Sequence: 10}, Manifest: &shard.Manifest{LocalStart: shard.LogStart{Sequence: 20}}}
+	for why, c := range map[string]struct {
+		name   string
+		unused bool
+	}{
+		"a row's":                     {name: named(20, 30, 4)},
+		"a repeated upload in flight": {name: named(20, 30, 5)},
+		"an upload in flight":         {name: named(30, 40, 5)},
+		"of a file that has changed":  {name: named(30, 45, 5)},
+		"an unfinished upload":        {name: named(30, 40, 5) + ".1.tmp"},
+		"a later leader's":            {name: named(40, 50, 6)},
+		"a backup's":                  {name: named(2, 10, 1)},
+		"an operator's":               {name: named(30, 40, 4) + ".copy"},
+		"a description":               {name: tier.DescriptionName(f.log, 0)},
+		"a killed leader's":           {name: named(30, 40, 4), unused: true},
+		"of another history":          {name: named(30, 40, 3), unused: true},
+		"one whose loss was accepted": {name: named(10, 20, 5), unused: true},
+	} {
+		duplicates, strays := planPrune(f, &v, listed(c.name))
+		if unused := len(duplicates)+len(strays) > 0; unused != c.unused {
+			t.Errorf("%s: unused is %v", why, unused)
+		}
 	}
 }

@@ -49,7 +49,8 @@ const (
 //
 // Invariants:
 //
-//   - Only a sweep deletes an object. A failed upload deletes nothing, because its row may still commit.
+//   - Only a sweep or an operator deletes an object. A failed upload deletes nothing, because its row may
+//     still commit.
 //   - No upload is in flight during a sweep, so the sweep's rows are complete.
 //   - A sweep deletes no object of a row that [Shard.Hold] has promised to keep.
 type Shard struct {
@@ -69,7 +70,8 @@ type Shard struct {
 	// The loop owns these.
 	ctx    context.Context //nolint:containedctx // of all tasks; nil until the shard is tiered
 	cancel context.CancelFunc
-	sealed bool // a segment may await its upload
+	rows   []batch.TierRow // at the latest step
+	sealed bool            // a segment may await its upload
 
 	mu        sync.Mutex
 	busy      bool // a task is in flight
@@ -78,10 +80,12 @@ type Shard struct {
 	check     checks
 	heal      heals
 	sweep     retry
-	sweepAt   time.Time // when the next periodic sweep is due
-	sweepFrom uint64    // the start that makes a sweep due earlier
-	marked    bool      // the store may have markers; see [markerSuffix]
-	swept     sweepPlan // the last one that was carried out
+	sweepAt   time.Time       // when the next periodic sweep is due
+	sweepFrom uint64          // the start that makes a sweep due earlier
+	marked    bool            // the store may have markers; see [markerSuffix]
+	swept     sweepPlan       // the last one that was carried out
+	sweepSoon bool            // see [Shard.SweepSoon]
+	passed    []batch.TierRow // see [sweepFacts.passed]; sweeps share the array, so no element may change
 	holds     map[*uint64]bool
 }
 
@@ -102,11 +106,9 @@ func (s *Shard) Step() {
 		s.jitter = rand.NewPCG(binary.LittleEndian.Uint64(s.ID[:]), uint64(s.Log.Shard))
 	}
 	now := s.Log.Clock()
+	s.notePassed(v.Manifest)
 	if start, due := s.beginSweep(now, v); due {
-		facts := sweepFacts{
-			log: s.ID, shard: s.Log.Shard, generation: v.Generation, start: start, vouched: s.Writer.vouched(),
-			rows: v.Manifest.Rows, files: s.Log.Load().ForCore(),
-		}
+		facts := s.factsOf(v, s.Log.Load().ForCore(), start)
 		s.Tasks.Start(func() { s.runSweep(facts) })
 		return
 	}
@@ -225,13 +227,55 @@ func (s *Shard) beginSweep(now time.Time, v *shard.View) (start uint64, due bool
 	if s.busy || !s.sweep.due(now) {
 		return 0, false
 	}
-	start = v.Start.Sequence
+	start = s.heldStart(v)
+	passed, periodic := start >= s.sweepFrom, !now.Before(s.sweepAt)
+	s.busy = s.sweep.err != nil || passed || periodic || s.sweepSoon || s.marked && s.Writer.vouched()
+	s.sweepSoon = false
+	return start, s.busy
+}
+
+// heldStart returns the log's start, or a lower one that a backup still needs. The caller holds mu.
+func (s *Shard) heldStart(v *shard.View) uint64 {
+	start := v.Start.Sequence
 	for held := range s.holds {
 		start = min(start, *held)
 	}
-	passed, periodic := start >= s.sweepFrom, !now.Before(s.sweepAt)
-	s.busy = s.sweep.err != nil || passed || periodic || s.marked && s.Writer.vouched()
-	return start, s.busy
+	return start
+}
+
+// SweepSoon makes a sweep due, because the store's contents may have changed. Any goroutine may call it.
+func (s *Shard) SweepSoon() {
+	s.mu.Lock()
+	s.sweepSoon = true
+	s.mu.Unlock()
+	s.Wake()
+}
+
+// notePassed remembers the rows that have left the manifest. The lineage may have forgotten their uploaders.
+func (s *Shard) notePassed(m *shard.Manifest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, row := range s.rows {
+		if row.ToSequence > m.Start.Sequence {
+			break
+		}
+		s.passed = append(s.passed, row)
+	}
+	s.rows = m.Rows
+}
+
+func (s *Shard) factsOf(v *shard.View, files []shard.Segment, start uint64) sweepFacts {
+	f := sweepFacts{
+		log: s.ID, shard: s.Log.Shard, generation: v.Generation, start: start, vouched: s.Writer.vouched(),
+		files: files, lineage: v.Lineage(),
+	}
+	if v.Tiered() {
+		f.rows = v.Manifest.Rows
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.passed = s.passed
+	return f
 }
 
 func (s *Shard) runSweep(f sweepFacts) {
@@ -246,7 +290,7 @@ func (s *Shard) runSweep(f sweepFacts) {
 		if err := w.deleteAll(s.ctx, plan.remove); err != nil {
 			return err
 		}
-		s.noteSwept(plan)
+		s.noteSwept(plan, f.start)
 		return nil
 	})
 	if err != nil {
@@ -255,16 +299,19 @@ func (s *Shard) runSweep(f sweepFacts) {
 	s.end(&s.sweep, err)
 }
 
-func (s *Shard) noteSwept(plan sweepPlan) {
+func (s *Shard) noteSwept(plan sweepPlan, start uint64) {
 	now := s.Log.Clock()
 	s.mu.Lock()
+	for len(s.passed) > 0 && s.passed[0].ToSequence <= start {
+		s.passed = s.passed[1:]
+	}
 	s.heal.add(plan.heal...)
 	every := sweepEvery
 	if len(plan.missing) > 0 || len(s.heal.faulty) > 0 {
 		every = recheckEvery
 	}
 	was := s.swept
-	s.swept = sweepPlan{missing: plan.missing, missingUntil: plan.missingUntil, strays: plan.strays}
+	s.swept = sweepPlan{missing: plan.missing, missingUntil: plan.missingUntil, strays: plan.strays, duplicates: plan.duplicates}
 	s.sweepAt, s.sweepFrom, s.marked = now.Add(every), plan.again, plan.marked
 	s.mu.Unlock()
 	if len(plan.missing) > len(was.missing) {

@@ -55,6 +55,10 @@ func (s *Shard) Warnings() (all []string) {
 	if len(swept.missing) > 0 {
 		all = append(all, missingText(s.Writer.store, swept))
 	}
+	if len(swept.duplicates) > 0 {
+		all = append(all, fmt.Sprintf("objects in %s are unused second copies of segments (%s): remove them with `margay tier prune --yes`",
+			s.Writer.store, sample(swept.duplicates)))
+	}
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
 	}
@@ -73,9 +77,12 @@ func missingText(store tier.Store, swept sweepPlan) string {
 		store, sample(swept.missing), swept.missingUntil)
 }
 
+// recoverOrPrune is the remedy for objects that may hold the only copy of records.
+const recoverOrPrune = "see `margay tier list`, and then run `margay tier recover` or `margay tier prune`"
+
 func straysText(store tier.Store, names []string) string {
 	return fmt.Sprintf("objects in %s are not part of the log (%s): they may hold records that a forced promotion, a repair or a restore "+
-		"has lost, and stay until the log's start passes them or you delete them", store, sample(names))
+		"has lost; %s", store, sample(names), recoverOrPrune)
 }
 
 // sample names the first of several objects, and the last.

@@ -278,11 +278,13 @@ func (d *driver) driveCluster() {
 	}
 	d.run("%s", moves)
 	if d.cluster == nil {
+		d.run("200 prune-tier {}")
 		d.run("200 claim-tier {}")
 		d.run("200 list-stored-streams")
 	} else {
 		d.run("400 claim-tier {}") // its brokers have no store
 		d.run("400 list-stored-streams")
+		d.run("400 prune-tier {}")
 	}
 	d.run(`400 recover-stream {"attempt":"a","id":"none"}`)
 	if _, ok := d.operations["create-invitation"]; ok { // a valid one would restart the node

@@ -30,7 +30,7 @@ deletes objects by its own retention.`,
 	}
 	claim.Flags().BoolVar(&req.Force, "force", false, "take the store from another owner, or begin an empty one although streams are tiered")
 	return parentCommand("tier", "Manage the store of tiered streams, and recover from it",
-		a.tierListCommand(), a.tierRecoverCommand(), a.acceptLossCommand(),
+		a.tierListCommand(), a.tierRecoverCommand(), a.acceptLossCommand(), a.tierPruneCommand(),
 		a.onCluster(claim, func(ctx context.Context, c tenantCall) error {
 			claimed, err := c.client.ClaimTier(ctx, req)
 			if err != nil {

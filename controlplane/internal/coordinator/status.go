@@ -42,6 +42,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 	slices.SortFunc(out.Warnings, func(a, b control.StatusWarning) int {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Reason, b.Reason))
 	})
+	out.Warnings = slices.Compact(out.Warnings) // each broker reports the objects of unknown logs
 	out.Warnings = out.Warnings[:min(len(out.Warnings), maxUnwell)]
 	var faults []string
 	for _, n := range out.Nodes {

@@ -200,7 +200,7 @@ func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order bro
 	case c.local == nil:
 		c.tier.current.Store(&tierOrder{order, brokers})
 		defer c.tier.current.Store(nil)
-		c.awaitBrokers(ctx, tierWait, func(r report, up bool) bool {
+		c.awaitBrokers(ctx, waitFor(order), func(r report, up bool) bool {
 			if !up || !slices.Contains(brokers, r.Node) {
 				return true
 			}

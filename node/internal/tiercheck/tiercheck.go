@@ -38,10 +38,12 @@ const (
 	maxOrders = 8
 )
 
-// Config configures a [Checker]. All fields are required, and the functions must not block.
+// Config configures a [Checker]. Only Claimed is optional. The functions must not block.
 type Config struct {
 	Store tier.Store
 	Node  string
+	// Claimed, if set, is called if an order finds the claim that the previous one did not find.
+	Claimed func()
 	// Owner returns the owner that the store must name, once the broker knows it.
 	Owner func() (owner tier.Owner, known bool)
 	// InUse reports whether the catalog has tiered logs.
@@ -56,6 +58,8 @@ type Checker struct {
 	cfg    Config
 	orders chan submission
 	probes int // names used so far; only the goroutine that probes uses it
+
+	unowned bool // at the latest call of Examine
 
 	mu        sync.Mutex
 	submitted []string               // ids of the latest orders
@@ -177,6 +181,10 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 	if err != nil && order.Claim {
 		err = c.claim(ctx, owner, err, order.Force)
 	}
+	if err == nil && c.unowned && c.cfg.Claimed != nil {
+		c.cfg.Claimed()
+	}
+	c.unowned = err != nil
 	if err == nil {
 		result.Owned = true
 		err = c.probe(ctx)

@@ -9,6 +9,8 @@ type TierOrder struct {
 	Claim bool `json:"claim,omitempty"`
 	// Force makes a claim replace another owner.
 	Force bool `json:"force,omitempty"`
+	// Prune replaces the examination. A broker of release e2901bff ignores it.
+	Prune *PruneOrder `json:"prune,omitempty"`
 }
 
 // TierReport describes a broker's store.
@@ -39,4 +41,6 @@ type TierResult struct {
 	Owned bool `json:"owned,omitempty"`
 	// Problem is empty if the broker could write, list, read and delete an object.
 	Problem string `json:"problem,omitempty"`
+	// Prune is set if the broker has carried out a [PruneOrder].
+	Prune *PruneResult `json:"prune,omitempty"`
 }
