@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 	"margay.dev/wire/wait"
 )
 
@@ -167,7 +167,7 @@ func (in *instance) fetchAuthority(ctx context.Context, addresses []string) {
 	defer cancel()
 	dial := in.cfg.Joined.Dial
 	if dial == nil {
-		dial = new(net.Dialer).DialContext
+		dial = netdial.Dialer{}.DialContext
 	}
 	// applyAuthority logs its failures, and the next call tries again.
 	_, _ = in.applyAuthority(trust.Authority{}) // a crash may have interrupted the saved step

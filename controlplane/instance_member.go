@@ -19,6 +19,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 	"margay.dev/wire/token"
 )
 
@@ -91,7 +92,7 @@ func (in *instance) closeReplica(ctx context.Context) {
 func (in *instance) dialMember(ctx context.Context, address string) (net.Conn, error) {
 	dial := in.cfg.Joined.Dial
 	if dial == nil {
-		dial = new(net.Dialer).DialContext
+		dial = netdial.Dialer{}.DialContext
 	}
 	raw, err := dial(ctx, "tcp", address)
 	if err != nil {

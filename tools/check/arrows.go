@@ -67,13 +67,13 @@ var bans = []ban{
 	},
 	{
 		folders: []string{"wire", "storage", "router"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver"},
+		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/netdial"},
 		imports: []string{"net", "net/http"},
 		because: "formats and logs know no sockets",
 	},
 	{
 		folders: []string{"wire"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
+		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/netdial", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
 	},

@@ -23,6 +23,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/netdial"
 )
 
 // APIKeyPrefix starts every API key, so that secret scanners can recognize leaked keys.
@@ -84,6 +85,9 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 		DialContext:         cfg.Dial,
 		TLSHandshakeTimeout: max(cfg.Timeout, DefaultTimeout),
 		HTTP2:               &http.HTTP2Config{SendPingTimeout: DefaultTimeout, PingTimeout: max(cfg.Timeout, DefaultTimeout)},
+	}
+	if cfg.Dial == nil {
+		transport.DialContext = netdial.Dialer{Timeout: max(cfg.Timeout, DefaultTimeout)}.DialContext
 	}
 	if cfg.TLS != nil {
 		transport.TLSClientConfig = cfg.TLS.Clone()

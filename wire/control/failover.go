@@ -137,6 +137,13 @@ func outranks(err, other error) bool {
 	return isDown(err) && (!isDown(other) || otherSilent && !silent && !errors.Is(err, errForeign))
 }
 
+// absentLocally reports whether err means only that no instance responded on this host. A joined node's
+// context lists its loopback address, which fails first on any other host and is not the cause there.
+func (c *Client) absentLocally(instance int, err error) bool {
+	_, silent := errors.AsType[net.Error](err)
+	return silent && isLoopback(c.instances()[instance].Hostname())
+}
+
 // hedge sends a repeatable request to the first instance, and to one more whenever an attempt fails
 // or hedgeDelay passes. The instance whose response it returns becomes the preferred one. A stale
 // response is returned only if the others fail or take longer than staleWait.
@@ -176,6 +183,8 @@ func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, re
 			case !failed:
 				best, settle = res, time.After(staleWait)
 			case best.err == nil || outranks(res.err, best.err):
+				best = res
+			case isDown(res.err) && c.absentLocally(best.instance, best.err) && !c.absentLocally(res.instance, res.err):
 				best = res
 			}
 		}

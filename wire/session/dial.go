@@ -3,31 +3,27 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
-	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/netdial"
 )
 
-// dialStagger is the head start of each address over the next, as RFC 8305 recommends.
-const dialStagger = 250 * time.Millisecond
-
 // DialQUIC connects to addr ("host:port"). If the host has several addresses, it dials them 250 ms
-// apart, IPv4 first, and keeps the first connection that succeeds.
+// apart, IPv4 first, and keeps the first connection that succeeds. If the resolver is slow, it
+// also dials the last known addresses.
 //
 // If pc is nil, the connection has its own socket. Otherwise it has exclusive use of pc until it is
 // closed, the addresses are tried one at a time, and the caller closes pc. If DialQUIC returns an
 // error, no request was sent.
 func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config, cfg Config) (Conn, error) {
 	cfg = cfg.WithDefaults()
-	host, targets, err := resolve(ctx, addr)
+	host, port, err := splitAddress(addr)
 	if err != nil {
 		return nil, dialError(addr, err)
 	}
@@ -35,7 +31,7 @@ func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config
 	if t.ServerName == "" {
 		t.ServerName = host
 	}
-	c, err := dialFirst(ctx, targets, pc == nil, func(ctx context.Context, target netip.AddrPort) (Conn, error) {
+	c, err := dialHost(ctx, host, port, pc != nil, func(ctx context.Context, target netip.AddrPort) (Conn, error) {
 		return dialOne(ctx, pc, target, t, cfg)
 	})
 	if err != nil {
@@ -44,55 +40,21 @@ func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config
 	return c, nil
 }
 
-// dialFirst returns the first connection to one of the targets and closes any others. It starts the
-// next dial when one fails or, if overlap is set, after dialStagger. If all fail, it prefers a
-// server's refusal, such as a bad certificate, to an unreachable address.
-func dialFirst[T any](ctx context.Context, targets []T, overlap bool, dial func(context.Context, T) (Conn, error)) (Conn, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err // quic-go may finish the handshake before it notices
+// dialHost returns the first connection to one of a host's addresses. If all fail, it prefers a server's
+// refusal, such as a bad certificate, to an unreachable address.
+func dialHost(ctx context.Context, host string, port uint16, serial bool, dial func(context.Context, netip.AddrPort) (Conn, error)) (Conn, error) {
+	c, err := netdial.Race[Conn]{
+		Dial: func(ctx context.Context, ip netip.Addr) (Conn, error) {
+			return dial(ctx, netip.AddrPortFrom(ip, port))
+		},
+		Close:       func(c Conn) { _ = c.Close(0, "") },
+		Serial:      serial,
+		Unreachable: func(err error) bool { return errors.Is(dialError("", err), code.Unavailable) },
+	}.Connect(ctx, host)
+	if _, unresolved := errors.AsType[*net.DNSError](err); unresolved {
+		return nil, code.New(code.Unavailable, "%w", err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		conn Conn
-		err  error
-	}
-	results := make(chan result)
-	var best result
-	for running := 0; running > 0 || len(targets) > 0; {
-		var next <-chan time.Time
-		if len(targets) > 0 {
-			target := targets[0]
-			running++
-			go func() {
-				c, err := dial(ctx, target)
-				results <- result{c, err}
-			}()
-			if targets = targets[1:]; overlap && len(targets) > 0 {
-				next = time.After(dialStagger)
-			}
-		}
-		select {
-		case <-next:
-		case r := <-results:
-			running--
-			switch {
-			case best.conn != nil:
-				if r.err == nil {
-					_ = r.conn.Close(0, "")
-				}
-			case r.err == nil:
-				best = r
-				cancel()
-			case best.err == nil || errors.Is(dialError("", best.err), code.Unavailable):
-				best = r
-			}
-		}
-		if ctx.Err() != nil {
-			targets = nil
-		}
-	}
-	return best.conn, best.err
+	return c, err
 }
 
 func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *tls.Config, cfg Config) (Conn, error) {
@@ -128,29 +90,16 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 	return newQUICConn(qc, pc, cfg, release), nil
 }
 
-func resolve(ctx context.Context, addr string) (host string, targets []netip.AddrPort, err error) {
+func splitAddress(addr string) (string, uint16, error) {
 	host, service, err := net.SplitHostPort(addr)
 	if err != nil {
-		return "", nil, code.New(code.BadRequest, "%w", err)
+		return "", 0, code.New(code.BadRequest, "%w", err)
 	}
 	port, err := strconv.ParseUint(service, 10, 16)
 	if err != nil || port == 0 {
-		return "", nil, code.New(code.BadRequest, "port %q is not a number from 1 to 65535", service)
+		return "", 0, code.New(code.BadRequest, "port %q is not a number from 1 to 65535", service)
 	}
-	ips := []netip.Addr{}
-	if ip, err := netip.ParseAddr(host); err == nil {
-		ips = append(ips, ip)
-	} else if ips, err = net.DefaultResolver.LookupNetIP(ctx, "ip", host); err != nil {
-		return "", nil, code.New(code.Unavailable, "%w", err)
-	}
-	for i := range ips {
-		ips[i] = ips[i].Unmap()
-	}
-	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return cmp.Compare(a.BitLen(), b.BitLen()) })
-	for _, ip := range ips {
-		targets = append(targets, netip.AddrPortFrom(ip, uint16(port)))
-	}
-	return host, targets, nil
+	return host, uint16(port), nil
 }
 
 // dialError converts a failed dial to an error that is never of class Unknown, because no request

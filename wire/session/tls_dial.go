@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/netip"
 	"time"
 
 	"margay.dev/wire/code"
@@ -33,14 +34,14 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 		// Lanes resume the link's TLS session, which saves verifying a certificate for each.
 		d.tls.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	}
-	host, targets, err := d.resolve(ctx, addr)
+	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
-		return nil, dialError(addr, err)
+		return nil, dialError(addr, code.New(code.BadRequest, "%w", err))
 	}
 	if d.tls.ServerName == "" {
 		d.tls.ServerName = host
 	}
-	c, err := dialFirst(ctx, targets, true, d.open)
+	c, err := d.openAny(ctx, addr)
 	if err == nil {
 		return c, nil
 	}
@@ -58,25 +59,26 @@ type tlsDialer struct {
 	dials chan struct{}
 }
 
-// resolve returns the addresses to dial. A custom dialer gets the name unresolved, because a proxy
-// may resolve it differently.
-func (d *tlsDialer) resolve(ctx context.Context, addr string) (host string, targets []string, err error) {
+// openAny opens a session at one of the host's addresses. A custom dialer gets the name unresolved,
+// because a proxy may resolve it differently.
+func (d *tlsDialer) openAny(ctx context.Context, addr string) (Conn, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	if d.dial != nil {
-		host, _, err = net.SplitHostPort(addr)
-		if err != nil {
-			err = code.New(code.BadRequest, "%w", err)
-		}
-		return host, []string{addr}, err
+		return d.open(ctx, addr)
+	}
+	host, port, err := splitAddress(addr)
+	if err != nil {
+		return nil, err
 	}
 	d.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		var nd net.Dialer
 		return nd.DialContext(ctx, "tcp", addr)
 	}
-	host, all, err := resolve(ctx, addr)
-	for _, a := range all {
-		targets = append(targets, a.String())
-	}
-	return host, targets, err
+	return dialHost(ctx, host, port, false, func(ctx context.Context, target netip.AddrPort) (Conn, error) {
+		return d.open(ctx, target.String())
+	})
 }
 
 func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {

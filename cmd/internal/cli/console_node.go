@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 )
 
 // nodeConsole returns the URL of the first of t's nodes that responds. If that node proves to run on
@@ -54,7 +55,7 @@ func askPlainPort(ctx context.Context, url string, roots *x509.CertPool) (plain 
 	if err != nil {
 		return "", false, err
 	}
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return "", false, err

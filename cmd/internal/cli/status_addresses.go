@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 	"margay.dev/wire/session"
 )
 
@@ -101,7 +102,7 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 			u.Host = net.JoinHostPort(u.Hostname(), "443")
 		}
 		dialing.Go(func() {
-			conn, err := (&tls.Dialer{Config: trust}).DialContext(ctx, "tcp", u.Host)
+			conn, err := netdial.Dialer{}.DialTLS(ctx, u.Host, trust)
 			if err == nil {
 				_ = conn.Close() // nothing was sent
 			} else if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 )
 
 const (
@@ -35,18 +36,14 @@ type Conn struct {
 // Dial connects to a control port until ctx ends. verify takes the place of the usual check of the
 // certificate. If it is nil, the caller must authenticate the server in another way.
 func Dial(ctx context.Context, address string, verify func(tls.ConnectionState) error) (*Conn, error) {
-	dialer := tls.Dialer{
-		NetDialer: &net.Dialer{Timeout: dialTimeout},
-		// VerifyConnection runs before the handshake completes.
-		Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: verify},
-	}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	// VerifyConnection runs before the handshake completes.
+	trust := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: verify}
+	conn, err := netdial.Dialer{Timeout: dialTimeout}.DialTLS(ctx, address, trust)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the outcome is known by then
-	secured, _ := conn.(*tls.Conn)                      // as the dialer documents
-	return &Conn{Header: http.Header{}, address: address, tls: secured, reader: bufio.NewReader(io.LimitReader(conn, maxReceived))}, nil
+	return &Conn{Header: http.Header{}, address: address, tls: conn, reader: bufio.NewReader(io.LimitReader(conn, maxReceived))}, nil
 }
 
 // State returns the result of the handshake.

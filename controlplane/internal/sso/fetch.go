@@ -14,6 +14,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"margay.dev/wire/netdial"
 )
 
 const (
@@ -52,7 +54,7 @@ type document struct {
 }
 
 func newFetcher(ca string, wall func() time.Time) *fetcher {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	if ca != "" {
 		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(ca))

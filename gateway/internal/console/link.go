@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 )
 
 type linkResponse struct {
@@ -52,7 +53,7 @@ func RequestLink(ctx context.Context, base *url.URL, roots *x509.CertPool, crede
 		return "", err
 	}
 	req.Header.Set("Authorization", "Bearer "+credential)
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return "", code.New(code.Unavailable, "request a sign-in link: %w", err)

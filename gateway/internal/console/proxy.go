@@ -20,6 +20,7 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 )
 
 const (
@@ -60,7 +61,7 @@ func NewProxy(instances []string, ca []byte, log *slog.Logger) (http.Handler, er
 		Rewrite: p.rewrite, ModifyResponse: hideGateways, ErrorHandler: p.fail, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		Transport: &http.Transport{
 			TLSClientConfig: trust, ForceAttemptHTTP2: true, MaxConnsPerHost: 64, IdleConnTimeout: time.Minute,
-			DialContext: (&net.Dialer{Timeout: control.DefaultTimeout}).DialContext, TLSHandshakeTimeout: control.DefaultTimeout,
+			DialContext: netdial.Dialer{Timeout: control.DefaultTimeout}.DialContext, TLSHandshakeTimeout: control.DefaultTimeout,
 			HTTP2: &http.HTTP2Config{SendPingTimeout: control.DefaultTimeout, PingTimeout: control.DefaultTimeout},
 		},
 	}

@@ -20,6 +20,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/httpserver"
+	"margay.dev/wire/netdial"
 )
 
 // Connections returns the number of HTTP connections that a server with this gateway should admit.
@@ -158,7 +159,7 @@ func (s *Server) scrapeStatus(ctx context.Context, base, credential string) int 
 		return 0
 	}
 	req.Header.Set("Authorization", "Bearer "+credential)
-	transport := &http.Transport{TLSClientConfig: s.Gateway.pool.trust.Clone(), DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: s.Gateway.pool.trust.Clone(), DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return 0

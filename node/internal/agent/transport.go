@@ -21,6 +21,7 @@ import (
 
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/netdial"
 )
 
 var (
@@ -72,7 +73,7 @@ func parseURLs(urls []string) (instances []*instance, err error) {
 func newHTTPClient(cfg *Config) *http.Client {
 	dial := cfg.Dial
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: callTimeout}).DialContext
+		dial = netdial.Dialer{Timeout: callTimeout}.DialContext
 	}
 	return &http.Client{
 		Transport: &http.Transport{

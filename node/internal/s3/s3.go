@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -26,6 +25,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"margay.dev/storage/tier"
+	"margay.dev/wire/netdial"
 )
 
 // Config locates a store. Endpoint, Region, Bucket and Credentials are required.
@@ -98,7 +98,7 @@ func newTransport(caFile string) (*http.Transport, error) {
 		}
 	}
 	return &http.Transport{
-		DialContext:     (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
+		DialContext:     netdial.Dialer{Timeout: 10 * time.Second}.DialContext,
 		TLSClientConfig: config, TLSHandshakeTimeout: 10 * time.Second,
 		ResponseHeaderTimeout: time.Minute, IdleConnTimeout: time.Minute,
 		MaxIdleConnsPerHost: 16,   // above a broker's concurrent fetches and uploads

@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/netdial"
 )
 
 func (a *app) probeCommand() *cobra.Command {
@@ -47,7 +48,7 @@ func (a *app) probe(ctx context.Context, url string) error {
 			return exit.Misuse("--ca: %s contains no PEM certificate", a.Global.Ca)
 		}
 	}
-	res, err := (&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}).RoundTrip(req)
+	res, err := (&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}).RoundTrip(req)
 	if err != nil {
 		return exit.NoAnswer(err, url)
 	}
