@@ -30,10 +30,11 @@ func (n *node) recordedFormat() control.Format { return control.Format(n.dir.For
 // formatStatus describes the version as this process sees it. Only a cluster's control plane knows the
 // other processes that hold it back.
 func (n *node) formatStatus() control.StatusFormat {
-	s := control.StatusFormat{Version: n.broker.Format(), Newest: control.NewestFormat()}
-	if s.Version == 0 { // the control plane is of an earlier release
-		s.Version = n.recordedFormat()
+	version := n.broker.Format()
+	if version == 0 { // the control plane is of an earlier release
+		version = n.recordedFormat()
 	}
+	s := control.NewStatusFormat(version, 0)
 	if r := n.formats(); r.Held {
 		s.HeldBy = []control.FormatHolder{{Name: n.id.Node, Reason: fmt.Sprintf("has max_format set to %d", r.Max)}}
 	}

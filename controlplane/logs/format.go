@@ -39,5 +39,5 @@ func (s *Service) raiseFormat(ctx context.Context) error {
 	if s.NeedFormat == nil {
 		return code.New(code.Unsupported, "set %s: this control plane cannot raise the format version", control.KafkaAwaitOpen)
 	}
-	return s.NeedFormat(ctx, control.FormatRecovery, "the topic config "+control.KafkaAwaitOpen)
+	return s.NeedFormat(ctx, control.FormatAwaitOpen, "the topic config "+control.KafkaAwaitOpen)
 }

@@ -32,8 +32,8 @@ const (
 	// FormatTiering permits tiered logs, and their entries for uploaded segments and the local start.
 	// Releases from e2901bff serve it.
 	FormatTiering Format = 6
-	// FormatRecovery permits the topic config [KafkaAwaitOpen].
-	FormatRecovery Format = 7
+	// FormatAwaitOpen permits the topic config [KafkaAwaitOpen].
+	FormatAwaitOpen Format = 7
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
@@ -41,7 +41,7 @@ const (
 const FormatAutomatic = FormatTiering
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatRecovery }
+func NewestFormat() Format { return FormatAwaitOpen }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.
@@ -76,10 +76,17 @@ func (r FormatRange) Check(have Format) error {
 
 // StatusFormat reports the format version of a node or cluster.
 type StatusFormat struct {
-	Version Format         `json:"version" doc:"The version that is written"`
-	Next    Format         `json:"next,omitempty" doc:"The version that it is rising to. Releases without that one are already refused"`
-	Newest  Format         `json:"newest" doc:"The highest version that the responding release supports. Versions above 6 are used only on demand"`
-	HeldBy  []FormatHolder `json:"held_by,omitempty" doc:"The processes that delay a rise that is due, or have max_format set"`
+	Version   Format         `json:"version" doc:"The version that is written"`
+	Next      Format         `json:"next,omitempty" doc:"The version that it is rising to. Releases without that one are already refused"`
+	Newest    Format         `json:"newest" doc:"The highest version that is due: 6, or a higher one that a feature or an operator has asked for"`
+	Supported Format         `json:"supported,omitempty" doc:"The highest version that the responding release supports"`
+	HeldBy    []FormatHolder `json:"held_by,omitempty" doc:"The processes that delay a rise that is due, or have max_format set"`
+}
+
+// NewStatusFormat returns this release's status at a version, without holders. next may be zero.
+func NewStatusFormat(version, next Format) StatusFormat {
+	// Scripts wait for Version to reach Newest, so Newest must not count versions that need a demand.
+	return StatusFormat{Version: version, Next: next, Newest: max(FormatAutomatic, version, next), Supported: NewestFormat()}
 }
 
 // FormatHolder is a process that keeps the format version from rising.

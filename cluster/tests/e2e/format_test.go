@@ -99,10 +99,14 @@ func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	if _, err := api.RaiseFormat(within(t), control.FormatRecovery); !errors.Is(err, code.PermissionDenied) {
+	if _, err := api.RaiseFormat(within(t), control.FormatAwaitOpen); !errors.Is(err, code.PermissionDenied) {
 		t.Errorf("a key that is not an operator's got %v", err)
 	}
 	expect(0, "status", "version 6; nothing has needed 7")
+	// Scripts take the equality of the first two for the end of an upgrade.
+	if out := p.Must(nil, "status", "--output", "json"); !strings.Contains(out, `"version":6,"newest":6,"supported":7`) {
+		t.Errorf("the status is %s", out)
+	}
 	expectDirFormat(t, p.Data(), control.FormatTiering)
 
 	expect(0, "format raise 7 --yes", "the format version is 7")
@@ -111,11 +115,11 @@ func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
 	backup, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	operator.Run(t, p.Context(), 0, "backup", backup)
 	operator.Run(t, p.Context(), 0, "restore", backup, "--data", restored)
-	expectDirFormat(t, restored, control.FormatRecovery)
+	expectDirFormat(t, restored, control.FormatAwaitOpen)
 	if log := p.Stop().Stderr; strings.Count(log, "the way back") != 1 {
 		t.Errorf("want one line about the way back:\n%s", log)
 	}
-	expectDirFormat(t, p.Data(), control.FormatRecovery)
+	expectDirFormat(t, p.Data(), control.FormatAwaitOpen)
 }
 
 // Releases before 6567854b cannot serve a restored cluster, whichever release took the backup. Its

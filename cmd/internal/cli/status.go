@@ -164,15 +164,16 @@ func (a *app) printStatus(s control.Status) error {
 
 // formatRows shows the format version, and each process that holds it back.
 func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
+	supported := max(f.Supported, f.Newest) // an earlier release reports only Newest
 	switch {
 	case f.Version == 0: // the server is of an earlier release
 		return nil
-	case f.Version >= f.Newest:
+	case f.Version >= supported:
 		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
 	case f.Version >= control.FormatAutomatic && f.Next == 0 && len(f.HeldBy) == 0:
-		return [][]string{{"format", fmt.Sprintf("version %d; nothing has needed %d", f.Version, f.Newest)}}
+		return [][]string{{"format", fmt.Sprintf("version %d; nothing has needed %d", f.Version, supported)}}
 	}
-	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Newest)})
+	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, supported)})
 	if f.Next != 0 {
 		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: earlier releases are already refused", f.Next)})
 	}

@@ -31,9 +31,9 @@ func (c *Coordinator) NeedFormat(ctx context.Context, needed control.Format, act
 
 // RaiseFormat is [Coordinator.NeedFormat] for an operator's command. It refuses a version below the cluster's.
 func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error) {
-	status := control.StatusFormat{Version: version, Newest: control.NewestFormat()}
-	if version < control.FormatBase || version > status.Newest {
-		return control.StatusFormat{}, code.New(code.BadRequest, "raise the format version to %d: this release supports 1 to %d", version, status.Newest)
+	status := control.NewStatusFormat(version, 0)
+	if version < control.FormatBase || version > status.Supported {
+		return control.StatusFormat{}, code.New(code.BadRequest, "raise the format version to %d: this release supports 1 to %d", version, status.Supported)
 	}
 	err := c.store.View(ctx, func(st *store.State) error {
 		if have := st.RequiredFormat(); have > version {

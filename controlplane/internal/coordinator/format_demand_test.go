@@ -26,7 +26,7 @@ func withUpgradedCluster(t *testing.T, f func(*rig)) {
 // need demands version 7 while the cluster runs.
 func (r *rig) need() error {
 	result := make(chan error, 1)
-	go func() { result <- r.NeedFormat(r.ctx, control.FormatRecovery, "a feature") }()
+	go func() { result <- r.NeedFormat(r.ctx, control.FormatAwaitOpen, "a feature") }()
 	time.Sleep(time.Millisecond) // so that no step coincides with the demand's deadline
 	for len(result) == 0 {
 		r.run(1)
@@ -52,7 +52,7 @@ func TestFormatAbove6RisesOnlyOnDemand(t *testing.T) {
 
 		r.must(r.need())
 		r.must(r.need())
-		r.expectFormat(control.FormatRecovery)
+		r.expectFormat(control.FormatAwaitOpen)
 		r.refused(r.restartAt6("b1"), code.PermissionDenied, "format version 7")
 		const line = `the way back to releases without it is closed" format=7 cause="a feature needs it"`
 		if strings.Count(logged.String(), line) != 1 {
@@ -101,7 +101,7 @@ func TestDemandedFormatWaitsForEveryDirectoryAndOutlivesItsInstance(t *testing.T
 		r.use(r.store)
 		r.nodes["b2"].readOnly = false
 		r.run(3)
-		r.expectFormat(control.FormatRecovery)
+		r.expectFormat(control.FormatAwaitOpen)
 	})
 }
 
@@ -119,17 +119,17 @@ func TestFormatCanBeDemandedBeforeTheFirstLog(t *testing.T) {
 		r.nodes["b2"].down = false
 		r.run(1)
 		r.must(r.need())
-		r.expectFormat(control.FormatRecovery)
+		r.expectFormat(control.FormatAwaitOpen)
 	})
 }
 
 func TestCatalogRisesToTheFormatOfADirectory(t *testing.T) {
 	withUpgradedCluster(t, func(r *rig) {
 		ahead := r.fleet()["b1"]
-		ahead.RecordedFormat = control.FormatRecovery
+		ahead.RecordedFormat = control.FormatAwaitOpen
 		r.receive(ahead)
 		r.must(r.advanceFormat(r.ctx))
 		r.run(3)
-		r.expectFormat(control.FormatRecovery)
+		r.expectFormat(control.FormatAwaitOpen)
 	})
 }

@@ -232,14 +232,15 @@ func holdersText(holders []control.FormatHolder) string {
 
 // status describes the version. For a new cluster, that is the one that its first log would get.
 func (v formatView) status() control.StatusFormat {
-	s := control.StatusFormat{Version: v.st.Format, Newest: control.NewestFormat()}
+	version := v.st.Format
 	if v.isNew() {
-		s.Version = v.common()
+		version = v.common()
 	}
+	s := control.NewStatusFormat(version, v.st.NextFormat)
 	switch {
-	case s.Version >= s.Newest:
+	case s.Version >= s.Supported:
 	case v.st.NextFormat != 0:
-		s.Next, s.HeldBy = v.st.NextFormat, v.unrecorded()
+		s.HeldBy = v.unrecorded()
 	default:
 		// A process that is old or down delays nothing unless a rise is due.
 		goal := v.goal()
