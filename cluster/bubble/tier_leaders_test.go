@@ -97,12 +97,19 @@ func TestOnlyCopyLeavesABrokerWithoutTheStore(t *testing.T) {
 	})
 }
 
+// A hash orders equal candidates, so the broker that comes last would lose anyway.
 func TestBrokerWithoutTheStoreIsNeverChosen(t *testing.T) {
+	for member := range 3 {
+		wantNeverChosen(t, member)
+	}
+}
+
+func wantNeverChosen(t *testing.T, member int) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startMounts(t, b, 3)
-		without := x.shard().Leader
+		without := x.shard().Replicas[member]
 		x.restartWithoutStore(without)
-		for i, end := range []func(*Node){(*Node).Kill, (*Node).Kill, (*Node).Stop, (*Node).Stop} {
+		for i, end := range []func(*Node){(*Node).Kill, (*Node).Kill, (*Node).Stop} {
 			before, leader := x.shard(), x.leader()
 			end(leader)
 			x.awaitLeaderOtherThan(before.Leader)
