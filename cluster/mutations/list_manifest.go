@@ -46,7 +46,7 @@ func manifestRules() []mutation {
 		},
 		{
 			name: "manifest-parts-go-without-their-object", why: "T6: the store would have no copy of their records.",
-			file: write + "/parts.go", old: "s.sweepSoon()", new: "names = append(names, r.names...)",
+			file: write + "/parts.go", old: "s.SweepSoon()", new: "names = append(names, r.names...)",
 			caught: by(host, "TestPartsStayWhileTheirSegmentsObjectIsMissing"),
 		},
 		{
