@@ -38,6 +38,10 @@ type Describer struct {
 	cancel  context.CancelFunc
 	changed chan struct{}
 
+	// The task owns these.
+	earlier   []span
+	inherited bool // earlier is set
+
 	wanted  atomic.Pointer[described]
 	failure atomic.Pointer[error]
 }
@@ -117,7 +121,16 @@ func (d *Describer) write(ctx context.Context) error {
 		return err
 	}
 	wanted := d.wanted.Load()
-	data, err := json.Marshal(describe(wanted.log, wanted.view, owner, s.cfg.Now()))
+	if !d.inherited { // or a recovery after a forced promotion would bring back trimmed records
+		old, err := readDescription(ctx, s.cfg.Store, control.ShardRef{Log: wanted.log.ID, Shard: d.Shard})
+		if err != nil {
+			return err
+		}
+		d.earlier, d.inherited = old.endedBefore(wanted.view.Lineage()), true
+	}
+	data, err := json.Marshal(description{
+		Format: descriptionFormat, Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view), Earlier: d.earlier,
+	})
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -19,17 +20,25 @@ const (
 	descriptionFormat   = 1
 	maxDescriptionBytes = 1 << 20
 	describedOpenings   = 256 // the latest ones; they must reach back to the newest object
+	maxEarlier          = 8
 )
 
 // description holds what a shard's objects lack. See docs/formats/object.md.
 type description struct {
-	Format   int         `json:"format"`
-	Owner    tier.Owner  `json:"owner"`
-	Written  time.Time   `json:"written"`
-	Log      control.Log `json:"log"`
-	Start    position    `json:"start"`
-	End      position    `json:"end"`
-	Openings []opening   `json:"openings"`
+	Format  int         `json:"format"`
+	Owner   tier.Owner  `json:"owner"`
+	Written time.Time   `json:"written"`
+	Log     control.Log `json:"log"`
+	span
+	// Earlier keeps the starts of the histories that a forced promotion or a restore has ended, oldest first.
+	Earlier []span `json:"earlier,omitempty"`
+}
+
+// span is the stored form of an [extent].
+type span struct {
+	Start    position  `json:"start"`
+	End      position  `json:"end"`
+	Openings []opening `json:"openings"`
 }
 
 type position struct {
@@ -42,21 +51,35 @@ type opening struct {
 	position
 }
 
-func describe(l *control.Log, v *shard.View, owner tier.Owner, now time.Time) description {
+func spanOf(v *shard.View) span {
 	lineage := v.Lineage()
-	d := description{Format: descriptionFormat, Owner: owner, Written: now.UTC(), Log: *l, Start: position(v.Start), End: position(lineage.End)}
+	d := span{Start: position(v.Start), End: position(lineage.End)}
 	for _, g := range lineage.Openings[max(len(lineage.Openings)-describedOpenings, 0):] {
 		d.Openings = append(d.Openings, opening{g.Generation, position{g.Sequence, g.Offset}})
 	}
 	return d
 }
 
-func (d *description) extent() extent {
+func (d span) extent() extent {
 	e := extent{start: shard.LogStart(d.Start), Lineage: shard.Lineage{End: shard.LogStart(d.End)}}
 	for _, g := range d.Openings {
 		e.Openings = append(e.Openings, batch.GenerationStart{Generation: g.Generation, Sequence: g.Sequence, Offset: g.Offset})
 	}
 	return e
+}
+
+// spans returns all histories that d knows of, oldest first. d may be nil.
+func (d *description) spans() []span {
+	if d == nil {
+		return nil
+	}
+	return append(slices.Clone(d.Earlier), d.span)
+}
+
+// endedBefore returns the latest of d's histories that a log does not continue. d may be nil.
+func (d *description) endedBefore(log shard.Lineage) []span {
+	ended := slices.DeleteFunc(d.spans(), func(s span) bool { return extent{Lineage: log}.continues(s.extent()) })
+	return ended[max(len(ended)-maxEarlier, 0):]
 }
 
 // supersedes reports whether d has later settings than other, which may be nil.
@@ -91,6 +114,6 @@ func readDescription(ctx context.Context, store tier.Store, ref control.ShardRef
 }
 
 func (d *description) valid(id batch.LogID) bool {
-	ordered := d.Start.Sequence <= d.End.Sequence && d.Start.Offset <= d.End.Offset
+	ordered := !slices.ContainsFunc(d.spans(), func(s span) bool { return s.Start.Sequence > s.End.Sequence || s.Start.Offset > s.End.Offset })
 	return ordered && d.Log.ID == id && !d.Log.System() && len(d.Log.ValidateFor(control.MaxReplicas)) == 0
 }

@@ -197,12 +197,17 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 	if err != nil {
 		return err
 	}
-	var described extent
-	if d != nil {
-		described = d.extent()
+	var generation uint64
+	knowsStart := false
+	for _, s := range d.spans() {
+		described := s.extent()
 		h.start = h.startAfter(described)
+		generation = max(generation, described.Generation())
+		// A description is not written again for new records, but it is for a new generation.
+		reachesEnd := described.continues(h.extent) || described.Generation() == h.Generation()
+		knowsStart = knowsStart || reachesEnd
 	}
-	p.seed = p.newSeed(found, described.Generation())
+	p.seed = p.newSeed(found, generation)
 	if own := found.current; own != nil {
 		h.start = h.startAfter(own.extent)
 		p.plan.Replaced = own.ownRecords(h)
@@ -215,7 +220,6 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 		return err
 	}
 	// Retention usually deletes objects after the last upload. Only this history's description rules that out.
-	knowsStart := described.Generation() != 0 && (described.continues(h.extent) || h.continues(described))
 	if !knowsStart && len(rows) > 0 {
 		h.start = later(h.start, startOf(rows[0]))
 	}

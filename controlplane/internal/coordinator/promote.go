@@ -158,6 +158,9 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 	default:
 		p.Loses = fmt.Sprintf("any acknowledged record that reached %s but not %s", strings.Join(others, " or "), node)
 	}
+	if l.Tiered {
+		p.Loses += "; `margay tier recover` brings back those that were uploaded"
+	}
 	return p
 }
 
