@@ -19,6 +19,7 @@ func (h *Host) ReviewTier() {
 	h.shards.tierSurvey.Repeat()
 	for _, s := range h.Shards() {
 		if s.View().Tiered() {
+			s.describer.Repeat() // first, because the next call wakes the shard
 			s.uploads.SweepSoon()
 		}
 	}

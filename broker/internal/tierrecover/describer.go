@@ -43,6 +43,7 @@ type Describer struct {
 	inherited bool // earlier is set
 
 	wanted  atomic.Pointer[described]
+	repeat  atomic.Bool
 	failure atomic.Pointer[error]
 }
 
@@ -65,9 +66,10 @@ func (d *Describer) Step(v *shard.View) {
 		return
 	}
 	now := described{d.Settings.Load(), v}
-	if now.sameAs(d.wanted.Load()) || d.Tasks.Closing() {
+	if now.sameAs(d.wanted.Load()) && !d.repeat.Load() || d.Tasks.Closing() {
 		return
 	}
+	d.repeat.Store(false)
 	d.wanted.Store(new(now))
 	if d.cancel != nil {
 		wait.Signal(d.changed)
@@ -78,6 +80,9 @@ func (d *Describer) Step(v *shard.View) {
 	// As a task of the shard, it has ended before this broker deletes the objects of a deleted log.
 	d.Tasks.Start(func() { d.run(ctx) })
 }
+
+// Repeat makes the next step write the description again. Any goroutine may call it.
+func (d *Describer) Repeat() { d.repeat.Store(true) }
 
 // Stop ends the writes. The loop calls it before it waits for the shard's tasks.
 func (d *Describer) Stop() {
@@ -99,7 +104,8 @@ func (d *Describer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := d.write(ctx); err != nil {
 			d.failure.Store(new(fmt.Errorf("describe the shard in the store: %w", err)))
-			wait.Sleep(ctx, pause)
+			wait.Sleep(ctx, describePause)
+			wait.SleepOrWake(ctx, pause-describePause, d.changed)
 			pause = min(2*pause, maxDescribePause)
 			continue
 		}
