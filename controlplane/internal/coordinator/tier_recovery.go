@@ -196,7 +196,7 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 		return err
 	}
 	if r.log.AwaitsOpenTransactions() {
-		if err := c.NeedFormat(ctx, control.FormatRecovery, "the topic config "+control.KafkaAwaitOpen); err != nil {
+		if err := c.NeedFormat(ctx, control.FormatAwaitOpen, "the topic config "+control.KafkaAwaitOpen); err != nil {
 			return err
 		}
 	}
