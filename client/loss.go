@@ -53,7 +53,7 @@ func (c *Client) LostObjects(ctx context.Context, stream string) ([]LostObject, 
 	return slices.Concat(lost...), nil
 }
 
-// AcceptLoss permanently removes objects that [Client.LostObjects] has returned from a stream. Subscriptions
+// AcceptLoss removes objects that [Client.LostObjects] has returned from a stream. Subscriptions
 // then get a [GapAcceptedLoss] gap for their records, and groups count them as lost. It requires the manage
 // grant. The brokers check each object again, and refuse one that is not lost with [ErrConflict].
 //

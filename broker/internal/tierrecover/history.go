@@ -56,19 +56,28 @@ type survey struct {
 	current   *history   // nil unless the shard is open
 	histories []*history // including current; none is the beginning of another in the store
 	damaged   []*object  // unreadable, and in no known history
+
+	parts map[tier.Part]int64 // with their sizes
 }
 
-func listObjects(ctx context.Context, store tier.Store, ref control.ShardRef) (objects []*object, _ error) {
+func (s *survey) listObjects(ctx context.Context, store tier.Store, ref control.ShardRef) error {
+	s.parts = map[tier.Part]int64{}
 	listed, err := list(ctx, store, tier.ShardPrefix(ref.Log, ref.Shard))
 	for _, o := range listed {
 		if name, ok := tier.ParseName(o.Name); ok {
-			objects = append(objects, &object{store: store, name: name, size: o.Size})
+			s.objects = append(s.objects, &object{store: store, name: name, size: o.Size})
+		} else if part, ok := tier.ParsePart(o.Name); ok {
+			s.parts[part] = o.Size
 		}
 	}
+	sortObjects(s.objects)
+	return err
+}
+
+func sortObjects(objects []*object) {
 	slices.SortStableFunc(objects, func(a, b *object) int {
 		return cmp.Or(cmp.Compare(b.name.To, a.name.To), cmp.Compare(b.name.Generation, a.name.Generation))
 	})
-	return objects, err
 }
 
 // findHistories assigns each object to a history. The first one that fits none is the end of another.
@@ -118,6 +127,7 @@ func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []
 			return nil, err
 		}
 		if ok {
+			o.admitted = true
 			rows = append(rows, row)
 			to = row.FromSequence // other leaders may have uploaded the segment too
 		}

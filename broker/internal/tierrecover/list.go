@@ -41,6 +41,9 @@ func listLogs(ctx context.Context, store tier.Store, only batch.LogID) ([]broker
 	for _, o := range listed {
 		id, shard, isDescription := tier.ParseDescriptionName(o.Name)
 		name, isObject := tier.ParseName(o.Name)
+		if part, ok := tier.ParsePart(o.Name); ok {
+			name, isObject = part.Name, true
+		}
 		if isObject {
 			id, shard = name.Log, name.Shard
 		}

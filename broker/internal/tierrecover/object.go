@@ -29,6 +29,9 @@ type object struct {
 	name  tier.Name
 	size  int64
 
+	joined   []byte // its bytes, if it was joined from parts and is not in the store
+	admitted bool   // [survey.rows] has returned its row
+
 	// [object.readTail] sets these.
 	row  batch.TierRow
 	last uint64 // generation of its last batch
@@ -55,6 +58,9 @@ func (o *object) damaged(why string) error {
 }
 
 func (o *object) get(ctx context.Context, at, length int64) ([]byte, error) {
+	if o.joined != nil {
+		return o.joined[at:][:length], nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return tier.GetExact(ctx, o.store, o.name.String(), at, length)

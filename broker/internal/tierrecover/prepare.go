@@ -74,7 +74,7 @@ func (p *preparation) newCore() *shard.Core { return p.service.cfg.NewCore(&p.or
 func (p *preparation) run(ctx context.Context) (err error) {
 	// The objects first: one that the leader uploads after the view was taken would look like another history.
 	var found survey
-	if found.objects, err = listObjects(ctx, p.service.cfg.Store, p.ref); err != nil {
+	if err := found.listObjects(ctx, p.service.cfg.Store, p.ref); err != nil {
 		return err
 	}
 	own, err := p.awaitCopy(ctx)
@@ -100,7 +100,13 @@ func (p *preparation) run(ctx context.Context) (err error) {
 	if err := found.findHistories(ctx, p.newCore); err != nil {
 		return err
 	}
-	return p.decide(ctx, &found)
+	if err := p.joinParts(ctx, &found); err != nil {
+		return err
+	}
+	if err := p.decide(ctx, &found); err != nil {
+		return err
+	}
+	return p.storeJoined(ctx, &found)
 }
 
 func (p *preparation) lose(what ...string) { p.plan.Losses = append(p.plan.Losses, what...) }

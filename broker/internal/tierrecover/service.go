@@ -12,7 +12,7 @@
 //
 // Invariants:
 //
-//   - Nothing changes before step 3, and no step deletes an object or a file.
+//   - Nothing changes before step 3, except that joined parts are stored. No step deletes an object or a file.
 //   - A broker that stops after step 3 has only had a forced promotion. Another attempt recovers the shard.
 package tierrecover
 

@@ -69,8 +69,7 @@ func (s *source) describe(ctx context.Context) (*object, error) {
 	defer s.job.End()
 	hash, quick := md5.New(), xxhash.New()
 	hash.Write(s.header())
-	x := indexer{summary: segment.Summary{Base: s.name.From, Size: segment.HeaderSize}}
-	x.cursor = segment.Cursor{Sequence: s.name.From, Fresh: true}
+	x := newIndexer(s.name.From)
 	for x.cursor.Sequence < s.name.To {
 		run, _, err := s.read(ctx, x.cursor.Sequence)
 		if err != nil {
@@ -100,6 +99,10 @@ type indexer struct {
 	times   timeindex.Builder
 
 	scheduled bool // see [batch.TierRow.Scheduled]
+}
+
+func newIndexer(base uint64) *indexer {
+	return &indexer{cursor: segment.Cursor{Sequence: base, Fresh: true}, summary: segment.Summary{Base: base, Size: segment.HeaderSize}}
 }
 
 func (x *indexer) add(b batch.Batch) error {

@@ -4,10 +4,12 @@ package kafka
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"margay.dev/cluster/local"
@@ -38,15 +40,31 @@ func TestConsumersPassAnAcceptedLoss(t *testing.T) {
 	poll(t, stuck, from)
 
 	must(t, c.AcceptLoss(within(t), "t", lost))
+	notices := 0
+	pollPastGap := func(consumer *kgo.Client, n int) (records []*kgo.Record) {
+		for ctx := within(t); len(records) < n; {
+			fetches := consumer.PollFetches(ctx)
+			if errors.Is(fetches.Err(), kerr.UnknownServerError) { // as at the gap of a repair
+				notices++
+			} else {
+				must(t, fetches.Err())
+			}
+			records = append(records, fetches.Records()...)
+		}
+		return records
+	}
 	for name, consumer := range map[string]*kgo.Client{"that waited": stuck, "within the gap": consumerAt(from + 1)} {
-		for i, r := range poll(t, consumer, archivedRecords-to) {
+		for i, r := range pollPastGap(consumer, archivedRecords-to) {
 			if r.Offset != int64(to+i) || !bytes.Equal(r.Value, archivedValue(to+i)) {
 				t.Fatalf("a consumer %s got offset %d, want %d", name, r.Offset, to+i)
 			}
 		}
 	}
-	if all := poll(t, consumerAt(0), archivedRecords-(to-from)); all[from].Offset != int64(to) {
+	if all := pollPastGap(consumerAt(0), archivedRecords-(to-from)); all[from].Offset != int64(to) {
 		t.Errorf("offset %d follows the gap, want %d", all[from].Offset, to)
+	}
+	if notices == 0 {
+		t.Error("no consumer was told of the loss")
 	}
 	if got := s.searchLeader(archivedEpoch + 2990); got < 0 || archivedMillis(int(got)) < archivedEpoch+2990 {
 		t.Errorf("a search by timestamp has found offset %d", got)

@@ -30,8 +30,8 @@ func (a *app) acceptLossCommand() *cobra.Command {
 Damage is found once a reader has met it. Without --yes, nothing changes.
 
 With --yes, the brokers check each object again, and remove it from the stream. Readers get a gap for its
-records, and groups count them as lost. This cannot be undone, even if the object comes back. The command
-fails if the store is not usable.
+records, and groups count them as lost. If an object comes back later, "margay tier recover" adds it again.
+The command fails if the store is not usable.
 
 Raw output is each object's name. JSON output is one object for each.`,
 		Example:           exampleLines("tier accept-loss", "events", "events --yes"),
@@ -109,7 +109,7 @@ func (a *app) printLoss(stream string, lost []client.LostObject, accepted bool) 
 	case accepted:
 		return a.Line("accepted the loss of %s; readers get a gap", command.Count(records, "record"))
 	}
-	return a.Line("nothing was changed: put the objects back, or add --yes to accept the loss of %s permanently", command.Count(records, "record"))
+	return a.Line("nothing was changed: put the objects back, or add --yes to accept the loss of %s", command.Count(records, "record"))
 }
 
 func (a *app) printLostObject(o lostObjectView) error {

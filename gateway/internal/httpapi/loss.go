@@ -35,7 +35,7 @@ func (g *Gateway) registerLoss() {
 	register(g, operation{
 		id: lossOperation, route: "POST /streams/{name}/accept-loss", tag: "records", needs: token.Manage,
 		summary:     "List the objects that a tiered stream's store has lost, or accept their loss",
-		description: "Readers then get a gap for their records. This cannot be undone. It fails if the store is not usable.",
+		description: "Readers then get a gap for their records, and groups count them as lost. It fails if the store is not usable.",
 		returns:     bodies{jsonType: lossResult{}},
 	}, acceptLoss)
 }
