@@ -124,12 +124,6 @@ func (p *Parts) failure() error {
 	return p.err
 }
 
-func (p *Parts) strays() []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.plan.strays
-}
-
 // partsTask is one run of the steps of [Parts].
 type partsTask struct {
 	shard        *Shard

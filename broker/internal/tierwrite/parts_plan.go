@@ -42,7 +42,6 @@ type partsPlan struct {
 	last     tier.Part // end of the open segment's longest chain; zero if it has none
 	remove   []string
 	replaced []replacedParts
-	strays   []string // parts with batches that the log has lost
 	// Another plan would differ once the manifest reaches againAtRow, or the start passes againAtStart.
 	againAtRow, againAtStart uint64
 }
@@ -64,7 +63,7 @@ func planParts(f *partFacts, objects []tier.Object) partsPlan {
 			continue
 		}
 		// A part of another history may be the only copy of its records, wherever this log starts.
-		sameHistory := f.view.Lineage().Holds(p.Name.Generation, shard.LogStart{Sequence: p.Name.To, Offset: p.ToOffset})
+		sameHistory := holdsPart(f.view.Lineage(), p)
 		row, hasRow := f.view.Manifest.Row(p.Name.From)
 		replaced := sameHistory && hasRow && p.Name.To <= row.ToSequence
 		unneeded := isUnfinished || sameHistory && p.Name.To <= f.passed()
@@ -77,10 +76,8 @@ func planParts(f *partFacts, objects []tier.Object) partsPlan {
 		case replaced:
 			plan.addReplaced(row, o.Name)
 			deletions++
-		case !sameHistory:
-			plan.strays = append(plan.strays, o.Name)
+		case !sameHistory: // see [isStrayPart]
 		case p.Name.From < max(f.view.Manifest.End().Sequence, f.oldest.BaseSequence): // it is in a hole
-			plan.strays = append(plan.strays, o.Name)
 			plan.againAtStart = min(plan.againAtStart, p.Name.To)
 		default:
 			plan.await(p)
@@ -118,6 +115,17 @@ func (p *partsPlan) next(f *partFacts) (part tier.Part, ok bool) {
 		part.Name.From, part.Previous = p.last.Name.To, p.last.Name.Hash
 	}
 	return part, part.ToOffset > max(f.open.BaseOffset, p.last.ToOffset)
+}
+
+func holdsPart(l shard.Lineage, p tier.Part) bool {
+	return l.Holds(p.Name.Generation, shard.LogStart{Sequence: p.Name.To, Offset: p.ToOffset})
+}
+
+// isStrayPart reports whether a name is that of a part of an earlier history. A part of the leader's own
+// generation may be newer than the facts.
+func isStrayPart(f *sweepFacts, listed string) bool {
+	p, ok := tier.ParsePart(listed)
+	return ok && p.Name.Generation < f.generation && !holdsPart(f.lineage, p)
 }
 
 func parseListedPart(listed string) (p tier.Part, isUnfinished, ok bool) {

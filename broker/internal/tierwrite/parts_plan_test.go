@@ -45,9 +45,13 @@ func TestOnlyPartsThatTheLogNoLongerNeedsAreDeleted(t *testing.T) {
 		f := factsForParts(t)
 		f.view.Start.Sequence = c.start
 		part := tier.Part{Name: tier.Name{Log: batch.LogID{1}, From: c.from, To: c.to, Generation: c.generation, Hash: 7}}
-		plan := planParts(f, []tier.Object{{Name: part.String()}})
+		listed := listing{}
+		listed.add([]tier.Object{{Name: part.String()}})
+		objects := listed[part.Name.Log][0]
+		plan := planParts(f, objects)
+		_, strays := planPrune(sweepFacts{log: part.Name.Log, generation: 3, lineage: f.view.Lineage()}, f.view, objects)
 		for result, got := range map[string]bool{
-			"removed": plan.remove != nil, "replaced": plan.replaced != nil, "continued": plan.last == part, "stray": plan.strays != nil,
+			"removed": plan.remove != nil, "replaced": plan.replaced != nil, "continued": plan.last == part, "stray": len(strays) > 0,
 		} {
 			if got != (result == c.want) {
 				t.Errorf("a part %s must be %s, but the plan is %+v", name, c.want, plan)

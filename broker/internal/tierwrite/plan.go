@@ -32,10 +32,9 @@ type sweepFacts struct {
 
 // sweepPlan is the result of [planSweep]. The lists hold names in the store.
 type sweepPlan struct {
-	remove       []string
-	heal         []batch.TierRow // rows with a file whose objects are absent, or have another size
-	missing      []string        // such objects of rows without a file
-	missingUntil uint64          // the offset after the last of them
+	remove  []string
+	heal    []batch.TierRow // rows with a file whose objects are absent, or have another size
+	missing []string        // such objects of rows without a file
 	// strays are objects that are not known to be a segment of the log. They may hold the only copy of
 	// records that a forced promotion has lost.
 	strays []string
@@ -69,6 +68,8 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 		name, kind := parseListed(o.Name)
 		inHistory := hasRow[name] || name.Generation == f.generation || f.lineage.Covers(name.Generation, name.To)
 		switch {
+		case isStrayPart(&f, o.Name):
+			plan.strays = append(plan.strays, o.Name)
 		case kind == foreign || name.Log != f.log || name.Shard != f.shard: // not ours to judge
 		case name.Generation > f.generation:
 			// This leader is deposed. After a forced promotion, the sequences may be used again.
@@ -102,7 +103,6 @@ func planSweep(f sweepFacts, objects []tier.Object) sweepPlan {
 			plan.heal = append(plan.heal, r)
 		default:
 			plan.missing = append(plan.missing, name.String())
-			plan.missingUntil = r.ToOffset
 		}
 	}
 	return plan

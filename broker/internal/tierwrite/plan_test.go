@@ -76,9 +76,6 @@ func TestSweepReportsMissingAndStrayObjects(t *testing.T) {
 	if want := []string{named(10, 20, 4), named(30, 40, 4)}; !slices.Equal(plan.duplicates, want) {
 		t.Errorf("the duplicates are %v, want %v", plan.duplicates, want)
 	}
-	if plan.missingUntil != 60 {
-		t.Errorf("the missing objects end at offset %d, want 60", plan.missingUntil)
-	}
 	if !slices.Equal(plan.strays, []string{named(30, 45, 3)}) || plan.again != 10 || plan.remove != nil {
 		t.Errorf("the plan is %+v", plan)
 	}

@@ -311,7 +311,7 @@ func (s *Shard) noteSwept(plan sweepPlan, start uint64) {
 		every = recheckEvery
 	}
 	was := s.swept
-	s.swept = sweepPlan{missing: plan.missing, missingUntil: plan.missingUntil, strays: plan.strays, duplicates: plan.duplicates}
+	s.swept = sweepPlan{missing: plan.missing, strays: plan.strays, duplicates: plan.duplicates}
 	s.sweepAt, s.sweepFrom, s.marked = now.Add(every), plan.again, plan.marked
 	s.mu.Unlock()
 	if len(plan.missing) > len(was.missing) {

@@ -62,9 +62,6 @@ func (s *Shard) Warnings() (all []string) {
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
 	}
-	if strays := s.parts.strays(); len(strays) > 0 {
-		all = append(all, straysText(s.Writer.store, strays))
-	}
 	if m := s.View.Load().Manifest; m != nil && len(m.Rows) >= warnRows {
 		all = append(all, fmt.Sprintf("the shard has %d segments in the store, and uploads stop at %d: "+
 			"trim the log, lower max_age or max_bytes, or raise segment_bytes", len(m.Rows), shard.RowLimit))
@@ -73,8 +70,8 @@ func (s *Shard) Warnings() (all []string) {
 }
 
 func missingText(store tier.Store, swept sweepPlan) string {
-	return fmt.Sprintf("objects are missing from %s or have the wrong size (%s): put them back, or trim the log past them, to offset %d",
-		store, sample(swept.missing), swept.missingUntil)
+	return fmt.Sprintf("objects are missing from %s or have the wrong size (%s): put them back, or let readers pass them with `margay tier accept-loss`",
+		store, sample(swept.missing))
 }
 
 // recoverOrPrune is the remedy for objects that may hold the only copy of records.

@@ -186,6 +186,9 @@ func shardOf(listed string) (log batch.LogID, shard uint32, ok bool) {
 	if final, isUnfinished := tier.Unfinished(listed); isUnfinished {
 		listed = final
 	}
+	if p, ok := tier.ParsePart(listed); ok {
+		return p.Name.Log, p.Name.Shard, true
+	}
 	return tier.ParseDescriptionName(listed)
 }
 
