@@ -128,7 +128,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if s.issuer, err = identity.NewIssuer(ctx, s.store, catalog.Issuer(s.cluster), s.cfg.Wall); err != nil {
 		return err
 	}
-	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
+	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall, Admit: s.store.Admit}
 	s.tenancy = &tenancy.Service{
 		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
 		BrokerTime: s.cfg.BrokerTime, Node: s.cfg.Node,

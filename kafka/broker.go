@@ -89,6 +89,13 @@ type CopySizer interface {
 	CopyBytes() map[control.ShardRef]int64
 }
 
+// FormatChecker is an optional extension of [Broker]. Without it, the control plane alone checks whether a
+// topic config needs a higher format version, which an earlier release cannot know.
+type FormatChecker interface {
+	// CheckFormat returns an error if the broker or an instance of the control plane may lack a version.
+	CheckFormat(needed control.Format) error
+}
+
 // TransactionBroker is a [Broker] that can store transactions. Without it, transactional producers are
 // refused. In a cluster, [Config.Groups] must also be a [PeerDialer].
 type TransactionBroker interface {

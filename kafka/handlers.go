@@ -39,6 +39,10 @@ func (s *Server) newServices() services {
 	localStarts, _ := cfg.Broker.(LocalStartFinder)
 	transactional, _ := cfg.Broker.(TransactionBroker)
 	staging, _ := cfg.Broker.(StagingBroker)
+	var checkFormat func(control.Format) error
+	if checker, ok := cfg.Broker.(FormatChecker); ok {
+		checkFormat = checker.CheckFormat
+	}
 	var copyBytes func() map[control.ShardRef]int64
 	if sizer, ok := cfg.Broker.(CopySizer); ok {
 		copyBytes = sizer.CopyBytes
@@ -66,6 +70,7 @@ func (s *Server) newServices() services {
 	all.admin = admin.New(admin.Config{
 		Catalog: all.catalog, Report: s.report, MaxBatch: cfg.Limits.Effective().Batch, Dev: s.dev(), CreatesOnUse: s.createsOnUse(),
 		Partitions: cfg.Topics.Partitions, Retention: cfg.Topics.Retention, ShardBytes: cfg.Broker.ShardBytes, CopyBytes: copyBytes,
+		CheckFormat: checkFormat,
 	})
 	return all
 }

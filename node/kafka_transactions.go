@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"margay.dev/kafka"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -50,3 +51,14 @@ func (b kafkaBroker) AwaitEnd(ctx context.Context, shard control.ShardRef) (uint
 }
 
 func (b kafkaBroker) LeastEnd(shard control.ShardRef) uint64 { return b.node.broker.LeastEnd(shard) }
+
+// CheckFormat implements [kafka.FormatChecker].
+func (b kafkaBroker) CheckFormat(needed control.Format) error {
+	if limit := control.SupportedFormats(b.node.cfg.MaxFormat).Max; limit < needed {
+		return code.New(code.Unsupported, "%s has max_format set to %d", b.node.id.Node, limit)
+	}
+	if m, ok := b.node.member(); ok {
+		return m.agent.CheckFormat(needed)
+	}
+	return nil
+}

@@ -5,6 +5,8 @@ package logs
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
@@ -14,14 +16,34 @@ import (
 // This file raises the format version for [control.KafkaAwaitOpen], which earlier releases would ignore and
 // drop. The rise is permanent, so an invalid request must not cause it.
 
-func (s *Service) raiseForCreate(ctx context.Context, want *control.Log) error {
+// ConfigProblems checks a request's kafka_configs, which may be nil. Only the Kafka listener knows all configs,
+// but a misspelled value of this one would silently end a protection.
+func ConfigProblems(configs *string) []control.Problem {
+	if configs == nil {
+		return nil
+	}
+	for name, value := range control.KafkaConfigsOf(*configs) {
+		if name == control.KafkaAwaitOpen && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
+			return []control.Problem{{Path: "kafka_configs", Message: fmt.Sprintf("%s=%.40q: want true or false", name, value)}}
+		}
+	}
+	return nil
+}
+
+// RaiseForCreate raises the format version if a new log needs that, and the catalog would accept the log.
+func (s *Service) RaiseForCreate(ctx context.Context, want *control.Log) error {
 	if !want.AwaitsOpenTransactions() {
 		return nil
 	}
 	if _, err := s.Store.Log(ctx, catalog.NameOf(want)); !errors.Is(err, catalog.ErrNotFound) {
 		return err // nil if the name is taken, in which case nothing is created
 	}
-	return s.raiseFormat(ctx)
+	if s.Admit != nil {
+		if err := s.Admit(ctx, want); err != nil {
+			return err
+		}
+	}
+	return s.RaiseForConfig(ctx)
 }
 
 func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) error {
@@ -32,10 +54,11 @@ func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version ui
 	if err := change(&l); err != nil || !l.AwaitsOpenTransactions() {
 		return err
 	}
-	return s.raiseFormat(ctx)
+	return s.RaiseForConfig(ctx)
 }
 
-func (s *Service) raiseFormat(ctx context.Context) error {
+// RaiseForConfig raises the format version to the one that [control.KafkaAwaitOpen] needs.
+func (s *Service) RaiseForConfig(ctx context.Context) error {
 	if s.NeedFormat == nil {
 		return code.New(code.Unsupported, "set %s: this control plane cannot raise the format version", control.KafkaAwaitOpen)
 	}

@@ -35,6 +35,8 @@ type Service struct {
 	// NeedFormat permanently raises the format version for an action, or returns why it cannot. If it is nil,
 	// the settings that need a rise are refused.
 	NeedFormat func(ctx context.Context, needed control.Format, action string) error
+	// Admit returns why Store would refuse a new log, so that no rise precedes that. It may be nil.
+	Admit func(context.Context, *control.Log) error
 }
 
 // Create creates a log or returns an identical one. If the name is taken otherwise, it returns
@@ -55,6 +57,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 		}
 	}
 	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
+	problems = append(problems, ConfigProblems(spec.KafkaConfigs)...)
 	if len(problems) > 0 {
 		return control.Log{}, false, refuse(code.BadRequest, "invalid "+preset+" settings", problems)
 	}
@@ -63,7 +66,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 			return control.Log{}, false, err
 		}
 	}
-	if err := s.raiseForCreate(ctx, &want); err != nil {
+	if err := s.RaiseForCreate(ctx, &want); err != nil {
 		return control.Log{}, false, Coded(err)
 	}
 	want.OneCopy = oneCopy
@@ -125,7 +128,7 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 		if err := is(preset)(l); err != nil {
 			return err
 		}
-		if problems := patch.ApplyFor(l, brokers); len(problems) > 0 {
+		if problems := append(patch.ApplyFor(l, brokers), ConfigProblems(patch.KafkaConfigs)...); len(problems) > 0 {
 			return refuse(code.BadRequest, "invalid change", problems)
 		}
 		if patch.Replicas != nil {

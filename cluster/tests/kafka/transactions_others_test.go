@@ -74,29 +74,42 @@ func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 	must(t, committing.Wait())
 
 	// A consumer that does not ask for stable offsets must not get those from before the commit.
-	fetched := make(chan int64, 1)
-	go func() {
-		defer close(fetched)
-		r := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "in", Partitions: []int32{0}}}}
-		for ctx := within(t); ctx.Err() == nil; {
-			if got, err := r.RequestWith(ctx, g.kgo); err == nil && got.ErrorCode == 0 {
-				fetched <- got.Topics[0].Partitions[0].Offset
-				return
-			}
+	fetch := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "in", Partitions: []int32{0}}}}
+	eventually(t, "the group's coordinator abandons its wait for the commit", func() bool {
+		found := ask[*kmsg.FindCoordinatorResponse](g, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
+		if found.ErrorCode != 0 {
+			return false
 		}
-	}()
+		began := time.Now()
+		got, err := (&kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{
+			{Group: "g", MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "in", Partitions: []int32{0}}}},
+		}}).RequestWith(within(t), g.kgo.Broker(int(found.NodeID)))
+		if err != nil {
+			return false
+		}
+		if got.Groups[0].ErrorCode == 0 {
+			t.Fatalf("the group reports %+v while the commit is incomplete", got.Groups[0].Topics)
+		}
+		// A coordinator that is still loading responds with the same code, but earlier.
+		return got.Groups[0].ErrorCode == kerr.CoordinatorLoadInProgress.Code && time.Since(began) >= 8*time.Second
+	})
 	// A value that is written after the commits must not be overwritten by them.
 	var writing errgroup.Group
 	writing.Go(func() error {
 		eager := s.franz(kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }))
 		return eager.ProduceSync(within(t), &kgo.Record{Topic: "t", Key: []byte("plain"), Value: []byte("v")}).FirstErr()
 	})
-	time.Sleep(500 * time.Millisecond) // lets a coordinator that does not wait respond
 	c.Start(only)
 	if end := endOffset(t, g, "t"); end < int64(len(want)) {
 		t.Errorf("the topic ends at %d after the commits", end)
 	}
-	if offset := <-fetched; offset != 7 {
+	var fetched *kmsg.OffsetFetchResponse
+	eventually(t, "the group reports its offset", func() bool {
+		var err error
+		fetched, err = fetch.RequestWith(within(t), g.kgo)
+		return err == nil && fetched.ErrorCode == 0
+	})
+	if offset := fetched.Topics[0].Partitions[0].Offset; offset != 7 {
 		t.Errorf("the group's offset is %d after the commit", offset)
 	}
 	must(t, writing.Wait())

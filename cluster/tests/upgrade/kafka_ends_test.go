@@ -36,6 +36,7 @@ func TestReleasedBinaryAgreesOnEndOffsets(t *testing.T) {
 	c.Start(upgraded)
 	k := kafkaClient(t, siteOf(c))
 	createTopic(t, k, eventsTopic, 1, nil)
+	expectAwaitOpenRefused(t, k, upgraded)
 
 	const partitions = 6 // so that each broker leads some
 	for _, coordinator := range []string{upgraded, old} {
@@ -63,6 +64,35 @@ func TestReleasedBinaryAgreesOnEndOffsets(t *testing.T) {
 			awaitEnds(t, writer, id, 2, 0)
 		})
 	}
+}
+
+// expectAwaitOpenRefused sets a config through a new broker. The old control plane would store it without
+// raising the format version.
+func expectAwaitOpenRefused(t *testing.T, k *kgo.Client, broker string) {
+	t.Helper()
+	to := k.Broker(int(control.KafkaBrokerID(broker)))
+	create := kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{
+		Topic: "state", NumPartitions: 1, ReplicationFactor: 3,
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: control.KafkaAwaitOpen, Value: new("true")}},
+	}}}
+	alter := kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: eventsTopic,
+		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: control.KafkaAwaitOpen, Value: new("true")}},
+	}}}
+	refused := func(code int16) bool {
+		if code == 0 {
+			t.Fatal("the config is accepted, although the old brokers ignore it")
+		}
+		return code == kerr.PolicyViolation.Code
+	}
+	await.True(t, "the creation is refused", func() bool {
+		r, err := create.RequestWith(within(t), to)
+		return err == nil && refused(r.Topics[0].ErrorCode)
+	})
+	await.True(t, "the change is refused", func() bool {
+		r, err := alter.RequestWith(within(t), to)
+		return err == nil && refused(r.Resources[0].ErrorCode)
+	})
 }
 
 // idCoordinatedBy returns a transactional id that a broker coordinates.

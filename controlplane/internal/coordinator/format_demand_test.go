@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -131,5 +132,23 @@ func TestCatalogRisesToTheFormatOfADirectory(t *testing.T) {
 		r.must(r.advanceFormat(r.ctx))
 		r.run(3)
 		r.expectFormat(control.FormatAwaitOpen)
+	})
+}
+
+func TestAttachedAndRecoveredLogsDemandTheirFormat(t *testing.T) {
+	withUpgradedCluster(t, func(r *rig) {
+		r.must(r.restartAt6("b2"))
+		r.run(3)
+		l := control.Log{ID: batch.LogID{2}, Name: "found", Shards: 1, Replicas: 1, KafkaConfigs: control.KafkaAwaitOpen + "=true"}
+		l.SetDefaults()
+
+		beat := r.fleet()["b1"]
+		beat.Orphans = []control.Orphan{{ID: l.ID.String(), Shards: []uint32{0}}}
+		r.receive(beat)
+		_, err := r.Attach(r.ctx, l)
+		r.refused(err, code.Unsupported, "b2 runs a release")
+
+		r.tier.passed = time.Now() // the rig has no store
+		r.refused(r.createRecovered(r.ctx, &streamRecovery{log: l}), code.Unsupported, "b2 runs a release")
 	})
 }

@@ -25,7 +25,10 @@ const applyWait = 3 * time.Second
 // Logs returns the service that manages a cluster's logs. It places new shards, and returns from a
 // change once the live brokers have applied it.
 func (c *Coordinator) Logs() *logs.Service {
-	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow, CheckTier: c.CheckTier, NeedFormat: c.NeedFormat}
+	return &logs.Service{
+		Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow, CheckTier: c.CheckTier,
+		NeedFormat: c.NeedFormat, Admit: c.store.Admit,
+	}
 }
 
 func (c *Coordinator) brokers(ctx context.Context) (n int, err error) {

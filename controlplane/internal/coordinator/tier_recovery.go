@@ -195,10 +195,8 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 	if err := c.CheckTier(ctx); err != nil {
 		return err
 	}
-	if r.log.AwaitsOpenTransactions() {
-		if err := c.NeedFormat(ctx, control.FormatAwaitOpen, "the topic config "+control.KafkaAwaitOpen); err != nil {
-			return err
-		}
+	if err := c.Logs().RaiseForCreate(ctx, &r.log); err != nil {
+		return err
 	}
 	if r.log.CreatedAt.IsZero() {
 		r.log.CreatedAt = time.Now().UTC()

@@ -134,13 +134,7 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	}
 	err := c.abandoned()
 	if err == nil {
-		err = tx.CheckSettings(&l)
-	}
-	if err == nil {
-		err = tx.admitScopes(&l)
-	}
-	if err == nil {
-		err = tx.AdmitLogs(l.Tenant, earlier+1, tx.Quotas.Of(l.Tenant)[""].Spec)
+		err = tx.admitNew(&l, earlier)
 	}
 	if err == nil {
 		err = c.place(tx)
@@ -158,6 +152,22 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	}
 	l.Version, l.Deleted = tx.next.Version, false
 	return tx.PutLog(Log{Log: l}), nil
+}
+
+// Admit returns the error with which the catalog's limits would refuse a new log now.
+func (s *Store) Admit(ctx context.Context, l *control.Log) error {
+	return s.View(ctx, func(st *State) error { return st.admitNew(l, 0) })
+}
+
+// admitNew checks a new log, which follows some earlier ones of its tenant in the same transaction.
+func (st *State) admitNew(l *control.Log, earlier int) error {
+	if err := st.CheckSettings(l); err != nil {
+		return err
+	}
+	if err := st.admitScopes(l); err != nil {
+		return err
+	}
+	return st.AdmitLogs(l.Tenant, earlier+1, st.Quotas.Of(l.Tenant)[""].Spec)
 }
 
 // ChangeLog stores new settings of a log that exists, and returns it as stored.

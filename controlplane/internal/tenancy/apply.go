@@ -4,6 +4,7 @@ package tenancy
 
 import (
 	"context"
+	"errors"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,23 +35,13 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 			return control.Diff{}, err
 		}
 	}
-	var p *plan
-	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
-		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
-		if err := p.addManifest(m); err != nil {
-			return err
+	p, err := s.commitPlan(ctx, m, o)
+	if errors.Is(err, errNeedsFormat) {
+		if err := s.Logs.RaiseForConfig(ctx); err != nil {
+			return control.Diff{}, err
 		}
-		if o.Digest != "" && o.Digest != p.diff().Digest {
-			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
-		}
-		for _, step := range p.steps {
-			if step.write != nil && !o.DryRun {
-				step.write(tx)
-				tx.Audit(step.auditEntry(ctx))
-			}
-		}
-		return nil
-	})
+		p, err = s.commitPlan(ctx, m, o)
+	}
 	if err != nil {
 		return control.Diff{}, err
 	}
@@ -70,6 +61,34 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 		s.awaitBrokers(ctx)
 	}
 	return p.diff(), nil
+}
+
+var errNeedsFormat = errors.New("the manifest needs a higher format version")
+
+// commitPlan validates a manifest, and commits everything but its logs.
+func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOptions) (*plan, error) {
+	var p *plan
+	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
+		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
+		if err := p.addManifest(m); err != nil {
+			return err
+		}
+		if o.Digest != "" && o.Digest != p.diff().Digest {
+			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
+		}
+		// A log's own step would raise the version too, but a refusal would leave the manifest applied in part.
+		if p.awaitsOpen && !o.DryRun && tx.Format < control.FormatAwaitOpen {
+			return errNeedsFormat
+		}
+		for _, step := range p.steps {
+			if step.write != nil && !o.DryRun {
+				step.write(tx)
+				tx.Audit(step.auditEntry(ctx))
+			}
+		}
+		return nil
+	})
+	return p, err
 }
 
 // admitTiered checks the store if the manifest enables tiering. The log's own step would do so too, but

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -38,6 +39,8 @@ type plan struct {
 	newLogs  int             // number of logs that the plan creates for the current tenant
 	steps    []step
 	problems []*code.Error
+
+	awaitsOpen bool // a step stores [control.KafkaAwaitOpen], which needs a format version
 }
 
 // step is one change. It has either write or, for a log, run.
@@ -210,8 +213,9 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		if p.brokers == 0 {
 			return []control.Problem{{Path: "replicas", Message: "no broker accepts new shards"}}
 		}
-		_, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
-		return problems
+		l, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
+		p.awaitsOpen = p.awaitsOpen || l.AwaitsOpenTransactions()
+		return append(problems, logs.ConfigProblems(spec.KafkaConfigs)...)
 	}
 	old := p.state.Logs[id].Log
 	if old.Preset != preset {
@@ -225,8 +229,9 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	if old.Shards > 1 || patch.Shards == nil {
 		patch.Partitioner = nil // it applies only to a new log, or to one that gets its second shard
 	}
-	problems := patch.ApplyFor(&next, p.brokers)
+	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
+		p.awaitsOpen = p.awaitsOpen || patch.KafkaConfigs != nil && next.AwaitsOpenTransactions()
 		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
 			return err

@@ -31,7 +31,7 @@ const (
 	concurrentChanges = 8
 )
 
-// Config configures a [Service]. Only CopyBytes may be nil.
+// Config configures a [Service]. Only CopyBytes and CheckFormat may be nil.
 type Config struct {
 	Catalog *catalog.Catalog
 	Report  protocol.Report
@@ -48,6 +48,8 @@ type Config struct {
 	// copies. CopyBytes is nil if the broker is no kafka.CopySizer.
 	ShardBytes func(context.Context, control.ShardRef) (int64, error)
 	CopyBytes  func() map[control.ShardRef]int64
+	// CheckFormat is that of kafka.FormatChecker.
+	CheckFormat func(control.Format) error
 }
 
 // Service is what the handlers of all connections share.
@@ -166,6 +168,20 @@ func adminError(err error) *errcode.Error {
 		out.Code = errcode.RequestTimedOut
 	}
 	return out
+}
+
+// checkFormat refuses a change of a topic if the control plane cannot raise the format version for it.
+// Release e2901bff would store the config without a rise, and its brokers would ignore it.
+func (s *Service) checkFormat(old, next *control.Log) *errcode.Error {
+	if s.CheckFormat == nil || old.AwaitsOpenTransactions() || !next.AwaitsOpenTransactions() {
+		return nil
+	}
+	refusal := adminError(s.CheckFormat(control.FormatAwaitOpen))
+	if refusal == nil {
+		return nil
+	}
+	return errcode.New(refusal.Code, "the topic config %s needs format version %d: %s",
+		control.KafkaAwaitOpen, control.FormatAwaitOpen, refusal.Message)
 }
 
 const upgradeAdvice = "if the control plane is older than this broker, upgrade it first"

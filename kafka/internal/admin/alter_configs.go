@@ -135,6 +135,9 @@ func (a changer) alter(ctx context.Context, change *alteration, validateOnly boo
 		}
 		old := topicconfig.Current(*t.Log, &d)
 		next, refusal := a.altered(old, change)
+		if refusal == nil {
+			refusal = a.checkFormat(&old, &next)
+		}
 		if refusal != nil || validateOnly {
 			return 0, refusal
 		}

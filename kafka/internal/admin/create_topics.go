@@ -170,7 +170,7 @@ func (a changer) plan(r *kmsg.CreateTopicsRequestTopic) (spec control.LogSpec, l
 		return spec, log, settingError(problems[0])
 	}
 	topicconfig.AddToSpec(&spec, &log)
-	return spec, log, nil
+	return spec, log, a.checkFormat(&control.Log{}, &log)
 }
 
 // shapeOf translates a new topic's name, partitions and replicas.

@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -24,4 +25,25 @@ func (a *Agent) reportFormats(r *brokerapi.Report) {
 		last := in.contact.Load()
 		r.Instances = append(r.Instances, brokerapi.Instance{URL: in.url, Responded: !last.sent.IsZero(), Formats: last.formats})
 	}
+}
+
+// CheckFormat returns an error unless every instance is known to support a version.
+func (a *Agent) CheckFormat(needed control.Format) error {
+	var r brokerapi.Report
+	a.reportFormats(&r)
+	if r.RecordedFormat >= needed { // the catalog refuses instances without it
+		return nil
+	}
+	for _, in := range r.Instances {
+		switch {
+		case !in.Responded:
+			return code.New(code.Unavailable, "the control plane at %s has not responded: start it", in.URL)
+		case in.Formats.Max >= needed:
+		case in.Formats.Held:
+			return code.New(code.Unsupported, "the control plane at %s has max_format set to %d", in.URL, in.Formats.Max)
+		default:
+			return code.New(code.Unsupported, "the control plane at %s runs an earlier release: upgrade it", in.URL)
+		}
+	}
+	return nil
 }
