@@ -208,6 +208,7 @@ func TestStoreBill(t *testing.T) {
 					if times := float64(got.downloaded-got.uploaded) / float64(max(x.data, x.stored)); times > w.downloads {
 						t.Errorf("the data was downloaded %.2f times", times)
 					}
+					got.uploaded += x.stored // alone, a workload's uploads jump from nothing when its acks fill a segment
 				})
 				return got
 			}
