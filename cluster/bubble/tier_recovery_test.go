@@ -327,6 +327,17 @@ func TestRecoverALostDirectoryWithAMissingObject(t *testing.T) {
 	})
 }
 
+func TestRecoveryNeedsTheClaim(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		a := filledNode(t, b)
+		a.loseFiles()
+		must(0, tier.Claim(t.Context(), tier.NewDir(a.fs, storeDir), tier.Owner{Cluster: "other"}))(t)
+		if _, err := a.try(control.RecoverRequest{}); err == nil || !strings.Contains(err.Error(), "another owner") {
+			t.Fatalf("got %v", err)
+		}
+	})
+}
+
 func TestRecoveryFailsWhileAnObjectIsUnreadable(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		a := filledNode(t, b)

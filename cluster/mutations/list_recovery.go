@@ -92,7 +92,7 @@ func storeRecoveryRules() []mutation {
 			old:  "if !order.Request.DryRun {",
 			new:  "if false {",
 
-			caught: by("cluster/bubble", "TestRecoverIntoANewCluster"),
+			caught: by("cluster/bubble", "TestRecoveryNeedsTheClaim"),
 		},
 	}
 }
