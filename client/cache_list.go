@@ -6,16 +6,21 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
 const (
-	// listPage is how many entries a list asks for at a time, over all shards; each shard's page
+	// listPage is how many entries a list asks for at first, over all shards; each shard's page
 	// has at least minPage.
 	listPage = 4096
 	minPage  = 64
+	// Pages double, up to maxListPage entries over all shards, if they arrive within quickPages. On a
+	// slower link, larger ones could time out.
+	maxListPage = 4 * listPage
+	quickPages  = DefaultRequestTimeout / 16
 )
 
 // List iterates over the selected keys and their values in byte order, across all shards. An error
@@ -168,8 +173,8 @@ type lister struct {
 	r      *route
 	o      listOptions
 	pages  []page
+	ahead  []nextPage // by ordinal
 	limit  uint32
-	begun  bool
 	onPage func(l *lister, ordinal int, ok *wire.Listed) *Error // may refuse a page
 
 	scattered bool // the pages hold each shard's newest records, including tombstones
@@ -180,7 +185,7 @@ type page struct {
 	ordinal int // the shard's position among the list's shards
 	shard   uint32
 	entries []wire.Entry // not yet returned
-	buffer  []wire.Entry // the whole page, reused for the next
+	buffer  []wire.Entry // the whole page, reused for a later one
 	more    bool
 	after   string
 	has     bool // whether after is set
@@ -189,8 +194,15 @@ type page struct {
 	staged    []int64 // wire.Newest.Staged of the whole page
 }
 
+// nextPage is the page that follows a shard's current one.
+type nextPage struct {
+	page
+	ready  bool // the page has been read
+	failed bool // the read failed, and is repeated only when the page is needed
+}
+
 func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {
-	l := &lister{k: k, r: r, o: *o, pages: make([]page, len(shards))}
+	l := &lister{k: k, r: r, o: *o, pages: make([]page, len(shards)), ahead: make([]nextPage, len(shards))}
 	l.limit = uint32(max(listPage/len(shards), minPage))
 	for i, s := range shards {
 		l.pages[i] = page{ordinal: i, shard: s, more: true, has: o.after, after: o.afterKey}
@@ -211,17 +223,11 @@ func (l *lister) next(ctx context.Context) (e Entry, ok bool, err *Error) {
 
 // first returns the page whose next entry has the lowest key, or nil at the end or after an error.
 func (l *lister) first(ctx context.Context) (*page, *Error) {
-	if !l.begun {
-		if err := together(len(l.pages), func(i int) *Error { return l.fetch(ctx, &l.pages[i]) }); err != nil {
-			return nil, err
-		}
-		l.begun = true
-	}
 	var first *page
 	for i := range l.pages {
 		p := &l.pages[i]
 		for len(p.entries) == 0 && p.more {
-			if err := l.fetch(ctx, p); err != nil {
+			if err := l.turnPage(ctx, p); err != nil {
 				return nil, err
 			}
 		}
@@ -232,11 +238,52 @@ func (l *lister) first(ctx context.Context) (*page, *Error) {
 	return first, nil
 }
 
-// fetch reads a shard's next page if the current one is used up.
-func (l *lister) fetch(ctx context.Context, p *page) *Error {
-	if len(p.entries) > 0 || !p.more {
-		return nil
+// turnPage replaces p, which is used up, with the shard's next page.
+func (l *lister) turnPage(ctx context.Context, p *page) *Error {
+	next := &l.ahead[p.ordinal]
+	if !next.ready {
+		if err := l.readAhead(ctx); err != nil {
+			return err
+		}
 	}
+	spare := p.buffer
+	*p = next.page
+	*next = nextPage{page: page{buffer: spare}}
+	return nil
+}
+
+// readAhead concurrently reads the next page of each shard that lacks one. Keys are spread evenly, so
+// the shards run out at about the same key, and each would otherwise cost a round trip of its own. A
+// list holds at most two pages of a shard, and has no request in flight between calls.
+func (l *lister) readAhead(ctx context.Context) *Error {
+	var due []*page
+	for i := range l.pages {
+		p, next := &l.pages[i], &l.ahead[i]
+		if p.more && !next.ready && (!next.failed || len(p.entries) == 0) {
+			due = append(due, p)
+		}
+	}
+	start := time.Now()
+	err := together(len(due), func(i int) *Error {
+		p := due[i]
+		next := &l.ahead[p.ordinal]
+		next.page = page{ordinal: p.ordinal, shard: p.shard, after: p.after, has: p.has, buffer: next.buffer}
+		err := l.fetch(ctx, &next.page)
+		next.ready, next.failed = err == nil, err != nil
+		if len(p.entries) > 0 {
+			return nil // the caller may stop before it needs this page
+		}
+		return err
+	})
+	if err == nil && len(due) == len(l.pages) && time.Since(start) < quickPages {
+		largest := uint32(min(maxListPage/len(l.pages), listPage))
+		l.limit = max(l.limit, min(2*l.limit, largest))
+	}
+	return err
+}
+
+// fetch fills p with the entries after its position.
+func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	ok := wire.Listed{Entries: p.buffer}
