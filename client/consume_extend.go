@@ -19,6 +19,8 @@ type extension struct {
 	forUs uint64
 	auto  bool // requested by Handle, which retries
 	sent  time.Time
+	// repeatedAt is when repeatExtensions last sent a copy; zero if it sent none.
+	repeatedAt time.Time
 	// done receives the result with Consumer.mu held. It must not block.
 	done func(err *Error)
 }

@@ -52,6 +52,7 @@ type consumeLane struct {
 	leaveOut bool      // Leave is written
 	extends  uint64
 	asked    map[uint64][]*extension
+	transit  transit
 
 	wake  chan struct{} // capacity 1
 	awake bool          // the writer has been woken and has not looked yet
@@ -175,7 +176,9 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 		}
 		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
 		s.begun, s.told, s.ackWait = 0, 0, wait
+		s.arrived = 0
 	}
+	l.transit.receiptAt = time.Now()
 	l.g.updateAckWait()
 	return nil
 }

@@ -43,16 +43,16 @@ func (l *consumeLane) read() error {
 
 func (l *consumeLane) takeMessages(h wire.Header) error {
 	body := l.allocate(int(h.Size))
-	if err := l.lane.ReadBody(body); err != nil {
+	at, stall, err := l.readMessages(body)
+	if err != nil {
 		return err
 	}
 	var f wire.Messages
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return err
 	}
-	d := &delivery{lane: l, at: time.Now(), first: f.HandOut, attempts: f.Attempts, size: int64(len(body)) + entryCost}
+	d := &delivery{lane: l, at: at, first: f.HandOut, attempts: f.Attempts, size: int64(len(body)) + entryCost}
 	d.offer = f.Offer
-	var err error
 	if f.Slice {
 		d.slice, err = batch.CheckSlice(f.Batch)
 	} else {
@@ -74,8 +74,11 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	d.claims.Resets, d.claims.Generation = f.Resets, f.Generation
 	l.useful = true
 	d.shard.wait.Reset()
+	usable := l.arrived(d, stall)
 	g.mu.Unlock()
-	g.enqueue(d)
+	if usable {
+		g.enqueue(d)
+	}
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 )
 
@@ -61,9 +62,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 			if f == nil {
 				break
 			}
-			buf = wire.AppendFrame(buf, f.Ticket, &wire.Settle{
-				GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: l.sendable(f.Runs()),
-			})
+			buf = l.appendSettle(buf, f)
 		}
 		at = sooner(at, g.book.Wake(s.id, now))
 		idle = idle && g.book.Idle(s.id)
@@ -77,6 +76,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 	case l.begun:
 		at = sooner(at, due)
 	}
+	buf = l.appendReceipt(buf, now)
 	buf = l.appendExtensions(buf, now)
 	if l.leaving {
 		if !l.leaveOut && (idle || !now.Before(l.leaveBy)) {
@@ -86,6 +86,13 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 		at = sooner(at, l.leaveBy)
 	}
 	return buf, at
+}
+
+// appendSettle appends the frame of f. The caller holds mu.
+func (l *consumeLane) appendSettle(buf []byte, f *settle.Flight) []byte {
+	return wire.AppendFrame(buf, f.Ticket, &wire.Settle{
+		GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: l.sendable(f.Runs()),
+	})
 }
 
 // appendFlow appends a frame with the in-flight limit and the started messages. The caller holds

@@ -94,6 +94,7 @@ type consumeShard struct {
 	// begun is the highest delivery number that the application has received on this lane, and told
 	// the highest reported to the broker.
 	begun, told uint64
+	arrived     uint64 // the highest delivery number that this lane has read
 	// joinAt is when to join, while there is no lane.
 	joinAt  time.Time
 	joining bool

@@ -163,6 +163,11 @@ func (f *Flow) Parse(body []byte) error {
 	return c.done()
 }
 
+// Receipt is a flag in [Begun.Shard]. The entry then gives the highest delivery number that has arrived
+// whole, and reports that the lane has just received bytes of messages. The broker restarts the ack wait
+// of the shard's later deliveries. An older broker ignores the entry, as that of an unknown shard.
+const Receipt uint32 = 1 << 31
+
 // Leave requests a graceful end: unsettled messages are released and no attempt counts. The
 // response is [ConsumeEnd] for all shards.
 type Leave struct{}

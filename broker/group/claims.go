@@ -30,6 +30,16 @@ type claim struct {
 	parked     bool
 	suspect    bool
 	offered    bool // a suspect that the consumer has not accepted yet
+	extended   bool // the consumer has set the deadline
+}
+
+// remaining returns how much longer a claim lasts that has reached its deadline (us). Asking only now
+// costs nothing for the claims that are settled in time.
+func (c *claim) remaining() int64 {
+	if c.extended || c.to.Transit == nil {
+		return 0
+	}
+	return c.to.Transit.Remaining(c.deliveryID)
 }
 
 func (c *claim) item(offset uint64) item {
@@ -259,6 +269,11 @@ func (t *claimTable) timeOut() {
 			t.deadlines.drop(other)
 		} else {
 			r.deliveryID, r.offset = r.deliveryID+1, r.offset+1
+		}
+		if left := c.remaining(); left > 0 {
+			c.deadline = g.env.asOf + left
+			t.set(offset, c)
+			continue
 		}
 		g.work.dispatcher.probe(c.to)
 		if c.offered {

@@ -59,12 +59,21 @@ type Credit interface {
 	Give(n int)
 }
 
+// Transit knows how long deliveries took to reach a consumer. That time is no part of the ack wait.
+type Transit interface {
+	// Remaining returns what is left of a delivery's ack wait (us), counted from when it was last seen
+	// on a link that made progress. It returns 0 if nothing is left. It must not block.
+	Remaining(deliveryID uint64) int64
+}
+
 // Consumer is a member of one group in one shard.
 type Consumer struct {
 	Name        string
 	Concurrency int // messages that it processes at a time
 	Credit      Credit
 	Lane        any // opaque to this package
+	// Transit is asked before a claim expires. If it is nil, the ack wait counts from the assignment.
+	Transit Transit
 	// Notify requests a notice when the group changes; see [Hand.AckWait]. Without it, the
 	// consumer's claims last at least as long as the ack wait that it received on joining.
 	Notify bool

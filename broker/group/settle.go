@@ -198,6 +198,7 @@ func (g *Group) extend(x *Extension) ([]Failed, *code.Error) {
 			if g.env.asOf+span < c.deadline {
 				g.env.dirty = true // the next turn schedules the earlier expiry
 			}
+			c.extended = true
 			c.deadline, c.offered = g.env.asOf+span, false
 			g.work.claims.set(offset, c)
 		}

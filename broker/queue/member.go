@@ -41,6 +41,9 @@ type member struct {
 	delivered uint64
 	begun     uint64
 	ackWait   time.Duration // the least that a new claim lasts
+	assigned  uint64        // the highest delivery number that was queued
+	renewals  []renewal     // oldest first
+	receiptAt time.Time     // when a receipt last counted
 }
 
 // delivery is the unwritten part of a group.Hand.
@@ -56,7 +59,7 @@ func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
-		Notify: l.cfg.Notify, Offers: l.cfg.Notify,
+		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m,
 	}
 	return m
 }
@@ -106,6 +109,9 @@ func (m *member) Take(_ *host.Shard, h *group.Hand) {
 	l.mu.Lock()
 	if h.AckWait != 0 {
 		m.ackWait = time.Duration(h.AckWait) * time.Microsecond
+	}
+	if n := len(h.Items); n > 0 {
+		m.assigned = h.Items[n-1].HandOut
 	}
 	kept := !m.over && !l.closed
 	if kept {

@@ -12,6 +12,8 @@ const (
 	// maxUnwritten limits the bytes assigned to a lane but not yet written. Further messages are
 	// better sent to a consumer that is reading.
 	maxUnwritten = 16 << 20
+	// minUnwritten is the lowest that a slow link takes that limit.
+	minUnwritten = 4 << 10
 	// firstSize is the initial estimate of a message's size.
 	firstSize = 16 << 10
 )
@@ -36,6 +38,8 @@ type pool struct {
 	unsent int // messages assigned but not yet written
 	size   int // estimated bytes per message
 	busy   int // bytes being written
+	budget int // limit of the unwritten bytes; below maxUnwritten on a slow link
+	taking int // estimated credit taken for messages that are not in unsent yet
 
 	throttle throttle
 }
@@ -55,7 +59,7 @@ type creditShare struct {
 	gone     bool
 }
 
-func newPool(most int) *pool { return &pool{max: most, size: firstSize} }
+func newPool(most int) *pool { return &pool{max: most, size: firstSize, budget: maxUnwritten} }
 
 func (p *pool) newShare(wake func(over func()) *code.Error) *creditShare {
 	p.mu.Lock()
@@ -90,6 +94,7 @@ func (s *creditShare) Take(n int) int {
 	s.out += got
 	p.out += got
 	p.throttle.uncharged += got
+	p.taking += got
 	if got > 0 {
 		return got
 	}
@@ -106,11 +111,29 @@ func (p *pool) free() int {
 	if p.suspender != nil {
 		return 0
 	}
-	capacity := (maxUnwritten-p.busy)/p.size - p.unsent
+	capacity := (p.budget-p.busy)/p.size - p.unsent
 	if p.busy == 0 && p.unsent <= 0 {
 		capacity = max(capacity, 1) // one message always fits
 	}
+	if p.budget < maxUnwritten {
+		// A shard takes credit many times in one step, before any of its messages is queued.
+		capacity -= p.taking + p.promised
+	}
 	return min(p.max-p.out-p.promised, capacity, p.withinQuota())
+}
+
+// narrow lowers the budget of a lane that could not write its messages in time.
+func (p *pool) narrow() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.budget = max(p.budget/8, minUnwritten)
+}
+
+// widen raises the budget of a lane that writes its messages promptly.
+func (p *pool) widen() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.budget = min(p.budget*2, maxUnwritten)
 }
 
 // Give returns credit to the pool.
@@ -120,6 +143,7 @@ func (s *creditShare) Give(n int) {
 	n = min(n, s.out) // a share that has left holds none
 	s.out -= n
 	p.out -= n
+	p.taking = max(p.taking-n, 0) // the credit may be unused, and an estimate too high would stop the lane
 	if p.shares == 1 && !s.gone {
 		s.waits, p.waiting = false, nil // the only shard retries in the same step
 		p.mu.Unlock()
@@ -140,6 +164,7 @@ func (s *creditShare) leave() {
 		p.suspender = nil
 	}
 	p.out -= s.out
+	p.taking = max(p.taking-s.out, 0)
 	p.promised -= s.promised
 	s.out, s.promised = 0, 0
 	p.wake()
@@ -231,6 +256,7 @@ func (p *pool) addUnwritten(n int) {
 		p.wake()
 		return
 	}
+	p.taking = max(p.taking-n, 0)
 	p.mu.Unlock()
 }
 

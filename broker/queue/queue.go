@@ -99,6 +99,8 @@ type Lane struct {
 	failing  []failing
 	fetch    tierread.Waiter // for the oldest delivery
 	retrying bool            // a post to a shard must be retried
+
+	renewedAt time.Time // when a write last renewed claims; owned by Serve
 }
 
 // Open joins the group in every shard and returns the response for the caller to send. The lane

@@ -163,6 +163,9 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 			l.pool.addUnwritten(-len(h.Items))
 			l.popDelivery()
 			continue
+		case h.stale():
+			l.releaseUnwritten()
+			return true, nil
 		case written >= stepBytes:
 			return true, nil
 		}

@@ -164,11 +164,15 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	}
 }
 
-// Flow updates the consumer's in-flight limit and the deliveries that it has started.
+// Flow updates the consumer's in-flight limit and the deliveries that it has received or started.
 func (l *Lane) Flow(f *wire.Flow) {
 	l.mu.Lock()
 	for _, b := range f.Begun {
-		if m := l.byShard[b.Shard]; m != nil {
+		switch m := l.byShard[b.Shard&^wire.Receipt]; {
+		case m == nil:
+		case b.Shard&wire.Receipt != 0:
+			m.receipt(b.HandOut)
+		default:
 			m.begun = max(m.begun, b.HandOut)
 		}
 	}

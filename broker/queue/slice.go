@@ -87,13 +87,18 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	l.pool.writing(n, len(b))
 	l.cfg.Stats.wrote(n, len(b))
 	h.Items = h.Items[n:]
-	return len(c.head) + len(b), l.write(c.head, b)
+	if err := l.write(c.head, b); err != nil {
+		return 0, err
+	}
+	l.wrote(h, f.HandOut)
+	return len(c.head) + len(b), nil
 }
 
 // patience returns how long the lane may still wait for the object store with h unwritten. Its claims have
 // begun, and each that expires counts an attempt. The consumer keeps three quarters of the ack wait.
 func (h *delivery) patience() time.Duration {
-	waited := time.Duration(h.m.shard.Now()-h.taken) * time.Microsecond
+	renewed := time.Duration(h.m.Remaining(h.Items[0].HandOut)) * time.Microsecond
+	waited := min(h.waited(), h.ackWait-renewed)
 	return min(h.ackWait/4-waited, tierread.Patience)
 }
 
@@ -218,12 +223,17 @@ func (l *Lane) unreadable(h *delivery, n int, why error) {
 // settle releases or rejects the first n messages of h instead of writing them. If the shard
 // refuses the request, their claims expire.
 func (m *member) settle(h *delivery, n int, how group.Token) {
-	st := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: m.generation}
+	_ = m.shard.Post(&shard.Settle{List: []*group.Settlement{h.settlement(n, how)}}, nil)
+}
+
+// settlement returns the request that settles the first n messages of h.
+func (h *delivery) settlement(n int, how group.Token) *group.Settlement {
+	st := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: h.m.generation}
 	for i := range h.Items[:n] {
 		how.HandOut, how.Offset = h.Items[i].HandOut, h.Items[i].Offset
 		st.Tokens = append(st.Tokens, how)
 	}
-	_ = m.shard.Post(&shard.Settle{List: []*group.Settlement{st}}, nil)
+	return st
 }
 
 // fail stops delivery from a shard whose log cannot be read.

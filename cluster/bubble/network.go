@@ -33,6 +33,7 @@ type Network struct {
 	rng       *rand.Rand
 	weather   Weather
 	cuts      map[cut]bool
+	downlinks map[netip.Addr]*downlink
 	hosts     map[netip.AddrPort]*host
 	listeners map[string]*listener
 	closed    bool
@@ -47,7 +48,7 @@ type cut struct{ from, to netip.Addr }
 func newNetwork(rng *rand.Rand) *Network {
 	return &Network{
 		rng: rng, cuts: map[cut]bool{}, hosts: map[netip.AddrPort]*host{}, listeners: map[string]*listener{},
-		weather: Weather{Delay: 5 * time.Millisecond},
+		weather: Weather{Delay: 5 * time.Millisecond}, downlinks: map[netip.Addr]*downlink{},
 	}
 }
 
@@ -178,6 +179,12 @@ func (r router) SendPacket(p simnet.Packet) error {
 	}
 	now := time.Now()
 	delay := w.Delay
+	if link := n.downlinks[to.Addr()]; link != nil {
+		if link.busyUntil.Sub(now) > maxQueueing {
+			return nil
+		}
+		delay += link.occupy(len(p.Data) + packetHeaders)
+	}
 	if w.Jitter > 0 {
 		delay += time.Duration(n.rng.Int64N(int64(w.Jitter)))
 	}

@@ -101,7 +101,12 @@ func (b *Book) Down(shard uint32) {
 // Ready reports whether a frame of the shard may be written now.
 func (b *Book) Ready(shard uint32, now time.Time) bool {
 	l := b.lines[shard]
-	return l != nil && l.up && (l.open != nil || len(l.waiting) > 0) && len(l.sent) < b.window && !now.Before(l.notBefore)
+	return l.hasDue(now) && len(l.sent) < b.window
+}
+
+// hasDue reports whether a frame waits for nothing but the window. l may be nil.
+func (l *line) hasDue(now time.Time) bool {
+	return l != nil && l.up && (l.open != nil || len(l.waiting) > 0) && !now.Before(l.notBefore)
 }
 
 // Wake returns when Ready may become true without an event; zero for never.
@@ -118,7 +123,15 @@ func (b *Book) Take(shard uint32, now time.Time) *Flight {
 	if !b.Ready(shard, now) {
 		return nil
 	}
+	return b.TakeBeyondWindow(shard, now)
+}
+
+// TakeBeyondWindow is like [Book.Take], even if the window is full.
+func (b *Book) TakeBeyondWindow(shard uint32, now time.Time) *Flight {
 	l := b.lines[shard]
+	if !l.hasDue(now) {
+		return nil
+	}
 	f := l.open
 	if len(l.waiting) > 0 {
 		f = l.waiting[0]

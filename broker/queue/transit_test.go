@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package queue_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+)
+
+// Older consumers send no receipts. The ack wait of 30 s then counts from the end of the write.
+func TestAckWaitStartsAfterTheWriteWithoutReceipts(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		x := r.consume(10)
+		x.c.shut()
+		if err := r.push(0, nil, batch.Record{Value: make([]byte, 200<<10)}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second)
+		x.c.open()
+		time.Sleep(25 * time.Second)
+		if got := x.poll(); len(got) != 1 || !x.settle(wire.SettleAck, got[0]) {
+			t.Errorf("got %d deliveries, want one whose ack counts", len(got))
+		}
+	})
+}
+
+func TestExpiredClaimsAreNotWritten(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		x := r.consume(10)
+		x.c.shut()
+		for range 4 {
+			if err := r.push(0, nil, batch.Record{Value: make([]byte, 200<<10)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(40 * time.Second)
+		x.c.open()
+		synctest.Wait()
+		got := x.poll()
+		if len(got) != 5 {
+			t.Fatalf("got %d deliveries, want the blocked one and 4 redeliveries", len(got))
+		}
+		for i, m := range got[1:] {
+			if m.offset != uint64(i) || m.attempt != 2 || !x.settle(wire.SettleAck, m) {
+				t.Errorf("redelivery %d has offset %d and attempt %d, or its ack was refused", i, m.offset, m.attempt)
+			}
+		}
+	})
+}
