@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
-	"margay.dev/storage/keyindex"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -447,58 +446,4 @@ func mayAppend(ev Event) bool {
 		return false
 	}
 	return true
-}
-
-// View is a snapshot of a shard's state for readers and reports.
-type View struct {
-	Generation  uint64
-	Start       LogStart
-	Earliest    uint64 // first offset of a replay; below Start's if compaction has relocated records
-	Mark        uint64 // high-water mark: batches below this sequence are committed
-	Ceiling     uint64 // offset after the last committed record
-	Length      uint64
-	NextOffset  uint64
-	LastAppend  int64
-	Producers   int
-	Cursors     int
-	Lasts       int
-	Uncommitted int
-	Groups      int
-	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
-	Keys        *keyindex.Index // nil if no index is ready
-	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
-	Trimmed     uint64          // in a cache, a trim has deleted the records below this offset
-	Placement   Placement
-	Staged      StagedTotals
-	Unreadable  uint64 // records of committed transactions that are not below Ceiling yet
-
-	StoredPlacement batch.Placement // Placement with its flags
-	ScheduleBytes   int64           // of the schedules' names and settings
-	Manifest        *Manifest       // nil unless the log is tiered
-
-	openings *batch.Generations // see [View.Lineage]
-}
-
-// View returns the shard's state.
-func (c *Core) View() View {
-	placement := c.placements.below(c.log.mark)
-	return View{
-		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
-		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
-		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
-		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
-		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
-		Unreadable: c.slots.releases.unreadable(),
-		Trimmed:    c.log.horizon.trimmed,
-
-		ScheduleBytes: c.schedules.bytes,
-		Manifest:      c.log.manifest(),
-		openings:      c.log.sharedOpenings(),
-	}
-}
-
-// OutOfRange returns the error for an offset outside the log.
-func (v View) OutOfRange(offset uint64) *code.Error {
-	return code.New(code.OutOfRange, "offset %d is outside the log, which holds offsets %d up to %d", offset, v.Start.Offset, v.Ceiling).
-		With(code.DetailEarliest, v.Start.Offset).With(code.DetailLatest, v.Ceiling)
 }
