@@ -46,6 +46,7 @@ func queueSamples(log batch.LogID) []sample {
 		}},
 		{"extended", 25, &Extended{Failed: []ExtendFailed{{1, code.NoLongerOwner}}}},
 		{"flow", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{0, 17}, {2, 1 << 40}}}},
+		{"flow_receipt", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{2 | Receipt, 17}}}},
 		{"flow_stop", 0, &Flow{}},
 		{"leave", 26, &Leave{}},
 		{"group_changed", 0, &GroupChanged{Shard: 2, Resets: 1, AckWaitUs: 1_000_000}},
