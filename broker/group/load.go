@@ -139,6 +139,9 @@ func (l *loader) wantScan() {
 		}
 	}
 	if g.env.log.inStore(l.scan) && !l.mayDownload() {
+		if g.attended() { // a message far ahead may have a priority
+			g.env.survey.scan()
+		}
 		return
 	}
 	if f := &g.failedScan; f.from == l.scan && g.env.asOf < f.retryAt {

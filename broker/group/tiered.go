@@ -38,6 +38,8 @@ func (l *loader) mayDownload() bool {
 		return false
 	case g.settings.FairKeys || g.env.log.prioritized: // the order depends on messages far ahead
 		return true
+	case g.env.survey.runs.full(): // it has stopped, and would miss a priority
+		return true
 	case g.work.backlog.idle() && slices.ContainsFunc(d.consumers, d.available): // locked keys must delay no other
 		return true
 	default:

@@ -190,7 +190,8 @@ func TestStoreBill(t *testing.T) {
 			x.fill(n, unedited)
 			x.work(client.GroupConfig{})
 		}},
-		{name: "backlog with TTLs, by key", downloads: 1.02, run: func(x *billed, n int) {
+		// A row does not tell TTLs from priorities, so the leader searches these objects first.
+		{name: "backlog with TTLs, by key", downloads: 2.3, run: func(x *billed, n int) {
 			x.fill(n, func(_ int, r *client.Record) { r.TTL = time.Hour })
 			x.work(client.GroupConfig{OrderByKey: true})
 		}},

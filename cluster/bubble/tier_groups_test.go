@@ -52,17 +52,20 @@ func TestColdBacklogIsCountedAndExpiresAfterOneDownload(t *testing.T) {
 }
 
 func TestPriorityOvertakesAColdBacklog(t *testing.T) {
-	Run(t, 1, func(t *testing.T, b *Bubble) {
-		x := startBilled(t, b, control.LogSpec{})
-		x.fill(256, func(i int, r *client.Record) {
-			if i%200 == 0 {
-				r.Priority = 1
+	for _, ttl := range []time.Duration{0, time.Hour} {
+		Run(t, 1, func(t *testing.T, b *Bubble) {
+			x := startBilled(t, b, control.LogSpec{})
+			x.fill(256, func(i int, r *client.Record) {
+				r.TTL = ttl
+				if i == 150 { // nothing near the group's position shows that the stream has priorities
+					r.Priority = 1
+				}
+			})
+			if at := slices.Index(x.work(client.GroupConfig{}), 150); at > 20 {
+				t.Errorf("with a TTL of %v, the urgent message came after %d others", ttl, at)
 			}
 		})
-		if at := slices.Index(x.work(client.GroupConfig{}), 200); at > 20 {
-			t.Errorf("the urgent message came after %d others", at)
-		}
-	})
+	}
 }
 
 func TestBlockedKeyInAColdBacklogDelaysNoOther(t *testing.T) {
