@@ -2,7 +2,11 @@
 
 package group
 
-import "iter"
+import (
+	"iter"
+
+	"margay.dev/wire/batch"
+)
 
 // A repair deletes ranges of offsets. If it cannot tell how many were used, it skips billions. A group
 // settles them as lost once a consumer makes it read that far. Until then, the counts leave them out.
@@ -14,10 +18,12 @@ func (s *Groups) Repaired(deleted []Span) {
 }
 
 // AddDeleted adds to the offsets of [Groups.Repaired].
-func (s *Groups) AddDeleted(deleted []Span) {
+func (s *Groups) AddDeleted(deleted []Span) { s.env.log.addDeleted(deleted) }
+
+func (l *logView) addDeleted(deleted []Span) {
 	for _, x := range deleted {
 		if x.From < x.To {
-			s.env.log.deleted.add(x.From, x.To)
+			l.deleted.add(x.From, x.To)
 		}
 	}
 }
@@ -28,6 +34,21 @@ func (s *Groups) LoseSpans(lost []Span) {
 	for _, g := range s.groups.inOrder() {
 		for _, x := range lost {
 			g.lose(x.From, x.To, func(uint64) bool { return false }, nil)
+		}
+	}
+}
+
+// LoseParked settles the parked messages in [from, to) as lost, within a step. No group may be active.
+func (s *Groups) LoseParked(from, to uint64) {
+	for _, g := range s.groups.inOrder() {
+		var lost []batch.OffsetRange
+		for o := range g.parked {
+			if from <= o && o < to {
+				lost = append(lost, batch.OffsetRange{From: o, To: o + 1})
+			}
+		}
+		if len(lost) > 0 {
+			g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
 		}
 	}
 }

@@ -17,8 +17,8 @@ const maxSurveyAgain = 60 * SweepEvery
 //  1. Below the offset to, each message with a TTL or a running delay is in a run, unless all groups have
 //     passed it.
 //  2. While the survey is at the end of the log, it follows the commits and reads nothing.
-//  3. Otherwise it scans. It downloads only for a count, or for a group without consumers. A group with
-//     consumers downloads its messages anyway, and finds the expired ones as it delivers.
+//  3. Otherwise it scans. It downloads for a count, for a group without consumers, and for one that would
+//     read further ahead if the log had priorities. It skips the objects without TTLs, delays and priorities.
 //  4. If the runs fill their memory, the survey pauses until some have ended.
 //
 // It is kept in memory, so a new leader begins again. It only ever makes a message expire earlier than its
@@ -175,12 +175,8 @@ func (s *survey) scanned(x *Scanned) {
 		return
 	}
 	s.failure = scanFailure{}
-	if len(x.Lost) > 0 { // or they would be counted as ready
-		for _, g := range s.groups.inOrder() {
-			g.settleLost(x.Lost)
-		}
-		s.complete = max(s.complete, x.Lost[len(x.Lost)-1].To)
-	}
+	// They are not counted, but stay outstanding: a recovery may fill the hole before a consumer reaches it.
+	s.env.log.addDeleted(x.Lost)
 	if s.add(x.Batches...) {
 		s.to = max(s.to, x.Next)
 		s.scan()
