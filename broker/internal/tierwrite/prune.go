@@ -4,6 +4,7 @@ package tierwrite
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -208,10 +209,14 @@ func (s *Shard) unused(objects []tier.Object) (duplicates, strays []tier.Object)
 }
 
 // checkOriginal returns an error if the segment of a duplicate has a row whose object is not intact. A
-// segment without a row is still on the disks, or deleted.
+// segment in neither a row nor a hole is still on the disks, or deleted.
 func (s *Shard) checkOriginal(ctx context.Context, duplicate tier.Object) error {
 	name, _ := tier.ParseName(duplicate.Name)
-	row, ok := s.View.Load().Manifest.Row(name.From)
+	m := s.View.Load().Manifest
+	if _, lost := m.Hole(name.To - 1); lost { // accepted since the duplicates were chosen
+		return errors.New("the stream's own copy is lost")
+	}
+	row, ok := m.Row(name.From)
 	if !ok {
 		return nil
 	}
