@@ -132,7 +132,7 @@ func (d *Describer) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.earlier, d.inherited = old.endedBefore(wanted.view.Lineage()), true
+		d.earlier, d.inherited = old.keptBy(wanted.view.Lineage()), true
 	}
 	data, err := json.Marshal(description{
 		Format: descriptionFormat, Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view), Earlier: d.earlier,

@@ -30,7 +30,7 @@ type description struct {
 	Written time.Time   `json:"written"`
 	Log     control.Log `json:"log"`
 	span
-	// Earlier keeps the starts of the histories that a forced promotion or a restore has ended, oldest first.
+	// Earlier keeps the starts of the histories that a forced promotion or a restore may have ended, oldest first.
 	Earlier []span `json:"earlier,omitempty"`
 }
 
@@ -76,10 +76,17 @@ func (d *description) spans() []span {
 	return append(slices.Clone(d.Earlier), d.span)
 }
 
-// endedBefore returns the latest of d's histories that a log does not continue. d may be nil.
-func (d *description) endedBefore(log shard.Lineage) []span {
-	ended := slices.DeleteFunc(d.spans(), func(s span) bool { return extent{Lineage: log}.continues(s.extent()) })
-	return ended[max(len(ended)-maxEarlier, 0):]
+// keptBy returns those of d's histories that a log's description repeats. d may be nil.
+//
+// Even one that the log continues may have gone on differently, because new records are not described. Such
+// a history is only the first to be left out.
+func (d *description) keptBy(log shard.Lineage) []span {
+	kept := d.spans()
+	for len(kept) > maxEarlier {
+		i := max(slices.IndexFunc(kept, func(s span) bool { return extent{Lineage: log}.continues(s.extent()) }), 0)
+		kept = slices.Delete(kept, i, i+1)
+	}
+	return kept
 }
 
 // supersedes reports whether d has later settings than other, which may be nil.

@@ -136,6 +136,17 @@ func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []
 	return rows, nil
 }
 
+// oldest returns the start of a history's oldest object, given its first intact one. A damaged one counts,
+// because retention has not deleted it.
+func (s *survey) oldest(h *history, first batch.TierRow) shard.LogStart {
+	for _, o := range s.objects {
+		if row, listed := h.rowOf(o); listed && row.FromSequence < first.FromSequence {
+			first = row
+		}
+	}
+	return startOf(first)
+}
+
 // admit returns an object's row if it is part of the history.
 func (h *history) admit(ctx context.Context, o *object) (row batch.TierRow, ok bool, err error) {
 	if row, listed := h.rowOf(o); listed {

@@ -227,7 +227,7 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 	}
 	// Retention usually deletes objects after the last upload. Only this history's description rules that out.
 	if !knowsStart && len(rows) > 0 {
-		h.start = later(h.start, startOf(rows[0]))
+		h.start = later(h.start, found.oldest(h, rows[0]))
 	}
 	p.lose(h.missing(rows)...)
 	p.plan.FromOffset, p.plan.ToOffset = h.start.Offset, max(h.End.Offset, h.start.Offset)
