@@ -77,7 +77,7 @@ func (c *Cluster) SetClock(offset time.Duration, brokers ...string) {
 	c.must(c.Cluster.SetClock(offset, brokers...))
 }
 
-// Heal ends all partitions and packet loss.
+// Heal ends all partitions and packet loss, and resets links, silent addresses and slow lookups.
 func (c *Cluster) Heal() {
 	c.t.Helper()
 	c.must(c.Cluster.Heal())
@@ -87,4 +87,24 @@ func (c *Cluster) Heal() {
 func (c *Cluster) SetDisk(condition local.Disk, brokers ...string) {
 	c.t.Helper()
 	c.must(c.Cluster.SetDisk(condition, brokers...))
+}
+
+// SetLink sets the delay, rate, loss and MTU between a and each of the others until [Cluster.Heal]. A name
+// may be [local.Clients]. It needs Config.Links.
+func (c *Cluster) SetLink(l local.Link, a string, others ...string) {
+	c.t.Helper()
+	c.must(c.Cluster.SetLink(l, a, others...))
+}
+
+// Silence makes addresses, or all those of named processes, stop responding until [Cluster.Heal]. It needs
+// Config.Links.
+func (c *Cluster) Silence(addresses ...string) {
+	c.t.Helper()
+	c.must(c.Cluster.Silence(addresses...))
+}
+
+// SlowLookups delays the brokers' name lookups until [Cluster.Heal]. It needs Config.Links.
+func (c *Cluster) SlowLookups(delay time.Duration, brokers ...string) {
+	c.t.Helper()
+	c.must(c.Cluster.SlowLookups(delay, brokers...))
 }

@@ -3,62 +3,50 @@
 package main
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"slices"
-	"time"
+
+	"margay.dev/cluster/netem"
 )
 
-// queuePackets bounds the packets in flight: 1 GB/s at a delay of 20 ms.
-const queuePackets = 16 << 10
-
-// link reflects IPv4 packets after a delay, and drops a random share of them.
+// link reflects IPv4 packets through a path, which serves both directions.
 type link struct {
-	delay time.Duration
-	loss  float64
+	path *netem.Path
 
 	packets, dropped int // valid once relay has returned
 }
 
+func newLink(shape netem.Link) (*link, error) {
+	l := &link{path: netem.NewPath(1)}
+	return l, l.path.Set(shape)
+}
+
 // relay serves a device until it is closed.
-func (l *link) relay(tun io.ReadWriter) error {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	queue, written := make(chan packet, queuePackets), make(chan error, 1)
-	go func() {
-		var err error
-		for p := range queue {
-			if err == nil {
-				time.Sleep(time.Until(p.due))
-				_, err = tun.Write(p.data)
+func (l *link) relay(ctx context.Context, tun io.ReadWriter) (err error) {
+	buf := make([]byte, 64<<10)
+	read := func() ([]byte, error) {
+		for {
+			n, err := tun.Read(buf)
+			if err != nil {
+				return nil, err
+			}
+			if n >= 20 && buf[0]>>4 == 4 {
+				l.packets++
+				// Swapping source and destination leaves the IP, TCP and UDP checksums valid.
+				return slices.Concat(buf[:12], buf[16:20], buf[12:16], buf[20:n]), nil
 			}
 		}
-		written <- err
-	}()
-	random := rand.New(rand.NewPCG(1, 1))
-	for buf := make([]byte, 64<<10); ; {
-		n, err := tun.Read(buf)
-		if err != nil {
-			close(queue)
-			if err = cmp.Or(<-written, err); errors.Is(err, os.ErrClosed) {
-				return nil
-			}
-			return fmt.Errorf("relay packets: %w", err)
-		}
-		if n < 20 || buf[0]>>4 != 4 {
-			continue
-		}
-		if l.packets++; random.Float64() < l.loss {
-			l.dropped++
-			continue
-		}
-		// Swapping source and destination leaves the IP, TCP and UDP checksums valid.
-		queue <- packet{slices.Concat(buf[:12], buf[16:20], buf[12:16], buf[20:n]), time.Now().Add(l.delay)}
 	}
+	l.dropped, err = l.path.Packets(ctx, 0, read, func(packet []byte) error {
+		_, err := tun.Write(packet)
+		return err
+	})
+	if errors.Is(err, os.ErrClosed) {
+		return nil
+	}
+	return fmt.Errorf("relay packets: %w", err)
 }

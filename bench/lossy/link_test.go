@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"margay.dev/cluster/netem"
 )
 
 // fakeDevice sends a packet each millisecond, with the time of sending as its payload.
@@ -33,8 +35,12 @@ func (d *fakeDevice) Write(p []byte) (int, error) {
 
 func TestLinkReflectsDelaysAndDrops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, l := &fakeDevice{unsent: 10_000}, link{delay: 20 * time.Millisecond, loss: 0.01}
-		if err := l.relay(d); err != nil {
+		d := &fakeDevice{unsent: 10_000}
+		l, err := newLink(netem.Link{Delay: 20 * time.Millisecond, Loss: 0.01})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.relay(t.Context(), d); err != nil {
 			t.Fatal(err)
 		}
 		if l.packets != 10_000 || l.dropped < 70 || l.dropped > 130 || d.received != l.packets-l.dropped {

@@ -24,6 +24,7 @@ import (
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/systems"
+	"margay.dev/cluster/netem"
 )
 
 // The node listens on nearAddress and advertises farAddress, which the link reflects back to it.
@@ -42,16 +43,19 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	if fs.NArg() == 0 || *dir == "" || *rtt < 0 || *loss < 0 || *loss >= 1 {
-		return errors.New("want a workload, -dir, -rtt of at least 0 and -loss from 0 to below 1")
+	if fs.NArg() == 0 || *dir == "" {
+		return errors.New("want a workload and -dir")
+	}
+	l, err := newLink(netem.Link{Delay: *rtt / 2, Loss: *loss})
+	if err != nil {
+		return err
 	}
 	tun, err := createDevice(ctx, *congestion)
 	if err != nil {
 		return err
 	}
-	l := link{delay: *rtt / 2, loss: *loss}
 	ended := make(chan error, 1)
-	go func() { ended <- l.relay(tun) }()
+	go func() { ended <- l.relay(ctx, tun) }()
 	result, err := measure(ctx, *binaries, *dir, fs.Args())
 	if err = errors.Join(err, tun.Close(), <-ended); err != nil {
 		return err
@@ -79,7 +83,7 @@ func createDevice(ctx context.Context, congestion string) (*os.File, error) {
 	}
 	for _, argv := range [][]string{
 		{"ip", "link", "set", "lo", "up"},
-		{"ip", "link", "set", device, "mtu", "1500", "txqueuelen", strconv.Itoa(queuePackets), "up"},
+		{"ip", "link", "set", device, "mtu", "1500", "txqueuelen", strconv.Itoa(netem.MaxPackets), "up"},
 		{"ip", "address", "add", nearAddress, "dev", device},
 		{"ip", "route", "add", farAddress, "dev", device, "congctl", congestion},
 	} {

@@ -169,13 +169,14 @@ func (c *Cluster) LosePackets(broker string) error {
 	return c.writeCuts()
 }
 
-// Heal ends all partitions and packet loss, and opens blocked control ports.
+// Heal ends all partitions and packet loss, and opens blocked control ports. It also resets links,
+// silent addresses and slow lookups.
 func (c *Cluster) Heal() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.cuts)
 	c.lossy, c.blocked = nil, nil
-	return c.writeCuts()
+	return errors.Join(c.writeCuts(), c.healLinks())
 }
 
 // writeCuts updates the brokers' fault tables. The caller holds c.mu.

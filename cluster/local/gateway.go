@@ -40,7 +40,7 @@ func (c *Cluster) startGateway(ctx context.Context) error {
 	}
 	p, address := c.newProcess(Gateway, Gateway, free[0]), ports.Address(free[0])
 	_, flags := c.cfg.splitSettings()
-	p.argv = append([]string{c.cfg.Binary, Gateway, "--context", c.ContextFile(), "--listen", address, "--output", "json"}, flags...)
+	p.argv = append([]string{c.cfg.Binary, Gateway, "--context", c.ContextFile(), "--listen", c.listenAddress(free[0]), "--output", "json"}, flags...)
 	p.http, c.gateways = "http://"+address, []*process{p}
 	return c.Start(ctx, Gateway)
 }

@@ -23,11 +23,11 @@ func (c *Cluster) planNode(name string, client, peer int) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &process{name: name, data: filepath.Join(c.cfg.Dir, name), ports: []int{client, peer, free[0]}}
+	p := &process{name: name, data: filepath.Join(c.cfg.Dir, name), ports: []int{client, peer, free[0]}, network: c.network}
 	p.env = append(child.Environ(), "XDG_CONFIG_HOME="+p.data+".config") // so that the user's contexts stay as they are
 	p.argv = []string{
-		c.cfg.Binary, "serve", "--name", name, "--listen", ports.Address(client), "--output", "json",
-		"--set", "cluster.peer_listen=" + ports.Address(peer), "--set", "cluster.control_listen=" + ports.Address(free[0]),
+		c.cfg.Binary, "serve", "--name", name, "--listen", c.listenAddress(client), "--output", "json",
+		"--set", "cluster.peer_listen=" + c.listenAddress(peer), "--set", "cluster.control_listen=" + c.listenAddress(free[0]),
 	}
 	for key, value := range map[string]string{"heal_after": c.cfg.HealAfter, "rebalance_after": c.cfg.RebalanceAfter} {
 		if strings.EqualFold(value, "off") {

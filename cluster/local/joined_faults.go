@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
+	"margay.dev/cluster/internal/relay"
 	"margay.dev/node/faults"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -113,8 +114,10 @@ func (p *process) at(listen []int) *process {
 	var pairs []string
 	for i, port := range p.ports {
 		pairs = append(pairs, ports.Address(port), ports.Address(listen[i]))
+		pairs = append(pairs, relay.Hidden(port).String(), relay.Hidden(listen[i]).String())
 	}
 	moved := &process{name: p.name, data: p.data, http: p.http, kafka: p.kafka, env: p.env, ports: listen, faults: p.faults, invitation: p.invitation}
+	moved.network = p.network
 	for _, arg := range p.argv {
 		moved.argv = append(moved.argv, strings.NewReplacer(pairs...).Replace(arg))
 	}

@@ -39,7 +39,10 @@ func (c *Cluster) planKafka(p *process, i int) error {
 		port = free[0]
 	}
 	p.kafka = ports.Address(port)
-	if p.argv = append(p.argv, "--set", "kafka.listen="+p.kafka); c.cfg.Kafka == KafkaDev {
+	if c.network != nil {
+		p.argv = append(p.argv, "--set", "kafka.advertise="+p.kafka)
+	}
+	if p.argv = append(p.argv, "--set", "kafka.listen="+c.listenAddress(port)); c.cfg.Kafka == KafkaDev {
 		p.argv = append(p.argv, "--kafka-dev")
 	}
 	return nil

@@ -26,6 +26,7 @@ import (
 
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
+	"margay.dev/cluster/internal/relay"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/pgserver"
 	"margay.dev/node/faults"
@@ -77,6 +78,9 @@ type Config struct {
 	// ProcessFaultsOnly gives the brokers plain sockets, files and clocks, as in production. Use it
 	// for benchmarks. Injecting a network, disk or clock fault then fails.
 	ProcessFaultsOnly bool
+	// Links passes all traffic through relays in this process, for [Cluster.SetLink] and [Cluster.Silence],
+	// which then work even with ProcessFaultsOnly. It also enables [Cluster.SlowLookups]. It needs Linux.
+	Links bool
 }
 
 func (c Config) withDefaults() Config {
@@ -103,7 +107,7 @@ func (c Config) Validate() error {
 	case c.Store != Postgres && c.ControlPlanes > 1:
 		return errors.New("several control planes need the postgres store")
 	}
-	return c.validateKafka()
+	return errors.Join(c.validateKafka(), c.validateLinks())
 }
 
 // Cluster is a running cluster. Its methods are safe for concurrent use.
@@ -111,9 +115,10 @@ type Cluster struct {
 	cfg        Config
 	brokerList atomic.Pointer[[]*process] // replaced under mu
 	planes     []*process
-	gateways   []*process // at most one
-	database   *database  // nil unless the cluster runs its own
-	standby    *standby   // nil without Config.Standby
+	gateways   []*process     // at most one
+	database   *database      // nil unless the cluster runs its own
+	standby    *standby       // nil without Config.Standby
+	network    *relay.Network // nil without Config.Links
 	context    control.Context
 	control    *control.Client
 	// firstInvitation is the token that made the first node a cluster, until a node uses it.
@@ -133,6 +138,12 @@ func Up(ctx context.Context, cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{cfg: cfg.withDefaults(), cuts: map[link]bool{}}
 	c.brokerList.Store(new([]*process))
+	if cfg.Links {
+		var err error
+		if c.network, err = relay.New(); err != nil {
+			return nil, err
+		}
+	}
 	if c.cfg.Store == Joined {
 		c.cfg.ControlPlanes = 0
 	}
@@ -225,14 +236,14 @@ func (c *Cluster) planBroker() (string, error) {
 		p, err = c.planNode(name, free[0], free[1])
 	} else {
 		p = c.newProcess("broker", name, free[0], free[1])
-		p.argv = append(p.argv, "--controlplane", c.context.HTTP, "--peer-listen", ports.Address(free[1]))
+		p.argv = append(p.argv, "--controlplane", c.context.HTTP, "--peer-listen", c.listenAddress(free[1]))
 		err = identity.IssueNode(c.Certs(), name)
 	}
 	if err != nil {
 		return "", err
 	}
 	p.faults, p.http = p.data+".faults", "http://"+ports.Address(free[2])
-	p.argv = append(p.argv, "--data", p.data, "--http", ports.Address(free[2]))
+	p.argv = append(p.argv, "--data", p.data, "--http", c.listenAddress(free[2]))
 	if !c.cfg.ProcessFaultsOnly {
 		p.argv = append(p.argv, "--faults", p.faults)
 	}
@@ -240,7 +251,7 @@ func (c *Cluster) planBroker() (string, error) {
 	for _, setting := range settings {
 		p.argv = append(p.argv, "--set", setting)
 	}
-	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults)); err != nil {
+	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults), c.planLinks(p)); err != nil {
 		return "", err
 	}
 	c.brokerList.Store(new(append(slices.Clip(brokers), p)))
@@ -267,8 +278,8 @@ func (c *Cluster) processes() []*process { return slices.Concat(c.brokers(), c.p
 
 func (c *Cluster) newProcess(command, name string, listen ...int) *process {
 	return &process{
-		name: name, data: filepath.Join(c.cfg.Dir, name), ports: listen,
-		argv: []string{c.cfg.Binary, command, "--name", name, "--certs", c.Certs(), "--listen", ports.Address(listen[0]), "--output", "json"},
+		name: name, data: filepath.Join(c.cfg.Dir, name), ports: listen, network: c.network,
+		argv: []string{c.cfg.Binary, command, "--name", name, "--certs", c.Certs(), "--listen", c.listenAddress(listen[0]), "--output", "json"},
 		env:  child.Environ(),
 	}
 }

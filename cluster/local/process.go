@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
+	"margay.dev/cluster/internal/relay"
 )
 
 // process is a broker, a control plane instance or the gateway, over all of its runs.
@@ -23,6 +24,8 @@ type process struct {
 	argv, env        []string
 	ports            []int  // that brokers dial; the first is for clients
 	faults           string // the fault table; empty for a control plane
+
+	network *relay.Network // nil without Config.Links
 
 	// invitation, if set, returns the token that the next run needs, or "".
 	invitation func(context.Context) (string, error)
@@ -35,6 +38,7 @@ type process struct {
 type run struct {
 	*child.Process
 	frozen, ending atomic.Bool
+	relays         func() // stops the relays of its ports; nil without Config.Links
 }
 
 func (r *run) alive() bool { return r != nil && r.Alive() }
@@ -52,6 +56,7 @@ func (p *process) spawn(ctx context.Context) (*run, error) {
 	if r := p.run.Load(); r.alive() {
 		return r, nil
 	}
+	p.run.Load().stopRelays()
 	env := p.env
 	if p.invitation != nil {
 		token, err := p.invitation(ctx)
@@ -69,6 +74,9 @@ func (p *process) spawn(ctx context.Context) (*run, error) {
 	cmd.Env, cmd.Stderr = env, log
 	r := &run{}
 	if r.Process, err = child.Start(cmd); err != nil {
+		return nil, err
+	}
+	if err := p.startRelays(r); err != nil {
 		return nil, err
 	}
 	p.run.Store(r)
@@ -104,6 +112,7 @@ func (p *process) end(ctx context.Context, signal os.Signal) error {
 	}
 	select {
 	case <-r.Exited():
+		r.stopRelays()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -145,5 +154,6 @@ func (p *process) describe() Process {
 	case r != nil && !r.ending.Load():
 		d.State = Crashed
 	}
+	p.describeLinks(&d)
 	return d
 }

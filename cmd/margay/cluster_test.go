@@ -15,12 +15,18 @@ import (
 	"margay.dev/examples/data"
 )
 
-func TestClusterCommands(t *testing.T) {
+// newClusterHome returns a home whose local cluster ends with the test.
+func newClusterHome(t *testing.T) *home {
 	h := newHome(t)
 	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
 	down := exec.Command(h.command().Path, "cluster", "down") // runs after the test's context ends
 	down.Env = h.env
 	t.Cleanup(func() { down.Run() })
+	return h
+}
+
+func TestClusterCommands(t *testing.T) {
+	h := newClusterHome(t)
 	cluster := func(args ...string) []local.Process {
 		return objects[local.Process](t, h.ok(append([]string{"cluster", "-o", "json"}, args...)...))
 	}
@@ -57,6 +63,7 @@ func TestClusterCommands(t *testing.T) {
 		"up": 4, "up --dir .": 4, "up --brokers 0": 2, "up --control-planes 2": 2, "up --store etcd": 2,
 		"up --dir other --set nothing=1": 4, "up --brokers 1 --dir other --set gateway.origins=bad": 4,
 		"kill b9": 5, "kill postgres": 5, "partition b1 b1": 4,
+		"link b1 b2 --delay 1ms": 4, "silence b1": 4, "slow-lookups 1s b1": 4, // without --links
 		"freeze " + leader: 4, "status --dir nowhere": 5,
 	} {
 		if got := h.run("", strings.Fields("cluster "+command)...); got.code != code {
@@ -93,11 +100,7 @@ func TestClusterDemo(t *testing.T) {
 }
 
 func TestJoinedClusterLeavesNothingAfterDown(t *testing.T) {
-	h := newHome(t)
-	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
-	down := exec.Command(h.command().Path, "cluster", "down") // runs after the test's context ends
-	down.Env = h.env
-	t.Cleanup(func() { down.Run() })
+	h := newClusterHome(t)
 	up := objects[local.Process](t, h.ok("cluster", "up", "--store", "joined", "-o", "json"))
 	h.ok("stream", "create", "s", "--replicas", "3")
 	h.ok("pub", "s", "record")

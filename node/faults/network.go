@@ -33,6 +33,9 @@ func (t Table) DialQUIC(ctx context.Context, address string, tc *tls.Config, cfg
 	if err != nil {
 		return nil, err
 	}
+	if err := t.lookUp(ctx, int(target.Port())); err != nil {
+		return nil, err
+	}
 	udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, err
@@ -82,6 +85,9 @@ func (t Table) DialContext(ctx context.Context, network, address string) (net.Co
 		return nil, err
 	}
 	port := int(target.Port())
+	if err := t.lookUp(ctx, port); err != nil {
+		return nil, err
+	}
 	for t.has(port, DropSent|DropReceived) && ctx.Err() == nil {
 		time.Sleep(pollInterval)
 	}

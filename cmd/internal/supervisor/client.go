@@ -76,6 +76,11 @@ func Background(ctx context.Context, in io.Reader, out io.Writer) error {
 
 // Do asks the supervisor in dir to perform an action, and returns the processes afterwards.
 func Do(ctx context.Context, dir, action string, names ...string) ([]local.Process, error) {
+	return Send(ctx, dir, Request{Action: action, Names: names})
+}
+
+// Send is [Do] for an action with parameters.
+func Send(ctx context.Context, dir string, action Request) ([]local.Process, error) {
 	none := &exit.Error{
 		Err: fmt.Errorf("no local cluster is running in %s", dir), Code: exit.NotThere, Do: "start one with `margay cluster up`",
 	}
@@ -87,7 +92,10 @@ func Do(ctx context.Context, dir, action string, names ...string) ([]local.Proce
 		_ = lock.Close()
 		return nil, none
 	}
-	body, _ := json.Marshal(request{action, names}) // only strings
+	body, err := json.Marshal(action)
+	if err != nil {
+		return nil, err
+	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, bytes.NewReader(body))
 	if err != nil {
 		return nil, err

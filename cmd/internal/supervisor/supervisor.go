@@ -37,9 +37,12 @@ var ownName = regexp.MustCompile(`^((b|cp)\d+(\.log|\.faults|\.config)?|gateway\
 
 type endpoint struct{ URL, Secret string }
 
-type request struct {
-	Action string
-	Names  []string
+// Request is an action on a running cluster.
+type Request struct {
+	Action      string
+	Names       []string
+	Link        local.Link    // for "link"
+	LookupDelay time.Duration // for "slow-lookups"
 }
 
 type response struct {
@@ -128,7 +131,7 @@ type handler struct {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var req request
+	var req Request
 	if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+h.secret)) != 1 ||
 		json.NewDecoder(io.LimitReader(r.Body, 1<<20)).Decode(&req) != nil {
 		w.WriteHeader(http.StatusForbidden)
@@ -144,7 +147,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(res) // fails only if the command has gone
 }
 
-func (h *handler) perform(ctx context.Context, req request) error {
+func (h *handler) perform(ctx context.Context, req Request) error {
 	c := h.cluster
 	onProcesses := map[string]func(context.Context, ...string) error{
 		"kill": c.Kill, "stop": c.Stop, "start": c.Start, "freeze": c.Freeze, "resume": c.Resume, "wipe": c.Wipe,
@@ -155,6 +158,12 @@ func (h *handler) perform(ctx context.Context, req request) error {
 		return onProcesses[action](ctx, req.Names...)
 	case onLinks[action] != nil && len(req.Names) > 1:
 		return onLinks[action](req.Names[0], req.Names[1:]...)
+	case action == "link" && len(req.Names) > 1:
+		return c.SetLink(req.Link, req.Names[0], req.Names[1:]...)
+	case action == "silence":
+		return c.Silence(req.Names...)
+	case action == "slow-lookups":
+		return c.SlowLookups(req.LookupDelay, req.Names...)
 	case action == "add":
 		_, err := c.Add(ctx)
 		return err

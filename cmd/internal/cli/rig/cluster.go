@@ -67,11 +67,12 @@ needs root.`,
 	supervise.RunE = func(cmd *cobra.Command, _ []string) error {
 		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
 	}
+	cmd.AddCommand(c.linkCommands()...)
 	cmd.AddCommand(c.upCommand(), a.chaosCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
 		c.command("failover", "Promote the Postgres standby; the two servers exchange their names", cobra.NoArgs, c.act, "", "--dir ./trial"),
-		c.command("heal", "Remove all network partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
-		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
+		c.command("heal", "Remove all partitions and other network faults", cobra.NoArgs, c.act, "", "--dir ./trial"),
+		c.command("status", "List the processes, partitions and links", cobra.NoArgs, c.act, "", "--output json"),
 		c.command("down", "Stop the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
 	)
 	return cmd
@@ -124,6 +125,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), postgres for a throwaway server from the installed binaries, or joined for nodes that replicate the catalog")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give the throwaway Postgres a synchronous standby")
+	flags.BoolVar(&cfg.Links, "links", false, "pass all traffic through emulated links, for link, silence and slow-lookups; needs Linux")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
@@ -206,7 +208,12 @@ func (c *localCluster) down(ctx context.Context, _ string, _ []string) error {
 
 // act performs an action and prints the named processes, or all if none is named.
 func (c *localCluster) act(ctx context.Context, action string, names []string) error {
-	processes, err := supervisor.Do(ctx, c.dir, action, names...)
+	return c.send(ctx, supervisor.Request{Action: action, Names: names}, names)
+}
+
+// send is act for a request with parameters.
+func (c *localCluster) send(ctx context.Context, req supervisor.Request, names []string) error {
+	processes, err := supervisor.Send(ctx, c.dir, req)
 	var rows [][]string
 	for _, p := range processes {
 		switch {
@@ -229,7 +236,7 @@ func (c *localCluster) act(ctx context.Context, action string, names []string) e
 			if len(p.DropsTo) > 0 {
 				row = append(row, "cannot send to "+strings.Join(p.DropsTo, ", "))
 			}
-			rows = append(rows, row)
+			rows = append(rows, append(row, linkNotes(p)...))
 		}
 	}
 	if len(rows) == 0 {

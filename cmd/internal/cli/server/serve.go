@@ -28,6 +28,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/node"
+	"margay.dev/node/faults"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/code"
@@ -106,7 +107,10 @@ self. A new cluster is founded only once every peer has started and reports that
 }
 
 // runNode runs a node until ctx ends. m is nil for a cluster's broker.
-func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, faults string, announce func(info node.Info, data string) error) (err error) {
+func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, faultTable string, announce func(info node.Info, data string) error) (err error) {
+	if err := faults.InstallResolver(faultTable); err != nil {
+		return err
+	}
 	r := s.started
 	if len(r.Unknown) > 0 {
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
@@ -133,9 +137,9 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 	defer a.fitRuntime(cfg.MemoryLimit)()
 	ended := make(chan error, 1)
 	if cfg.Cluster != nil {
-		cfg.Cluster.Faults = faults
+		cfg.Cluster.Faults = faultTable
 	} else {
-		cfg.Membership, m.Faults = m, faults
+		cfg.Membership, m.Faults = m, faultTable
 		m.Changed = func(info node.Info) {
 			s.ready.Store(&info)
 			if _, _, _, err := a.saveContexts(info, r.Config.Data); err != nil {

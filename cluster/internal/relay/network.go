@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package relay passes the traffic of a local cluster through emulated links.
+//
+//  1. A server listens on [Hidden], and advertises the same port of 127.0.0.1, where a relay listens.
+//  2. For each new flow, the relay asks the kernel which server owns the sending socket. If none does,
+//     the sender is one of the [Clients]. Neither side needs to know of the relay.
+//  3. The flow crosses the two paths between its sender and the server.
+package relay
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"sync"
+
+	"margay.dev/cluster/netem"
+)
+
+// Clients is the name of all programs that are not servers of the network.
+const Clients = "clients"
+
+// Hidden returns the address at which a server listens behind the relay of a port.
+func Hidden(port int) netip.AddrPort { return loopback(2, port) }
+
+func public(port int) netip.AddrPort { return loopback(1, port) }
+
+func loopback(host byte, port int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, host}), uint16(port))
+}
+
+type route struct{ from, to string }
+
+// Network holds the links between named servers. It is safe for concurrent use.
+type Network struct {
+	mu     sync.Mutex
+	paths  map[route]*netem.Path // never removed, because flows keep them
+	names  map[int]string        // running servers by process id
+	silent map[int]bool          // by port
+}
+
+// New returns a network without limits. It fails if the system does not report the owners of sockets.
+func New() (*Network, error) {
+	if err := probe(); err != nil {
+		return nil, fmt.Errorf("emulate links: they need Linux with tcp_diag and udp_diag: %w", err)
+	}
+	return &Network{paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{}}, nil
+}
+
+// Path returns one direction of the link between two names.
+func (n *Network) Path(from, to string) *netem.Path {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	r := route{from, to}
+	if n.paths[r] == nil {
+		n.paths[r] = netem.NewPath(uint64(len(n.paths)))
+	}
+	return n.paths[r]
+}
+
+// Links returns the links that are set for a sender, by receiver.
+func (n *Network) Links(from string) map[string]netem.Link {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	links := map[string]netem.Link{}
+	for r, path := range n.paths {
+		if l := path.Link(); r.from == from && l != (netem.Link{}) {
+			links[r.to] = l
+		}
+	}
+	return links
+}
+
+// Silence drops a port's datagrams and holds its streams, in both directions, until [Network.Heal].
+func (n *Network) Silence(port int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.silent[port] = true
+}
+
+// Silent reports whether a port is silenced.
+func (n *Network) Silent(port int) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.silent[port]
+}
+
+// Heal resets all links and ends all silence.
+func (n *Network) Heal() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.silent)
+	for _, path := range n.paths {
+		_ = path.Set(netem.Link{}) // it is valid
+	}
+}
+
+// sender names the owner of the socket that sends from an address to a relay. A socket that is already
+// closed has no owner: the lookup fails or, while TCP still delivers its data, yields [Clients].
+func (n *Network) sender(network string, from netip.AddrPort, port int) (string, error) {
+	inode, err := socketInode(network, from, public(port))
+	if err != nil {
+		return "", err
+	}
+	n.mu.Lock()
+	names := maps.Clone(n.names)
+	n.mu.Unlock()
+	for pid, name := range names {
+		if owns(pid, inode) {
+			return name, nil
+		}
+	}
+	return Clients, nil
+}

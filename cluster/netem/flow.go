@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package netem
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/wire/wait"
+)
+
+const (
+	// MaxPackets bounds a flow's packets in flight: 1 GB/s at a delay of 20 ms.
+	MaxPackets = 16 << 10
+	// UDPHeaders is the size of a datagram's IPv4 and UDP headers.
+	UDPHeaders = 28
+
+	tcpHeaders = 52 // IPv4, and TCP with timestamps
+	// minQueue is the backlog at which a path drops packets, unless its round trip is longer.
+	minQueue = 100 * time.Millisecond
+	// A stream reads one quantum of the rate at a time, so that other flows get their turn. It stays
+	// readAhead in front of the link, so that a late timer does not leave the link idle.
+	quantum, readAhead = 2 * time.Millisecond, 10 * time.Millisecond
+	// minRecovery is the time to detect a lost segment on a link with little delay.
+	minRecovery = 10 * time.Millisecond
+	// A stream has at most window bytes in flight, in maxChunks reads of up to maxChunk bytes.
+	window, maxChunks, maxChunk = 4 << 20, 2048, 32 << 10
+)
+
+// parcel is a packet, or a chunk of a stream, in flight.
+type parcel struct {
+	data []byte
+	due  time.Time
+}
+
+func sleepUntil(ctx context.Context, t time.Time) error {
+	if d := time.Until(t); d > 0 {
+		wait.Sleep(ctx, d)
+	}
+	return ctx.Err()
+}
+
+// deliver writes each parcel when it is due. A late one holds up those after it.
+func deliver(ctx context.Context, inFlight <-chan *parcel, write func([]byte) error) error {
+	for p := range inFlight {
+		if err := sleepUntil(ctx, p.due); err != nil {
+			return err
+		}
+		if err := write(p.data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Packets passes packets from read to write, in order, until either fails or ctx ends. It returns the
+// number that it has dropped. Each packet counts as its length plus headers. Packets keeps the slices
+// that read returns, and does not interrupt a call of read or write.
+func (p *Path) Packets(ctx context.Context, headers int, read func() ([]byte, error), write func([]byte) error) (dropped int, err error) {
+	inFlight := make(chan *parcel, MaxPackets)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return deliver(ctx, inFlight, write) })
+	for ctx.Err() == nil {
+		var data []byte
+		if data, err = read(); err != nil {
+			break
+		}
+		due, arrives := p.sendPacket(len(data) + headers)
+		if !arrives || len(inFlight) == MaxPackets {
+			dropped++
+			continue
+		}
+		inFlight <- &parcel{data, due}
+	}
+	close(inFlight)
+	return dropped, cmp.Or(g.Wait(), err, ctx.Err())
+}
+
+func (p *Path) sendPacket(size int) (due time.Time, arrives bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	tooLarge := p.link.MTU != 0 && size > p.link.MTU
+	queueFull := p.link.Rate != 0 && time.Until(p.busyUntil) > max(minQueue, 2*p.link.Delay)
+	if tooLarge || queueFull {
+		return due, false
+	}
+	return p.transmit(size).Add(p.link.Delay), !p.loses()
+}
+
+// Stream copies src to dst as TCP would, until either fails or ctx ends. The end of src is delayed like
+// its data, and returned as [io.EOF]. Stream does not interrupt a read or write.
+//
+// A lost segment is sent again a round trip later, and holds up the data after it. The sender does not
+// slow down for it: congestion control is not emulated.
+func (p *Path) Stream(ctx context.Context, dst io.Writer, src io.Reader) error {
+	inFlight := make(chan *parcel, maxChunks)
+	credit := semaphore.NewWeighted(window)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		return deliver(ctx, inFlight, func(data []byte) (err error) {
+			if len(data) > 0 {
+				_, err = dst.Write(data)
+			}
+			credit.Release(int64(len(data)))
+			return err
+		})
+	})
+	err := p.readChunks(ctx, src, credit, inFlight)
+	close(inFlight)
+	return cmp.Or(g.Wait(), err)
+}
+
+func (p *Path) readChunks(ctx context.Context, src io.Reader, credit *semaphore.Weighted, inFlight chan<- *parcel) error {
+	buf := make([]byte, maxChunk)
+	for {
+		n, readErr := src.Read(buf[:p.Link().chunkSize()])
+		if err := credit.Acquire(ctx, int64(n)); err != nil {
+			return err
+		}
+		sent, due := p.sendChunk(n)
+		select {
+		case inFlight <- &parcel{slices.Clone(buf[:n]), due}:
+		case <-ctx.Done():
+		}
+		if readErr != nil {
+			return readErr
+		}
+		if err := sleepUntil(ctx, sent.Add(-readAhead)); err != nil {
+			return err
+		}
+	}
+}
+
+func (l Link) segmentSize() int { return cmp.Or(l.MTU, 1500) - tcpHeaders }
+
+func (l Link) chunkSize() int {
+	if l.Rate == 0 {
+		return maxChunk
+	}
+	size := int(min(maxChunk, l.Rate/8/int64(time.Second/quantum)))
+	segments := max(1, size/l.segmentSize())
+	return min(maxChunk, segments*l.segmentSize())
+}
+
+func (p *Path) sendChunk(size int) (sent, due time.Time) {
+	const maxRetries = 15 // as in Linux; it bounds the loop at a loss close to 1
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var total, mostRetries int
+	for ; size > 0; size -= p.link.segmentSize() {
+		retries := 0
+		for retries < maxRetries && p.loses() {
+			retries++
+		}
+		total += (1 + retries) * (min(size, p.link.segmentSize()) + tcpHeaders)
+		mostRetries = max(mostRetries, retries)
+	}
+	sent = p.transmit(total)
+	recovery := time.Duration(mostRetries) * max(minRecovery, 2*p.link.Delay)
+	return sent, sent.Add(p.link.Delay + recovery)
+}
