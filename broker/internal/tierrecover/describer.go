@@ -40,7 +40,8 @@ type Describer struct {
 
 	// The task owns these.
 	earlier   []span
-	inherited bool // earlier is set
+	former    *limits
+	inherited bool // earlier and former are set
 
 	wanted  atomic.Pointer[described]
 	repeat  atomic.Bool
@@ -133,9 +134,14 @@ func (d *Describer) write(ctx context.Context) error {
 			return err
 		}
 		d.earlier, d.inherited = old.keptBy(wanted.view.Lineage()), true
+		d.former = old.formerLimits(owner)
+	}
+	if own := limitsOf(wanted.log); own.raisedTo(d.former) == own {
+		d.former = nil
 	}
 	data, err := json.Marshal(description{
-		Format: descriptionFormat, Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view), Earlier: d.earlier,
+		Format: descriptionFormat, Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view),
+		Earlier: d.earlier, Former: d.former,
 	})
 	if err != nil {
 		return err

@@ -32,6 +32,8 @@ type description struct {
 	span
 	// Earlier keeps the starts of the histories that a forced promotion or a restore may have ended, oldest first.
 	Earlier []span `json:"earlier,omitempty"`
+	// Former holds the limits of the store's earlier owners, until those of Log are as high.
+	Former *limits `json:"former_limits,omitempty"`
 }
 
 // span is the stored form of an [extent].

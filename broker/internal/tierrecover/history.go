@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
@@ -16,6 +18,9 @@ import (
 
 // maxHistories bounds the objects of a shard that are read whole. Each loss adds at most one history.
 const maxHistories = 32
+
+// parallelTails bounds the concurrent reads of one shard's indexes.
+const parallelTails = 8
 
 // extent is a history of a shard, and its start.
 type extent struct {
@@ -118,6 +123,9 @@ func (s *survey) place(ctx context.Context, o *object, newCore func() *shard.Cor
 
 // rows returns a row for each of a history's segments between two sequences that the store has, in order.
 func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []batch.TierRow, _ error) {
+	if err := s.readTails(ctx, h, from, to); err != nil {
+		return nil, err
+	}
 	for _, o := range s.objects {
 		if o.name.To > to || o.name.To <= from || slices.Contains(s.damaged, o) {
 			continue
@@ -145,6 +153,27 @@ func (s *survey) oldest(h *history, first batch.TierRow) shard.LogStart {
 		}
 	}
 	return startOf(first)
+}
+
+// readTails reads the indexes of the objects between two sequences that a history has no row for. Those are
+// many if uploads lagged, because an object lists only what was uploaded when its segment was written.
+func (s *survey) readTails(ctx context.Context, h *history, from, to uint64) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelTails)
+	for _, o := range s.objects {
+		if _, listed := h.rowOf(o); listed || o.name.To > to || o.name.To <= from {
+			continue
+		}
+		g.Go(func() error {
+			err := o.readTail(ctx)
+			if isGone(err) {
+				o.gone = err
+				return nil
+			}
+			return err
+		})
+	}
+	return g.Wait()
 }
 
 // admit returns an object's row if it is part of the history.

@@ -31,6 +31,7 @@ type object struct {
 
 	joined   []byte // its bytes, if it was joined from parts and is not in the store
 	admitted bool   // [survey.rows] has returned its row
+	gone     error  // why [survey.readTails] has found it unusable
 
 	// [object.readTail] sets these.
 	row  batch.TierRow
@@ -68,8 +69,8 @@ func (o *object) get(ctx context.Context, at, length int64) ([]byte, error) {
 
 // readTail derives the object's row from its indexes, with one small request.
 func (o *object) readTail(ctx context.Context) error {
-	if o.row.Valid() {
-		return nil
+	if o.row.Valid() || o.gone != nil {
+		return o.gone
 	}
 	if o.size == 0 {
 		return o.damaged("it is empty")

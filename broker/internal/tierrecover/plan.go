@@ -20,6 +20,16 @@ func (h *history) ownRecords(other *history) uint64 {
 	return h.End.Offset - h.Fork(other.Lineage).Offset
 }
 
+// lastWriter returns the generation of h's last record, or zero. A later one shows only that h was opened.
+func (h *history) lastWriter() uint64 {
+	for _, g := range slices.Backward(h.Openings) {
+		if g.Offset < h.End.Offset {
+			return g.Generation
+		}
+	}
+	return 0
+}
+
 // contenders returns the histories whose records are not all in another. Of those with the same records, the
 // first remains.
 func contenders(all []*history) (kept []*history) {
@@ -44,7 +54,7 @@ func choose(among []*history, wanted []string) *history {
 	case len(named) > 1:
 		return nil
 	case slices.Contains(wanted, control.HistoryNewest):
-		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.Generation(), b.Generation()) })
+		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.lastWriter(), b.lastWriter()) })
 	case slices.Contains(wanted, control.HistoryLongest):
 		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.End.Offset, b.End.Offset) })
 	}

@@ -41,6 +41,7 @@ func TestOnlyTheOperatorChoosesBetweenRecords(t *testing.T) {
 		{[]*history{written, old}, []string{"written", "old"}, nil},
 		{[]*history{written, old}, []string{"longest"}, old},
 		{[]*history{written, old}, []string{"newest"}, written},
+		{[]*history{line("old, recovered", 100, 1, 0, 12, 100), written}, []string{"newest"}, written},
 		{[]*history{written, old}, []string{"newest", "old"}, old},
 	} {
 		if got := choose(contenders(c.all), c.wanted); got != c.want {

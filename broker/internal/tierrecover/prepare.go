@@ -230,6 +230,9 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 		h.start = later(h.start, found.oldest(h, rows[0]))
 	}
 	p.lose(h.missing(rows)...)
+	if p.target.Leads { // a new stream gets the store's settings
+		p.lose(d.lowerLimits(&p.order.Log)...)
+	}
 	p.plan.FromOffset, p.plan.ToOffset = h.start.Offset, max(h.End.Offset, h.start.Offset)
 	// The log's own time, if it has one: a wrong clock must not expire its records.
 	now := cmp.Or(h.lastAppend, p.service.cfg.Now().UnixMicro())

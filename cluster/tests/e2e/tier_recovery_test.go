@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/node/s3test"
+	"margay.dev/wire/await"
 )
 
 // wantOutput runs a command, which must print a text.
@@ -37,11 +39,7 @@ func wantRecovered(t *testing.T, s restorable, written int) (count int) {
 func TestRecoverAfterAnOlderBackup(t *testing.T) {
 	t.Parallel()
 	store, backup := t.TempDir(), t.TempDir()
-	cfg := process.Config{Args: []string{"--config", storeConfig(t, store)}}
-	old := process.Start(t, cfg)
-	operator.Run(t, old.Context(), 0, "tier", "claim")
-	createArchive(t, old)
-	archive(t, old, old.Data(), 0)
+	old, cfg := startTiered(t, store)
 	operator.Run(t, old.Context(), 0, "backup", backup)
 	archive(t, old, old.Data(), archivedRecords)
 	old.Stop()
@@ -66,6 +64,76 @@ func TestRecoverAfterAnOlderBackup(t *testing.T) {
 	wantOutput(t, p, 4, "--as", "tier", "recover", "--all")
 	wantOutput(t, p, 0, "no settings", "tier", "recover", id, "--as", "events")
 	wantRecovered(t, p, written+archivedRecords)
+}
+
+// startTiered starts a node that owns a store, with the records of [archive].
+func startTiered(t *testing.T, store string) (*process.Process, process.Config) {
+	t.Helper()
+	cfg := process.Config{Args: []string{"--config", storeConfig(t, store)}}
+	p := process.Start(t, cfg)
+	operator.Run(t, p.Context(), 0, "tier", "claim")
+	createArchive(t, p)
+	archive(t, p, p.Data(), 0)
+	return p, cfg
+}
+
+// awaitDescribed waits until the description of a store's only shard contains a text.
+func awaitDescribed(t *testing.T, store, text string) {
+	t.Helper()
+	await.True(t, "a description with "+text, func() bool {
+		files, _ := filepath.Glob(filepath.Join(store, "*", "shard-0.json"))
+		data, _ := os.ReadFile(cmp.Or(files...))
+		return strings.Contains(string(data), text)
+	})
+}
+
+func TestRecoveryStopsAtTheLowerLimitsOfABackup(t *testing.T) {
+	t.Parallel()
+	store, backup := t.TempDir(), t.TempDir()
+	old, cfg := startTiered(t, store)
+	operator.Run(t, old.Context(), 0, "stream", "update", "events", "--max-bytes", "2MB")
+	operator.Run(t, old.Context(), 0, "backup", backup)
+	operator.Run(t, old.Context(), 0, "stream", "update", "events", "--max-bytes", "9MB")
+	archive(t, old, old.Data(), archivedRecords)
+	awaitDescribed(t, store, `"MaxBytes":9000000`)
+	old.Stop()
+
+	p := process.New(t, cfg)
+	operator.Run(t, old.Context(), 0, append([]string{"restore", backup, "--data", p.Data(), "--claim-store"}, cfg.Args...)...)
+	p.Start()
+	awaitDescribed(t, store, `"MaxBytes":2000000`)
+	wantOutput(t, p, 4, "events --max-bytes 9000000", "tier", "recover", "--all")
+	wantArchived(t, p, archivedRecords)
+	operator.Run(t, p.Context(), 0, "stream", "update", "events", "--max-bytes", "9000000")
+	wantOutput(t, p, 0, "recovered offsets 0 to", "tier", "recover", "--all")
+	wantRecovered(t, p, 2*archivedRecords)
+}
+
+func TestRecoveryReportsObjectsThatStayLost(t *testing.T) {
+	t.Parallel()
+	store := t.TempDir()
+	p, _ := startTiered(t, store)
+	objects, _ := filepath.Glob(filepath.Join(store, "*", "0", "0*"))
+	succeeds(t)(nil, os.Remove(objects[1]))
+	wantOutput(t, p, 4, "1 lost object", "tier", "recover", "events")
+	wantOutput(t, p, 0, "accepted the loss of offsets", "tier", "recover", "events", "--accept-loss")
+	wantOutput(t, p, 0, "accepted_loss", "sub", "events", "--end")
+}
+
+func TestRecoverUnderTheNameOfAKafkaTopic(t *testing.T) {
+	t.Parallel()
+	store := t.TempDir()
+	old, cfg := startTiered(t, store)
+	awaitDescribed(t, store, "events")
+	old.Stop()
+
+	p := process.Start(t, cfg)
+	operator.Run(t, p.Context(), 0, "tier", "claim", "--force")
+	wantOutput(t, p, 0, "default/Pay.EU shard 0", "tier", "recover", "events", "--as", "Pay.EU")
+	wantOutput(t, p, 0, "Pay.EU", "stream", "list")
+	awaitDescribed(t, store, "Pay.EU")
+	wantOutput(t, p, 0, "Pay.EU", "tier", "list")
+	wantOutput(t, p, 0, "needs nothing more", "tier", "recover", "Pay.EU")
 }
 
 func TestRecoverAfterTheLossOfAllDisks(t *testing.T) {

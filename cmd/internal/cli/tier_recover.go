@@ -7,12 +7,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -34,9 +36,17 @@ without "margay tier recover" has uploaded has no name there.`,
 			return err
 		}
 		return printItems(a, streams, "ID NAME SHARDS OBJECTS SIZE IN-CLUSTER", func(s control.StoredStream) []any {
-			return []any{s.ID, s.Name, s.Shards, s.Objects, about(s.Bytes), s.InCluster}
+			return []any{s.ID, topicName(s), s.Shards, s.Objects, about(s.Bytes), s.InCluster}
 		})
 	})
+}
+
+// topicName returns a stream's full name, with the real name of its Kafka topic.
+func topicName(s control.StoredStream) string {
+	if s.Settings == nil {
+		return s.Name
+	}
+	return control.RealName(s.Name, s.Settings.KafkaName)
 }
 
 func storedStreams(ctx context.Context, c *control.Client) ([]control.StoredStream, error) {
@@ -107,9 +117,10 @@ as it is, and exits with code 4.`,
 	})
 }
 
+// fullNameIn adds the context's tenant and namespace to a name. A Kafka topic keeps its real name.
 func fullNameIn(t *command.Target, name string) (string, error) {
-	tenant, namespace, log, err := t.FullName(name)
-	return control.FullName(tenant, namespace, log), err
+	tenant, namespace, _, err := t.FullName(name)
+	return control.FullName(tenant, namespace, path.Base(name)), err
 }
 
 // findStored returns the stream whose id or name is the command's argument.
@@ -122,7 +133,7 @@ func findStored(streams []control.StoredStream, c tenantCall) (found control.Sto
 		return found, err
 	}
 	const byID = "find its id with `margay tier list`, and run `margay tier recover ID --as NAME`"
-	switch named := slices.DeleteFunc(streams, func(s control.StoredStream) bool { return s.Name != name }); len(named) {
+	switch named := slices.DeleteFunc(streams, func(s control.StoredStream) bool { return s.Name != control.StoredName(name) }); len(named) {
 	case 0:
 		return found, &exit.Error{Err: code.New(code.NotFound, "the store has no stream with the name %s", name), Do: byID}
 	case 1:
@@ -151,7 +162,7 @@ func (a *app) recoverAll(ctx context.Context, c *control.Client, streams []contr
 			return ctx.Err()
 		}
 		if err != nil {
-			a.Warn("%s (%s): %s", cmp.Or(s.Name, "a stream without a name"), s.ID, command.Message(err))
+			a.Warn("%s (%s): %s", cmp.Or(topicName(s), "a stream without a name"), s.ID, command.Message(err))
 			failed++
 		}
 	}
@@ -176,12 +187,50 @@ func (a *app) recoverStream(ctx context.Context, c *control.Client, s control.St
 	if err := openDecision(r); err != nil {
 		return err
 	}
-	switch l := r.Stream; {
+	l := r.Stream
+	name := control.RealName(l.Name, l.KafkaName)
+	switch {
+	case s.InCluster && req.DryRun: // only the store's owner can look for lost objects
 	case s.InCluster:
+		return a.settleLostObjects(ctx, topicName(s), req.AcceptLoss)
 	case s.Settings == nil:
-		a.Warn("The store has no settings for %s, so it gets %s, and no limit of age or size.", l.Name, command.Count(l.Shards, "shard"))
+		a.Warn("The store has no settings for %s, so it gets %s, and no limit of age or size.", name, command.Count(l.Shards, "shard"))
 	case l.Replicas < s.Settings.Replicas:
-		a.Warn("%s had %d replicas, but this cluster has brokers for only %d.", l.Name, s.Settings.Replicas, l.Replicas)
+		a.Warn("%s had %d replicas, but this cluster has brokers for only %d.", name, s.Settings.Replicas, l.Replicas)
+	}
+	return nil
+}
+
+// settleLostObjects accepts the loss of the objects that a stream still lacks, or else reports them as an error.
+// A shard that keeps its files in a recovery also keeps the rows of such objects, and readers would stop there.
+func (a *app) settleLostObjects(ctx context.Context, stream string, accept bool) error {
+	c, full, _, err := a.ConnectTo(ctx, stream)
+	var lost []client.LostObject
+	if err == nil {
+		defer c.Close()
+		search, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+		defer cancel()
+		lost, err = c.LostObjects(search, full)
+	}
+	switch {
+	case err != nil: // the recovery has succeeded, and needs no access to the brokers
+		a.Warn("Could not check %s for lost objects, which `margay tier accept-loss` lists: %s", stream, command.Message(err))
+		return nil
+	case len(lost) == 0:
+		return nil
+	case !accept:
+		return &exit.Error{
+			Err:  fmt.Errorf("readers stop at %s: see `margay tier accept-loss %s`", command.Count(len(lost), "lost object"), stream),
+			Code: exit.Refused, Data: "everything else is recovered", Do: "put the objects back, or add --accept-loss",
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	if err := c.AcceptLoss(ctx, full, lost); err != nil {
+		return aboutLoss(err, stream)
+	}
+	for _, o := range lost {
+		a.Warn("%s shard %d: accepted the loss of %s", stream, o.Shard, offsetRange(o.From, o.To))
 	}
 	return nil
 }
@@ -194,7 +243,7 @@ func openDecision(r control.Recovery) error {
 		case control.RecoveryUndecided:
 			need = "a choice among its histories: add --history with longest, newest, or one id for each shard"
 		case control.RecoveryLossy:
-			need = cmp.Or(need, "what is missing: bring that back, or add --accept-loss")
+			need = cmp.Or(need, "a decision on the losses above: remove their causes, or add --accept-loss")
 		}
 	}
 	if need == "" {
@@ -209,7 +258,7 @@ func (a *app) printRecovery(r control.Recovery) error {
 		return a.PrintOutcome(r, name, "")
 	}
 	for _, s := range r.Shards {
-		for _, line := range recoveryLines(name, s) {
+		for _, line := range recoveryLines(control.RealName(name, r.Stream.KafkaName), s) {
 			if err := a.Line("%s", line); err != nil {
 				return err
 			}

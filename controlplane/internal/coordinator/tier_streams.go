@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -73,7 +74,7 @@ func checkExisting(l *control.Log, stored *brokerapi.StoredLog, req *control.Rec
 	switch {
 	case l.Deleted:
 		return refuseRecovery("%s was deleted", l.FullName())
-	case req.Name != "" && req.Name != l.FullName():
+	case req.Name != "" && control.StoredName(req.Name) != l.FullName():
 		return refuseRecovery("the cluster has it as %s, and cannot give it another name", l.FullName())
 	case !l.Tiered: // a backup from before it was tiered
 		return refuseRecovery("it is not tiered in this cluster: first run `margay stream update %s --tiered`", l.FullName())
@@ -111,11 +112,13 @@ func recoveredLog(st *store.State, stored *brokerapi.StoredLog, req *control.Rec
 		l.ID, l.FirstShards = stored.ID, req.FirstShards
 	}
 	if req.Name != "" {
-		was := l.Name
-		if l.Tenant, l.Namespace, l.Name, err = control.SplitName(req.Name, "", ""); err != nil {
+		was, name := l.Name, control.StoredName(req.Name)
+		if l.Tenant, l.Namespace, l.Name, err = control.SplitName(name, "", ""); err != nil {
 			return l, refuseRecovery("%w", err)
 		}
-		if l.Name != was {
+		if name != req.Name {
+			l.KafkaName = path.Base(req.Name)
+		} else if l.Name != was {
 			l.KafkaName = ""
 		}
 	}
