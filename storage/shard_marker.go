@@ -69,7 +69,7 @@ func (d *Dir) touch(name string) error {
 func (d *Dir) Missing(id batch.LogID, shard uint32) *CorruptError {
 	return &CorruptError{
 		File: d.ShardDir(id, shard),
-		Reason: fmt.Sprintf("the files of a shard that held records are gone: restore them, for a tiered stream with `margay log fetch` on this directory, "+
+		Reason: fmt.Sprintf("the files of a shard that held records are gone: restore them, for a tiered stream with `margay tier recover`, "+
 			"or delete the log; to accept the loss and reuse their offsets, remove %s",
 			d.Marker(id, shard)),
 	}

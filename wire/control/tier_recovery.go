@@ -40,7 +40,7 @@ type StoredStreams struct {
 
 // The rules that [RecoverRequest.Histories] accepts in addition to ids. What a shard serves now competes too.
 const (
-	HistoryNewest  = "newest"  // the history with the latest leader
+	HistoryNewest  = "newest"  // the history with the latest record
 	HistoryLongest = "longest" // the history that reaches the highest offset
 )
 

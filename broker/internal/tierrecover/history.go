@@ -19,8 +19,8 @@ import (
 // maxHistories bounds the objects of a shard that are read whole. Each loss adds at most one history.
 const maxHistories = 32
 
-// parallelTails bounds the concurrent reads of one shard's indexes.
-const parallelTails = 8
+// parallelReads bounds the concurrent reads of one shard's indexes, or of one log's descriptions.
+const parallelReads = 8
 
 // extent is a history of a shard, and its start.
 type extent struct {
@@ -159,18 +159,18 @@ func (s *survey) oldest(h *history, first batch.TierRow) shard.LogStart {
 // many if uploads lagged, because an object lists only what was uploaded when its segment was written.
 func (s *survey) readTails(ctx context.Context, h *history, from, to uint64) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(parallelTails)
+	g.SetLimit(parallelReads)
 	for _, o := range s.objects {
 		if _, listed := h.rowOf(o); listed || o.name.To > to || o.name.To <= from {
 			continue
 		}
 		g.Go(func() error {
 			err := o.readTail(ctx)
-			if isGone(err) {
-				o.gone = err
-				return nil
+			if !isGone(err) {
+				return err
 			}
-			return err
+			o.gone = err
+			return nil
 		})
 	}
 	return g.Wait()

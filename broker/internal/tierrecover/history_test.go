@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/storage/tier"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // distantStore takes a second to report that an object is missing.
@@ -19,6 +20,16 @@ func (distantStore) String() string { return "distant" }
 func (distantStore) Get(context.Context, string, int64, int64) ([]byte, error) {
 	<-time.After(time.Second)
 	return nil, tier.ErrNotFound
+}
+
+func TestDescriptionsAreReadConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		err := readSettings(t.Context(), distantStore{}, new(brokerapi.StoredLog), make([]uint32, 64))
+		if took := time.Since(began); err != nil || took > 8*time.Second {
+			t.Errorf("got %v after %v", err, took)
+		}
+	})
 }
 
 func TestTailsAreReadConcurrently(t *testing.T) {

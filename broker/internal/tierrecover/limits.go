@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -35,6 +36,28 @@ func (l limits) raisedTo(other *limits) limits {
 		return l
 	}
 	return limits{higher(l.MaxAge, other.MaxAge), higher(l.MaxBytes, other.MaxBytes)}
+}
+
+// exceededBy reports whether retention would delete the first of some rows.
+func (l limits) exceededBy(rows []batch.TierRow, now time.Time) bool {
+	if len(rows) == 0 {
+		return false
+	}
+	var rest int64
+	for _, row := range rows[1:] {
+		rest += row.SegmentBytes
+	}
+	old := l.MaxAge > 0 && now.Sub(time.UnixMicro(rows[0].LastAppendTime)) > l.MaxAge
+	return old || l.MaxBytes > 0 && rest >= l.MaxBytes
+}
+
+// outdatedLimits describes the loss by limits that are older than a history's last leader.
+func outdatedLimits(inCluster bool) string {
+	const loss = "retention would delete recovered records, by limits that may have been raised since: "
+	if inCluster {
+		return loss + "first check them with `margay stream info`"
+	}
+	return loss + "to recover it without limits, move its shard-N.json objects out of the store, and give its id"
 }
 
 // formerLimits returns the limits that the description which replaces d must remember, or nil. d may be nil.

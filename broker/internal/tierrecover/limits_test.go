@@ -8,8 +8,18 @@ import (
 	"time"
 
 	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
+
+func TestEitherLimitCanBeExceeded(t *testing.T) {
+	rows := []batch.TierRow{{SegmentBytes: 10}, {SegmentBytes: 10}}
+	for l, want := range map[limits]bool{{}: false, {time.Hour, 20}: false, {time.Second, 0}: true, {0, 10}: true} {
+		if got := l.exceededBy(rows, time.Unix(60, 0)); got != want {
+			t.Errorf("%+v: got %t", l, got)
+		}
+	}
+}
 
 func TestHigherLimitsOfEarlierOwnersAreRemembered(t *testing.T) {
 	for _, c := range []struct {

@@ -71,12 +71,23 @@ func listLogs(ctx context.Context, store tier.Store, only batch.LogID) ([]broker
 
 // readSettings adds the latest settings that any of the shards describes.
 func readSettings(ctx context.Context, store tier.Store, l *brokerapi.StoredLog, shards []uint32) error {
-	var latest *description
-	for _, shard := range shards {
-		d, err := readDescription(ctx, store, control.ShardRef{Log: l.ID, Shard: shard})
-		if err != nil {
+	all := make([]*description, len(shards))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
+	for i, shard := range shards {
+		g.Go(func() error {
+			d, err := readDescription(ctx, store, control.ShardRef{Log: l.ID, Shard: shard})
+			if d != nil { // without its histories, which may be large
+				all[i] = &description{Owner: d.Owner, Written: d.Written, Log: d.Log}
+			}
 			return err
-		}
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	var latest *description
+	for _, d := range all {
 		if d != nil && d.supersedes(latest) {
 			latest = d
 		}

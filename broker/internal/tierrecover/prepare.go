@@ -233,6 +233,10 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 	if p.target.Leads { // a new stream gets the store's settings
 		p.lose(d.lowerLimits(&p.order.Log)...)
 	}
+	// Release e2901bff describes nothing, so it may have raised the limits of a backup or of an old description.
+	if !knowsStart && limitsOf(&p.order.Log).exceededBy(rows, p.service.cfg.Now()) {
+		p.lose(outdatedLimits(p.target.Leads))
+	}
 	p.plan.FromOffset, p.plan.ToOffset = h.start.Offset, max(h.End.Offset, h.start.Offset)
 	// The log's own time, if it has one: a wrong clock must not expire its records.
 	now := cmp.Or(h.lastAppend, p.service.cfg.Now().UnixMicro())

@@ -109,6 +109,27 @@ func TestRecoveryStopsAtTheLowerLimitsOfABackup(t *testing.T) {
 	wantRecovered(t, p, 2*archivedRecords)
 }
 
+func TestRecoveryStopsAtTheLimitsOfAnOldDescription(t *testing.T) {
+	t.Parallel()
+	store := t.TempDir()
+	old, cfg := startTiered(t, store)
+	awaitDescribed(t, store, `"MaxBytes":0`)
+	files, _ := filepath.Glob(filepath.Join(store, "*", "shard-0.json"))
+	stale, err := os.ReadFile(files[0])
+	succeeds(t)(nil, err)
+	old.Stop()
+	old.Start()
+	archive(t, old, old.Data(), archivedRecords)
+	old.Stop()
+	// As if release e2901bff had led since the restart, and had lifted this limit.
+	limited := strings.Replace(string(stale), `"MaxBytes":0`, `"MaxBytes":16384`, 1)
+	succeeds(t)(nil, os.WriteFile(files[0], []byte(limited), 0o600))
+
+	p := process.Start(t, cfg)
+	operator.Run(t, p.Context(), 0, "tier", "claim", "--force")
+	wantOutput(t, p, 4, "retention would delete", "tier", "recover", "--all")
+}
+
 func TestRecoveryReportsObjectsThatStayLost(t *testing.T) {
 	t.Parallel()
 	store := t.TempDir()
