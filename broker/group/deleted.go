@@ -2,11 +2,7 @@
 
 package group
 
-import (
-	"iter"
-
-	"margay.dev/wire/batch"
-)
+import "iter"
 
 // A repair deletes ranges of offsets. If it cannot tell how many were used, it skips billions. A group
 // settles them as lost once a consumer makes it read that far. Until then, the counts leave them out.
@@ -38,21 +34,6 @@ func (s *Groups) LoseSpans(lost []Span) {
 	}
 }
 
-// LoseParked settles the parked messages in [from, to) as lost, within a step. No group may be active.
-func (s *Groups) LoseParked(from, to uint64) {
-	for _, g := range s.groups.inOrder() {
-		var lost []batch.OffsetRange
-		for o := range g.parked {
-			if from <= o && o < to {
-				lost = append(lost, batch.OffsetRange{From: o, To: o + 1})
-			}
-		}
-		if len(lost) > 0 {
-			g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
-		}
-	}
-}
-
 // Deleted counts the offsets between the log's start and end that repairs have deleted.
 func (s *Groups) Deleted() (n uint64) {
 	for x := range s.env.log.deletedSpans() {
@@ -73,6 +54,9 @@ func (l *logView) deletedSpans() iter.Seq[span] {
 		}
 	}
 }
+
+// inHole reports whether an offset is in one of [logView.deletedSpans].
+func (l *logView) inHole(offset uint64) bool { return offset >= l.start && l.deleted.has(offset) }
 
 // backlogSize counts the messages that exist and are outstanding in the group.
 func (g *Group) backlogSize() uint64 {

@@ -135,6 +135,7 @@ type Token struct {
 	Count   uint32 // number of consecutive deliveries and offsets; 0 means 1
 	After   int64  // Nack, Postpone: delay before the redelivery (us); for Nack, 0 means the backoff
 	Reason  string
+	Missing bool // Release: the broker did not find the message in the log
 }
 
 // Settlement is a request to settle.

@@ -30,6 +30,7 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 	var (
 		failed   []Failed
 		acked    []batch.OffsetRange
+		lost     []batch.OffsetRange
 		released []ended
 	)
 	for i := range x.Tokens {
@@ -54,12 +55,21 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 				g.work.claims.putOff(offset, c, g.env.asOf+t.After)
 				continue
 			}
+			if t.Missing && g.env.log.inHole(offset) {
+				lost = appendOffset(lost, offset)
+				g.done(offset, c)
+				continue
+			}
 			delete(g.work.claims.byOffset, offset) // so that a repeated token is refused
 			released = append(released, ended{offset, c})
 		}
 	}
 	for _, e := range slices.Backward(released) { // so that the first is in front again
 		g.work.claims.requeue(e.offset, e.claim)
+	}
+	if len(lost) > 0 { // a scan does not settle retries and redriven dead letters
+		g.restoreOnRollback()
+		g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
 	}
 	if len(acked) > 0 {
 		g.restoreOnRollback()
@@ -80,7 +90,7 @@ func appendOffset(rs []batch.OffsetRange, offset uint64) []batch.OffsetRange {
 	return append(rs, batch.OffsetRange{From: offset, To: offset + 1})
 }
 
-// done ends the claim of an acknowledged message.
+// done ends the claim of an acknowledged or lost message.
 func (g *Group) done(offset uint64, c claim) {
 	g.freeLater(c.key)
 	if c.to != nil {

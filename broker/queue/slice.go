@@ -188,7 +188,8 @@ func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64
 			return nil, 0, err
 		}
 	}
-	if x, err = s.SharedBatch(at); err == nil && x.HasOffsets() {
+	// For an offset in a hole, this is another batch. Remembering it would make [Lane.unreadable] search forever.
+	if x, err = s.SharedBatch(at); err == nil && has(x, offset) {
 		*l = last{at, x.BaseOffset(), x.NextOffset()}
 	}
 	return x, at, err
@@ -204,10 +205,10 @@ func (l *Lane) unreadable(h *delivery, n int, why error) {
 		h.Items[0].Sequence, m.last = 0, last{} // look for it by its offset
 		return
 	case moved:
-		// Either retention deleted it, which ended the claim, or the core knows its new location.
+		// Retention deleted it, which ended the claim, or the core knows its new location or that it is in a hole.
 		l.cfg.Stats.Unreadable.Add(uint64(n))
 		if l.slicer.first(place{m, h.Items[0].Offset}) {
-			m.settle(h, n, group.Token{Op: group.Release})
+			m.settle(h, n, group.Token{Op: group.Release, Missing: true})
 		}
 	case errors.Is(why, batch.ErrCompression):
 		l.cfg.Stats.Unreadable.Add(uint64(n))

@@ -24,20 +24,17 @@ func (c *Core) Seed(now int64, s Seed) (batches []batch.Batch, aborted int) {
 	c.log.restore(end.Sequence, end.Offset)
 	c.log.replayStart(s.Start, nil)
 	c.log.tier.beginAt(end)
-	c.loseUnrecovered(now, &Manifest{Start: s.Start, LocalStart: end, Rows: s.Rows})
+	c.loseTrimmed(now, s.Start.Offset)
 	aborted = c.slots.abandon()
 	return c.Relist(now, s), aborted
 }
 
-// loseUnrecovered settles the messages that a recovered log lacks, and that no group's scan would settle. It
+// loseTrimmed settles the messages before a recovered log's start, which no group's scan would settle. It
 // discards the entries, because the next checkpoint has their effect.
-func (c *Core) loseUnrecovered(now int64, m *Manifest) {
+func (c *Core) loseTrimmed(now int64, start uint64) {
 	groups := c.queue.groups
 	groups.Begin(now, c.log.length)
-	groups.Lose(m.Start.Offset, func(uint64) bool { return false }) // a trim may have followed the last upload
-	for hole := range m.Holes() {
-		groups.LoseParked(hole.From.Offset, hole.To.Offset)
-	}
+	groups.Lose(start, func(uint64) bool { return false }) // a trim may have followed the last upload
 	groups.End()
 }
 
