@@ -176,6 +176,8 @@ func (c *change) move() (blocked string) {
 		return c.a.Leader + " has not yet handed the lead to a replica that is in sync"
 	case c.Move.Leader != c.a.Leader && c.v.fit(c.a.Ref(), c.Move.Leader):
 		return c.Move.Leader + " has not yet caught up and taken the lead"
+	case c.Move.Reason == MoveIsolate: // or the planner would add copies at once
+		return "`margay tier recover` has not yet continued"
 	}
 	c.Move = nil
 	c.did("the move is complete")

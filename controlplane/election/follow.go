@@ -65,6 +65,9 @@ func describe(older, newer control.Assignment) string {
 // plan updates the fields that the catalog owns, and returns what the move then waits for.
 func (c *change) plan() (blocked string) {
 	c.confirmDeletions()
+	if Isolating(c.a) {
+		c.keepRetired()
+	}
 	for _, m := range c.Abandoned {
 		if c.Counts(m) { // see [Lose]
 			c.Lost = with(c.Lost, m)

@@ -73,7 +73,7 @@ func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool)
 func (s *survey) runningMove(a control.Assignment) control.MoveDocument {
 	l, m, progress := s.Logs[a.Log], a.Replication.Move, s.view.Progress(a)
 	return control.MoveDocument{
-		Log: l.FullName(), Shard: a.Shard, Reason: m.Reason, State: control.MoveRunning, From: m.From, To: m.To, Leader: m.Leader,
+		Log: l.FullName(), Shard: a.Shard, Reason: publicReason(m), State: control.MoveRunning, From: m.From, To: m.To, Leader: m.Leader,
 		Copied: progress.Copied, Total: progress.Total, Waiting: s.view.Decide(a, false).Blocked,
 	}
 }
@@ -182,6 +182,14 @@ func (c *Coordinator) CancelMove(ctx context.Context, log catalog.Name, shard ui
 		nextEpoch(tx, due)
 		return []election.Decision{undo(a)}, nil
 	})
+}
+
+// publicReason returns one of the reasons that the API's clients know.
+func publicReason(m *control.Move) string {
+	if m.Reason == election.MoveIsolate {
+		return control.MoveOperator
+	}
+	return m.Reason
 }
 
 func undo(a store.Shard) election.Decision {

@@ -39,6 +39,7 @@ type plan struct {
 func (c *Coordinator) RunPlanner(ctx context.Context) {
 	var away []string
 	var announced map[announcement]time.Time
+	var isolated map[control.ShardRef]time.Time
 	for failing := false; ctx.Err() == nil; {
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
@@ -51,6 +52,7 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 		}
 		failing = err != nil
 		announced = c.withdrawAbandoned(ctx, announced, abandonedAfter)
+		isolated = c.endIsolations(ctx, isolated)
 		wait.Sleep(ctx, rest)
 		wait.SleepOrWake(ctx, planInterval, changed)
 	}

@@ -32,7 +32,8 @@ type streamRecovery struct {
 }
 
 // RecoverStream advances the recovery of a stream from the store. Once the brokers have prepared all shards, it
-// commits their generations, and reports that it is pending. The next request finds them recovered.
+// reduces each to its leader, commits its generation, and reports that it is pending. A later request finds them
+// recovered.
 func (c *Coordinator) RecoverStream(ctx context.Context, req control.RecoverRequest) (control.Recovery, error) {
 	r := &streamRecovery{req: req}
 	err := c.prepareRecovery(ctx, r)
@@ -214,7 +215,8 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 	return err
 }
 
-// recoveredShards returns the assignments that make the brokers install what they have prepared.
+// recoveredShards returns the assignments that make the brokers install what they have prepared. For a
+// shard that still has followers, it starts the move that removes them.
 func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decisions []election.Decision, _ error) {
 	s := c.newSurvey(tx.State, c.fleet())
 	now, err := c.recoveryTargets(s, r)
@@ -232,7 +234,17 @@ func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decision
 		a := control.Assignment{Log: r.log.ID, Shard: p.Shard, Leader: node, Generation: p.Generation}
 		if c.local == nil {
 			if r.exists {
-				a = tx.Shards[a.Ref()].Assignment
+				a = s.view.Latest(tx.Shards[a.Ref()].Assignment)
+			}
+			switch {
+			case election.Isolated(a):
+			case !r.targets[p.Shard].Leads: // the operator has accepted the target's loss
+			case !s.view.LeaderDamaged(a):
+				decisions = append(decisions, isolate(a)...)
+				continue
+			case !r.req.AcceptLoss:
+				return nil, refuseRecovery("the leader of shard %d has a damaged copy: wait until it has healed, or add --accept-loss, "+
+					"which abandons the other copies and any acknowledged record that only they have", p.Shard)
 			}
 			a = s.view.ForceAt(a, node, p.Generation)
 		}

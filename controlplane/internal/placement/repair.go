@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 
+	"margay.dev/controlplane/election"
 	"margay.dev/wire/control"
 )
 
@@ -49,6 +50,8 @@ func (p *planner) cause(s *shard) string {
 		return slices.ContainsFunc(s.target, func(b *broker) bool { return f(b) && slices.Contains(s.intact, b) })
 	}
 	switch {
+	case election.Isolating(s.Assignment): // it must lose its followers, and the coordinator restores them
+		return ""
 	case s.members == 0 || len(s.intact) < s.members || stays(p.absent):
 		return control.MoveHeal
 	case stays(func(b *broker) bool { return b.Draining }):
