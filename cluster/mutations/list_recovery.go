@@ -68,6 +68,15 @@ func storeRecoveryRules() []mutation {
 			caught: by("cluster/bubble", "TestRecoveryKeepsRecordsThatArriveMeanwhile"),
 		},
 		{
+			name: "recover-with-followers",
+			why:  "They could elect a leader, whose acknowledged records the recovery would abandon.",
+			file: "controlplane/internal/coordinator/tier_recovery.go",
+			old:  "case election.Isolated(a):",
+			new:  "case true:",
+
+			caught: by("cluster/bubble", "TestRecoveryKeepsTheRecordsOfAnUnreportedLeader"),
+		},
+		{
 			name: "recover-past-a-failed-read",
 			why:  "One failed request would end the log an object early.",
 			file: "broker/internal/tierrecover/history.go",
