@@ -112,7 +112,7 @@ const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes sea
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
 	maxStopTime storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
-	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout`
+	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout lossWithin`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	known := strings.Fields(tuningRows + " " + timeoutRows)
