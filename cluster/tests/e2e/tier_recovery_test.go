@@ -3,7 +3,9 @@
 package e2e_test
 
 import (
+	"bytes"
 	"cmp"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +15,10 @@ import (
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/node"
 	"margay.dev/node/s3test"
+	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/await"
 )
 
@@ -25,13 +30,31 @@ func wantOutput(t *testing.T, s restorable, code int, text string, args ...strin
 	}
 }
 
-// wantRecovered requires all of the written records that [archive] has seen leave the disk.
-func wantRecovered(t *testing.T, s restorable, written int) (count int) {
+// wantRecovered requires exactly the records of [archive] whose values are in the store's objects. Their
+// number must be above before.
+func wantRecovered(t *testing.T, s restorable, settings node.Tier, before int) (count int) {
 	t.Helper()
-	const onDisk = 8 // in at most four segments
-	c := s.Connect()
-	defer c.Close()
-	count = max(len(readAll(t, c, "events")), written-onDisk)
+	store, err := settings.Open(vfs.OS())
+	succeeds(t)(nil, err)
+	if closer, ok := store.(io.Closer); ok {
+		defer closer.Close()
+	}
+	objects, err := store.List(within(t), "")
+	succeeds(t)(nil, err)
+	var stored []byte
+	for _, o := range objects {
+		if _, ok := tier.ParseName(o.Name); ok {
+			data, err := store.Get(within(t), o.Name, 0, o.Size)
+			succeeds(t)(nil, err)
+			stored = append(stored, data...)
+		}
+	}
+	for bytes.Contains(stored, []byte(archivedValue(count))) {
+		count++
+	}
+	if count <= before {
+		t.Fatalf("the store has %d records, want more than %d", count, before)
+	}
 	wantArchived(t, s, count)
 	return count
 }
@@ -49,7 +72,7 @@ func TestRecoverAfterAnOlderBackup(t *testing.T) {
 	p.Start()
 	wantArchived(t, p, archivedRecords)
 	wantOutput(t, p, 0, "shard 0: recovered offsets 0 to", "tier", "recover", "events")
-	written := wantRecovered(t, p, 2*archivedRecords)
+	written := wantRecovered(t, p, node.Tier{URL: "file://" + store}, archivedRecords)
 	archive(t, p, p.Data(), written)
 	wantOutput(t, p, 0, "needs nothing more", "tier", "recover", "--all")
 	p.Stop()
@@ -63,7 +86,7 @@ func TestRecoverAfterAnOlderBackup(t *testing.T) {
 	wantOutput(t, p, 0, id, "tier", "list")
 	wantOutput(t, p, 4, "--as", "tier", "recover", "--all")
 	wantOutput(t, p, 0, "no settings", "tier", "recover", id, "--as", "events")
-	wantRecovered(t, p, written+archivedRecords)
+	wantRecovered(t, p, node.Tier{URL: "file://" + store}, written)
 }
 
 // startTiered starts a node that owns a store, with the records of [archive].
@@ -106,7 +129,7 @@ func TestRecoveryStopsAtTheLowerLimitsOfABackup(t *testing.T) {
 	wantArchived(t, p, archivedRecords)
 	operator.Run(t, p.Context(), 0, "stream", "update", "events", "--max-bytes", "9000000")
 	wantOutput(t, p, 0, "recovered offsets 0 to", "tier", "recover", "--all")
-	wantRecovered(t, p, 2*archivedRecords)
+	wantRecovered(t, p, node.Tier{URL: "file://" + store}, archivedRecords)
 }
 
 func TestRecoveryStopsAtTheLimitsOfAnOldDescription(t *testing.T) {
@@ -164,8 +187,12 @@ func TestRecoverAfterTheLossOfAllDisks(t *testing.T) {
 	s3 := s3test.Start(t)
 	for _, kind := range []string{local.Joined, local.Postgres} {
 		t.Run(kind, func(t *testing.T) {
+			bucket := node.Tier{
+				URL: "s3://" + s3.Bucket + "/" + kind, Endpoint: s3.Endpoint,
+				AccessKeyID: s3.AccessKeyID, SecretAccessKey: s3.SecretAccessKey,
+			}
 			cfg := cluster.Config{Store: kind, Settings: []string{
-				"tier.url=s3://" + s3.Bucket + "/" + kind, "tier.endpoint=" + s3.Endpoint, "tier.region=us-east-1",
+				"tier.url=" + bucket.URL, "tier.endpoint=" + s3.Endpoint, "tier.region=us-east-1",
 				"tier.access_key_id=" + s3.AccessKeyID, "tier.secret_access_key=" + s3.SecretAccessKey,
 			}}
 			old := cluster.Start(t, cfg)
@@ -180,7 +207,7 @@ func TestRecoverAfterTheLossOfAllDisks(t *testing.T) {
 			wantOutput(t, c, 0, "offsets 0 to", "tier", "recover", "--all")
 			operator.Run(t, c.Context(), 0, "move", "wait")
 			c.Kill(c.Leader("events", 0))
-			wantRecovered(t, c, archivedRecords)
+			wantRecovered(t, c, bucket, 0)
 		})
 	}
 }
