@@ -28,6 +28,9 @@ type DataPlane interface {
 type Brokers struct {
 	Nodes []control.NodeDocument
 	Token string
+	// LogState identifies the log of an OpenLog call, and the version of its settings. Concurrent calls
+	// with the same value may share connections. If it is empty, they may not.
+	LogState string
 }
 
 // LogReaders manages the consumer groups and cursors of one log. See [control.Groups].
@@ -128,16 +131,32 @@ type namesLog[In any] interface {
 	key() catalog.Name
 }
 
+// logStater is a [Cluster] that can tell one state of a log from another.
+type logStater interface {
+	LogState(ctx context.Context, name catalog.Name) (string, error)
+}
+
+// logState returns the value for [Brokers.LogState], or an error if the log does not exist.
+func (d dataRoutes) logState(ctx context.Context, name catalog.Name) (string, error) {
+	if c, ok := d.cfg.Cluster.(logStater); ok {
+		return c.LogState(ctx, name)
+	}
+	_, err := d.cfg.Cluster.Shards(ctx, name)
+	return "", err
+}
+
 // registerOnLog registers an operation on the readers of the log in its path.
 func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
 	huma.Register(d.huma, d.operation(op), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
-		if _, err := d.cfg.Cluster.Shards(ctx, name); err != nil { // the log must exist
+		state, err := d.logState(ctx, name)
+		if err != nil {
 			return nil, d.fail(ctx, err)
 		}
 		log := control.FullName(name.Tenant, name.Namespace, name.Name)
 		grant := token.Grant{Actions: []token.Action{token.Manage, token.Consume}, Resource: log}
 		err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
+			b.LogState = state
 			readers, err := d.cfg.DataPlane.OpenLog(ctx, b, log)
 			if err != nil {
 				return err

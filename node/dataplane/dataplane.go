@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package dataplane lets the control plane's REST API serve consumer groups, dead letters, cursors
-// and connections. For each request it connects to the brokers as an ordinary client.
+// and connections. It connects to the brokers as an ordinary client, while requests are in flight.
 package dataplane
 
 import (
@@ -10,6 +10,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"strings"
+	"sync"
 
 	"margay.dev/client"
 	"margay.dev/controlplane/api"
@@ -26,6 +27,8 @@ type Dialer struct {
 	// Address and ServerName, if set, replace a single node's advertised address, which the node
 	// itself may be unable to reach.
 	Address, ServerName string
+
+	clients sharedClients
 }
 
 func (d *Dialer) tlsConfig() *tls.Config {
@@ -40,8 +43,20 @@ func (d *Dialer) tlsConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: d.ServerName}
 }
 
-// OpenLog implements [api.DataPlane]. It uses whichever transport connects first.
+// OpenLog implements [api.DataPlane].
 func (d *Dialer) OpenLog(ctx context.Context, b api.Brokers, log string) (api.LogReaders, error) {
+	shared := d.clients.acquire(b.LogState)
+	release := sync.OnceFunc(func() { d.clients.release(shared) })
+	c, err := shared.get(ctx, func() (*client.Client, error) { return d.connect(ctx, b) })
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return &readers{client: c, queue: c.Queue(log), log: log, release: release}, nil
+}
+
+// connect uses whichever transport connects first.
+func (d *Dialer) connect(ctx context.Context, b api.Brokers) (*client.Client, error) {
 	var seeds []string
 	for _, n := range b.Nodes {
 		address := cmp.Or(d.Address, n.Address)
@@ -50,9 +65,5 @@ func (d *Dialer) OpenLog(ctx context.Context, b api.Brokers, log string) (api.Lo
 	if len(seeds) == 0 {
 		return nil, code.New(code.Unavailable, "no broker is registered")
 	}
-	c, err := client.Connect(ctx, strings.Join(seeds, ","), client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig()))
-	if err != nil {
-		return nil, err
-	}
-	return &readers{client: c, queue: c.Queue(log), log: log}, nil
+	return client.Connect(ctx, strings.Join(seeds, ","), client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig()))
 }

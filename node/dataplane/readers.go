@@ -16,12 +16,13 @@ const pageBytes = 1 << 20
 
 // readers implements api.LogReaders.
 type readers struct {
-	client *client.Client
-	queue  *client.Queue
-	log    string
+	client  *client.Client
+	queue   *client.Queue
+	log     string
+	release func() // ends this request's use of client
 }
 
-func (r *readers) Close() { r.client.Close() }
+func (r *readers) Close() { r.release() }
 
 func (r *readers) Groups(ctx context.Context) (docs []control.GroupDocument, err error) {
 	all, err := r.queue.Groups(ctx)

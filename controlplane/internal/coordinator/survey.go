@@ -92,6 +92,19 @@ func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []c
 	return shards, nil
 }
 
+// LogState returns a text that changes if the log is created again, updated or given more shards.
+func (c *Coordinator) LogState(ctx context.Context, name catalog.Name) (state string, err error) {
+	c.survey(ctx, func(s *survey) {
+		if l, ok := s.Logs[s.Names[name]]; ok {
+			state = fmt.Sprint(l.ID, l.Version, l.Shards)
+		}
+	})
+	if state == "" {
+		return "", fmt.Errorf("log %s: %w", name, catalog.ErrNotFound)
+	}
+	return state, nil
+}
+
 // Events returns the retained events whose ID is above after, oldest first.
 func (c *Coordinator) Events(ctx context.Context, after uint64) (events []control.Event) {
 	c.survey(ctx, func(s *survey) {
