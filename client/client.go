@@ -174,6 +174,9 @@ func (c *Client) backoff() backoff.Backoff {
 // dial connects with the transport that the address names.
 func (c *Client) dial(ctx context.Context, address string) (session.Conn, error) {
 	hostPort, overTLS := strings.CutPrefix(address, schemeTLS)
+	if dial := c.cfg.local[hostPort]; dial != nil {
+		return dial(ctx)
+	}
 	tc := c.cfg.tls.Clone()
 	if c.http != nil {
 		tc.RootCAs = cmp.Or(c.http.LearnedRoots(), tc.RootCAs)

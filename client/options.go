@@ -67,6 +67,7 @@ type config struct {
 	bufferBytes int64
 	packetConn  func(ctx context.Context, address string) (net.PacketConn, error)
 	tcpConn     session.NetDial
+	local       map[string]func(context.Context) (session.Conn, error) // brokers in this process, by address
 	rng         *rand.Rand
 	tenant      string
 	namespace   string
@@ -180,6 +181,18 @@ func WithPacketConn(dial func(ctx context.Context, address string) (net.PacketCo
 // for one address must reach the same node.
 func WithTCPConn(dial func(ctx context.Context, address string) (net.Conn, error)) Option {
 	return option(func(c *config) { c.tcpConn = dial })
+}
+
+// WithLocalBroker connects to a broker in the same process with dial, instead of over the network.
+// The addresses, as host:port, are all those by which seeds and routes name that broker. It exists
+// for a node's own gateway; applications do not need it.
+func WithLocalBroker(dial func(context.Context) (session.Conn, error), addresses ...string) Option {
+	return option(func(c *config) {
+		c.local = map[string]func(context.Context) (session.Conn, error){}
+		for _, address := range addresses {
+			c.local[address] = dial
+		}
+	})
 }
 
 // WithRand takes producer ids, retry jitter and the first shard from rng. The caller must not use

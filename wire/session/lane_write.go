@@ -161,7 +161,7 @@ func (l *Lane) dropQueue() {
 
 // tryWrite writes p if that is possible without blocking, which saves a wake-up of the writer.
 func (l *Lane) tryWrite(p []byte) bool {
-	q, ok := l.stream.(quicStream)
+	q, ok := l.stream.(interface{ tryWrite(p []byte) bool })
 	if !ok {
 		return false
 	}

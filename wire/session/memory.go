@@ -33,10 +33,24 @@ func ListenMemory(cfg Config) *MemoryListener {
 // Dial waits until the listener accepts a new connection. The accepted end reports remote as its
 // peer's address.
 func (l *MemoryListener) Dial(ctx context.Context, remote net.Addr) (Conn, error) {
-	link := &memoryLink{
-		listener: l, done: make(chan struct{}), lanes: make(chan *memoryStream),
-		streams: map[*memoryStream]struct{}{},
-	}
+	return l.dial(ctx, remote, &memoryLink{lanes: make(chan *memoryStream)})
+}
+
+// DialBuffered is like [MemoryListener.Dial], but behaves more like a network: opening a lane and
+// small writes do not wait for the peer. Use it for a client that may write while the server does.
+func (l *MemoryListener) DialBuffered(ctx context.Context, remote net.Addr) (Conn, error) {
+	return l.dial(ctx, remote, &memoryLink{lanes: make(chan *memoryStream, memoryBacklog), buffer: memoryBuffer})
+}
+
+const (
+	memoryBacklog = 64       // lanes of a buffered connection that may await AcceptLane
+	memoryBuffer  = 64 << 10 // bytes in each direction of one of its lanes
+)
+
+func (l *MemoryListener) dial(ctx context.Context, remote net.Addr, link *memoryLink) (Conn, error) {
+	link.listener = l
+	link.done = make(chan struct{})
+	link.streams = map[*memoryStream]struct{}{}
 	own := l.cfg
 	own.Stats = new(Stats) // the listener's counts cover only its own ends
 	dialed := &memoryConn{link: link, local: remote, remote: l.Addr()}
@@ -112,6 +126,7 @@ type memoryLink struct {
 	accepted *memoryConn
 	lanes    chan *memoryStream
 	done     chan struct{}
+	buffer   int // bytes that each pipe may hold for its reader
 
 	mu      sync.Mutex
 	streams map[*memoryStream]struct{} // both ends of each lane, until they are released

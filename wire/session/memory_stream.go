@@ -3,6 +3,7 @@
 package session
 
 import (
+	"bytes"
 	"io"
 	"sync"
 	"time"
@@ -11,13 +12,15 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// pipe is one direction of an in-memory lane. The reader copies straight from the writer's slice.
+// pipe is one direction of an in-memory lane. The reader copies straight from the writer's slice,
+// unless the write fits in the buffer.
 type pipe struct {
 	readable, drained chan struct{} // wake the reader and the writer; capacity 1
 	done              chan struct{} // closed when writeErr is set
 
 	mu                sync.Mutex
-	offered           []byte // the unread part of the current write
+	buffered          *bytes.Buffer // finished writes, which precede offered and readErr; pooled, and nil if empty
+	offered           []byte        // the unread part of the current write
 	readErr, writeErr error
 }
 
@@ -39,6 +42,19 @@ func (p *pipe) fail(readErr, writeErr error) {
 	}
 }
 
+var pipeBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// readBuffered moves buffered bytes to dst. The caller holds mu.
+func (p *pipe) readBuffered(dst []byte) int {
+	n := copy(dst, p.buffered.Next(len(dst)))
+	if p.buffered.Len() == 0 {
+		p.buffered.Reset()
+		pipeBuffers.Put(p.buffered)
+		p.buffered = nil
+	}
+	return n
+}
+
 // memoryStream is one end of an in-memory lane.
 type memoryStream struct {
 	conn     *memoryConn
@@ -52,7 +68,9 @@ func (s *memoryStream) Read(dst []byte) (int, error) {
 	for {
 		p.mu.Lock()
 		n, err := 0, p.readErr
-		if err == nil && len(p.offered) > 0 {
+		if p.buffered != nil {
+			n, err = p.readBuffered(dst), nil
+		} else if err == nil && len(p.offered) > 0 {
 			n = copy(dst, p.offered)
 			if p.offered = p.offered[n:]; len(p.offered) == 0 {
 				wait.Signal(p.drained)
@@ -73,7 +91,32 @@ func (s *memoryStream) Read(dst []byte) (int, error) {
 	}
 }
 
+// tryWrite buffers all of src, or returns false.
+func (s *memoryStream) tryWrite(src []byte) bool {
+	p, capacity := s.out, s.conn.link.buffer
+	if len(src) == 0 || len(src) > capacity {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.writeErr != nil {
+		return false
+	}
+	if p.buffered == nil {
+		p.buffered = pipeBuffers.Get().(*bytes.Buffer)
+	}
+	if p.buffered.Len()+len(src) > capacity {
+		return false
+	}
+	p.buffered.Write(src)
+	wait.Signal(p.readable)
+	return true
+}
+
 func (s *memoryStream) Write(src []byte, _ bool) (int, error) {
+	if s.tryWrite(src) {
+		return len(src), nil
+	}
 	p := s.out
 	p.mu.Lock()
 	if p.writeErr != nil || len(src) == 0 {
@@ -127,6 +170,9 @@ func (s *memoryStream) Finish() error {
 
 func (s *memoryStream) CancelRead(c code.Code) {
 	s.in.fail(laneError("lane read", c, false), laneError("lane write", c, true))
+	s.in.mu.Lock()
+	defer s.in.mu.Unlock()
+	s.in.buffered = nil
 }
 
 func (s *memoryStream) Cancel(c code.Code) {

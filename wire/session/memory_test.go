@@ -4,6 +4,7 @@ package session
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -24,6 +25,11 @@ type memoryPair struct {
 
 func inMemory(t *testing.T, cfg Config, test func(*testing.T, *memoryPair)) {
 	t.Helper()
+	inMemoryWith(t, (*MemoryListener).Dial, cfg, test)
+}
+
+func inMemoryWith(t *testing.T, dial func(*MemoryListener, context.Context, net.Addr) (Conn, error), cfg Config, test func(*testing.T, *memoryPair)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		p := &memoryPair{listener: ListenMemory(cfg)}
 		accepted := make(chan error)
@@ -35,7 +41,7 @@ func inMemory(t *testing.T, cfg Config, test func(*testing.T, *memoryPair)) {
 			accepted <- err
 		}()
 		var err error
-		if p.client, err = p.listener.Dial(t.Context(), &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7}); err == nil {
+		if p.client, err = dial(p.listener, t.Context(), &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7}); err == nil {
 			p.near, err = p.client.OpenLane(t.Context())
 		}
 		if err := errors.Join(err, <-accepted); err != nil {
@@ -117,6 +123,36 @@ func TestMemoryLanesAreLimited(t *testing.T) {
 		go func() { _, _ = p.server.AcceptLane(t.Context()) }()
 		if _, err := p.client.OpenLane(t.Context()); err != nil {
 			t.Errorf("lane after the first was closed: %v", err)
+		}
+	})
+}
+
+func TestBufferedMemoryLaneKeepsOrderAndBound(t *testing.T) {
+	inMemoryWith(t, (*MemoryListener).DialBuffered, Config{}, func(t *testing.T, p *memoryPair) {
+		t.Helper()
+		p.server.SetMaxFrame(wire.MaxFrame)
+		sizes := []int{1, memoryBuffer / 2, memoryBuffer / 2, 1 << 20, 3}
+		written := make(chan struct{}, len(sizes))
+		go func() {
+			for i, n := range sizes {
+				_ = p.near.Write(wire.AppendHeader(nil, wire.Header{Type: wire.TypePing, Size: uint32(n)}), bytes.Repeat([]byte{byte(i)}, n))
+				written <- struct{}{}
+			}
+			_ = p.near.CloseWrite()
+		}()
+		synctest.Wait()
+		if len(written) != 2 {
+			t.Errorf("%d writes returned before the first read, want the 2 that fit", len(written))
+		}
+		for i, n := range sizes {
+			synctest.Wait() // so that the lane ends while its last frame is buffered
+			_, err := p.far.ReadHeader()
+			if got, err2 := p.far.AppendBody(nil); err != nil || err2 != nil || !bytes.Equal(got, bytes.Repeat([]byte{byte(i)}, n)) {
+				t.Fatalf("frame %d: got %d bytes, %v, %v", i, len(got), err, err2)
+			}
+		}
+		if _, err := p.far.ReadHeader(); !errors.Is(err, io.EOF) {
+			t.Errorf("after the last frame: %v", err)
 		}
 	})
 }

@@ -47,6 +47,9 @@ func (p *pool) connect(ctx context.Context, credential string, partial bool) (*c
 		auth = client.WithTokenSource(exchangeAt(plane))
 	}
 	opts := []client.Option{auth, client.WithTLSConfig(trust), client.WithDeliveryTimeout(deliveryTimeout)}
+	if cfg.Transport != nil {
+		opts = append(opts, cfg.Transport)
+	}
 	if partial {
 		opts = append(opts, client.WithPartialReads(cfg.shardWait, func(uint32, error) {}))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/client"
 	"margay.dev/wire/code"
 )
 
@@ -51,6 +52,8 @@ type Config struct {
 	ControlPlanes []string // base URLs, for exchanging API keys
 	CA            []byte   // PEM certificates to trust for both; empty for the system's roots
 	ServerName    string   // expected in their certificates; empty for the host of each address
+	// Transport, if set, is added to the options of each client, to reach a broker in this process.
+	Transport client.Option
 
 	Origins    []string // other web origins that may call the gateway; "*" allows all
 	MaxClients int      // pooled clients, each for one credential
