@@ -12,8 +12,7 @@ const (
 )
 
 // descriptors divides the process's file descriptors. Each part has a limit, so that none can take
-// another's last descriptor: a log that cannot roll its segment is worse than one that is not
-// opened.
+// another's last descriptor. Logs beyond their limit share descriptors.
 type descriptors struct {
 	limit, logs, sealed, http, lanes int // 0 for no bound; lanes are TCP connections of clients
 }

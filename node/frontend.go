@@ -3,10 +3,15 @@
 package node
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/client"
+	"margay.dev/wire/session"
 )
 
 // Frontend adds routes to a single node's HTTP port. See [Config.Frontend].
@@ -25,6 +30,8 @@ type Backend struct {
 	Broker, HTTP string       // the broker's address and the base URL, as reachable from this process
 	CA           []byte       // PEM; empty if the system's roots apply
 	ServerName   string       // a name in the node's certificate; empty if each host that is dialed must match
+	// Transport makes a client reach the node's broker in memory.
+	Transport client.Option
 	// Sockets is the most HTTP connections that the descriptor limit allows. The frontend may open
 	// half as many sockets of its own.
 	Sockets    int
@@ -45,8 +52,7 @@ func (s *standalone) backend() Backend {
 	}
 }
 
-// openFrontend sets n.front, and takes the descriptors that it needs from those for logs. Shards
-// that exist already keep theirs.
+// openFrontend sets n.front, and takes the descriptors that it needs from those for logs.
 func (n *node) openFrontend(d *descriptors) (err error) {
 	n.front = Frontend{Handler: n.role.api(), Close: func() {}}
 	host, ok := n.role.(interface{ backend() Backend })
@@ -54,6 +60,7 @@ func (n *node) openFrontend(d *descriptors) (err error) {
 		return nil
 	}
 	b := host.backend()
+	b.Transport = n.listenInMemory(b.Broker)
 	b.API, b.Registerer, b.Sockets = n.front.Handler, n.registry, max(d.http, d.limit/8)
 	if d.limit == 0 {
 		b.Sockets = 1 << 24
@@ -68,11 +75,24 @@ func (n *node) openFrontend(d *descriptors) (err error) {
 	}
 	connections := max(d.http, min(n.front.Connections, b.Sockets))
 	if d.limit > 0 {
-		stored, _ := n.dir.List() // only an estimate; a shard that cannot be read reports that itself
-		d.logs = max(8, d.logs-(connections-d.http)-connections/2, min(d.logs, len(stored)))
+		d.logs = max(8, d.logs-(connections-d.http)-connections/2)
 	}
 	d.http = connections
 	return nil
+}
+
+// listenInMemory lets the frontend's clients skip the network. They know the broker by the seed, and
+// by the address that it advertises.
+func (n *node) listenInMemory(seed string) client.Option {
+	cfg := n.cfg.Session
+	cfg.Stats = &n.inMemory
+	memory := session.ListenMemory(cfg)
+	n.serving = append(n.serving, memory)
+	dial := func(ctx context.Context) (session.Conn, error) {
+		// The listing of connections shows host:port for each.
+		return memory.DialBuffered(ctx, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	}
+	return client.WithLocalBroker(dial, seed, n.address)
 }
 
 // keepKeyPaths sends requests for cache keys past mux, which would redirect those that contain "//"

@@ -57,7 +57,7 @@ func (s *clientSockets) close() error {
 
 // listen serves both transports with one certificate. Each counts on its own.
 func (n *node) listen(cfg session.Config) error {
-	counted := map[string]*session.Stats{"quic": {}, "tls": {}}
+	counted := map[string]*session.Stats{"quic": {}, "tls": {}, "memory": &n.inMemory}
 	cfg.Stats = counted["quic"]
 	quic, err := session.ListenQUIC(n.clients.udp, n.serverTLS(), cfg)
 	if err != nil {

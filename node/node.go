@@ -23,6 +23,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/broker/shard"
+	"margay.dev/node/internal/filepool"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -147,6 +148,8 @@ type node struct {
 	address   string   // advertised to clients
 	own       *keyPair // the operator's certificate, or nil
 	serving   []session.Listener
+	inMemory  session.Stats  // counts the frontend's connections
+	files     *filepool.Pool // cfg.FS, for everything that touches segments
 	broker    *broker.Broker
 	registry  *prometheus.Registry
 	perLog    *prometheus.Registry // metrics of each log, which are too costly to gather for each status
@@ -242,7 +245,8 @@ func (n *node) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if n.dir, err = storage.OpenDir(n.cfg.FS, n.cfg.Dir, id); err != nil {
+	n.files = filepool.New(n.cfg.FS, n.cfg.Logger)
+	if n.dir, err = storage.OpenDir(n.files, n.cfg.Dir, id); err != nil {
 		return err
 	}
 	n.dir.LimitLost(n.cfg.LostLimit)
@@ -273,7 +277,7 @@ func (n *node) bind(ctx context.Context) (err error) {
 func (n *node) openBroker(ctx context.Context) (err error) {
 	d := divide(descriptorLimit(), n.cfg.Sealed, n.clients.tcp != nil)
 	if d.limit > 0 && d.limit < 1024 {
-		n.cfg.Logger.Warn("the open file limit is low; shards beyond it will be refused, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
+		n.cfg.Logger.Warn("the open file limit is low; further shards will share descriptors, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
 	}
 	sc := n.cfg.Session
 	sc.Logger = n.cfg.Logger
@@ -283,7 +287,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		return err
 	}
 	cfg := broker.Config{
-		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
+		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.files, Dir: n.dir,
 		Wall: n.cfg.Wall, Steady: n.cfg.Steady, Logger: n.cfg.Logger, Registerer: n.registry, ShardRegisterer: n.perLog, Grace: n.cfg.Grace,
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
@@ -302,7 +306,8 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	if err := n.openFrontend(&d); err != nil {
 		return err
 	}
-	n.tcp, cfg.OpenLogs = netutil.LimitListener(n.tcp, d.http), d.logs
+	n.tcp = netutil.LimitListener(n.tcp, d.http)
+	n.files.SetLimit(d.logs)
 	if err := n.listen(sc); err != nil {
 		return fmt.Errorf("listen for clients: %w", err)
 	}

@@ -27,6 +27,15 @@ func (h *Host) trackDisk() {
 	})
 }
 
+// descriptorLimit returns the number of descriptors for open logs, or 0 if there is no limit. A
+// node's file system enforces its own limit, by closing the files of idle logs.
+func (h *Host) descriptorLimit() int {
+	if pool, ok := h.cfg.FS.(interface{ DescriptorLimit() int }); ok {
+		return pool.DescriptorLimit()
+	}
+	return h.cfg.OpenLogs
+}
+
 func isSystemLog(routes *router.Map, ref Ref) bool {
 	l, found := routes.ByID(router.LogID(ref.Log))
 	if !found {

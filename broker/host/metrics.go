@@ -99,8 +99,8 @@ func (h *Host) diskMetrics(on meter.Set) {
 		}
 		return 0
 	})
-	on.GaugeFunc("margay_open_logs", "Logs on disk that are open; each holds a descriptor.", func() float64 { return float64(h.descriptors.Used()) })
-	on.GaugeFunc("margay_open_logs_limit", "Maximum number of open logs on disk, derived from the file descriptor limit; 0 for no limit.", func() float64 { return float64(h.cfg.OpenLogs) })
+	on.GaugeFunc("margay_open_logs", "Logs on disk that are open.", func() float64 { return float64(h.descriptors.Used()) })
+	on.GaugeFunc("margay_open_logs_limit", "Number of open logs on disk that have a file descriptor each; 0 for no limit.", func() float64 { return float64(h.descriptorLimit()) })
 	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyMemory.Used()) })
 	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
 	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.store.files.Open()) })

@@ -6,6 +6,33 @@ package main
 func limitRules() []mutation {
 	return []mutation{
 		{
+			name: "park-a-segment-unflushed",
+			why:  "The flush of a parked segment does nothing, so acknowledged records would not be on disk.",
+			file: "node/internal/filepool/file.go",
+			old:  "err := f.inner.Sync(); err",
+			new:  "_, err := f.inner.Size(); err",
+
+			caught: by("node/internal/filepool", "TestFlushOfParkedFileSurvivesPowerCut"),
+		},
+		{
+			name: "park-a-segment-that-moved",
+			why:  "Its name may lead to another file.",
+			file: "node/internal/filepool/pool.go",
+			old:  "range affected {",
+			new:  "range affected[:0] {",
+
+			caught: by("node/internal/filepool", "TestParkedFileOutlivesItsName"),
+		},
+		{
+			name: "dial-for-each-group-request",
+			why:  "Replicas that start together would time out in their handshakes.",
+			file: "node/dataplane/dataplane.go",
+			old:  "acquire(b.LogState)",
+			new:  "acquire(\"\")",
+
+			caught: by("cluster/tests/e2e", "TestConcurrentGroupRequestsShareConnections"),
+		},
+		{
 			name: "stop-delivery-at-the-range-limit",
 			why:  "Q1: only delivering the messages in the gaps can merge the settled ranges.",
 			file: "broker/group/dispatch.go",

@@ -3,13 +3,11 @@
 package e2e_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -122,92 +120,56 @@ func holdConnections(t *testing.T, p *process.Process, n int) {
 	}
 }
 
-// A node without free descriptors refuses requests that need more, with a clear error. It keeps
-// serving the rest and loses nothing (S2, R5).
+// A node with more shards than descriptors serves all of them, also after a restart, and loses
+// nothing (S2, R5).
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
 	if sessiontest.Transport() == "tls" {
 		t.Skip("over TLS each lane needs a descriptor, which exceeds this limit; see TestSocketsAreBounded in session")
 	}
-	const limit, shards, tooMany = 256, 100, 400
-	p := process.Start(t, process.Config{Wrap: process.Ulimit("-n", limit), Args: []string{"--set", "tcp=false"}})
-	create(t, p, control.StreamSpec{Name: "fits", Shards: new(shards), SegmentBytes: new(int64(4 << 10))})
-	c := p.Connect(client.WithDeliveryTimeout(patience))
-	fits := c.Publisher("fits")
-	acked := map[string]bool{}
-	publishMany := func(round int) {
+	const limit = 256
+	shards := map[string]uint32{"old": 32, "new": 300}
+	p := process.Start(t, process.Config{Wrap: process.Ulimit("-n", limit)})
+	acked := map[string][]string{}
+	publishToAll := func(stream string) {
 		t.Helper()
-		type pending struct {
-			value  string
-			future client.Future
+		c := p.Connect(client.WithDeliveryTimeout(patience))
+		defer c.Close()
+		publisher, n := c.Publisher(stream), shards[stream]
+		var pending []client.Future
+		for i := range n {
+			value := fmt.Sprintf("%05d %s", len(acked[stream]), strings.Repeat("x", 3000))
+			pending = append(pending, publisher.PublishAsync(within(t), record(keyOf(i, int(n)), value)))
+			acked[stream] = append(acked[stream], value)
 		}
-		var all []pending
-		for i := range 5 * shards {
-			value := fmt.Sprintf("round %d record %d %s", round, i, strings.Repeat("x", 1000))
-			all = append(all, pending{value, fits.PublishAsync(within(t), record(fmt.Sprintf("key-%d", i), value))})
-		}
-		for _, one := range all {
-			if _, err := one.future.Wait(within(t)); err != nil {
-				t.Fatalf("round %d: %v", round, err)
+		for _, future := range pending {
+			if _, err := future.Wait(within(t)); err != nil {
+				t.Fatalf("publish to %s: %v", stream, err)
 			}
-			acked[one.value] = true
 		}
 	}
-	publishMany(0)
-	publishMany(1)
-	if m, err := p.Metrics(); err != nil || m["process_max_fds"] != limit || m["process_open_fds"] < shards {
-		t.Errorf("metrics show %v of %v descriptors (%v), want the use and the limit", m["process_open_fds"], m["process_max_fds"], err)
+	for _, stream := range []string{"old", "new"} {
+		create(t, p, control.StreamSpec{Name: stream, Shards: new(int(shards[stream])), SegmentBytes: new(int64(4 << 10))})
+		publishToAll(stream)
 	}
-
-	create(t, p, control.StreamSpec{Name: "toomany", Shards: new(tooMany)})
-	over := p.Connect(client.WithoutIdempotence()).Publisher("toomany", client.WithDeliveryTimeout(2*time.Second))
-	var mu sync.Mutex
-	refused, kept := map[string]int{}, []string{}
-	var publishing sync.WaitGroup
-	for i := range tooMany {
-		value := fmt.Sprintf("over %d", i)
-		publishing.Go(func() {
-			_, err := over.Publish(context.WithoutCancel(t.Context()), record(keyOf(uint32(i), tooMany), value))
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				kept = append(kept, value)
-				return
-			}
-			e := client.AsError(err)
-			if e == nil || errors.Is(err, code.Internal) || e.Class == client.Fatal {
-				t.Errorf("publish to a shard that cannot be opened = %v, want a specific, non-fatal error", err)
-			}
-			refused[err.Error()]++
-		})
+	m, err := p.Metrics()
+	if share := m["margay_open_logs_limit"]; err != nil || m["process_max_fds"] != limit || share == 0 || m["margay_open_logs"] <= share {
+		t.Errorf("metrics show %v logs on %v of %v descriptors (%v)", m["margay_open_logs"], share, m["process_max_fds"], err)
 	}
-	publishing.Wait()
-	t.Logf("%d shards accepted a record; refusals: %v", len(kept), refused)
-	if len(refused) == 0 {
-		t.Errorf("%d shards on %d descriptors: nothing was refused", shards+tooMany, limit)
-	}
-	holdConnections(t, p, 200) // these use descriptors too, without authentication
-	publishMany(2)
+	publishToAll("new")
 	p.Kill()
 
-	unlimited := process.Start(t, process.Config{Data: p.Data()})
-	c = unlimited.Connect()
-	got := map[string]int{}
-	for _, v := range values(readAll(t, c, "fits")) {
-		got[v]++
+	p = process.Start(t, process.Config{Data: p.Data(), Wrap: process.Ulimit("-n", limit)})
+	c := p.Connect()
+	for stream := range shards {
+		publishToAll(stream)
 	}
-	for v := range acked {
-		if got[v] != 1 {
-			t.Errorf("%.30q was acknowledged and is stored %d times, want 1", v, got[v])
-		}
-	}
-	if len(got) != len(acked) {
-		t.Errorf("%d records are stored, want the %d acknowledged", len(got), len(acked))
-	}
-	stored := values(readAll(t, c, "toomany"))
-	for _, v := range kept {
-		if !slices.Contains(stored, v) {
-			t.Errorf("%q was acknowledged but is missing", v)
+	holdConnections(t, p, 200) // these use descriptors too, without authentication
+	for stream, want := range acked {
+		got := values(readAll(t, c, stream))
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("the %d records of %s differ from the %d acknowledged", len(got), stream, len(want))
 		}
 	}
 }

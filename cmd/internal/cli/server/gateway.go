@@ -33,7 +33,7 @@ import (
 func embeddedGateway(cfg *config.Config, log *slog.Logger) func(node.Backend) (node.Frontend, error) {
 	return func(b node.Backend) (node.Frontend, error) {
 		g, h, err := gateway.New(gateway.Config{
-			Brokers: []string{b.Broker}, ControlPlanes: []string{b.HTTP}, CA: b.CA, ServerName: b.ServerName,
+			Brokers: []string{b.Broker}, ControlPlanes: []string{b.HTTP}, CA: b.CA, ServerName: b.ServerName, Transport: b.Transport,
 			Origins: cfg.Gateway.Origins, BodyMemory: min(int64(cfg.Limits.Memory)/16, gateway.DefaultBodyMemory),
 			// Readers must leave connections for probes and the control plane.
 			MaxReaders: min(cfg.Gateway.MaxReaders, b.Sockets*3/4), MaxClients: min(cfg.Gateway.MaxClients, b.Sockets/2),
