@@ -163,12 +163,13 @@ func (c *Cluster) ReturnRemoved(ctx context.Context, name string, recovered bool
 	if err != nil {
 		return err
 	}
-	former := &process{name: name, data: nodes[0].removedDir()}
+	former := &process{name: name, data: nodes[0].removedDir(), ports: free, network: c.network}
 	former.env = append(child.Environ(), "XDG_CONFIG_HOME="+former.data+".config")
 	former.argv = []string{
-		c.cfg.Binary, "serve", "--data", former.data, "--listen", ports.Address(free[0]), "--http", "127.0.0.1:0", "--output", "json",
-		"--set", "cluster.peer_listen=" + ports.Address(free[1]), "--set", "cluster.control_listen=" + ports.Address(free[controlPort]),
+		c.cfg.Binary, "serve", "--data", former.data, "--listen", c.listenAddress(free[0]), "--http", "127.0.0.1:0", "--output", "json",
+		"--set", "cluster.peer_listen=" + c.listenAddress(free[1]), "--set", "cluster.control_listen=" + c.listenAddress(free[controlPort]),
 	}
+	former.advertiseRelays()
 	if recovered {
 		cmd := exec.CommandContext(ctx, c.cfg.Binary, "node", "recover", "--force", "--data", former.data)
 		cmd.Env = former.env

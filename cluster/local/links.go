@@ -56,8 +56,14 @@ func (c *Cluster) planLinks(p *process) error {
 	if c.network == nil {
 		return nil
 	}
-	p.argv = append(p.argv, "--advertise", "127.0.0.1", "--set", "cluster.peer_advertise=127.0.0.1")
+	p.advertiseRelays()
 	return faults.Set(p.faults, faults.Names, faults.NamesWanted)
+}
+
+func (p *process) advertiseRelays() {
+	if p.network != nil {
+		p.argv = append(p.argv, "--advertise", "127.0.0.1", "--set", "cluster.peer_advertise=127.0.0.1")
+	}
 }
 
 // allPorts returns each port on which the process listens.
@@ -95,8 +101,9 @@ func (r *run) stopRelays() {
 }
 
 // SetLink replaces the link between a and each of the others, in both directions. Each name is a broker,
-// a control plane, [Gateway] or [Clients]. The link applies to open connections too, and lasts across
-// restarts until [Cluster.Heal]. It needs [Config.Links]. After an error, no link has changed.
+// a control plane, [Postgres], [Standby], [Gateway] or [Clients]. The link applies to open connections
+// too, and lasts across restarts until [Cluster.Heal].
+// It needs [Config.Links]. After an error, no link has changed.
 func (c *Cluster) SetLink(l Link, a string, others ...string) error {
 	if c.network == nil {
 		return errNoLinks
@@ -107,11 +114,8 @@ func (c *Cluster) SetLink(l Link, a string, others ...string) error {
 	if len(others) == 0 || slices.Contains(others, a) {
 		return errors.New("set link: want two different ends")
 	}
-	for _, name := range append([]string{a}, others...) {
-		if name == Clients {
-			continue
-		}
-		if _, err := c.relayed(name); err != nil {
+	for _, b := range others {
+		if err := c.checkLink(a, b); err != nil {
 			return err
 		}
 	}
@@ -125,35 +129,33 @@ func (c *Cluster) SetLink(l Link, a string, others ...string) error {
 	return nil
 }
 
-func (c *Cluster) relayed(name string) (*process, error) {
-	t, err := c.find(name)
-	if err != nil {
-		return nil, err
-	}
-	p, ok := t.(*process)
-	if !ok {
-		return nil, fmt.Errorf("%s has no emulated links: only Margay's processes do", name)
-	}
-	return p, nil
+// Silence makes addresses stop responding until [Cluster.Heal]. Each is a HOST:PORT of the cluster, or the
+// name of a process for all of its addresses. Connections that the process dials are not affected. It
+// needs [Config.Links].
+func (c *Cluster) Silence(addresses ...string) error {
+	return c.eachPort(addresses, c.network.Silence)
 }
 
-// Silence makes addresses stop responding until [Cluster.Heal]. Each is a HOST:PORT of the cluster, or the
-// name of a process for all of its addresses. TCP connections still open, but pass no data. Connections
-// that the process dials are not affected. It needs [Config.Links].
-func (c *Cluster) Silence(addresses ...string) error {
+// Hold keeps the data that open connections send to addresses, which are as for [Cluster.Silence].
+// [Cluster.Heal] delivers it, even if its sender has gone. New connections are not affected, so a request
+// can arrive after its retry. It needs [Config.Links].
+func (c *Cluster) Hold(addresses ...string) error { return c.eachPort(addresses, c.network.Hold) }
+
+// eachPort calls do for the ports of the addresses, or for none if one is unknown.
+func (c *Cluster) eachPort(addresses []string, do func(port int)) error {
 	if c.network == nil {
 		return errNoLinks
 	}
-	var silent []int
+	var all []int
 	for _, address := range addresses {
 		found, err := c.portsAt(address)
 		if err != nil {
 			return err
 		}
-		silent = append(silent, found...)
+		all = append(all, found...)
 	}
-	for _, port := range silent {
-		c.network.Silence(port)
+	for _, port := range all {
+		do(port)
 	}
 	return nil
 }
@@ -166,11 +168,11 @@ func (c *Cluster) portsAt(address string) ([]int, error) {
 			}
 		}
 	}
-	p, err := c.relayed(address)
+	t, err := c.find(address)
 	if err != nil {
 		return nil, err
 	}
-	return p.allPorts(), nil
+	return c.relayedPorts(t), nil
 }
 
 // SlowLookups makes the brokers' nameserver respond after a delay, in steps of 100 ms up to 25 s. It lasts
@@ -191,7 +193,7 @@ func (c *Cluster) SlowLookups(delay time.Duration, brokers ...string) error {
 			return err
 		}
 		if b.entry(faults.Names) != faults.NamesInUse {
-			return fmt.Errorf("slow the lookups of %s: its release does not support that", name)
+			return fmt.Errorf("slow the lookups of %s: %w in its release", name, errors.ErrUnsupported)
 		}
 	}
 	return c.setEntry(faults.LookupDelay, faults.Fault(delay/faults.LookupStep), brokers)
@@ -217,14 +219,16 @@ func (c *Cluster) healLinks() (err error) {
 	return err
 }
 
-func (p *process) describeLinks(d *Process) {
-	if p.network == nil {
+func (c *Cluster) describeLinks(t target, d *Process) {
+	if c.network == nil {
 		return
 	}
-	d.Links = p.network.Links(p.name)
-	d.LookupDelay = time.Duration(p.entry(faults.LookupDelay)) * faults.LookupStep
-	for _, port := range p.allPorts() {
-		if p.network.Silent(port) {
+	d.Links = c.network.Links(d.Name)
+	if p, ok := t.(*process); ok {
+		d.LookupDelay = time.Duration(p.entry(faults.LookupDelay)) * faults.LookupStep
+	}
+	for _, port := range c.relayedPorts(t) {
+		if c.network.Silent(port) {
 			d.Silent = append(d.Silent, ports.Address(port))
 		}
 	}

@@ -119,8 +119,10 @@ type Cluster struct {
 	database   *database      // nil unless the cluster runs its own
 	standby    *standby       // nil without Config.Standby
 	network    *relay.Network // nil without Config.Links
-	context    control.Context
-	control    *control.Client
+	// databaseRelays does not change after the start.
+	databaseRelays []databaseRelay
+	context        control.Context
+	control        *control.Client
 	// firstInvitation is the token that made the first node a cluster, until a node uses it.
 	firstInvitation atomic.Pointer[string]
 
@@ -147,7 +149,7 @@ func Up(ctx context.Context, cfg Config) (*Cluster, error) {
 	if c.cfg.Store == Joined {
 		c.cfg.ControlPlanes = 0
 	}
-	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll, c.startGateway} {
+	for _, step := range []func(context.Context) error{c.startDatabase, c.relayDatabases, c.plan, c.writeContext, c.startAll, c.startGateway} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, c.Down())
 		}
@@ -350,6 +352,9 @@ func (c *Cluster) Down() error {
 		g.Go(func() error { return p.kill(ctx) })
 	}
 	err := g.Wait()
+	for _, r := range c.databaseRelays {
+		r.stop()
+	}
 	if c.database != nil {
 		err = errors.Join(err, c.database.remove(ctx))
 	}

@@ -58,6 +58,7 @@ func (c *Cluster) Process(name string) (Process, error) {
 		return Process{}, err
 	}
 	p := t.describe()
+	c.describeLinks(t, &p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for l := range c.cuts {

@@ -154,6 +154,5 @@ func (p *process) describe() Process {
 	case r != nil && !r.ending.Load():
 		d.State = Crashed
 	}
-	p.describeLinks(&d)
 	return d
 }

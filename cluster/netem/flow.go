@@ -59,13 +59,17 @@ func deliver(ctx context.Context, inFlight <-chan *parcel, write func([]byte) er
 	return nil
 }
 
-// Packets passes packets from read to write, in order, until either fails or ctx ends. It returns the
+// Packets passes packets from read to write until either fails or ctx ends. It returns the
 // number that it has dropped. Each packet counts as its length plus headers. Packets keeps the slices
-// that read returns, and does not interrupt a call of read or write.
+// that read returns, and does not interrupt a call of read or write. Only with [Link.Late] does it
+// reorder packets, and call write concurrently.
 func (p *Path) Packets(ctx context.Context, headers int, read func() ([]byte, error), write func([]byte) error) (dropped int, err error) {
 	inFlight := make(chan *parcel, MaxPackets)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return deliver(ctx, inFlight, write) })
+	late := detours{start: func(detour <-chan *parcel) {
+		g.Go(func() error { return deliver(ctx, detour, write) })
+	}}
 	for ctx.Err() == nil {
 		var data []byte
 		if data, err = read(); err != nil {
@@ -76,8 +80,15 @@ func (p *Path) Packets(ctx context.Context, headers int, read func() ([]byte, er
 			dropped++
 			continue
 		}
-		inFlight <- &parcel{data, due}
+		lag, onTime := p.drawLag()
+		if lag > 0 && !late.send(data, due, lag) {
+			onTime = true
+		}
+		if onTime {
+			inFlight <- &parcel{data, due}
+		}
 	}
+	late.close()
 	close(inFlight)
 	return dropped, cmp.Or(g.Wait(), err, ctx.Err())
 }
@@ -163,5 +174,8 @@ func (p *Path) sendChunk(size int) (sent, due time.Time) {
 	}
 	sent = p.transmit(total)
 	recovery := time.Duration(mostRetries) * max(minRecovery, 2*p.link.Delay)
+	if p.lags() {
+		recovery += shortLag
+	}
 	return sent, sent.Add(p.link.Delay + recovery)
 }

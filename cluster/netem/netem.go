@@ -23,11 +23,15 @@ type Link struct {
 	// MTU is the size of the largest IP packet, from 576 to 65,535. Larger datagrams are lost without
 	// notice. If it is zero, all datagrams pass, and streams use packets of 1,500 bytes.
 	MTU int `json:"mtu,omitempty"`
+	// Late is the share of packets that arrive 30 ms, 300 ms or 3 s late, from 0 to below 1. Others overtake
+	// a late datagram, and half of those also arrive on time. A late segment holds up its stream for 30 ms.
+	Late float64 `json:"late,omitempty"`
 }
 
 // Validate reports a field that is out of range.
 func (l Link) Validate() error {
 	lossInRange := l.Loss >= 0 && l.Loss < 1 // false for NaN
+	lateInRange := l.Late >= 0 && l.Late < 1
 	switch {
 	case l.Delay < 0:
 		return fmt.Errorf("one-way delay %v: want at least 0", l.Delay)
@@ -35,6 +39,8 @@ func (l Link) Validate() error {
 		return fmt.Errorf("rate of %d bit/s: want at least 8 kbit/s", l.Rate)
 	case !lossInRange:
 		return fmt.Errorf("loss of %.6g%%: want 0%% to below 100%%", l.Loss*100)
+	case !lateInRange:
+		return fmt.Errorf("%.6g%% of late packets: want 0%% to below 100%%", l.Late*100)
 	case l.MTU != 0 && (l.MTU < 576 || l.MTU > 65535):
 		return fmt.Errorf("MTU %d: want 576 to 65535", l.MTU)
 	}
@@ -55,6 +61,9 @@ func (l Link) String() string {
 	}
 	if l.MTU != 0 {
 		parts = append(parts, fmt.Sprint("MTU ", l.MTU))
+	}
+	if l.Late != 0 {
+		parts = append(parts, fmt.Sprintf("%.6g%% late", l.Late*100))
 	}
 	return strings.Join(parts, ", ")
 }

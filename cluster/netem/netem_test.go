@@ -59,6 +59,38 @@ func TestPackets(t *testing.T) {
 	}
 }
 
+func TestLatePacketsAreOvertakenAndRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const total = 250
+		var sent byte
+		arrivals := make(chan byte, 2*total)
+		pathWith(t, Link{Late: 0.4}).Packets(t.Context(), UDPHeaders, func() ([]byte, error) {
+			if sent == total {
+				return nil, io.EOF
+			}
+			sent++
+			return []byte{sent}, nil
+		}, func(data []byte) error {
+			arrivals <- data[0]
+			return nil
+		})
+		close(arrivals)
+		seen := map[byte]bool{}
+		var highest, repeated, overtaken byte
+		for n := range arrivals {
+			if seen[n] {
+				repeated++
+			} else if n < highest {
+				overtaken++
+			}
+			seen[n], highest = true, max(highest, n)
+		}
+		if len(seen) != total || min(repeated, overtaken) < 30 || max(repeated, overtaken) > 70 {
+			t.Errorf("%d arrived, %d twice and %d overtaken; want all, and about 50 of each", len(seen), repeated, overtaken)
+		}
+	})
+}
+
 func TestStreams(t *testing.T) {
 	data := make([]byte, 1000*(1500-tcpHeaders)) // a second at 12 Mbit/s
 	rand.NewChaCha8([32]byte{}).Read(data)

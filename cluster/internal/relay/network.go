@@ -11,8 +11,10 @@ package relay
 import (
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"sync"
+	"time"
 
 	"margay.dev/cluster/netem"
 )
@@ -37,6 +39,9 @@ type Network struct {
 	paths  map[route]*netem.Path // never removed, because flows keep them
 	names  map[int]string        // running servers by process id
 	silent map[int]bool          // by port
+	// held has the time of [Network.Hold], by port.
+	held      map[int]time.Time
+	listeners map[int]*net.TCPListener // the latest of each port, which may be closed
 }
 
 // New returns a network without limits. It fails if the system does not report the owners of sockets.
@@ -44,7 +49,10 @@ func New() (*Network, error) {
 	if err := probe(); err != nil {
 		return nil, fmt.Errorf("emulate links: they need Linux with tcp_diag and udp_diag: %w", err)
 	}
-	return &Network{paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{}}, nil
+	return &Network{
+		paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{},
+		held: map[int]time.Time{}, listeners: map[int]*net.TCPListener{},
+	}, nil
 }
 
 // Path returns one direction of the link between two names.
@@ -72,10 +80,36 @@ func (n *Network) Links(from string) map[string]netem.Link {
 }
 
 // Silence drops a port's datagrams and holds its streams, in both directions, until [Network.Heal].
+// New connections get no response.
 func (n *Network) Silence(port int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.silent[port] = true
+	if l := n.listeners[port]; l != nil {
+		setDeaf(l, true)
+	}
+}
+
+// register notes a port's new listener, and silences it if the port is silent.
+func (n *Network) register(port int, l *net.TCPListener) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.listeners[port] = l
+	setDeaf(l, n.silent[port])
+}
+
+// Hold keeps the data that a port's current flows send to it, and [Network.Heal] delivers that data even
+// if its sender has gone. New flows pass, so a retry can overtake its first attempt.
+func (n *Network) Hold(port int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.held[port] = time.Now()
+}
+
+func (n *Network) holds(port int, opened time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return opened.Before(n.held[port])
 }
 
 // Silent reports whether a port is silenced.
@@ -85,11 +119,15 @@ func (n *Network) Silent(port int) bool {
 	return n.silent[port]
 }
 
-// Heal resets all links and ends all silence.
+// Heal resets all links, ends all silence, and delivers the held data.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.silent)
+	clear(n.held)
+	for _, l := range n.listeners {
+		setDeaf(l, false)
+	}
 	for _, path := range n.paths {
 		_ = path.Set(netem.Link{}) // it is valid
 	}

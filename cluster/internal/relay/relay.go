@@ -44,7 +44,7 @@ func (n *Network) Serve(name string, pid int, ports []int) (stop func(), err err
 		delete(n.names, pid)
 	})
 	for _, port := range ports {
-		r := &relay{network: n, server: name, port: port, running: running}
+		r := &relay{network: n, server: func() string { return name }, port: port, target: Hidden(port), running: running}
 		if err := r.listen(ctx); err != nil {
 			stop()
 			return nil, err
@@ -53,10 +53,27 @@ func (n *Network) Serve(name string, pid int, ports []int) (stop func(), err err
 	return stop, nil
 }
 
+// Forward is like [Network.Serve] for a server that listens at another port of 127.0.0.1, and dials no
+// relay. name returns the server's current name, for each new flow.
+func (n *Network) Forward(name func() string, port, target int) (stop func(), err error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &relay{network: n, server: name, port: port, target: public(target), running: new(sync.WaitGroup)}
+	stop = func() {
+		cancel()
+		r.running.Wait()
+	}
+	if err := r.listen(ctx); err != nil {
+		stop()
+		return nil, err
+	}
+	return stop, nil
+}
+
 // relay serves one port.
 type relay struct {
 	network *Network
-	server  string
+	server  func() string
+	target  netip.AddrPort // where the server listens
 	port    int
 	running *sync.WaitGroup // all goroutines of the server's relays
 }
@@ -75,6 +92,7 @@ func (r *relay) listen(ctx context.Context) error {
 		return err
 	}
 	r.closeAtEnd(ctx, tcp)
+	r.network.register(r.port, tcp)
 	udp, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(public(r.port)))
 	if err != nil {
 		return err
@@ -100,36 +118,43 @@ func (r *relay) relayTCP(ctx context.Context, near *net.TCPConn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.closeAtEnd(ctx, near)
+	opened := time.Now()
+	setDeaf(near, false) // it inherits the listener's filter if the silence began during its handshake
 	sender, err := r.network.sender("tcp", near.RemoteAddr().(*net.TCPAddr).AddrPort(), r.port)
 	if err != nil {
 		return
 	}
-	in, out := r.network.Path(sender, r.server), r.network.Path(r.server, sender)
+	in, out := r.network.Path(sender, r.server()), r.network.Path(r.server(), sender)
 	// The kernel has completed the handshake at once, so the first bytes pay for its round trip.
 	wait.Sleep(ctx, in.Link().Delay+out.Link().Delay)
 	r.awaitHeal(ctx)
-	far, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, Hidden(r.port))
+	far, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, r.target)
 	if err != nil {
 		return
 	}
 	r.closeAtEnd(ctx, far)
 	var both sync.WaitGroup
-	both.Go(func() { r.stream(ctx, in, far, near) })
-	both.Go(func() { r.stream(ctx, out, near, far) })
+	both.Go(func() {
+		r.stream(ctx, in, far, near, func() {
+			r.awaitRelease(ctx, opened)
+			r.awaitHeal(ctx)
+		})
+	})
+	both.Go(func() { r.stream(ctx, out, near, far, func() { r.awaitHeal(ctx) }) })
 	both.Wait()
 }
 
 // stream relays one direction of a connection. A failure leaves the other direction to end by itself,
-// because it may still hold the last response.
-func (r *relay) stream(ctx context.Context, path *netem.Path, dst, src *net.TCPConn) {
+// because it may still hold the last response. gate blocks while no data may pass.
+func (r *relay) stream(ctx context.Context, path *netem.Path, dst, src *net.TCPConn, gate func()) {
 	_ = src.SetReadBuffer(tcpBuffer) // fails only if it is closed
 	var writeErr error
 	err := path.Stream(ctx, writerFunc(func(data []byte) (n int, _ error) {
-		r.awaitHeal(ctx)
+		gate()
 		n, writeErr = dst.Write(data)
 		return n, writeErr
 	}), src)
-	r.awaitHeal(ctx)
+	gate()
 	if writeErr != nil || errors.Is(err, io.EOF) {
 		_ = dst.CloseWrite() // the receiver may have gone
 	} else {
@@ -144,6 +169,13 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // awaitHeal blocks while the port is silent.
 func (r *relay) awaitHeal(ctx context.Context) {
 	for r.network.Silent(r.port) && ctx.Err() == nil {
+		wait.Sleep(ctx, pollInterval)
+	}
+}
+
+// awaitRelease blocks while a flow is held.
+func (r *relay) awaitRelease(ctx context.Context, opened time.Time) {
+	for r.network.holds(r.port, opened) && ctx.Err() == nil {
 		wait.Sleep(ctx, pollInterval)
 	}
 }
@@ -177,11 +209,12 @@ func (r *relay) acceptUDP(ctx context.Context, near *net.UDPConn) {
 func (r *relay) relayUDP(ctx context.Context, near *net.UDPConn, from netip.AddrPort, backlog <-chan []byte) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	opened := time.Now()
 	sender, err := r.network.sender("udp", from, r.port)
 	if err != nil {
 		return
 	}
-	far, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(Hidden(r.port)))
+	far, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(r.target))
 	if err != nil {
 		return
 	}
@@ -190,7 +223,7 @@ func (r *relay) relayUDP(ctx context.Context, near *net.UDPConn, from netip.Addr
 
 	r.running.Go(func() {
 		defer cancel()
-		_, _ = r.network.Path(r.server, sender).Packets(ctx, netem.UDPHeaders, r.responses(far), func(data []byte) error {
+		_, _ = r.network.Path(r.server(), sender).Packets(ctx, netem.UDPHeaders, r.responses(far), func(data []byte) error {
 			_, err := near.WriteToUDPAddrPort(data, from)
 			return err
 		})
@@ -201,12 +234,13 @@ func (r *relay) relayUDP(ctx context.Context, near *net.UDPConn, from netip.Addr
 		select {
 		case data := <-backlog:
 			idle.Reset(udpIdle)
+			r.awaitRelease(ctx, opened)
 			return data, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	_, _ = r.network.Path(sender, r.server).Packets(ctx, netem.UDPHeaders, next, func(data []byte) error {
+	_, _ = r.network.Path(sender, r.server()).Packets(ctx, netem.UDPHeaders, next, func(data []byte) error {
 		_, _ = far.Write(data) // lost if the server does not listen yet
 		return nil
 	})
