@@ -19,8 +19,11 @@ import (
 func (j *Journal) Check(ctx context.Context, c *client.Client) (found []error) {
 	for _, log := range slices.Sorted(maps.Keys(j.events)) {
 		check := j.checkRecords
-		if cacheOps[j.events[log][0].Op] != 0 {
+		switch op := j.events[log][0].Op; {
+		case cacheOps[op] != 0:
 			check = j.checkCache
+		case isLockOp(op):
+			check = j.checkLocks
 		}
 		violations, err := check(ctx, c, log)
 		if found = append(found, violations...); err != nil {
@@ -148,7 +151,7 @@ func (j *Journal) checkCache(ctx context.Context, c *client.Client, log string) 
 			continue
 		}
 		ids[e.call] = keys[e.Key].Begin(cache.Attempt{
-			Client: e.String(), Op: cacheOps[e.Op], Key: e.Key, Value: orZero(e.Value), Delta: orZero(e.Delta),
+			Client: e.String(), Op: cacheOps[e.Op], Key: e.Key, Value: orZero(e.Value), Delta: orZero(e.Delta), If: e.If,
 		})
 	}
 	final := map[string]client.Entry{}

@@ -44,6 +44,7 @@ type entry struct {
 	Delta   *int64          `json:"delta"`
 	Sum     *int64          `json:"sum"`
 	Version *uint64         `json:"version"`
+	If      *uint64         `json:"if_version"`
 	Time    time.Time       `json:"time"`
 }
 
@@ -167,20 +168,21 @@ func (j *Journal) begin(c *call) error {
 		c.Op = publish
 	}
 	op, keyed := cacheOps[c.Op]
+	locking := isLockOp(c.Op)
 	switch earlier := j.events[c.Log]; {
-	case !keyed && c.Op != publish && c.Op != process:
-		return fmt.Errorf("op %.40q: want publish, push, process, get, put, delete or add", c.Op)
+	case !keyed && !locking && c.Op != publish && c.Op != process:
+		return fmt.Errorf("op %.40q: want publish, push, process, get, put, delete, add, lock, unlock or holder", c.Op)
 	case c.Log == "" || strings.Contains(c.Log, "/"):
 		return fmt.Errorf("log %.80q: want the short name of a log in the default namespace", c.Log)
-	case len(earlier) > 0 && keyed != (cacheOps[earlier[0].Op] != 0):
+	case len(earlier) > 0 && (keyed != (cacheOps[earlier[0].Op] != 0) || locking != isLockOp(earlier[0].Op)):
 		return fmt.Errorf("%s and %s cannot be checked on the same log", earlier[0].Op, c.Op)
-	case keyed && c.Key == "":
+	case (keyed || locking) && c.Key == "":
 		return fmt.Errorf(`%s requires "key"`, c.Op)
-	case (!keyed || op == cache.Put) && c.Value == nil:
+	case (!keyed && c.Op != holder || op == cache.Put) && c.Value == nil:
 		return fmt.Errorf(`%s requires "value"`, c.Op)
 	case op == cache.Add && c.Delta == nil:
 		return errors.New(`add requires "delta"`)
-	case c.Op == publish || op == cache.Put:
+	case c.Op == publish || c.Op == lock || op == cache.Put:
 		if other := j.writers[c.record()]; other != nil {
 			return fmt.Errorf("%v wrote the same key and value: make values unique, and record retries as one operation", other)
 		}

@@ -95,7 +95,27 @@ func TestCheckComparesHistoryWithLogs(t *testing.T) {
 	doA, doB := on("process", "s", "a", "ok"), on("process", "s", "b", "ok")
 	put := op("put", "k", `,"key":"n","value":"5"`, "ok", `,"version":1`)
 	add := op("add", "k", `,"key":"n","delta":2`, "ok", `,"version":2,"sum":7`)
+	swap := func(version, outcome string) string {
+		return op("put", "k", `,"key":"n","value":"7","if_version":`+version, outcome, `,"version":2`)
+	}
+	onLock := func(name, value, outcome string) string {
+		return op(name, "k", `,"key":"n","value":"`+value+`"`, outcome, "")
+	}
+	take5, take7 := onLock(lock, "5", "ok"), onLock(lock, "7", "ok") // the final value is 7
+	see5 := op(holder, "k", `,"key":"n"`, "ok", `,"value":"5"`)
 	for _, test := range []struct{ history, want string }{
+		{put + swap("1", "ok"), "<nil>"},
+		{put + swap("0", "ok"), "history line 3"},
+		{put + swap("1", "fail"), "history line 3"},
+		{take5 + onLock(lock, "6", "fail") + see5 + onLock(unlock, "5", "ok") + take7, "<nil>"},
+		{take5 + onLock(unlock, "5", "unknown") + see5 + onLock(lock, "7", "unknown"), "<nil>"},
+		{take5 + take7, "held twice"},
+		{take5 + onLock(unlock, "5", "fail") + take7, "held twice"},
+		{onLock(lock, "5", "fail") + see5 + take7, "refused lock taken"},
+		{onLock(lock, "7", "fail"), "refused lock taken"},
+		{take5 + onLock(unlock, "5", "ok") + see5 + take7, "taken again"},
+		{take5 + onLock(lock, "7", "unknown"), "lock lost"},
+		{see5 + take7, "never taken"},
 		{a + b + on("process", "s", "a", "fail") + doA + doB, "<nil>"},
 		{a + on("push", "s", "b", "unknown") + on("push", "s", "c", "unknown"), "<nil>"},
 		{a + b + on("push", "s", "c", "ok"), "lost: operation 1 (history line 5)"},

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A producer, a counter, a durable reader and both workers, for `margay cluster chaos`.
+"""A producer, a counter, locks, a durable reader and both workers, for `margay cluster chaos`.
 
 See ../../chaos.sh. The run checks the history; the program fails if a message or record is wrong.
 """
@@ -16,7 +16,9 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "src"))
 
@@ -31,6 +33,7 @@ handled: dict[str, str] = {}  # the id of each value
 read: list[str] = []
 faults: list[str] = []
 lock = threading.Lock()
+numbers = itertools.count()
 
 
 def record(kind: str, name: str, **fields: object) -> None:
@@ -80,6 +83,48 @@ def count(cache: margay.Cache) -> None:
         expected = total + 1
 
 
+def perform(call: Callable[[], Any], op: str, **fields: object) -> Any:
+    """Records a read or a conditional write. Returns its result, or None after an error."""
+    name = f"py-{op}-{next(numbers)}"
+    record("invoke", name, op=op, **fields)
+    try:
+        result = call()
+    except margay.MargayError as error:
+        record("unknown" if error.may_have_happened else "fail", name)
+        return None
+    if op in ("get", "holder"):
+        found = {"version": result.version, "value": result.text} if result else {"version": 0}
+        record("ok", name, **found)
+    else:
+        record("ok" if result else "fail", name, version=result if op == "put" else None)
+    return result
+
+
+def contend(locks: margay.Cache, me: str) -> None:
+    """Takes and releases a lock that the TypeScript program wants too."""
+    on_lock = partial(perform, log="locks", key="lock")
+    while not stopping.wait(random.uniform(0.05, 0.3)):
+        value = f"{me}-{next(numbers)}"
+        take = partial(locks.compare_and_set, "lock", value, version=0)
+        if on_lock(take, "lock", value=value):
+            time.sleep(0.1)
+        # An earlier attempt whose outcome was unknown may have taken the lock too.
+        entry = on_lock(partial(locks.get, "lock"), "holder")
+        if entry and entry.text.startswith(me):
+            release = partial(locks.delete, "lock", version=entry.version)
+            on_lock(release, "unlock", value=entry.text)
+
+
+def swap(registers: margay.Cache) -> None:
+    """Replaces the version that it has read, of a key that the TypeScript program changes too."""
+    while not stopping.wait(0.1):
+        key = str(int(time.time() / 30))  # short histories are quick to check
+        entry = perform(partial(registers.get, key), "get", log="registers", key=key)
+        version, value = entry.version if entry else 0, f"py-{next(numbers)}"
+        write = partial(registers.compare_and_set, key, value, version=version)
+        perform(write, "put", log="registers", key=key, value=value, if_version=version)
+
+
 def follow(stream: margay.Stream) -> None:
     try:
         for item in stream.subscribe("reader", start="earliest"):
@@ -126,15 +171,23 @@ def main() -> None:
     client = margay.connect(url=os.environ["CHAOS_GATEWAY"])
     queue, cache = client.queue("python"), client.cache("python-counter")
     queue.create(shards=3, dedup_window="10m")  # it must outlast retries even if a clock jumps
-    cache.create(dedup_window="10m")
+    locks, registers = client.cache("locks"), client.cache("registers")
+    for each in cache, locks, registers:
+        each.create(dedup_window="10m")
     queue.create_group("workers", ack_wait="5s", max_attempts=0, backoff=["100ms"])
     queue.create_group("audit")  # never consumes, so the final check finds every message
     worker, drained = queue.worker("workers", handle, concurrency=8), threading.Event()
     threading.Thread(target=follow, args=(client.stream("python"),), daemon=True).start()
-    with ThreadPoolExecutor(4) as threads:
+    with ThreadPoolExecutor(7) as threads:
         workers = [threads.submit(worker.run), threads.submit(asyncio.run, work_async(drained))]
         try:
-            for writer in threads.submit(produce, queue), threads.submit(count, cache):
+            for writer in (
+                threads.submit(produce, queue),
+                threads.submit(count, cache),
+                threads.submit(contend, locks, "py-a"),
+                threads.submit(contend, locks, "py-b"),
+                threads.submit(swap, registers),
+            ):
                 writer.result()
             end = time.monotonic() + DRAIN
             while pushed - (handled.copy().keys() & read[:]) and time.monotonic() < end:

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// A producer, a counter, a durable reader and a worker, for `margay cluster chaos`. See
+// A producer, a counter, locks, a durable reader and a worker, for `margay cluster chaos`. See
 // ../../chaos.sh. The run checks the history; the program fails if a message or record is wrong.
 
 import { openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, type MargayError, type Message, Retry } from "../src/node.js";
+import { connect, type Entry, type MargayError, type Message, Retry } from "../src/node.js";
 
 const drainMs = 45_000; // the run allows 60 s
 const log = "typescript";
@@ -27,7 +27,9 @@ const client = await connect({ url: process.env.CHAOS_GATEWAY, onWarning });
 const queue = client.queue(log);
 const cache = client.cache(`${log}-counter`);
 await queue.create({ shards: 3, dedup_window: "10m" }); // it must outlast retries if a clock jumps
-await cache.create({ dedup_window: "10m" });
+const locks = client.cache("locks");
+const registers = client.cache("registers");
+for (const each of [cache, locks, registers]) await each.create({ dedup_window: "10m" });
 await queue.createGroup("workers", { ack_wait: "5s", max_attempts: 0, backoff: ["100ms"] });
 await queue.createGroup("audit"); // never consumes, so the final check finds every message
 
@@ -64,6 +66,52 @@ async function count() {
   }
 }
 
+let numbers = 0;
+type Result = Entry | number | boolean | undefined;
+
+/** Records a read or a conditional write. Returns its result, or undefined after an error. */
+async function perform<T extends Result>(op: string, fields: object, call: () => Promise<T>) {
+  const id = `ts-${op}-${numbers++}`;
+  record("invoke", id, { op, ...fields });
+  try {
+    const got = await call();
+    if (typeof got === "object") record("ok", id, { version: got.version, value: got.text });
+    else if (op === "get" || op === "holder") record("ok", id, { version: 0 });
+    else record(got ? "ok" : "fail", id, op === "put" ? { version: got } : {});
+    return got;
+  } catch (error) {
+    record((error as MargayError).mayHaveHappened ? "unknown" : "fail", id);
+    return undefined;
+  }
+}
+
+/** Takes and releases a lock that the Python program wants too. */
+async function contend(me: string) {
+  const lock = { log: "locks", key: "lock" };
+  for (; !stopping; await sleep(50 + 250 * Math.random())) {
+    const value = `${me}-${numbers++}`;
+    const take = () => locks.compareAndSet(lock.key, value, { version: 0 });
+    if (await perform("lock", { ...lock, value }, take)) await sleep(100);
+    // An earlier attempt whose outcome was unknown may have taken the lock too.
+    const entry = await perform("holder", lock, () => locks.get(lock.key));
+    if (!entry?.text.startsWith(me)) continue;
+    const release = () => locks.delete(lock.key, { version: entry.version });
+    await perform("unlock", { ...lock, value: entry.text }, release);
+  }
+}
+
+/** Replaces the version that it has read, of a key that the Python program changes too. */
+async function swap() {
+  for (; !stopping; await sleep(100)) {
+    const key = String(Math.floor(Date.now() / 30_000)); // short histories are quick to check
+    const entry = await perform("get", { log: "registers", key }, () => registers.get(key));
+    const version = entry?.version ?? 0;
+    const value = `ts-${numbers++}`;
+    const write = () => registers.compareAndSet(key, value, { version });
+    await perform("put", { log: "registers", key, value, if_version: version }, write);
+  }
+}
+
 async function handle({ text: value, id }: Message) {
   await sleep(Math.random() < 0.002 ? 6000 : 10); // a few outlast their claims
   if (Math.random() < 0.02) throw new Retry(100);
@@ -85,7 +133,7 @@ async function follow() {
 
 const worker = queue.worker("workers", handle, { concurrency: 16 });
 const readers = Promise.all([worker.run(), follow()]); // a failure ends the process
-await Promise.all([produce(), count()]);
+await Promise.all([produce(), count(), contend("ts-a"), contend("ts-b"), swap()]);
 const missed = () => pushed.filter((value) => !handled.has(value) || !read.has(value));
 for (const end = Date.now() + drainMs; missed().length > 0 && Date.now() < end; ) await sleep(100);
 await Promise.all([worker.stop({ graceMs: 1000 }), records.close(), readers]);
