@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// patience bounds each wait for recovery. No other time limit affects a verdict.
+	// patience bounds each wait for recovery. The only other limit is that of a thin link.
 	patience = 2 * time.Minute
 	// calm is the time without faults before each round.
 	calm = time.Second
@@ -55,6 +55,7 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 		return nil, err
 	}
 	report := &Report{Seed: cfg.Seed, Arguments: cfg.arguments(), Dir: cfg.Dir, Faults: []Fault{}, Violations: []string{}}
+	report.Omitted = cfg.omissions()
 	if cfg.Dir == "" {
 		if report.Dir, err = os.MkdirTemp("", "margay-chaos-"); err != nil {
 			return nil, err
@@ -111,6 +112,7 @@ func (r *run) perform(ctx context.Context) (err error) {
 		failure = r.awaitUploads(detached)
 	}
 	r.report.Seconds = r.report.elapsed()
+	r.report.Requests = r.load.proxies.finish()
 	found := r.load.check(detached)
 	if failure == nil && len(found) == 0 {
 		failure = r.compareReplicas(detached)
@@ -135,6 +137,15 @@ func (r *run) pause(d time.Duration) bool {
 	}
 }
 
+func (r *run) stopped() bool {
+	select {
+	case <-r.stop:
+		return true
+	default:
+		return false
+	}
+}
+
 func (r *run) rounds(ctx context.Context) error {
 	if err := r.load.progress(ctx); err != nil {
 		return fmt.Errorf("before the first fault: %w", err)
@@ -149,6 +160,7 @@ func (r *run) rounds(ctx context.Context) error {
 		first := len(r.report.Faults)
 		// A crash must be noticed before restore starts the process again.
 		err := errors.Join(r.inject(ctx, next), r.crashes(ctx), restore(ctx, r.cluster))
+		r.load.proxies.disturb(nil)
 		if r.bucket != nil {
 			r.bucket.set(bucketHealthy)
 		}
@@ -196,8 +208,8 @@ func (r *run) inject(ctx context.Context, next round) error {
 	t.shard = pick(rng, shards)
 	t.broker = t.shard.Leader
 	var victims []string
-	for i, k := range slices.Concat(next.outage, next.kinds) {
-		if i > len(next.outage) {
+	for i, k := range slices.Concat(next.background, next.outage, next.kinds) {
+		if i > len(next.background)+len(next.outage) {
 			r.pause(next.gap)
 			t.broker = t.secondVictim()
 		}

@@ -45,8 +45,8 @@ func TestOutagesOverlapEveryFaultThatNeedsNoControlPlane(t *testing.T) {
 					names = append(names, k.name)
 				}
 			}
-			// Two faults on brokers, or one on all of them, may take a majority.
-			if majority := len(r.kinds) == 1 && r.kinds[0].name != "kill-all"; len(r.outage) > 0 && r.mustServe() != majority {
+			// Two faults on brokers, or one on all of them, may take a majority. Others cut the clients off.
+			if majority := len(r.kinds) == 1 && !slices.Contains([]string{"kill-all", "silence", "late-data"}, r.kinds[0].name); len(r.outage) > 0 && r.mustServe() != majority {
 				t.Errorf("%s and %d more: mustServe is %v", r.kinds[0].name, len(r.kinds)-1, r.mustServe())
 			}
 			if rounds++; rounds == 2000 {
@@ -55,7 +55,7 @@ func TestOutagesOverlapEveryFaultThatNeedsNoControlPlane(t *testing.T) {
 		}
 		return slices.Sorted(slices.Values(names))
 	}
-	want := "clock disk-full disk-slow disk-stall freeze kill kill-all link packet-loss partition stop"
+	want := "clock disk-full disk-slow disk-stall freeze kill kill-all late-data late-packets link mtu packet-loss partition silence slow-link stop wan"
 	if got := strings.Join(overlapped(), " "); got != want {
 		t.Errorf("outages overlap %s, want %s", got, want)
 	}

@@ -40,7 +40,8 @@ type Config struct {
 	// Program is the command line of an application that writes a history to be checked.
 	// The cluster then has an HTTP gateway.
 	Program []string
-	// Faults limits the run to some of [Faults]. The default is all.
+	// Faults limits the run to some of [Faults]. The default is all that the system supports; see
+	// [Report.Omitted].
 	Faults []string
 	// Store is [local.Postgres], [local.Embedded] or [local.Joined]. The default is Postgres if it is installed.
 	Store string
@@ -62,6 +63,8 @@ type Config struct {
 	Dir string
 	// OnFault, if set, is called when a fault has begun.
 	OnFault func(Fault)
+
+	noLinks error // why the run cannot emulate links; set by Resolve
 }
 
 // Resolve fills in the defaults, and returns an error if a run cannot start with the result.
@@ -111,6 +114,9 @@ func (c *Config) Resolve() error {
 			return err
 		}
 	}
+	if err := c.resolveLinks(); err != nil {
+		return err
+	}
 	return c.cluster(".").Validate()
 }
 
@@ -118,6 +124,7 @@ func (c *Config) Resolve() error {
 func (c *Config) cluster(dir string) local.Config {
 	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Standby: c.Standby, Settings: c.Settings}
 	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
+	cfg.Links = c.usesLinks()
 	cfg.Gateway = len(c.Program) > 0
 	if c.KafkaDev {
 		cfg.Kafka = local.KafkaDev

@@ -38,6 +38,11 @@ type kind struct {
 	joined   bool // it needs joined nodes
 	tier     bool // it needs Config.Tiered
 	early    bool // it comes before all others, so that even a short run has it
+	links    bool // it needs emulated links
+	// background is set if other rounds also run on top of it.
+	background bool
+	// blocksClients is set if it can cut clients off from a broker that keeps leading.
+	blocksClients bool
 	// log, if set, is the log whose leader it hits.
 	log string
 	// during, if set, is the outage in which it always occurs.
@@ -68,7 +73,7 @@ func kinds() []kind {
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true, separate: true},
-	}, standbyKinds(), kafkaKinds(), joinedKinds(), tierKinds())
+	}, standbyKinds(), kafkaKinds(), joinedKinds(), tierKinds(), networkKinds())
 }
 
 // Faults returns the names of all kinds of fault.

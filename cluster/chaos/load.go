@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client"
@@ -31,6 +33,8 @@ type namedWorkload struct {
 // load is the built-in workloads and the user's program.
 type load struct {
 	client    *client.Client // shared, as in an application
+	overTLS   *client.Client // for half of the built-in clients; nil without links
+	proxies   proxies
 	workloads []namedWorkload
 	builtIn   []string // logs
 	program   *program
@@ -38,13 +42,34 @@ type load struct {
 	growing   *workload.Kafka // likewise
 }
 
+// The clients' transports.
+const overQUIC, overTLS = "quic", "tls"
+
+func connect(ctx context.Context, c *local.Cluster, transport string, opts ...client.Option) (*client.Client, error) {
+	cc, address := c.Context(), ""
+	if transport == overTLS {
+		address = "margay+tls://" + strings.Join(cc.Addresses, ",")
+	}
+	return client.Connect(ctx, address, append(opts, client.WithContext(cc))...)
+}
+
 // start starts the clients. It arranges for stop to be called if the program ends.
 func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop func()) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	patient := client.WithDeliveryTimeout(client.MaxDeliveryTimeout) // outlasts patience
-	if l.client, err = client.Connect(ctx, "", client.WithContext(c.Context()), patient); err != nil {
+	if l.client, err = connect(ctx, c, overQUIC, patient); err != nil {
 		return err
+	}
+	if cfg.usesLinks() && cfg.Workload != "" { // late data differs between the transports
+		if l.overTLS, err = connect(ctx, c, overTLS, patient); err != nil {
+			return err
+		}
+	}
+	if cfg.has(lateRequests) {
+		if err := l.startProxies(ctx, cfg, c); err != nil {
+			return err
+		}
 	}
 	for _, preset := range presets {
 		if cfg.Workload == preset || cfg.Workload == Mixed {
@@ -81,7 +106,7 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 	if len(cfg.Program) == 0 {
 		return nil
 	}
-	if l.program, err = startProgram(cfg, c, l.client, stop); err != nil {
+	if l.program, err = startProgram(cfg, c, l.proxies.gatewayURL(c), l.client, stop); err != nil {
 		return err
 	}
 	l.workloads = append(l.workloads, namedWorkload{"program", l.program})
@@ -96,7 +121,7 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 	if err := l.create(ctx, c, preset, spec); err != nil {
 		return nil, err
 	}
-	cfg := workload.Config{Log: spec.Name, Pause: pause, Seed: seed, Connect: func(...client.Option) *client.Client { return l.client }}
+	cfg := workload.Config{Log: spec.Name, Pause: pause, Seed: seed, Connect: l.alternate(seed)}
 	switch preset {
 	case control.PresetStream:
 		return workload.StartStream(ctx, cfg)
@@ -104,6 +129,17 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 		return workload.StartCache(ctx, cfg, 3)
 	default:
 		return workload.StartQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
+	}
+}
+
+// alternate returns a function that yields the shared clients in turn. The seed selects the first.
+func (l *load) alternate(seed uint64) func(...client.Option) *client.Client {
+	var calls atomic.Uint64
+	return func(...client.Option) *client.Client {
+		if turn := seed + calls.Add(1); l.overTLS != nil && turn%2 == 1 {
+			return l.overTLS
+		}
+		return l.client
 	}
 }
 
@@ -181,6 +217,10 @@ func (l *load) check(ctx context.Context) []error { return l.each(ctx, workload.
 func (l *load) close() {
 	for _, w := range l.workloads {
 		w.Close()
+	}
+	l.proxies.close()
+	if l.overTLS != nil {
+		l.overTLS.Close()
 	}
 	if l.client != nil {
 		l.client.Close()

@@ -45,10 +45,11 @@ func (t target) killAllControlPlanes(ctx context.Context) (string, error) {
 	return strings.Join(t.ControlPlanes(), ", ") + " killed", t.Kill(ctx, t.ControlPlanes()...)
 }
 
-// mustServe reports whether the round includes an outage and leaves every shard a majority.
+// mustServe reports whether the round includes an outage and leaves every shard a majority that
+// clients reach.
 func (r round) mustServe() bool {
 	others := slices.DeleteFunc(slices.Clone(r.kinds), func(k kind) bool { return k.outage })
-	return len(others) < len(r.outage)+len(r.kinds) && (len(others) == 0 || len(others) == 1 && !others[0].alone)
+	return len(others) < len(r.outage)+len(r.kinds) && (len(others) == 0 || len(others) == 1 && !others[0].alone && !others[0].blocksClients)
 }
 
 // outlast waits for progress while the round's faults last. If an outage preceded them, it then ends

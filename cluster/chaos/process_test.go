@@ -3,11 +3,13 @@
 package chaos
 
 import (
+	"cmp"
 	"flag"
 	"strings"
 	"testing"
 	"time"
 
+	"margay.dev/cluster/internal/relay"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 )
@@ -66,6 +68,21 @@ func TestTieredStreamsSurviveFaultsOfTheStore(t *testing.T) {
 	mustPass(t, Config{Tiered: true, Workload: "stream", Faults: []string{"store-hang", "store-fail", "store-throttle", "store-drop", "store-lose", "kill", "wipe"}})
 }
 
+// With release e2901bff as MARGAY_TEST_BINARY, thin-link fails the run.
+func TestClusterSurvivesFaultsOfTheNetwork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes three minutes")
+	}
+	if _, err := relay.New(); err != nil {
+		t.Skip(err)
+	}
+	for _, k := range networkKinds() {
+		t.Run(k.name, func(t *testing.T) {
+			mustPass(t, Config{Faults: []string{k.name}, Duration: *duration / 6})
+		})
+	}
+}
+
 func TestBrokersLeakNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes five minutes")
@@ -73,12 +90,12 @@ func TestBrokersLeakNothing(t *testing.T) {
 	if process.RaceDetector() {
 		t.Skip("the race detector's own memory grows")
 	}
-	mustPass(t, Config{Leaks: true, Duration: 5 * time.Minute})
+	mustPass(t, Config{Leaks: true, Duration: max(5*time.Minute, *duration)})
 }
 
 func mustPass(t *testing.T, cfg Config) {
 	t.Helper()
-	cfg.Binary, cfg.Duration, cfg.Seed = process.Binary(t), max(cfg.Duration, *duration), *seed
+	cfg.Binary, cfg.Duration, cfg.Seed = process.Binary(t), cmp.Or(cfg.Duration, *duration), *seed
 	cfg.OnFault = func(f Fault) { t.Log(f) }
 	r, err := Run(t.Context(), cfg)
 	if err != nil {

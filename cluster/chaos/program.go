@@ -41,7 +41,7 @@ type program struct {
 }
 
 // startProgram starts the program and follows its history. It calls stop when the history ends.
-func startProgram(cfg *Config, cluster *local.Cluster, c *client.Client, stop func()) (_ *program, err error) {
+func startProgram(cfg *Config, cluster *local.Cluster, gateway string, c *client.Client, stop func()) (_ *program, err error) {
 	contextFile := cluster.ContextFile()
 	dir := filepath.Dir(contextFile)
 	p := &program{client: c, journal: journal.New(), done: make(chan struct{})}
@@ -54,7 +54,7 @@ func startProgram(cfg *Config, cluster *local.Cluster, c *client.Client, stop fu
 	}
 	cmd := exec.Command(cfg.Program[0], cfg.Program[1:]...) //nolint:noctx // ended by Check or Close
 	cmd.Env = child.Environ("MARGAY_CONTEXT="+contextFile, "CHAOS_HISTORY="+history.Name(), fmt.Sprint("CHAOS_SEED=", cfg.Seed))
-	cmd.Env = append(cmd.Env, "CHAOS_GATEWAY="+cluster.Gateway(), "CHAOS_API_KEY="+cluster.Context().APIKey)
+	cmd.Env = append(cmd.Env, "CHAOS_GATEWAY="+gateway, "CHAOS_API_KEY="+cluster.Context().APIKey)
 	if cfg.KafkaDev {
 		cmd.Env = append(cmd.Env, "KAFKA_BROKERS="+strings.Join(cluster.KafkaBrokers(), ","))
 	}

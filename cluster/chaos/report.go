@@ -36,6 +36,11 @@ type Report struct {
 	Workloads      []Series `json:"workloads"`
 	// Growth holds the figures that [Config.Leaks] compared.
 	Growth []Growth `json:"growth,omitempty"`
+	// Transfers holds the rates that the fault thin-link measured.
+	Transfers []Transfer `json:"transfers,omitempty"`
+	Requests  Requests   `json:"requests,omitzero"`
+	// Omitted describes the faults and checks that the run had to leave out, each with its reason.
+	Omitted []string `json:"omitted,omitempty"`
 
 	began time.Time
 }
@@ -52,7 +57,7 @@ type Fault struct {
 	Recovery float64 `json:"recovery,omitempty"`
 }
 
-func (f Fault) String() string { return fmt.Sprintf("%s  %-12s  %s", clock(f.Start), f.Kind, f.Detail) }
+func (f Fault) String() string { return fmt.Sprintf("%s  %-13s  %s", clock(f.Start), f.Kind, f.Detail) }
 
 func clock(seconds float64) string { return fmt.Sprintf("%d:%02d", int(seconds)/60, int(seconds)%60) }
 

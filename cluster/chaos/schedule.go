@@ -13,27 +13,42 @@ import (
 
 // round is one fault, or two that overlap.
 type round struct {
-	outage []kind // of the control plane; it begins before kinds and ends after them
-	kinds  []kind
-	gap    time.Duration // between the two
-	hold   time.Duration // after the last has begun
-	seed   uint64
+	background []kind // of the network; they begin first
+	outage     []kind // of the control plane; it begins before kinds and ends after them
+	kinds      []kind
+	gap        time.Duration // between the two
+	hold       time.Duration // after the last has begun
+	seed       uint64
 }
 
 // rand returns the source of the choices that depend on the cluster's state. Each round has its
 // own, so that they cannot change later rounds.
 func (r round) rand() *rand.Rand { return rand.New(rand.NewPCG(r.seed, 0)) }
 
+// deck returns the kinds of fault that the run has.
+func (c *Config) deck() []kind {
+	return slices.DeleteFunc(kinds(), func(k kind) bool {
+		return len(c.Faults) > 0 && !slices.Contains(c.Faults, k.name) ||
+			k.name == local.Postgres && c.Store != local.Postgres ||
+			k.standby && !c.Standby ||
+			k.tier && !c.Tiered ||
+			k.kafka && !c.hasKafkaClients() ||
+			k.separate && c.Store == local.Joined ||
+			k.joined && c.Store != local.Joined ||
+			k.links && c.noLinks != nil ||
+			c.Leaks && !keepsBrokersRunning(k.name)
+	})
+}
+
+func (c *Config) has(fault string) bool {
+	return slices.ContainsFunc(c.deck(), func(k kind) bool { return k.name == fault })
+}
+
 // schedule yields rounds without end. Every kind of fault begins a round before any does so again.
 func schedule(cfg *Config) iter.Seq[round] {
 	return func(yield func(round) bool) {
 		rng := rand.New(rand.NewPCG(cfg.Seed, 0))
-		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
-			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
-				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby || k.tier && !cfg.Tiered ||
-				k.kafka && !cfg.hasKafkaClients() || k.separate && cfg.Store == local.Joined ||
-				k.joined && cfg.Store != local.Joined || cfg.Leaks && !keepsBrokersRunning(k.name)
-		})
+		deck := cfg.deck()
 		for {
 			order := rng.Perm(len(deck))
 			if at := slices.IndexFunc(order, func(i int) bool { return deck[i].early }); at > 0 {
@@ -53,6 +68,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 					r.hold += 10 * time.Second
 				}
 				r.outage = drawOutage(rand.New(rand.NewPCG(r.seed, 1)), deck, r)
+				r.background = drawBackground(rand.New(rand.NewPCG(r.seed, 2)), deck, r)
 				if !yield(r) {
 					return
 				}

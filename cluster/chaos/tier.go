@@ -21,7 +21,7 @@ const (
 
 // tierKinds returns the faults that need [Config.Tiered]. Live clients must not notice any of them.
 func tierKinds() []kind {
-	serves := func(t target, ctx context.Context) error { return t.run.load.builtInOnly().progress(ctx) }
+	serves := target.awaitProgress
 	return []kind{
 		{name: "store-hang", inject: onBucket(bucketHung, "requests hang"), await: serves, overlaps: true, tier: true},
 		{name: "store-fail", inject: onBucket(bucketFailing, "requests fail"), await: serves, overlaps: true, tier: true},

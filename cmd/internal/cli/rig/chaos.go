@@ -146,6 +146,9 @@ func (a *app) printChaos(r *chaos.Report, repeat, path string) error {
 		for _, g := range r.Growth {
 			lines = append(lines, g.String())
 		}
+		for _, what := range r.Omitted {
+			lines = append(lines, "left out "+what)
+		}
 		lines = append(lines, paint(r.Summary()), "report: "+path, "repeat: "+repeat)
 		return a.Line("%s", a.Lines(strings.Join(lines, "\n")))
 	}
