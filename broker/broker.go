@@ -69,6 +69,9 @@ type Config struct {
 	// Zero disables it. ScrubInterval is the pause between two passes; the default is 24 h.
 	ScrubRate     int64
 	ScrubInterval time.Duration
+	// TimeZones, if set, is a directory like /usr/share/zoneinfo. Schedules use it if it is newer than
+	// [ZoneRelease].
+	TimeZones string
 	// Steady is [host.Config.Steady].
 	Steady func() time.Time
 	// OnChange, if set, is called with each change of the catalog, before the routes reflect it. It
@@ -131,6 +134,10 @@ func New(cfg Config) (*Broker, error) {
 	if cfg.Grace <= 0 {
 		cfg.Grace = defaultGrace
 	}
+	zones, err := cfg.loadZones()
+	if err != nil {
+		return nil, err
+	}
 	b := &Broker{cfg: cfg, memory: memory.NewGuard(cfg.MemoryLimit), ready: make(chan struct{})}
 	table := router.NewTable(cfg.Node)
 	b.table = table
@@ -143,7 +150,7 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits, Tier: cfg.Tier,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
-		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule,
+		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule, Zones: zones,
 	})
 	b.keys.wall, b.keys.names = b.host.Wall, realNames{table}
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)

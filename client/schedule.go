@@ -41,6 +41,7 @@ func (s *Schedule) Name() string { return s.name }
 // together are at most 64 KiB.
 type ScheduleConfig struct {
 	// Cron is a cron expression of five fields, or of six with the seconds first, or a name such as @daily.
+	// The broker may store it in another spelling, such as "0 * * * *" for "*/60 * * * *".
 	Cron string
 	// Zone is the IANA time zone of Cron. The default is UTC. A time that a change of daylight saving time
 	// skips runs at the change, and one that it repeats runs the first time. An expression that matches
@@ -50,7 +51,7 @@ type ScheduleConfig struct {
 	// interval after the schedule is created.
 	Every time.Duration
 
-	// Value, Headers, TTL and Priority are those of each message; see [Record].
+	// Value, Headers, TTL and Priority are those of each message; see [Record]. The TTL counts from the tick.
 	Value    []byte
 	Headers  []Header
 	TTL      time.Duration
@@ -122,13 +123,15 @@ type ScheduleResult struct {
 
 // Create creates the schedule. If it exists with the same settings, nothing changes, so every instance
 // of an application can call Create at its start. If the settings differ, the error is [ErrConflict].
+// Zone, Headers, TTL and Priority are compared only if they are not zero.
 // An invalid expression or zone, or a date that never comes, is [ErrBadRequest].
 func (s *Schedule) Create(ctx context.Context, cfg ScheduleConfig) (ScheduleResult, error) {
 	return s.change(ctx, wire.ScheduleCreate, cfg)
 }
 
-// Update replaces all settings of the schedule, which stays paused if it is. If Cron, Zone or Every
-// change, the ticks start again from now. If the schedule does not exist, the error is [ErrNotFound].
+// Update replaces all settings of the schedule, which stays paused if it is. A new Cron or Zone applies
+// from now. A new Every counts from the last tick, so the next may be due at once.
+// If the schedule does not exist, the error is [ErrNotFound].
 func (s *Schedule) Update(ctx context.Context, cfg ScheduleConfig) (ScheduleResult, error) {
 	return s.change(ctx, wire.ScheduleUpdate, cfg)
 }

@@ -65,6 +65,8 @@ type Config struct {
 	StopTimeout time.Duration
 	Stopping    func(shards int)
 
+	// TimeZones is [broker.Config.TimeZones].
+	TimeZones string
 	// MaxFormat holds the format version of the node, or of its cluster, at or below this one. That keeps
 	// the way back to an earlier release open. Zero sets no limit.
 	MaxFormat control.Format
@@ -290,7 +292,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.files, Dir: n.dir,
 		Wall: n.cfg.Wall, Steady: n.cfg.Steady, Logger: n.cfg.Logger, Registerer: n.registry, ShardRegisterer: n.perLog, Grace: n.cfg.Grace,
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
-		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
+		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits, TimeZones: n.cfg.TimeZones,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
 		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval,
 	}

@@ -56,7 +56,7 @@ type shardFactory struct {
 	tierWriter  *tierwrite.Writer
 	recovery    *tierrecover.Service // may be nil
 	tierSurvey  *tierwrite.Survey
-	zones       timetable.Zones
+	zones       *timetable.Zones
 	history     *historypool.Pool // nil in a simulation
 	archives    *tierread.Cache
 	openings    atomic.Uint64 // counts shard openings in this process
@@ -71,7 +71,7 @@ func (h *Host) newShardFactory() *shardFactory {
 		groupMemory: group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes)), keyMemory: h.keyMemory,
 		hot: new(hot.Batches), shared: new(shared), store: h.store, guard: &limitGuard{cluster: cfg.Cluster, space: h.space},
 		time: h.time, format: h.Format, charge: cfg.ChargeSchedule, history: historypool.New(runtime.GOMAXPROCS(0)),
-		tierWriter: tierWriter, tierSurvey: tierwrite.NewSurvey(tierWriter),
+		tierWriter: tierWriter, tierSurvey: tierwrite.NewSurvey(tierWriter), zones: cmp.Or(cfg.Zones, new(timetable.Zones)),
 	}
 }
 

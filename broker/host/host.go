@@ -30,6 +30,7 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/internal/tierrecover"
+	"margay.dev/broker/internal/timetable"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -107,6 +108,8 @@ type Config struct {
 	// ChargeSchedule counts a schedule, or one of its messages, against the quotas of the log with a full
 	// name, or returns their refusal. It runs on a shard's loop, and must not block. It is optional.
 	ChargeSchedule func(log string, bytes int) *code.Error
+	// Zones are the time zones of schedules. The default is the embedded ones.
+	Zones *timetable.Zones
 }
 
 // Host runs the shards of one broker.

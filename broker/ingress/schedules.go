@@ -79,8 +79,10 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 		return nil, err
 	}
 	done := &ev.Done
-	// After a command with settings, the schedule has those that the client has just sent.
-	info := scheduleInfo(&done.Schedule, f.Op.HasSettings() || mayReadSchedule(claims, rl, f.Name))
+	// After a command with settings, the schedule has those that the client has just sent, unless a create
+	// omitted its headers.
+	sent := f.Op.HasSettings() && len(done.Schedule.Settings.Headers) == len(f.Settings.Headers)
+	info := scheduleInfo(&done.Schedule, sent || mayReadSchedule(claims, rl, f.Name))
 	return &wire.ScheduleDone{Created: done.Created, Changed: done.Changed, Offset: a.Ack.BaseOffset, Schedule: info}, nil
 }
 

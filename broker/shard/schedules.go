@@ -101,7 +101,9 @@ func (t *schedules) push(now int64, s *schedule, eff *Effects) {
 	at := t.log.at(now)
 	ticks, _ := t.timetable(&s.Settings) // next was computed from it
 	tick, _ := ticks.Latest(afterOf(&s.Schedule), time.UnixMicro(at))
-	builder, _ := scheduleMessage(s.Name, &s.Settings, tick, nil, batch.Limits{}) // checked when it was stored
+	message := s.Settings
+	message.TTL = remainingTTL(message.TTL, at-tick.UnixMicro())
+	builder, _ := scheduleMessage(s.Name, &message, tick, nil, batch.Limits{}) // checked when it was stored
 	b, _ := builder.Build(s.ID, s.Ticks+1, batch.None)
 	t.refusal = t.charge(b.Size())
 	if t.refusal != nil {
@@ -112,6 +114,16 @@ func (t *schedules) push(now int64, s *schedule, eff *Effects) {
 	// With weaker acks, a consumer could get a tick that the next leader lacks and pushes again.
 	t.log.durable.strict = t.log.length
 	eff.Ticks++
+}
+
+// remainingTTL returns the TTL of a tick that is pushed late (us). A schedule's TTL counts from the tick, and a
+// record's from its append. A tick that has expired is still pushed, because that advances its schedule, and
+// lets groups count it or keep it as a dead letter.
+func remainingTTL(ttl uint64, late int64) uint64 {
+	if ttl == 0 {
+		return 0
+	}
+	return uint64(max(int64(ttl)-late, 1)) // zero would mean no expiry
 }
 
 // advancedBy reports whether b is a tick, and advances its schedule if so.

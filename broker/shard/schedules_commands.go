@@ -26,7 +26,7 @@ type ScheduleOp uint8
 
 // The operations on a schedule.
 const (
-	ScheduleCreate ScheduleOp = iota + 1 // a conflict if it exists with other settings
+	ScheduleCreate ScheduleOp = iota + 1 // a conflict if it exists, and differs in a given setting
 	ScheduleUpdate
 	ScheduleSet // create or update
 	SchedulePause
@@ -172,6 +172,9 @@ func (t *schedules) store(now int64, ev *ChangeSchedule, was batch.Schedule, kno
 	case ScheduleDelete:
 		is = batch.Schedule{ID: was.ID, Name: was.Name, Removed: true}
 	default:
+		if err := interpret(ev, &was.Settings); err != nil {
+			return err
+		}
 		differences := differingSettings(&was.Settings, &ev.Settings)
 		changed = !known || len(differences) > 0
 		if changed {
@@ -189,6 +192,31 @@ func (t *schedules) store(now int64, ev *ChangeSchedule, was batch.Schedule, kno
 	}
 	result, _ := t.newest(ev.Name) // after a deletion, this has the previous value
 	ev.Done = ScheduleDone{Created: !known, Changed: changed, Schedule: t.describe(now, &result.value)}
+	return nil
+}
+
+// interpret brings a command's settings into the form in which they are compared and stored. stored is zero
+// for a new schedule.
+func interpret(ev *ChangeSchedule, stored *batch.ScheduleSettings) *code.Error {
+	s := &ev.Settings
+	if ev.Op == ScheduleCreate { // an operator may have changed what the application omits
+		if s.Cron != "" {
+			s.Zone = cmp.Or(s.Zone, stored.Zone)
+		}
+		s.TTL = cmp.Or(s.TTL, stored.TTL)
+		s.Priority = cmp.Or(s.Priority, stored.Priority)
+		if len(s.Headers) == 0 {
+			s.Headers = stored.Headers
+		}
+	}
+	if plainCron(s) == plainCron(stored) {
+		return nil // declaring it again must neither fail nor change its ticks, whichever release stored it
+	}
+	respelled, err := timetable.Respell(s.Cron)
+	if err != nil {
+		return code.New(code.BadRequest, "%w", err)
+	}
+	s.Cron = respelled
 	return nil
 }
 
@@ -236,7 +264,13 @@ func (t *schedules) configure(now int64, ev *ChangeSchedule, s *batch.Schedule, 
 	if !known {
 		*s = batch.Schedule{ID: ev.Producer, Name: ev.Name}
 	}
-	if !sameTimetable(&s.Settings, &ev.Settings) { // a new message alone must not drop a tick that is owed
+	switch {
+	case sameTimetable(&s.Settings, &ev.Settings): // a new message alone must not drop a tick that is owed
+	case known && ev.Settings.Every != 0:
+		// The interval counts from the last tick, or else changes that keep coming would prevent every tick.
+		// If it has passed, the tick is due now, and not at a time before the change.
+		s.After = max(s.After, start.UnixMicro()-int64(ev.Settings.Every))
+	default:
 		setAfter(s, start)
 	}
 	s.Settings = ev.Settings

@@ -323,3 +323,19 @@ func TestScheduleLimitsAndAShardThatIsFullOfThem(t *testing.T) {
 	l.must(shard.ScheduleDelete, "s0", batch.ScheduleSettings{})
 	l.must(shard.ScheduleCreate, "large", large)
 }
+
+func TestNewIntervalCountsFromTheLastTick(t *testing.T) {
+	l := newScheduled(t, shard.Config{})
+	for i := range int64(14) { // two versions of an application take turns
+		l.reach(float64(i))
+		l.must(shard.ScheduleSet, "s", batch.ScheduleSettings{Every: uint64((3 + i%2) * minute)})
+	}
+	l.wantTicks(3, 6, 9, 12)
+	l.must(shard.ScheduleSet, "s", batch.ScheduleSettings{Every: uint64(100 * minute)})
+	l.reach(50)
+	l.must(shard.ScheduleSet, "s", batch.ScheduleSettings{Every: uint64(10 * minute)})
+	l.reopen()
+	l.reach(51)
+	l.reach(60)
+	l.wantTicks(3, 6, 9, 12, 50, 60)
+}

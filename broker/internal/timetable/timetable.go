@@ -36,7 +36,7 @@ type Timetable interface {
 }
 
 // Parse returns the timetable of a spec, or the reason why it is invalid. zone resolves a zone's name,
-// as [Zones.Load] does.
+// as [Zones.Load] does. A cron expression must be in its stored form; see [Respell].
 func Parse(s Spec, zone func(name string) (*time.Location, error)) (Timetable, error) {
 	switch {
 	case s.Cron != "" && s.Every != 0:

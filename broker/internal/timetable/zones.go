@@ -5,15 +5,17 @@ package timetable
 import (
 	"archive/zip"
 	_ "embed"
+	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
 )
 
 // ZoneRelease is the release of the embedded IANA database.
-const ZoneRelease = "2026c"
+const ZoneRelease = "2026f"
 
 // zoneinfo is the IANA database, as packed by mkzones. Importing time/tzdata would not do: it lags by up
 // to a year, and time.LoadLocation prefers the machine's files, so a failover could move a tick.
@@ -21,9 +23,65 @@ const ZoneRelease = "2026c"
 //go:embed zoneinfo.zip
 var zoneinfo string
 
-// Zones loads time zones from the embedded database, each once. It never uses the machine's zone files.
-// The zero value is ready, and safe for concurrent use.
+// Zones loads time zones from the embedded database, each once. It uses the machine's zone files only
+// through [NewerZones]. The zero value is ready, and safe for concurrent use.
 type Zones struct{ loaded sync.Map }
+
+// NewerZones returns the zones of a zoneinfo directory if its release is newer than the embedded one, and
+// otherwise the embedded zones. It also returns the release that it chose.
+//
+// It reads all files at once, so that an update of the directory cannot mix two releases. The names are
+// always the embedded ones, so that every broker knows the zone of every schedule.
+func NewerZones(dir fs.FS) (_ *Zones, release string, _ error) {
+	release, err := releaseOf(dir)
+	if err != nil {
+		return nil, "", err
+	}
+	z := new(Zones)
+	if release <= ZoneRelease {
+		return z, ZoneRelease, nil
+	}
+	archive, err := openZones()
+	if err != nil {
+		return nil, "", err
+	}
+	found := 0
+	for _, file := range archive.File {
+		data, err := fs.ReadFile(dir, file.Name)
+		if errors.Is(err, fs.ErrNotExist) { // distributions package the old names separately
+			continue
+		}
+		if err != nil {
+			return nil, "", err
+		}
+		zone, err := time.LoadLocationFromTZData(file.Name, data)
+		if err != nil {
+			return nil, "", fmt.Errorf("read the time zone %s: %w", file.Name, err)
+		}
+		z.loaded.Store(file.Name, zone)
+		found++
+	}
+	if found == 0 {
+		return nil, "", errors.New("the directory has no compiled time zones")
+	}
+	return z, release, nil
+}
+
+// releaseOf returns the release of a zoneinfo directory, such as 2026c.
+func releaseOf(dir fs.FS) (string, error) {
+	index, err := fs.ReadFile(dir, "tzdata.zi")
+	if errors.Is(err, fs.ErrNotExist) {
+		index, err = fs.ReadFile(dir, "+VERSION") // on macOS
+	}
+	if err != nil {
+		return "", fmt.Errorf("want a directory like /usr/share/zoneinfo, with tzdata.zi or +VERSION: %w", err)
+	}
+	release := regexp.MustCompile(`^(?:# version )?(\d{4}[a-z]+)`).FindSubmatch(index)
+	if release == nil {
+		return "", errors.New("tzdata.zi or +VERSION does not begin with a release")
+	}
+	return string(release[1]), nil
+}
 
 // Load returns the zone with an IANA name.
 func (z *Zones) Load(name string) (*time.Location, error) {

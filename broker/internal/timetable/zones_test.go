@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -64,9 +65,12 @@ func TestZonesAreOfTheStatedRelease(t *testing.T) {
 	if archive.Comment != ZoneRelease || !strings.Contains(string(guide), "release "+ZoneRelease) {
 		t.Errorf("the archive has release %s, which ZoneRelease and the guide must name", archive.Comment)
 	}
-	// Both zones have changed their rules in 2026.
+	// These zones have changed their rules in 2026.
 	noon := Spec{Cron: "0 12 1 1 *"}
-	for zone, want := range map[string]string{"America/Vancouver": "2027-01-01T19:00:00Z", "Africa/Casablanca": "2027-01-01T12:00:00Z"} {
+	for zone, want := range map[string]string{
+		"America/Vancouver": "2027-01-01T19:00:00Z", "Africa/Casablanca": "2027-01-01T12:00:00Z",
+		"America/Winnipeg": "2027-01-01T17:00:00Z", "America/Havana": "2027-01-01T16:00:00Z",
+	} {
 		noon.Zone = zone
 		if got, _ := parse(t, noon).Next(at(t, "2026-12-01T00:00:00Z")); !got.Equal(at(t, want)) {
 			t.Errorf("noon in %s is at %v, want %s", zone, got.UTC(), want)
@@ -83,5 +87,35 @@ func TestZonesAreAsRecentAsTheMachines(t *testing.T) {
 	first, _, _ := strings.Cut(string(index), "\n")
 	if release := strings.TrimPrefix(first, "# version "); release > ZoneRelease {
 		t.Errorf("release %s is out: run mkzones", release)
+	}
+}
+
+func TestConfiguredZonesApplyOnlyIfTheyAreNewer(t *testing.T) {
+	archive, err := openZones()
+	if err != nil {
+		t.Fatal(err)
+	}
+	utc, err := fs.ReadFile(archive, "UTC")
+	if err != nil {
+		t.Fatal(err)
+	}
+	directory := func(release string, tokyo []byte) fstest.MapFS {
+		return fstest.MapFS{"tzdata.zi": {Data: []byte("# version " + release + "\n")}, "Asia/Tokyo": {Data: tokyo}}
+	}
+	for release, tokyo := range map[string]int{"2020a": 9, ZoneRelease: 9, "2099a-dirty": 0} {
+		zones, _, err := NewerZones(directory(release, utc))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, want := range map[string]int{"Asia/Tokyo": tokyo, "Asia/Seoul": 9} {
+			if zone, err := zones.Load(name); err != nil || at(t, "2027-01-01T00:00:00Z").In(zone).Hour() != want {
+				t.Errorf("with release %s, %s is not at UTC+%d: %v", release, name, want, err)
+			}
+		}
+	}
+	for _, bad := range []fstest.MapFS{{}, directory("unknown", utc), directory("2099a", utc[:9]), {"+VERSION": {Data: []byte("2099a")}}} {
+		if _, _, err := NewerZones(bad); err == nil {
+			t.Errorf("accepted %v", bad)
+		}
 	}
 }

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package timetable
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestNewExpressionsAreStoredInAFormThatEveryReleaseReadsAlike(t *testing.T) {
+	for given, want := range map[string]string{
+		"*/60 * * * *":                "0 * * * *",
+		"*/60 * * * * *":              "0 * * * * *",
+		"0 */24 * * *":                "0 0 * * *",
+		"0 0 1 */12 *":                "0 0 1 1 *",
+		"30/30 * * * *":               "30 * * * *",
+		"5-10/20,40 22-2/6 * DEC/2 *": "5,40 22 * 12 *",
+		"0 0 * * fri-tue/2":           "0 0 * * fri,sun,tue",
+		"0 0 * * 7-3/2":               "0 0 * * sun,tue",
+		"0 0 1-7 * */7":               "0 0 * * sun#1",
+		"0 0 8-14,29-31 * */6":        "0 0 * * sun#2,sat#2,sun#5,sat#5",
+		"0 0 */100,1-7 * mon":         "0 0 * * mon#1",
+		"0 0 */2 * 0-6":               "0 0 */2 * *",
+		"0 0 1-31 * */2":              "0 0 * * */2",
+		"0 0 1 * 1,*":                 "0 0 * * *",
+		"0  0 12 ? * mon-sun/2":       "0  0 12 ? * mon-sun/2",
+		"*/7 22-2/2 */2 * ?":          "*/7 22-2/2 */2 * ?",
+		"@daily":                      "@daily",
+	} {
+		got, err := Respell(given)
+		if err != nil || got != want {
+			t.Errorf("%q: got %q, %v, want %q", given, got, err, want)
+		}
+		parse(t, Spec{Cron: want})
+		if warning := Warning(want); warning != "" {
+			t.Errorf("%q: %s", want, warning)
+		}
+	}
+}
+
+func TestMisleadingExpressionsAreRefused(t *testing.T) {
+	for given, cause := range map[string]string{
+		"0 12 * * ? *":       "? belongs in a day field",
+		"0 18 ? * MON-FRI *": "? belongs in a day field",
+		"*/90 * * * *":       "an interval",
+		"0 0 */45 * *":       "an interval",
+		"0 0 */2 * mon":      "both day fields",
+		"0 0 1-7,L * */7":    "both day fields",
+	} {
+		if got, err := Respell(given); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%q: got %q, %v, want %q", given, got, err, cause)
+		}
+	}
+}
+
+// These are the ticks of release e2901bff. An upgrade of the cron library must not change them.
+func TestStoredExpressionsKeepTheirTicksAndGetAWarning(t *testing.T) {
+	for _, c := range []struct{ stored, next, warning string }{
+		{"0 12 * * ? *", "2027-01-03T00:12:00Z", "would be refused"},
+		{"0 0 * * fri-tue/2", "2027-01-04T00:00:00Z", "fri,sun,tue"},
+		{"0 0 1-7 * */7", "2027-01-04T00:00:00Z", "sun#1"},
+		{"0 0 */2 * mon", "2027-01-04T00:00:00Z", "would be refused"},
+		{"0 0 1-7 * fri", "2027-01-04T00:00:00Z", "Celery"},
+	} {
+		next, _ := parse(t, Spec{Cron: c.stored}).Next(at(t, "2027-01-03T00:00:00Z"))
+		if warning := Warning(c.stored); next.Format(time.RFC3339) != c.next || !strings.Contains(warning, c.warning) {
+			t.Errorf("%q: next at %v, with the warning %q", c.stored, next, warning)
+		}
+	}
+}
+
+func FuzzRespellingTwiceChangesNothing(f *testing.F) {
+	for _, seed := range []string{"0 0 1-7 * */7", "30/30 * * * fri-tue/2", "0 0 */31,L * 6-1/9223372036854775807", "0 0 */31 * */1"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, given string) {
+		stored, _ := Respell(given)
+		if _, err := parseExpression(stored); err != nil {
+			return
+		}
+		if again, err := Respell(stored); err != nil || again != stored {
+			t.Errorf("%q became %q, and then %q, %v", given, stored, again, err)
+		}
+	})
+}
