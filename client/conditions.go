@@ -92,6 +92,12 @@ func Delay(d time.Duration) RecordOption {
 	return recordOption(func(o *recordOptions) { o.givenDelay = &d })
 }
 
+// At sets [Record.Delay] to the time that remains until t, by this machine's clock, when the option is
+// applied. The record is thus due later than t by as long as it takes to store it. A past time means no delay.
+func At(t time.Time) RecordOption {
+	return recordOption(func(o *recordOptions) { o.givenDelay = new(max(time.Until(t), 0)) })
+}
+
 // Priority sets [Record.Priority], from 0 to 9. Groups deliver higher priorities first, except that
 // a message older than [GroupConfig.PriorityAge] goes before all others.
 func Priority(p int) RecordOption {

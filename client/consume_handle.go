@@ -57,7 +57,7 @@ func RetryAfter(after time.Duration, err error) error {
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
 // to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
-// [ErrNoLongerOwner], and another consumer may have the message.
+// [ErrNoLongerOwner], and another consumer may have the message. See also [TimeLimit].
 //
 // After a restart or failover, the broker redelivers the messages in progress. If one returns to
 // this consumer, the running call continues under the new claim and fn is not called again.
@@ -141,7 +141,7 @@ func (h *handler) one(m *Message) {
 	h.mu.Lock()
 	h.active[m] = &call{cancel: cancel}
 	h.mu.Unlock()
-	err := h.call(ctx, m)
+	err := h.callWithinLimit(ctx, m)
 	h.postpone(ctx, m, err) // while the claim is still extended
 	h.mu.Lock()
 	delete(h.active, m)

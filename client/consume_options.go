@@ -27,6 +27,7 @@ type consumeConfig struct {
 	concurrency int
 	buffer      int64
 	mergeAfter  time.Duration
+	timeLimit   time.Duration // of a call in Handle; zero for none
 	onStatus    func(Status)
 	onDeclined  func() // set if suspects are declined
 }
@@ -93,6 +94,8 @@ func (c *consumeConfig) check(queue, group string) *Error {
 		return fail("%d messages in flight: want 1 to %d", c.maxInFlight, wire.MaxInFlight)
 	case c.concurrency < 1:
 		return fail("a concurrency of %d: want at least 1", c.concurrency)
+	case c.timeLimit < 0:
+		return fail("the time limit %v is negative", c.timeLimit)
 	case c.buffer < 1:
 		return fail("a buffer of %d bytes: want at least 1", c.buffer)
 	case len(c.name) > wire.MaxName || !utf8.ValidString(c.name):

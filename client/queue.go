@@ -56,7 +56,7 @@ func (queueWrites) applyPublisher(p *publisherConfig) { p.ack, p.anonymous = Ack
 func (q *Queue) Name() string { return q.name }
 
 // Push stores a message and waits for its acknowledgement, like [Publisher.Publish]. See also
-// [Delay], [TTL] and [Priority].
+// [Delay], [At], [TTL] and [Priority].
 func (q *Queue) Push(ctx context.Context, rec Record, opts ...RecordOption) (Ack, error) {
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
@@ -69,9 +69,31 @@ func (q *Queue) PushAsync(ctx context.Context, rec Record, opts ...RecordOption)
 	return q.pub.PublishAsync(ctx, rec, opts...)
 }
 
-// PushBatch stores messages atomically within each shard. See [Publisher.PublishBatch].
+// PushBatch stores messages atomically within each shard. See [Publisher.PublishBatch] and [BatchIDs].
 func (q *Queue) PushBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	return q.pub.PublishBatch(ctx, recs...)
+}
+
+// BatchIDs returns the ids of a batch's messages, in the order in which they were passed to
+// [Queue.PushBatch]. It takes all of that call's acks, and returns nil if any has an error.
+func BatchIDs(acks []BatchAck) []MessageID {
+	n := 0
+	for i := range acks {
+		if acks[i].Err != nil {
+			return nil
+		}
+		n += len(acks[i].Records)
+	}
+	ids := make([]MessageID, n)
+	for i := range acks {
+		for j, record := range acks[i].Records {
+			if record >= n { // an ack is missing
+				return nil
+			}
+			ids[record] = MessageID{Shard: acks[i].Shard, Offset: acks[i].Offset + uint64(j)}
+		}
+	}
+	return ids
 }
 
 // ShardOf returns the shard for a message with a key.

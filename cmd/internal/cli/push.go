@@ -6,6 +6,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,7 @@ import (
 func (a *app) pushCommand() *cobra.Command {
 	var f pubFlags
 	var priority uint8
+	var at string
 	cmd := &cobra.Command{
 		Use:   "push QUEUE [VALUE]",
 		Short: "Push a message onto a queue, or a message for each line of standard input",
@@ -27,8 +29,8 @@ func (a *app) pushCommand() *cobra.Command {
 --lines, each line as a message. Lines are read as in 'margay pub'; use --text for a file saved by
 an editor or on Windows.
 
-The queue keeps a message until every consumer group has settled it. --delay postpones delivery,
---ttl makes the message expire, and --priority lets it overtake others.
+The queue keeps a message until every consumer group has settled it. --delay or --at postpones
+delivery, --ttl makes the message expire, and --priority lets it overtake others.
 
 The output identifies the message as SHARD/OFFSET, for 'margay queue cancel' and 'reschedule'. Raw
 output is only that id. If a line fails, the command stops with a non-zero exit code and reports
@@ -42,7 +44,11 @@ which lines were stored, which were not, and which are unknown.`,
 			if priority > batch.MaxPriority {
 				return exit.Misuse("--priority %d: want 0 to %d", priority, batch.MaxPriority)
 			}
-			return a.push(cmd, args, &f, priority)
+			due, err := a.dueAt(cmd, at, &f)
+			if err != nil {
+				return err
+			}
+			return a.push(cmd, args, &f, priority, due)
 		},
 	}
 	flags := cmd.Flags()
@@ -51,6 +57,7 @@ which lines were stored, which were not, and which are unknown.`,
 	flags.BoolVar(&f.lines, "lines", false, "push each line of standard input")
 	flags.StringVar(&f.keyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
 	flags.Var(&f.delay, "delay", "delay before the message is delivered, such as 5m")
+	flags.StringVar(&at, "at", "", "deliver the message at this time, such as 2026-12-24T18:00:00Z; a past time means now")
 	flags.Var(&f.ttl, "ttl", "time to live, including the delay; 0s means no expiry")
 	flags.Uint8Var(&priority, "priority", 0, "0 to 9; higher priorities are delivered first")
 	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
@@ -59,7 +66,26 @@ which lines were stored, which were not, and which are unknown.`,
 	return cmd
 }
 
-func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint8) error {
+// dueAt returns the option for --at, if that is given.
+func (a *app) dueAt(cmd *cobra.Command, at string, f *pubFlags) ([]client.RecordOption, error) {
+	if !cmd.Flags().Changed("at") {
+		return nil, nil
+	}
+	t, zoneAssumed, err := control.ParseTime(at, time.Local)
+	switch {
+	case cmd.Flags().Changed("delay"):
+		return nil, exit.Misuse("--at cannot be used with --delay")
+	case err != nil:
+		return nil, exit.Misuse("--at: %w", err)
+	case f.ttl > 0 && time.Duration(f.ttl) <= time.Until(t):
+		return nil, exit.Misuse("--ttl %v counts from now, and ends before --at", &f.ttl)
+	case zoneAssumed:
+		a.WarnZone(at, t)
+	}
+	return []client.RecordOption{client.At(t)}, nil
+}
+
+func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint8, at []client.RecordOption) error {
 	recipe, err := f.recipe(cmd.Flags().Changed)
 	if err != nil {
 		return err
@@ -77,7 +103,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 		return a.pubLines(cmd.Context(), f, recipe, &lineWriter{
 			preset: control.PresetQueue, name: q.name, things: "messages", acked: a.printPushed,
 			send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
-				return q.PushAsync(ctx, rec).Wait
+				return q.PushAsync(ctx, rec, at...).Wait
 			},
 		})
 	}
@@ -89,6 +115,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 	if err != nil {
 		return err
 	}
+	rec = rec.With(at...)
 	ack, err := q.Push(cmd.Context(), rec)
 	if err != nil {
 		return q.about(err)
@@ -99,6 +126,8 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 	due := ""
 	if f.delay > 0 {
 		due = ", due in " + f.delay.String()
+	} else if rec.Delay > 0 {
+		due = ", due in " + control.Duration(rec.Delay.Round(time.Second)).String()
 	}
 	return a.Line("%s message %s%s%s", a.Bold(q.name), messageID(ack.Shard, ack.Offset), due, a.Dim(reachedByAck(ack)))
 }

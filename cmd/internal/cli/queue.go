@@ -34,12 +34,12 @@ Names are
 Age and size limits also delete unsettled messages. Each group counts those as lost.
 
 To work with messages, use margay push, consume, work, group and deadletter, and margay queue peek,
-find, cancel and reschedule.`,
+find, cancel, reschedule and purge.`,
 		Example: queues().examples("create emails --shards 4", "list"),
 		Args:    cobra.ArbitraryArgs,
 		RunE:    command.Group,
 	}
 	cmd.AddCommand(a.collectionCommands(queues())...)
-	cmd.AddCommand(a.queuePeekCommand(), a.queueFindCommand(), a.queueCancelCommand(), a.queueRescheduleCommand())
+	cmd.AddCommand(a.queuePeekCommand(), a.queueFindCommand(), a.queueCancelCommand(), a.queueRescheduleCommand(), a.queuePurgeCommand())
 	return cmd
 }
