@@ -146,8 +146,8 @@ func micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/int64(time.Microsecond)))) * time.Microsecond
 }
 
-// Ensure creates the group, or verifies that it has the given settings, ignoring From. If they
-// differ it returns [ErrConflict]; use [Group.Update] to change them. It also completes a group
+// Ensure creates the group, or verifies that it has the given settings, ignoring From and zero fields.
+// If they differ it returns [ErrConflict]; use [Group.Set] to change them. It also completes a group
 // that exists in only some shards.
 func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 	if err := g.create(ctx, &cfg); err != nil {
@@ -158,11 +158,19 @@ func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 		return err
 	}
 	want, _ := cfg.settings() // validated by create
-	if differences := info.Config.differences(configOf(&want)); len(differences) > 0 {
+	if differences := info.Config.differences(configOf(&want), &cfg); len(differences) > 0 {
 		return code.New(code.Conflict, "group %s of %s already exists with different settings: %s",
 			g.name, g.q.name, strings.Join(differences, "; "))
 	}
 	return nil
+}
+
+// Set is like [Group.Update], but creates a missing group, which starts at From.
+func (g *Group) Set(ctx context.Context, cfg GroupConfig) error {
+	if err := g.create(ctx, &cfg); err != nil {
+		return err
+	}
+	return g.Update(ctx, cfg) // even if the first shard agrees: an earlier call may have reached only that
 }
 
 // create creates the group in the first shard, which decides its id and settings, and then in the

@@ -93,12 +93,12 @@ func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, g
 	return &page.Infos[0], nil
 }
 
-// differences describes each setting in which c differs from want. It uses the names of the REST
-// API, whose callers read it too. Both configurations must have their defaults filled in.
-func (c *GroupConfig) differences(want GroupConfig) (list []string) {
-	wanted := want.named()
+// differences describes each setting in which c differs from want, unless it is zero in given. It uses the
+// names of the REST API, whose callers read it too. c and want must have their defaults filled in.
+func (c *GroupConfig) differences(want GroupConfig, given *GroupConfig) (list []string) {
+	wanted, asked, zero := want.named(), given.named(), new(GroupConfig).named()
 	for i, have := range c.named() {
-		if have.value != wanted[i].value {
+		if asked[i] != zero[i] && have.value != wanted[i].value {
 			list = append(list, fmt.Sprintf("%s is %s, asked for %s", have.name, have.value, wanted[i].value))
 		}
 	}

@@ -24,7 +24,7 @@ func TestEnsureCreatesOrVerifies(t *testing.T) {
 	if err := g.Ensure(within(t), cfg); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, g.Ensure(within(t), client.GroupConfig{}), client.ErrConflict, client.Fatal)
+	wantError(t, g.Ensure(within(t), client.GroupConfig{AckWait: 30 * time.Second}), client.ErrConflict, client.Fatal)
 	info, err := g.Info(within(t))
 	if err != nil {
 		t.Fatal(err)

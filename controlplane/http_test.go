@@ -63,7 +63,7 @@ func TestContextToStream(t *testing.T) {
 	if l, created, err := s.EnsureStream(t.Context(), "default", "default", control.StreamSpec{Name: "orders", Shards: &shards}); err != nil || created || l.ID.String() != made.ID {
 		t.Errorf("%v, %v", created, err)
 	}
-	if _, err := c.CreateStream(t.Context(), "default", "default", control.StreamSpec{Name: "orders"}); !errors.Is(err, code.AlreadyExists) {
+	if _, err := c.CreateStream(t.Context(), "default", "default", control.StreamSpec{Name: "orders", Shards: new(1)}); !errors.Is(err, code.AlreadyExists) {
 		t.Errorf("with other settings: %v", err)
 	}
 	age := control.Duration(3600e9)

@@ -112,8 +112,16 @@ func (c *Client) EnsureStream(ctx context.Context, spec StreamSpec) (*Stream, er
 	return (*Stream)(d), err
 }
 
-// CreateStream creates a stream. If an identical one exists, it returns that. If the name is taken
-// otherwise, it returns [code.AlreadyExists].
+// SetStream creates the stream, or gives the existing one the settings of spec. Nil fields return to their
+// defaults, except the shards, replicas, storage, keep, tiering, partitioner and those of Kafka, which stay.
+// A change that is impossible is [code.BadRequest]. It retries transient failures until ctx ends.
+func (c *Client) SetStream(ctx context.Context, spec StreamSpec) (*Stream, error) {
+	d, err := c.logs(control.PresetStream).set(ctx, control.LogSpec(spec))
+	return (*Stream)(d), err
+}
+
+// CreateStream creates a stream. If one exists with the settings given in spec, it returns that. If the
+// name is taken otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateStream(ctx context.Context, spec StreamSpec) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).create(ctx, control.LogSpec(spec))
 	return (*Stream)(d), err
@@ -151,8 +159,14 @@ func (c *Client) EnsureCache(ctx context.Context, spec CacheSpec) (*Cache, error
 	return (*Cache)(d), err
 }
 
-// CreateCache creates a cache. If an identical one exists, it returns that. If the name is taken
-// otherwise, it returns [code.AlreadyExists].
+// SetCache is like [Client.SetStream] for a cache.
+func (c *Client) SetCache(ctx context.Context, spec CacheSpec) (*Cache, error) {
+	d, err := c.logs(control.PresetCache).set(ctx, control.LogSpec(spec))
+	return (*Cache)(d), err
+}
+
+// CreateCache creates a cache. If one exists with the settings given in spec, it returns that. If the
+// name is taken otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateCache(ctx context.Context, spec CacheSpec) (*Cache, error) {
 	d, err := c.logs(control.PresetCache).create(ctx, control.LogSpec(spec))
 	return (*Cache)(d), err
@@ -190,8 +204,14 @@ func (c *Client) EnsureQueue(ctx context.Context, spec QueueSpec) (*Queue, error
 	return (*Queue)(d), err
 }
 
-// CreateQueue creates a queue. If an identical one exists, it returns that. If the name is taken
-// otherwise, it returns [code.AlreadyExists].
+// SetQueue is like [Client.SetStream] for a queue.
+func (c *Client) SetQueue(ctx context.Context, spec QueueSpec) (*Queue, error) {
+	d, err := c.logs(control.PresetQueue).set(ctx, control.LogSpec(spec))
+	return (*Queue)(d), err
+}
+
+// CreateQueue creates a queue. If one exists with the settings given in spec, it returns that. If the
+// name is taken otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateQueue(ctx context.Context, spec QueueSpec) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).create(ctx, control.LogSpec(spec))
 	return (*Queue)(d), err

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"strings"
 	"time"
 
@@ -27,11 +28,25 @@ type logs struct {
 func (c *Client) logs(preset string) logs { return logs{c, preset, c.http.Logs(preset)} }
 
 func (s logs) ensure(ctx context.Context, spec control.LogSpec) (*control.LogDocument, error) {
+	return retrying(ctx, func() (*control.LogDocument, error) { return s.ensureOnce(ctx, spec) })
+}
+
+func (s logs) set(ctx context.Context, spec control.LogSpec) (*control.LogDocument, error) {
+	t, n, _, err := s.client.place(spec.Name)
+	if err != nil {
+		return nil, err
+	}
+	spec.Name = path.Base(spec.Name) // the control plane resolves a Kafka topic's real name
+	return retrying(ctx, func() (*control.LogDocument, error) { return pointer(s.Set(ctx, t, n, spec)) })
+}
+
+// retrying repeats an idempotent request after transient failures, until ctx ends.
+func retrying(ctx context.Context, request func() (*control.LogDocument, error)) (*control.LogDocument, error) {
 	retry := backoff.Backoff{
 		Rand: backoff.NewRand(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))), Base: 50 * time.Millisecond, Cap: 2 * time.Second,
 	}
 	for {
-		d, err := s.ensureOnce(ctx, spec)
+		d, err := request()
 		if err == nil || code.From(err).Class == code.ClassFatal || ctx.Err() != nil {
 			return d, err
 		}

@@ -5,6 +5,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestManifestHasSchedules(t *testing.T) {
@@ -32,6 +33,8 @@ tenants:
 	apply(strings.Replace(manifest, "queues", "streams", 1), 2, "not a queue")
 	apply(manifest, 0, "create schedule acme/prod/reports/sweep\napplied")
 	apply(manifest, 0, "no changes")
+	apply(strings.Replace(manifest, "0 3 * * *", "'*/60 3 * * *'", 1), 0, "no changes")
+	apply(strings.Replace(manifest, "0 3 * * *", "'0 12 * * ? *'", 1), 2, "day field")
 	exported := h.ok("export", "--tenant", "acme")
 	apply(strings.Replace(manifest, ", ttl: 5m", "", 1), 0, "update schedule acme/prod/reports/sweep\n  ttl: \"5m\" -> none\n")
 	apply(exported, 0, "ttl: none -> \"5m\"")
@@ -50,5 +53,36 @@ func TestPublisherNeitherSeesNorErasesAScheduleValue(t *testing.T) {
 	}
 	if r := h.run("", "schedule", "update", "jobs", "s", "--every", "2h", "--context", h.path("app.yaml")); r.code == 0 || !strings.Contains(r.err, "may not read") {
 		t.Errorf("update: %+v", r)
+	}
+}
+
+func TestJobCommands(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("stream", "create", "orders")
+	r := h.run("", "schedule", "create", "jobs", "s", "x", "--cron", "0 0 1-7 * mon")
+	if strings.Count(r.out, "\n  then ") != 4 || !strings.Contains(r.err, "Celery") {
+		t.Errorf("create shows neither the ticks nor the rule for two day fields: %+v", r)
+	}
+	tomorrow := time.Now().Add(24 * time.Hour).Format(time.RFC3339)
+	for _, step := range []struct {
+		line string
+		code int
+		want string
+	}{
+		{"schedule pause jobs s", 0, "paused"},
+		{"schedule list -o raw", 0, "jobs s\n"},
+		{"push jobs x --at " + tomorrow, 0, "due in"},
+		{"push jobs x --delay 1s --at " + tomorrow, 2, "--delay"},
+		{"push jobs x --ttl 1h --at " + tomorrow, 2, "--ttl"},
+		{"queue purge jobs", 2, "--yes"},
+		{"queue purge orders --yes", 5, "is a stream"},
+		{"queue purge jobs --yes", 0, "deleted: 1"},
+	} {
+		if r := h.run("", strings.Fields(step.line)...); r.code != step.code || !strings.Contains(r.out+r.err, step.want) {
+			t.Errorf("%s: %+v", step.line, r)
+		}
 	}
 }

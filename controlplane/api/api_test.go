@@ -251,8 +251,8 @@ func TestStreamLifecycle(t *testing.T) {
 		t.Errorf("repeated create: %d %s, want the original response", again.status, again.body)
 	}
 	p := l.do("POST", base, l.owner, `{"name":"orders","shards":5}`).problem(http.StatusConflict, "already_exists")
-	if len(p.Errors) != 2 || p.Errors[0].Path != "shards" || p.Errors[1].Path != "max_age" {
-		t.Errorf("create with different settings: got %+v, want errors for shards and max_age", p)
+	if len(p.Errors) != 1 || p.Errors[0].Path != "shards" {
+		t.Errorf("create with different settings: got %+v, want an error for shards only", p)
 	}
 	l.do("GET", base+"/orders", l.owner, "").decode(http.StatusOK, &got)
 	if got != made {

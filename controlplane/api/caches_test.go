@@ -26,8 +26,8 @@ func TestCacheLifecycle(t *testing.T) {
 		t.Errorf("repeated create: %s, want the original response", again.body)
 	}
 	p := l.do("POST", caches, l.owner, `{"name":"sessions","shards":4,"max_keys":5}`).problem(http.StatusConflict, "already_exists")
-	if len(p.Errors) != 2 || p.Errors[0].Path != "max_keys" || p.Errors[1].Path != "ttl" {
-		t.Errorf("create with different settings: got %+v, want errors for max_keys and ttl", p)
+	if len(p.Errors) != 1 || p.Errors[0].Path != "max_keys" {
+		t.Errorf("create with different settings: got %+v, want an error for max_keys only", p)
 	}
 	a = l.do("PATCH", caches+"/sessions", l.owner, `{"ttl":"0s","max_keys":5}`, "If-Match", a.header.Get("ETag"))
 	a.decode(http.StatusOK, &got)

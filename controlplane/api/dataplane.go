@@ -77,6 +77,9 @@ func (a *API) registerDataPlane() {
 	d.registerDeadLetters()
 	d.registerCursors()
 	d.registerConnections()
+	if plane, ok := a.cfg.DataPlane.(SchedulePlane); ok {
+		d.registerSchedules(plane)
+	}
 	if plane, ok := a.cfg.DataPlane.(KafkaPlane); ok {
 		a.kafka = kafkaRoutes{d, plane}
 		a.kafka.register()

@@ -42,6 +42,11 @@ type createInput[Spec any] struct {
 	Body Spec
 }
 
+type setInput[Spec any] struct {
+	LogInput
+	Body Spec
+}
+
 type listInput struct {
 	NamespaceInput
 	PageInput
@@ -133,9 +138,14 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags, Metadata: manage,
 		Summary: "Create a " + one,
-		Description: "Repeating a request returns the same " + one + ". If the name exists with other settings, the error is already_exists and lists the differences. " +
+		Description: "Repeating a request returns the same " + one + ". If it exists and a setting in the body differs, the error is already_exists and lists the differences. " +
 			"Streams, caches and queues share the names of a namespace.",
 	}), k.create)
+	huma.Register(a.huma, a.operation(huma.Operation{
+		OperationID: "set-" + one, Method: http.MethodPut, Path: path, Tags: tags, Metadata: manage,
+		Summary:     "Create a " + one + ", or replace its settings",
+		Description: "Omitted settings return to their defaults, except shards, replicas, storage, keep, tiered, partitioner and those of Kafka.",
+	}), k.set)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: manage, Summary: "Get a " + one,
 	}), k.get)
@@ -173,6 +183,25 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 	}
 	namespace := strings.NewReplacer("{tenant}", l.Tenant, "{namespace}", l.Namespace).Replace(namespacePath)
 	return &createOutput[Doc]{ETag: control.ETag(l.Version), Location: namespace + "/" + k.preset + "s/" + l.Name, Body: k.show(&l)}, nil
+}
+
+func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *setInput[Spec]) (*logOutput[Doc], error) {
+	spec := k.spec(in.Body)
+	if control.StoredName(spec.Name) != in.Name {
+		return nil, k.api.fail(ctx, code.New(code.BadRequest, "the body names %.100q, and the path %q", spec.Name, in.Name))
+	}
+	if len(of(ctx).header["If-Match"]) > 0 { // "*" would pass, although the log may be missing
+		return nil, k.api.fail(ctx, code.New(code.BadRequest, "a PUT takes no If-Match: use PATCH for a conditional change"))
+	}
+	// As in a POST, only kafka_name lets a name that is invalid here create a log.
+	if _, err := k.api.cfg.Logs.Get(ctx, k.preset, in.key()); err == nil || spec.KafkaName != nil {
+		spec.Name = in.Name
+	}
+	l, err := k.api.cfg.Logs.Set(ctx, k.preset, in.Tenant, in.Namespace, spec)
+	if err != nil {
+		return nil, k.api.fail(ctx, err)
+	}
+	return &logOutput[Doc]{ETag: control.ETag(l.Version), Body: k.show(&l)}, nil
 }
 
 func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditionalInput) (*getOutput[Doc], error) {

@@ -24,8 +24,8 @@ func TestQueueLifecycle(t *testing.T) {
 		t.Errorf("repeated create: %s, want the original response", again.body)
 	}
 	p := l.do("POST", queues, l.owner, `{"name":"emails","shards":4,"on_full":"drop-oldest"}`).problem(http.StatusConflict, "already_exists")
-	if len(p.Errors) != 2 || p.Errors[0].Path != "max_age" || p.Errors[1].Path != "on_full" {
-		t.Errorf("create with different settings: got %+v, want errors for max_age and on_full", p)
+	if len(p.Errors) != 1 || p.Errors[0].Path != "on_full" {
+		t.Errorf("create with different settings: got %+v, want an error for on_full only", p)
 	}
 	p = l.do("POST", queues, l.owner, `{"name":"fast","storage":"memory"}`).problem(http.StatusUnprocessableEntity, "bad_request")
 	if len(p.Errors) != 1 || p.Errors[0].Path != "storage" {

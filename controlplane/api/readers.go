@@ -23,7 +23,7 @@ type groupBodyInput[T any] struct {
 
 type createGroupInput struct {
 	LogInput
-	Body control.GroupSpec
+	Body groupSpec
 }
 
 type deadLettersInput struct {
@@ -51,13 +51,17 @@ func (d dataRoutes) registerGroups() {
 			all, err := r.Groups(ctx)
 			return items(all), err
 		})
-	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless an identical one exists")
+	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless it exists with the settings in the body")
 	create.DefaultStatus = http.StatusCreated
 	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*payload[control.GroupDocument], error) {
-		if err := r.CreateGroup(ctx, in.Body); err != nil {
+		if err := r.CreateGroup(ctx, in.Body.GroupSpec); err != nil {
 			return nil, err
 		}
-		return brokerResult(r.Group(ctx, in.Body.Name))
+		have, err := r.Group(ctx, in.Body.Name)
+		if err != nil {
+			return nil, err
+		}
+		return brokerResult(have, in.Body.checkTurnedOff(&have.Settings))
 	})
 	registerOnLog(d, op("get-group", http.MethodGet, "/{group}", "Get a consumer group with its consumers"),
 		func(ctx context.Context, r LogReaders, in *GroupInput) (*payload[control.GroupDocument], error) {

@@ -39,10 +39,11 @@ type Service struct {
 	Admit func(context.Context, *control.Log) error
 }
 
-// Create creates a log or returns an identical one. If the name is taken otherwise, it returns
-// code.AlreadyExists with the differences.
+// Create creates a log, or returns the existing one if it has the settings that spec gives. If the name is
+// taken otherwise, it returns code.AlreadyExists with the differences.
 func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, spec control.LogSpec) (l control.Log, created bool, err error) {
 	brokers := 1
+	given := spec
 	oneCopy := spec.Replicas != nil && *spec.Replicas == 1
 	if s.Brokers != nil {
 		if brokers, err = s.Brokers(ctx); err != nil {
@@ -50,9 +51,6 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 		}
 		// The default changes as brokers join and leave, and repeating a request must still succeed.
 		if have, err := s.Get(ctx, preset, catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}); err == nil {
-			if spec.Replicas == nil && have.MinAck == control.AckNone { // its default while the log had one copy
-				spec.MinAck = cmp.Or(spec.MinAck, &have.MinAck)
-			}
 			spec.Replicas, brokers = cmp.Or(spec.Replicas, &have.Replicas), max(brokers, have.Replicas)
 		}
 	}
@@ -78,9 +76,9 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	case !errors.Is(err, catalog.ErrExists):
 		return control.Log{}, false, Coded(err)
 	case have.Preset != preset:
-		return control.Log{}, false, code.New(code.AlreadyExists, "%s is the name of a %s; streams, caches and queues share one set of names", want.FullName(), have.Preset)
+		return control.Log{}, false, errOtherPreset(&have)
 	}
-	if differ := control.SettingsDiffer(&have, &want); len(differ) > 0 {
+	if differ := onlyGiven(control.SettingsDiffer(&have, &want), &given); len(differ) > 0 {
 		return control.Log{}, false, refuse(code.AlreadyExists, fmt.Sprintf("%s %s exists with other settings", preset, want.FullName()), differ)
 	}
 	if oneCopy && !have.OneCopy { // an earlier release created it, and the caller will ask the same again

@@ -24,10 +24,17 @@ type LogPage struct {
 	Next  string        `json:"next"`
 }
 
-// Create creates a log. If one with the same name and settings exists, Create returns it.
+// Create creates a log. If one exists with the name and the settings that spec gives, Create returns it.
 func (s Logs) Create(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
 	var d LogDocument
 	return d, s.client.do(ctx, http.MethodPost, s.all(tenant, namespace), "", spec, &d)
+}
+
+// Set creates a log, or replaces its settings. Omitted ones return to their defaults, except the shards,
+// replicas, storage, keep, tiering, partitioner and those of Kafka.
+func (s Logs) Set(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
+	var d LogDocument
+	return d, s.client.do(ctx, http.MethodPut, s.one(tenant, namespace, spec.Name), "", spec, &d)
 }
 
 // Get returns a log's settings.

@@ -142,9 +142,20 @@ func (g Groups) List(ctx context.Context) ([]GroupDocument, error) {
 	return list[GroupDocument](ctx, g.client, g.path)
 }
 
-// Create creates a group. If it exists with other settings, the error is code.Conflict.
+// Create creates a group. If it exists and differs in a setting that is not zero in spec, the error is
+// code.Conflict.
 func (g Groups) Create(ctx context.Context, spec GroupSpec) (d GroupDocument, err error) {
-	err = g.client.do(ctx, http.MethodPost, g.path, "", spec, &d)
+	// GroupSettings writes false, as a response must. In this request, that would be a demand.
+	type settings struct {
+		GroupSettings
+		FairKeys          bool `json:"fair_keys,omitempty"`
+		DeadLetterExpired bool `json:"dead_letter_expired,omitempty"`
+	}
+	body := struct {
+		GroupSpec
+		Settings settings `json:"settings,omitzero"`
+	}{spec, settings{spec.Settings, spec.Settings.FairKeys, spec.Settings.DeadLetterExpired}}
+	err = g.client.do(ctx, http.MethodPost, g.path, "", body, &d)
 	return d, err
 }
 

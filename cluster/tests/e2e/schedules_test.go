@@ -109,3 +109,19 @@ func TestScheduleIsRefusedWhileTheFormatIsHeldBack(t *testing.T) {
 		t.Errorf("got %q", out)
 	}
 }
+
+func TestListOfAllSchedulesNamesAnUnreachableQueue(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, cluster.Config{})
+	conn := c.Connect()
+	for queue, replicas := range map[string]int{"alone": 1, "copied": 3} {
+		c.Create(control.PresetQueue, control.LogSpec{Name: queue, Replicas: &replicas})
+		c.Await(queue, local.Online)
+		succeeds(t)(conn.Queue(queue).Schedule("of-"+queue).Create(within(t), client.ScheduleConfig{Every: time.Hour}))
+	}
+	c.Kill(c.Leader("alone", 0))
+	await.True(t, "a list with one queue that names the other", func() bool {
+		out := operator.Run(t, c.Context(), 3, "schedule", "list")
+		return strings.Contains(out, "of-copied") && strings.Contains(out, "lacks the schedules of alone")
+	})
+}

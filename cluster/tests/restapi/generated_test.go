@@ -170,6 +170,8 @@ func (d *driver) driveTenancy() {
 		d.run(`
 			201 create-%[1]s acme prod {"name":"x"}
 			200 update-%[1]s acme prod x {"dedup_window":"5m"}
+			200 set-%[1]s acme prod x {"name":"x"}
+			200 list-all-schedules acme prod
 			200 get-%[1]s acme prod x
 			200 list-%[1]ss acme prod
 			200 set-log-quota acme prod x {"bytes_in":1000000}

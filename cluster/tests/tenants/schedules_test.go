@@ -5,12 +5,14 @@ package tenants
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -91,6 +93,35 @@ func TestPublisherCannotReadAScheduleValue(t *testing.T) {
 		if !errors.Is(err, code.Conflict) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("a create with other settings: %v", err)
 		}
+		r, err = q.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour, Value: secret.Value})
+		check("create without the headers", r.ScheduleInfo, err)
 		s.must(errOf(q.Schedule("s").Create(ctx, secret)))
+	}
+}
+
+func TestListOfAllSchedulesStaysWithinTheGrants(t *testing.T) {
+	t.Parallel()
+	s, ctx := startSite(t), await.Within(t)
+	c := s.logs(2)
+	for i := range 34 { // more than one request covers
+		s.must(errOf(s.admin.SetQueue(ctx, admin.QueueSpec{Name: fmt.Sprintf("q%02d", i)})))
+	}
+	all := []string{"jobs/mine", "jobs/theirs", "q30/s", "q31/s", "q33/s"}
+	for _, full := range all {
+		queue, name, _ := strings.Cut(full, "/")
+		s.must(errOf(c.Queue(queue).Schedule(name).Create(ctx, client.ScheduleConfig{Every: time.Hour})))
+	}
+	grants := s.grants("publish:prod/jobs", "consume:prod/q31", "read:prod/*")
+	grants[0].Keys = []string{"mine"}
+	limited := s.rest(s.keyOf(control.APIKeySpec{Name: "limited", Grants: grants}))
+	for a, want := range map[*admin.Client][]string{s.admin: all, limited: {"jobs/mine", "q31/s"}} {
+		var got []string
+		for x, err := range a.Schedules(ctx) {
+			s.must(err)
+			got = append(got, x.Queue+"/"+x.Name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

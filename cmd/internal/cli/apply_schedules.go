@@ -88,7 +88,11 @@ func (a *app) diffSchedules(ctx context.Context, t *command.Target, f manifest.F
 			return nil, fmt.Errorf("list the schedules of %s: %w", l.FullName(), err)
 		}
 		for i := range l.Schedules {
-			if x := diffSchedule(l.FullName(), stored, &l.Schedules[i]); x.Action != "" {
+			x, err := a.diffSchedule(l.FullName(), stored, &l.Schedules[i])
+			if err != nil {
+				return nil, exit.Misuse("schedule %s: %w", x.Name, err)
+			}
+			if x.Action != "" {
 				changes = append(changes, x)
 			}
 		}
@@ -98,18 +102,29 @@ func (a *app) diffSchedules(ctx context.Context, t *command.Target, f manifest.F
 
 // diffSchedule compares a schedule with the stored ones, which are sorted. Without a difference, the
 // result has no action.
-func diffSchedule(queue string, stored []manifest.Schedule, s *manifest.Schedule) scheduleChange {
+func (a *app) diffSchedule(queue string, stored []manifest.Schedule, s *manifest.Schedule) (scheduleChange, error) {
 	x := scheduleChange{DiffEntry: control.DiffEntry{Kind: "schedule", Name: queue + "/" + s.Name}, queue: queue, schedule: s.Name}
 	x.config, _ = s.Config() // checked when the file was read
 	at, exists := slices.BinarySearchFunc(stored, s.Name, func(have manifest.Schedule, name string) int { return cmp.Compare(have.Name, name) })
+	want := manifest.ScheduleOf(s.Name, &x.config)
+	if !exists || stored[at].Cron != want.Cron { // as in the broker, a stored expression keeps its meaning
+		respelled, err := a.schedules.Respell(want.Cron)
+		if err != nil {
+			return x, err
+		}
+		if respelled != want.Cron { // the file may be the export of an earlier release, which read it otherwise
+			x.Fields = []string{fmt.Sprintf("cron: %q means %q", want.Cron, respelled)}
+		}
+		want.Cron, x.config.Cron = respelled, respelled
+	}
 	if !exists {
 		x.Action = "create"
-		return x
+		return x, nil
 	}
-	if x.Fields = changedSettings(stored[at], manifest.ScheduleOf(s.Name, &x.config)); len(x.Fields) > 0 {
+	if x.Fields = changedSettings(stored[at], want); len(x.Fields) > 0 {
 		x.Action = "update"
 	}
-	return x
+	return x, nil
 }
 
 func (a *app) applySchedules(ctx context.Context, t *command.Target, changes []scheduleChange) error {

@@ -51,7 +51,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:         "create NAME",
 		Aliases:     []string{"add"},
-		Short:       "Create a " + k.preset + ", unless an identical one exists",
+		Short:       "Create a " + k.preset + ", unless it exists with the given settings",
 		Example:     k.examples("create "+k.created[0], "create "+k.created[1]),
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
@@ -92,28 +92,35 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 		Example: k.examples("list", "list shop --output json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			t, err := a.Target()
-			if err != nil {
-				return err
-			}
-			tenant, namespace := t.Tenant, t.Namespace
-			if len(args) == 1 {
-				namespace = args[0]
-				if before, after, ok := strings.Cut(args[0], "/"); ok {
-					tenant, namespace = before, after
-				}
-				if !control.ValidName(tenant) || !control.ValidName(namespace) {
-					return exit.Misuse("namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", args[0], control.NameRule)
-				}
-			}
-			c, err := a.REST(t)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			return command.Reached(a.listLogs(cmd, k, c, tenant, namespace), t.HTTP)
+			return a.withNamespace(args, func(c *control.Client, tenant, namespace string) error {
+				return a.listLogs(cmd, k, c, tenant, namespace)
+			})
 		},
 	}
+}
+
+// withNamespace runs do on the [TENANT/]NAMESPACE in scope, or on the context's if scope is empty.
+func (a *app) withNamespace(scope []string, do func(c *control.Client, tenant, namespace string) error) error {
+	t, err := a.Target()
+	if err != nil {
+		return err
+	}
+	tenant, namespace := t.Tenant, t.Namespace
+	if len(scope) == 1 {
+		namespace = scope[0]
+		if before, after, ok := strings.Cut(scope[0], "/"); ok {
+			tenant, namespace = before, after
+		}
+		if !control.ValidName(tenant) || !control.ValidName(namespace) {
+			return exit.Misuse("namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", scope[0], control.NameRule)
+		}
+	}
+	c, err := a.REST(t)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return command.Reached(do(c, tenant, namespace), t.HTTP)
 }
 
 func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tenant, namespace string) error {

@@ -77,7 +77,7 @@ func (a *app) groupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "create QUEUE GROUP",
 		Aliases: []string{"add"},
-		Short:   "Create a group, unless an identical one exists",
+		Short:   "Create a group, unless it exists with the given settings",
 		Long: `Create a consumer group. By default it starts at the earliest retained message. --from accepts
 earliest, latest, an offset (if the queue has one shard), a time such as '2026-01-31 12:00', or a
 time relative to now such as -15m.`,

@@ -101,7 +101,7 @@ func (f *scheduleFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&f.zone, "zone", "", "IANA time zone of --cron, such as Europe/Berlin; a new schedule has UTC")
 	flags.Var(&f.every, "every", "interval between ticks, such as 5m; at least 100ms")
 	flags.StringArrayVar(&f.headers, "header", nil, "header of each message as NAME=VALUE; may be repeated")
-	flags.Var(&f.ttl, "ttl", "time to live of each message; 0s means no expiry")
+	flags.Var(&f.ttl, "ttl", "time to live of each message, from its tick; 0s means no expiry")
 	flags.Uint8Var(&f.priority, "priority", 0, "priority of each message, 0 to 9")
 }
 
@@ -146,14 +146,26 @@ func (f *scheduleFlags) apply(flags *pflag.FlagSet, args []string, cfg *client.S
 	}
 }
 
+// checkZeros returns a conflict if a schedule has a setting that the command line gives as zero.
+// [client.Schedule.Create] takes those for omitted.
+func (f *scheduleFlags) checkZeros(flags *pflag.FlagSet, have *client.ScheduleConfig) error {
+	switch {
+	case flags.Changed("ttl") && f.ttl == 0 && have.TTL != 0:
+		return code.New(code.Conflict, "it already exists with the ttl %v", have.TTL)
+	case flags.Changed("priority") && f.priority != have.Priority:
+		return code.New(code.Conflict, "it already exists with the priority %d", have.Priority)
+	}
+	return nil
+}
+
 func (a *app) scheduleCreateCommand() *cobra.Command {
 	var set scheduleFlags
 	cmd := &cobra.Command{
 		Use:     "create QUEUE NAME VALUE",
 		Aliases: []string{"add"},
-		Short:   "Create a schedule, unless an identical one exists",
+		Short:   "Create a schedule, unless it exists with the given settings",
 		Long: `Create a schedule that pushes VALUE, by --cron or --every. Creating it again with the same settings
-changes nothing.
+changes nothing, and omitted settings are not compared. The output shows the next ticks.
 
 If daylight saving time skips the time of a tick, the tick comes at the change. If it repeats that
 time, the tick comes the first time only. An expression that matches every hour keeps its pace.`,
@@ -173,7 +185,11 @@ time, the tick comes the first time only. An expression that matches every hour 
 			var cfg client.ScheduleConfig
 			set.apply(flags, args, &cfg)
 			create := func(s *client.Schedule, ctx context.Context) (client.ScheduleResult, error) {
-				return s.Create(ctx, cfg)
+				r, err := s.Create(ctx, cfg)
+				if err != nil {
+					return r, err
+				}
+				return r, set.checkZeros(flags, &r.Config)
 			}
 			return a.withSchedule(cmd, args, a.changeSchedule("is ready", create))
 		},
@@ -187,8 +203,8 @@ func (a *app) scheduleUpdateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update QUEUE NAME [VALUE]",
 		Short: "Change a schedule's timetable or message",
-		Long: `Change the given settings of a schedule, and keep the others. --header replaces all headers. After a
-change of --cron, --zone or --every, the ticks start again from now.`,
+		Long: `Change the given settings of a schedule, and keep the others. --header replaces all headers. A new
+--cron or --zone applies from now. A new --every counts from the last tick.`,
 		Example: `  margay schedule update reports nightly --cron '30 4 * * *'
   margay schedule update reports nightly weekly`,
 		Args:              cobra.RangeArgs(2, 3),
@@ -222,6 +238,16 @@ change of --cron, --zone or --every, the ticks start again from now.`,
 	return cmd
 }
 
+// shownTicks is the number of ticks after the next one that a change prints, so that its author can check a
+// cron expression.
+const shownTicks = 4
+
+func (a *app) warnOfCron(queue, name, cron string) {
+	if warning := a.schedules.Warning(cron); warning != "" {
+		a.Warn("warning: schedule %s of %s: %s", name, queue, warning)
+	}
+}
+
 // changeSchedule returns the work of a command that changes a schedule and prints the result.
 func (a *app) changeSchedule(done string, change func(*client.Schedule, context.Context) (client.ScheduleResult, error)) scheduleFunc {
 	return func(ctx context.Context, q *queued, s *client.Schedule) error {
@@ -233,7 +259,16 @@ func (a *app) changeSchedule(done string, change func(*client.Schedule, context.
 		if !r.Next.IsZero() {
 			text += ", next at " + a.tickText(r.Next, &r.Config)
 		}
-		return a.PrintOutcome(viewSchedule(&r.ScheduleInfo), r.Name, text)
+		a.warnOfCron(q.name, r.Name, r.Config.Cron)
+		if err := a.PrintOutcome(viewSchedule(&r.ScheduleInfo), r.Name, text); err != nil || a.Format() != output.Text {
+			return err
+		}
+		for _, tick := range a.schedules.TicksAfter(r.Config.Cron, r.Config.Zone, r.Next, shownTicks) {
+			if err := a.Line("  then %s %s", tick.Format("Mon"), a.tickText(tick, &r.Config)); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 }
 
@@ -254,8 +289,9 @@ func (a *app) deleteSchedule(ctx context.Context, q *queued, s *client.Schedule)
 }
 
 func (a *app) scheduleInfoCommand() *cobra.Command {
-	cmd := a.scheduleAction("info", "Show a schedule's settings and ticks", func(ctx context.Context, _ *queued, s *client.Schedule) error {
+	cmd := a.scheduleAction("info", "Show a schedule's settings and ticks", func(ctx context.Context, q *queued, s *client.Schedule) error {
 		x, err := s.Info(ctx)
+		a.warnOfCron(q.name, x.Name, x.Config.Cron)
 		switch {
 		case err != nil:
 			return err
@@ -283,41 +319,6 @@ func (a *app) scheduleInfoCommand() *cobra.Command {
 	})
 	cmd.Annotations = nil // it only reads
 	return cmd
-}
-
-func (a *app) scheduleListCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "list QUEUE",
-		Aliases: []string{"ls"},
-		Short:   "List a queue's schedules with their next ticks",
-		Example: `  margay schedule list reports
-  margay schedule list shop/reports --output json`,
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
-		RunE:              func(cmd *cobra.Command, args []string) error { return a.queueWithin(cmd, args[0], a.listSchedules) },
-	}
-}
-
-func (a *app) listSchedules(ctx context.Context, q *queued) error {
-	var rows [][]string
-	for x, err := range q.Schedules(ctx, "") {
-		if err != nil {
-			return q.about(err)
-		}
-		if a.Format() == output.Text {
-			rows = append(rows, []string{x.Name, timetableText(&x.Config), a.tickText(x.Next, &x.Config), a.tickText(x.Last, &x.Config), scheduleState(&x)})
-		} else if err := a.PrintOutcome(viewSchedule(&x), x.Name, ""); err != nil {
-			return err
-		}
-	}
-	switch {
-	case a.Format() != output.Text:
-		return nil
-	case len(rows) == 0:
-		a.Note("%s has no schedules; create one with `margay schedule create`", q.name)
-		return nil
-	}
-	return a.Table([]string{"SCHEDULE", "WHEN", "NEXT", "LAST", "STATE"}, rows)
 }
 
 // scheduleView is a schedule in JSON.

@@ -86,14 +86,18 @@ func (g *Gateway) registerSchedules() {
 	register(g, list, listSchedules)
 	register(g, op("get-schedule", "GET"+one, "Get a schedule"), getSchedule)
 
-	create := op("create-schedule", "POST"+all, "Create a schedule, unless an identical one exists")
-	create.description, create.takes = "The status is 409 if it exists with other settings.", bodies{jsonType: scheduleSpec{}}
+	create := op("create-schedule", "POST"+all, "Create a schedule, unless it exists with the settings in the body")
+	create.description, create.takes = "The status is 409 if it exists, and its value or a setting in the body differs.", bodies{jsonType: scheduleSpec{}}
 	registerUnconditional(g, create, func(ctx context.Context, c *call, _ *LogPath) error {
 		name, cfg, err := parseSchedule(c.body)
 		if err != nil {
 			return err
 		}
-		return c.scheduleChanged(c.schedule(name).Create(ctx, cfg))
+		r, err := c.schedule(name).Create(ctx, cfg)
+		if err == nil {
+			err = checkZeros(c.body, &r.ScheduleInfo)
+		}
+		return c.scheduleChanged(r, err)
 	})
 	set := op("set-schedule", "PUT"+one, "Create a schedule, or replace its settings")
 	set.takes = bodies{jsonType: scheduleSpec{}}
@@ -167,6 +171,24 @@ func parseSchedule(body []byte) (name string, cfg client.ScheduleConfig, _ error
 		cfg.Headers = append(cfg.Headers, client.Header{Key: h.Key, Value: value})
 	}
 	return s.Name, cfg, nil
+}
+
+// checkZeros returns a conflict if a schedule has a setting that the body of a create gives as zero.
+// [client.Schedule.Create] takes those for omitted.
+func checkZeros(body []byte, have *client.ScheduleInfo) error {
+	var given struct {
+		TTL      *control.Duration `json:"ttl"`
+		Priority *uint8            `json:"priority"`
+	}
+	_ = json.Unmarshal(body, &given) // parseSchedule has accepted it
+	const conflict = "schedule %q already exists with different settings: %s is %v, not 0"
+	switch cfg := &have.Config; {
+	case given.TTL != nil && *given.TTL == 0 && cfg.TTL != 0:
+		return code.New(code.Conflict, conflict, have.Name, "ttl", cfg.TTL)
+	case given.Priority != nil && *given.Priority == 0 && cfg.Priority != 0:
+		return code.New(code.Conflict, conflict, have.Name, "priority", cfg.Priority)
+	}
+	return nil
 }
 
 // scheduleValue returns the contents of a string, and other JSON as written.

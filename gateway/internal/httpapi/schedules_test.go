@@ -65,3 +65,30 @@ func TestScheduleRequestsIgnoreNothing(t *testing.T) {
 		t.Errorf("the run is %s, its repeat %s, and the others %s and %s", id, again, other, ofB)
 	}
 }
+
+func TestDeclarationsTellZeroFromOmitted(t *testing.T) {
+	const schedules, groups = "POST /queues/q/schedules", "POST /queues/q/groups"
+	f := start(t, Config{})
+	f.want(200, schedules, `{"name":"a","every":"1h","ttl":"1m","priority":1}`)
+	f.want(200, schedules, `{"name":"a","every":"1h"}`)
+	f.want(409, schedules, `{"name":"a","every":"1h","ttl":"0s"}`)
+	f.want(409, schedules, `{"name":"a","every":"1h","priority":0}`)
+	f.want(201, groups, `{"name":"a","settings":{"order":"key","fair_keys":true,"dead_letter_expired":true}}`)
+	f.want(201, groups, `{"name":"a"}`)
+	for _, off := range []string{`"order":"none"`, `"fair_keys":false`, `"dead_letter_expired":false`} {
+		f.want(409, groups, `{"name":"a","settings":{`+off+`}}`)
+	}
+}
+
+func TestListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
+	f := start(t, Config{})
+	for _, name := range []string{"a", "b", "c"} {
+		f.want(200, "PUT /queues/q/schedules/"+name, `{"every":"1h"}`)
+	}
+	first := parse[scheduleList](f.want(200, "GET /schedules?limit=2", "").body)
+	second := parse[scheduleList](f.want(200, "GET /schedules?limit=2&cursor="+first.Next, "").body)
+	if len(first.Items) != 2 || len(second.Items) != 1 || second.Items[0].Name != "c" || second.Next != "" {
+		t.Errorf("the pages are %+v and %+v", first, second)
+	}
+	f.want(400, "GET /schedules?cursor=q/", "")
+}

@@ -128,6 +128,9 @@ func (a changer) create(ctx context.Context, r *kmsg.CreateTopicsRequestTopic, v
 	if err != nil {
 		return log, adminError(err)
 	}
+	if topicconfig.HasOthers(&log, &d) { // a concurrent request has created it, and Create ignores omitted settings
+		return log, exists
+	}
 	if !topicconfig.Stored(&log, &d) { // producers may have written to the topic already, so it stays
 		return log, errcode.New(errcode.InvalidConfig, "the control plane created the topic without some of its configs; %s, then set them", upgradeAdvice)
 	}

@@ -3,6 +3,7 @@
 package topicconfig
 
 import (
+	"reflect"
 	"time"
 
 	"margay.dev/wire/control"
@@ -38,6 +39,18 @@ func differing[T comparable](old, next T) *T {
 		return nil
 	}
 	return &next
+}
+
+// HasOthers reports whether a reply has a config with a value that want does not ask for. A control plane of
+// an earlier release only leaves configs out.
+func HasOthers(want *control.Log, reply *control.LogDocument) bool {
+	have := Current(*want, reply)
+	for _, value := range reflect.ValueOf(Patch(want, &have)).Fields() {
+		if !value.IsZero() && !reflect.Indirect(value).IsZero() {
+			return true
+		}
+	}
+	return false
 }
 
 // AddToSpec adds the settings of l that configs select to the request that creates it.

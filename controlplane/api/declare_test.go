@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"net/http"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+func TestCreateIgnoresOmittedSettings(t *testing.T) {
+	l := newLab(t)
+	var changed, got control.Queue
+	l.do("POST", queues, l.owner, `{"name":"jobs"}`).decode(http.StatusCreated, &got)
+	l.do("PATCH", queues+"/jobs", l.owner, `{"max_age":"7d"}`).decode(http.StatusOK, &changed)
+	l.do("POST", queues, l.owner, `{"name":"jobs"}`).decode(http.StatusCreated, &got)
+	if got != changed {
+		t.Errorf("got %+v, want %+v", got, changed)
+	}
+	l.do("POST", queues, l.owner, `{"name":"jobs","max_age":"0s"}`).problem(http.StatusConflict, "already_exists")
+}
+
+func TestPutCreatesOrReplacesTheSettings(t *testing.T) {
+	l := newLab(t)
+	put := func(path, body string) (d control.LogDocument) {
+		l.do("PUT", path, l.owner, body).decode(http.StatusOK, &d)
+		return d
+	}
+	for name, collection := range map[string]string{"s": base, "c": caches, "q": queues} {
+		path, named := collection+"/"+name, `{"name":"`+name+`",`
+		first := put(path, named+`"shards":2,"fsync":"interval"}`)
+		second := put(path, named+`"dedup_window":"1h"}`)
+		if second.ID != first.ID || second.Shards != 2 || second.Fsync != control.FsyncAlways || second.DedupWindow.String() != "1h" {
+			t.Errorf("got %+v after %+v", second, first)
+		}
+		if again := put(path, named+`"dedup_window":"1h"}`); again != second {
+			t.Errorf("the repeat changed it to %+v", again)
+		}
+		for _, impossible := range []string{`"shards":3}`, `"storage":"memory"}`, `"replicas":2}`, `"partitioner":"murmur2"}`} {
+			l.do("PUT", path, l.owner, named+impossible).problem(http.StatusUnprocessableEntity, "bad_request")
+		}
+		l.do("PUT", path, l.owner, `{"name":"other"}`).problem(http.StatusBadRequest, "bad_request")
+	}
+	l.do("PUT", queues+"/s", l.owner, `{"name":"s"}`).problem(http.StatusConflict, "already_exists")
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// queuesPerSchedulePage bounds the queues that one request asks. It asks them concurrently, so that an
+// unreachable one takes no time from the others.
+const queuesPerSchedulePage = 32
+
+// SchedulePlane is a [DataPlane] that can list schedules.
+type SchedulePlane interface {
+	// ReadSchedules fills in the result of each listing, with at most limit schedules.
+	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
+}
+
+// ScheduleListing is a request for the schedules of one queue, and its result.
+type ScheduleListing struct {
+	Queue   string                 // full name
+	After   string                 // only names above this one
+	Visible func(name string) bool // whether the caller may see a schedule
+
+	Schedules []control.ScheduleSummary
+	Err       error
+}
+
+func (d dataRoutes) registerSchedules(plane SchedulePlane) {
+	huma.Register(d.huma, d.operation(huma.Operation{
+		OperationID: "list-all-schedules", Method: http.MethodGet, Path: namespacePath + "/schedules", Tags: []string{"queues"},
+		Metadata: onLog(token.Publish, token.Consume, token.Manage), Summary: "List the schedules of all queues",
+		Description: "Returns those that the token may see, in order of queue and name, without their values and headers.",
+	}), func(ctx context.Context, in *listInput) (*payload[control.SchedulePage], error) {
+		listings, next, err := d.scheduleListings(ctx, in)
+		if err != nil {
+			return nil, d.fail(ctx, err)
+		}
+		if len(listings) > 0 {
+			grant := token.Grant{Actions: []token.Action{token.Manage}, Resource: control.FullName(in.Tenant, in.Namespace, "*")}
+			err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
+				return plane.ReadSchedules(ctx, b, listings, in.Limit)
+			})
+		}
+		return brokerResult(schedulePage(listings, in.Limit, next), err)
+	})
+}
+
+// scheduleListings returns the queues of a page, and the cursor after them if more follow. A cursor is
+// QUEUE after a whole queue, and QUEUE/SCHEDULE within one.
+func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []ScheduleListing, next string, _ error) {
+	queue, schedule, within := strings.Cut(in.Cursor, "/")
+	if in.Cursor != "" && (!control.ValidName(queue) || within && !control.ValidName(schedule)) {
+		return nil, "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
+	}
+	claims := claimsOf(ctx)
+	if x, ok := scheduleListing(claims, control.FullName(in.Tenant, in.Namespace, queue)); ok && within {
+		x.After = schedule
+		listings = append(listings, x)
+	}
+	const catalogPage = 1000
+	for after := queue; ; {
+		page, err := d.cfg.Logs.List(ctx, in.Tenant, in.Namespace, after, catalogPage)
+		if err != nil {
+			return nil, "", err
+		}
+		for i := range page {
+			x, ok := scheduleListing(claims, page[i].FullName())
+			if !ok || page[i].Keep != control.KeepUnsettled {
+				continue
+			}
+			if len(listings) == queuesPerSchedulePage {
+				return listings, path.Base(listings[len(listings)-1].Queue), nil
+			}
+			listings = append(listings, x)
+		}
+		if len(page) < catalogPage {
+			return listings, "", nil
+		}
+		after = page[len(page)-1].Name
+	}
+}
+
+// scheduleListing applies the brokers' rule: a consumer or a manager sees all of a queue's schedules, and a
+// publisher those whose names it may use as keys.
+func scheduleListing(claims *token.Claims, queue string) (_ ScheduleListing, allowed bool) {
+	all := claims.Allows(token.Consume, queue) || claims.Allows(token.Manage, queue)
+	visible := func(name string) bool { return all || claims.AllowsKey(token.Publish, queue, []byte(name)) }
+	return ScheduleListing{Queue: queue, Visible: visible}, all || claims.Allows(token.Publish, queue)
+}
+
+func schedulePage(listings []ScheduleListing, limit int, next string) control.SchedulePage {
+	page := control.SchedulePage{Items: []control.ScheduleSummary{}, Unreachable: []control.UnreachableQueue{}, Next: next}
+	for _, x := range listings {
+		queue := path.Base(x.Queue)
+		for i := range x.Schedules {
+			s := &x.Schedules[i]
+			s.Queue = queue
+			page.Items = append(page.Items, *s)
+			if len(page.Items) == limit {
+				page.Next = queue + "/" + s.Name
+				return page
+			}
+		}
+		deleted := errors.Is(x.Err, code.NotFound) || errors.Is(x.Err, code.Deleted)
+		if x.Err != nil && !deleted {
+			page.Unreachable = append(page.Unreachable, control.UnreachableQueue{Queue: queue, Error: code.From(x.Err).Message})
+		}
+	}
+	return page
+}
