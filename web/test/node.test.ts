@@ -86,6 +86,31 @@ test("manages a queue's schedules", async () => {
   ui.expectClean(/status of 40[14]/);
 });
 
+test("lists the schedules of all queues, and names those that are missing", async () => {
+  const queues = ["acme/prod/mails", "default/default/bills"];
+  for (const queue of queues) {
+    await margay.run(`queue create ${queue}`);
+    await margay.run(`schedule create ${queue} sweep x --every 2h`);
+  }
+  await signInAsOperator();
+  await ui.go("schedules");
+  for (const [i, queue] of queues.entries()) await ui.cell(ui.rows("All schedules").nth(i), queue);
+  await ui.audit("all-schedules");
+  await ui.rows("All schedules").first().getByRole("link").click();
+  await ui.button("Run now").waitFor();
+
+  const listing = /namespaces\/prod\/schedules/;
+  const json = { items: [], unreachable: [{ queue: "mails", error: "no leader" }] };
+  await ui.page.route(listing, (route) => route.fulfill({ json }));
+  await ui.go("schedules");
+  await ui.see("The schedules of acme/prod/mails are missing: no leader");
+  await ui.cell(ui.rows("All schedules").first(), "default/default/bills");
+  await ui.page.unroute(listing);
+  await ui.button("Sign out").click();
+  for (const queue of queues) await margay.run(`queue delete ${queue}`);
+  ui.expectClean(/status of 40[14]/);
+});
+
 test("shows markup, line breaks and binary as data", async () => {
   const records = [
     {

@@ -18,8 +18,15 @@ export const revision = new Store(0);
 /** Reloads everything on the page. */
 export const reloadAll = () => revision.set(revision.value + 1);
 
-/** Loads path, and reloads it everyMs after each response. */
-export function useQuery<T>(path: string | undefined, everyMs = 2000): Query<T> {
+export const readJson = async <T>(path: string, signal: AbortSignal): Promise<T> =>
+  (await request(path, { signal })).json();
+
+/** Loads path with read, which must not change, and reloads it everyMs after each response. */
+export function useQuery<T>(
+  path: string | undefined,
+  everyMs = 2000,
+  read = readJson<T>,
+): Query<T> {
   const [state, setState] = useState<Query<T> & { path?: string }>({});
   const active = useStore(visible);
   const reloads = useStore(revision);
@@ -31,7 +38,7 @@ export function useQuery<T>(path: string | undefined, everyMs = 2000): Query<T> 
     const load = async () => {
       try {
         const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(15_000)]);
-        const data: T = await (await request(path, { signal })).json();
+        const data = await read(path, signal);
         if (!stop.signal.aborted) setState({ path, data });
       } catch (error) {
         if (stop.signal.aborted) return;

@@ -15,6 +15,7 @@ import { ConsumersPage } from "../pages/consumers/consumers";
 import { KafkaGroupPage } from "../pages/consumers/kafka";
 import { LogListPage } from "../pages/logs/list";
 import { LogPage } from "../pages/logs/log";
+import { SchedulesPage } from "../pages/queues/all-schedules";
 import { AccessPage } from "../pages/tenants/access";
 import { TenantPage, TenantsPage } from "../pages/tenants/tenants";
 import { DialogHost } from "../ui/dialog";
@@ -42,6 +43,7 @@ function Page({ path, caller, status }: { path: string[]; caller: Caller; status
     );
   }
   if (section === "connections" && caller.admin) return <ConnectionsPage caller={caller} />;
+  if (section === "schedules") return <SchedulesPage />;
   if (section === "consumers") {
     const [kind, tenant, namespace] = rest;
     return kind === "kafka" && tenant && namespace ? (

@@ -3,6 +3,7 @@
 import {
   BookOpen,
   Cable,
+  CalendarClock,
   ChartLine,
   Database,
   KeyRound,
@@ -64,6 +65,7 @@ export function Sidebar({
         {link("caches", "Caches", Database)}
         {link("queues", "Queues", ListOrdered)}
         <hr />
+        {link("schedules", "Schedules", CalendarClock)}
         {link("consumers", "Consumers", Users)}
         {caller.admin && link("connections", "Connections", Cable)}
         <hr />

@@ -10,7 +10,7 @@ import { Action } from "../../ui/dialog";
 import { Ago, Badge, Empty } from "../../ui/feedback";
 import { Field, type Fields, NameField } from "../../ui/form";
 import { Card } from "../../ui/layout";
-import { Table } from "../../ui/table";
+import { type Column, Table } from "../../ui/table";
 
 interface Schedule {
   name: string;
@@ -29,6 +29,20 @@ interface Schedule {
   problem?: string;
   withheld?: boolean;
 }
+
+export type Summary = Omit<Schedule, "value">;
+
+export const timetableText = (s: Summary) =>
+  s.cron ? `${s.cron} in ${s.zone ?? "UTC"}` : `every ${s.every}`;
+
+export const tickColumns: Column<Summary>[] = [
+  {
+    title: "Next",
+    cell: (s) => (s.paused ? <Badge state="paused" /> : <Ago time={s.next} />),
+  },
+  { title: "Last", minor: true, cell: (s) => <Ago time={s.last} /> },
+  { title: "Ticks", kind: "number", minor: true, cell: (s) => count(s.ticks) },
+];
 
 const schedulesPath = (log: Log) => `${logPath(log, "queues")}/schedules`;
 
@@ -131,7 +145,7 @@ function Timetable({ schedule: s }: { schedule: Schedule }) {
   return (
     <>
       <div class="clip">
-        <Data text={s.cron ? `${s.cron} in ${s.zone ?? "UTC"}` : `every ${s.every}`} />
+        <Data text={timetableText(s)} />
       </div>
       <small class="clip">{s.problem ? `Waiting: ${s.problem}` : value}</small>
     </>
@@ -143,7 +157,7 @@ export function Schedules({ log }: { log: Log }) {
   const mayChange = may(log, "publish");
   return (
     <Card title="Schedules" tools={mayChange && <Create log={log} />}>
-      <Table
+      <Table<Schedule>
         listing={schedules}
         id={(s) => s.name}
         empty={
@@ -157,12 +171,7 @@ export function Schedules({ log }: { log: Log }) {
         columns={[
           { title: "Name", cell: (s) => s.name },
           { title: "When", kind: "fill", cell: (s) => <Timetable schedule={s} /> },
-          {
-            title: "Next",
-            cell: (s) => (s.paused ? <Badge state="paused" /> : <Ago time={s.next} />),
-          },
-          { title: "Last", minor: true, cell: (s) => <Ago time={s.last} /> },
-          { title: "Ticks", kind: "number", minor: true, cell: (s) => count(s.ticks) },
+          ...tickColumns,
           mayChange && {
             title: "Actions",
             kind: "actions",
