@@ -43,6 +43,8 @@ type Attempt struct {
 	// the write fails, and [CurrentShards] returns the number to use.
 	Shards int
 	// Doubt is the time since the first attempt, if an earlier attempt may be stored. Otherwise it is 0.
+	// It must rise by at least a millisecond with each attempt, because a shard that has seen one attempt
+	// ignores those with less doubt.
 	Doubt time.Duration
 }
 
@@ -71,6 +73,16 @@ func (c *Client) External(name string) *External {
 
 // Cache returns the log as a cache whose writes each take an [Attempt].
 func (e *External) Cache() *Cache { return e.cache }
+
+// Touch is like [Cache.Touch] for one attempt of a write. If ttl is 0, it is like [Cache.Persist].
+func (e *External) Touch(ctx context.Context, a Attempt, key string, ttl time.Duration) (version uint64, err error) {
+	o := putOptions{lives: livesGiven, ttl: ttl}
+	if ttl == 0 {
+		o.lives = livesForEver
+	}
+	a.applyPut(&o)
+	return e.cache.touch(ctx, key, o)
+}
 
 // Publish sends the writes together, and sets the outcome of each. They succeed or fail independently,
 // and each is atomic within a shard. If some have finished after a second, the others fail with class

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	crand "crypto/rand"
 	"fmt"
 	"math"
 	"strings"
@@ -318,10 +317,9 @@ type command struct {
 	r      *route
 	ctx    context.Context //nolint:containedctx // as long as the operation
 	cancel context.CancelFunc
-	id     [16]byte
 }
 
-// begin resolves the queue and picks a random id, by which shards deduplicate retries.
+// begin resolves the queue, and checks that it has the shards.
 func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*command, *Error) {
 	if g.name != "" || op != wire.GroupCancel && op != wire.GroupReschedule {
 		if err := checkGroup(g.q.name, g.name); err != nil {
@@ -340,15 +338,14 @@ func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*c
 			return nil, code.New(code.NotFound, "queue %s has no shard %d", g.q.name, s)
 		}
 	}
-	c := &command{g: g, r: r, ctx: ctx, cancel: cancel}
-	_, _ = crand.Read(c.id[:]) // never fails: the runtime ends the process when the system has no randomness
-	return c, nil
+	return &command{g: g, r: r, ctx: ctx, cancel: cancel}, nil
 }
 
 // ask runs the command on one shard.
 func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Error) {
 	own := *f
-	own.ID, own.Log, own.Group, own.Shard = c.id, c.r.info.Log, c.g.name, shard
+	own.ID = commandID(c.ctx, "group", uint8(f.Op), c.g.name, f.Offsets)
+	own.Log, own.Group, own.Shard = c.r.info.Log, c.g.name, shard
 	done := &wire.GroupDone{}
 	if err := c.send(&own, done); err != nil {
 		c.g.q.gone(c.r, err)

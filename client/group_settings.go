@@ -26,6 +26,7 @@ func (g *Group) configure(ctx context.Context, f *wire.GroupCommand) *Error {
 		if err != nil {
 			return err
 		}
+		ctx = control.WithIdempotencyKey(ctx, "") //nolint:fatcontext // shards must not take a correction for a repeat
 		if f, shards, err = g.correction(ctx, f.Op); err != nil {
 			err.Class = Unknown // the command was applied, but the shards may differ
 			return err

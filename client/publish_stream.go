@@ -154,7 +154,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
 			TimeoutMs: responseWait(it.Deadline.Sub(now)), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
-			External: it.Value.external.External, Probe: it.Value.probe,
+			External: it.Value.external.External, Probe: it.Value.probe, Attempt: it.Attempt,
 		}
 		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))
@@ -268,6 +268,13 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	settles := l.settles(ticket)
 	abandon := l.abandons(err, time.Now())
+	if abandon || err.Class == Fatal {
+		if err = l.line.Fence(ticket, err); err == nil {
+			l.wakeIfReady()
+			return nil
+		}
+		abandon = abandon || err.Class != Fatal // Fence has restored the earlier refusal
+	}
 	l.failed(ticket, err)
 	if err.Class == Refused {
 		l.refusal.Store(err)

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	crand "crypto/rand"
 	"crypto/sha256"
 	"iter"
 	"strings"
@@ -197,7 +196,7 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 		return err
 	}
 	if f.ID == [16]byte{} {
-		_, _ = crand.Read(f.ID[:]) // never fails
+		f.ID = commandID(ctx, "schedule", uint8(f.Op), s.name, nil)
 	}
 	return s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
 		f.Log, f.Shard, f.Name = info.Log, shardOfKey(info, []byte(s.name)), s.name

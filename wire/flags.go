@@ -27,8 +27,10 @@ const (
 	FlagStaged uint8 = 1 << 4
 	// FlagExternal of Publish: an external producer's secret follows the connection's number.
 	FlagExternal uint8 = 1 << 5
-	// FlagProbe of Publish: the log's number of shards comes last before the batch, which is not stored.
+	// FlagProbe of Publish: the log's number of shards precedes the batch, which is not stored.
 	FlagProbe uint8 = 1 << 6
+	// FlagAttempt of Publish: the attempt's number comes last before the batch.
+	FlagAttempt uint8 = 1 << 7
 	// FlagState of Watched: the body ends with Now and LastLoss.
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
@@ -65,7 +67,7 @@ func (t Type) flags() uint8 {
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:
-		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged | FlagExternal | FlagProbe
+		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged | FlagExternal | FlagProbe | FlagAttempt
 	case TypeWatched:
 		return FlagState
 	case TypePublished:

@@ -78,7 +78,8 @@ func TestFlagsFollowTheFields(t *testing.T) {
 		}
 		used[f.Type()] = newFrame(f.Type())
 		other := newFrame(f.Type()).(Flagged)
-		if err := other.ParseFlags(f.Flags()|0x80, f.Append(nil)); !errors.Is(err, ErrValue) {
+		unknown := 0x80 &^ f.Type().flags() // Publish has no free flag
+		if err := other.ParseFlags(f.Flags()|unknown, f.Append(nil)); unknown != 0 && !errors.Is(err, ErrValue) {
 			t.Errorf("%s: an unknown flag: %v", s.name, err)
 		}
 		if f.Flags() != 0 {

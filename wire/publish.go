@@ -37,6 +37,9 @@ type Publish struct {
 	// Probe, unless 0, only asks whether the batch is a duplicate. If it is none, the error is NotFound and
 	// nothing is stored. The value is the log's number of shards. Flag FlagProbe.
 	Probe uint32
+	// Attempt, unless 0, makes the shard fence all copies of the batch that have a lower number; see
+	// [Fenced]. An external producer's attempts are numbered by their doubt instead. Flag FlagAttempt.
+	Attempt uint32
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
@@ -85,6 +88,9 @@ func (f *Publish) Head() int {
 	if f.Probe != 0 {
 		n += 4
 	}
+	if f.Attempt != 0 {
+		n += 4
+	}
 	return n
 }
 
@@ -113,6 +119,9 @@ func (f *Publish) Flags() (flags uint8) {
 	}
 	if f.Probe != 0 {
 		flags |= FlagProbe
+	}
+	if f.Attempt != 0 {
+		flags |= FlagAttempt
 	}
 	return flags
 }
@@ -167,6 +176,9 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if f.Probe != 0 {
 		dst = binary.LittleEndian.AppendUint32(dst, f.Probe)
 	}
+	if f.Attempt != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Attempt)
+	}
 	return dst
 }
 
@@ -213,6 +225,10 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	}
 	if flags&FlagProbe != 0 {
 		f.Probe = c.shardCount()
+	}
+	f.Attempt = 0
+	if flags&FlagAttempt != 0 {
+		f.Attempt = c.attempt()
 	}
 	f.Batch = c.rest()
 	return c.done()

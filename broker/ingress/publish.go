@@ -100,8 +100,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
 	}
-	if refused := l.chargePublish(ctx, s, b, f.Previous); refused != nil {
-		return refused
+	overQuota := l.chargePublish(ctx, s, b, f.Previous)
+	if overQuota != nil && !needsFence(&f, overQuota) {
+		return overQuota
 	}
 	r := &host.Request{
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
@@ -111,6 +112,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	// Only the listener's own records, such as committed offsets, have conditions. No retention may expire
 	// them. A native client that claims the feature affects nothing but the records that it writes.
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers) && len(f.Conditions) == 0
+	r.Publish.Refusal = overQuota
 	r.Publish.KeysChecked = checksKeys
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	r.Publish.Connection = f.Connection
@@ -123,6 +125,13 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		return refused
 	}
 	return nil
+}
+
+// needsFence reports whether the shard must send a refusal, because it ends a write that is in doubt. A
+// client waits out other refusals. The shard stages a transaction's batch without looking at a refusal.
+func needsFence(f *wire.Publish, refusal *code.Error) bool {
+	inDoubt := f.Attempt > 0 || f.External.DoubtMs > 0
+	return inDoubt && refusal.Code == code.StorageFull && f.Connection == 0
 }
 
 // This compiles only if shards remember the span of sequences that the protocol allows.

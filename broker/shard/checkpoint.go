@@ -17,6 +17,7 @@ func (c *Core) snapshot() []batch.Entry {
 	entries = append(entries, c.dedups.entries()...)
 	entries = append(entries, c.externals.entries()...)
 	entries = append(entries, c.schedules.entries()...)
+	entries = append(entries, c.verdicts.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
 }
 
@@ -28,6 +29,7 @@ func (c *Core) resetTables() {
 	c.schedules = newSchedules(e, c)
 	c.externals = newExternals(e)
 	c.slots.reset()
+	c.verdicts.reset()
 	c.log.gens = nil
 	c.log.tier = tiering{}
 	c.placements = placements{}
@@ -135,11 +137,21 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.externals.load(e)
 		case batch.Dedup:
 			c.dedups.load(e)
-		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command:
+		case batch.Command:
+			c.replayCommand(b, e)
+		case batch.Group, batch.Settled, batch.Attempt, batch.Dead:
 			c.queue.groups.Replay(e, b.IsCheckpoint())
 		default:
 			return fmt.Errorf("control entry %T: %w", e, batch.ErrUnknownEntry)
 		}
 	}
 	return nil
+}
+
+func (c *Core) replayCommand(b batch.Batch, e batch.Command) {
+	if v, ok := e.Verdict(); ok {
+		c.verdicts.put(b.Sequence(), v)
+		return
+	}
+	c.queue.groups.Replay(e, b.IsCheckpoint())
 }

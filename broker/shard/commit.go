@@ -51,6 +51,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.log.cut(at)
 	c.producers.cut(c.log.nextOffset)
 	c.externals.cut(c.log.nextOffset)
+	c.verdicts.cut(at)
 	c.cursors.cut(at)
 	c.lasts.cut(at, c.log.lastAppend+lastRetry.Microseconds())
 	c.schedules.cut(at)

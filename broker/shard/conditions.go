@@ -29,6 +29,7 @@ func (k *keys) conditionsHold(now int64, p *Publish, eff *Effects) bool {
 		return false
 	}
 	dependsOn, err := k.compare(k.log.at(now), p)
+	err = k.verdicts.fenceCopies(now, p, err, eff)
 	if err == nil {
 		return true
 	}

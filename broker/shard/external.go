@@ -14,7 +14,7 @@ import (
 
 // Bounds of the table of external producers.
 const (
-	// MaxExternalProducers is the number that a shard remembers. Beyond it, new ones are refused.
+	// MaxExternalProducers is the number that a shard remembers for longer than [MinExternalIdle].
 	MaxExternalProducers = 100_000
 	// MinExternalIdle is the least time for which a producer is remembered after its last write. A
 	// longer dedup window extends that time, up to [ProducerIdle].
@@ -22,6 +22,9 @@ const (
 	// ExternalSpan is how far below a producer's highest sequence a batch may be.
 	ExternalSpan = ProducerWindow / 2
 
+	// externalBurst is the multiple of [MaxExternalProducers] at which new producers are refused. It bounds
+	// the table's memory, and allows for 4,000 new clients a second.
+	externalBurst = 5
 	// keptExternals is the number of producers that are remembered however long they have been idle. A
 	// shard with few clients therefore depends on no clock.
 	keptExternals = 256
@@ -60,6 +63,14 @@ func (t *externals) owns(id uint64) bool { return id != 0 && (t.byID[id] != nil 
 
 // idle returns the time after which a producer may be forgotten.
 func (t *externals) idle() time.Duration {
+	if len(t.byID) >= t.cfg.MaxExternals {
+		return MinExternalIdle
+	}
+	return t.longIdle()
+}
+
+// longIdle is like idle for a table that is not crowded.
+func (t *externals) longIdle() time.Duration {
 	return min(max(t.cfg.DedupWindow, MinExternalIdle), ProducerIdle)
 }
 
@@ -71,6 +82,10 @@ func (t *externals) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	case err != nil:
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 	case was != nil:
+		if !t.log.full {
+			// Yet another attempt may arrive after the producer is forgotten. The response is true either way.
+			_ = t.verdicts.fence(now, p, eff)
+		}
 		t.replies.duplicate(p, was, eff)
 	default:
 		return false
@@ -104,9 +119,9 @@ func (t *externals) check(publish *Publish) (*stored, *code.Error) {
 	if publish.Doubt > t.idle()-doubtMargin && len(t.byID) >= keptExternals/2 {
 		return nil, forgotten("its first attempt was %v ago", seq, publish.Doubt)
 	}
-	if p == nil && len(t.byID) >= t.cfg.MaxExternals {
+	if limit := externalBurst * t.cfg.MaxExternals; p == nil && len(t.byID) >= limit {
 		return nil, code.New(code.ProducersFull, "the shard has reached its limit of %d HTTP producers active within %s: "+
-			"reuse clients, or add shards", t.cfg.MaxExternals, t.idle()).With(code.DetailLimit, uint64(t.cfg.MaxExternals))
+			"reuse clients, or add shards", limit, t.idle()).With(code.DetailLimit, uint64(limit))
 	}
 	return nil, nil
 }
@@ -148,23 +163,33 @@ func (t *externals) remember(b batch.Batch, ceiling uint64) bool {
 	return true
 }
 
-// evict forgets idle producers, oldest first, down to [keptExternals]. It scans the table at most once
-// per second. Evictions are not logged, so a replay may remember more.
+// evict forgets idle producers, oldest first. It scans the table at most once per second. Evictions are
+// not logged, so a replay may remember more.
 func (t *externals) evict(now int64) {
 	if len(t.byID) <= keptExternals || now < t.evictAt {
 		return
 	}
 	t.evictAt = now + time.Second.Microseconds()
+	t.evictIdle(now-t.longIdle().Microseconds(), keptExternals)
+	// Only the table's size shows that producers were forgotten early, also after a restart. It must
+	// therefore stay crowded even if every pending batch is rolled back.
+	t.evictIdle(now-MinExternalIdle.Microseconds(), t.cfg.MaxExternals+len(t.log.pending))
+}
+
+// evictIdle forgets producers whose last write was before a time, but keeps at least keep.
+func (t *externals) evictIdle(before int64, keep int) {
+	if len(t.byID) <= keep {
+		return
+	}
 	type lastWrite struct{ id, offset uint64 }
 	var idle []lastWrite
-	before := now - t.idle().Microseconds()
 	for id, p := range t.byID {
 		if p.newest().appendTime < before {
 			idle = append(idle, lastWrite{id, p.newest().base})
 		}
 	}
 	slices.SortFunc(idle, func(a, b lastWrite) int { return cmp.Compare(a.offset, b.offset) })
-	for _, w := range idle[:min(len(idle), len(t.byID)-keptExternals)] {
+	for _, w := range idle[:min(len(idle), len(t.byID)-keep)] {
 		delete(t.byID, w.id)
 	}
 }

@@ -47,15 +47,15 @@ func TestExternalSequenceIsStoredOnce(t *testing.T) {
 }
 
 func TestExternalProducersHaveTheirOwnLimit(t *testing.T) {
-	const limit = 300
-	l := externalLog(t, shard.Config{MaxProducers: 2, MaxExternals: limit})
+	const limit = 1500
+	l := externalLog(t, shard.Config{MaxProducers: 2, MaxExternals: limit / 5})
 	for id := range uint64(limit) {
 		if a := l.external(100+id, 1, 0); a.Err != nil {
 			t.Fatal(a.Err)
 		}
 	}
 	l.reopen()
-	wantCode(t, l.external(1000, 1, 0).Err, code.ProducersFull)
+	wantCode(t, l.external(9000, 1, 0).Err, code.ProducersFull)
 	l.publish(1, 1, 0, 1)
 	l.flush()
 	if err := l.lastResponse().Err; err != nil {
@@ -64,7 +64,7 @@ func TestExternalProducersHaveTheirOwnLimit(t *testing.T) {
 
 	idle := shard.MinExternalIdle + time.Second
 	l.now += idle.Microseconds()
-	if a := l.external(1000, 1, 0); a.Err != nil {
+	if a := l.external(9000, 1, 0); a.Err != nil {
 		t.Errorf("once the others are idle: %v", a.Err)
 	}
 	if a := l.external(100, 1, idle); a.Err == nil || a.Err.Class != code.ClassUnknown {
@@ -72,6 +72,27 @@ func TestExternalProducersHaveTheirOwnLimit(t *testing.T) {
 	}
 	if a := l.external(100+limit-1, 1, idle); !a.Ack.Duplicate {
 		t.Errorf("the retry of a remembered producer: %+v, %v", a.Ack, a.Err)
+	}
+}
+
+func TestShortLivedExternalProducersLockNoOneOut(t *testing.T) {
+	limit := shard.MaxExternalProducers
+	if testing.Short() {
+		limit = 1000
+	}
+	l := externalLog(t, shard.Config{DedupWindow: time.Hour, MaxExternals: limit})
+	began := l.now
+	for id := range uint64(6 * limit) { // that many each minute
+		if a := l.external(100+id, 1, 0); a.Err != nil {
+			t.Fatalf("client %d: %v", id, a.Err)
+		}
+		l.now += time.Minute.Microseconds() / int64(limit)
+	}
+	l.core.Roll(l.now, 0, &l.eff)
+	l.flush()
+	l.reopen()
+	if a := l.external(100, 1, time.Duration(l.now-began)*time.Microsecond); a.Err == nil || a.Err.Class != code.ClassUnknown {
+		t.Errorf("the retry of a producer that was forgotten early: %+v, %v", a.Ack, a.Err)
 	}
 }
 

@@ -211,13 +211,25 @@ func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
 
 func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 	a := Answer{To: ev.To, Err: q.check()}
+	if v := q.verdicts.ofCommand(ev.ID); v != nil && a.Err == nil {
+		a.Err = v.err()
+	}
 	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)
 		q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
+		if a.Err != nil && !q.awaitsGroup(ev, a.Err) {
+			a.Err = q.verdicts.refuseCommand(now, ev.ID, a.Err, eff)
+		}
 		// Losing a group or a reset in a failover would end consumers or make fences go backwards.
 		q.log.durable.strict = q.log.length
 	}
 	q.replies.respondAfterPending(a, eff)
+}
+
+// awaitsGroup reports whether a client may create the group and then send the same command again. Clients
+// do so in the shards that were added to a stream.
+func (q *groupDriver) awaitsGroup(ev *GroupCommand, err *code.Error) bool {
+	return err.Code == code.NotFound && !q.cfg.KeepUnsettled && ev.Name != "" && ev.Op != group.Delete
 }
 
 // turn lets the groups expire claims and deliver messages.

@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"cmp"
+
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -52,8 +54,12 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: c.dedups.probes.missed(c.log.at(now), p.Probe, c.cfg.DedupWindow)})
 		return
 	}
+	if err := cmp.Or(c.verdicts.fence(now, p, eff), p.Refusal); err != nil {
+		c.replies.refuseAfter(p, 0, err, eff)
+		return
+	}
 	if c.log.full && !c.keys.onlyDeletes(p) { // checked last, so that retries succeed on a full disk
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, "storage is full: free space to resume publishing")})
+		c.replies.refuseAfter(p, 0, code.New(code.StorageFull, "storage is full: free space to resume publishing"), eff)
 		return
 	}
 	if err := c.checkPlacement(p); err != nil {

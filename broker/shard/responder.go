@@ -75,6 +75,10 @@ func (r *responder) respondAfterPending(a Answer, eff *Effects) {
 
 // refuseAfter fails a publish once all offsets below dependsOn are committed.
 func (r *responder) refuseAfter(p *Publish, dependsOn uint64, err *code.Error, eff *Effects) {
+	if p.fenced {
+		r.refuseFenced(p, err, eff)
+		return
+	}
 	if dependsOn <= r.log.ceiling {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return

@@ -64,7 +64,7 @@ type ChangeSchedule struct {
 	Name     string
 	Settings batch.ScheduleSettings // of a create, update or set; the core owns them
 	Producer uint64                 // random and not 0; the id of a schedule that is created
-	Request  [16]byte               // the same in each retry of a run
+	Request  [16]byte               // the same in each retry
 	To       any
 
 	// Done is set by the core, and is valid if the response has no error. The offset of a run's message is
@@ -92,6 +92,9 @@ func (*ListSchedules) shardEvent()  {}
 // change applies a command. Every response waits for the pending batches, which it may depend on.
 func (t *schedules) change(now int64, ev *ChangeSchedule, eff *Effects) {
 	t.pushDue(now, eff)
+	if t.repeated(now, ev, eff) {
+		return
+	}
 	was, known := t.get(ev.Name)
 	err := t.admit(ev, known)
 	switch {
@@ -102,6 +105,9 @@ func (t *schedules) change(now int64, ev *ChangeSchedule, eff *Effects) {
 		}
 	default:
 		err = t.store(now, ev, was.value.Schedule, known, eff)
+	}
+	if err != nil && ev.Op != ScheduleRun { // a run's id is the application's, which may use it again
+		err = t.verdicts.refuseCommand(now, ev.Request, err, eff)
 	}
 	t.replies.respondAfterPending(Answer{To: ev.To, Err: err}, eff)
 }
@@ -156,7 +162,7 @@ func (t *schedules) charge(size int) *code.Error {
 	return t.cfg.Charge(size)
 }
 
-// store appends the entry that a command results in, unless it changes nothing.
+// store applies a command, and logs its result.
 func (t *schedules) store(now int64, ev *ChangeSchedule, was batch.Schedule, known bool, eff *Effects) *code.Error {
 	is, err := was, (*code.Error)(nil)
 	changed := true
@@ -184,14 +190,12 @@ func (t *schedules) store(now int64, ev *ChangeSchedule, was batch.Schedule, kno
 	if err != nil {
 		return err
 	}
-	if changed {
-		sequence, _ := t.log.beginControl(now, entrySize+scheduleSize(is.Name, &is.Settings), eff)
-		t.set(sequence, is)
-		t.log.control(now, eff, is)
-		t.log.durable.strict = t.log.length // a failover must not undo it, whatever the log's acks are
+	ev.Done = ScheduleDone{Created: !known, Changed: changed}
+	if err := t.logChange(now, ev, &is, eff); err != nil {
+		return err
 	}
 	result, _ := t.newest(ev.Name) // after a deletion, this has the previous value
-	ev.Done = ScheduleDone{Created: !known, Changed: changed, Schedule: t.describe(now, &result.value)}
+	ev.Done.Schedule = t.describe(now, &result.value)
 	return nil
 }
 

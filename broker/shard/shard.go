@@ -67,6 +67,11 @@ type Publish struct {
 	External bool
 	// Doubt is the time since an external producer's first attempt, if that may be stored.
 	Doubt time.Duration
+	// Attempt, unless 0, numbers a retry of a producer that is not external; see [verdicts.fence].
+	Attempt uint32
+	// Refusal, unless nil, is the response if the batch is no duplicate. The host sets it instead of
+	// responding itself, so that earlier attempts are fenced.
+	Refusal *code.Error
 	// Probe, unless 0, is the log's number of shards, and the batch is only checked for being a duplicate.
 	Probe uint32
 	// Earliest is set by the core: [View.Earliest] when it took the publish.
@@ -87,6 +92,8 @@ type Publish struct {
 	Level    AckLevel
 	Deadline int64 // us; 0 for none
 	To       any   // opaque; copied to Answer.To
+
+	fenced bool // a verdict, which may be pending, excludes all earlier attempts
 }
 
 // Ack acknowledges a stored batch.
@@ -265,6 +272,7 @@ type Core struct {
 
 	producers producers
 	externals externals
+	verdicts  *verdicts
 	dedups    dedups
 	cursors   cursors
 	lasts     lasts
@@ -279,12 +287,13 @@ type Core struct {
 
 // env is what a part of the core needs to append and to respond.
 type env struct {
-	cfg     *Config
-	log     *sequencer
-	replies *responder
+	cfg      *Config
+	log      *sequencer
+	replies  *responder
+	verdicts *verdicts
 }
 
-func (c *Core) env() env { return env{c.cfg, c.log, c.replies} }
+func (c *Core) env() env { return env{c.cfg, c.log, c.replies, c.verdicts} }
 
 // New returns the core of an empty shard. Use [Core.Replay] to restore an existing log.
 func New(cfg Config) *Core {
@@ -295,6 +304,7 @@ func New(cfg Config) *Core {
 		durable: durability{cfg: c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}},
 	}
 	c.replies = &responder{log: c.log}
+	c.verdicts = &verdicts{log: c.log}
 	c.keys = &keys{env: c.env()}
 	c.queue = &groupDriver{env: c.env()}
 	c.slots = &slots{env: c.env(), keys: c.keys, records: c}

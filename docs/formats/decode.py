@@ -830,7 +830,7 @@ FRAMES = {
         [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
         + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16)]
-        + [("external", "external", 32), ("probe", "I", 64), ("batch", "rest")],
+        + [("external", "external", 32), ("probe", "I", 64), ("attempt", "I", 128), ("batch", "rest")],
     ),
     21: (
         "published",
@@ -1147,7 +1147,7 @@ def read_body(name, flags, raw):
             indexes = [x["record"] for x in out[part]]
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
-        need(out.get("family", 1) and out.get("connection", 1), "value")
+        need(out.get("family", 1) and out.get("connection", 1) and out.get("attempt", 1), "value")
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1) and out.get("first_shards", 1), "value")
     elif name in ("published", "watched"):

@@ -16,7 +16,7 @@ const (
 	DetailEarliest Detail = 1
 	// DetailLatest is the offset after the last one that can be read.
 	DetailLatest Detail = 2
-	// DetailLastSequence is the last producer sequence that was accepted.
+	// DetailLastSequence is the last producer sequence that was accepted, or that a refusal has fenced.
 	DetailLastSequence Detail = 3
 	// DetailResumeAt is the offset at which reading can resume.
 	DetailResumeAt Detail = 4

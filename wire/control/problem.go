@@ -25,6 +25,7 @@ type ProblemDocument struct {
 	RequestID  string    `json:"request_id" doc:"Names the request in the server's log"`
 	RetryAfter *Duration `json:"retry_after,omitempty" doc:"How long to wait before trying again"`
 	Errors     []Problem `json:"errors,omitempty" doc:"The validation errors of the request"`
+	Fenced     bool      `json:"fenced,omitempty" doc:"No attempt of this numbered write is stored, and no earlier one will be"`
 }
 
 // NewProblem converts an error to a document, with the HTTP status for its code.

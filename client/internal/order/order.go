@@ -48,6 +48,10 @@ type Item[T any] struct {
 	Previous uint64
 	// Ticket is the correlation id of the latest attempt.
 	Ticket uint64
+	// Attempt is the number to send with the latest attempt. It is 0 unless [Line.Fence] needs it.
+	Attempt uint32
+
+	unfenced *code.Error // the refusal that made the line ask for a fence, or nil
 
 	onWire bool        // written on this connection and awaiting a response
 	maybe  bool        // an earlier attempt may have stored it
@@ -172,6 +176,9 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	it.Previous = l.settled
 	if l.cursor > 0 {
 		it.Previous = l.items[l.cursor-1].Sequence
+	}
+	if it.unfenced != nil {
+		it.Attempt++
 	}
 	l.ticket++
 	it.Ticket, it.onWire = l.ticket, true

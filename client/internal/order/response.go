@@ -123,11 +123,10 @@ func (l *Line[T]) refuse(i int, err *code.Error) {
 	l.remove(i)
 	if it.maybe {
 		// This attempt was not applied, but an earlier one whose response was lost may have been.
-		e := *err
-		e.Class = code.ClassUnknown
-		err = &e
+		l.finish(it, inDoubt(err))
+	} else {
+		l.finish(it, err)
 	}
-	l.finish(it, err)
 	if err.Code != code.OutOfOrder && err.Code != code.Conflict { // these leave no hole in a named producer's sequence
 		l.end(it)
 	}

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard_test
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+func TestLateWriteIsIgnoredAfterItsProducerIsForgotten(t *testing.T) {
+	l := externalLog(t, shard.Config{})
+	l.external(7, 1, time.Second) // a proxy keeps the first attempt
+	l.external(8, 1, 0)
+	l.external(8, 1, 2*time.Second) // it keeps the second
+	for id := range uint64(300) {
+		l.external(100+id, 1, time.Second)
+	}
+	l.now += (125 * time.Second).Microseconds()
+	l.core.Roll(l.now, 0, &l.eff)
+	l.flush()
+	l.reopen()
+	stored := len(l.seen)
+	l.external(7, 1, 0)
+	l.external(8, 1, time.Second)
+	if len(l.seen) != stored {
+		t.Errorf("%d writes are stored twice", len(l.seen)-stored)
+	}
+}
+
+// Attempts of conditional writes arrive in any order, among failed writes, crashes and a full disk. Once an
+// attempt is reported as fenced, no earlier one may be stored.
+func TestFencedRefusalIsFinal(t *testing.T) {
+	l, rng := externalLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(3, 4))
+	type attempt struct{ producer, number uint64 }
+	l.learned()
+	for step := range uint64(6000) {
+		switch rng.IntN(12) {
+		case 0:
+			l.eff.Append = l.eff.Append[:0]
+			l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
+			l.collect()
+		case 1:
+			l.collect() // a crash loses the unwritten batches, but not the responses
+			l.reopen()
+			l.learned()
+		case 2:
+			l.step(shard.Space{Full: rng.IntN(4) == 0})
+		case 3, 4:
+			l.set("lock", "", func(r *batch.Record) { r.Value = nil })
+		case 5, 6, 7:
+			l.flush()
+		default:
+			a := attempt{1 + step/20 + rng.Uint64N(2), rng.Uint64N(4)}
+			l.step(&shard.Publish{
+				Batch:    build(t, a.producer, 1, batch.Record{Key: []byte("lock"), Value: []byte("v"), Timestamp: 1}),
+				External: a.producer%2 == 0, Doubt: time.Duration(a.number) * time.Second, Attempt: uint32(a.number),
+				Conditions: []shard.Condition{{}}, To: a,
+			})
+		}
+	}
+	fenced, stored := map[uint64]uint64{}, map[uint64]uint64{}
+	for _, r := range l.responses {
+		switch a, ok := r.To.(attempt); {
+		case ok && wire.Fenced(r.Err):
+			fenced[a.producer] = max(fenced[a.producer], a.number)
+		case ok && r.Err == nil && !r.Ack.Duplicate:
+			stored[a.producer] = a.number
+		}
+	}
+	for producer, number := range stored {
+		if number < fenced[producer] {
+			t.Errorf("producer %d: attempt %d is stored, although attempt %d was refused", producer, number, fenced[producer])
+		}
+	}
+	if len(fenced) < 100 || len(stored) < 50 {
+		t.Errorf("only %d writes were fenced, and %d stored", len(fenced), len(stored))
+	}
+}
+
+func TestFenceNeedsAMajorityWithWeakAcks(t *testing.T) {
+	l := externalLog(t, shard.Config{Replicas: []string{"n1", "n2", "n3"}, Rule: shard.AckLeader})
+	confirm := func() {
+		l.step(shard.Quorum{Length: uint64(len(l.batches)), Copies: 2})
+		l.collect()
+	}
+	l.publish(1, 1, 0, 1)
+	l.flush()
+	confirm()
+	l.step(shard.Space{Full: true})
+	if a := l.external(7, 1, time.Second); a.To == "external" {
+		t.Fatalf("the refusal came before a majority had its fence: %v", a.Err)
+	}
+	confirm()
+	if err := l.lastResponse().Err; !wire.Fenced(err) {
+		t.Errorf("the refusal is not fenced: %v", err)
+	}
+}
+
+func TestVerdictsAreBoundedAndSpareFirstAttempts(t *testing.T) {
+	l := externalLog(t, shard.Config{})
+	var sequence uint64
+	retry := func() *code.Error {
+		sequence++
+		return l.external(7, sequence, time.Second).Err
+	}
+	for retry() == nil {
+		if sequence > 100_000 {
+			t.Fatal("the table has no bound")
+		}
+	}
+	wantCode(t, l.lastResponse().Err, code.Overloaded)
+	batches := len(l.batches)
+	if a := l.external(7, sequence, 0); a.Err != nil || len(l.batches) != batches+1 {
+		t.Errorf("a first attempt took %d batches: %v", len(l.batches)-batches, a.Err)
+	}
+	l.now += (3 * time.Minute).Microseconds()
+	if err := retry(); err != nil {
+		t.Errorf("after three minutes: %v", err)
+	}
+}

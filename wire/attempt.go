@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import "margay.dev/wire/code"
+
+// Fenced reports whether the refusal of a [Publish] also holds for the batch's earlier attempts: none is
+// stored, and none will be. The shard shows that by adding the batch's sequence to the error.
+func Fenced(err *code.Error) bool {
+	return err != nil && err.Class != code.ClassUnknown && err.Code != code.OutOfOrder &&
+		err.Details.Set.Has(code.DetailLastSequence)
+}
+
+func (c *cursor) attempt() uint32 {
+	n := c.u32()
+	if n == 0 {
+		c.fail(ErrValue)
+	}
+	return n
+}

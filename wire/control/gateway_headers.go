@@ -1,0 +1,12 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+// Headers of every response of a gateway.
+const (
+	// FeaturesHeader lists what the gateway supports, so that a client can tell a missing route from a missing
+	// resource without another request.
+	FeaturesHeader = "Margay-Features"
+	// TimeHeader is the gateway's time in Unix milliseconds, by which clients date their requests.
+	TimeHeader = "Margay-Time"
+)
