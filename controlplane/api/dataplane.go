@@ -150,7 +150,7 @@ func (d dataRoutes) logState(ctx context.Context, name catalog.Name) (string, er
 
 // registerOnLog registers an operation on the readers of the log in its path.
 func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
-	huma.Register(d.huma, d.operation(op), func(ctx context.Context, in *In) (out *Out, err error) {
+	huma.Register(d.huma, d.operation(withIdempotencyKey(op)), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
 		state, err := d.logState(ctx, name)
 		if err != nil {

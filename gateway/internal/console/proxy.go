@@ -94,6 +94,9 @@ func (p *proxy) rewrite(r *httputil.ProxyRequest) {
 // hideGateways keeps a client at this gateway. It may be unable to reach those that the control plane names.
 func hideGateways(res *http.Response) error {
 	res.Header.Del(control.GatewaysHeader)
+	// A node's own gateway has set these, and this one sets them too.
+	res.Header.Del(control.FeaturesHeader)
+	res.Header.Del(control.TimeHeader)
 	return nil
 }
 

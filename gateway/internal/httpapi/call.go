@@ -172,7 +172,8 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 // needsValue reports whether treating an empty parameter as absent could misplace or lose a write,
 // or widen a trim to all shards, a loss to all objects or a cancellation to all groups.
 func needsValue(op *huma.Operation, p *huma.Param) bool {
-	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation ||
+	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation || op.OperationID == purgeOperation ||
+		p.Name == "at" && op.RequestBody != nil ||
 		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group"}, p.Name)
 }
 

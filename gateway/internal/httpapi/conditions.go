@@ -105,7 +105,9 @@ func (c conditions) apply(write func(expected uint64) (uint64, error)) (uint64, 
 			return version, err
 		}
 		if expected = current; !c.holds(current) {
-			return current, preconditionFailed(current)
+			failed := preconditionFailed(current)
+			code.From(failed).Details = code.From(err).Details // they show whether the write is fenced
+			return current, failed
 		}
 	}
 }

@@ -22,8 +22,10 @@ type incrementInput struct {
 
 type touchInput struct {
 	LogPath
-	Key string `query:"key" required:"true" doc:"The key"`
-	TTL string `query:"ttl" required:"true" doc:"A duration from now, such as 30m, or none to remove the expiry"`
+	Sequenced
+	IdempotencyKey string `header:"Idempotency-Key" doc:"With sequence: the producer's secret"`
+	Key            string `query:"key" required:"true" doc:"The key"`
+	TTL            string `query:"ttl" required:"true" doc:"A duration from now, such as 30m, or none to remove the expiry"`
 }
 
 type counter struct {
@@ -76,8 +78,18 @@ func touch(ctx context.Context, c *call, in *touchInput) error {
 	if err != nil {
 		return err
 	}
+	attempt, err := c.oneAttempt(in.Sequenced)
+	if err != nil {
+		return err
+	}
 	k := c.session.cache(c.log)
+	if attempt != nil {
+		k = c.session.external(c.log).Cache()
+	}
 	err = deriveValue(ctx, c, k, func() (uint64, error) {
+		if attempt != nil {
+			return c.session.external(c.log).Touch(ctx, *attempt, in.Key, ttl)
+		}
 		if ttl == 0 {
 			return k.Persist(ctx, in.Key)
 		}

@@ -129,6 +129,8 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerSchedules()
 	g.registerQueues()
 	g.registerJobs()
+	g.registerPurge()
+	g.registerFeatures()
 	return g, nil
 }
 

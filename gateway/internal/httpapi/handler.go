@@ -8,11 +8,14 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/go-chi/chi/v5"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // tokenPath is the only route of the control plane that pages of the listed origins may call.
@@ -34,6 +37,15 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			w.Header().Set(echoHeader, echo)
 			r.Header.Del(echoHeader) // next may forward the request to a node, which would echo it too
 		}
+		now := time.Now()
+		w.Header().Set(control.FeaturesHeader, features)
+		w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
+		if err := checkAge(r.Header, now); err != nil {
+			g.allowOrigin(w, r)
+			(&call{g: g, w: w, r: r, id: rand.Text()}).fail(err)
+			return
+		}
+		r.Header.Del(sentHeader) // a node that it is forwarded to has another clock
 		path := routePath(r.URL.EscapedPath())
 		switch methods := g.methods(path); {
 		case len(methods) > 0:
@@ -127,7 +139,8 @@ func (g *Gateway) allowOrigin(w http.ResponseWriter, r *http.Request) {
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 	h.Set("Timing-Allow-Origin", r.Header.Get("Origin")) // reveals whether the page uses HTTP/2
-	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Shards, Margay-Version, Retry-After, X-Request-Id")
+	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Echo, Margay-Expires, Margay-Features, Margay-Shards, "+
+		"Margay-Time, Margay-Version, Retry-After, X-Request-Id")
 }
 
 // preflight sets the headers of a response to OPTIONS. Tracing libraries add the last three request
@@ -136,6 +149,6 @@ func preflight(h http.Header, methods string) {
 	h.Set("Allow", methods)
 	h.Set("Access-Control-Allow-Methods", methods)
 	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Encoding, Content-Type, Idempotency-Key, "+
-		"If-Match, If-None-Match, Last-Event-ID, Baggage, Traceparent, Tracestate")
+		"If-Match, If-None-Match, Last-Event-ID, Margay-Echo, Margay-Sent, Prefer, Baggage, Traceparent, Tracestate")
 	h.Set("Access-Control-Max-Age", "600")
 }

@@ -3,12 +3,16 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"slices"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"margay.dev/client"
+	"margay.dev/wire/control"
 )
 
 // Repeatable documents and bounds what makes a write to a cache safe to repeat.
@@ -27,18 +31,30 @@ func (c *call) idempotencyKey() (string, error) {
 	return c.r.Header.Get("Idempotency-Key"), nil
 }
 
+func commandKeyParameter() *huma.Param {
+	return &huma.Param{
+		Name: "Idempotency-Key", In: "header", Schema: &huma.Schema{Type: huma.TypeString},
+		Description: "A repeat changes nothing and returns the first result; bodies and times are not compared",
+	}
+}
+
+// withCommandKey makes the handler's commands take effect once if the request has an Idempotency-Key.
+func withCommandKey[In any](handle func(context.Context, *call, *In) error) func(context.Context, *call, *In) error {
+	return func(ctx context.Context, c *call, in *In) error {
+		return handle(control.WithIdempotencyKey(ctx, c.r.Header.Get("Idempotency-Key")), c, in)
+	}
+}
+
 // onceOptions returns the cache to write to, and the options that make the write take effect once if
 // the request has an Idempotency-Key. A dedup id covers the verb and the key, so that no other write is
 // taken for a repeat.
 func onceOptions[Option any](c *call, in Repeatable, verb, key string) (*client.Cache, []Option, error) {
-	attempts, err := c.attempts(in.Sequenced)
+	attempt, err := c.oneAttempt(in.Sequenced)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case len(attempts) > 1:
-		return nil, nil, badRequest("a write to a cache takes one sequence")
-	case len(attempts) == 1:
-		return c.session.external(c.log).Cache(), []Option{any(attempts[0]).(Option)}, nil
+	case attempt != nil:
+		return c.session.external(c.log).Cache(), []Option{any(*attempt).(Option)}, nil
 	case in.IdempotencyKey == "":
 		return c.session.cache(c.log), nil, nil
 	}

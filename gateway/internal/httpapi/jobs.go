@@ -76,11 +76,11 @@ func (g *Gateway) registerJobs() {
 		returns:     bodies{jsonType: groupDepth{}},
 	}, getGroupDepth)
 	register(g, operation{
-		id: "cancel-message", route: "POST /queues/{name}" + message + "/cancel", tag: "messages", needs: token.Consume,
+		id: "cancel-message", route: "POST /queues/{name}" + message + "/cancel", command: true, tag: "messages", needs: token.Consume,
 		summary: "Settle a waiting message without delivering it", description: refusals, returns: bodies{jsonType: changedCount{}},
 	}, cancelMessage)
 	register(g, operation{
-		id: "reschedule-message", route: "POST /queues/{name}" + message + "/reschedule", tag: "messages", needs: token.Consume,
+		id: "reschedule-message", route: "POST /queues/{name}" + message + "/reschedule", command: true, tag: "messages", needs: token.Consume,
 		summary: "Change when a waiting message is due", description: refusals, returns: bodies{jsonType: changedCount{}},
 	}, rescheduleMessage)
 }

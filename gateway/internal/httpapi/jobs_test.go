@@ -3,6 +3,7 @@
 package httpapi
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -88,5 +89,46 @@ func TestMessageChangesSelectGroups(t *testing.T) {
 	}
 	for _, missing := range []string{"g/messages/0/7", "g/messages/9/0", "other/messages/" + id} {
 		f.want(404, "GET /queues/q/groups/"+missing, "")
+	}
+}
+
+func TestPushForAGivenTime(t *testing.T) {
+	f := start(t, Config{})
+	f.receive("")
+	due := time.Now().Add(time.Hour).Truncate(time.Second)
+	at := due.In(time.FixedZone("", 2*3600)).Format(time.RFC3339)
+	lines := f.want(200, push, `{"value":1,"at":"`+at+`"}`, "Content-Type", ndjsonType, "Prefer", "return=representation")
+	for _, id := range []string{f.pushJob("at=" + at), parse[batchAck](lines.body).IDs[0]} {
+		if got := f.state("g", id).Due; got.Sub(due).Abs() > patience {
+			t.Errorf("%s is due at %v, want %v", id, got, due)
+		}
+	}
+	if got := f.state("g", f.pushJob("at=2001-01-01T00:00:00Z")); got.State != "ready" {
+		t.Errorf("with a past time: %+v", got)
+	}
+	for _, query := range []string{"at=", "at=2030-01-01T00:00:00", "at=9999-01-01T00:00:00Z", "delay=1s&at=" + at} {
+		f.want(400, push+"?"+query, "job")
+	}
+	f.want(400, push, `{"value":1,"delay":"1s","at":"`+at+`"}`, "Content-Type", ndjsonType)
+}
+
+func TestBatchReturnsItsIDs(t *testing.T) {
+	f := start(t, Config{})
+	for _, x := range []struct{ query, header string }{{"", "X-None"}, {"", "Idempotency-Key"}, {"sequence=1", "Idempotency-Key"}} {
+		for range 2 { // with a key, the second is a duplicate
+			r := f.want(200, "POST /streams/s/records?"+x.query, keyedLines(6),
+				"Content-Type", ndjsonType, "Prefer", "return=representation", x.header, secret)
+			keys := map[string]string{}
+			for _, rec := range f.records("from=earliest") {
+				keys[fmt.Sprint(rec.Shard, "/", rec.Offset)] = *rec.Key
+			}
+			got := ""
+			for _, id := range parse[batchAck](r.body).IDs {
+				got += keys[id]
+			}
+			if got != "k0k1k2k3k4k5" {
+				t.Errorf("%+v: the ids of %s have the keys %s", x, r.body, got)
+			}
+		}
 	}
 }

@@ -34,6 +34,7 @@ type line struct {
 	Timestamp   time.Time `json:"timestamp,omitzero"`
 	TTL         string    `json:"ttl,omitempty" doc:"A duration such as 1h"`
 	Delay       string    `json:"delay,omitempty" doc:"A duration such as 30s"`
+	At          time.Time `json:"at,omitzero" doc:"When the record is due, instead of a delay"`
 	Priority    uint8     `json:"priority,omitempty" maximum:"9"`
 }
 
@@ -86,6 +87,7 @@ func (b *lineBatch) parse(body []byte, defaults *client.Record) error {
 type lineDecoder struct {
 	json                  jx.Decoder
 	hasKey, hasValue      bool
+	hasDelay, hasAt       bool
 	encoding, keyEncoding string
 	ifVersion             jx.Raw
 }
@@ -110,6 +112,8 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 		return fmt.Errorf("invalid JSON: %w", fields.Err())
 	case !d.atEnd():
 		return errors.New("text follows the object: put each record on its own line")
+	case d.hasDelay && d.hasAt:
+		return errors.New(`want either "delay" or "at"`)
 	case !d.hasValue:
 		return errors.New(`field "value" is missing`)
 	}
@@ -166,7 +170,11 @@ func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 		err = d.unmarshal(&rec.Timestamp, "an RFC 3339 time")
 	case "ttl":
 		err = d.unmarshal((*control.Duration)(&rec.TTL), `a duration such as "1h"`)
+	case "at":
+		d.hasAt = true
+		rec.Delay, err = d.delayUntil()
 	case "delay":
+		d.hasDelay = true
 		err = d.unmarshal((*control.Duration)(&rec.Delay), `a duration such as "30s"`)
 	case "priority":
 		err = d.unmarshal(&rec.Priority, "a number from 0 to 9")
@@ -192,6 +200,14 @@ func (d *lineDecoder) unmarshal(v any, want string) error {
 		return errors.New("want " + want)
 	}
 	return nil
+}
+
+func (d *lineDecoder) delayUntil() (time.Duration, error) {
+	var at string
+	if err := d.unmarshal(&at, "an RFC 3339 time"); err != nil {
+		return 0, err
+	}
+	return delayUntil(at)
 }
 
 func (d *lineDecoder) headers() ([]client.Header, error) {

@@ -56,6 +56,7 @@ type operation struct {
 	summary, description string
 	needs                token.Action
 	takes, returns       bodies // without returns, the status is 204
+	command              bool   // it changes a group or a schedule, and takes an Idempotency-Key
 }
 
 // bodies maps media types to a value of the body's type, or to a schema.
@@ -90,6 +91,10 @@ func register[In any](g *Gateway, o operation, handle func(context.Context, *cal
 			Description: "A problem document (RFC 9457) with a stable code",
 			Content:     g.content(bodies{control.ProblemType: control.ProblemDocument{}}),
 		}},
+	}
+	if o.command {
+		op.Parameters = append(op.Parameters, commandKeyParameter())
+		handle = withCommandKey(handle)
 	}
 	if o.takes != nil {
 		op.RequestBody = &huma.RequestBody{Content: g.content(o.takes)}

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/client"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -19,8 +20,9 @@ import (
 // httpError adds to an error what its code does not imply.
 type httpError struct {
 	error
-	status  int // 0 for that of the code
-	details []control.Problem
+	status   int // 0 for that of the code
+	details  []control.Problem
+	unfenced bool // one of a batch's shards has not fenced it
 }
 
 func (e *httpError) Unwrap() error { return e.error }
@@ -75,8 +77,9 @@ func (c *call) problem(err error) *control.ProblemDocument {
 		c.w.Header().Set("Margay-Shards", strconv.Itoa(shards))
 	}
 	doc := control.NewProblem(e, c.id)
-	doc.Status = statusOf(e.Code)
+	doc.Status, doc.Fenced = statusOf(e.Code), wire.Fenced(e) && c.r.URL.Query().Has("sequence")
 	if h, ok := errors.AsType[*httpError](err); ok {
+		doc.Fenced = doc.Fenced && !h.unfenced
 		if doc.Errors = h.details; h.status != 0 {
 			doc.Status = h.status
 		}

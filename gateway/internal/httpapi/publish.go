@@ -11,10 +11,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/client"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -29,9 +32,11 @@ type publishInput struct {
 	Headers        []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
 	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
 	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
+	At             string   `query:"at" doc:"When consumer groups receive the record, in RFC 3339, instead of a delay"`
 	Priority       int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
 	Each           bool     `query:"each" doc:"Makes each NDJSON line a write of its own, with its own sequence and result"`
 	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
+	Prefer         string   `header:"Prefer" doc:"With return=representation, the response to a batch has its ids"`
 }
 
 type ack struct {
@@ -41,8 +46,9 @@ type ack struct {
 }
 
 type batchAck struct {
-	Count      int `json:"count" doc:"Records acknowledged, including duplicates"`
-	Duplicates int `json:"duplicates" doc:"Records that an earlier attempt had stored"`
+	Count      int      `json:"count" doc:"Records acknowledged, including duplicates"`
+	Duplicates int      `json:"duplicates" doc:"Records that an earlier attempt had stored"`
+	IDs        []string `json:"ids,omitempty" doc:"SHARD/OFFSET of each record, if the request prefers them"`
 }
 
 func (g *Gateway) registerPublish() {
@@ -61,6 +67,15 @@ func (g *Gateway) registerPublish() {
 
 func publish(ctx context.Context, c *call, in *publishInput) error {
 	rec := client.Record{TTL: in.TTL.value, Delay: in.Delay.value, Priority: uint8(in.Priority)}
+	if in.At != "" {
+		var err error
+		if rec.Delay, err = delayUntil(in.At); err != nil {
+			return badRequest("at %.40q: %w", in.At, err)
+		}
+		if c.r.URL.Query().Get("delay") != "" {
+			return badRequest("want either delay or at")
+		}
+	}
 	if in.Key != "" {
 		rec.Key = []byte(in.Key)
 	}
@@ -119,6 +134,42 @@ func publishOne(ctx context.Context, c *call, rec client.Record, idempotencyKey 
 	return c.session.publisher(c.log).Publish(ctx, rec)
 }
 
+// delayUntil returns the delay that makes a record due at an RFC 3339 time, or 0 if that has passed.
+func delayUntil(text string) (time.Duration, error) {
+	at, err := time.Parse(time.RFC3339, spacedZone.ReplaceAllString(text, "$1+$2"))
+	if err != nil {
+		return 0, errors.New("want an RFC 3339 time with a zone, such as 2030-01-31T09:00:00Z")
+	}
+	delay := max(time.Until(at), 0)
+	if delay > batch.MaxSchedule {
+		return 0, fmt.Errorf("want a time within %v", batch.MaxSchedule)
+	}
+	return delay, nil
+}
+
+// prefersIDs reports whether the caller wants a batch's ids. It asks with a header (RFC 7240), because
+// earlier releases refuse an unknown parameter.
+func (c *call) prefersIDs() bool {
+	return slices.ContainsFunc(c.r.Header["Prefer"], func(list string) bool {
+		return strings.Contains(strings.ToLower(list), "return=representation")
+	})
+}
+
+// noteID sets the id of the record at an index, if the response has ids.
+func (r *batchAck) noteID(index int, shard uint32, offset uint64) {
+	if r.IDs != nil {
+		r.IDs[index] = client.MessageID{Shard: shard, Offset: offset}.String()
+	}
+}
+
+func (r *batchAck) noteIDs(acks []client.BatchAck) {
+	for _, a := range acks {
+		for i, index := range a.Records {
+			r.noteID(index, a.Shard, a.Offset+uint64(i))
+		}
+	}
+}
+
 // expectVersion makes a record conditional.
 func expectVersion(rec *client.Record, text string) error {
 	version, err := strconv.ParseUint(text, 10, 63)
@@ -166,6 +217,9 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 		return err
 	}
 	result := batchAck{Count: len(b.records)}
+	if c.prefersIDs() {
+		result.IDs = make([]string, len(b.records))
+	}
 	var failures []lineFailure
 	switch {
 	case len(b.records) == 0:
@@ -176,6 +230,7 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 			return err
 		}
 		result.Duplicates, failures = duplicatesIn(acks), b.failures(acks)
+		result.noteIDs(acks)
 	case idempotencyKey != "" && b.conditional:
 		return badRequest("if_version needs an atomic batch, and one with an Idempotency-Key is not: " +
 			"leave out the header, since a repeated batch fails its condition")
@@ -183,13 +238,14 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 		if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each record would repeat the lookup
 			return err
 		}
-		result.Duplicates, failures = publishEach(ctx, c.session.publisher(c.log), b.records, idempotencyKey)
+		failures = publishEach(ctx, c.session.publisher(c.log), b.records, idempotencyKey, &result)
 	default:
 		acks, err := c.session.publisher(c.log).PublishBatch(ctx, b.records...)
 		if len(acks) == 0 {
 			return err
 		}
 		failures = b.failures(acks)
+		result.noteIDs(acks)
 	}
 	if len(failures) > 0 {
 		err := batchError(b, failures)
@@ -215,20 +271,22 @@ func (b *lineBatch) failures(acks []client.BatchAck) (failures []lineFailure) {
 }
 
 // publishEach pipelines the records. One with a dedup id cannot share a batch.
-func publishEach(ctx context.Context, p *client.Publisher, records []client.Record, idempotencyKey string) (duplicates int, failures []lineFailure) {
+func publishEach(ctx context.Context, p *client.Publisher, records []client.Record, idempotencyKey string, result *batchAck) (failures []lineFailure) {
 	futures := make([]client.Future, len(records))
 	for i, rec := range records {
 		deduplicate(&rec, idempotencyKey, i)
 		futures[i] = p.PublishAsync(ctx, rec)
 	}
 	for i, f := range futures {
-		if a, err := f.Wait(ctx); err != nil {
+		a, err := f.Wait(ctx)
+		result.noteID(i, a.Shard, a.Offset)
+		if err != nil {
 			failures = append(failures, lineFailure{i, err})
 		} else if a.Duplicate {
-			duplicates++
+			result.Duplicates++
 		}
 	}
-	return duplicates, failures
+	return failures
 }
 
 // batchError reports the failed lines. Its class is unknown unless no record can have been stored.
@@ -245,6 +303,7 @@ func batchError(b *lineBatch, failures []lineFailure) *httpError {
 		if stored > 0 || e.Class == code.ClassUnknown {
 			first.Class = code.ClassUnknown
 		}
+		err.unfenced = err.unfenced || !wire.Fenced(e)
 		err.details = append(err.details, control.Problem{Path: fmt.Sprint("line ", b.lines[f.index]), Message: e.Code.Error()})
 	}
 	return err

@@ -121,6 +121,7 @@ func (c *call) schedule(name string) *client.Schedule { return c.session.queue(c
 
 // registerUnconditional registers a change that refuses If-Match and If-None-Match instead of ignoring them.
 func registerUnconditional[I any](g *Gateway, op operation, handle func(context.Context, *call, *I) error) {
+	op.command = op.id != "run-schedule" // a run's key is a dedup id
 	register(g, op, func(ctx context.Context, c *call, in *I) error {
 		if c.hasConditions() {
 			return badRequest("a schedule takes no If-Match or If-None-Match: a POST creates one only if it is missing")

@@ -21,7 +21,7 @@ import (
 type Sequenced struct {
 	Sequence string   `query:"sequence" maxLength:"4096" doc:"The number of the write, from 1. Idempotency-Key is then the producer's secret: 32 random hexadecimal digits. With each, one number for each line, separated by commas"`
 	Shards   int      `query:"shards" minimum:"0" maximum:"1024" doc:"With sequence: the last Margay-Shards that the log has returned. It must not change while the write is in doubt"`
-	Doubt    duration `query:"doubt" doc:"With sequence: the time since the first attempt, if an earlier attempt may be stored"`
+	Doubt    duration `query:"doubt" doc:"With sequence: the time since the first attempt, if an earlier attempt may be stored. It must rise with each attempt"`
 }
 
 // outcomes is the response to a request whose lines are unrelated writes.
@@ -67,6 +67,18 @@ func (c *call) attempts(in Sequenced) ([]client.Attempt, error) {
 		return nil, badRequest("the sequences of a request must differ by less than %d", wire.ExternalSpan)
 	}
 	return attempts, nil
+}
+
+// oneAttempt returns the attempt of a write to a cache, or nil if it has no sequence.
+func (c *call) oneAttempt(in Sequenced) (*client.Attempt, error) {
+	attempts, err := c.attempts(in)
+	switch len(attempts) {
+	case 0:
+		return nil, err
+	case 1:
+		return &attempts[0], nil
+	}
+	return nil, badRequest("a write to a cache takes one sequence")
 }
 
 // publishSequenced stores the records as one write.

@@ -85,7 +85,7 @@ func TestIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
 		if got := parse[ack](c.want(200, post, "v", "Idempotency-Key", "one").body); first.Duplicate || got != (ack{first.Shard, first.Offset, true}) {
 			t.Errorf("got %+v after %+v", got, first)
 		}
-		if got := parse[batchAck](c.want(200, post, lines, "Idempotency-Key", "many", "Content-Type", ndjsonType).body); got != (batchAck{21, duplicates}) {
+		if got := parse[batchAck](c.want(200, post, lines, "Idempotency-Key", "many", "Content-Type", ndjsonType).body); got.Count != 21 || got.Duplicates != duplicates {
 			t.Errorf("got %+v, want %d duplicates", got, duplicates)
 		}
 	}

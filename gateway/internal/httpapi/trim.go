@@ -48,9 +48,17 @@ func (g *Gateway) registerTrim() {
 }
 
 func trim(ctx context.Context, c *call, in *trimInput) error {
-	trims, err := in.plan(ctx, c)
+	result, err := in.run(ctx, c)
 	if err != nil {
 		return err
+	}
+	return c.ok(result)
+}
+
+func (in *trimInput) run(ctx context.Context, c *call) (result trimResult, _ error) {
+	trims, err := in.plan(ctx, c)
+	if err != nil {
+		return result, err
 	}
 	var changed atomic.Bool
 	err = eachOf(ctx, trims, func(ctx context.Context, t *shardTrim) error {
@@ -67,11 +75,10 @@ func trim(ctx context.Context, c *call, in *trimInput) error {
 		return err
 	})
 	if err != nil && changed.Load() {
-		return code.From(err).WithClass(code.ClassUnknown)
+		return result, code.From(err).WithClass(code.ClassUnknown)
 	} else if err != nil {
-		return err
+		return result, err
 	}
-	var result trimResult
 	starts := make([]string, len(trims))
 	for i, t := range trims {
 		result.Deleted += t.start - min(t.Earliest, t.start)
@@ -79,7 +86,7 @@ func trim(ctx context.Context, c *call, in *trimInput) error {
 		starts[i] = fmt.Sprintf("%d/%d", t.Shard, t.start)
 	}
 	result.Before = strings.Join(starts, ",")
-	return c.ok(result)
+	return result, nil
 }
 
 func (t *shardTrim) apply(ctx context.Context, c *call) error {

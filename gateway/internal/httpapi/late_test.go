@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+func (r reply) problem() control.ProblemDocument { return parse[control.ProblemDocument](r.body) }
+
+// restarted restarts the node, and returns a caller for it.
+func (f *fixture) restarted() caller {
+	f.node.Restart()
+	return newCaller(f.t, f.node.HTTP(), f.credential)
+}
+
+func TestRefusedWriteCannotSucceedLater(t *testing.T) {
+	f := start(t, Config{})
+	f.want(204, "PUT /caches/c/keys/lock", "holder")
+	writes := []struct {
+		request, doubt, condition string
+		status                    int
+	}{
+		{"PUT /caches/c/keys/lock?sequence=1", "&doubt=1s", "If-None-Match", 412},
+		{"PUT /caches/c/keys/lock?sequence=2", "", "If-None-Match", 412}, // a proxy sends one attempt twice
+		{"PUT /caches/c/keys/later?sequence=3", "&doubt=1s", "If-Match", 412},
+		{"POST /caches/c/increment?key=lock&sequence=4", "&doubt=1s", "X-None", 409},
+		{"POST /caches/c/touch?key=later&ttl=1h&sequence=5", "&doubt=1s", "X-None", 404},
+	}
+	for _, w := range writes {
+		if r := f.want(w.status, w.request+w.doubt, "", "Idempotency-Key", secret, w.condition, "*"); !r.problem().Fenced {
+			t.Errorf("%s is not fenced: %s", w.request, r.body)
+		}
+	}
+	f.want(204, "DELETE /caches/c/keys/lock", "")
+	f.want(204, "PUT /caches/c/keys/later", "v")
+	c := f.restarted()
+	for _, w := range writes {
+		if r := c.try(w.request, "", "Idempotency-Key", secret, w.condition, "*"); !strings.Contains(r.body, "out_of_order") {
+			t.Errorf("the late %s: %d %s", w.request, r.status, r.body)
+		}
+	}
+	c.want(404, "GET /caches/c/keys/lock", "")
+	// A caller that has missed the refusal tries again.
+	for _, i := range []int{0, 2, 4} {
+		c.want(204, writes[i].request+"&doubt=2s", "", "Idempotency-Key", secret, writes[i].condition, "*")
+	}
+}
+
+func TestFullLogFencesARetry(t *testing.T) {
+	f := start(t, Config{})
+	sequence := 0
+	var r reply
+	retry := func() bool {
+		sequence++
+		r = f.try(fmt.Sprint(push, "?doubt=1s&sequence=", sequence), "v", "Idempotency-Key", secret)
+		return r.status == http.StatusOK
+	}
+	f.operator().want(200, "PUT /logs/q/quota", `{"stored_bytes":1}`, "Content-Type", jsonType)
+	eventually(t, "the quota to apply", func() bool { return !retry() })
+	refused := sequence
+	if p := r.problem(); p.Code != "storage_full" || !p.Fenced {
+		t.Errorf("the refusal: %s", r.body)
+	}
+	f.operator().want(200, "PUT /logs/q/quota", `{}`, "Content-Type", jsonType)
+	f.want(200, push, "waits for the quota")
+	if r := f.try(fmt.Sprint(push, "?sequence=", refused), "v", "Idempotency-Key", secret); r.status == http.StatusOK {
+		t.Errorf("the late push is stored: %s", r.body)
+	}
+}
+
+func TestRepeatedCommandReturnsItsFirstResult(t *testing.T) {
+	f := start(t, Config{})
+	const group, schedules = "/queues/q/groups/g", "/queues/q/schedules"
+	var repeats []func(caller)
+	command := func(status int, request, body string) {
+		headers := []string{"Idempotency-Key", fmt.Sprint(len(repeats)), "Content-Type", jsonType}
+		first := f.want(status, request, body, headers...)
+		repeats = append(repeats, func(c caller) {
+			if r := c.want(status, request, body, headers...); strings.Contains(first.body, `"count"`) && r.body != first.body {
+				t.Errorf("%s returned %s, and then %s", request, first.body, r.body)
+			}
+		})
+	}
+	command(404, "DELETE "+group, "")
+	f.want(201, "POST /queues/q/groups", `{"name":"g"}`, "Content-Type", jsonType)
+	command(204, "DELETE "+group, "")
+	f.want(201, "POST /queues/q/groups", `{"name":"g"}`, "Content-Type", jsonType)
+	command(200, "POST /queues/q/messages/"+f.pushJob("")+"/cancel", "")
+	command(204, "POST "+group+"/pause", "")
+	f.want(204, "POST "+group+"/resume", "")
+
+	dead := f.pushJob("")
+	f.want(204, f.receive("wait=30s")[0].do("reject"), "")
+	command(200, "POST "+group+"/dead-letters/redrive", `{"all":true}`)
+	command(200, "POST "+group+"/dead-letters/discard", `{"all":true}`)
+	f.want(204, f.receive("wait=30s")[0].do("reject"), "")
+
+	held := f.pushJob("")
+	command(200, "POST /queues/q/messages/"+held+"/reschedule?delay=0s", "")
+	m := f.receive("wait=30s")[0]
+	command(409, "POST /queues/q/messages/"+held+"/cancel", "")
+	f.want(204, m.do("nack?delay=1h"), "")
+
+	command(404, "DELETE "+schedules+"/kept", "")
+	command(200, "PUT "+schedules+"/kept", `{"every":"1h"}`)
+	command(200, "PUT "+schedules+"/kept", `{"every":"1h"}`) // it changes nothing
+	command(200, "POST "+schedules+"/kept/pause", "")
+	command(204, "DELETE "+schedules+"/kept", "")
+	f.want(200, "PUT "+schedules+"/kept", `{"every":"2h"}`)
+	command(200, "POST "+schedules, `{"name":"gone","every":"1h"}`)
+	command(204, "DELETE "+schedules+"/gone", "")
+
+	check := func(c caller) {
+		for _, repeat := range slices.Backward(repeats) {
+			repeat(c)
+		}
+		if got := parse[groupDepth](c.want(200, "GET "+group+"/depth", "").body); got != (groupDepth{Delayed: 1, Dead: 1, Exact: true}) {
+			t.Errorf("%s should be dead and %s delayed: %+v", dead, held, got)
+		}
+		list := parse[scheduleList](c.want(200, "GET "+schedules, "").body).Items
+		if len(list) != 1 || list[0].Paused || list[0].Every != control.Duration(2*time.Hour) {
+			t.Errorf("the schedules: %+v", list)
+		}
+	}
+	check(f.caller)
+	check(f.restarted())
+}
+
+func TestExpiredRequestIsRefused(t *testing.T) {
+	f := start(t, Config{})
+	var now string
+	for _, age := range []time.Duration{125 * time.Second, -time.Hour} {
+		for _, request := range []string{"POST /streams/s/records", "DELETE /streams/s"} {
+			r := f.want(408, request, "", "Margay-Sent", fmt.Sprint(time.Now().Add(-age).UnixMilli()))
+			if !strings.Contains(r.body, `"class":"refused"`) {
+				t.Errorf("%s: %s", request, r.body)
+			}
+			now = r.header.Get("Margay-Time")
+		}
+	}
+	f.want(400, "POST /streams/s/records", "", "Margay-Sent", "1.5")
+	f.want(200, "POST /streams/s/records", "", "Margay-Sent", now)
+	if got := f.records("from=earliest"); len(got) != 1 {
+		t.Errorf("%d records are stored, want 1", len(got))
+	}
+}
+
+func TestGatewayListsItsFeatures(t *testing.T) {
+	f := start(t, Config{})
+	anonymous := f.as("")
+	anonymous.base = f.node.HTTP()
+	listed := parse[map[string][]string](anonymous.want(200, "GET /v1/features", "").body)["features"]
+	header := f.want(404, "GET /no/such/route", "").header.Get("Margay-Features")
+	if !slices.Contains(listed, "fences") || header != strings.Join(listed, ",") {
+		t.Errorf("the list is %q, and the header %q", listed, header)
+	}
+}

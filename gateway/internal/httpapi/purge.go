@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"margay.dev/wire/token"
+)
+
+const purgeOperation = "purge-messages"
+
+type purgeInput struct {
+	LogPath
+	Before string `query:"before" doc:"The before of a dry run. Later messages then stay, so the request is safe to repeat"`
+	DryRun bool   `query:"dry_run" doc:"Delete nothing, and report what would be deleted"`
+}
+
+type purgeResult struct {
+	Count  *uint64 `json:"count,omitempty" doc:"Messages of the group with the largest backlog, or of a queue without groups. Absent if the request has before"`
+	Before string  `json:"before" doc:"The first offset to keep in each shard, as SHARD/OFFSET"`
+}
+
+func (g *Gateway) registerPurge() {
+	register(g, operation{
+		id: purgeOperation, route: "POST /queues/{name}/purge", tag: "messages", needs: token.Manage,
+		summary:     "Delete all messages",
+		description: "This cannot be undone. Groups and schedules stay. If the error's class is unknown, some shards may have been purged.",
+		returns:     bodies{jsonType: purgeResult{}},
+	}, purge)
+}
+
+func purge(ctx context.Context, c *call, in *purgeInput) error {
+	if in.Before != "" && !strings.Contains(in.Before, "/") {
+		return badRequest("before %.40q: want the before of a dry run", in.Before)
+	}
+	groups, err := c.session.queue(c.log).Groups(ctx)
+	if err != nil {
+		return err
+	}
+	all := trimInput{Before: cmp.Or(in.Before, "latest"), DryRun: in.DryRun}
+	trimmed, err := all.run(ctx, c)
+	if err != nil {
+		return err
+	}
+	result := purgeResult{Before: trimmed.Before}
+	if in.Before != "" { // the backlogs include later messages
+		return c.ok(result)
+	}
+	var count uint64
+	if len(groups) == 0 {
+		count = trimmed.Deleted
+	}
+	for _, g := range groups {
+		count = max(count, g.Ready+g.Delayed+g.InFlight+g.Dead)
+	}
+	result.Count = &count
+	return c.ok(result)
+}
