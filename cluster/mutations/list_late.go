@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// lateRequestRules are the rules for requests that arrive after their retries.
+func lateRequestRules() []mutation {
+	return []mutation{
+		{
+			name: "accept-a-fenced-attempt",
+			why:  "R26: a late copy would be stored twice.",
+			file: "broker/shard/verdicts_writes.go",
+			old:  "case attempt < decided:",
+			new:  "case false:",
+
+			caught: by("broker/shard", "TestLateWriteIsIgnoredAfterItsProducerIsForgotten"),
+		},
+		{
+			name: "report-a-fence-before-a-majority-has-it",
+			why:  "R26: the next leader would accept the late copy.",
+			file: "broker/shard/verdicts_writes.go",
+			old:  "r.log.durable.strict = r.log.length",
+			new:  "",
+
+			caught: by("broker/shard", "TestFenceNeedsAMajorityWithWeakAcks"),
+		},
+		{
+			name: "keep-a-fence-that-was-rolled-back",
+			why:  "R26: a fence would be reported that is not in the log.",
+			file: "broker/shard/commit.go",
+			old:  "\tc.verdicts.cut(at)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestFencedRefusalIsFinal"),
+		},
+		{
+			name: "leave-fences-out-of-a-checkpoint",
+			why:  "R26: a restart would forget them.",
+			file: "broker/shard/checkpoint.go",
+			old:  "\tentries = append(entries, c.verdicts.entries()...)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestFencedRefusalIsFinal"),
+		},
+		{
+			name: "fence-no-copy-of-a-refused-lock",
+			why:  "R26: a proxy's copy would take the lock.",
+			file: "broker/shard/verdicts_writes.go",
+			old:  "case failed == nil && refusedBefore:",
+			new:  "case false:",
+
+			caught: by("gateway/internal/httpapi", "TestRefusedWriteCannotSucceedLater"),
+		},
+		{
+			name: "ask-for-no-fence-after-a-conflict",
+			why:  "R26: the first attempt would take the lock.",
+			file: "client/internal/order/fence.go",
+			old:  "case it.unfenced == nil && dependsOnState(err):",
+			new:  "case false:",
+
+			caught: by("cluster/tests/caches", "TestLateWriteDoesNotTakeARefusedLock"),
+		},
+		{
+			name: "fence-no-refused-command",
+			why:  "R27: a late cancel would remove a message after its caller was refused.",
+			file: "broker/shard/verdicts_commands.go",
+			old:  "if !dependsOnState ||",
+			new:  "if true || !dependsOnState ||",
+
+			caught: by("gateway/internal/httpapi", "TestRepeatedCommandReturnsItsFirstResult"),
+		},
+		{
+			name: "fence-no-schedule-change",
+			why:  "R27: a late change would undo a later one.",
+			file: "broker/shard/schedules_commands.go",
+			old:  "if t.repeated(now, ev, eff) {",
+			new:  "if false {",
+
+			caught: by("gateway/internal/httpapi", "TestRepeatedCommandReturnsItsFirstResult"),
+		},
+		{
+			name: "accept-an-expired-request",
+			why:  "R28: it could outlive its verdict.",
+			file: "gateway/internal/httpapi/expiry.go",
+			old:  "age > requestLife {",
+			new:  "false {",
+
+			caught: by("gateway/internal/httpapi", "TestExpiredRequestIsRefused"),
+		},
+		{
+			name: "trust-the-dedup-window-of-a-crowded-table",
+			why:  "S7: the retry of an evicted producer would be stored twice.",
+			file: "broker/shard/external.go",
+			old:  "\tif len(t.byID) >= t.cfg.MaxExternals {\n",
+			new:  "\tif false {\n",
+
+			caught: by("broker/shard", "TestShortLivedExternalProducersLockNoOneOut"),
+		},
+	}
+}
