@@ -41,7 +41,10 @@ func newScheduled(t *testing.T, cfg shard.Config) *scheduled {
 
 func (l *log) changeSchedule(op shard.ScheduleOp, name string, s batch.ScheduleSettings) (shard.ScheduleDone, *code.Error) {
 	l.t.Helper()
-	ev := &shard.ChangeSchedule{Op: op, Name: name, Settings: s, Producer: uint64(l.now), Request: [16]byte{1}, To: "schedule"}
+	ev := &shard.ChangeSchedule{Op: op, Name: name, Settings: s, Producer: uint64(l.now), To: "schedule"}
+	if op == shard.ScheduleRun {
+		ev.Request = [16]byte{1} // every run is a retry of the first
+	}
 	l.responses = nil
 	l.step(ev)
 	l.flush()

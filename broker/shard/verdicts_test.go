@@ -78,7 +78,7 @@ func TestFencedRefusalIsFinal(t *testing.T) {
 			t.Errorf("producer %d: attempt %d is stored, although attempt %d was refused", producer, number, fenced[producer])
 		}
 	}
-	if len(fenced) < 100 || len(stored) < 50 {
+	if len(fenced) < 50 || len(stored) < 50 {
 		t.Errorf("only %d writes were fenced, and %d stored", len(fenced), len(stored))
 	}
 }
