@@ -12,7 +12,7 @@ import (
 const (
 	featuresPath = "/v1/features"
 	// features names what not all releases have. The gateway's reference defines each. Never remove one.
-	features = "sequences,jobs,schedules,fences,expiry,commands,at,ids,purge"
+	features = "sequences,jobs,schedules,fences,expiry,commands,at,ids,purge,ensure,all-schedules"
 )
 
 type featureList struct {

@@ -36,7 +36,7 @@ func purge(ctx context.Context, c *call, in *purgeInput) error {
 	if in.Before != "" && !strings.Contains(in.Before, "/") {
 		return badRequest("before %.40q: want the before of a dry run", in.Before)
 	}
-	groups, err := c.session.queue(c.log).Groups(ctx)
+	_, count, err := c.session.queue(c.log).PlanPurge(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,16 +46,8 @@ func purge(ctx context.Context, c *call, in *purgeInput) error {
 		return err
 	}
 	result := purgeResult{Before: trimmed.Before}
-	if in.Before != "" { // the backlogs include later messages
-		return c.ok(result)
+	if in.Before == "" { // otherwise the count includes later messages
+		result.Count = &count
 	}
-	var count uint64
-	if len(groups) == 0 {
-		count = trimmed.Deleted
-	}
-	for _, g := range groups {
-		count = max(count, g.Ready+g.Delayed+g.InFlight+g.Dead)
-	}
-	result.Count = &count
 	return c.ok(result)
 }
