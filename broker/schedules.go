@@ -4,6 +4,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -16,13 +17,16 @@ import (
 // ZoneRelease is the release of the IANA time zone database that is built in. See [Config.TimeZones].
 func ZoneRelease() string { return timetable.ZoneRelease }
 
+// ErrTimeZones is wrapped by the error of [New] if it cannot use [Config.TimeZones].
+var ErrTimeZones = errors.New("cannot read time_zones")
+
 func (c *Config) loadZones() (*timetable.Zones, error) {
 	if c.TimeZones == "" {
 		return new(timetable.Zones), nil
 	}
 	zones, release, err := timetable.NewerZones(os.DirFS(c.TimeZones))
 	if err != nil {
-		return nil, fmt.Errorf("time_zones %q: %w", c.TimeZones, err)
+		return nil, fmt.Errorf("%w %q: %w", ErrTimeZones, c.TimeZones, err)
 	}
 	if c.Logger != nil {
 		c.Logger.Info("chose the time zones of schedules", "release", release, "built_in", timetable.ZoneRelease, "directory", c.TimeZones)

@@ -86,3 +86,11 @@ func TestJobCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestServeRefusesADirectoryWithoutTimeZones(t *testing.T) {
+	t.Parallel()
+	r := newHome(t).run("", "serve", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--set", "time_zones="+t.TempDir())
+	if r.code == 0 || !strings.Contains(r.err, "correct time_zones") {
+		t.Errorf("got %+v", r)
+	}
+}

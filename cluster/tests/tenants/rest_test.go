@@ -65,7 +65,8 @@ func TestGroupsOverREST(t *testing.T) {
 	s.changeGroup(func() error { return groups.Seek(ctx, "workers", "latest") }, func(g doc) bool { return g.Ready == 0 })
 	s.changeGroup(func() error { return groups.Reset(ctx, "workers") }, func(g doc) bool { return g.Ready == 2 })
 
-	s.refused(code.Conflict, create(control.GroupSpec{Name: "workers"}))
+	s.do(create(control.GroupSpec{Name: "workers"}))
+	s.refused(code.Conflict, create(control.GroupSpec{Name: "workers", Settings: control.GroupSettings{FairKeys: true}}))
 	s.refused(code.BadRequest, create(control.GroupSpec{Name: "No Name"}))
 	s.refused(code.BadRequest, create(control.GroupSpec{Name: "x", From: "yesterday"}))
 	s.refused(code.BadRequest, create(control.GroupSpec{Name: "x", Settings: control.GroupSettings{AckWait: 1}}))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
@@ -294,6 +295,8 @@ func startFailure(err error, data string) error {
 		}
 	case errors.Is(err, node.ErrCertificate):
 		return refuse("check --advertise and the tls settings; `margay cert --host HOST NAME` issues a broker's certificate")
+	case errors.Is(err, broker.ErrTimeZones):
+		return refuse("correct time_zones, or remove it to use the built-in zones")
 	case errors.Is(err, catalog.ErrDamaged):
 		return refuse("restore the file from a backup")
 	case errors.Is(err, vfs.ErrLocked):
