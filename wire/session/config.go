@@ -47,6 +47,11 @@ type Config struct {
 	// MaxSockets limits a TLS listener's TCP connections (65,536). Each [Conn] and each lane uses
 	// one. An eighth is reserved for sockets that are in their handshake or being refused.
 	MaxSockets int
+	// EarlyLanes is the number of lanes whose sockets [DialTLS] opens concurrently with the
+	// connection's own, if the server is distant (none). These lanes then open without a round trip,
+	// and the first read reports a refusal. Reordered packets can make such a connection fail, so
+	// retry with zero.
+	EarlyLanes int
 	// OutboundBytes limits the bytes that [Lane.Send] may queue on one lane (1 MiB).
 	OutboundBytes int
 	// QUIC flow-control windows: how much a peer may send ahead of our reading. A lane's grows from

@@ -48,6 +48,7 @@ type shared struct {
 	cfg      Config
 	maxFrame atomic.Uint32
 	link     link
+	progress progress
 
 	mu      sync.Mutex
 	closed  bool

@@ -23,6 +23,10 @@ const alertNoProtocol = 0x100 + 120
 // or [code.Closed].
 var ErrPeerClosed = errors.New("the peer has closed the connection")
 
+// ErrPathNarrowed is wrapped by the error of a QUIC connection that either side closed because the path
+// MTU has fallen. Its text is the reason that is sent to the peer, so it must not change.
+var ErrPathNarrowed = errors.New("large packets are being dropped; the path MTU may have fallen")
+
 // retryTooMany is the suggested retry delay after a listener refuses a connection at its limit.
 const retryTooMany = time.Second
 
@@ -60,6 +64,8 @@ func laneError(op string, c code.Code, remote bool) error {
 // closeError returns the error of a connection that either side closed with code c.
 func closeError(op string, c code.Code, remote bool, msg string) error {
 	switch {
+	case c == code.Unavailable && msg == ErrPathNarrowed.Error():
+		return code.New(c, "%s: %w", op, ErrPathNarrowed)
 	case c == 0 && remote:
 		return code.New(code.Unavailable, "%s: %w", op, ErrPeerClosed)
 	case remote && c == code.Closed:

@@ -80,7 +80,7 @@ func newQUICConn(conn *quic.Conn, pc net.PacketConn, cfg Config, release func() 
 
 func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
 	inTime := ctx.Err() == nil
-	st, err := c.conn.OpenStreamSync(ctx)
+	st, err := c.openStream(ctx)
 	if err != nil {
 		if inTime && c.Err() == nil { // only the lane limit makes opening block
 			err = atLaneLimit(err)
@@ -92,6 +92,16 @@ func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
 		return nil, e
 	}
 	return newLane(c.shared, quicStream{st, c}), nil
+}
+
+func (c *quicConn) openStream(ctx context.Context) (*quic.Stream, error) {
+	if ctx.Err() == nil && c.Err() == nil {
+		if st, err := c.conn.OpenStream(); err == nil {
+			return st, nil
+		}
+		defer reportLaneLimit(ctx)()
+	}
+	return c.conn.OpenStreamSync(ctx)
 }
 
 func (c *quicConn) AcceptLane(ctx context.Context) (*Lane, error) {

@@ -64,7 +64,7 @@ func (m *pathMonitor) check() {
 	m.mu.Unlock()
 	switch {
 	case blackHole:
-		quicLink{m.conn}.abort(code.Unavailable, "large packets are being dropped; the path MTU may have fallen")
+		quicLink{m.conn}.abort(code.Unavailable, ErrPathNarrowed.Error())
 	case active:
 		m.arm()
 	}
@@ -111,8 +111,10 @@ func (t traffic) largePackets() uint64 {
 // mostlyLost reports whether a large packet was lost and most of the bytes sent were resends. The
 // loss count alone is too low, because quic-go omits packets that it resends after a timeout.
 func (t traffic) mostlyLost() bool {
-	return t.bytesLost > minPacketSize && t.largePackets()*minPacketSize >= 3*t.bytesWritten
+	return t.bytesLost > minPacketSize && t.mostlyResent()
 }
+
+func (t traffic) mostlyResent() bool { return t.largePackets()*minPacketSize >= 3*t.bytesWritten }
 
 // blackHoleDetector recognizes a path that delivers small packets and drops large ones. quic-go
 // raises its packet size but never lowers it, so it would resend the large packets forever while
@@ -122,6 +124,7 @@ type blackHoleDetector struct {
 	large   uint64        // large packets sent in that time
 	heard   bool          // a packet arrived in that time
 	acked   bool          // the previous interval had an acknowledgement
+	paused  bool          // the previous interval was inconclusive, and had no large packet
 }
 
 // observe takes the next interval and reports whether the path is a black hole.
@@ -130,9 +133,16 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	// An acknowledgement resets the resend backoff, so silence after one means nothing is missing.
 	drained := t.largePackets() == 0 && (d.acked || d.failing == 0)
 	if drained || acked && !t.mostlyLost() {
-		*d = blackHoleDetector{}
+		if !d.inconclusive(t, rtt) {
+			*d = blackHoleDetector{}
+			return false
+		}
+		d.failing += sampleEvery
+		d.large += t.largePackets()
+		d.heard, d.acked, d.paused = true, true, t.largePackets() == 0
 		return false
 	}
+	d.paused = false
 	// A packet heard in this interval may be the end of an outage. It counts from the next one.
 	heard := d.heard
 	d.heard = heard || d.failing > 0 && t.packetsReceived > 0
@@ -141,4 +151,17 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	d.acked = acked
 	const probes = 3 // MTU discovery loses this many packets on a healthy path
 	return heard && d.large > probes && d.failing >= max(blackHoleAfter, 10*rtt)
+}
+
+// inconclusive reports whether an interval without a sign of loss may still belong to a black hole. On a
+// long path, an interval can fall between two resends, or between a resend and the news of its loss.
+func (d *blackHoleDetector) inconclusive(t traffic, rtt time.Duration) bool {
+	const tripsPerProbe = 5 // MTU discovery's probes look like resends too
+	switch {
+	case d.large <= 1+uint64(d.failing/max(tripsPerProbe*rtt, 1)):
+		return false
+	case t.largePackets() == 0:
+		return !d.paused
+	}
+	return t.mostlyResent()
 }

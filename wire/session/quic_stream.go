@@ -27,6 +27,7 @@ type quicStream struct {
 
 func (q quicStream) Read(p []byte) (int, error) {
 	n, err := q.s.Read(p)
+	q.conn.progress.read(n)
 	if err != nil {
 		err = convert("lane read", err)
 	}
@@ -64,9 +65,11 @@ func (q quicStream) writeChunk(p []byte) (written int, err error) {
 	limit := q.conn.cfg.WriteTimeout
 	moved := time.Now()
 	for {
-		_ = q.s.SetWriteDeadline(time.Now().Add(min(watchEvery, limit))) // never fails on an open stream; Write reports a closed one
+		began := time.Now()
+		_ = q.s.SetWriteDeadline(began.Add(min(watchEvery, limit))) // never fails on an open stream; Write reports a closed one
 		n, err := q.s.Write(p[written:])
 		q.conn.path.wrote(n)
+		q.conn.progress.wrote(n, began)
 		written += n
 		// Not by its code: the peer may have reset the lane with code.Timeout, and then no write blocks.
 		expired := errors.Is(err, os.ErrDeadlineExceeded)

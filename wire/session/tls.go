@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire/code"
@@ -20,6 +21,9 @@ const (
 	// message.
 	lastWord    = time.Second
 	heardWithin = 500 * time.Millisecond
+	// abandonWithin replaces both in [Abandon]. The close message still gets to the kernel, because a
+	// peer that was only slow would take a silent end for a crash.
+	abandonWithin = 20 * time.Millisecond
 	// maxOutbox limits the bytes queued for a peer that does not read its link.
 	maxOutbox = 1 << 20
 )
@@ -37,6 +41,12 @@ type tlsConn struct {
 	// lane that counts against the server's limit.
 	join    func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
 	permits chan struct{}
+	// accepted is closed once the server has announced that limit, and permits exists. first is a lane that
+	// was opened before that, until OpenLane returns it.
+	accepted chan struct{}
+	first    atomic.Pointer[tlsStream]
+	// roundTrip is the time that the client's TCP handshake took.
+	roundTrip time.Duration
 	// release frees the listener's or dialer's resources for the session.
 	release func()
 
@@ -61,8 +71,8 @@ type tlsConn struct {
 	heard   time.Time
 	alive   *time.Timer
 
-	once sync.Once
-	gone chan struct{}
+	closing atomic.Bool
+	gone    chan struct{}
 }
 
 func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
@@ -84,15 +94,11 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	if c.join == nil {
 		return nil, code.New(code.Unsupported, "open lane: over TLS, only the client side of a connection can open lanes")
 	}
-	select {
-	case c.permits <- struct{}{}:
-	case <-c.life.Done():
-		return nil, c.Err()
-	case <-ctx.Done():
-		if len(c.permits) == cap(c.permits) {
-			return nil, openError(atLaneLimit(ctx.Err()))
-		}
-		return nil, openError(ctx.Err())
+	if s := c.first.Swap(nil); s != nil {
+		return newLane(c.shared, s), nil
+	}
+	if err := c.takePermit(ctx); err != nil {
+		return nil, err
 	}
 	c.state.Lock()
 	c.last++
@@ -118,6 +124,31 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 		s.hear(m)
 	}
 	return newLane(c.shared, s), nil
+}
+
+// takePermit waits until the server's limit allows another lane.
+func (c *tlsConn) takePermit(ctx context.Context) error {
+	select {
+	case <-c.accepted:
+	case <-c.life.Done():
+		return c.Err()
+	case <-ctx.Done():
+		return openError(ctx.Err())
+	}
+	select {
+	case c.permits <- struct{}{}:
+		return nil
+	default:
+	}
+	defer reportLaneLimit(ctx)()
+	select {
+	case c.permits <- struct{}{}:
+		return nil
+	case <-c.life.Done():
+		return c.Err()
+	case <-ctx.Done():
+		return openError(atLaneLimit(ctx.Err()))
+	}
 }
 
 // notOpened frees the permit of a lane that failed to open. If the server may know the lane, it sends
@@ -176,7 +207,7 @@ func (c *tlsConn) AcceptLane(ctx context.Context) (*Lane, error) {
 func (c *tlsConn) SetMaxFrame(n uint32) { c.maxFrame.Store(n) }
 
 func (c *tlsConn) Close(why code.Code, msg string) error {
-	c.once.Do(func() {
+	if again := c.closing.Swap(true); !again { // waiting in a sync.Once would stop virtual time
 		c.finish(closeError("connection", why, false, msg), &message{kind: msgClose, code: why, text: msg})
 		c.alive.Stop()
 		c.wait()
@@ -184,9 +215,18 @@ func (c *tlsConn) Close(why code.Code, msg string) error {
 		c.release()
 		c.cfg.Stats.OpenConns.Add(-1)
 		close(c.gone)
-	})
+	}
 	<-c.gone
 	return nil
+}
+
+// Abandon ends a connection whose peer seems dead. Neither it nor [Conn.Close], which the owner must still
+// call, waits for the peer to hang up. It does nothing on a transport whose Close never waits for that.
+func Abandon(conn Conn, why code.Code, msg string) {
+	if c, ok := conn.(*tlsConn); ok {
+		c.abort(why, msg)
+		c.raw.endReadsBy(time.Now().Add(abandonWithin))
+	}
 }
 
 // abort ends the session without waiting. The owner must still call Close.

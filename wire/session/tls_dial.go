@@ -81,33 +81,79 @@ func (d *tlsDialer) openAny(ctx context.Context, addr string) (Conn, error) {
 	})
 }
 
-func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
+func (d *tlsDialer) open(ctx context.Context, target string) (_ Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.HandshakeTimeout)
 	defer cancel()
 	var id sessionID        // one per attempt: two addresses may lead to the same server
 	_, _ = rand.Read(id[:]) // never fails
-	raw, t, response, err := d.connect(ctx, target, preface{kind: prefaceNew, id: id})
+	spares := d.prepareSpares(ctx, target)
+	defer func() {
+		if err != nil {
+			spares.close()
+		}
+	}()
+	began := time.Now()
+	nc, err := d.dial(ctx, target)
+	roundTrip := time.Since(began)
+	spares.cancelIfNear()
 	if err != nil {
 		return nil, err
 	}
-	if response.lane == 0 || response.lane > maxLaneLimit {
-		raw.kill()
-		return nil, code.New(code.Protocol, "the server announced an invalid limit of %d lanes", response.lane)
+	link, err := d.handshake(ctx, nc)
+	if err != nil {
+		return nil, err
 	}
-	c := newTLSConn(d.cfg, id, raw, t)
-	c.permits = make(chan struct{}, response.lane)
-	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
-		select {
-		case d.dials <- struct{}{}:
-			defer func() { <-d.dials }()
-		case <-ctx.Done():
-			return nil, nil, &unheardError{ctx.Err()}
+	if err := link.introduce(ctx, preface{kind: prefaceNew, id: id}); err != nil {
+		return nil, err
+	}
+	first := spares.firstLane(ctx, id)
+	var limit uint64
+	if first == nil {
+		if limit, err = link.readLaneLimit(ctx); err != nil {
+			return nil, err
 		}
-		raw, t, _, err := d.connect(ctx, target, preface{kind: prefaceJoin, id: id, lane: number})
-		return raw, t, err
 	}
+	c := newTLSConn(d.cfg, id, link.raw, link.tls)
+	c.roundTrip, c.release, c.accepted = roundTrip, spares.close, make(chan struct{})
+	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
+		s, err := d.join(ctx, target, spares, preface{kind: prefaceJoin, id: id, lane: number})
+		if err != nil {
+			return nil, nil, err
+		}
+		return s.raw, s.tls, nil
+	}
+	if first != nil {
+		c.startEarly(link, first)
+		return c, nil
+	}
+	c.permits = make(chan struct{}, limit)
+	close(c.accepted)
 	c.spawn(c.listen)
 	return c, nil
+}
+
+// join returns the socket for a lane.
+func (d *tlsDialer) join(ctx context.Context, target string, spares *spareSockets, p preface) (*tlsSocket, error) {
+	if s := spares.take(ctx); s != nil {
+		return s, s.introduce(ctx, p)
+	}
+	select {
+	case d.dials <- struct{}{}:
+		defer func() { <-d.dials }()
+	case <-ctx.Done():
+		return nil, &unheardError{ctx.Err()}
+	}
+	s, err := d.connect(ctx, target)
+	if err != nil {
+		return nil, &unheardError{err}
+	}
+	if err := s.introduce(ctx, p); err != nil {
+		return nil, err
+	}
+	return s, s.step(ctx, func() error {
+		_, err := readAcceptance(s.tls)
+		return err
+	})
 }
 
 // unheardError wraps a failure after which the server certainly does not have the lane.
@@ -115,47 +161,78 @@ type unheardError struct{ error }
 
 func (e *unheardError) Unwrap() error { return e.error }
 
-// connect dials, performs the TLS handshake, sends the preface and waits for the response.
-func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *rawConn, _ *tls.Conn, response message, err error) {
+// tlsSocket is a dialed TCP connection with its TLS state.
+type tlsSocket struct {
+	raw *rawConn
+	tls *tls.Conn
+}
+
+// connect dials and performs the TLS handshake.
+func (d *tlsDialer) connect(ctx context.Context, target string) (*tlsSocket, error) {
 	nc, err := d.dial(ctx, target)
 	if err != nil {
-		return nil, nil, response, &unheardError{err}
+		return nil, err
 	}
+	return d.handshake(ctx, nc)
+}
+
+func (d *tlsDialer) handshake(ctx context.Context, nc net.Conn) (*tlsSocket, error) {
 	raw := newRawConn(nc, d.cfg)
-	stop := context.AfterFunc(ctx, raw.kill)
-	defer func() {
-		if !stop() && err == nil {
-			err = ctx.Err()
+	s := &tlsSocket{raw, tls.Client(raw, d.tls)}
+	if err := s.step(ctx, func() error { return s.tls.HandshakeContext(ctx) }); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// step runs one step of the socket's setup. If that fails or ctx ends, it closes the socket.
+func (s *tlsSocket) step(ctx context.Context, run func() error) error {
+	stop := context.AfterFunc(ctx, s.raw.kill)
+	err := run()
+	if inTime := stop(); !inTime {
+		err = rewrap(err, ctx.Err())
+	}
+	if err != nil {
+		s.raw.kill()
+	}
+	return err
+}
+
+// introduce sends the preface.
+func (s *tlsSocket) introduce(ctx context.Context, p preface) error {
+	return s.step(ctx, func() error {
+		_, err := s.tls.Write(p.append(make([]byte, 0, prefaceSize)))
+		return err
+	})
+}
+
+// readLaneLimit reads the response to a link's preface.
+func (s *tlsSocket) readLaneLimit(ctx context.Context) (limit uint64, err error) {
+	err = s.step(ctx, func() error {
+		response, err := readAcceptance(s.tls)
+		limit = response.lane
+		if err == nil && (limit == 0 || limit > maxLaneLimit) {
+			return code.New(code.Protocol, "the server announced an invalid limit of %d lanes", limit)
 		}
-		if err != nil {
-			raw.kill()
-			if ctx.Err() != nil {
-				err = rewrap(err, ctx.Err())
-			}
-		}
-	}()
-	t := tls.Client(raw, d.tls)
-	if err := t.HandshakeContext(ctx); err != nil {
-		return nil, nil, response, &unheardError{err}
-	}
-	if _, err := t.Write(p.append(make([]byte, 0, prefaceSize))); err != nil {
-		return nil, nil, response, err
-	}
-	if response, err = readMessage(t); err != nil {
-		return nil, nil, response, err
-	}
-	switch response.kind {
-	case msgAccepted:
-		return raw, t, response, nil
-	case msgRefused:
+		return err
+	})
+	return limit, err
+}
+
+// readAcceptance reads the response to a preface, and returns a refusal as an [unheardError].
+func readAcceptance(t *tls.Conn) (message, error) {
+	response, err := readMessage(t)
+	switch {
+	case err != nil || response.kind == msgAccepted:
+		return response, err
+	case response.kind == msgRefused:
 		e := code.New(response.code, "refused: %s", response.text)
 		if e.Code == code.TooMany {
 			e = e.Retry(retryTooMany)
 		}
-		return nil, nil, response, &unheardError{e}
-	default:
+		return response, &unheardError{e}
 	}
-	return nil, nil, response, code.New(code.Protocol, "connection handshake: unexpected response of type %d", response.kind)
+	return response, code.New(code.Protocol, "connection handshake: unexpected response of type %d", response.kind)
 }
 
 // rewrap replaces err with the context's error. If err is an unheardError, so is the result.

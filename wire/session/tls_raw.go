@@ -19,6 +19,11 @@ type rawConn struct {
 	out gatherer
 	// standstill is how long a write may make no progress.
 	standstill time.Duration
+	// progress is the session's, once the socket belongs to a lane.
+	progress *progress
+
+	// unconfirmed is set if the response to the preface has yet to be read. The reader owns it.
+	unconfirmed bool
 
 	// closing is called once, when the connection is closed.
 	closing func()
@@ -28,6 +33,8 @@ type rawConn struct {
 	noReads, noWrites, closed bool
 	// hurry, if set, is the deadline for all writes.
 	hurry time.Time
+	// lastRead is set once the read deadline is final.
+	lastRead bool
 
 	// reading is held during a read.
 	reading sync.Mutex
@@ -44,6 +51,7 @@ func (r *rawConn) Read(p []byte) (int, error) {
 		return 0, errGivenUp
 	}
 	n, err := r.Conn.Read(p)
+	r.progress.read(n)
 	if errors.Is(err, io.EOF) {
 		err = errCutOff
 	}
@@ -54,12 +62,13 @@ func (r *rawConn) Write(p []byte) (int, error) { return r.out.Write(p) }
 
 func (r *rawConn) write(p []byte) (written int, err error) {
 	moved := time.Now()
-	for {
+	for began := moved; ; began = time.Now() {
 		late, err := r.armWrite()
 		if err != nil {
 			return written, err
 		}
 		n, err := r.Conn.Write(p[written:])
+		r.progress.wrote(n, began)
 		written += n
 		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return written, err
@@ -88,11 +97,11 @@ func (r *rawConn) armWrite() (late bool, err error) {
 	return late, r.SetWriteDeadline(t)
 }
 
-// SetReadDeadline sets the read deadline. It has no effect after stopReads.
+// SetReadDeadline sets the read deadline. It has no effect after stopReads or endReadsBy.
 func (r *rawConn) SetReadDeadline(t time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.noReads {
+	if r.noReads || r.lastRead {
 		return nil
 	}
 	return r.Conn.SetReadDeadline(t)
@@ -107,6 +116,14 @@ func (r *rawConn) stopReads() {
 	defer r.mu.Unlock()
 	r.noReads = true
 	_ = r.Conn.SetReadDeadline(past()) // fails only if closed, when no read is blocked
+}
+
+// endReadsBy sets the final deadline for the current read and all later ones.
+func (r *rawConn) endReadsBy(t time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lastRead = true
+	_ = r.Conn.SetReadDeadline(t) // fails only if closed
 }
 
 // stopWrites fails the current write and all later ones.

@@ -48,6 +48,7 @@ type tlsStream struct {
 }
 
 func newTLSStream(c *tlsConn, number uint64, raw *rawConn, t *tls.Conn) *tlsStream {
+	raw.progress = &c.progress
 	return &tlsStream{conn: c, number: number, raw: raw, tls: t, told: make(chan struct{}), done: make(chan struct{})}
 }
 
@@ -57,6 +58,11 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 	s.mu.Unlock()
 	if over != nil {
 		return 0, over
+	}
+	if s.raw.unconfirmed {
+		if err := s.confirm(); err != nil {
+			return 0, err
+		}
 	}
 	n, err := s.tls.Read(p)
 	if n > 0 || err == nil {

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// slowWrite is how long a write must take to show that the path, and not a buffer, accepted its bytes.
+const slowWrite = 50 * time.Millisecond
+
+// bulkRead is more than pings and small requests take, and less than a full packet.
+const bulkRead = 512
+
+// progress records how a connection's transfers advance.
+type progress struct {
+	at    atomic.Pointer[time.Time] // when a slow write last advanced
+	reads atomic.Uint64             // number of reads of at least bulkRead bytes
+}
+
+// read notes that n bytes have arrived. It does nothing on a nil progress.
+func (p *progress) read(n int) {
+	if p != nil && n >= bulkRead {
+		p.reads.Add(1)
+	}
+}
+
+// wrote notes that a step of a write has passed n bytes to the transport. It records the step's beginning,
+// because the bytes may only have filled a buffer at that moment. It does nothing on a nil progress.
+func (p *progress) wrote(n int, began time.Time) {
+	if p != nil && n > 0 && time.Since(began) >= slowWrite {
+		p.at.Store(new(began))
+	}
+}
+
+// Progress returns when a write on any lane of the connection last advanced although it had to wait, to
+// within a second. It returns the zero time if none has. This distinguishes a thin link from a dead peer.
+func (l *Lane) Progress() time.Time {
+	if at := l.shared.progress.at.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+// Arrivals returns a count that rises while any lane of the connection reads large frames, however slowly.
+func (l *Lane) Arrivals() uint64 { return l.shared.progress.reads.Load() }
+
+// RoundTrip returns the round-trip time of the connection's path without queueing, or zero if it is
+// unknown. Over TLS it is the time of the TCP handshake, which a proxy hides.
+func (l *Lane) RoundTrip() time.Duration {
+	switch k := l.shared.link.(type) {
+	case quicLink:
+		return k.conn.ConnectionStats().MinRTT
+	case *tlsConn:
+		return k.roundTrip
+	}
+	return 0
+}
