@@ -22,7 +22,7 @@ const (
 	budgetTimeout   = 5 * time.Second  // how long a partly read body waits for more budget
 	stallTimeout    = time.Second      // how long a connection's bodies may stall while others wait
 	progressStep    = 64 << 10         // bytes of a body that count as progress
-	bodyTimeout     = 60 * time.Second // how long a body may take to arrive
+	bodyTimeout     = 60 * time.Second // how long a body may take for each progressStep
 	maxUntimedBody  = 16 << 10         // bodies up to this size skip the read timeout
 )
 
@@ -33,20 +33,21 @@ var errBudgetExhausted = errors.New("the broker has no memory budget left to rec
 // connection's budget at once, but the broker's only as bytes arrive, so that a stalled sender
 // cannot block others. After a success the caller must call release.
 func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
-	if err := l.conn.acquire(ctx, l.conn.inflight, n, false); err != nil {
+	if err := l.conn.reserveInFlight(ctx, n); err != nil {
 		return nil, err
 	}
 	var held, share int64
 	defer func() {
 		l.conn.srv.partial.finish(share)
 		if err != nil {
-			l.conn.inflight.Release(n)
+			l.conn.releaseInFlight(n)
 			l.conn.srv.inflight.Release(held)
 			l.conn.srv.held.Add(-held)
 		}
 	}()
+	var late *time.Timer
 	if n > maxUntimedBody {
-		late := time.AfterFunc(bodyTimeout, func() { l.lane.Reset(code.Timeout) })
+		late = time.AfterFunc(bodyTimeout, func() { l.lane.Reset(code.Timeout) })
 		defer late.Stop()
 	}
 	take := func(total int64) error {
@@ -79,12 +80,28 @@ func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
 			buf = grown
 		}
 		buf = buf[:to]
-		if err := l.readBody(buf[come:]); err != nil {
+		if err := l.readBody(buf[come:], late); err != nil {
 			return nil, err
 		}
 	}
 	return buf, take(n) // a small body has taken no budget yet
 }
+
+// reserveInFlight takes n bytes of the connection's budget. Bodies hold it while they arrive, which takes long
+// on a thin link, so a small publish may then overdraw it.
+func (c *conn) reserveInFlight(ctx context.Context, n int64) error {
+	if c.inflight.TryAcquire(n) {
+		return nil
+	}
+	if n <= maxUntimedBody && c.bodyReaders.Load() > 0 {
+		if borrowed := c.overdrawn.Borrow(n, c.srv.cfg.InFlightConnection); borrowed {
+			return nil
+		}
+	}
+	return c.acquire(ctx, c.inflight, n, false)
+}
+
+func (c *conn) releaseInFlight(n int64) { c.inflight.Release(c.overdrawn.Repay(n)) }
 
 // acquire takes n bytes of a budget. If begun is set, the body already holds some of the broker's.
 func (c *conn) acquire(ctx context.Context, budget *semaphore.Weighted, n int64, begun bool) error {
@@ -117,9 +134,9 @@ func (c *conn) awaitBudget(ctx context.Context, begun bool, acquire func(context
 	watcher.Go(func() {
 		defer cancel()
 		for start := time.Now(); !begun || time.Since(start) < budgetTimeout; {
-			reads := c.bodyReads.Load()
+			reads := c.bodyProgress()
 			wait.Sleep(waitCtx, stallTimeout)
-			if waitCtx.Err() != nil || c.bodyReaders.Load() > 0 && c.bodyReads.Load() == reads {
+			if waitCtx.Err() != nil || c.bodyReaders.Load() > 0 && c.bodyProgress() == reads {
 				return
 			}
 		}
@@ -130,8 +147,16 @@ func (c *conn) awaitBudget(ctx context.Context, begun bool, acquire func(context
 	return nil
 }
 
-// readBody fills dst and records the progress for awaitBudget.
-func (l *lane) readBody(dst []byte) error {
+// bodyProgress returns a count that rises while bodies arrive. A thin link takes longer than stallTimeout
+// for a progressStep, so the transport's reads count too.
+func (c *conn) bodyProgress() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bodyReads.Load() + c.control.Arrivals()
+}
+
+// readBody fills dst and records the progress for awaitBudget. Progress restarts late, if it is not nil.
+func (l *lane) readBody(dst []byte, late *time.Timer) error {
 	l.conn.bodyReaders.Add(1)
 	defer l.conn.bodyReaders.Add(-1)
 	for part := range slices.Chunk(dst, progressStep) {
@@ -139,13 +164,16 @@ func (l *lane) readBody(dst []byte) error {
 		if err := l.lane.ReadBody(part); err != nil {
 			return err
 		}
+		if late != nil && len(part) > maxUntimedBody {
+			late.Reset(bodyTimeout)
+		}
 	}
 	return nil
 }
 
 // release returns the budget of a publish of n bytes.
 func (l *lane) release(n int64) {
-	l.conn.inflight.Release(n)
+	l.conn.releaseInFlight(n)
 	l.conn.srv.inflight.Release(n)
 	l.conn.srv.held.Add(-n)
 }

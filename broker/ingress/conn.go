@@ -20,6 +20,7 @@ import (
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/overdraft"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
@@ -45,8 +46,9 @@ type conn struct {
 	id            string                      // identifies the connection in log lines
 	log           atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
 	inflight      *semaphore.Weighted
-	bodyReaders   atomic.Int64  // lanes that are reading a publish
-	bodyReads     atomic.Uint64 // reads that they have started
+	overdrawn     overdraft.Debt // bytes in flight beyond that budget
+	bodyReaders   atomic.Int64   // lanes that are reading a publish
+	bodyReads     atomic.Uint64  // reads that they have started
 	hello         atomic.Bool
 	offersRouting atomic.Bool
 	features      atomic.Uint64 // negotiated in the handshake
