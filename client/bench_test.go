@@ -18,7 +18,7 @@ import (
 func offline(shards int) (*Publisher, *route) {
 	cfg := config{bufferBytes: DefaultBufferBytes, publisher: publisherConfig{deliveryTimeout: DefaultDeliveryTimeout}}
 	c := &Client{
-		cfg: cfg, rng: backoff.NewRand(rand.New(rand.NewPCG(1, 2))), budget: semaphore.NewWeighted(cfg.bufferBytes),
+		cfg: cfg, rng: backoff.NewRand(rand.New(rand.NewPCG(1, 2))), budget: publishBuffer{Weighted: semaphore.NewWeighted(cfg.bufferBytes)},
 		ctx: context.Background(),
 	}
 	p := &Publisher{c: c, cfg: cfg.publisher, ctx: context.Background(), gate: make(chan struct{}, 1)}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -57,8 +58,9 @@ type Client struct {
 	retryCap time.Duration
 
 	caller, gets *caller
-	budget       *semaphore.Weighted
+	budget       publishBuffer
 	sweeper      sweeper
+	hasGuest     atomic.Bool // a publisher has been admitted by [Client.admitGuest]
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the client, ended by Close
 	cancel context.CancelFunc
@@ -89,7 +91,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 		return nil, err
 	}
 	c := &Client{
-		cfg: *cfg, rng: backoff.NewRand(cfg.rng), budget: semaphore.NewWeighted(cfg.bufferBytes),
+		cfg: *cfg, rng: backoff.NewRand(cfg.rng), budget: publishBuffer{Weighted: semaphore.NewWeighted(cfg.bufferBytes)},
 		publishers: map[*Publisher]struct{}{}, subscriptions: map[*Subscription]struct{}{},
 		consumers: map[*Consumer]struct{}{}, watchLanes: map[batch.LogID]*watchLane{},
 	}
@@ -172,7 +174,7 @@ func (c *Client) backoff() backoff.Backoff {
 }
 
 // dial connects with the transport that the address names.
-func (c *Client) dial(ctx context.Context, address string) (session.Conn, error) {
+func (c *Client) dial(ctx context.Context, address string, earlyLanes int) (session.Conn, error) {
 	hostPort, overTLS := strings.CutPrefix(address, schemeTLS)
 	if dial := c.cfg.local[hostPort]; dial != nil {
 		return dial(ctx)
@@ -190,7 +192,7 @@ func (c *Client) dial(ctx context.Context, address string) (session.Conn, error)
 	}
 	cfg := session.Config{
 		KeepAlive: keepAlive, Idle: maxIdle, ConnWindow: connWindow, MaxConnWindow: connWindow, Logger: c.cfg.logger,
-		LaneWindow: 1 << 20,
+		LaneWindow: 1 << 20, EarlyLanes: earlyLanes,
 	}
 	if overTLS {
 		return session.DialTLS(ctx, c.cfg.tcpConn, hostPort, tc, cfg)

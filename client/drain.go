@@ -14,8 +14,7 @@ import (
 // Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
 // then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
 // then spends up to a quarter of a second on releasing messages and committing cursors. If no broker
-// responds, it returns at ctx's deadline. Connections to silent brokers finish closing in the
-// background.
+// responds, it returns at ctx's deadline. A later Close does not wait for silent brokers either.
 func (c *Client) Drain(ctx context.Context) error {
 	var (
 		mu   sync.Mutex
@@ -42,6 +41,7 @@ func (c *Client) Drain(ctx context.Context) error {
 	c.closed = true
 	c.mu.Unlock()
 	c.cancel()
+	c.router.AbandonSilent()
 	select {
 	case <-drained:
 	default:
@@ -78,6 +78,9 @@ func (c *Client) awaitDrain(ctx, running context.Context) {
 	}
 	<-either.Done()
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) || responded() {
+		if running.Err() == nil {
+			c.router.Ping() // shows which brokers are silent when the slack is over
+		}
 		wait.Sleep(running, drainSlack)
 	}
 }

@@ -22,7 +22,7 @@ import (
 const (
 	// DefaultBufferBytes is the default for [WithBufferBytes].
 	DefaultBufferBytes = 64 << 20
-	// DefaultDeliveryTimeout is the default for [WithDeliveryTimeout].
+	// DefaultDeliveryTimeout is the default for [WithStallTimeout].
 	DefaultDeliveryTimeout = 2 * time.Minute
 	// MaxDeliveryTimeout is the longest delivery timeout. Brokers remember a producer for at least
 	// this long, so retries are deduplicated.
@@ -91,6 +91,7 @@ type credential interface {
 type publisherConfig struct {
 	ack             AckLevel
 	deliveryTimeout time.Duration
+	fixedTimeout    bool // progress does not restart the delivery timeout
 	compression     Compression
 	failWhenFull    bool
 	anonymous       bool
@@ -160,7 +161,8 @@ func WithLogger(l *slog.Logger) Option {
 }
 
 // WithBufferBytes limits the memory for unacknowledged records across all publishers. At the limit,
-// publishing blocks unless [FailWhenFull] is set. The default is [DefaultBufferBytes].
+// publishing blocks unless [FailWhenFull] is set. Publishers with few pending records share another
+// 1/64, so that an import does not block them. The default is [DefaultBufferBytes].
 func WithBufferBytes(n int64) Option {
 	return option(func(c *config) {
 		if n < 1 {
@@ -230,10 +232,18 @@ func WithContext(k control.Context) Option {
 	})
 }
 
-// WithDeliveryTimeout sets how long a record is retried before it fails, up to
-// [MaxDeliveryTimeout]. The default is [DefaultDeliveryTimeout].
+// WithDeliveryTimeout sets how long a record is queued and retried before it fails, up to
+// [MaxDeliveryTimeout]. It replaces [WithStallTimeout], which is the default.
 func WithDeliveryTimeout(d time.Duration) SharedOption {
-	return shared(func(p *publisherConfig) { p.deliveryTimeout = d })
+	return shared(func(p *publisherConfig) { p.deliveryTimeout, p.fixedTimeout = d, true })
+}
+
+// WithStallTimeout is like [WithDeliveryTimeout], but the time starts again whenever the shard stores an
+// earlier batch, or a slow link accepts more bytes. An import therefore takes as long as its link needs,
+// provided that a batch is stored at least once per [MaxDeliveryTimeout]. The default is
+// [DefaultDeliveryTimeout].
+func WithStallTimeout(d time.Duration) SharedOption {
+	return shared(func(p *publisherConfig) { p.deliveryTimeout, p.fixedTimeout = d, false })
 }
 
 // WithCompression sets the codec for batches. The default is [NoCompression].

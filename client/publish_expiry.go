@@ -22,10 +22,10 @@ type expiry struct {
 // nextDeadline returns the deadline of the oldest batch, if there is one. The caller holds mu.
 func (l *lane) nextDeadline() (at time.Time, ok bool) {
 	if items := l.line.Items(); len(items) > 0 {
-		return items[0].Deadline, true
+		return l.line.Extended(items[0].Deadline), true
 	}
 	if l.open != nil {
-		return l.open.deadline, true
+		return l.line.Extended(l.open.deadline), true
 	}
 	return at, false
 }
@@ -46,6 +46,7 @@ func (l *lane) armExpiry() {
 
 // forgetStream records that the lane has no stream any more. The caller holds mu.
 func (l *lane) forgetStream() {
+	l.noteTransfer()
 	l.line.Lost()
 	l.health.stream, l.health.proven = nil, false
 	if l.expiry.armed {
@@ -75,9 +76,17 @@ func (l *lane) onExpiry() {
 // expire fails the batches whose deadline has passed. why optionally describes the cause. The caller
 // holds mu.
 func (l *lane) expire(now time.Time, why string) {
-	if l.open != nil && !now.Before(l.open.deadline) {
+	l.noteTransfer()
+	if l.open != nil && !now.Before(l.line.Extended(l.open.deadline)) {
 		l.seal()
 	}
 	l.line.Expire(now, why)
 	l.finish(nil)
+}
+
+// noteTransfer tells the line how recently its connection has moved bytes. The caller holds mu.
+func (l *lane) noteTransfer() {
+	if s := l.health.stream; s != nil {
+		l.line.Transferring(s.conn.Progress())
+	}
 }

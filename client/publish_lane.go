@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/order"
+	"margay.dev/client/internal/window"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -19,9 +20,6 @@ import (
 )
 
 const (
-	// laneWindow is the number of batches that may be in flight on a lane. A batch is sent at once
-	// if the window allows, and grows otherwise, so no linger timer is needed.
-	laneWindow = 4
 	// batchBytes and batchRecords limit the size of a batch.
 	batchBytes   = 1 << 20
 	batchRecords = 10_000
@@ -39,7 +37,7 @@ var errLaneEnded = errors.New("publish lane has ended")
 //     client's buffer and choose the lane. Only the lookup and the buffer can block.
 //  2. Add the record to the lane's open batch, a [flight]. A [Future] is a flight and an index in it.
 //  3. Seal the batch when it is full, or as soon as run may send it. A batch therefore grows only
-//     while laneWindow batches are in flight, the broker's window is full, or the lane is down.
+//     while the [window.Pace] holds it, the broker's window is full, or the lane is down.
 //  4. Take it from the [order.Line], which gives it a producer id, a sequence and its predecessor's
 //     sequence. run then encodes and writes it without holding mu.
 //  5. Pass the response to the line. It finishes the batch, or rewinds so that run resends it and
@@ -76,6 +74,7 @@ type lane struct {
 	ended   bool    // takes no more records
 	awake   bool    // run has been woken and has not looked yet
 	held    bool    // the open batch waits for the broker's window, which wakes run
+	paced   bool    // the next batch waits for its pace; run has set a timer, or a response wakes it
 	// fatal is an error that makes further attempts useless and ends the lane.
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
@@ -83,6 +82,7 @@ type lane struct {
 	change    leaderChange // progress of a change of leader, since a batch was last stored
 	health    laneHealth
 	expiry    expiry
+	pace      window.Pace
 
 	// The rest is owned by run.
 	backoff backoff.Backoff
@@ -91,9 +91,13 @@ type lane struct {
 
 func newLane(p *Publisher, r *route, shard uint32) *lane {
 	cfg := order.Config{
-		Window: laneWindow, Wait: p.retryWait,
+		Window: window.Narrow, Wait: p.retryWait,
 		AnswerWait: maxResponseWait, Margin: min(responseMargin, p.cfg.deliveryTimeout),
 	}
+	if !p.cfg.fixedTimeout {
+		cfg.Stall = p.cfg.deliveryTimeout
+	}
+	cfg.MaxTransfer = MaxDeliveryTimeout - cfg.Stall
 	switch {
 	case p.cfg.producer != 0:
 		cfg.Named = p.cfg.producer
@@ -260,7 +264,7 @@ func (l *lane) wakeWriter(now time.Time) {
 	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
 	// may sleep past this record's deadline.
 	asleep := (l.line.Outstanding() == 0 || l.line.Len() == 0) && l.open != nil && l.open.count == 1
-	if !l.awake && (asleep || !l.line.IsUp() || l.line.Ready(now)) && (!l.held || l.line.Unwritten() > 0) {
+	if !l.awake && (asleep || !l.line.IsUp() || !l.paced && l.line.Ready(now)) && (!l.held || l.line.Unwritten() > 0) {
 		l.signal()
 	}
 }
@@ -364,7 +368,7 @@ func (l *lane) next(s *publishStream) step {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, wasHeld := time.Now(), l.held
-	l.awake, l.held = false, false
+	l.awake, l.held, l.paced = false, false, false
 	if wasHeld {
 		defer func() {
 			if !l.held {
@@ -396,7 +400,7 @@ func (l *lane) next(s *publishStream) step {
 	}
 	st := step{connect: s == nil && !idle}
 	if l.open != nil {
-		st.wakeAt = l.open.deadline
+		st.wakeAt = l.line.Extended(l.open.deadline)
 	}
 	if at, ok := l.line.Wake(now); ok && (st.wakeAt.IsZero() || at.Before(st.wakeAt)) {
 		st.wakeAt = at
@@ -409,34 +413,10 @@ func (l *lane) next(s *publishStream) step {
 		return st
 	}
 	st.items = l.take(s, now)
-	return st
-}
-
-// take returns the batches to write now. Only the open batch waits for the broker's window, because
-// the others cannot grow. A stream is exempt until it has stored a batch: a shard that is opening
-// says nothing about the broker's load. The caller holds mu.
-func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
-	for l.line.Ready(now) && (l.line.Unwritten() > 0 || l.open != nil) {
-		counted := l.line.Unwritten() == 0 && s.share != nil && s.useful.Load()
-		if l.held = counted && !s.share.Reserve(now); l.held {
-			break
-		}
-		if l.line.Unwritten() == 0 {
-			l.seal()
-		}
-		it, ok := l.line.Take(now)
-		if !ok { // a named producer has stopped
-			if counted {
-				s.share.Cancel(now)
-			}
-			break
-		}
-		if counted {
-			s.share.Sent(it.Ticket)
-		}
-		items, s.taken = append(items, it), it.Ticket
+	if due := l.pace.Due(); l.paced && due.After(now) {
+		st.wakeAt = sooner(st.wakeAt, due)
 	}
-	return items
+	return st
 }
 
 // finish completes the futures of finished batches and releases their memory. The caller holds mu.

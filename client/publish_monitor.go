@@ -101,6 +101,9 @@ func (m *monitor) check(ctx context.Context) bool {
 	if idle || storing {
 		m.progress = time.Now()
 	}
+	if s := h.stream; s != nil && m.line.Outstanding() > 0 && s.conn.Silence() < silentPath && s.conn.Progress().After(m.progress) {
+		m.progress = s.conn.Progress() // the batch is still being sent
+	}
 	stalled := time.Since(m.progress)
 	if stalled >= hungShard && m.line.Outstanding() > 0 {
 		h.proven, h.refused = false, true
@@ -190,8 +193,15 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 			return
 		}
 		detour.close()
-		if s.conn.Silence() >= silentPath {
-			s.conn.Drop(code.Unavailable, "the leader responds only through another broker")
+		const why = "the leader responds only through another broker"
+		switch {
+		case s.conn.Silence() < silentPath:
+		case s.guest: // dropping the connection would publish its last wills
+			s.leaveRequests()
+			s.fail(code.New(code.Unavailable, why))
+			s.leaderLane.close()
+		default:
+			s.conn.Drop(code.Unavailable, why)
 		}
 		return
 	default:

@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 	"weak"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // Queues and caches are never closed, and a program may use ever new names. The client therefore
@@ -23,19 +26,22 @@ import (
 
 const (
 	// maxActivePublishers is how many publishers keep their lanes. It is half of a connection's default
-	// limit on lanes.
+	// limit on lanes. A lower limit takes effect through [Client.freeLanes].
 	maxActivePublishers = 2048
 	// Beyond fewPublishers, those that have been unused for publisherIdle are released too.
 	fewPublishers = 256
 	publisherIdle = time.Minute
 	// sweepEvery is the number of new publishers and routes between two sweeps.
 	sweepEvery = 64
+	// reliefInterval keeps all the lanes that wait at a limit from each freeing others.
+	reliefInterval = 50 * time.Millisecond
 )
 
 // sweeper is the client's state for releasing publishers.
 type sweeper struct {
-	events  atomic.Uint64
-	running sync.Mutex // guards publisherUse.at
+	events   atomic.Uint64
+	running  sync.Mutex // guards relieved and publisherUse.at
+	relieved time.Time  // when lanes were last freed at a broker's limit
 }
 
 // publisherUse is when a publisher was last used, as precisely as the sweeps can tell.
@@ -58,7 +64,22 @@ func (c *Client) sweepPublishers() {
 	}
 	defer c.sweeper.running.Unlock()
 	now := time.Now()
-	var active []*Publisher
+	active := c.activePublishers(now)
+	left := len(active)
+	for _, p := range active {
+		due := left > maxActivePublishers || left > fewPublishers && now.Sub(p.use.at) >= publisherIdle
+		if !due {
+			return
+		}
+		if released := p.release(); released {
+			left--
+		}
+	}
+}
+
+// activePublishers takes step 2, and returns the publishers with open lanes, the least recently used first.
+// The caller holds sweeper.running.
+func (c *Client) activePublishers(now time.Time) (active []*Publisher) {
 	for _, p := range c.livePublishers() {
 		if recent := p.use.recent.Swap(false); recent {
 			p.use.at = now
@@ -70,16 +91,56 @@ func (c *Client) sweepPublishers() {
 		}
 	}
 	slices.SortFunc(active, func(a, b *Publisher) int { return a.use.at.Compare(b.use.at) })
-	left := len(active)
-	for _, p := range active {
-		due := left > maxActivePublishers || left > fewPublishers && now.Sub(p.use.at) >= publisherIdle
-		if !due {
-			return
-		}
+	return active
+}
+
+// atLaneLimit is called while the stream cannot open because of the broker's limit. abandon ends the attempt.
+func (s *publishStream) atLaneLimit(abandon func()) {
+	s.l.refusal.Store(code.New(code.TooMany, "the connection has reached the broker's limits.lanes_per_connection"))
+	if s.guest {
+		s.leaveRequests()
+		abandon()
+		return
+	}
+	s.l.p.c.freeLanes()
+}
+
+// freeLanes frees the lanes of the less recently used half of the publishers that have any. Those that
+// cannot be released close their streams after the outstanding responses, and queue for new ones.
+func (c *Client) freeLanes() {
+	if !c.sweeper.running.TryLock() {
+		return
+	}
+	defer c.sweeper.running.Unlock()
+	now := time.Now()
+	if now.Sub(c.sweeper.relieved) < reliefInterval {
+		return
+	}
+	c.sweeper.relieved = now
+	holders := slices.DeleteFunc(c.activePublishers(now), func(p *Publisher) bool { return len(p.usedStreams()) == 0 })
+	for _, p := range holders[:(len(holders)+1)/2] {
 		if released := p.release(); released {
-			left--
+			continue
+		}
+		for _, s := range p.usedStreams() {
+			s.superseded.Store(true)
+			wait.Signal(s.l.wake)
 		}
 	}
+}
+
+// usedStreams returns the publisher's streams that have had their turn, and are not about to close.
+func (p *Publisher) usedStreams() (streams []*publishStream) {
+	for _, r := range p.allRoutes() {
+		for _, l := range r.lanes {
+			l.mu.Lock()
+			if s := l.health.stream; s != nil && !s.draining() && (s.taken > 0 || l.line.Len() == 0 && l.open == nil) {
+				streams = append(streams, s)
+			}
+			l.mu.Unlock()
+		}
+	}
+	return streams
 }
 
 func (p *Publisher) allRoutes() []*route {

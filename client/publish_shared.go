@@ -83,7 +83,7 @@ type sharedRequest struct {
 func (s *publishStream) openShared(ctx context.Context, target *routing.Target) (*leaderLane, error) {
 	ctx, cancel := target.Context(ctx)
 	defer cancel()
-	conn, err := target.Conn(ctx, routing.Publishing)
+	conn, err := target.Conn(ctx, s.class())
 	if err != nil {
 		return nil, err
 	}
@@ -242,6 +242,9 @@ func (t *sharedLane) read() error {
 // The move waits for the outstanding responses, which keeps the order.
 func (s *publishStream) choosePath(size int) {
 	l := s.l
+	if size > bulkBatch {
+		s.leaveRequests()
+	}
 	switch {
 	case s.shared != nil && size > bulkBatch:
 		s.leaveShared()

@@ -14,6 +14,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/session"
 	"margay.dev/wire/wait"
 )
 
@@ -35,6 +36,7 @@ type publishStream struct {
 	l      *lane
 	shared *sharedLane   // nil if the shard has a lane of its own
 	share  *window.Share // nil if the log has one shard
+	guest  bool          // see [Client.admitGuest]
 	down   chan struct{}
 	once   sync.Once
 	err    error
@@ -47,6 +49,8 @@ type publishStream struct {
 	// taken is the ticket of the last batch that run has taken. Those after sent are being encoded.
 	// lane.mu guards it.
 	taken uint64
+	// notBefore is the earliest deadline of those batches, given the lane's progress. run owns it.
+	notBefore time.Time
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
 	// superseded is set once there is a better path to the leader.
@@ -60,8 +64,11 @@ type publishStream struct {
 }
 
 func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*publishStream, error) {
-	s := &publishStream{l: l, down: make(chan struct{})}
-	open, sharded := openFunc(openSolo), len(l.r.lanes) > 1
+	s := &publishStream{l: l, guest: l.p.guest.Load(), down: make(chan struct{})}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ctx = session.OnLaneLimit(ctx, func() { s.atLaneLimit(cancel) })
+	open, sharded := openFunc(s.openOwn), len(l.r.lanes) > 1
 	if sharded && l.solo.Load() <= 0 {
 		open = s.openShared
 	}
@@ -76,6 +83,11 @@ func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*p
 		s.wg.Go(s.read)
 	}
 	return s, nil
+}
+
+// openOwn opens a lane that no other shard uses.
+func (s *publishStream) openOwn(ctx context.Context, target *routing.Target) (*leaderLane, error) {
+	return openLeaderLane(ctx, target, s.class())
 }
 
 func (s *publishStream) broken() <-chan struct{} {
@@ -152,7 +164,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 	for i, it := range items {
 		head := wire.Publish{
 			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
-			TimeoutMs: responseWait(it.Deadline.Sub(now)), Batch: s.batches[i],
+			TimeoutMs: responseWait(max(it.Deadline.Sub(now), s.notBefore.Sub(now))), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
 			External: it.Value.external.External, Probe: it.Value.probe, Attempt: it.Attempt,
 		}
@@ -245,7 +257,10 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	if err := s.checkOwed(ticket); err != nil {
 		return err
 	}
-	s.share.Answered(ticket, true, time.Now())
+	now := time.Now()
+	s.share.Answered(ticket, true, now)
+	l.adjustWindow(ticket, now)
+	l.line.Acknowledged(ticket, now)
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
 	l.fullSince, l.change = time.Time{}, leaderChange{}
@@ -265,6 +280,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	s.share.Answered(ticket, false, time.Now())
 	if err.Code == code.Overloaded {
 		s.leaveShared() // the broker paces and charges a lane as a whole
+		s.leaveRequests()
 	}
 	settles := l.settles(ticket)
 	abandon := l.abandons(err, time.Now())

@@ -23,6 +23,7 @@ type Publisher struct {
 
 	owner any // the queue or cache that it writes for, which must live as long
 	use   publisherUse
+	guest atomic.Bool // see [Client.admitGuest]
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the publisher, ended by Close
 	cancel context.CancelFunc
@@ -176,30 +177,6 @@ func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
 	}
 }
 
-// charge reserves space in the client's buffer.
-func (p *Publisher) charge(ctx context.Context, size int64) *Error {
-	if p.c.budget.TryAcquire(size) {
-		return nil
-	}
-	if size > p.c.cfg.bufferBytes {
-		return code.New(code.TooLarge, "publish to %s: %d bytes exceed the client's buffer of %d bytes", p.name, size, p.c.cfg.bufferBytes).
-			With(code.DetailLimit, uint64(p.c.cfg.bufferBytes))
-	}
-	if p.cfg.failWhenFull {
-		return code.New(code.BufferFull, "publish to %s: the client's buffer of %d bytes is full of unacknowledged records", p.name, p.c.cfg.bufferBytes).
-			With(code.DetailLimit, uint64(p.c.cfg.bufferBytes))
-	}
-	ctx, cancel := joinContexts(ctx, p.ctx)
-	defer cancel()
-	if err := p.c.budget.Acquire(ctx, size); err != nil {
-		if p.ctx.Err() != nil {
-			return errClosed("publisher of " + p.name)
-		}
-		return ended(ctx, Refused, "publish to %s: waiting for buffer space", p.name)
-	}
-	return nil
-}
-
 // joinContexts returns a context that ends when either argument does.
 func joinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	joined, cancel := context.WithCancelCause(ctx)
@@ -290,6 +267,7 @@ func (p *Publisher) install(r *route) bool {
 		}
 	}
 	p.pruneRoutes()
+	p.c.admitGuest(p)
 	watching, unwatch := context.WithCancel(p.ctx)
 	r.unwatch = unwatch
 	p.routes = append(p.routes, r)

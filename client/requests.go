@@ -29,6 +29,8 @@ const (
 	// lookupPatience is how long the first attempt of a lookup waits before another broker is
 	// tried. Each further attempt waits that much longer.
 	lookupPatience = 500 * time.Millisecond
+	// lookupTrips is the round trips that it may take in addition, for a new connection or lane over TLS.
+	lookupTrips = 4
 )
 
 // caller sends idempotent requests and retries them. Concurrent requests share one lane per broker.
@@ -134,7 +136,7 @@ func (c *caller) attempt(ctx context.Context, n int, request, response wire.Fram
 	}
 	if router.Clustered() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(n)*lookupPatience)
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(n)*lookupPatience+lookupTrips*router.RoundTrip())
 		defer cancel()
 	}
 	target := router.Any()

@@ -25,6 +25,15 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestEvictedProducerReportsUnknownOutcomes"),
 		},
 		{
+			name: "transfer-outlives-its-producer",
+			why:  "A shard that has forgotten the producer stores the resend again.",
+			file: "client/internal/order/progress.go",
+			old:  "		at = limit\n",
+			new:  "",
+
+			caught: by("client/internal/order", "TestTransferEndsBeforeTheShardForgetsItsProducer"),
+		},
+		{
 			name: "move-a-batch-that-may-be-stored",
 			why:  "S7: the other shard cannot detect the duplicate.",
 			file: "client/internal/order/order.go",

@@ -66,15 +66,19 @@ func (c *Conn) usable() bool {
 // flight finish, but new ones need a new connection.
 func (c *Conn) Draining() bool { return c.draining.Load() }
 
+// RoundTrip returns [session.Lane.RoundTrip].
+func (c *Conn) RoundTrip() time.Duration { return c.control.RoundTrip() }
+
+// Progress returns [session.Lane.Progress].
+func (c *Conn) Progress() time.Time { return c.control.Progress() }
+
 // Reauthenticate renews the token now, after the broker has rejected it.
 func (c *Conn) Reauthenticate() {
 	wait.Signal(c.reauth)
 }
 
-func (l *Link) handshake(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, error) {
-	dialing, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	sc, err := l.cfg.Dial(dialing, address)
+func (l *Link) handshake(ctx context.Context, address, token string, expires time.Time, dial dialFunc) (*Conn, error) {
+	sc, err := dial(ctx, address)
 	if err != nil {
 		return nil, l.blameServer(err)
 	}

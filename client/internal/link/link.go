@@ -50,7 +50,10 @@ type Config struct {
 	Addresses []string
 	// More, if set, returns further addresses to dial after a round in which none responded.
 	More func(ctx context.Context) []string
-	Dial func(ctx context.Context, address string) (session.Conn, error)
+	// Dial opens a transport connection; see [session.Config.EarlyLanes].
+	Dial func(ctx context.Context, address string, earlyLanes int) (session.Conn, error)
+	// Lanes is the number of lanes that a new connection is expected to need, after its control lane.
+	Lanes int
 	// Credential may be nil, in which case an empty token is sent.
 	Credential Credential
 	// Established is set if the client has reached the cluster before. Its settings are then known
@@ -58,6 +61,8 @@ type Config struct {
 	Established bool
 	// Forwarding makes the broker forward publishes instead of redirecting them.
 	Forwarding bool
+	// PathNarrowed, if set, is called when a connection has ended with [session.ErrPathNarrowed].
+	PathNarrowed func()
 	// Client names the library to the broker.
 	Client string
 	// Pacer is shared by the links of a client. It is required.
@@ -184,11 +189,13 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 	start := l.cfg.Rand.IntN(len(addresses))
 	for try := 0; ; try++ {
 		var conn *Conn
+		dial, release := l.dialerFor(ctx, addresses[start], try)
 		token, expires, err := l.tokenFor(ctx, addresses[start])
 		dialed := err == nil
 		if dialed {
-			conn, err = l.round(ctx, addresses, start, try, token, expires)
+			conn, err = l.round(ctx, addresses, start, dial, token, expires)
 		}
+		release()
 		if err == nil || err.Class == code.ClassFatal || ctx.Err() != nil {
 			if !l.finish(a, conn, err) && conn != nil {
 				_ = conn.Close(code.Cancelled, "the connection is no longer needed")
@@ -223,11 +230,7 @@ func union(a, b []string) []string {
 
 // round dials every address once and returns the first connection. Each dial starts when an earlier
 // one fails, or after dialStagger. The error is fatal only if it is fatal for every address.
-func (l *Link) round(ctx context.Context, addresses []string, start, try int, token string, expires time.Time) (*Conn, *code.Error) {
-	timeout := dialTimeout
-	if try%4 == 3 {
-		timeout = patientTimeout
-	}
+func (l *Link) round(ctx context.Context, addresses []string, start int, dial dialFunc, token string, expires time.Time) (*Conn, *code.Error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -246,7 +249,7 @@ func (l *Link) round(ctx context.Context, addresses []string, start, try int, to
 			next = time.After(dialStagger)
 			l.wg.Go(func() {
 				conn, err := l.cfg.Pacer.dial(ctx, address, l.cfg.Rand, func() (*Conn, *code.Error) {
-					return l.connect(ctx, address, token, expires, timeout)
+					return l.connect(ctx, address, token, expires, dial)
 				})
 				select {
 				case results <- result{conn, err}:
@@ -293,11 +296,11 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 	return adopted
 }
 
-// connect makes one connection and authenticates it. The timeout bounds only the dial.
-func (l *Link) connect(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, *code.Error) {
+// connect makes one connection and authenticates it.
+func (l *Link) connect(ctx context.Context, address, token string, expires time.Time, dial dialFunc) (*Conn, *code.Error) {
 	ctx, cancel := context.WithTimeout(ctx, patientTimeout)
 	defer cancel()
-	c, err := l.handshake(ctx, address, token, expires, timeout)
+	c, err := l.handshake(ctx, address, token, expires, dial)
 	if errors.Is(err, code.Unauthenticated) && l.cfg.Credential != nil {
 		// The cached token may be invalid before its expiry, after a key rotation or clock skew.
 		fresh, until, renewErr := l.cfg.Credential.Renew(ctx, token)
@@ -309,7 +312,7 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 		}
 		if renewErr == nil && fresh != token {
 			// A broker that rejects a new token has stale keys or belongs to another cluster.
-			if c, err = l.handshake(ctx, address, fresh, until, timeout); errors.Is(err, code.Unauthenticated) {
+			if c, err = l.handshake(ctx, address, fresh, until, dial); errors.Is(err, code.Unauthenticated) {
 				err = l.blameServer(err)
 			}
 		}
@@ -322,6 +325,9 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 	l.open[c] = struct{}{}
 	l.wg.Go(func() {
 		c.serve(l.ctx)
+		if l.cfg.PathNarrowed != nil && errors.Is(c.Err(), session.ErrPathNarrowed) {
+			l.cfg.PathNarrowed()
+		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		delete(l.open, c)

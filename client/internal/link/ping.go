@@ -56,7 +56,7 @@ func (c *Conn) relocated(ctx context.Context, timeout time.Duration) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	other, err := c.link.cfg.Dial(ctx, c.Address)
+	other, err := c.link.cfg.Dial(ctx, c.Address, 0)
 	if err != nil {
 		return false
 	}

@@ -31,6 +31,11 @@ type Config struct {
 	// AnswerWait is how long the shard may take to respond, unless the batch's deadline is sooner.
 	// Margin is the extra time allowed for the network.
 	AnswerWait, Margin time.Duration
+	// Stall, if set, postpones every deadline until that long after the line's last progress.
+	Stall time.Duration
+	// MaxTransfer is how long after a batch's first attempt [Line.Transferring] counts as progress. Together
+	// with Stall, it must not exceed the time for which a shard remembers a producer.
+	MaxTransfer time.Duration
 }
 
 // Item is one pending batch. The line owns every field but Value.
@@ -53,6 +58,7 @@ type Item[T any] struct {
 
 	unfenced *code.Error // the refusal that made the line ask for a fence, or nil
 
+	taken  time.Time   // when its first attempt began
 	onWire bool        // written on this connection and awaiting a response
 	maybe  bool        // an earlier attempt may have stored it
 	last   *code.Error // why it was not stored the last time
@@ -81,6 +87,7 @@ type Line[T any] struct {
 	strays    bool // a lost connection may still deliver a batch
 	failures  int
 	notBefore time.Time
+	progress  time.Time   // when the oldest batch last advanced
 	broken    *code.Error // why a named producer's line has stopped
 
 	done []Done[T]
@@ -123,6 +130,7 @@ func (l *Line[T]) Withdraw(want func(value T) bool) (taken []*Item[T]) {
 		}
 		l.remove(i)
 		it.ID, it.Sequence, it.Previous = 0, 0, 0
+		it.Deadline = l.Extended(it.Deadline)
 		taken = append(taken, it)
 	}
 	return taken
@@ -153,6 +161,9 @@ func (l *Line[T]) IsUp() bool { return l.up }
 // first.
 func (l *Line[T]) Up() { l.up = true }
 
+// SetWindow replaces [Config.Window].
+func (l *Line[T]) SetWindow(n int) { l.cfg.Window = n }
+
 // Ready reports whether the window allows another batch now.
 func (l *Line[T]) Ready(now time.Time) bool {
 	if l.throttled > 0 && len(l.owed) > 0 {
@@ -180,6 +191,9 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	if it.unfenced != nil {
 		it.Attempt++
 	}
+	if it.taken.IsZero() {
+		it.taken = now
+	}
 	l.ticket++
 	it.Ticket, it.onWire = l.ticket, true
 	l.cursor++
@@ -199,8 +213,8 @@ func (l *Line[T]) Finished() []Done[T] {
 // overdue response.
 func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 	at, ok = l.due()
-	if len(l.items) > 0 && (!ok || l.items[0].Deadline.Before(at)) {
-		at, ok = l.items[0].Deadline, true
+	if len(l.items) > 0 && (!ok || l.Extended(l.items[0].Deadline).Before(at)) {
+		at, ok = l.Extended(l.items[0].Deadline), true
 	}
 	if l.up && !l.rewind && l.notBefore.After(now) && (!ok || l.notBefore.Before(at)) {
 		at, ok = l.notBefore, true
@@ -211,7 +225,7 @@ func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 // Expire fails the batches at the front of the line that are past their deadlines. A batch with an
 // earlier deadline than its predecessor waits for that one. why optionally describes the cause.
 func (l *Line[T]) Expire(now time.Time, why string) {
-	for len(l.items) > 0 && !now.Before(l.items[0].Deadline) {
+	for len(l.items) > 0 && !now.Before(l.Extended(l.items[0].Deadline)) {
 		it := l.items[0]
 		l.remove(0)
 		l.finish(it, expired(it, why))

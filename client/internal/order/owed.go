@@ -11,16 +11,18 @@ import (
 // a slow broker is not sent more.
 type owed struct {
 	ticket   uint64
-	deadline time.Time // of the batch
-	due      time.Time // zero while the batch is being written
+	deadline time.Time     // of the batch
+	due      time.Time     // zero while the batch is being written
+	allowed  time.Duration // the time from the write until due
 }
 
 // Written starts the response timers of all batches taken so far.
 func (l *Line[T]) Written(now time.Time) {
 	for i := range l.owed {
 		if o := &l.owed[i]; o.due.IsZero() {
-			asked := min(max(o.deadline.Sub(now), 0), l.cfg.AnswerWait)
-			o.due = now.Add(asked + l.cfg.Margin)
+			asked := min(max(l.Extended(o.deadline).Sub(now), 0), l.cfg.AnswerWait)
+			o.allowed = asked + l.cfg.Margin
+			o.due = now.Add(o.allowed)
 		}
 	}
 }
@@ -38,7 +40,8 @@ func (l *Line[T]) due() (at time.Time, ok bool) {
 	if len(l.owed) == 0 || l.owed[0].due.IsZero() {
 		return time.Time{}, false
 	}
-	return l.owed[0].due, true
+	// A written batch may still wait in the buffers of a thin link.
+	return later(l.owed[0].due, l.progress.Add(l.owed[0].allowed)), true
 }
 
 // Outstanding returns the number of outstanding responses, including those for abandoned batches.

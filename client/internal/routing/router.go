@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"margay.dev/client/internal/link"
 	"margay.dev/wire"
@@ -40,6 +41,13 @@ const (
 // seeds is the pseudo-address of whichever seed broker responds first.
 const seeds = ""
 
+// requestLanes is the number of lanes that a [Requests] connection soon needs: for discovery, routes,
+// lookups, and gets or the first publisher.
+const requestLanes = 4
+
+// distant is the round-trip time from which a round trip costs more than a connection.
+const distant = 25 * time.Millisecond
+
 type linkKey struct {
 	address string
 	class   Class
@@ -52,7 +60,10 @@ type Router struct {
 	hello  *wire.HelloOk // the broker's greeting on the first connection
 	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
+	roundTrip time.Duration // round-trip time of the first connection
+
 	grown      atomic.Bool // see [Router.notice]
+	watched    atomic.Bool // a lane for watches has used a [Requests] connection
 	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
@@ -61,6 +72,7 @@ type Router struct {
 
 	mu        sync.Mutex
 	links     map[linkKey]*link.Link
+	closing   []*link.Link // the links that Close has taken
 	logs      map[batch.LogID]*logRoutes
 	watches   map[batch.LogID]map[*shardWatch]struct{}
 	brokers   []string
@@ -72,7 +84,9 @@ type Router struct {
 
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
-	r := &Router{cfg: cfg, seed: link.New(cfg), logs: map[batch.LogID]*logRoutes{}}
+	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
+	r.cfg.Lanes, r.cfg.PathNarrowed = requestLanes, r.pathNarrowed
+	r.seed = link.New(r.cfg)
 	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
 	r.links = map[linkKey]*link.Link{{seeds, Requests}: r.seed}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -82,6 +96,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		return nil, err
 	}
 	r.hello = &conn.Hello
+	r.roundTrip = conn.RoundTrip()
 	r.noticeGrowth(conn)
 	if scheme, _, ok := strings.Cut(conn.Address, "://"); ok {
 		r.scheme = scheme + "://"
@@ -89,8 +104,20 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	if r.Clustered() {
 		r.watchSeed(r.discover(ctx))
 	}
+	if r.Clustered() && r.Distant() {
+		// Their connections are dialed during the first lookup, and one of them leads to its leader.
+		r.mu.Lock()
+		r.startFollowers()
+		r.mu.Unlock()
+	}
 	return r, nil
 }
+
+// RoundTrip returns the round-trip time to the first broker, or zero if it is unknown.
+func (r *Router) RoundTrip() time.Duration { return r.roundTrip }
+
+// Distant reports whether the brokers are far enough away for round trips to dominate.
+func (r *Router) Distant() bool { return r.roundTrip >= distant }
 
 // Brokers returns the addresses of the cluster's brokers, as last reported by one of them.
 func (r *Router) Brokers() []string {
@@ -108,6 +135,7 @@ func (r *Router) Close() {
 	r.mu.Lock()
 	r.cancel()
 	for _, l := range r.links {
+		r.closing = append(r.closing, l)
 		r.wg.Go(l.Close)
 	}
 	r.links = nil
@@ -172,6 +200,13 @@ func (r *Router) seedConn(address string) *link.Conn {
 
 // conn returns the pooled connection to a broker, dialing until ctx ends if there is none.
 func (r *Router) conn(ctx context.Context, address string, class Class) (*link.Conn, error) {
+	if class == Watching && r.scheme != "" && r.Distant() {
+		// Over TLS a new connection takes three round trips, and a lane's own socket delays no request.
+		// Only the first lane goes there, so that watches cannot use up the lanes for requests.
+		if taken := r.watched.Swap(true); !taken {
+			class = Requests
+		}
+	}
 	if conn := r.seedConn(address); conn != nil && class == Requests {
 		r.notice(conn)
 		return conn, nil
@@ -186,6 +221,9 @@ func (r *Router) conn(ctx context.Context, address string, class Class) (*link.C
 	if l == nil {
 		cfg := r.cfg
 		cfg.Established, cfg.Forwarding = true, class == Forwarding
+		if class != Requests {
+			cfg.Lanes = 1
+		}
 		if address != seeds {
 			cfg.Addresses, cfg.More = []string{r.scheme + address}, nil
 		}

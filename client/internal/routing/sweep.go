@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"margay.dev/client/internal/link"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
 	"margay.dev/wire/wait"
 )
 
@@ -51,7 +53,7 @@ func (r *Router) sweep() {
 
 func (r *Router) conns() (all []*link.Conn) {
 	r.mu.Lock()
-	links := slices.Collect(maps.Values(r.links))
+	links := slices.AppendSeq(slices.Clone(r.closing), maps.Values(r.links))
 	r.mu.Unlock()
 	for _, l := range links {
 		all = append(all, l.Conns()...)
@@ -69,6 +71,24 @@ func (r *Router) retire(address string) {
 	r.startSweep()
 }
 
+// pathNarrowed replaces the client's other connections after one has found that the MTU has fallen. They
+// probably share the path, and each would stall for seconds at its next large packet.
+func (r *Router) pathNarrowed() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, l := range r.links {
+		c := l.Current()
+		if c == nil || key.class == Consuming { // its claims end with the connection
+			continue
+		}
+		c.Retire() // requests finish, and last wills stay where they are
+		if c.Draining() && (key.class == Subscribing || key.class == Watching) {
+			c.Drop(code.Unavailable, "the path MTU of another connection has fallen")
+		}
+	}
+	r.startSweep()
+}
+
 // Ping pings on every connection. The returned function reports whether any broker has responded.
 func (r *Router) Ping() (responded func() bool) {
 	conns := r.conns()
@@ -77,5 +97,15 @@ func (r *Router) Ping() (responded func() bool) {
 	}
 	return func() bool {
 		return slices.ContainsFunc(conns, func(c *link.Conn) bool { return c.Silence() == 0 })
+	}
+}
+
+// AbandonSilent ends the connections that have left a ping unanswered, so that [Router.Close] does not wait
+// for their brokers.
+func (r *Router) AbandonSilent() {
+	for _, c := range r.conns() {
+		if c.Silence() > 0 {
+			session.Abandon(c.Conn, code.Closed, "the client is closed")
+		}
 	}
 }

@@ -23,8 +23,6 @@ import (
 const (
 	// The minimum limit is a permit for every second shard, within these bounds.
 	minPermits, maxMinPermits = 8, 32
-	// permitsPerShard bounds the limit. A shard has no more batches in flight.
-	permitsPerShard = 4
 	// slack is the jitter that does not count as queueing.
 	slack = time.Millisecond
 	// patience is how long a permit counts, in addition to four times the least latency.
@@ -75,6 +73,14 @@ func (w *Window) Join(wake func()) *Share {
 
 // minimum is the least limit. It leaves several shards per flush, and more than one shard can hold.
 func (w *Window) minimum() int { return min(max(w.shares/2, minPermits), maxMinPermits) }
+
+// maxExtra bounds the permits above the minimum by what the shards can use.
+func (w *Window) maxExtra() int {
+	if w.least >= longPath {
+		return max(Narrow*w.shares, Wide)
+	}
+	return Narrow * w.shares
+}
 
 func (w *Window) limit() int { return w.minimum() + w.extra }
 
@@ -176,7 +182,7 @@ func (w *Window) adjust(taken, now time.Time) {
 	case now.Sub(w.confirmed) > remeasure+4*w.least && len(w.waiting) > 0:
 		w.extra, w.least, w.since = 0, 0, now
 	case latency <= 2*w.least+slack:
-		w.extra = min(w.extra+1, permitsPerShard*w.shares)
+		w.extra = min(w.extra+1, w.maxExtra())
 	default:
 		w.extra = max(w.extra-1, 0)
 	}

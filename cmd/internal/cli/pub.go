@@ -218,7 +218,7 @@ func (a *app) deliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
 	if lines && !cmd.Flags().Changed("timeout") {
 		return nil
 	}
-	return []client.Option{client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout))}
+	return []client.Option{client.WithStallTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout))}
 }
 
 func ackLevel(s string) (client.AckLevel, error) {

@@ -168,7 +168,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 	}
 	var delivery []client.Option
 	if cmd.Flags().Changed("timeout") { // a pipeline is better off riding out a restart
-		delivery = append(delivery, client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
+		delivery = append(delivery, client.WithStallTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
 	}
 	k, err := a.openCache(cmd.Context(), args[0], delivery...)
 	if err != nil {

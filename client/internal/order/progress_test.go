@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"testing"
+	"time"
+)
+
+// slowLine returns a line that has written two batches at the returned time.
+func slowLine() (*Line[int], time.Time) {
+	now := time.Unix(1000, 0)
+	l := New[int](Config{Window: 4, Named: 1, AnswerWait: 30 * time.Second, Stall: time.Minute, MaxTransfer: 4 * time.Minute})
+	l.Up()
+	for i := range uint64(2) {
+		l.Push(&Item[int]{Sequence: i + 1, Deadline: now.Add(time.Minute)})
+		l.Take(now)
+	}
+	l.Written(now)
+	return l, now
+}
+
+func TestTransferEndsBeforeTheShardForgetsItsProducer(t *testing.T) {
+	l, start := slowLine()
+	now := start
+	for l.Len() > 0 && now.Sub(start) < time.Hour {
+		now = now.Add(time.Second)
+		l.Transferring(now)
+		l.Expire(now, "")
+	}
+	if took := now.Sub(start); took != 5*time.Minute {
+		t.Errorf("the batches expired after %v, want 5m", took)
+	}
+}
+
+func TestLaterResponseDoesNotHideAMissingOne(t *testing.T) {
+	for ticket, overdue := range map[uint64]bool{1: false, 2: true} {
+		l, start := slowLine()
+		l.Acknowledged(ticket, start.Add(20*time.Second))
+		l.Stored(ticket, false)
+		if got := l.Overdue(start.Add(31 * time.Second)); got != overdue {
+			t.Errorf("after the response to batch %d, overdue is %v", ticket, got)
+		}
+	}
+}

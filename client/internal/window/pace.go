@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package window
+
+import "time"
+
+const (
+	// Narrow is the number of batches that a shard may always have in flight. A batch is sent at once if
+	// that allows, and grows otherwise, so no linger timer is needed.
+	Narrow = 4
+	// Wide is that number on a long path. All of them may be resent, so it must stay below the 256 batches
+	// among which the brokers of every release recognize a retry.
+	Wide = 64
+	// longPath is the least latency of a long path.
+	longPath = 20 * time.Millisecond
+	// batchesPerTrip spaces the batches beyond Narrow. A record waits 1/32 of a round trip on average.
+	batchesPerTrip = 16
+	// pacePeriod is how long a latency counts, up to twice, so that a path that gets longer is noticed.
+	pacePeriod = 250 * time.Millisecond
+)
+
+// Pace widens one shard's window if even its fastest responses are slow. Four batches would leave in a
+// burst, and all later records would wait a round trip for their turn. The further batches are spaced
+// evenly, so they still grow with the load. The zero value is ready. It is not safe for concurrent use.
+type Pace struct {
+	lastSent time.Time
+	timed    uint64 // ticket of the batch that is being timed; zero for none
+	timedAt  time.Time
+
+	period          time.Time     // when the current period began
+	least, previous time.Duration // least latencies of this period and of the one before
+}
+
+// Sent notes that a batch has been sent. Tickets increase from 1.
+func (p *Pace) Sent(ticket uint64, now time.Time) {
+	p.lastSent = now
+	if p.timed == 0 {
+		p.timed, p.timedAt = ticket, now
+	}
+}
+
+// Stored notes a batch's acknowledgement.
+func (p *Pace) Stored(ticket uint64, now time.Time) {
+	timed := p.timed
+	if ticket >= timed { // if it is greater, the timed batch was refused or lost
+		p.timed = 0
+	}
+	if ticket != timed {
+		return
+	}
+	latency := now.Sub(p.timedAt)
+	if now.Sub(p.period) >= pacePeriod {
+		p.period, p.previous, p.least = now, p.least, latency
+	}
+	p.least = min(p.least, latency)
+}
+
+// latency is zero during the first period, whose batches may have waited for their shard to open.
+func (p *Pace) latency() time.Duration { return min(p.least, p.previous) }
+
+// Limit returns the number of batches that may be in flight.
+func (p *Pace) Limit() int {
+	if p.latency() < longPath {
+		return Narrow
+	}
+	return Wide
+}
+
+// Due returns when a batch that can still grow may be sent, if [Narrow] or more are in flight.
+func (p *Pace) Due() time.Time { return p.lastSent.Add(p.latency() / batchesPerTrip) }

@@ -1,0 +1,242 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/netem"
+	"margay.dev/node"
+	"margay.dev/wire/control"
+)
+
+var (
+	longLink  = netem.Link{Delay: 75 * time.Millisecond}
+	shortLink = netem.Link{Delay: time.Millisecond}
+)
+
+func TestFarSteadyPublisherWaitsOneRoundTrip(t *testing.T) {
+	for name, tc := range map[string]struct {
+		shards int
+		dedup  bool // such records cannot share a batch
+		first  netem.Link
+	}{
+		"one shard":      {1, false, longLink},
+		"dedup ids":      {2, true, longLink},
+		"path lengthens": {1, false, shortLink},
+	} {
+		t.Run(name, func(t *testing.T) {
+			overLink(t, tc.first, func(t *testing.T, x *farNode) {
+				x.stream("s", tc.shards)
+				p := x.connect().Publisher("s")
+				must(p.Publish(t.Context(), client.Record{}))(t)
+				x.setLink(longLink)
+				trips := make([]float64, 600)
+				var all sync.WaitGroup
+				for i := range trips {
+					rec := client.Record{Key: fmt.Append(nil, i)}
+					if tc.dedup {
+						rec.DedupID = string(rec.Key)
+					}
+					all.Go(func() {
+						start := time.Now()
+						if _, err := p.Publish(t.Context(), rec); err != nil {
+							t.Error(err)
+						}
+						trips[i] = x.tripsSince(start)
+					})
+					time.Sleep(5 * time.Millisecond)
+				}
+				all.Wait()
+				t.Logf("a median of %.2f round trips", medianOf(trips))
+				if medianOf(trips) > 1.2 {
+					t.Error("want at most 1.2")
+				}
+			})
+		})
+	}
+}
+
+// The responses to a wide window are lost with their broker, and the next one recognizes every resend.
+func TestFarPublisherStoresAWideWindowOnce(t *testing.T) {
+	overLink(t, longLink, func(t *testing.T, x *farNode) {
+		x.stream("s", 1)
+		p := x.connect().Publisher("s")
+		var futures []client.Future
+		for i := range 300 {
+			futures = append(futures, p.PublishAsync(t.Context(), client.Record{}))
+			time.Sleep(5 * time.Millisecond)
+			switch i {
+			case 150:
+				x.b.Network.Cut(NodeAddress().Addr(), netip.Addr{})
+			case 250:
+				x.Kill()
+				x.b.Network.Heal()
+				x.Boot()
+			}
+		}
+		for i, f := range futures {
+			if ack := must(f.Wait(t.Context()))(t); ack.Offset != uint64(i) {
+				t.Fatalf("record %d has offset %d", i, ack.Offset)
+			}
+		}
+	})
+}
+
+// JetStream over TLS takes five: TCP, INFO, TLS, CONNECT and the publish.
+func TestFarFirstPublishTakesFewRoundTrips(t *testing.T) {
+	overLink(t, longLink, func(t *testing.T, x *farNode) {
+		x.stream("s", 4)
+		token := must(x.API().Exchange(t.Context()))(t)
+		// The exchange of an API key takes three round trips.
+		for exchange, want := range map[int]float64{0: 5, 3: 6} {
+			start := time.Now()
+			c := x.connect(client.WithTokenSource(func(context.Context) (string, time.Time, error) {
+				time.Sleep(time.Duration(2*exchange) * x.link.Delay)
+				return token.Token, token.ExpiresAt, nil
+			}))
+			must(c.Publisher("s").Publish(t.Context(), client.Record{}))(t)
+			t.Logf("%.2f round trips, of which the token takes %d", x.tripsSince(start), exchange)
+			if x.tripsSince(start) > want+0.25 {
+				t.Errorf("want %v", want)
+			}
+		}
+	})
+}
+
+// The control lane's socket overtakes the link's, so the broker refuses it.
+func TestFarClientConnectsIfItsSocketsAreReordered(t *testing.T) {
+	overLink(t, longLink, func(t *testing.T, x *farNode) {
+		x.stream("s", 1)
+		var dials atomic.Int64
+		c := x.connect(client.WithTCPConn(func(ctx context.Context, address string) (net.Conn, error) {
+			route := *x
+			if dials.Add(1) == 1 {
+				route.up = netem.NewPath(3)
+				_ = route.up.Set(netem.Link{Delay: 2 * longLink.Delay})
+			}
+			return route.dialTCP(ctx, address)
+		}))
+		must(c.Publisher("s").Publish(t.Context(), client.Record{}))(t)
+	})
+}
+
+// timeSmallPublishes runs bulk, and returns the latencies of small publishes meanwhile.
+func timeSmallPublishes(t *testing.T, p *client.Publisher, bulk func() error) (waits []time.Duration) {
+	t.Helper()
+	ended := make(chan error, 1)
+	go func() { ended <- bulk() }()
+	for len(ended) == 0 {
+		time.Sleep(1700 * time.Millisecond)
+		start := time.Now()
+		must(p.Publish(t.Context(), client.Record{}))(t)
+		waits = append(waits, time.Since(start))
+	}
+	must(0, <-ended)(t)
+	return waits
+}
+
+func TestFarBulkTransferDelaysNoSmallPublishAndFinishes(t *testing.T) {
+	const records, size, rate = 60, 100 << 10, 200_000 // the client's buffer outlasts the delivery timeout
+	smallBudget := func(c *node.Config) {
+		c.Limits.InFlightConnection, c.Limits.Frame = 2<<20, 2<<20
+	}
+	for _, shards := range []int{1, 3} {
+		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
+			overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: rate}, func(t *testing.T, x *farNode) {
+				x.stream("bulk", shards)
+				x.stream("small", 1)
+				c := x.connect(client.WithBufferBytes(4 << 20))
+				bulk, small := c.Publisher("bulk"), c.Publisher("small")
+				must(bulk.Publish(t.Context(), client.Record{}))(t)
+				must(small.Publish(t.Context(), client.Record{}))(t)
+				check := func(what string, transfer func() error) {
+					start := time.Now()
+					waits := timeSmallPublishes(t, small, transfer)
+					used := 8 * records * size / time.Since(start).Seconds() / rate
+					t.Logf("%s at %.0f%% of the link; small publishes: median %v, longest %v", what, 100*used, medianOf(waits), slices.Max(waits))
+					// One batch takes 40 s. The longest waits are for packets that the full queue has dropped.
+					if used < 0.8 || medianOf(waits) > 3*maxQueueing || slices.Max(waits) > 20*time.Second {
+						t.Error("want 80%, and about the wait in the link's queue")
+					}
+				}
+				ctx := timeout(t, 20*time.Minute)
+				check("import", func() error {
+					for i := range records {
+						bulk.PublishAsync(ctx, client.Record{Key: []byte{byte(i)}, Value: make([]byte, size)})
+					}
+					return bulk.Flush(ctx)
+				})
+				sub := must(c.Subscribe(ctx, "bulk", client.FromEarliest()))(t)
+				check("replay", func() error { return skipRecords(ctx, sub, records+1) })
+			}, smallBudget)
+		})
+	}
+}
+
+func TestFarBatchMayOutlastEveryTimeout(t *testing.T) {
+	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 50_000}, func(t *testing.T, x *farNode) {
+		x.stream("s", 1)
+		c, rec := x.connect(), client.Record{Value: make([]byte, 900<<10)} // 150 s
+		must(c.Publisher("s").Publish(t.Context(), rec))(t)
+
+		start := time.Now()
+		_, err := c.Publisher("s", client.WithDeliveryTimeout(10*time.Second)).Publish(t.Context(), rec)
+		if err == nil || time.Since(start) > 12*time.Second {
+			t.Errorf("with a delivery timeout of 10s: %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+func TestEverNewQueuesFollowTheLaneLimit(t *testing.T) {
+	const lanes = 16
+	overLink(t, shortLink, func(t *testing.T, x *farNode) {
+		c, queues := x.connect(), x.API().Logs(control.PresetQueue)
+		for i := range 2 * lanes {
+			name := fmt.Sprint("q", i)
+			must(queues.Create(t.Context(), control.DefaultTenant, control.DefaultNamespace, control.LogSpec{Name: name}))(t)
+			must(c.Queue(name).Push(timeout(t, time.Second), client.Record{}))(t)
+			must(0, queues.Delete(t.Context(), control.DefaultTenant, control.DefaultNamespace, name, 0))(t)
+		}
+		x.stream("s", 1)
+		var all sync.WaitGroup
+		for range 2 * lanes { // busy publishers share the lanes too
+			p := c.Publisher("s")
+			all.Go(func() {
+				for range 20 {
+					if _, err := p.Publish(soon(t), client.Record{}); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+	}, func(c *node.Config) { c.Session.MaxLanes = lanes })
+}
+
+func TestCloseDoesNotWaitAgainAfterDrain(t *testing.T) {
+	overLink(t, shortLink, func(t *testing.T, x *farNode) {
+		x.stream("s", 1)
+		c := x.connect()
+		p := c.Publisher("s")
+		must(p.Publish(t.Context(), client.Record{}))(t)
+		x.setLink(netem.Link{Delay: 10 * time.Second}) // as if the node were frozen
+		p.PublishAsync(t.Context(), client.Record{})
+		start := time.Now()
+		err := c.Drain(timeout(t, 2*time.Second))
+		c.Close()
+		if took := time.Since(start); err == nil || took > 2050*time.Millisecond {
+			t.Errorf("Drain and Close took %v, want 2s and an error: %v", took, err)
+		}
+	})
+}

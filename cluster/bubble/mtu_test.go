@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/node"
+	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
+)
+
+// tunnel is a network that silently drops packets above its MTU.
+type tunnel struct {
+	*Network
+	// kernel carries no traffic. quic-go probes for the MTU only if it can set a real socket's options.
+	kernel                    syscall.Conn
+	delay                     time.Duration
+	mtu, sent, dropped, dials atomic.Int64
+}
+
+type tunnelSocket struct {
+	net.PacketConn
+	syscall.Conn
+	tunnel *tunnel
+}
+
+func (n *tunnel) ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error) {
+	pc, err := n.Network.ListenPacket(ctx, network, address)
+	return tunnelSocket{pc, n.kernel, n}, err
+}
+
+func (n *tunnel) clientSocket(context.Context, string) (net.PacketConn, error) {
+	n.dials.Add(1)
+	return tunnelSocket{n.ClientSocket(n.NewHost()), n.kernel, n}, nil
+}
+
+func (s tunnelSocket) WriteTo(p []byte, to net.Addr) (int, error) {
+	if int64(len(p)+packetHeaders) > s.tunnel.mtu.Load() {
+		s.tunnel.dropped.Add(1)
+		return len(p), nil
+	}
+	// A connection recognizes acknowledgements by its round-trip time, which is never constant on a real path.
+	s.tunnel.SetWeather(Weather{Delay: s.tunnel.delay + time.Duration(s.tunnel.sent.Add(1))})
+	return s.PacketConn.WriteTo(p, to)
+}
+
+func TestClientStallsBrieflyWhenTheMTUFalls(t *testing.T) {
+	kernel := must(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
+	defer kernel.Close()
+	const ms = time.Millisecond
+	delays, sizes := []time.Duration{ms / 10, 75 * ms, 10 * ms, 40 * ms, 60 * ms}, []int{1300, 200_000, 4000}
+	chatters := []time.Duration{700 * ms, 20 * ms, 300 * ms, time.Hour}
+	if testing.Short() {
+		delays, sizes, chatters = delays[:2], sizes[:2], chatters[:1]
+	}
+	for _, delay := range delays {
+		for _, size := range sizes {
+			for _, chatter := range chatters {
+				t.Run(fmt.Sprint(size, " bytes at ", delay, ", small ones every ", chatter), func(t *testing.T) {
+					Run(t, 1, func(t *testing.T, b *Bubble) {
+						narrowPath(t, b, &tunnel{Network: b.Network, kernel: kernel, delay: delay}, size, chatter)
+					})
+				})
+			}
+		}
+	}
+}
+
+// narrowPath times a publish and its delivery, which use two connections, after the MTU has fallen.
+func narrowPath(t *testing.T, b *Bubble, path *tunnel, size int, chatter time.Duration) {
+	path.mtu.Store(1500)
+	n := b.Start(func(c *node.Config) { c.Sockets = path })
+	n.Create(control.StreamSpec{Name: "s"})
+	c := n.Connect(client.WithPacketConn(path.clientSocket))
+	p, sub := c.Publisher("s"), must(c.Subscribe(t.Context(), "s"))(t)
+	pass := func(size int) (published, delivered time.Duration) {
+		start := time.Now()
+		must(p.Publish(t.Context(), client.Record{Value: make([]byte, size)}))(t)
+		published = time.Since(start)
+		must(0, skipRecords(timeout(t, time.Minute), sub, 1))(t)
+		return published, time.Since(start) - published
+	}
+	pass(size)
+	for range 50 { // the connections discover the MTU
+		pass(2000)
+	}
+	time.Sleep(time.Duration(size%7) * 370 * time.Millisecond) // varies the phase of the keepalives
+	n.Create(control.StreamSpec{Name: "small"})
+	small := c.Publisher("small")
+	b.Network.running.Go(func() {
+		for wait.Sleep(t.Context(), chatter) {
+			small.PublishAsync(t.Context(), client.Record{})
+		}
+	})
+	path.mtu.Store(1340)
+	published, delivered := pass(size)
+	t.Logf("published after %v, and delivered after another %v", published, delivered)
+	if path.dropped.Load() == 0 || published+delivered > 6*time.Second {
+		t.Errorf("%d packets were dropped; want some, and a stall of at most 6s", path.dropped.Load())
+	}
+	time.Sleep(2 * time.Second)
+	dials := path.dials.Load()
+	time.Sleep(10 * time.Second)
+	if path.dials.Load() != dials {
+		t.Error("the lost MTU probes of a new connection were taken for another fall")
+	}
+}
