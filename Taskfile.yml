@@ -335,6 +335,13 @@ tasks:
     cmds:
       - go run ./bench/versus {{.CLI_ARGS}}
 
+  links:
+    desc: measure long and thin links, and print the tables of docs/benchmarks/links.md (`-- -only first` for one row)
+    cmds:
+      - go build -o bin/links/ ./cmd/margay ./bench/lossy
+      - GOWORK=off go build -C bench/peers/nats -o ../../../bin/links/nats .
+      - unshare -rn bin/links/lossy table -binaries bin/links {{.CLI_ARGS}}
+
   grid:
     desc: run the fan-out and watch rows of `versus` (`./task grid -- -quick` to try it out)
     cmds:

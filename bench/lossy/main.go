@@ -5,6 +5,10 @@
 // namespace:
 //
 //	unshare -rn lossy -binaries DIR -dir DIR [flags] WORKLOAD [flags of margay bench]
+//
+// Its other form prints the tables of docs/benchmarks/links.md, and also needs bench/peers/nats in DIR:
+//
+//	unshare -rn lossy table -binaries DIR [-only ROW,...]
 package main
 
 import (
@@ -33,6 +37,9 @@ const device, nearAddress, farAddress = "lossy0", "192.0.2.1", "192.0.2.2"
 func main() { program.Main("lossy", run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
+	if len(args) > 0 && args[0] == "table" {
+		return runTable(ctx, args[1:], out, errOut)
+	}
 	fs := flag.NewFlagSet("lossy", flag.ContinueOnError)
 	fs.SetOutput(errOut)
 	binaries := fs.String("binaries", "bin", "directory containing a margay binary")

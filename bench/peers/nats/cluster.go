@@ -125,8 +125,8 @@ func serveCluster(ctx context.Context, o peer.ServeOptions) (*peer.Server, error
 
 // member runs one server of a cluster until it is killed.
 func member(args []string) error {
-	if len(args) != 5 {
-		return errors.New("want DIR MODE PORT ROUTE_PORT ROUTES")
+	if len(args) != 5 && len(args) != 6 {
+		return errors.New("want DIR MODE PORT ROUTE_PORT ROUTES [ADVERTISED_ROUTE]")
 	}
 	opts, err := options(peer.ServeOptions{Dir: args[0], Mode: args[1], Addr: loopback(args[2])})
 	if err != nil {
@@ -134,6 +134,9 @@ func member(args []string) error {
 	}
 	opts.ServerName, opts.Routes = args[2], server.RoutesFromStr(args[4])
 	opts.Cluster = server.ClusterOpts{Name: "bench", Host: opts.Host}
+	if len(args) == 6 {
+		opts.Cluster.Advertise = args[5]
+	}
 	if opts.Cluster.Port, err = strconv.Atoi(args[3]); err != nil {
 		return err
 	}

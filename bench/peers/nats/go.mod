@@ -5,6 +5,7 @@ go 1.26.0
 require (
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.55.0
+	margay.dev/bench v0.0.0
 	margay.dev/bench/peers/peer v0.0.0
 	margay.dev/cluster v0.0.0
 )
@@ -19,6 +20,7 @@ require (
 	github.com/nats-io/nkeys v0.4.17 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 )
@@ -42,3 +44,5 @@ replace margay.dev/bench/peers/peer => ../peer
 replace margay.dev/node => ../../../node
 
 replace margay.dev/kafka => ../../../kafka
+
+replace margay.dev/bench => ../..

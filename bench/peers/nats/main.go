@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command nats serves or drives an embedded NATS server with JetStream for comparison with Margay.
-// `nats failover` measures leader changes in a cluster of three.
+// `nats failover` measures leader changes in a cluster of three, and `nats link` a row of `lossy table`.
 package main
 
 import (
@@ -12,7 +12,7 @@ import (
 )
 
 func main() {
-	own := map[string]func([]string) error{"member": member, "failover": measureFailover}
+	own := map[string]func([]string) error{"member": member, "failover": measureFailover, "link": measureLink}
 	if len(os.Args) < 2 || own[os.Args[1]] == nil {
 		p := self()
 		p.Modes = append(p.Modes, modeDefault+clustered, modeAlways+clustered) // these run this binary again
