@@ -5,6 +5,7 @@ set -eu
 dir=$(cd "$(dirname "$0")/../.." && pwd)/bin/python
 [ "${MARGAY_TEST_PYTHON:-$dir/bin/python}" = "$dir/bin/python" ] || exit 0
 packages="python=3.10 httpx=0.28 pyyaml typing_extensions pip hatchling ruff=0.16 mypy=1.20 types-pyyaml pytest=9 gunicorn opentelemetry-sdk"
+packages="$packages fastapi uvicorn uvloop"
 [ "$(cat "$dir/packages" 2>/dev/null)" != "$packages" ] || exit 0
 if ! command -v micromamba >/dev/null; then
   echo "install micromamba, or set MARGAY_TEST_PYTHON to a Python with: $packages" >&2

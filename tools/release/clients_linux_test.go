@@ -58,7 +58,7 @@ func installClients(t *testing.T, dist, url string) {
 		u.env = append(u.env, "PATH="+u.dir+"/venv/bin:"+u.run(`printf %s "$PATH"`))
 		u.follow(heading)
 		contains(t, u.run(`python -c 'import margay; print(margay.__file__)'; ls venv/lib/*/site-packages/margay`), u.dir, "py.typed")
-		contains(t, u.run("python -m pip show margay"), "Requires: httpx, pyyaml, typing-extensions")
+		contains(t, u.run("python -m pip show margay"), "Requires: h11, httpx, pyyaml, typing-extensions")
 		contains(t, u.run("find node_modules/margay/"), "dist/node.d.ts")
 		u.runUntil("python worker.py", "resizing {'image': 42}")
 		u.runUntil("python watch.py", "put checkout/new on")

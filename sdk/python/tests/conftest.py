@@ -5,6 +5,7 @@ With MARGAY_TEST_JOINED=1, the server is three joined nodes.
 """
 
 import asyncio
+import contextlib
 import inspect
 import os
 import secrets
@@ -13,15 +14,28 @@ from collections.abc import Callable, Iterator
 from typing import Any, cast
 
 import pytest
+import uvloop
 from harness import JOINED, PATIENCE, Cluster, Proxy, Server
+from stand_ins import Serve, serving
 
 import margay
 
 Connect = Callable[..., margay.Client]
 
+every_loop = pytest.mark.parametrize("connect", ["blocking", "asyncio", "uvloop"], indirect=True)
+"""Marks a test that depends on the event loop's sockets."""
+
 # These files do not depend on the kind of server, or need one kind.
 collect_ignore = (
-    ["test_config.py", "test_network.py", "test_docs.py", "test_separate.py", "test_testing.py"]
+    [
+        "test_config.py",
+        "test_network.py",
+        "test_docs.py",
+        "test_separate.py",
+        "test_testing.py",
+        "test_outages.py",
+        "test_releases.py",
+    ]
     if JOINED
     else ["test_joined.py"]
 )
@@ -77,6 +91,12 @@ def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
 
 
+@pytest.fixture(autouse=True)
+def _quick_stops(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stopping worker waits for its receive. Tests in child processes keep the real wait."""
+    monkeypatch.setattr("margay._work._RECEIVE_WAIT", "150ms")
+
+
 @pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server = (Cluster if JOINED else Server)(tmp_path_factory.mktemp("margay"))
@@ -91,9 +111,8 @@ def proxy(server: Server) -> Iterator[Proxy]:
     proxy.close()
 
 
-@pytest.fixture(scope="session")
-def loop() -> Iterator[asyncio.AbstractEventLoop]:
-    loop = asyncio.new_event_loop()
+@contextlib.contextmanager
+def _running(loop: asyncio.AbstractEventLoop) -> Iterator[asyncio.AbstractEventLoop]:
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     yield loop
@@ -102,11 +121,25 @@ def loop() -> Iterator[asyncio.AbstractEventLoop]:
     loop.close()
 
 
+@pytest.fixture(scope="session")
+def loop() -> Iterator[asyncio.AbstractEventLoop]:
+    with _running(asyncio.new_event_loop()) as loop:
+        yield loop
+
+
+@pytest.fixture(scope="session")
+def uv_loop() -> Iterator[asyncio.AbstractEventLoop]:
+    with _running(uvloop.new_event_loop()) as loop:
+        yield loop
+
+
 @pytest.fixture(params=["blocking", "asyncio"])
 def connect(
     request: pytest.FixtureRequest, server: Server, loop: asyncio.AbstractEventLoop
 ) -> Iterator[Connect]:
     clients: list[margay.Client] = []
+    if request.param == "uvloop":
+        loop = request.getfixturevalue("uv_loop")
 
     def connect(**options: Any) -> margay.Client:
         options["context"] = server.context
@@ -124,3 +157,9 @@ def connect(
 @pytest.fixture
 def name() -> str:
     return "t" + secrets.token_hex(6)
+
+
+@pytest.fixture
+def serve() -> Iterator[Serve]:
+    with serving() as serve:
+        yield serve

@@ -3,6 +3,7 @@
 
 import contextlib
 import json
+import math
 import os
 import re
 import select
@@ -144,10 +145,15 @@ class Proxy:
         self.lose: list[bytes] = []  # the next request with the first text loses its response
         self.rewrite = (b"", b"")  # replaces a text in requests with another of the same length
         self.hang = False  # a lost response leaves its connection open
+        self.hold: list[bytes] = []  # the next request with the first text is reset, and kept
+        self.held: list[bytes] = []
+        self.rate = math.inf  # bytes a second, for each connection and direction
+        self.requests = 0
         self._target = ("127.0.0.1", int(url.rpartition(":")[2]))
         self._listener = socket.create_server(("127.0.0.1", 0))
+        self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 15)  # as a link holds
         self._sockets = [self._listener]
-        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        self.url = f"{url.partition(':')[0]}://127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self) -> None:
@@ -163,6 +169,12 @@ class Proxy:
     def _requests(self, near: socket.socket, far: socket.socket, doomed: threading.Event) -> None:
         with contextlib.suppress(OSError):
             while data := near.recv(1 << 16):
+                self.requests += data.count(b" HTTP/1.1\r\n")
+                time.sleep(len(data) / self.rate)
+                if self.hold and self.hold[0] in data:
+                    self.hold.pop(0)
+                    self.held.append(data)
+                    break
                 if self.lose and self.lose[0] in data:
                     self.lose.pop(0)
                     doomed.set()
@@ -172,9 +184,16 @@ class Proxy:
     def _responses(self, near: socket.socket, far: socket.socket, doomed: threading.Event) -> None:
         with contextlib.suppress(OSError):
             while (data := far.recv(1 << 16)) and not doomed.is_set():
+                time.sleep(len(data) / self.rate)
                 near.sendall(data)
         if not (doomed.is_set() and self.hang):
             _shut(near, far)
+
+    def deliver(self) -> int:
+        """Sends the oldest held request to the server, and returns the status of its response."""
+        with socket.create_connection(self._target, PATIENCE) as far:
+            far.sendall(self.held.pop(0))
+            return int(far.recv(1 << 16).split()[1])
 
     def disconnect(self) -> None:
         _shut(*self._sockets[1:])

@@ -2,6 +2,7 @@
 """Programs that use a client, and then fork. See test_processes.py."""
 
 import asyncio
+import json
 import multiprocessing
 import signal
 import sys
@@ -76,15 +77,19 @@ def asynchronous(name: str) -> None:
 
 
 def application(name: str) -> Callable[..., Iterable[bytes]]:
-    """Returns a WSGI application that publishes its path, and responds with that key's value."""
-    cache, stream = prepare(margay.connect(), name)
+    """Returns a WSGI application that responds as the one in fastapi_app.py does."""
+    client = margay.connect()
+    jobs, counts = client.queue(name), client.cache(name + "c")
+    jobs.create()
+    counts.increment("starts")  # the children inherit a connection and a producer
 
     def respond(environ: dict[str, Any], start: Callable[..., object]) -> Iterable[bytes]:
-        key = environ["PATH_INFO"][1:]
-        stream.publish(key)
-        entry = cache.get(key)
+        user = environ["PATH_INFO"][1:]
+        count = counts.increment(user)
+        job = jobs.push(f"{user} {count}")
+        entry = counts.get(user)
         start("200 OK", [])
-        return [entry.value if entry else b""]
+        return [json.dumps([job.id, entry and entry.json()]).encode()]
 
     return respond
 

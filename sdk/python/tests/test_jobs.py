@@ -110,6 +110,8 @@ def test_mistakes_are_refused(connect: Connect, name: str) -> None:
         (lambda: queue.discard("g", ["0/0"], all=True), "all=True"),
         (lambda: queue.redrive("g", "0/0"), "list of message ids"),
         (lambda: queue.worker("g", print, rate=0), "positive"),
+        (lambda: queue.worker("g", print, time_limit=0), "positive"),
+        (lambda: queue.push("job", at=datetime.now()), "time zone"),
         (lambda: queue.worker("g", print, name="ö" * 33), "64 bytes"),
     ]
     for mistake, hint in mistakes:
@@ -186,3 +188,47 @@ def test_workers_have_their_own_names(connect: Connect, server: Server, name: st
     (default,) = names - {"größe & 1"}
     assert default.endswith(f"/{os.getpid()}")
     assert all(each in listing for each in names)
+
+
+def test_push_for_a_time_and_purge(connect: Connect, name: str) -> None:
+    queue = create(connect(), name)
+    at = datetime.now(timezone(timedelta(hours=2))) + timedelta(days=1)
+    ids = [queue.push("shared", at=at).id, queue.push("alone", at=at, idempotency_key="k").id]
+    ids += queue.push_batch([NewRecord("line", at=at)]).ids
+    for id in ids:
+        due = queue.state("g", id).due
+        assert due
+        assert abs(due - at) < timedelta(seconds=PATIENCE)
+    past = queue.push("past", at=at - timedelta(days=2))
+    assert queue.state("g", past.id).state == "ready"
+    with pytest.raises(MargayError, match="bad_request"):
+        queue.push("both", at=at, delay=1)
+    assert queue.purge() == 4
+    assert queue.depth("g") == Depth(0, 0, 0, 0, exact=True, paused=False)
+    assert queue.purge() == 0
+
+
+def test_batch_reports_its_ids_in_order(connect: Connect, proxy: Proxy, name: str) -> None:
+    queue = connect(url=proxy.url).queue(name)
+    queue.create(shards=3)
+    proxy.lose = [b"/messages"]
+    ids = queue.push_batch(NewRecord(n, key=str(n)) for n in range(20)).ids
+    seen: list[Message] = []
+    with running(queue.worker("g", seen.append, create_group=True)):
+        eventually(lambda: len(seen) >= 20)
+    assert {m.json(): m.id for m in seen} == dict(enumerate(ids))
+    assert queue.push_batch([]).ids == []
+
+
+def test_declarations_ignore_omitted_settings(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name, max_attempts=3)
+    queue.create_schedule("s", "tick", every=3600, priority=5, headers={"h": "v"})
+    server.run("queue", "update", name, "--max-age", "7d")
+    queue.create()
+    queue.create_group("g")
+    assert queue.create_schedule("s", "tick", every=3600).priority == 5
+    with pytest.raises(MargayError, match="already_exists"):
+        queue.create(max_age="1d")
+    queue.create(max_age="1d", update=True)
+    queue.create(max_age="1d")
+    assert queue.create_schedule("s", "tick", every=3600, update=True).priority == 0

@@ -7,14 +7,13 @@ import json
 import re
 import socket
 import sys
-import threading
-from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import httpx
 import pytest
 from conftest import Connect
 from harness import Server
+from stand_ins import Serve, problem, response, text
 
 import margay
 from margay import MargayError
@@ -22,53 +21,6 @@ from margay._aio_pool import DirectConnection
 from margay._config import resolve
 from margay._http import Address, NetworkError, Parser
 from margay._proxy import proxy_for
-
-Serve = Callable[[Callable[[str], str]], tuple[str, list[str]]]
-
-
-@pytest.fixture
-def serve() -> Iterator[Serve]:
-    """Starts servers. Each maps a request's head to a response, and lists the heads."""
-    sockets: list[socket.socket] = []
-
-    def serve(respond: Callable[[str], str]) -> tuple[str, list[str]]:
-        heads: list[str] = []
-        sockets.append(listener := socket.create_server(("127.0.0.1", 0)))
-
-        def talk(connection: socket.socket) -> None:
-            with contextlib.suppress(OSError):
-                while head := connection.recv(1 << 16).decode("latin-1"):
-                    heads.append(head)
-                    connection.sendall(respond(head).encode())
-
-        def accept() -> None:
-            with contextlib.suppress(OSError):
-                while True:
-                    sockets.append(connection := listener.accept()[0])
-                    threading.Thread(target=talk, args=(connection,), daemon=True).start()
-
-        threading.Thread(target=accept, daemon=True).start()
-        return f"http://127.0.0.1:{listener.getsockname()[1]}", heads
-
-    yield serve
-    for each in sockets:
-        with contextlib.suppress(OSError):
-            each.shutdown(socket.SHUT_RDWR)
-        each.close()
-
-
-def response(body: str, status: int = 200, headers: str = "Margay-Version: 1\r\n") -> str:
-    return f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(body)}\r\n\r\n{body}"
-
-
-def problem(status: int, code: str, kind: str, detail: str) -> str:
-    document = {"status": status, "code": code, "class": kind, "detail": detail}
-    return response(json.dumps(document), status, "Retry-After: 3600\r\n")
-
-
-def text(client: margay.Client, cache: str = "c") -> str | None:
-    entry = client.cache(cache).get("k")
-    return entry.text if entry else None
 
 
 def test_response_to_another_request_is_not_returned(connect: Connect, serve: Serve) -> None:
@@ -90,8 +42,10 @@ def test_surplus_response_is_not_returned(connect: Connect, serve: Serve) -> Non
 @pytest.mark.parametrize(
     "refusal",
     [
-        problem(503, "shutting_down", "refused", "the gateway is shutting down"),
-        problem(503, "unavailable", "refused", "no broker responds"),
+        problem(
+            503, "shutting_down", "refused", "the gateway is shutting down", "Retry-After: 3600\r\n"
+        ),
+        problem(503, "unavailable", "refused", "no broker responds", "Retry-After: 3600\r\n"),
         problem(404, "not_found", "fatal", "no such path"),
         response("bad gateway", 502),
     ],
@@ -110,13 +64,6 @@ def test_control_planes_alone_fail_at_once(connect: Connect, serve: Serve) -> No
     urls = [serve(lambda _: problem(404, "not_found", "fatal", "no such path"))[0] for _ in "ab"]
     with pytest.raises(MargayError, match="control plane's"):
         text(connect(url=",".join(urls), retry_for=3600))
-
-
-def test_earlier_release_reports_no_job_as_gone(connect: Connect, serve: Serve) -> None:
-    detail = "no such path: /v1/tenants/t/namespaces/n/queues/q/messages/0/1/cancel"
-    url, _ = serve(lambda _: problem(404, "not_found", "fatal", detail))
-    with pytest.raises(MargayError, match=r"^unsupported"):
-        connect(url=url).queue("q").cancel("0/1")
 
 
 def test_key_for_this_host_passes_no_proxy(
@@ -275,6 +222,9 @@ def test_tls_transport_that_has_lost_its_socket_is_a_network_error() -> None:
 
         def is_closing(self) -> bool:
             return False
+
+        def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+            pass
 
         def get_write_buffer_size(self) -> int:
             raise AttributeError("'NoneType' object has no attribute 'get_write_buffer_size'")

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
+import json
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import pytest
 from conftest import Connect
 from harness import Server, eventually
+from stand_ins import Serve, response
 
 import margay
 from margay import MargayError, Message
@@ -63,3 +65,24 @@ def test_equal_declarations_do_not_conflict(connect: Connect, name: str) -> None
         stored = queue.create_schedule("s", both, every=3600, headers=both, ttl=300, priority=2)
     assert (stored.text, stored.ttl, stored.priority) == ('{"x":"é","y":"é"}', "5m", 2)
     assert repr(stored).startswith("<Schedule s every 1h, next at 2")
+
+
+def test_client_lists_the_schedules_of_all_queues(connect: Connect, name: str) -> None:
+    client = connect()
+    for queue in client.queue(name + "b"), client.queue(name + "a"):
+        queue.create(shards=1)
+        queue.create_schedule("s", "tick", every=3600)
+    listed = [(s.queue, s.name, s.every) for s in client.schedules() if s.queue.startswith(name)]
+    assert listed == [(name + "a", "s", "1h"), (name + "b", "s", "1h")]
+
+
+def test_incomplete_list_fails_after_its_items(connect: Connect, serve: Serve) -> None:
+    pages = [
+        {"items": [], "unreachable": [{"queue": "emails", "error": "no leader"}], "next": "c"},
+        {"items": [{"queue": "q", "name": "s", "paused": True, "ticks": 0}], "unreachable": []},
+    ]
+    url, _ = serve(lambda head: response(json.dumps(pages["cursor=c" in head])))
+    schedules = connect(url=url).schedules()
+    assert next(schedules).name == "s"
+    with pytest.raises(MargayError, match=r"unavailable.*emails"):
+        next(schedules)

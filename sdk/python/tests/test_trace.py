@@ -69,6 +69,32 @@ worker = queue.worker("g", lambda m: (print(m.text, m.headers), worker.stop()), 
 worker.run()
 """
 
+FORKED = """
+import os, signal, sys, threading
+import margay
+
+importing, forking = threading.Event(), threading.Event()
+os.register_at_fork(before=forking.set)
+
+def delay_import(event, args):
+    if event == "exec" and "opentelemetry" in args[0].co_filename:
+        importing.set()
+        forking.wait()
+
+sys.addaudithook(delay_import)
+queue = margay.connect().queue(sys.argv[1])
+queue.create(shards=1)
+thread = threading.Thread(target=queue.push, args=["parent"])
+thread.start()
+importing.wait()
+if os.fork() == 0:
+    signal.alarm(int(sys.argv[2]))
+    queue.push("child")
+    os._exit(0)
+thread.join()
+print(os.wait()[1], queue.push("last").offset)
+"""
+
 
 @pytest.mark.parametrize("mode", ["blocking", "asyncio"])
 def test_trace_continues_in_the_handler(server: Server, name: str, mode: str) -> None:
@@ -79,3 +105,8 @@ def test_trace_continues_in_the_handler(server: Server, name: str, mode: str) ->
 
 def test_opentelemetry_is_optional(server: Server, name: str) -> None:
     assert server.python("-c", UNTRACED, name).communicate(timeout=PATIENCE)[0] == "job {}\n"
+
+
+def test_fork_during_another_threads_first_push(server: Server, name: str) -> None:
+    process = server.python("-c", FORKED, name, str(PATIENCE))
+    assert process.communicate(timeout=2 * PATIENCE)[0] == "0 2\n"

@@ -10,10 +10,22 @@ from ._config import Options
 from ._errors import ConfigError, MargayError, Postpone, Reject, Retry
 from ._options import GroupSettings, LogSettings
 from ._schedules import Schedule
-from ._types import Ack, Change, DeadLetter, Depth, Entry, Message, MessageState, NewRecord, Record
+from ._types import (
+    Ack,
+    BatchAck,
+    Change,
+    DeadLetter,
+    Depth,
+    Entry,
+    Message,
+    MessageState,
+    NewRecord,
+    Record,
+)
 
 __all__ = [
     "Ack",
+    "BatchAck",
     "Cache",
     "Change",
     "Client",

@@ -4,16 +4,25 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import ssl
-from typing import cast
+from typing import Any, cast
 
-from ._http import CONNECT_TIMEOUT, Address, Connections, NetworkError, Parser, Request, Response
+from ._aio_slots import Slots
+from ._dial import dial_async
+from ._http import (
+    CONNECT_TIMEOUT,
+    SLICE,
+    Address,
+    Connections,
+    NetworkError,
+    Parser,
+    Request,
+    Response,
+)
 from ._proxy import AsyncProxiedConnection
 
-# The user's calls in flight, so that a large `gather` does not open a connection for each. Workers
-# and commits are exempt, because claims would expire while they wait.
-_MAX_CALLS = 64
 _MAX_UNREAD = 1 << 18  # bytes; a feed that is not read must slow the gateway down
 
 
@@ -27,25 +36,35 @@ class DirectConnection(asyncio.Protocol):
         self._waiter: asyncio.Future[None] | None = None
         self._failure: NetworkError | None = None
         self._unread = 0
+        self._writable = True
+        self._sent = False  # the whole of the last request
 
     @classmethod
     async def open(
         cls, address: Address, trust: ssl.SSLContext, timeout: float
     ) -> DirectConnection:
-        connecting = asyncio.get_running_loop().create_connection(
-            lambda: cls(address, timeout),
-            address.host,
-            address.port,
-            ssl=trust if address.tls else None,
-            happy_eyeballs_delay=0.25,
-        )
+        tls: dict[str, Any] = {}
+        if address.tls:
+            limit = min(timeout, CONNECT_TIMEOUT)
+            tls = {"ssl": trust, "server_hostname": address.host, "ssl_handshake_timeout": limit}
+        connection = cls(address, timeout)
         try:
-            return (await asyncio.wait_for(connecting, min(timeout, CONNECT_TIMEOUT)))[1]
-        except (OSError, asyncio.TimeoutError) as e:
+            sock = await dial_async(address.host, address.port, timeout)
+            await connection._loop.create_connection(lambda: connection, sock=sock, **tls)
+        except OSError as e:
             raise NetworkError(e, False, isinstance(e, ssl.SSLCertVerificationError)) from e
+        return connection
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._transport.set_write_buffer_limits(SLICE)
+
+    def pause_writing(self) -> None:
+        self._writable = False
+
+    def resume_writing(self) -> None:
+        self._writable = True
+        self._wake()
 
     def data_received(self, data: bytes) -> None:
         self._unread += len(data)
@@ -76,54 +95,54 @@ class DirectConnection(asyncio.Protocol):
     async def start(self, request: Request) -> Response:
         """Sends a request, and returns its response without the body."""
         parser = self._parser = Parser(request.address)
-        if self._failure is None:
-            self._transport.write(request.encode())
+        unsent = memoryview(request.encode())
         while parser.response is None:
-            await self._receive()
+            if unsent and self._writable and self._open():
+                self._transport.write(unsent[:SLICE])
+                unsent = unsent[SLICE:]
+                if unsent:  # a TLS transport reports a lost socket only in a later iteration
+                    await asyncio.sleep(0)
+            else:
+                await self._progress()
+        self._sent = not unsent
         return parser.response
 
     async def read(self) -> bytes | None:
         """Returns the next part of the body, or None at its end."""
         parser = self._parser
         while not parser.body and not parser.done:
-            await self._receive()
-        if self._unread > _MAX_UNREAD and self._failure is None and self._unsent() is not None:
-            self._transport.resume_reading()
+            await self._progress()
+        if self._unread > _MAX_UNREAD and self._open():
+            # A TLS transport drops its socket one iteration before it calls connection_lost.
+            with contextlib.suppress(AttributeError):
+                self._transport.resume_reading()
         self._unread = 0
         return parser.take() or None
 
-    async def _receive(self) -> None:
+    async def _progress(self) -> None:
+        """Waits until bytes have arrived, or more can be sent."""
         if self._failure is not None:
             raise self._failure
-        unsent = self._unsent() or 0
         waiter = self._waiter = self._loop.create_future()
-        timer = self._loop.call_later(self._timeout, self._expire, waiter, unsent)
+        timer = self._loop.call_later(self._timeout, self._expire, waiter, False)
         try:
             await waiter
         finally:
             timer.cancel()
 
-    def _unsent(self) -> int | None:
-        """Returns the number of bytes that wait to be sent, or None if the socket is gone."""
-        try:
-            return self._transport.get_write_buffer_size()
-        except AttributeError:
-            # A TLS transport drops its socket one iteration before it calls connection_lost.
-            return None
-
-    def _expire(self, waiter: asyncio.Future[None], unsent: int) -> None:
+    def _expire(self, waiter: asyncio.Future[None], polled: bool) -> None:
         if waiter.done():
-            return  # the loop was blocked, and the bytes had arrived
-        if (self._unsent() or 0) < unsent:
-            self._wake()  # a large body is still being sent
-        else:
+            return
+        if polled:
             self._fail(NetworkError("timed out"))
+        else:  # the loop may have been blocked, and uvloop runs timers before it reads sockets
+            self._loop.call_later(0.01, self._expire, waiter, True)
+
+    def _open(self) -> bool:
+        return self._failure is None and not self._transport.is_closing()
 
     def usable(self) -> bool:
-        parser = self._parser
-        if self._failure is not None or self._transport.is_closing():
-            return False
-        return parser.done and parser.keep and self._unsent() == 0
+        return self._open() and self._sent and self._parser.keep
 
     def close(self) -> None:
         self._fail(NetworkError("the connection is closed"))
@@ -136,7 +155,7 @@ Connection = DirectConnection | AsyncProxiedConnection
 class _LoopState(Connections[Connection]):
     def __init__(self) -> None:
         super().__init__()
-        self.calls = asyncio.Semaphore(_MAX_CALLS)
+        self.reads, self.writes = Slots(), Slots()
         self.closing: set[asyncio.Task[None]] = set()
 
 
@@ -159,10 +178,10 @@ class Pool:
             state = self._states[key] = _LoopState()
         return state
 
-    @property
-    def calls(self) -> asyncio.Semaphore:
-        """Bounds the user's calls in flight."""
-        return self._own().calls
+    def slots(self, method: str) -> Slots:
+        """Reads have their own slots, because a gateway may keep writes waiting for disk space."""
+        own = self._own()
+        return own.reads if method == "GET" else own.writes
 
     async def send(self, request: Request) -> Response:
         """Returns a response with its body, or raises NetworkError."""
@@ -196,6 +215,7 @@ class Pool:
                 connection = await DirectConnection.open(address, self._trust, self._timeout)
             own.open.add(connection)
         try:
+            request.stamp()
             response = await connection.start(request)
             request.check(response)
         except BaseException:  # after a cancellation too, the next request would get this response

@@ -7,9 +7,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
-from ._aio_pool import Pool
 from ._errors import MargayError
-from ._producers import Producers, Sending, process
+from ._fork import process
+from ._producers import Producers, Sending
 from ._session import Call, Session, T
 from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Shared, Waiting
 
@@ -27,11 +27,8 @@ class _Backlog(Backlog["asyncio.Future[None]"]):
 
 
 class Writer:
-    def __init__(
-        self, session: Session, pool: Pool, send: Callable[[Call[Any]], Awaitable[Any]]
-    ) -> None:
+    def __init__(self, session: Session, send: Callable[[Call[Any]], Awaitable[Any]]) -> None:
         self._session = session
-        self._pool = pool
         self._send = send
         self._producers = Producers(session.config.deduplicate)
         self._backlogs: dict[_Target, _Backlog] = {}
@@ -43,19 +40,18 @@ class Writer:
             try:
                 await record.signal
             finally:
-                record.taken = True  # if it was cancelled before it was sent, it never is
+                record.abandoned = True  # if it was cancelled before it was sent, it never is
             if record.ack:
                 return cast(T, record.ack)
             call = record.alone(self._session)
-        async with self._pool.calls:
-            if call.write is None:
-                return cast(T, await self._send(call))
-            sending = Sending(self._producers, call)
-            while True:
-                try:
-                    return sending.succeeded(await self._send(sending.call))
-                except MargayError as error:
-                    sending.failed(error)
+        if call.write is None:
+            return cast(T, await self._send(call))
+        sending = Sending(self._producers, call)
+        while True:
+            try:
+                return sending.succeeded(await self._send(sending.call))
+            except MargayError as error:
+                sending.failed(error)
 
     def _add(self, call: Call[Any]) -> Waiting[asyncio.Future[None]]:
         loop = asyncio.get_running_loop()
@@ -74,9 +70,8 @@ class Writer:
         self._advance(backlog)
 
     def _advance(self, backlog: _Backlog, overdue: bool = False) -> None:
-        """Starts the requests that may start."""
+        """Starts the requests that may start. If they are overdue, only the slots bound them."""
         while backlog.waiting and (overdue or len(backlog.tasks) < MAX_REQUESTS):
-            overdue = False
             if backlog.timer:
                 backlog.timer.cancel()
                 backlog.timer = None
@@ -90,7 +85,8 @@ class Writer:
 
     def _start(self, backlog: _Backlog, records: list[Waiting[asyncio.Future[None]]]) -> None:
         async def request() -> None:
-            shared = Shared(self._producers, backlog.token, records)
+            retry_for = records[-1].time_left(self._session)
+            shared = Shared(self._producers, backlog.token, records, retry_for)
             try:
                 await self._send(shared.call)
             except Exception as error:

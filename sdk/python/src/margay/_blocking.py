@@ -15,11 +15,12 @@ from typing import Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _schedules, _trace, _work
+from . import _calls, _config, _feed, _groups, _handlers, _schedules, _trace, _work
+from ._attempts import FAILURES, Attempts
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
-from ._session import FAILURES, Attempts, Call, Session, T
+from ._session import Call, Session, T
 from ._types import Message
 from ._writer import Writer
 
@@ -51,6 +52,13 @@ class Client:
     def queue(self, name: str) -> Queue:
         return Queue(self, _calls.Log(self._session, "queues", name))
 
+    def schedules(self) -> Iterator[_schedules.Schedule]:
+        """Iterates over the schedules of all queues in the namespace, without their values.
+
+        If some queues are unreachable, it raises "unavailable" after the others' schedules.
+        """
+        return self._items(_schedules.all_schedules(self._session))
+
     def close(self) -> None:
         self._http.close()
 
@@ -60,11 +68,17 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _items(self, call: Call[_calls.Page[T]] | None) -> Iterator[T]:
+        while call:
+            page = self._send(call)
+            yield from page.items
+            call = page.following()
+
     def _send(self, call: Call[T]) -> T:
-        attempts = Attempts(self._session, time.monotonic(), call.retry_for)
+        attempts = Attempts(self._session, call, time.monotonic())
         while True:
             try:
-                return attempts.read(call, self._http.send(attempts.request(call)))
+                return attempts.read(self._http.send(attempts.request()))
             except FAILURES as failure:
                 time.sleep(attempts.pause(failure, time.monotonic()))
 
@@ -229,23 +243,23 @@ class Worker:
     def _handle(self) -> None:
         while True:
             with self._available:
-                while (claim := self._work.take()) is None:
+                while (claim := self._work.take(time.monotonic())) is None:
                     if self._work.stopping:
                         return
                     self._available.wait()
             outcome = self._attempt(claim.message)
             with self._available:
-                if self._work.finish(claim, outcome):
+                if self._work.finish(claim, outcome, time.monotonic()):
                     self._wake.put(None)
 
-    def _attempt(self, message: Message) -> _work.Outcome:
+    def _attempt(self, message: Message) -> _handlers.Outcome:
         try:
             with self._work.span(message):
                 if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
                     raise TypeError(_ASYNC_HANDLER)
         except BaseException as failure:  # even sys.exit must not end the thread with its claim
-            return _work.failed(message, failure)
-        return _work.ACK
+            return _handlers.failed(message, failure)
+        return _handlers.ACK
 
 
 _ASYNC_HANDLER = "the handler is asynchronous: use margay.aio"
@@ -279,11 +293,7 @@ def _paged(
     build = checked(build)
 
     def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
-        while call:
-            page = self._client._send(call)
-            yield from page.items
-            call = page.next
+        yield from self._client._items(build(self._log, *args, **kwargs))
 
     functools.update_wrapper(method, build)
     return method
@@ -333,6 +343,7 @@ class Queue(_Handle):
     state = _once(_groups.state)
     cancel = _once(_groups.cancel)
     reschedule = _once(_groups.reschedule)
+    purge = _once(_groups.purge)
     depth = _once(_groups.depth)
     pause = _once(_groups.pause)
     resume = _once(_groups.resume)
@@ -358,6 +369,7 @@ class Queue(_Handle):
         create_group: bool = False,
         rate: float | None = None,
         name: str | None = None,
+        time_limit: Seconds | None = None,
     ) -> Worker:
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
@@ -367,9 +379,13 @@ class Queue(_Handle):
         true.
         With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
         `name` identifies it in the group's listings. The default is HOST/PID.
+
+        If a handler runs for longer than `time_limit`, its attempt fails at once, and its result is
+        ignored. A thread cannot be cancelled: it stays occupied until the handler returns, so a
+        long one should check `message.claim_lost`.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError(_ASYNC_HANDLER)
-        _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group, rate, name)
+        _handlers.check_handler(handler)
+        work = _work.Work(self._log, group, concurrency, create_group, rate, name, time_limit)
         return Worker(self._client, work, handler)

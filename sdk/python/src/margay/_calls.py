@@ -7,17 +7,19 @@ import json
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 from typing import Generic, Literal
 
 from typing_extensions import Unpack
 
 from . import _trace
-from ._errors import Seconds, duration
+from ._errors import MargayError, Seconds, duration, instant
 from ._http import Response
 from ._options import LogSettings, encode_settings
 from ._session import Call, Query, Session, T, Write, check, segment
 from ._types import (
     Ack,
+    BatchAck,
     Data,
     Entry,
     Json,
@@ -35,6 +37,10 @@ Lifetime = Seconds | Literal["none"] | None
 _MAX_SHARED = 16 << 10
 
 
+def namespace_path(tenant: str, namespace: str) -> str:
+    return f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}"
+
+
 class Log:
     """A stream, cache or queue, by its name: [[TENANT/]NAMESPACE/]NAME."""
 
@@ -47,7 +53,7 @@ class Log:
         self.session = session
         self.given_name = name
         self.traced = kind == "queues"
-        self.collection = f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}/{kind}"
+        self.collection = f"{namespace_path(tenant, namespace)}/{kind}"
         self.path = f"{self.collection}/{segment(self.name)}"
         self.records = "/messages" if kind == "queues" else "/records"
 
@@ -65,6 +71,13 @@ class Log:
 class Page(Generic[T]):
     items: list[T]
     next: Call[Page[T]] | None
+    incomplete: MargayError | None = None  # why the listing lacks items
+
+    def following(self) -> Call[Page[T]] | None:
+        """Returns the call for the next page. After the last, it raises `incomplete` if any."""
+        if self.incomplete and not self.next:
+            raise self.incomplete
+        return self.next
 
 
 def nothing(response: Response) -> None:
@@ -99,10 +112,22 @@ def optional_bytes(data: Data | None) -> bytes | None:
     return None if data is None else to_bytes(data)
 
 
-def create(log: Log, /, **settings: Unpack[LogSettings]) -> Call[None]:
-    """Creates the log, unless it exists with the same settings, such as `shards=4`."""
-    spec = encode_settings("create", settings, LogSettings)
-    return post_json(log.collection, {**spec, "name": log.name}, nothing)
+def create(log: Log, /, *, update: bool = False, **settings: Unpack[LogSettings]) -> Call[None]:
+    """Makes sure that the log exists. `LogSettings` lists the settings, such as `shards=4`.
+
+    If it exists and a given setting differs, the error is "already_exists". With `update`, the
+    given settings replace the log's instead. Omitted limits then return to their defaults.
+    """
+    spec = {**encode_settings("create", settings, LogSettings), "name": log.name}
+    if not update:
+        return post_json(log.collection, spec, nothing)
+
+    def read(response: Response) -> None:
+        if response.status_code == 405:
+            raise MargayError("unsupported", "create with update: upgrade the server")
+        check(response)
+
+    return replace(post_json(log.path, spec, read), method="PUT")
 
 
 def publish(
@@ -113,6 +138,7 @@ def publish(
     key: Data | None = None,
     headers: Mapping[str, Data] | None = None,
     delay: Seconds | None = None,
+    at: datetime | None = None,
     ttl: Seconds | None = None,
     priority: int = 0,
     shard_key: str | None = None,
@@ -121,8 +147,9 @@ def publish(
     """Stores a record durably, and once despite retries.
 
     A dict, list or number is stored as JSON.
-    `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay`, and
-    higher priorities (0 to 9) first. Pass `idempotency_key` to deduplicate across processes.
+    `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay` or `at` a
+    time with a time zone, and higher priorities (0 to 9) first. The `ttl` counts from this call.
+    Pass `idempotency_key` to deduplicate across processes.
     """
     if log.traced:
         headers = _trace.with_context(headers)
@@ -130,6 +157,7 @@ def publish(
         ("key", optional_bytes(key)),
         ("shard_key", shard_key),
         ("delay", _span(delay)),
+        ("at", None if at is None else instant(at)),
         ("ttl", _span(ttl)),
         ("priority", priority or None),
     ]
@@ -148,9 +176,10 @@ def publish(
     if idempotency_key is None and len(body) <= _MAX_SHARED and not empty_key:
         plain = all(given is None for _, given in query)
         line = encode_line(
-            body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key)
+            body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key, at)
         )
-    return log.write(Call("POST", log.path + log.records, read, query, body), idempotency_key, line)
+    call = Call("POST", log.path + log.records, read, query, body, needs="at" if at else "")
+    return log.write(call, idempotency_key, line)
 
 
 def _traced(given: NewRecord | Value) -> NewRecord:
@@ -160,7 +189,7 @@ def _traced(given: NewRecord | Value) -> NewRecord:
 
 def publish_batch(
     log: Log, /, records: Iterable[NewRecord | Value], *, idempotency_key: str | None = None
-) -> Call[None]:
+) -> Call[BatchAck]:
     """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
 
     A batch is atomic within each shard, unless it has an `idempotency_key` or the cluster runs an
@@ -170,14 +199,20 @@ def publish_batch(
         raise TypeError("want a list of records, not one value")
     if log.traced and _trace.with_context(None):
         records = map(_traced, records)
-    body = b"\n".join(map(encode_line, records))
+    lines, needs = [], ""
+    for record in records:  # each is encoded at once, because a generator may reuse its object
+        lines.append(encode_line(record))
+        if isinstance(record, NewRecord) and record.at:
+            needs = "at"
+    body = b"\n".join(lines)
 
-    def read(response: Response) -> None:
-        if body or response.status_code != 400:  # the gateway refuses an empty batch
-            check(response)
+    def read(response: Response) -> BatchAck:
+        if not body and response.status_code == 400:  # the gateway refuses an empty batch
+            return BatchAck([])
+        return BatchAck(check(response).json().get("ids"))
 
-    headers = {"Content-Type": "application/x-ndjson"}
-    call = Call("POST", log.path + log.records, read, (), body, headers)
+    headers = {"Content-Type": "application/x-ndjson", "Prefer": "return=representation"}
+    call = Call("POST", log.path + log.records, read, (), body, headers, needs=needs)
     return log.write(call, idempotency_key)
 
 
@@ -228,7 +263,8 @@ def compare_and_set(
 ) -> Call[int | None]:
     """Sets a key only if it has `version`, which is 0 for a missing key.
 
-    Returns the new version, or None if the key has another.
+    Returns the new version, or None if the key has another. If an attempt that got no response
+    could still set the key, it raises an error with `may_have_happened` instead of returning None.
     """
 
     def read(response: Response) -> int | None:

@@ -16,6 +16,7 @@ from typing import TypedDict
 import httpx
 import yaml
 
+from . import _fork
 from ._errors import ConfigError, Seconds, seconds
 from ._http import Address
 from ._options import refuse_unknown
@@ -138,7 +139,8 @@ def check_token(token: str) -> str:
 
 
 def _trust(ca: str, public: bool) -> ssl.SSLContext:
-    trust = httpx.create_ssl_context() if public else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    with _fork.importing:  # of certifi
+        trust = httpx.create_ssl_context() if public else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         if ca:
             trust.load_verify_locations(cadata=ca.encode("ascii", "ignore").decode())

@@ -4,8 +4,7 @@
 from __future__ import annotations
 
 import json
-import re
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from ._http import NetworkError, Response
@@ -13,8 +12,6 @@ from ._http import NetworkError, Response
 Seconds = float | timedelta
 
 _MAX_SECONDS = 9e9  # the gateway's limit, about 285 years
-# An earlier release lacks these routes. Its "not_found" would mean that a job is gone.
-_RECENT_ROUTE = re.compile(r"no such path.*/queues/[^/]+/(schedules|.*messages/\d|.*/depth)")
 
 
 class MargayError(Exception):
@@ -43,6 +40,9 @@ class MargayError(Exception):
         self._local = False  # the cause may lie with this gateway, so that another may succeed
         self._misfit = False  # the address is not that of a usable gateway
         self._gateways = ""  # the URLs to which a control plane directs its clients
+        self._expired = False  # the gateway refused the request's date, and has reported its clock
+        self._doubts: frozenset[str] = frozenset()  # see Call.doubts
+        self._fenced = False  # no attempt so far was applied, or ever will be
 
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
@@ -88,18 +88,32 @@ def duration(value: Seconds, name: str = "duration") -> str:
     return f"{seconds(value):.6f}s"
 
 
+def instant(at: datetime) -> str:
+    """Formats a time for the gateway."""
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        raise TypeError(f"at {at!r}: want a datetime with a time zone")
+    return at.astimezone(timezone.utc).isoformat()
+
+
+def is_outage(error: MargayError) -> bool:
+    """Reports whether an error has nothing to do with the contents of its request."""
+    return error._local or error.code == "unavailable"
+
+
 def from_problem(problem: dict[str, Any]) -> MargayError:
     unknown = problem["class"] == "unknown"
     # A batch that was partly stored is unknown, even if the rest can never succeed.
     transient = problem["status"] >= 500 or problem["status"] == 429
     retryable = problem["class"] == "refused" or (unknown and transient)
-    code = "unsupported" if _RECENT_ROUTE.match(problem["detail"]) else problem["code"]
-    error = MargayError(code, problem["detail"], unknown, retryable)
+    error = MargayError(problem["code"], problem["detail"], unknown, retryable)
     error.details = {e["path"]: e["message"] for e in problem.get("errors", ())}
     error._local = problem["status"] >= 502
+    error._expired = problem["status"] == 408 and problem["class"] == "refused"
+    error._fenced = problem.get("fenced") is True
     if error.message == "validation failed" and error.details:
         faults = (f"{path.rpartition('.')[2]}: {text}" for path, text in error.details.items())
         error.message += ": " + "; ".join(faults)
+    # Nothing else tells a control plane from a released gateway that lacks the log.
     if error.message.startswith("no such path"):
         error._misfit = True
         error.message += (

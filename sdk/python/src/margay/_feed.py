@@ -10,10 +10,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import Generic
 
+from ._attempts import Attempts
 from ._calls import Log, nothing, optional_bytes
 from ._errors import MargayError, from_problem
 from ._http import Address, NetworkError, Request, Response
-from ._session import Attempts, Call, Query, T, segment
+from ._session import Call, Query, T, segment
 from ._types import Change, Data, Json, Record
 
 logger = logging.getLogger("margay")
@@ -38,10 +39,10 @@ class Feed(Generic[T]):
         self, log: Log, path: str, query: Query, item: Callable[[Json], T], durable: str | None
     ) -> None:
         self._session = log.session
-        self._call = Call("GET", log.path + path, nothing, query)
+        self._call = Call("GET", log.path + path, nothing, query, retry_for=math.inf)
         self._commit_path = durable and f"{log.path}/cursors/{segment(durable)}/commit"
         self._make = item
-        self._attempts = Attempts(log.session, 0, math.inf)
+        self._attempts = Attempts(log.session, self._call, 0)
         self._partial = bytearray()
         self._events: deque[bytes] = deque()
         self._next: tuple[T, str] | None = None  # an item and the position after it
@@ -59,11 +60,11 @@ class Feed(Generic[T]):
         if self.position:
             self._call.headers["Last-Event-ID"] = self.position
         self._call.token = self._session.token()  # a holder's commits need the same one
-        return self._attempts.request(self._call)
+        return self._attempts.request()
 
     def opened(self, response: Response) -> None:
         """Checks the response. If it is not a success, its body must have been read."""
-        self._attempts.read(self._call, response)
+        self._attempts.read(response)
         self._address = response.address
         if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
             raise MargayError("protocol", f"{response.address.url} did not respond as a gateway")
@@ -95,7 +96,7 @@ class Feed(Generic[T]):
         if name == b"ready":
             self.ready = True
             self._holder = json.loads(fields[b"data"]).get("holder")
-            self._attempts = Attempts(self._session, 0, math.inf, self._address)
+            self._attempts = Attempts(self._session, self._call, 0, self._address)
             if self.position is None:
                 self._committed = position
         # A keepalive's position passes the records that the filters skipped.

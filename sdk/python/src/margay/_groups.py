@@ -6,15 +6,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import datetime
 
 from typing_extensions import Unpack
 
 from ._calls import Log, Page, nothing, pages, post_json
-from ._errors import Seconds, duration, from_response
+from ._errors import Seconds, duration, from_response, instant
 from ._http import Response
 from ._options import GroupSettings, encode_settings
-from ._session import Call, Query, check
+from ._session import Call, Query, check, command
 from ._types import DeadLetter, Depth, Json, MessageState, parse_time
 
 
@@ -27,17 +27,18 @@ def create_group(
     update: bool = False,
     **settings: Unpack[GroupSettings],
 ) -> Call[None]:
-    """Creates a group, unless it exists with the same settings, which `GroupSettings` lists.
+    """Makes sure that a group exists. `GroupSettings` lists the settings.
 
-    Other settings are a conflict. With `update`, they replace the group's instead, and omitted ones
-    return to their defaults. The group keeps its position, and stays paused if it is.
+    If it exists and a given setting differs, the error is "conflict". With `update`, the given
+    settings replace the group's instead, and omitted ones return to their defaults.
+    The group keeps its position, and stays paused if it is.
 
     `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
     group has settled it.
     """
     encoded = encode_settings("create_group", settings, GroupSettings)
     spec = {"name": group, "from": start, "settings": encoded}
-    create = post_json(log.path + "/groups", spec, nothing)
+    create = command(post_json(log.path + "/groups", spec, nothing))
     if not update:
         return create
 
@@ -47,7 +48,7 @@ def create_group(
 
     # Update even without a conflict: an interrupted update may have reached only some shards.
     put = replace(post_json(log.group(group) + "/settings", encoded, nothing), method="PUT")
-    return replace(create, read=exists, then=put)
+    return replace(create, read=exists, then=command(put))
 
 
 def depth(log: Log, /, group: str) -> Call[Depth]:
@@ -57,17 +58,17 @@ def depth(log: Log, /, group: str) -> Call[Depth]:
         d = check(response).json()
         return Depth(d["ready"], d["delayed"], d["in_flight"], d["dead"], d["exact"], d["paused"])
 
-    return Call("GET", log.group(group) + "/depth", read)
+    return Call("GET", log.group(group) + "/depth", read, needs="jobs")
 
 
 def pause(log: Log, /, group: str) -> Call[None]:
     """Stops the group's deliveries until `resume`. Messages that workers hold are finished."""
-    return Call("POST", log.group(group) + "/pause", nothing)
+    return command(Call("POST", log.group(group) + "/pause", nothing))
 
 
 def resume(log: Log, /, group: str) -> Call[None]:
     """Restarts the group's deliveries."""
-    return Call("POST", log.group(group) + "/resume", nothing)
+    return command(Call("POST", log.group(group) + "/resume", nothing))
 
 
 def _checked_id(id: str) -> str:
@@ -89,7 +90,7 @@ def state(log: Log, /, group: str, id: str) -> Call[MessageState]:
         worker, error = m.get("worker", ""), m.get("error", "")
         return MessageState(m["id"], m["state"], m["attempts"], due, worker, error)
 
-    return Call("GET", f"{log.group(group)}/messages/{_checked_id(id)}", read)
+    return Call("GET", f"{log.group(group)}/messages/{_checked_id(id)}", read, needs="jobs")
 
 
 def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
@@ -99,7 +100,7 @@ def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
     "not_found" once it is settled or dead.
     """
     path = f"{log.path}/messages/{_checked_id(id)}/cancel"
-    return Call("POST", path, _count, [("group", group)])
+    return command(Call("POST", path, _count, [("group", group)]), "jobs")
 
 
 def reschedule(
@@ -116,11 +117,34 @@ def reschedule(
     if delay is not None and at is None:
         query = [("delay", duration(delay, "delay"))]
     elif isinstance(at, datetime) and at.tzinfo and delay is None:
-        query = [("at", at.astimezone(timezone.utc).isoformat())]
+        query = [("at", instant(at))]
     else:
         raise TypeError("reschedule: want either a delay, or at as a datetime with a time zone")
     path = f"{log.path}/messages/{_checked_id(id)}/reschedule"
-    return Call("POST", path, _count, [*query, ("group", group)])
+    return command(Call("POST", path, _count, [*query, ("group", group)]), "jobs")
+
+
+def purge(log: Log, /) -> Call[int]:
+    """Deletes every message that was pushed before the call, and returns their number.
+
+    That includes delayed, in-flight and dead ones, for all groups. Groups and schedules stay.
+    """
+    path = log.path + "/purge"
+
+    def counted(response: Response) -> int:
+        count = _count(response)
+
+        def purged(response: Response) -> int:
+            check(response)
+            return count
+
+        # With fixed ends, a repeat or a late copy deletes no later message.
+        ends = [("before", response.json()["before"])]
+        plan.then = Call("POST", path, purged, ends, needs="purge")
+        return count
+
+    plan = Call("POST", path, counted, [("dry_run", "true")], needs="purge")
+    return plan
 
 
 def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
@@ -140,8 +164,8 @@ def _change_dead(path: str, body: Json) -> Call[int]:
             return 0
         return _count(response)
 
-    # A repeat would also select the messages that have become dead letters since.
-    return replace(post_json(path, body, read), repeatable=False)
+    # At an old server, a repeat would also select the dead letters that have appeared since.
+    return command(post_json(path, body, read), repeatable=False)
 
 
 def redrive(
@@ -149,7 +173,7 @@ def redrive(
 ) -> Call[int]:
     """Delivers the given dead letters, or `all`, again with fresh attempts. Returns their number.
 
-    `rate` limits them to that many per second. The call is not repeated after an unknown outcome.
+    `rate` limits them to that many per second.
     """
     body = {**_selection(ids, all), "rate": rate}
     return _change_dead(log.group(group) + "/dead-letters/redrive", body)

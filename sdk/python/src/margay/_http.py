@@ -3,18 +3,27 @@
 
 from __future__ import annotations
 
+import itertools
 import json
-import math
 import os
 import time
+import traceback
 from collections import defaultdict, deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
+import h11
+
 CONNECT_TIMEOUT = 5.0  # seconds
+SLICE = (
+    1 << 15
+)  # bytes that are written at a time, so that a timeout applies to each, not to a body
 _IDLE_LIFE = 15.0  # seconds; servers and load balancers keep a connection for longer
 _MAX_HEAD = 1 << 17  # bytes of a response's headers, or of a chunk's first line
-_ECHO = "Margay-Echo"
+ECHO = "Margay-Echo"
+# h11 must see a request before its response. Only HEAD and CONNECT would change how it reads that.
+_ANY_REQUEST = h11.Request(method="GET", target="/", headers=[("Host", "gateway")])
 
 
 @dataclass(frozen=True, eq=False)
@@ -44,12 +53,26 @@ class NetworkError(Exception):
         self.lasting = lasting
 
 
+def raise_if_interrupt(error: BaseException) -> None:
+    """Raises the error if it comes from a signal handler, as an alarm's TimeoutError may.
+
+    Its type does not tell it from a socket's. But a handler's arguments include its caller's frame.
+    """
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    for caller, frame in itertools.pairwise(frames):
+        for value in frame.f_locals.values():
+            arguments = value if type(value) is tuple else (value,)
+            if any(argument is caller for argument in arguments):
+                raise error from None
+
+
 @dataclass(slots=True)
 class Response:
     address: Address
     status_code: int
     headers: dict[str, str]  # by names such as Content-Type
     content: bytes = b""
+    began: float = field(default_factory=time.monotonic)  # when its headers arrived
 
     @property
     def is_success(self) -> bool:
@@ -62,7 +85,7 @@ class Response:
 class Request:
     """A request. The caller has made sure that the target and the headers are printable ASCII."""
 
-    __slots__ = ("address", "body", "headers", "method", "target")
+    __slots__ = ("address", "body", "clock", "headers", "method", "target")
 
     def __init__(
         self, address: Address, method: str, target: str, headers: dict[str, str], body: bytes
@@ -72,7 +95,13 @@ class Request:
         self.target = target
         self.headers = headers
         self.body = body
-        headers[_ECHO] = os.urandom(8).hex()
+        headers[ECHO] = os.urandom(8).hex()
+        self.clock: Callable[[], int] | None = None  # the gateway's, if the request must expire
+
+    def stamp(self) -> None:
+        """Dates the request, so that a late copy is refused. Call it just before sending."""
+        if self.clock:
+            self.headers["Margay-Sent"] = str(self.clock())
 
     def encode(self) -> bytes:
         address = self.address
@@ -84,103 +113,55 @@ class Request:
 
     def check(self, response: Response) -> None:
         """Refuses the response to another request. Proxies and older gateways echo nothing."""
-        echo = self.headers[_ECHO]
-        if response.headers.get(_ECHO, echo) != echo:
+        echo = self.headers[ECHO]
+        if response.headers.get(ECHO, echo) != echo:
             raise NetworkError("the response belongs to another request")
 
 
 class Parser:
     """Reads one response from the bytes of a connection."""
 
-    __slots__ = ("_address", "_buffer", "_chunked", "_left", "body", "done", "keep", "response")
+    __slots__ = ("_address", "_http", "body", "done", "keep", "response")
 
     def __init__(self, address: Address) -> None:
         self._address = address
-        self._buffer = b""  # the beginning of the headers, or of a chunk's first line
-        self._chunked = False
-        self._left: float = 0  # bytes of the body or of the current chunk; infinite if unknown
+        self._http = h11.Connection(h11.CLIENT, _MAX_HEAD)
+        self._http.send(_ANY_REQUEST)
         self.response: Response | None = None  # once the headers are complete
         self.body: list[bytes] = []  # the parts that have not been taken
         self.done = False
-        self.keep = False  # the connection may carry another request once this one is done
+        self.keep = False  # the response is done, and the connection may carry another request
 
     def feed(self, data: bytes) -> None:
         """Takes the next bytes, or none at the end of the connection."""
-        if not data:
+        if self.done:
             self.keep = False
-            if self._left == math.inf:
-                self.done = True
-            if not self.done:
-                raise NetworkError("the connection closed before the end of the response")
             return
-        data, at = self._buffer + data, 0
+        self._http.receive_data(data)
         try:
-            while at < len(data) and not self.done and (after := self._step(data, at)) > at:
-                at = after
-        except ValueError:
-            raise NetworkError("the response is not valid HTTP/1.1") from None
-        self._buffer = data[at:]
-        if self.done and self._buffer:
-            self.keep = False  # the next request would take these bytes for its response
-        elif len(self._buffer) > _MAX_HEAD:
-            raise NetworkError("the response's headers are too long")
+            while not self.done and (event := self._http.next_event()) is not h11.NEED_DATA:
+                self._apply(event)
+        except h11.RemoteProtocolError as e:
+            if data:
+                raise NetworkError(f"the response is not valid HTTP/1.1: {e!s:.200}") from None
+            raise NetworkError("the connection closed before the end of the response") from None
 
     def take(self) -> bytes:
         body, self.body = self.body, []
         return b"".join(body)
 
-    def _step(self, data: bytes, at: int) -> int:
-        """Consumes one element, and returns where the next begins, or `at` if it is incomplete."""
-        if self.response is None:
-            if (end := data.find(b"\r\n\r\n", at)) < 0:
-                return at
-            self._read_head(data[at:end].decode("latin-1"))
-            return end + 4
-        if self._left:
-            part = data[at : int(min(at + self._left, len(data)))]
-            self.body.append(part)
-            self._left -= len(part)
-            self.done = not self._left and not self._chunked
-            return at + len(part)
-        if (end := data.find(b"\r\n", at)) <= at:  # an empty line ends the previous chunk
-            return at + 2 if end == at else at
-        self._left = _length(data[at:end].partition(b";")[0].decode("latin-1"), 16)
-        if self._left:
-            return end + 2
-        if (end := data.find(b"\r\n\r\n", end)) < 0:  # trailers may follow the last chunk
-            return at
-        self.done = True
-        return end + 4
-
-    def _read_head(self, head: str) -> None:
-        start, *lines = head.split("\r\n")
-        if not start.startswith("HTTP/1."):
-            raise ValueError(start)
-        status = int(start[9:12])
-        if status < 200:
-            return  # the real response follows
-        headers = {}
-        for line in lines:
-            name, _, value = line.partition(":")
-            headers[name.title()] = value.strip()
-        self.response = Response(self._address, status, headers)
-        self.keep = start[7] == "1" and "close" not in headers.get("Connection", "").lower()
-        if status in (204, 304):
+    def _apply(self, event: object) -> None:
+        if type(event) is h11.Data:
+            self.body.append(event.data)
+        elif type(event) is h11.Response:
+            fields = event.headers.raw_items()
+            headers = {name.decode().title(): value.decode("latin-1") for name, value in fields}
+            self.response = Response(self._address, event.status_code, headers)
+        elif type(event) is h11.EndOfMessage:
+            # The next request would take surplus bytes for its response.
+            surplus, closed = self._http.trailing_data
             self.done = True
-        elif "chunked" in headers.get("Transfer-Encoding", "").lower():
-            self._chunked = True
-        elif "Content-Length" in headers:
-            self._left = _length(headers["Content-Length"], 10)
-            self.done = not self._left
-        else:
-            self._left = math.inf
-            self.keep = False
-
-
-def _length(text: str, base: int) -> int:
-    if (length := int(text, base)) < 0:
-        raise ValueError(text)
-    return length
+            self.keep = self._http.their_state is h11.DONE and not surplus and not closed
 
 
 class _Connection(Protocol):

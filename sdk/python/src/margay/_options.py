@@ -81,11 +81,13 @@ _TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_r
 _SYNONYMS = {
     "attempts": "max_attempts",
     "countdown": "delay",
+    "eta": "at",
     "ex": "ttl",
     "expires": "ttl",
     "job_id": "idempotency_key",
     "max_retries": "max_attempts",
     "partitions": "shards",
+    "soft_time_limit": "time_limit",
     "api_key": "token",
 }
 

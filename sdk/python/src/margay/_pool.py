@@ -9,7 +9,18 @@ import select
 import socket
 import ssl
 
-from ._http import CONNECT_TIMEOUT, Address, Connections, NetworkError, Parser, Request, Response
+from ._dial import dial
+from ._http import (
+    CONNECT_TIMEOUT,
+    SLICE,
+    Address,
+    Connections,
+    NetworkError,
+    Parser,
+    Request,
+    Response,
+    raise_if_interrupt,
+)
 from ._proxy import ProxiedConnection
 
 _READ_SIZE = 1 << 16
@@ -20,35 +31,36 @@ class DirectConnection:
 
     def __init__(self, address: Address, trust: ssl.SSLContext, timeout: float) -> None:
         try:
-            raw = socket.create_connection(
-                (address.host, address.port), min(timeout, CONNECT_TIMEOUT)
-            )
+            raw = dial(address.host, address.port, timeout)
             with contextlib.ExitStack() as on_failure:
                 on_failure.callback(raw.close)
-                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                raw.settimeout(min(timeout, CONNECT_TIMEOUT))
                 self._socket = (
                     trust.wrap_socket(raw, server_hostname=address.host) if address.tls else raw
                 )
                 on_failure.pop_all()
         except OSError as e:
+            raise_if_interrupt(e)
             raise NetworkError(e, False, isinstance(e, ssl.SSLCertVerificationError)) from e
         self._socket.settimeout(min(timeout, 1e6))  # the system refuses much longer ones
         self._parser = Parser(address)
+        self._sent = False  # the whole of the last request
 
     def start(self, request: Request) -> Response:
         """Sends a request, and returns its response without the body."""
-        parser = self._parser = Parser(request.address)
         unsent = memoryview(request.encode())
         try:
-            while unsent:  # with sendall, the timeout would apply to the whole body
-                unsent = unsent[self._socket.send(unsent) :]
-        except TimeoutError as e:
-            raise NetworkError(e) from e
-        except OSError:
-            pass  # a server that refuses a large body responds and closes before its end
+            while unsent:
+                unsent = unsent[self._socket.send(unsent[:SLICE]) :]
+        except OSError as e:
+            raise_if_interrupt(e)
+            if isinstance(e, TimeoutError):
+                raise NetworkError(e) from e
+            # A server that refuses a large body responds, and closes before its end.
+        self._sent = not unsent
+        parser = self._parser = Parser(request.address)
         while parser.response is None:
             self._receive()
-        parser.keep = parser.keep and not unsent
         return parser.response
 
     def read(self) -> bytes | None:
@@ -62,11 +74,12 @@ class DirectConnection:
         try:
             data = self._socket.recv(_READ_SIZE)
         except OSError as e:
+            raise_if_interrupt(e)
             raise NetworkError(e) from e
         self._parser.feed(data)
 
     def usable(self) -> bool:
-        if not self._parser.done or not self._parser.keep or self._socket.fileno() < 0:
+        if not self._sent or not self._parser.keep or self._socket.fileno() < 0:
             return False
         # An idle socket is readable only if the server has closed it, or has sent too much.
         if not hasattr(select, "poll"):
@@ -120,6 +133,7 @@ class Pool:
             connection = kind(address, self._trust, self._timeout)
             own.open.add(connection)
         try:
+            request.stamp()
             response = connection.start(request)
             request.check(response)
         except BaseException:  # after an interrupt too, the next request would get this response

@@ -7,7 +7,6 @@ request at a time, so a client has as many as it has had requests in flight.
 
 from __future__ import annotations
 
-import os
 import re
 import secrets
 import time
@@ -15,23 +14,15 @@ from dataclasses import dataclass, field, replace
 from typing import Generic
 
 from ._errors import MargayError
+from ._fork import process
 from ._http import Response
-from ._session import Call, Query, T
+from ._session import Call, T
 
 # Copies of a machine's snapshot would number different writes alike, so idle producers are dropped.
 _MAX_IDLE = 30.0
 _FALLBACK = 300.0  # seconds for which a cluster is assumed to refuse sequences
 _MAX_GROWN_LOGS = 1024
 _REPEAT_KEY = re.compile(r"margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)")
-
-_forks: list[None] = []  # one for each fork that led to this process
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=lambda: _forks.append(None))
-
-
-def process() -> tuple[int, int]:
-    """Identifies this process. A pid can be reused, and a fork from C runs no hooks."""
-    return os.getpid(), len(_forks)
 
 
 def _now_ms() -> int:
@@ -54,10 +45,24 @@ class Identity:
     sequence: int
     shards: int  # that the write is placed among, or 0 for the log's original number
     since: int  # when that attempt began, in Unix milliseconds
+    doubt: int = 0  # of the latest attempt, in milliseconds
+
+    def next_doubt(self, in_doubt: bool, shards: int) -> str | None:
+        """Begins an attempt, and returns its `doubt`. `shards` is the log's latest number.
+
+        A shard fences the attempts with a lower doubt, so it must rise once it has been sent.
+        """
+        if not in_doubt and not self.doubt:
+            self.shards = shards
+            self.since = _now_ms()
+            return None
+        self.doubt = max(_now_ms() - self.since, self.doubt + 1)
+        return f"{self.doubt}ms"
 
     def key(self, later: int = 0) -> str:
         """Returns the idempotency key that repeats this write, or a later one of its request."""
-        return f"margay:{self.secret}:{self.sequence + later}:{self.shards}:{self.since}"
+        since = min(self.since, _now_ms() - self.doubt - 1)  # the repeat's doubt must be higher
+        return f"margay:{self.secret}:{self.sequence + later}:{self.shards}:{since}"
 
 
 class Producers:
@@ -118,12 +123,13 @@ class Sending(Generic[T]):
         self._log = call.write.log
         self._producer: Producer | None = None
         self._identity: Identity | None = None
-        self._repeat = False  # an earlier call may have stored the write
         self._fell_back = False
+        self.call: Call[T]
         key = call.write.key
         if key is not None and (repeat := _REPEAT_KEY.fullmatch(key)):
-            self._repeat = not call.write.refused
-            self._number(Identity(repeat[1], int(repeat[2]), int(repeat[3]), int(repeat[4])))
+            doubt = 0 if call.write.refused else 1
+            self._number(Identity(repeat[1], int(repeat[2]), int(repeat[3]), int(repeat[4]), doubt))
+            self.call.doubts = call.write.doubts
         elif key is None and producers.in_use:
             self._producer = producers.acquire()
             self._number(producers.identify(self._producer, self._log, 1))
@@ -136,14 +142,10 @@ class Sending(Generic[T]):
         return replace(self._plain, headers={**self._plain.headers, "Idempotency-Key": key})
 
     def _number(self, identity: Identity) -> None:
-        def query_of(in_doubt: bool) -> Query:
-            doubt = None
-            if in_doubt or self._repeat:
-                doubt = f"{max(_now_ms() - identity.since, 1)}ms"
-            else:
-                identity.shards, identity.since = self._producers.shards(self._log), _now_ms()
+        def prepare(in_doubt: bool) -> None:
+            doubt = identity.next_doubt(in_doubt, self._producers.shards(self._log))
             numbers = [("sequence", identity.sequence), ("shards", identity.shards or None)]
-            return [*self._plain.query, *numbers, ("doubt", doubt)]
+            self.call.query = [*self._plain.query, *numbers, ("doubt", doubt)]
 
         def read(response: Response) -> T:
             self._producers.learn(self._log, response)
@@ -151,7 +153,9 @@ class Sending(Generic[T]):
 
         self._identity = identity
         self.call = self._with_key(identity.secret)
-        self.call.query_of, self.call.read = query_of, read
+        self.call.prepare = prepare
+        self.call.read = read
+        self.call.numbered = True
 
     def succeeded(self, result: T) -> T:
         if self._producer:
@@ -164,8 +168,8 @@ class Sending(Generic[T]):
         """Raises the error, unless the write must be sent again without a sequence."""
         if self._identity is None:
             raise error
-        if error.may_have_happened or self._repeat:
-            error.may_have_happened, error.idempotency_key = True, self._identity.key()
+        if error.may_have_happened:
+            error.idempotency_key = self._identity.key()
             raise error
         if self._producer:
             self._producers.release(self._producer)

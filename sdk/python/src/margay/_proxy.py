@@ -9,12 +9,23 @@ import ipaddress
 import re
 import ssl
 import urllib.request
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, TypeVar
 
 import httpx
 
-from ._http import CONNECT_TIMEOUT, Address, NetworkError, Request, Response
+from . import _fork
+from ._dial import LOOKUP_TIMEOUT, tune
+from ._http import (
+    CONNECT_TIMEOUT,
+    SLICE,
+    Address,
+    NetworkError,
+    Request,
+    Response,
+    raise_if_interrupt,
+)
+from ._names import is_ip
 
 T = TypeVar("T")
 
@@ -55,7 +66,8 @@ def _covers(entry: str, scheme: str, host: str, port: int) -> bool:
 def _transport(kind: Callable[..., T], address: Address, trust: ssl.SSLContext) -> T:
     # Each transport holds one connection, because httpx searches its whole pool for each request.
     try:
-        return kind(verify=trust, proxy=address.proxy)
+        with _fork.importing:  # of httpcore
+            return kind(verify=trust, proxy=address.proxy)
     except ImportError:
         cause = "a SOCKS proxy needs the package httpx[socks]"
     except (ValueError, httpx.InvalidURL):
@@ -64,15 +76,41 @@ def _transport(kind: Callable[..., T], address: Address, trust: ssl.SSLContext) 
     raise NetworkError(f"{cause}: {remedy}", sent=False, lasting=True)
 
 
-def _convert(request: Request, timeout: float) -> httpx.Request:
-    limits = httpx.Timeout(min(timeout, 1e6), connect=min(timeout, CONNECT_TIMEOUT))
-    return httpx.Request(
+class _Slices(httpx.SyncByteStream, httpx.AsyncByteStream):
+    """A body in parts, because httpx applies its timeout to each."""
+
+    def __init__(self, body: bytes) -> None:
+        self._body = body
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (self._body[at : at + SLICE] for at in range(0, len(self._body), SLICE))
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        for part in self:
+            yield part
+
+
+def _trace(event: str, info: dict[str, Any]) -> None:
+    """Tunes each new socket. httpcore ignores its socket_options for proxies."""
+    if event.endswith(".connect_tcp.complete"):
+        tune(info["return_value"].get_extra_info("socket"))
+
+
+async def _trace_async(event: str, info: dict[str, Any]) -> None:
+    _trace(event, info)
+
+
+def _convert(request: Request, timeout: float, connect: float, trace: object) -> httpx.Request:
+    limits = httpx.Timeout(min(timeout, 1e6), connect=min(timeout, connect))
+    converted = httpx.Request(
         request.method,
         request.address.url + request.target,
         headers=request.headers,
         content=request.body,
-        extensions={"timeout": limits.as_dict()},
+        extensions={"timeout": limits.as_dict(), "trace": trace},
     )
+    converted.stream = _Slices(request.body)
+    return converted
 
 
 def _head(request: Request, response: httpx.Response) -> Response:
@@ -90,6 +128,7 @@ def _translated() -> Iterator[None]:
         unsent = isinstance(e, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
         cause: BaseException | None = e
         while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
+            raise_if_interrupt(cause)
             cause = cause.__cause__ or cause.__context__
         raise NetworkError(e, not unsent, lasting=cause is not None) from e
 
@@ -103,7 +142,8 @@ class ProxiedConnection:
 
     def start(self, request: Request) -> Response:
         with _translated():
-            response = self._transport.handle_request(_convert(request, self._timeout))
+            converted = _convert(request, self._timeout, CONNECT_TIMEOUT, _trace)
+            response = self._transport.handle_request(converted)
         self._body = response.iter_bytes()
         return _head(request, response)
 
@@ -131,10 +171,14 @@ class AsyncProxiedConnection:
         self._transport = _transport(httpx.AsyncHTTPTransport, address, trust)
         self._timeout = timeout
         self._closing = closing
+        # Unlike the blocking transport, this one counts the lookup as part of connecting.
+        lookup = 0 if is_ip(httpx.URL(address.proxy or "").host) else LOOKUP_TIMEOUT
+        self._connect_timeout = CONNECT_TIMEOUT + lookup
 
     async def start(self, request: Request) -> Response:
         with _translated():
-            response = await self._transport.handle_async_request(_convert(request, self._timeout))
+            converted = _convert(request, self._timeout, self._connect_timeout, _trace_async)
+            response = await self._transport.handle_async_request(converted)
         self._body = response.aiter_bytes()
         return _head(request, response)
 

@@ -4,13 +4,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime
 
-from ._calls import Log, Page, _span, nothing, pages, post_json
-from ._errors import Seconds
+from ._calls import Log, Page, _span, namespace_path, nothing, pages, post_json
+from ._errors import MargayError, Seconds
 from ._http import Response
-from ._session import Call, check, segment
+from ._session import Call, Session, check, command, segment
 from ._types import Data, Json, Value, _Content, _encode, parse_time, value_bytes
 
 
@@ -18,18 +19,22 @@ class Schedule(_Content):
     """A schedule's state, and the value and headers of its messages.
 
     Attributes:
+        queue: The name of its queue.
         every: The interval as the server spells it, such as "5m", or None with `cron`.
         ttl: The lifetime of each message, spelled likewise, or None.
         next: The next tick, or None in a pause.
         last: The latest tick that was pushed, or None.
         ticks: The number of ticks that were pushed, without manual runs.
         problem: Why ticks cannot be pushed, such as a full disk, or "".
-        withheld: The value and the headers are empty, because the key may not read the messages.
+        warning: Why the cron expression may not mean what its author meant, or "".
+        withheld: The value and the headers are empty, because the key may not read the messages,
+            or because `Client.schedules` has returned it.
     """
 
     def __init__(self, data: Json) -> None:
         self._data = {**data, "key": data["name"]}
         self.name: str = data["name"]
+        self.queue: str = data.get("queue", "")
         self.cron: str | None = data.get("cron")
         self.zone: str | None = data.get("zone")
         self.every: str | None = data.get("every")
@@ -40,6 +45,7 @@ class Schedule(_Content):
         self.last: datetime | None = parse_time(data["last"]) if "last" in data else None
         self.ticks: int = data["ticks"]
         self.problem: str = data.get("problem", "")
+        self.warning: str = data.get("warning", "")
         self.withheld: bool = data.get("withheld", False)
 
     def __repr__(self) -> str:
@@ -53,8 +59,12 @@ def _path(log: Log, name: str) -> str:
     return f"{log.path}/schedules/{segment(name)}"
 
 
-def _read(response: Response) -> Schedule:
-    return Schedule(check(response).json())
+def _of(log: Log, data: Json) -> Schedule:
+    return Schedule({**data, "queue": log.name})
+
+
+def _reader(log: Log) -> Callable[[Response], Schedule]:
+    return lambda response: _of(log, check(response).json())
 
 
 def _encoded(data: Data) -> Json:
@@ -81,61 +91,87 @@ def create_schedule(
     every: Seconds | None = None,
     headers: Mapping[str, Data] | None = None,
     ttl: Seconds | None = None,
-    priority: int = 0,
+    priority: int | None = None,
     update: bool = False,
 ) -> Call[Schedule]:
     """Makes the broker push `value` by a `cron` expression in a `zone`, or `every` interval.
 
     Each tick is pushed once and never early; after an outage, only the latest is. If the schedule
-    exists with the same settings, nothing changes. Other settings are a "conflict", unless
-    `update` is true. The default zone is UTC.
+    exists, nothing changes, and a given setting that differs is a "conflict". With `update`, the
+    given settings replace all of the schedule's instead. The default zone is UTC.
     """
     body: Json = {
         "cron": cron,
         "zone": zone,
         "every": _span(every),
-        "headers": [{"key": key, **_encoded(data)} for key, data in (headers or {}).items()],
         "ttl": _span(ttl),
         "priority": priority,
         **_encoded(_stable(value)),
     }
+    if headers is not None:
+        body["headers"] = [{"key": key, **_encoded(data)} for key, data in headers.items()]
     body = {field: given for field, given in body.items() if given is not None}
     if not update:
-        return post_json(log.path + "/schedules", {**body, "name": name}, _read)
-    call = post_json(_path(log, name), body, _read)
+        return command(
+            post_json(log.path + "/schedules", {**body, "name": name}, _reader(log)), "schedules"
+        )
+    call = post_json(_path(log, name), body, _reader(log))
     call.method = "PUT"
-    return call
+    return command(call, "schedules")
 
 
 def schedules(log: Log, /) -> Call[Page[Schedule]]:
     """Iterates over the queue's schedules by name."""
-    return pages(log.path + "/schedules", (), Schedule)
+    return replace(
+        pages(log.path + "/schedules", (), lambda data: _of(log, data)), needs="schedules"
+    )
+
+
+def all_schedules(
+    session: Session, cursor: str | None = None, unreachable: tuple[Json, ...] = ()
+) -> Call[Page[Schedule]]:
+    """Returns the call for a page. `unreachable` has the queues that earlier pages left out."""
+
+    def read(response: Response) -> Page[Schedule]:
+        body = check(response).json()
+        missing = (*unreachable, *body["unreachable"])
+        page = Page([Schedule({**data, "withheld": True}) for data in body["items"]], None)
+        if body.get("next"):
+            page.next = all_schedules(session, body["next"], missing)
+        elif causes := {each["queue"]: each["error"] for each in missing}:
+            message = f"list schedules: these queues are unreachable: {', '.join(causes)}"
+            page.incomplete = MargayError("unavailable", message, retryable=True)
+            page.incomplete.details = causes
+        return page
+
+    path = namespace_path(session.config.tenant, session.config.namespace) + "/schedules"
+    return Call("GET", path, read, [("limit", 1000), ("cursor", cursor)], needs="all-schedules")
 
 
 def get_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Returns a schedule, or raises "not_found"."""
-    return Call("GET", _path(log, name), _read)
+    return Call("GET", _path(log, name), _reader(log), needs="schedules")
 
 
 def pause_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Stops a schedule's ticks."""
-    return Call("POST", _path(log, name) + "/pause", _read)
+    return command(Call("POST", _path(log, name) + "/pause", _reader(log)), "schedules")
 
 
 def resume_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Resumes a schedule, without the ticks of its pause."""
-    return Call("POST", _path(log, name) + "/resume", _read)
+    return command(Call("POST", _path(log, name) + "/resume", _reader(log)), "schedules")
 
 
 def run_schedule(log: Log, /, name: str) -> Call[str]:
-    """Pushes a schedule's message now, and returns its id. An unknown outcome is not retried."""
+    """Pushes a schedule's message now, and returns its id."""
 
     def read(response: Response) -> str:
         return str(check(response).json()["id"])
 
-    return Call("POST", _path(log, name) + "/run", read, repeatable=False)
+    return command(Call("POST", _path(log, name) + "/run", read), "schedules", repeatable=False)
 
 
 def delete_schedule(log: Log, /, name: str) -> Call[None]:
     """Deletes a schedule, or raises "not_found". Its messages stay in the queue."""
-    return Call("DELETE", _path(log, name), nothing)
+    return command(Call("DELETE", _path(log, name), nothing), "schedules")

@@ -1,22 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 """Requests that concurrent publishes to a log share. It performs no I/O.
 
-Each record keeps its own sequence and result. A shared request is sent once; a record that it does
-not store continues in a request of its own.
+Each record keeps its own sequence and result. The asyncio client repeats a shared request during
+an outage. Otherwise, a record that it does not store continues in a request of its own.
 """
 
 from __future__ import annotations
 
 import copy
+import secrets
 import time
 from collections import deque
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic
 
-from ._errors import MargayError
+from ._errors import MargayError, is_outage
 from ._http import Response
-from ._producers import Producers
-from ._session import Call, Session, T, Write, check
+from ._producers import Identity, Producers
+from ._session import ANYWHERE, Call, Session, T, Write, check
 from ._types import Ack
 
 MAX_REQUESTS = 4  # in flight for a log; further records wait, and so form larger requests
@@ -28,30 +29,36 @@ _MAX_BYTES = 1 << 20
 class Waiting(Generic[T]):
     """A record, and the signal by which its caller waits."""
 
-    __slots__ = ("_began", "ack", "call", "error", "key", "refused", "signal", "taken", "write")
-
     def __init__(self, call: Call[Any], signal: T) -> None:
         assert call.write
         self.call = call  # stores the record alone
         self.write = call.write
         self.signal = signal
-        self.taken = False  # by a request, or abandoned by its caller
+        self.taken = False  # by a request
+        self.abandoned = False  # by its caller, so it is not sent again
         self.ack: Ack | None = None
-        # Repeats the record. A refused one keeps it, because a proxy may have repeated the request,
-        # and passed on only the second response.
-        self.key: str | None = None
-        self.refused = False
+        # A refused record keeps its sequence, because a proxy may have repeated the request, and
+        # passed on only the second response.
+        self.first: Identity | None = None  # of its request
+        self.index = 0  # in that request
+        self.doubts = ANYWHERE
         self.error: MargayError | None = None  # of the whole request
+        self.exhausted = False  # the request has used up the record's retries
         self._began = time.monotonic()
+
+    def time_left(self, session: Session) -> float:
+        return max(session.config.retry_for - (time.monotonic() - self._began), 0)
 
     def alone(self, session: Session) -> Call[Any]:
         """Returns the call that continues a record without an ack, or raises if its time is up."""
-        left = max(session.config.retry_for - (time.monotonic() - self._began), 0)
-        if self.error and not self.refused and not left:
+        left, first = self.time_left(session), self.first
+        key = first.key(self.index) if first else None
+        if self.error and (self.exhausted or (self.doubts and not left)):
             error = copy.copy(self.error)
-            error.idempotency_key = self.key
+            error.idempotency_key = key if self.doubts else secrets.token_hex(16)
             raise error from self.error.__cause__
-        write = Write(self.write.log, self.key, refused=self.refused)
+        refused = not self.doubts and not (first and first.doubt)
+        write = Write(self.write.log, key, refused=refused, doubts=self.doubts)
         return replace(self.call, retry_for=left, write=write)
 
 
@@ -69,7 +76,7 @@ class Backlog(Generic[T]):
         size = 0
         while self.waiting and len(records) < _MAX_RECORDS and size < _MAX_BYTES:
             record = self.waiting.popleft()
-            if not record.taken:
+            if not record.abandoned:
                 record.taken = True
                 records.append(record)
                 size += len(record.write.line)
@@ -79,40 +86,60 @@ class Backlog(Generic[T]):
 class Shared:
     """One request. Its records count as in doubt until its response or `failed` says otherwise."""
 
-    def __init__(self, producers: Producers, token: str, records: list[Waiting[T]]) -> None:
+    def __init__(
+        self, producers: Producers, token: str, records: list[Waiting[T]], retry_for: float = 0
+    ) -> None:
         self._producers = producers
         self._records: list[Waiting[Any]] = records
         self._log = records[0].write.log
+        self._path = records[0].call.path
         self._producer = producers.acquire()
-        first = producers.identify(self._producer, self._log, len(records))
-        for later, record in enumerate(records):
-            record.key = first.key(later)
-        sequences = ",".join(map(str, range(first.sequence, first.sequence + len(records))))
+        self._first = producers.identify(self._producer, self._log, len(records))
+        self._in_doubt = False  # before the current attempt
+        for index, record in enumerate(records):
+            record.index = index
+            record.first = self._first
         self.call = Call(
             "POST",
-            f"{records[0].call.path}?each=true&shards={first.shards}&sequence={sequences}",
+            self._path,
             self._read,
-            body=b"\n".join([record.write.line for record in records]),
-            headers={"Content-Type": "application/x-ndjson", "Idempotency-Key": first.secret},
-            retry_for=0,
+            headers={"Content-Type": "application/x-ndjson", "Idempotency-Key": self._first.secret},
+            retry_for=retry_for,
             token=token,
+            prepare=self._prepare,
+            numbered=True,
+            outages_only=True,  # any other failure may be due to one of the records
         )
+
+    def _prepare(self, in_doubt: bool) -> None:
+        first = self._first
+        records = self._records = [record for record in self._records if not record.abandoned]
+        if not records:
+            raise MargayError("cancelled", "every caller has left")
+        self._in_doubt = in_doubt
+        self.call.body = b"\n".join([record.write.line for record in records])
+        doubt = first.next_doubt(in_doubt, self._producers.shards(self._log))
+        sequences = ",".join([str(first.sequence + record.index) for record in records])
+        self.call.path = f"{self._path}?each=true&shards={first.shards}&sequence={sequences}"
+        if doubt:
+            self.call.path += f"&doubt={doubt}"
 
     def _read(self, response: Response) -> None:
         self._producers.learn(self._log, response)
-        settled = True
         for record, result in zip(self._records, check(response).json()["results"], strict=True):
-            if "error" not in result:
+            if (error := result.get("error")) is None:
                 record.ack = Ack(result["shard"], result["offset"], result["duplicate"])
-            elif result["error"]["class"] == "fatal":
-                record.key = None
-            else:
-                record.refused, settled = result["error"]["class"] == "refused", False
-        if settled:
+            elif error["class"] != "unknown" and (error.get("fenced") or not self._in_doubt):
+                record.doubts = frozenset()
+                if error["class"] == "fatal":
+                    record.first = None
+        if all(record.ack or not record.first for record in self._records):
             self._producers.release(self._producer)
 
     def failed(self, error: Exception) -> None:
         """Notes the failure. Each caller meets any other exception again, in its own request."""
         if isinstance(error, MargayError):
             for record in self._records:
-                record.error, record.refused = error, not error.may_have_happened
+                record.error = error
+                record.doubts = error._doubts
+                record.exhausted = bool(self.call.retry_for) and is_outage(error)

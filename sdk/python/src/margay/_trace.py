@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from types import SimpleNamespace
 from typing import Any
 
+from . import _fork
 from ._errors import MargayError, Postpone
 from ._types import Data, Message
 
@@ -21,7 +22,8 @@ def _otel() -> Any:
     """Returns the modules of the API, or None. They are slow to import, so that waits for a use."""
     try:
         names = "context", "propagate", "trace"
-        api = {name: importlib.import_module(f"opentelemetry.{name}") for name in names}
+        with _fork.importing:
+            api = {name: importlib.import_module(f"opentelemetry.{name}") for name in names}
     except ImportError:
         return None
     return SimpleNamespace(**api)

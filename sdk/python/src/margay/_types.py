@@ -6,13 +6,14 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import reprlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from json.encoder import encode_basestring
 from typing import Any, Literal
 
-from ._errors import Seconds, duration
+from ._errors import MargayError, Seconds, duration, instant
 
 Data = str | bytes
 """A key, a value or a header's value. Text is stored as UTF-8."""
@@ -69,6 +70,7 @@ class NewRecord:
     ttl: Seconds | None = None
     priority: int = 0
     shard_key: str | None = None
+    at: datetime | None = None
 
 
 def encode_line(record: NewRecord | Value) -> bytes:
@@ -85,6 +87,8 @@ def encode_line(record: NewRecord | Value) -> bytes:
         line.setdefault("headers", []).append({"key": name, "value": value, "encoding": encoding})
     for name, span in ("delay", record.delay), ("ttl", record.ttl):
         line[name] = None if span is None else duration(span)
+    if record.at is not None:
+        line["at"] = instant(record.at)
     given = {name: value for name, value in line.items() if value is not None}
     return json.dumps(given, ensure_ascii=False, separators=(",", ":")).encode()
 
@@ -101,6 +105,24 @@ class Ack:
     def id(self) -> str:
         """SHARD/OFFSET, which is the `id` of the message that a worker receives."""
         return f"{self.shard}/{self.offset}"
+
+
+class BatchAck:
+    """The result of a batch that is stored."""
+
+    def __init__(self, ids: list[str] | None) -> None:
+        self._ids = ids
+
+    @property
+    def ids(self) -> list[str]:
+        """Each record's `Ack.id`, in the batch's order. An old server makes it "unsupported"."""
+        if self._ids is None:
+            message = "the batch is stored, but the server is too old to report its ids"
+            raise MargayError("unsupported", message, may_have_happened=True)
+        return self._ids
+
+    def __repr__(self) -> str:
+        return f"<BatchAck ids={reprlib.repr(self._ids)}>"
 
 
 @dataclass(frozen=True)

@@ -3,25 +3,25 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
-import inspect
 import logging
 import math
 import os
-import re
 import socket
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from . import _trace
+from ._attempts import backoff
 from ._calls import Log, post_json
-from ._errors import MargayError, Postpone, Reject, Retry, from_response
+from ._errors import MargayError, Seconds, from_response
+from ._handlers import Outcome
 from ._http import Address, Response
 from ._rate import Rate
-from ._session import Call, Query, backoff, check
+from ._session import Call, Query, check
+from ._time_limit import TimeLimit
 from ._types import Json, Message
 
 logger = logging.getLogger("margay")
@@ -38,6 +38,9 @@ _PREFETCH = 0.25
 # A message that was fetched ahead stays claimed while all handlers are busy, although another
 # worker may be idle. So the worker releases it once it has waited this long for a handler.
 _MAX_IDLE = 1.0
+# A receive asks for no more than the link has carried in this time, or between two extensions if
+# that is less. A claim cannot be extended while its message is in transit.
+_MAX_TRANSFER = 1.0
 # While a settlement is in flight, new results wait up to this long to share the next request.
 _SETTLE_LINGER = 0.05
 # How long a failed settlement is retried. After that, its messages are redelivered.
@@ -54,16 +57,10 @@ _REFUSED_POSTPONE_PAUSE = 1.0
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
 
-_DELAY = re.compile(r"[\d.]+s")  # the gateway refuses a whole batch for one malformed item
-
-Outcome = Mapping[str, str]
-"""The fields of a settlement, other than its receipt."""
-
-ACK: Outcome = {"action": "ack"}
 _RELEASE: Outcome = {"action": "release"}
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Claim:
     message: Message
     receipt: str
@@ -71,6 +68,11 @@ class Claim:
     received: float
     extend_at: float
     extend_every: float
+    cancel: Callable[[], object] | None = (
+        None  # interrupts the running handler, if that is possible
+    )
+    timed_out: bool = False
+    stale: bool = False  # it may have expired in transit, so it runs only after an extension
 
 
 @dataclass
@@ -103,6 +105,7 @@ class Work:
         create_group: bool,
         rate: float | None,
         name: str | None,
+        time_limit: Seconds | None,
     ) -> None:
         if not isinstance(concurrency, int) or concurrency < 1:
             raise ValueError(f"concurrency {concurrency!r}: want at least 1")
@@ -117,10 +120,12 @@ class Work:
         self._path = log.group(group)
         self._create = create_group
         self._rate = None if rate is None else Rate(rate)
+        self._limit = None if time_limit is None else TimeLimit[Claim](time_limit)
         self._permits = 0  # with a rate, the waiting messages that may start
         self._claims: dict[str, Claim] = {}  # waiting or running, by receipt
         self._waiting: deque[Claim] = deque()
         self._running = 0
+        self._stale = 0  # claims that wait for an extension
         self._results: list[tuple[Address, Json]] = []
         self._paused_until = 0.0  # for a suspect; being idle ends the pause
         self._omit_until: dict[str, float] = {}  # by parameter
@@ -128,6 +133,7 @@ class Work:
         self._extend_at = self._abandon_at = math.inf
         self._settling = self._extending = self._failures = 0
         self._started = self._receiving = self._woken = self.stopping = False
+        self._batch = _MAX_BATCH  # the most messages to ask for; see _MAX_TRANSFER
         self._pace = 0.0  # messages finished in about the last _PREFETCH
 
     @property
@@ -156,19 +162,23 @@ class Work:
         self.stopping = True
         self._abandon_at = min(self._abandon_at, abandon_at)
 
-    def take(self) -> Claim | None:
+    def take(self, now: float) -> Claim | None:
         while self.waiting and not self.stopping:
             claim = self._waiting.popleft()
             if not claim.message.claim_lost:
                 self._permits = max(self._permits - 1, 0)
                 self._running += 1
+                if self._limit:
+                    self._limit.start(claim, now)
                 return claim
         return None
 
-    def finish(self, claim: Claim, outcome: Outcome) -> bool:
+    def finish(self, claim: Claim, outcome: Outcome, now: float) -> bool:
         """Records a handler's outcome, and reports whether to wake the dispatcher."""
         self._running -= 1
         self._pace += 1
+        if self._limit and self._limit.end(claim, now):  # it may have blocked the dispatcher
+            self._time_out(claim, self._limit.outcome)
         self._settle(claim, outcome)
         wake = self.stopping or len(self._results) in (1, _MAX_BATCH) or self._wanted() > 0
         wake = wake or self._rate is not None  # a message may be waiting for a permit
@@ -186,6 +196,7 @@ class Work:
         self.wake_at = now + 60
         self._pace *= math.exp((self._paced_at - now) / _PREFETCH)
         self._paced_at = now
+        self._enforce_limit(now)
         self._release(now)
         self._permit(now)
         if self._paused_until and self._reached(self._paused_until, now):
@@ -197,6 +208,24 @@ class Work:
         if now < at:
             self.wake_at = min(self.wake_at, at)
         return now >= at
+
+    def _enforce_limit(self, now: float) -> None:
+        if not (limit := self._limit):
+            return
+        while self._reached(limit.next_deadline, now):
+            claim = limit.pop()
+            self._time_out(claim, limit.outcome)
+            if claim.cancel:
+                claim.cancel()
+        if self._waiting:  # a runner starts a handler without waking the dispatcher
+            self._reached(now + limit.seconds, now)
+
+    def _time_out(self, claim: Claim, outcome: Outcome) -> None:
+        """Fails the attempt. The handler keeps its runner until it ends, and its result is void."""
+        message = claim.message
+        claim.timed_out = message.claim_lost = True
+        self._settle(claim, outcome)
+        logger.error("attempt %d of %s failed: %s", message.attempt, message.id, outcome["reason"])
 
     def _permit(self, now: float) -> None:
         """Lets waiting messages start as the rate allows."""
@@ -225,12 +254,12 @@ class Work:
         """Returns the number of messages to receive now."""
         if self._receiving or self.stopping or len(self._results) >= 2 * _MAX_BATCH:
             return 0
-        if self._paused_until and self._busy:
+        if self._stale or (self._paused_until and self._busy):
             return 0
         ahead = min(int(self._pace), 2 * _MAX_BATCH)
         if len(self._waiting) > ahead // 2:  # few large receives cost less than many small ones
             return 0
-        return min(self.concurrency + ahead - self._running - len(self._waiting), _MAX_BATCH)
+        return min(self.concurrency + ahead - self._running - len(self._waiting), self._batch)
 
     def _receives(self, now: float) -> list[Job]:
         wanted = self._wanted()
@@ -254,23 +283,45 @@ class Work:
         call = Call("POST", self._path + "/receive", _read_messages, query, retry_for=1)
         return [Job(call, self._received)]
 
-    def _received(self, outcome: tuple[Address, Json] | Exception, now: float) -> None:
+    def _received(self, outcome: tuple[Response, Json] | Exception, now: float) -> None:
         self._receiving = False
         if isinstance(outcome, Exception):
             self._receive_failed(outcome, now)
             return
-        gateway, result = outcome
+        response, result = outcome
         pauses = {"waiting": now + _SUSPECT_POLL, "delivered": math.inf}
         self._paused_until = pauses.get(result.get("suspect", ""), 0)
         self._failures = 0
         self._create = False  # a group that is deleted later must stay deleted
-        extend_at = now + result["expires_in_ms"] / 3000
+        if result["items"]:
+            self._claim(response, result, now)
+
+    def _claim(self, response: Response, result: Json, now: float) -> None:
+        transfer = max(now - response.began, 1e-6)
+        life = result["expires_in_ms"] / 1000
         every = result["ack_wait_ms"] / 3000
+        carried = int(len(result["items"]) * min(_MAX_TRANSFER, every) / transfer)
+        self._batch = min(max(carried, 1), _MAX_BATCH)
+        extend_at = response.began + life / 3
         self._extend_at = min(self._extend_at, extend_at)
         for data in result["items"]:
-            claim = Claim(Message(data), data["receipt"], gateway, now, extend_at, every)
+            claim = Claim(Message(data), data["receipt"], response.address, now, extend_at, every)
+            claim.stale = transfer > life / 2
             self._claims[claim.receipt] = claim
+            if claim.stale:
+                self._stale += 1
+            else:
+                self._waiting.append(claim)
+
+    def _confirm(self, claim: Claim, extended: bool, now: float) -> None:
+        """Lets a stale claim run, or releases it."""
+        claim.stale = False
+        self._stale -= 1
+        if extended:
+            claim.received = now
             self._waiting.append(claim)
+        else:
+            self._settle(claim, _RELEASE)
 
     def _receive_failed(self, error: Exception, now: float) -> None:
         if isinstance(error, MargayError):
@@ -300,15 +351,19 @@ class Work:
         return jobs
 
     def _extension(self, claims: list[Claim]) -> Job:
-        def done(result: dict[int, str] | Exception, _: float) -> None:
+        def done(result: dict[int, str] | Exception, now: float) -> None:
             self._extending -= 1
             if isinstance(result, Exception):
                 logger.warning("extending %d claims failed: %s", len(claims), result)
-                return
-            for claim in (claims[i] for i, code in result.items() if code == "no_longer_owner"):
-                if self._claims.pop(claim.receipt, None):  # otherwise it was settled meanwhile
+                result = dict.fromkeys(range(len(claims)), "unavailable")
+            for index, claim in enumerate(claims):
+                # A claim that is no longer listed was settled meanwhile.
+                if result.get(index) == "no_longer_owner" and claim.receipt in self._claims:
+                    del self._claims[claim.receipt]
                     logger.warning("lost the claim of message %s", claim.message.id)
                     claim.message.claim_lost = True
+                if claim.stale:
+                    self._confirm(claim, index not in result, now)
 
         self._extending += 1
         items = [{"receipt": claim.receipt, "action": "extend"} for claim in claims]
@@ -382,8 +437,8 @@ def _refused_postponements(items: list[Json], result: dict[int, str] | Exception
     return [items[index] for index, code in result.items() if code == "unsupported"]
 
 
-def _read_messages(response: Response) -> tuple[Address, Json]:
-    return response.address, check(response).json()
+def _read_messages(response: Response) -> tuple[Response, Json]:
+    return response, check(response).json()
 
 
 def _failed_items(response: Response) -> dict[int, str]:
@@ -395,35 +450,3 @@ def _failed_items(response: Response) -> dict[int, str]:
     if not items:
         raise error
     return {int(path[len("items[") : -1]): code for path, code in items.items()}
-
-
-def check_handler(handler: object) -> None:
-    """Refuses a handler whose call would not do the work, or could never succeed."""
-    if not callable(handler):
-        raise TypeError("the handler must be a function")
-    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-        raise TypeError("the handler must not yield: its messages would be acked unprocessed")
-
-
-def failed(message: Message, failure: BaseException) -> Outcome:
-    """Logs a handler's exception and returns its settlement. It never raises.
-
-    An exception's methods and the logger's handlers are the user's code, so call it without a lock.
-    """
-    with contextlib.suppress(BaseException):
-        if isinstance(failure, Postpone) and _DELAY.fullmatch(failure.delay):
-            return {"action": "postpone", "delay": failure.delay}
-    if not isinstance(failure, Retry | Reject) and not message.claim_lost:
-        with contextlib.suppress(BaseException):
-            logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
-    name = type(failure).__name__
-    outcome = {"action": "reject" if isinstance(failure, Reject) else "nack", "reason": name}
-    with contextlib.suppress(BaseException):
-        if isinstance(failure, Retry):
-            if _DELAY.fullmatch(failure.delay):
-                outcome["delay"] = failure.delay
-            reason = str(failure.reason)
-        else:
-            reason = str(failure) if isinstance(failure, Reject) else f"{name}: {failure}"
-        outcome["reason"] = reason[:256]  # the broker keeps no more; a batch must fit in a request
-    return outcome

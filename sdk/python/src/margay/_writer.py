@@ -8,7 +8,8 @@ from collections.abc import Callable
 from typing import Any, cast
 
 from ._errors import MargayError
-from ._producers import Producers, Sending, process
+from ._fork import process
+from ._producers import Producers, Sending
 from ._session import Call, Session, T
 from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Shared, Waiting
 
@@ -91,7 +92,7 @@ class Writer:
             shared = Shared(self._producers, backlog.token, records)
             try:
                 self._send(shared.call)
-            except Exception as error:
+            except MargayError as error:  # any other may be from a signal handler of this caller
                 shared.failed(error)
         finally:  # after an interrupt, the other callers repeat their own records
             with lock:

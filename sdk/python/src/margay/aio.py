@@ -13,12 +13,13 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _schedules, _trace, _work
+from . import _calls, _config, _feed, _groups, _handlers, _schedules, _trace, _work
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
+from ._attempts import FAILURES, Attempts
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
-from ._session import FAILURES, Attempts, Call, Session, T
+from ._session import Call, Session, T
 from ._types import Message
 
 __all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
@@ -37,7 +38,7 @@ class Client:
     def __init__(self, config: _config.Config) -> None:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
-        self._writer = Writer(self._session, self._http, self._send)
+        self._writer = Writer(self._session, self._send)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -48,6 +49,10 @@ class Client:
     def queue(self, name: str) -> Queue:
         return Queue(self, _calls.Log(self._session, "queues", name))
 
+    def schedules(self) -> AsyncIterator[_schedules.Schedule]:
+        """Like `margay.Client.schedules`."""
+        return self._items(_schedules.all_schedules(self._session))
+
     async def aclose(self) -> None:
         await self._http.aclose()
 
@@ -57,11 +62,25 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def _send(self, call: Call[T]) -> T:
-        attempts = Attempts(self._session, time.monotonic(), call.retry_for)
+    async def _items(self, call: Call[_calls.Page[T]] | None) -> AsyncIterator[T]:
+        while call:
+            page = await self._send(call)
+            for item in page.items:
+                yield item
+            call = page.following()
+
+    async def _send(self, call: Call[T], urgent: bool = False) -> T:
+        """Sends a call with retries. An urgent one takes no slot: claims would expire meanwhile."""
+        attempts = Attempts(self._session, call, time.monotonic())
+
+        async def attempt() -> T:
+            return attempts.read(await self._http.send(attempts.request()))
+
         while True:
             try:
-                return attempts.read(call, await self._http.send(attempts.request(call)))
+                if urgent:
+                    return await attempt()
+                return await self._http.slots(call.method).run(attempts, attempt)
             except FAILURES as failure:
                 await asyncio.sleep(attempts.pause(failure, time.monotonic()))
 
@@ -116,7 +135,7 @@ class Subscription(Generic[T]):
         self._leave_inherited()
         try:
             if call := self._feed.close():
-                await self._client._send(call)
+                await self._client._send(call, urgent=True)
         except MargayError as error:
             _feed.logger.warning("the last commit failed, so records may repeat: %s", error)
         finally:
@@ -129,7 +148,7 @@ class Subscription(Generic[T]):
             if self._connection is None:
                 await self._connect()
             elif call := feed.due_commit(time.monotonic()):
-                await self._client._send(call)
+                await self._client._send(call, urgent=True)
             elif not feed.advance():
                 # Cancelling the read could close the connection, which the last commit needs.
                 read = self._read = self._read or asyncio.ensure_future(self._connection.read())
@@ -239,7 +258,7 @@ class Worker:
     async def _request(self, job: _work.Job) -> None:
         result: object = MargayError("cancelled", "the request's task was cancelled")
         try:
-            result = await self._client._send(job.call)
+            result = await self._client._send(job.call, urgent=True)
         except Exception as error:
             result = error
         finally:  # asyncio.run cancels every task at its end, and the dispatcher waits for this one
@@ -247,23 +266,30 @@ class Worker:
             self._wake.set()
 
     async def _handle(self) -> None:
+        task = asyncio.current_task()
+        assert task
         while not self._ended and not self._work.stopping:
-            if (claim := self._work.take()) is None:
+            if (claim := self._work.take(time.monotonic())) is None:
                 self._available.clear()
                 await self._available.wait()
                 continue
-            outcome = _work.ACK
+            claim.cancel = task.cancel
+            outcome = _handlers.ACK
             try:
                 with self._work.span(claim.message):
                     if inspect.isawaitable(result := self._handler(claim.message)):
                         await result
             except BaseException as failure:  # even a CancelledError, as from a task that it awaits
-                outcome = _work.failed(claim.message, failure)
+                outcome = _handlers.failed(claim.message, failure)
                 if isinstance(failure, KeyboardInterrupt | SystemExit | GeneratorExit):
                     raise  # these end the event loop
             finally:
-                if self._work.finish(claim, outcome):
+                if self._work.finish(claim, outcome, time.monotonic()):
                     self._wake.set()
+            if claim.timed_out and not self._ended:
+                # This task may still count as cancelled, which would confuse the next handler.
+                self._spawn(self._handle())
+                return
             await asyncio.sleep(0)  # a handler that never waits must not block the requests
 
 
@@ -295,12 +321,8 @@ def _paged(
     build = checked(build)
 
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
-        call: Call[_calls.Page[T]] | None = build(self._log, *args, **kwargs)
-        while call:
-            page = await self._client._send(call)
-            for item in page.items:
-                yield item
-            call = page.next
+        async for item in self._client._items(build(self._log, *args, **kwargs)):
+            yield item
 
     functools.update_wrapper(method, build)
     return method
@@ -350,6 +372,7 @@ class Queue(_Handle):
     state = _once(_groups.state)
     cancel = _once(_groups.cancel)
     reschedule = _once(_groups.reschedule)
+    purge = _once(_groups.purge)
     depth = _once(_groups.depth)
     pause = _once(_groups.pause)
     resume = _once(_groups.resume)
@@ -375,11 +398,13 @@ class Queue(_Handle):
         create_group: bool = False,
         rate: float | None = None,
         name: str | None = None,
+        time_limit: Seconds | None = None,
     ) -> Worker:
         """Like `margay.Queue.worker`, with `concurrency` tasks.
 
-        A handler that blocks the event loop also blocks the extension of claims.
+        At its `time_limit`, a handler is cancelled. One that blocks the event loop delays that, and
+        also the extension of claims.
         """
-        _work.check_handler(handler)
-        work = _work.Work(self._log, group, concurrency, create_group, rate, name)
+        _handlers.check_handler(handler)
+        work = _work.Work(self._log, group, concurrency, create_group, rate, name, time_limit)
         return Worker(self._client, work, handler)

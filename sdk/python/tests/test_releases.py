@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The client against stand-ins that respond as released servers do."""
+
+import re
+from collections.abc import Callable
+from datetime import datetime, timezone
+
+import pytest
+from conftest import Connect
+from stand_ins import Serve, problem, response
+
+from margay import Ack, MargayError, NewRecord
+
+LOST = response("bad gateway", 502)
+
+
+def echo(head: str) -> str:
+    """Returns the header by which e2901bff differs from 6567854b."""
+    return "".join(re.findall(r"Margay-Echo: .*\n", head))
+
+
+def test_first_push_falls_back_after_a_lost_response(connect: Connect, serve: Serve) -> None:
+    def respond(head: str) -> str:
+        if len(heads) == 1:
+            return LOST
+        if "sequence=" in head:
+            errors = [{"path": "query.sequence", "message": "unknown query parameter"}]
+            return problem(422, "bad_request", "fatal", "validation failed", errors=errors)
+        return response('{"shard":0,"offset":7,"duplicate":false}')
+
+    url, heads = serve(respond)
+    assert connect(url=url).queue("q").push("job") == Ack(0, 7, False)
+
+    # Another gateway may have stored it, and then it must not be sent without its sequence.
+    other, _ = serve(lambda _: LOST)
+    with pytest.raises(MargayError, match="may have happened"):
+        connect(url=f"{other},{url}").queue("q").push("job")
+
+
+def test_missing_features_are_unsupported(connect: Connect, serve: Serve) -> None:
+    client = connect(url=serve(lambda _: problem(404, "not_found", "fatal", "any text"))[0])
+    queue, now = client.queue("q"), datetime.now(timezone.utc)
+    calls: list[Callable[[], object]] = [
+        lambda: queue.state("g", "0/1"),
+        lambda: queue.depth("g"),
+        lambda: queue.cancel("0/1"),
+        lambda: queue.run_schedule("s"),
+        lambda: queue.purge(),
+        lambda: queue.push("job", at=now),
+        lambda: queue.push_batch([NewRecord("job", at=now)]),
+        lambda: list(queue.schedules()),
+        lambda: list(client.schedules()),
+    ]
+    for call in calls:
+        with pytest.raises(MargayError, match=r"^unsupported"):
+            call()
+    url, _ = serve(lambda head: problem(404, "not_found", "fatal", "any text", echo(head)))
+    with pytest.raises(MargayError, match=r"^not_found"):
+        connect(url=url).queue("q").cancel("0/1")
+
+
+def test_batch_is_stored_without_ids(connect: Connect, serve: Serve) -> None:
+    batch = connect(url=serve(lambda _: response("{}"))[0]).queue("q").push_batch(["job"])
+    with pytest.raises(MargayError, match="unsupported: the batch is stored"):
+        print(batch.ids)
+
+
+def test_unfenced_refusal_leaves_the_doubt(connect: Connect, serve: Serve) -> None:
+    responses = [problem(412, "conflict", "fatal", "another version")] * 2 + [LOST]
+    cache = connect(url=serve(lambda _: responses.pop())[0]).cache("c")
+    with pytest.raises(MargayError, match="may have happened") as raised:
+        cache.compare_and_set("lock", "mine", version=0)
+    key = raised.value.idempotency_key
+    with pytest.raises(MargayError, match="may have happened"):
+        cache.compare_and_set("lock", "mine", version=0, idempotency_key=key)
+
+
+@pytest.mark.parametrize("first", ["jobs", "jobs,commands"])
+def test_discard_is_not_repeated_without_command_ids(
+    connect: Connect, serve: Serve, first: str
+) -> None:
+    def gateway(features: str) -> tuple[str, list[str]]:
+        listing = response("{}", headers=f"Margay-Features: {features}\r\n")
+        return serve(lambda head: listing if head.startswith("GET /v1/features") else LOST)
+
+    (a, at_a), (b, at_b) = gateway(first), gateway("jobs")
+    with pytest.raises(MargayError, match="may have happened"):
+        connect(url=f"{a},{b}").queue("q").discard("g", all=True)
+    assert sum("/discard" in head for head in at_a + at_b) == 1
