@@ -103,7 +103,7 @@ def test_retries_share_requests(server: Server, proxy: Proxy, name: str) -> None
             return await asyncio.gather(*(queue.push(n) for n in range(1000)))
 
     assert sorted(ack.offset for ack in asyncio.run(main())) == list(range(1000))
-    assert proxy.requests < 500
+    assert proxy.requests < 128  # the records of a single request
 
 
 def test_cancelled_push_is_not_repeated(serve: Serve) -> None:

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
 import math
@@ -225,7 +226,10 @@ class Work:
         message = claim.message
         claim.timed_out = message.claim_lost = True
         self._settle(claim, outcome)
-        logger.error("attempt %d of %s failed: %s", message.attempt, message.id, outcome["reason"])
+        with contextlib.suppress(Exception):  # the logger's handlers are the user's code
+            logger.error(
+                "attempt %d of %s failed: %s", message.attempt, message.id, outcome["reason"]
+            )
 
     def _permit(self, now: float) -> None:
         """Lets waiting messages start as the rate allows."""
