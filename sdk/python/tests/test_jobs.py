@@ -198,7 +198,7 @@ def test_push_for_a_time_and_purge(connect: Connect, name: str) -> None:
     for id in ids:
         due = queue.state("g", id).due
         assert due
-        assert abs(due - at) < timedelta(seconds=PATIENCE)
+        assert at <= due < at + timedelta(seconds=PATIENCE)  # it travels to the broker as a delay
     past = queue.push("past", at=at - timedelta(days=2))
     assert queue.state("g", past.id).state == "ready"
     with pytest.raises(MargayError, match="bad_request"):

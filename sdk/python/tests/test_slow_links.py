@@ -37,18 +37,22 @@ class SlowQueue:
     """Serves a worker in virtual time. Like a released gateway, it lets claims age in transit."""
 
     ACK_WAIT = 30
-    TRANSFER = 200 * 1024 * 8 / 2e6  # seconds for 200 KiB at 2 Mbit/s
 
-    def __init__(self, client: margay.Client, jobs: int) -> None:
+    def __init__(self, jobs: int, transfer: float, round_trip: float) -> None:
+        client = margay.connect(url="http://127.0.0.1:1", token="unused")
+        self.log = client.queue("q")._log
+        self._transfer = transfer  # seconds for each job
+        self._round_trip = round_trip
         self._address = client._session.address
         self._receipts = itertools.count()
         self.unsettled = dict.fromkeys(range(jobs), ("", 0.0))  # the receipt and its expiry
 
     def respond(self, job: Job, now: float) -> tuple[float, object]:
         """Returns when the response is complete, and the call's result."""
+        now += self._round_trip
         if job.call.body:
             items = enumerate(json.loads(job.call.body)["items"])
-            return now + 0.01, {i: "no_longer_owner" for i, x in items if not self._settle(x, now)}
+            return now, {i: "no_longer_owner" for i, x in items if not self._settle(x, now)}
         ready = [n for n, (_, expiry) in self.unsettled.items() if expiry <= now]
         messages = []
         for n in ready[: int(dict(job.call.query)["max"] or 0)]:
@@ -58,7 +62,7 @@ class SlowQueue:
         life = self.ACK_WAIT * 1000
         body = {"items": messages, "expires_in_ms": life, "ack_wait_ms": life}
         response = Response(self._address, 200, {}, json.dumps(body).encode(), now)
-        return now + (len(messages) * self.TRANSFER or 1), job.call.read(response)
+        return now + (len(messages) * self._transfer or 1), job.call.read(response)
 
     def _settle(self, item: dict[str, str], now: float) -> bool:
         n = int(item["receipt"].partition(".")[0])
@@ -71,15 +75,13 @@ class SlowQueue:
         return True
 
 
-@pytest.mark.parametrize("concurrency", [1, 25, 100])
-def test_each_large_job_runs_once(concurrency: int) -> None:
-    client = margay.connect(url="http://127.0.0.1:1", token="unused")
-    queue = SlowQueue(client, 300)
-    work = Work(client.queue("q")._log, "g", concurrency, False, None, None, None)
+def drain(queue: SlowQueue, concurrency: int, within: float) -> list[int]:
+    """Runs a worker with an instant handler, and returns the jobs that it ran."""
+    work = Work(queue.log, "g", concurrency, False, None, None, None)
     in_flight: list[tuple[float, int, Job, object]] = []
     now, runs = 0.0, []
     while queue.unsettled:
-        assert now < 1.5 * 300 * queue.TRANSFER
+        assert now < within
         while claim := work.take(now):
             runs.append(claim.message.offset)
             work.finish(claim, ACK, now)
@@ -91,4 +93,16 @@ def test_each_large_job_runs_once(concurrency: int) -> None:
             job.done(result, now)
         else:
             now = work.wake_at
-    assert sorted(runs) == list(range(300))
+    return sorted(runs)
+
+
+@pytest.mark.parametrize("concurrency", [1, 25, 100])
+def test_each_large_job_runs_once(concurrency: int) -> None:
+    transfer = 200 * 1024 * 8 / 2e6  # 200 KiB at 2 Mbit/s
+    queue = SlowQueue(300, transfer, round_trip=0.01)
+    assert drain(queue, concurrency, within=1.5 * 300 * transfer) == list(range(300))
+
+
+def test_quick_jobs_share_long_round_trips() -> None:
+    queue = SlowQueue(1000, transfer=1e-5, round_trip=0.3)
+    assert drain(queue, 1, within=10 * 0.3) == list(range(1000))

@@ -20,6 +20,7 @@ from ._calls import Log, post_json
 from ._errors import MargayError, Seconds, from_response
 from ._handlers import Outcome
 from ._http import Address, Response
+from ._prefetch import PREFETCH, Prefetch
 from ._rate import Rate
 from ._session import Call, Query, check
 from ._time_limit import TimeLimit
@@ -34,8 +35,6 @@ MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
 
 # Times are in seconds.
 DEFAULT_GRACE = 30.0
-# A worker fetches ahead as many messages as it has recently finished in this time.
-_PREFETCH = 0.25
 # A message that was fetched ahead stays claimed while all handlers are busy, although another
 # worker may be idle. So the worker releases it once it has waited this long for a handler.
 _MAX_IDLE = 1.0
@@ -69,6 +68,7 @@ class Claim:
     received: float
     extend_at: float
     extend_every: float
+    started: float = 0
     cancel: Callable[[], object] | None = (
         None  # interrupts the running handler, if that is possible
     )
@@ -130,12 +130,12 @@ class Work:
         self._results: list[tuple[Address, Json]] = []
         self._paused_until = 0.0  # for a suspect; being idle ends the pause
         self._omit_until: dict[str, float] = {}  # by parameter
-        self._settled_at = self._receive_at = self._paced_at = 0.0
+        self._settled_at = self._receive_at = 0.0
         self._extend_at = self._abandon_at = math.inf
         self._settling = self._extending = self._failures = 0
         self._started = self._receiving = self._woken = self.stopping = False
         self._batch = _MAX_BATCH  # the most messages to ask for; see _MAX_TRANSFER
-        self._pace = 0.0  # messages finished in about the last _PREFETCH
+        self._prefetch = Prefetch(concurrency)
 
     @property
     def waiting(self) -> int:
@@ -169,6 +169,7 @@ class Work:
             if not claim.message.claim_lost:
                 self._permits = max(self._permits - 1, 0)
                 self._running += 1
+                claim.started = now
                 if self._limit:
                     self._limit.start(claim, now)
                 return claim
@@ -177,7 +178,7 @@ class Work:
     def finish(self, claim: Claim, outcome: Outcome, now: float) -> bool:
         """Records a handler's outcome, and reports whether to wake the dispatcher."""
         self._running -= 1
-        self._pace += 1
+        self._prefetch.finished(now - claim.started)
         if self._limit and self._limit.end(claim, now):  # it may have blocked the dispatcher
             self._time_out(claim, self._limit.outcome)
         self._settle(claim, outcome)
@@ -195,8 +196,7 @@ class Work:
     def due(self, now: float) -> list[Job]:
         self._woken = False
         self.wake_at = now + 60
-        self._pace *= math.exp((self._paced_at - now) / _PREFETCH)
-        self._paced_at = now
+        self._prefetch.advance(now)
         self._enforce_limit(now)
         self._release(now)
         self._permit(now)
@@ -260,7 +260,7 @@ class Work:
             return 0
         if self._stale or (self._paused_until and self._busy):
             return 0
-        ahead = min(int(self._pace), 2 * _MAX_BATCH)
+        ahead = min(self._prefetch.count, 2 * _MAX_BATCH)
         if len(self._waiting) > ahead // 2:  # few large receives cost less than many small ones
             return 0
         return min(self.concurrency + ahead - self._running - len(self._waiting), self._batch)
@@ -268,8 +268,8 @@ class Work:
     def _receives(self, now: float) -> list[Job]:
         wanted = self._wanted()
         if self._rate:  # leave the messages that cannot start soon to other workers
-            self._reached(self._rate.next_start - _PREFETCH / 2, now)
-            soon = self._permits + self._rate.starts_within(_PREFETCH, now)
+            self._reached(self._rate.next_start - PREFETCH / 2, now)
+            soon = self._permits + self._rate.starts_within(PREFETCH, now)
             wanted = min(wanted, soon - len(self._waiting))
         if wanted <= 0 or not self._reached(self._receive_at, now):
             return []
@@ -297,6 +297,7 @@ class Work:
         self._paused_until = pauses.get(result.get("suspect", ""), 0)
         self._failures = 0
         self._create = False  # a group that is deleted later must stay deleted
+        self._prefetch.received(len(result["items"]))
         if result["items"]:
             self._claim(response, result, now)
 
