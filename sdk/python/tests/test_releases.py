@@ -3,13 +3,15 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import datetime, timezone
 
 import pytest
 from conftest import Connect
 from stand_ins import Serve, problem, response
 
-from margay import Ack, MargayError, NewRecord
+from margay import Ack, Client, MargayError, NewRecord
+from margay._config import resolve
 
 LOST = response("bad gateway", 502)
 
@@ -87,3 +89,13 @@ def test_discard_is_not_repeated_without_command_ids(
     with pytest.raises(MargayError, match="may have happened"):
         connect(url=f"{a},{b}").queue("q").discard("g", all=True)
     assert sum("/discard" in head for head in at_a + at_b) == 1
+
+
+def test_missing_feature_sends_no_key_to_the_spare_port(serve: Serve) -> None:
+    url, _ = serve(lambda head: problem(404, "not_found", "fatal", "no such path", echo(head)))
+    other, seen = serve(lambda _: response("wrong"))
+    spare = resolve({"url": other, "token": "t"}).addresses
+    config = replace(resolve({"url": url, "token": "t"}), spare=spare)
+    with Client(config) as client, pytest.raises(MargayError, match=r"^unsupported"):
+        client.queue("q").purge()
+    assert seen == []

@@ -175,7 +175,8 @@ class Attempts(Generic[T]):
         self._failed.add(self._address)
         if error._misfit:
             self._misfits.add(self._address)
-            if not unreachable:  # a member has responded, and has no gateway at this port
+            # Only a member without any features has its gateway at the loopback port alone.
+            if not unreachable and not session.gateways[self._address.url].features:
                 session.add_spare()
             if self._address.tls:  # only a verified server may decide where the key goes
                 session.direct(named_gateways(error._gateways))
