@@ -21,6 +21,9 @@ const (
 	externalWindow = 256
 	// neighborPatience is how long finished writes wait for the others of their call.
 	neighborPatience = time.Second
+	// usualTransit is the [Attempt.Transit] that shards allow for anyway. Only a longer one is sent, because
+	// brokers of earlier releases refuse it.
+	usualTransit = 10 * time.Second
 )
 
 // External writes to a log on behalf of external producers: programs that number their own writes, and
@@ -46,6 +49,9 @@ type Attempt struct {
 	// It must rise by at least a millisecond with each attempt, because a shard that has seen one attempt
 	// ignores those with less doubt.
 	Doubt time.Duration
+	// Transit is how long an attempt in doubt has taken to arrive, such as the time of a slow upload. A shard
+	// adds it when it judges whether it may have forgotten the first attempt.
+	Transit time.Duration
 }
 
 func (a Attempt) applyPut(o *putOptions)       { o.attempt = &a }
@@ -240,12 +246,18 @@ func (a *Attempt) shardOf(info *wire.LogInfo, rec *Record) uint32 {
 type externalBatch struct {
 	wire.External
 	id, sequence uint64
+	attempt      uint32 // the producer's own doubt (ms) if DoubtMs includes the transit, or 0
 }
 
 // identify returns the identity of the attempt's batch for a lane.
 func (a *Attempt) identify(l *lane) externalBatch {
 	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence}
-	b.DoubtMs = uint32(min(max(a.Doubt.Milliseconds(), 0), math.MaxUint32))
+	millis := func(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), math.MaxUint32)) }
+	b.DoubtMs = millis(a.Doubt)
+	if b.DoubtMs > 0 && a.Transit > usualTransit {
+		// A slow attempt must not rank above the later ones.
+		b.attempt, b.DoubtMs = b.DoubtMs, max(b.DoubtMs, millis(a.Doubt+a.Transit))
+	}
 	b.id = b.ProducerID(l.r.info.Log, l.shard)
 	return b
 }

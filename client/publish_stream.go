@@ -166,7 +166,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
 			TimeoutMs: responseWait(max(it.Deadline.Sub(now), s.notBefore.Sub(now))), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
-			External: it.Value.external.External, Probe: it.Value.probe, Attempt: it.Attempt,
+			External: it.Value.external.External, Probe: it.Value.probe, Attempt: max(it.Attempt, it.Value.external.attempt),
 		}
 		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))

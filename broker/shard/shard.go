@@ -67,7 +67,7 @@ type Publish struct {
 	External bool
 	// Doubt is the time since an external producer's first attempt, if that may be stored.
 	Doubt time.Duration
-	// Attempt, unless 0, numbers a retry of a producer that is not external; see [verdicts.fence].
+	// Attempt, unless 0, numbers a retry instead of Doubt; see [verdicts.fence].
 	Attempt uint32
 	// Refusal, unless nil, is the response if the batch is no duplicate. The host sets it instead of
 	// responding itself, so that earlier attempts are fenced.

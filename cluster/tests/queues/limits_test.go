@@ -88,6 +88,8 @@ var limitsTestedElsewhere = map[string]string{
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":          "maxElements maxMembers",
 
 	"broker/shard TestExternalProducersHaveTheirOwnLimit":      "MaxExternalProducers MinExternalIdle",
+	"broker/shard TestVerdictsAreBoundedAndSpareFirstAttempts": "maxVerdicts verdictLife minVerdictLife",
+	"gateway/internal/httpapi TestExpiredRequestIsRefused":     "requestLife",
 	"broker/shard TestScheduleLimitsAndAShardThatIsFullOfThem": "MaxSchedules MaxScheduleBytes MaxScheduleSettings",
 	"broker/internal/timetable TestRefusalsNameTheirCause":     "MinEvery MaxCron",
 	"gateway/internal/httpapi TestFullDedupTableRefusesByName": "MaxMaxDedupIDs",

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"margay.dev/client"
 	"margay.dev/wire"
@@ -49,7 +50,7 @@ func (c *call) attempts(in Sequenced) ([]client.Attempt, error) {
 	case in.Doubt.value < 0:
 		return nil, badRequest("doubt is negative")
 	}
-	a := client.Attempt{Shards: in.Shards, Doubt: in.Doubt.value}
+	a := client.Attempt{Shards: in.Shards, Doubt: in.Doubt.value, Transit: time.Since(c.began)}
 	secret, err := hex.DecodeString(key)
 	if copy(a.Producer[:], secret); err != nil || len(secret) != len(a.Producer) || a.Producer == [16]byte{} {
 		return nil, badRequest("with a sequence, Idempotency-Key is the producer's secret: want 32 random hexadecimal digits")
