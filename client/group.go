@@ -317,6 +317,7 @@ type command struct {
 	r      *route
 	ctx    context.Context //nolint:containedctx // as long as the operation
 	cancel context.CancelFunc
+	key    string // see [commandID]
 }
 
 // begin resolves the queue, and checks that it has the shards.
@@ -338,13 +339,13 @@ func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*c
 			return nil, code.New(code.NotFound, "queue %s has no shard %d", g.q.name, s)
 		}
 	}
-	return &command{g: g, r: r, ctx: ctx, cancel: cancel}, nil
+	return &command{g: g, r: r, ctx: ctx, cancel: cancel, key: commandKey(ctx)}, nil
 }
 
 // ask runs the command on one shard.
 func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Error) {
 	own := *f
-	own.ID = commandID(c.ctx, "group", uint8(f.Op), c.g.name, f.Offsets)
+	own.ID = commandID(c.key, "group", uint8(f.Op), c.g.name, f.Offsets)
 	own.Log, own.Group, own.Shard = c.r.info.Log, c.g.name, shard
 	done := &wire.GroupDone{}
 	if err := c.send(&own, done); err != nil {

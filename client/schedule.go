@@ -196,7 +196,7 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 		return err
 	}
 	if f.ID == [16]byte{} {
-		f.ID = commandID(ctx, "schedule", uint8(f.Op), s.name, nil)
+		f.ID = commandID(commandKey(ctx), "schedule", uint8(f.Op), s.name, nil)
 	}
 	return s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
 		f.Log, f.Shard, f.Name = info.Log, shardOfKey(info, []byte(s.name)), s.name
