@@ -39,7 +39,7 @@ func lateRequestRules() []mutation {
 			old:  "\tentries = append(entries, c.verdicts.entries()...)\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestFencedRefusalIsFinal"),
+			caught: by("broker/shard", "TestLateWriteIsIgnoredAfterItsProducerIsForgotten"),
 		},
 		{
 			name: "fence-no-copy-of-a-refused-lock",
