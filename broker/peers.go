@@ -74,7 +74,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	b.mesh = &peer.Mesh{
 		Self: peer.Hello{
 			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true,
-			Relay: b.LocalToken("", token.Grant{}),
+			Pieces: true, Relay: b.LocalToken("", token.Grant{}),
 		},
 		Cluster: cluster, Listeners: append([]session.Listener{p.Listener}, p.MoreListeners...),
 		Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),

@@ -84,6 +84,7 @@ type Cluster struct {
 	abandoned  map[Ref]bool // shards that this process should lead and does not; see resignAbandoned
 	pace       *diskhealth.Pace
 	testDue    chan struct{} // a disk test is due
+	links      linkState
 	assignments
 }
 
@@ -153,8 +154,9 @@ func (c *Cluster) Tick() {
 	}
 	c.time.Review(c.peers.Len())
 	c.reviewDisk()
+	c.reviewLinks()
 	c.roles.WriteIfDue(c.log, c.ticks)
-	c.reviewFitness() // after the time and the disk, on which it depends
+	c.reviewFitness() // after the time, the disk and the links, on which it depends
 	c.peers.Tick(c.ping)
 }
 

@@ -2,7 +2,10 @@
 
 package host
 
-import "margay.dev/broker/replica"
+import (
+	"margay.dev/broker/internal/peersession"
+	"margay.dev/broker/replica"
+)
 
 // This file lets leaders take turns on a congested session. [peersession.Session] keeps the queue.
 
@@ -21,7 +24,16 @@ func (e replicaEnv) MaySend(to replica.Session) bool {
 	e.c.mu.Lock()
 	defer e.c.mu.Unlock()
 	s := e.c.outbound(to)
-	return s == nil || s.MaySend(sender{e.r})
+	if s == nil || e.r.shipsLittle() && s.MayOvertake(sender{e.r}, e.r.Ref) {
+		return true
+	}
+	return s.MaySend(sender{e.r})
+}
+
+// shipsLittle reports whether the leader is shipping its opening batch or a small write.
+func (r *Replica) shipsLittle() bool {
+	size := (&replica.Message{Batches: r.log.recent}).Bytes()
+	return !r.leadership.serving || 0 < size && size <= peersession.SmallAppend
 }
 
 // Send implements [replica.Network]. A leader whose batches do not fit joins the session's queue.

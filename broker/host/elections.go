@@ -87,7 +87,7 @@ func (c *Cluster) reviewFitness() {
 	}
 	diskFails := c.space.KnownFull() || c.ticks < c.unfitUntil || c.disk.Failing()
 	diskStalls := c.pace.Hung() || c.disk.Slow()
-	next.unfit = next.leaving || diskFails || diskStalls
+	next.unfit = next.leaving || diskFails || diskStalls || c.links.judge.Slow()
 	if next != c.self {
 		c.self = next
 		c.wakeElectors()

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxHold bounds how long requests wait while a successor catches up. The leader then resumes,
-	// and tries again after holdPause.
+	// maxHold bounds how long requests wait while a successor catches up, unless batches are in transit
+	// to it. The leader then resumes, and tries again after holdPause.
 	maxHold   = time.Second
 	holdPause = 2 * time.Second
 	// maxReplay is the size of the newest segment above which a leader starts another before it
@@ -52,6 +52,8 @@ func (r *Replica) handOver(s *Shard, now int64, clock time.Time) {
 	case !l.handover.holding:
 	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:
 		l.handover.done = true
+	case due && r.inTransit(l.handover.successor): // being in sync, it needs only a few seconds
+		l.handover.until = clock.Add(maxHold)
 	case due:
 		l.handover.holding, l.handover.until = false, clock.Add(holdPause)
 	}

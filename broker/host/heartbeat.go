@@ -37,6 +37,9 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 	if c.ticks < c.unfitUntil {
 		hb.Unfit = c.unfit
 	}
+	if hb.Unfit == "" && c.links.judge.Slow() {
+		hb.Unfit = slowLinksReason
+	}
 	for _, p := range c.peers.Sorted() {
 		if p.Unreachable() {
 			hb.Unreachable = append(hb.Unreachable, p.Name())

@@ -36,7 +36,7 @@ import (
 const (
 	// maxUncommitted bounds the bytes of one shard that wait for a majority.
 	maxUncommitted = 32 << 20
-	// commitTimeout is how long requests wait without any commit before they fail.
+	// commitTimeout is how long requests wait without any commit or transfer before they fail.
 	commitTimeout = 5 * time.Second
 	// stallCheck is how often a leader with uncommitted batches checks its lease and commitTimeout.
 	stallCheck = 250 * time.Millisecond
@@ -47,12 +47,13 @@ type leadership struct {
 	since      time.Time // when the replica was promoted
 	serving    bool      // the opening batch is committed
 	suspended  bool      // the last turn found no lease
-	progress   time.Time // when a batch last committed, or nothing was last pending
+	progress   time.Time // when a batch last committed or was in transit, or nothing was last pending
 	resign     string    // why another replica should take over
 	replicated uint64    // length on a majority at the last turn
 	flushTo    uint64    // length that must be flushed
 	pending    int64     // bytes written and not committed
 	handover   handover
+	yielding   time.Time // since when requests are held because the links are slow; zero if they are not
 }
 
 // turnLeader commits what a majority has confirmed and then takes new requests. It returns a reason
@@ -74,6 +75,10 @@ func (r *Replica) turnLeader(s *Shard) (resign, handedTo string) {
 		return "", ""
 	}
 	r.commit(s, now, clock)
+	yielded := r.yieldToFasterLinks(s, clock)
+	if yielded {
+		return slowLinksReason, ""
+	}
 	r.handOver(s, now, clock)
 	if r.canStep() {
 		r.runRound(s)
@@ -171,7 +176,7 @@ func (r *Replica) ship(fresh []batch.Batch) {
 }
 
 // commit reports to the shard's core how much the leader and a majority hold, and delivers what that
-// commits. If nothing has committed for commitTimeout, it fails the waiting requests.
+// commits. If nothing has committed or been in transit for commitTimeout, it fails the waiting requests.
 func (r *Replica) commit(s *Shard, now int64, clock time.Time) {
 	l, log := &r.leadership, r.log.State()
 	replicated := r.core.Mark()
@@ -180,6 +185,9 @@ func (r *Replica) commit(s *Shard, now int64, clock time.Time) {
 	}
 	if replicated != l.replicated || replicated == log.End.Length {
 		l.replicated, l.progress = replicated, clock
+	}
+	if clock.Sub(l.progress) >= stallCheck && r.inTransit(s.lease.replicas().Members...) {
+		l.progress = clock
 	}
 	s.core.Step(now, shard.Flushed{Length: log.Flushed}, &s.eff)
 	s.core.Step(now, shard.Quorum{Length: r.core.Mark(), Written: r.core.Written(), Copies: s.lease.replicas().Majority()}, &s.eff)
@@ -254,7 +262,8 @@ func (r *Replica) stuck(s *Shard) bool {
 // flush wait for it to end and then share one write: the group commit.
 func (r *Replica) canStep() bool {
 	l := &r.leadership
-	return l.serving && !l.suspended && !l.handover.holding && !r.log.flushing.Load() && l.pending < maxUncommitted
+	holding := l.handover.holding || !l.yielding.IsZero()
+	return l.serving && !l.suspended && !holding && !r.log.flushing.Load() && l.pending < maxUncommitted
 }
 
 // leaderPause returns how long the leader may go without a turn if nothing arrives.
@@ -263,7 +272,7 @@ func (r *Replica) leaderPause(s *Shard) time.Duration {
 	if r.canStep() { // otherwise a timer that is due would make the loop spin
 		d = s.Pause()
 	}
-	waiting := l.replicated < r.log.State().End.Length || l.handover.successor != ""
+	waiting := l.replicated < r.log.State().End.Length || l.handover.successor != "" || r.cluster.links.slow.Load()
 	if waiting && !l.suspended { // the cluster wakes a leader whose lease may have returned
 		d = min(d, stallCheck)
 	}

@@ -17,8 +17,8 @@ import (
 
 // Link is a transport's connection to a peer. Its methods must not block or call the [Cluster].
 type Link interface {
-	// Send queues a copy of m and reports whether it did. Messages are delivered in order, except
-	// that pings may overtake other requests. If one is lost, none after it is delivered.
+	// Send queues a copy of m and reports whether it did. Responses are delivered in order, and so are
+	// the requests of one shard, apart from its repair. If one is lost, none after it is delivered.
 	Send(m *replica.Message) bool
 	// Close ends the connection.
 	Close()
@@ -125,6 +125,7 @@ func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Replica 
 func (c *Cluster) ping() peersession.Ping {
 	return peersession.Ping{
 		Sent: c.cfg.Boot(), Steady: c.time.Steady(), WriteCount: c.witness.Count(), TestDisk: c.pace.Asking(),
+		TestLinks: c.links.calling,
 	}
 }
 
@@ -134,9 +135,13 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 	if ping.TestDisk {
 		c.testDiskForPeer()
 	}
+	if ping.TestLinks {
+		c.links.judge.Join()
+	}
 	pong := peersession.Pong{
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
 		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit, LacksStore: !c.self.hasStore,
+		LinkRate: uint64(c.links.judge.BestExcept(s.Peer().Name())),
 	}
 	pong.Wall, pong.Agreed = c.time.ForPeer()
 	s.Respond(pong.Message())

@@ -63,6 +63,12 @@ func (p repairPeers) CanFetch(node string) (connected, can bool) {
 	return s != nil, s != nil && s.CanFetch()
 }
 
+func (p repairPeers) Supplying(node string, ref Ref) bool {
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	return p.c.peers.Peer(node).Supplying(ref)
+}
+
 // damagedSegment returns the segment file that other copies could replace, or "".
 func (l *replicaLog) damagedSegment() string {
 	if l.memory || l.alone {

@@ -62,7 +62,7 @@ func (f *frame) Parse(body []byte) error {
 		return fmt.Errorf("peer frame has unknown flags %#x", body[97])
 	}
 	*f = frame{
-		Kind: f.Kind, Shard: control.ShardRef{Log: batch.LogID(body), Shard: le.Uint32(body[16:])}, Round: le.Uint32(body[20:]),
+		Kind: f.Kind, Shard: shardOf(body), Round: le.Uint32(body[20:]),
 		Generation: le.Uint64(body[24:]), Position: control.Position{Generation: le.Uint64(body[32:]), Length: le.Uint64(body[40:])},
 		Mark: le.Uint64(body[48:]), Start: le.Uint64(body[56:]), Received: le.Uint64(body[64:]), Sent: time.Duration(le.Uint64(body[72:])),
 		FlushTo: le.Uint64(body[80:]), Written: le.Uint64(body[88:]),

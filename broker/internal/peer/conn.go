@@ -7,34 +7,26 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/bits"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/replica"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
 const (
-	// maxQueued bounds the bytes read from one lane that replicas have not processed yet.
-	maxQueued = 24 << 20
-	// messageOverhead is added to each message's size, for the memory of its decoded form.
-	messageOverhead = 256
 	// lowWater is the size to which a congested data lane drains before leaders resume.
 	lowWater = 4 << 20
-	// OutboundBytes bounds a lane's queue. At lowWater it takes any frame, and small ones besides.
+	// OutboundBytes bounds a lane's queue, and an [outbox]. At lowWater it takes any frame, and small ones besides.
 	OutboundBytes = lowWater + wire.MaxFrame + 1<<20
 )
 
-var (
-	errReplaced = errors.New("the connection to the other broker timed out or was replaced")
-	buffers     [33]sync.Pool // receive buffers of 1<<i bytes
-)
+var errReplaced = errors.New("the connection to the other broker timed out or was replaced")
 
 // link implements [host.Link]. Requests travel on the data lane. Pings and all responses travel on
 // the control lane, so that a backlog of batches does not delay leases.
@@ -44,6 +36,8 @@ type link struct {
 	canFetch      bool
 	canElect      bool
 	shards        shardChanges
+	outbox        *outbox  // nil unless this broker dialed, and the peer accepts pieces
+	supplies      sync.Map // see [reader]
 }
 
 func (l *link) Send(m *replica.Message) bool {
@@ -55,6 +49,9 @@ func (l *link) Send(m *replica.Message) bool {
 		lane = l.control
 	}
 	lane.SetGather(l.shards.note(m))
+	if lane == l.data && l.outbox != nil {
+		return l.outbox.send(m)
+	}
 	err := lane.SendFrame(0, frameOf(m))
 	if err != nil && !errors.Is(err, session.ErrLaneFull) {
 		l.cancel(err)
@@ -66,7 +63,26 @@ func (l *link) Send(m *replica.Message) bool {
 func (l *link) CanFetch() bool { return l.canFetch }
 
 // HasCapacity reports whether the data lane can take any message. If not, it calls wake once it can.
-func (l *link) HasCapacity(wake func()) bool { return l.data.HoldsAtMost(lowWater, wake) }
+func (l *link) HasCapacity(wake func()) bool {
+	if l.outbox != nil {
+		return l.outbox.hasCapacity(wake)
+	}
+	return l.data.HoldsAtMost(lowWater, wake)
+}
+
+// Outbox returns nil if the peer is of an earlier release.
+func (l *link) Outbox() peersession.Outbox {
+	if l.outbox == nil {
+		return nil
+	}
+	return l.outbox
+}
+
+// Supplying reports whether a [replica.Supply] for the shard is arriving.
+func (l *link) Supplying(shard control.ShardRef) bool {
+	last, ok := l.supplies.Load(shard)
+	return ok && time.Since(last.(time.Time)) < progressTimeout
+}
 
 func (l *link) Close() { l.cancel(errReplaced) }
 
@@ -84,8 +100,9 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 	s, err := m.handshake(ctx, conn, l, dialed)
 	timeout.Stop()
 	if err == nil {
-		running.Go(func() { cancel(receive(ctx, l.data, s)) })
-		err = receive(ctx, l.control, s)
+		ofControl, ofData := l.readers(s)
+		running.Go(func() { cancel(ofData.run(ctx)) })
+		err = ofControl.run(ctx)
 		cancel(err)
 		s.Close()
 	}
@@ -132,6 +149,9 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
 	l.canFetch, l.canElect = peer.Fetch, peer.Elections
+	if peer.Pieces && dialed != "" {
+		l.outbox = newOutbox(l.writerTo(l.data), func(wake func()) bool { return l.data.HoldsAtMost(0, wake) })
+	}
 	s, err := m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
 	if err == nil {
 		m.relays.Store(peer.Node, peer.Relay)
@@ -160,33 +180,20 @@ func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {
 	return peer, err
 }
 
-// receive passes a lane's messages to the session until the lane fails.
-func receive(ctx context.Context, lane *session.Lane, s *host.PeerSession) error {
-	queued := semaphore.NewWeighted(maxQueued)
-	for {
-		h, err := lane.ReadHeader()
-		if err != nil {
-			return err
+// readers returns the readers of the control lane and the data lane.
+func (l *link) readers(s *host.PeerSession) (ofControl, ofData *reader) {
+	ofControl = &reader{lane: l.control, deliver: s.Receive}
+	if l.outbox != nil {
+		ofControl.confirm = l.outbox.confirm
+	}
+	return ofControl, &reader{lane: l.data, deliver: s.Receive, respond: l.writerTo(l.control), supplies: &l.supplies}
+}
+
+// writerTo returns a function that queues a frame, or else ends the session.
+func (l *link) writerTo(lane *session.Lane) func(wire.Frame) {
+	return func(f wire.Frame) {
+		if err := lane.SendFrame(0, f); err != nil {
+			l.cancel(err)
 		}
-		size := int64(h.Size) + messageOverhead
-		if err := queued.Acquire(ctx, size); err != nil {
-			return err
-		}
-		class := bits.Len32(h.Size)
-		buf, _ := buffers[class].Get().(*[]byte)
-		if buf == nil {
-			buf = new(make([]byte, 1<<class))
-		}
-		f := &frame{Kind: replica.Kind(h.Type - typeHello)}
-		if err = lane.ReadBody((*buf)[:h.Size]); err == nil {
-			err = f.Parse((*buf)[:h.Size])
-		}
-		if err != nil {
-			return err
-		}
-		s.Receive((*replica.Message)(f), func() {
-			buffers[class].Put(buf)
-			queued.Release(size)
-		})
 	}
 }

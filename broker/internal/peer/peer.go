@@ -36,6 +36,8 @@ type Hello struct {
 	Fetch bool `json:"fetch,omitempty"`
 	// Elections announces that the broker accepts the messages by which replicas elect their leader.
 	Elections bool `json:"elections,omitempty"`
+	// Pieces announces that the broker accepts messages in pieces, and sends receipts for them.
+	Pieces bool `json:"pieces,omitempty"`
 	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot and ListenerCall to
 	// the broker's client port. It grants nothing else.
 	Relay string `json:"relay,omitempty"`

@@ -13,7 +13,8 @@ import (
 // this file knows which. Earlier releases leave the later additions zero.
 
 // flagSet is the Round of a ping that asks for a disk test, and of a pong whose sender is unfit. As a
-// pong's Position.Generation, it means that the sender lacks the store.
+// pong's Position.Generation, it means that the sender lacks the store. As a ping's Generation, it asks
+// for a test of the links.
 const flagSet = 1
 
 // Ping renews the leases of all shards that the sender leads, and asks for the receiver's state.
@@ -22,16 +23,20 @@ type Ping struct {
 	Steady     int64         // the sender's steady clock in microseconds, to time the round trip
 	WriteCount uint64        // the sender's durable write counter
 	TestDisk   bool          // the receiver should test its disk
+	TestLinks  bool          // the receiver should test its links
 }
 
 // PingOf decodes a message of kind [replica.Ping].
 func PingOf(m *replica.Message) Ping {
-	return Ping{Sent: m.Sent, Steady: int64(m.Mark), WriteCount: m.Start, TestDisk: m.Round == flagSet}
+	return Ping{Sent: m.Sent, Steady: int64(m.Mark), WriteCount: m.Start, TestDisk: m.Round == flagSet, TestLinks: m.Generation == flagSet}
 }
 
 // Message encodes the ping.
 func (p Ping) Message() *replica.Message {
 	m := &replica.Message{Kind: replica.Ping, Sent: p.Sent, Mark: uint64(p.Steady), Start: p.WriteCount}
+	if p.TestLinks {
+		m.Generation = flagSet
+	}
 	if p.TestDisk {
 		m.Round = flagSet
 	}
@@ -50,6 +55,7 @@ type Pong struct {
 	HasDelay       bool          // false for earlier releases
 	Unfit          bool          // the sender should lead only if no other broker can
 	LacksStore     bool          // the same holds for tiered shards
+	LinkRate       uint64        // bytes per second of the sender's best link to a third broker, or zero
 
 	// MissedCount is a write count that the receiver's directory reached and has lost. If it is set,
 	// no other field is, so the pong renews no lease.
@@ -61,7 +67,7 @@ func PongOf(m *replica.Message) Pong {
 	p := Pong{
 		Sent: m.Sent, Steady: int64(m.Mark), Wall: int64(m.Start), Agreed: int64(m.Received),
 		CatalogVersion: m.Written, Unfit: m.Round == flagSet, MissedCount: m.FlushTo,
-		LacksStore: m.Position.Generation == flagSet,
+		LacksStore: m.Position.Generation == flagSet, LinkRate: m.Generation,
 	}
 	if m.Position.Length > 0 {
 		p.HasDelay = true
@@ -75,7 +81,7 @@ func PongOf(m *replica.Message) Pong {
 func (p Pong) Message() *replica.Message {
 	m := &replica.Message{
 		Kind: replica.Pong, Sent: p.Sent, Mark: uint64(p.Steady), Start: uint64(p.Wall), Received: uint64(p.Agreed),
-		Written: p.CatalogVersion, FlushTo: p.MissedCount,
+		Written: p.CatalogVersion, FlushTo: p.MissedCount, Generation: p.LinkRate,
 	}
 	if p.HasDelay {
 		m.Position.Length = uint64(p.Delay.Milliseconds()) + 1 // zero means no report

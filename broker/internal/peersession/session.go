@@ -12,8 +12,8 @@ import (
 
 // Link is a transport's connection to a peer. Its methods must not block or take the lock.
 type Link interface {
-	// Send queues a copy of m and reports whether it did. Messages are delivered in order, except
-	// that pings may overtake other requests. If one is lost, none after it is delivered.
+	// Send queues a copy of m and reports whether it did. Responses are delivered in order, and so are
+	// the requests of one shard, apart from its repair. If one is lost, none after it is delivered.
 	Send(m *replica.Message) bool
 	// Close ends the connection.
 	Close()
@@ -123,6 +123,7 @@ func (s *Session) HearPong(pong Pong) {
 	s.silent = 0
 	p.sincePong = 0
 	p.catalogVersion = pong.CatalogVersion
+	p.linkRate = pong.LinkRate
 	p.checkReachable()
 
 	hung := p.Disk().Hangs()

@@ -83,6 +83,7 @@ type Peer struct {
 	catalogVersion uint64
 	delay          time.Duration
 	reportsDelay   bool
+	linkRate       uint64
 }
 
 // Name returns the peer's node name.

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	fetchTimeout = 2 * time.Second  // before the next peer is asked
+	fetchTimeout = 2 * time.Second  // of silence, before the next peer is asked
 	patience     = 15 * time.Second // without progress, before the copy may be replaced as a whole
 	retryPause   = time.Second      // after a failure, or while no peer can be asked
 	// A segment that is damaged again after maxRepeats repairs, each within repeatWindow of the one
@@ -50,6 +50,8 @@ type Peers interface {
 	// Send sends a message on this broker's own session, whose data lane does not delay leases. The
 	// message may be lost.
 	Send(node string, m *replica.Message)
+	// Supplying reports whether node's reply to a fetch is arriving.
+	Supplying(node string, shard control.ShardRef) bool
 	// Pace counts bytes against the broker's copy rate, and returns when more may be copied.
 	Pace(bytes int) time.Duration
 }
@@ -208,6 +210,11 @@ func (r *Repairer) stall(why error) {
 
 // fetch asks a peer for the next piece.
 func (r *Repairer) fetch(now time.Duration, set *control.Replication) error {
+	if r.pending && r.cfg.Peers.Supplying(r.peer, r.cfg.Shard) { // asking again would only load a slow link
+		r.progress = now
+		r.due = now + fetchTimeout
+		return nil
+	}
 	sources, connected, absent := r.sources(set)
 	if connected == 0 && absent > 0 {
 		r.progress = now // the copy could not be rebuilt either

@@ -96,6 +96,8 @@ func (*broker) Pace(int) time.Duration       { return 0 }
 func (b *broker) Exhausted() bool            { return b.full }
 func (*broker) Wrote(int64)                  {}
 
+func (*broker) Supplying(string, control.ShardRef) bool { return false }
+
 func (b *broker) Send(node string, m *replica.Message) {
 	c := b.cluster
 	if to := c.brokers[node]; !to.silent {

@@ -181,7 +181,7 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 			faults, d.Lagging = append(faults, m+" is unreachable"), append(d.Lagging, m)
 			continue
 		case slices.Contains(s.degraded[a.Ref()].Lagging, m):
-			faults, d.Lagging = append(faults, m+" is lagging"), append(d.Lagging, m)
+			faults, d.Lagging = append(faults, s.whyLagging(a.Leader, m)), append(d.Lagging, m)
 		}
 		if slices.ContainsFunc(s.live[m].Damaged, func(x control.Loss) bool { return x.Shard == a.Ref() }) {
 			faults = append(faults, m+" has a damaged copy")
@@ -195,10 +195,20 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 	if summary != "" {
 		faults = slices.Insert(faults, 0, summary)
 	}
-	if d.State, d.Reason = state, strings.Join(faults, "; "); state == control.ShardOnline && len(faults) > 0 {
+	if d.State, d.Reason = state, strings.Join(slices.Compact(faults), "; "); state == control.ShardOnline && len(faults) > 0 {
 		d.State = control.ShardUnderReplicated
 	}
 	return d
+}
+
+// whyLagging names the broker that makes a follower lag.
+func (s *survey) whyLagging(leader, follower string) string {
+	for _, node := range []string{leader, follower} {
+		if strings.HasPrefix(s.live[node].Unfit, "its links are slow") {
+			return node + " has slow links"
+		}
+	}
+	return follower + " is lagging"
 }
 
 // onlyCopyDamaged reports whether a shard has one copy, which is known to be damaged.
