@@ -46,6 +46,7 @@ func (e replicaEnv) Broker(node string) replica.Broker {
 			Damaged:    r.log.damaged != nil || r.log.flaw.Load() != nil,
 			LacksStore: r.settings.Tiered && !c.self.hasStore,
 			LostStore:  r.settings.Tiered && c.self.storeLost,
+			SlowLinks:  c.links.judge.Slow(),
 		}
 	}
 	if p := c.peers.Peer(node); p != nil {

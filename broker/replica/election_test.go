@@ -445,6 +445,23 @@ func TestOpeningBatchDoesNotKeepAnUnfitLeader(t *testing.T) {
 	}
 }
 
+func TestMemberWithSlowLinksCampaignsLast(t *testing.T) {
+	for _, slow := range []bool{false, true} {
+		e := newElector(t, elected("c", 2, 0, "abc"), 1, 1)
+		e.revive("b")
+		e.brokers["a"] = replica.Broker{Unfit: true, SlowLinks: slow}
+		e.wait(0)
+		e.wait(replica.LeaseDuration)
+		e.support("b", 0, at(1, 1), replica.Election{})
+		e.want((e.find("b", replica.Vote) == nil) == slow, "a campaign at once, unless its links are slow")
+		if slow {
+			e.wait(5 * time.Second)
+			e.support("b", 0, at(1, 1), replica.Election{})
+			e.want(e.find("b", replica.Vote) != nil, "a campaign if no other member has won")
+		}
+	}
+}
+
 // The leader of generation 3 has committed a batch of generation 1 with b, whose disk then went back
 // unnoticed. This member led generation 2 without that batch.
 func TestDivergedLogWaitsForAnUnfitLeader(t *testing.T) {

@@ -49,6 +49,11 @@ func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Durat
 	if result.support < majority { // a campaign would fail, and raise every voter's generation
 		return 0
 	}
+	// Over slow links, a release reaches the members far apart in time. Until the last has it, this member
+	// seems to be the only one that can win.
+	if env.(Elector).Broker(c.cfg.Node).SlowLinks {
+		return e.majorityAt + betterWait + 2*tieWait
+	}
 	return e.majorityAt + c.campaignDelay(now, result, self)
 }
 

@@ -37,6 +37,8 @@ type Broker struct {
 	NotReady bool // it can vote, but must not campaign yet
 	// LostStore means that it has lacked the store for long enough to hand over to a member that has it.
 	LostStore bool
+	// SlowLinks means that its links to the other brokers are much slower than theirs.
+	SlowLinks bool
 }
 
 // Record is what a broker stores about a shard whose replicas elect the leader. It outlives the

@@ -139,8 +139,8 @@ func TestCatchUpHoldsUpNoSmallWriteBetweenBrokers(t *testing.T) {
 		x.setLinks(nil, netem.Link{Rate: 1e6, Delay: 40 * time.Millisecond})
 		followers[0].Boot()
 		time.Sleep(3 * time.Second)
-		followers[1].Kill() // so that the small writes need the link of the copy
-		if median := write(elapsed(3 * time.Second)); median > 400*time.Millisecond {
+		followers[1].Kill()                                                           // so that the small writes need the link of the copy
+		if median := write(elapsed(3 * time.Second)); median > 500*time.Millisecond { // the copy takes 9 s
 			t.Error("the small writes waited for the copy")
 		}
 		followers[1].Boot()
@@ -252,8 +252,11 @@ func TestBrokerWithSlowLinksHandsOver(t *testing.T) {
 				if ack == control.AckLeader { // the rest does not depend on acks
 					return
 				}
-				calm := x.wantCalm()
-				for range 4 { // idle, and longer than a recovery takes
+				calm, checks := x.wantCalm(), 6 // idle, and longer than a recovery takes
+				if testing.Short() {
+					checks = 1
+				}
+				for range checks {
 					time.Sleep(8 * time.Second)
 					faults := x.blamed()
 					named := strings.HasPrefix(faults, before.Leader+": its links are slow") && strings.Count(faults, "\n") == 1

@@ -30,6 +30,14 @@ func electionRules() []mutation {
 			caught: by("broker/replica", "TestAssignmentIsStoredBeforeItIsConfirmed"),
 		},
 		{
+			name:   "elect-resign-before-weak-acks-cross-a-slow-link",
+			why:    "A healthy leader would abandon records that it has acknowledged.",
+			file:   "broker/host/slow_links.go",
+			old:    "case r.settings.MinAck != control.AckQuorum || mark < s.View().Mark:",
+			new:    "case false:",
+			caught: by("cluster/bubble", "TestBrokerWithSlowLinksHandsOver"),
+		},
+		{
 			name:   "elect-prefer-a-log-for-its-opening-batch",
 			why:    "A leader with a slow disk would win every election, and commit nothing.",
 			file:   "broker/replica/preference.go",

@@ -30,6 +30,7 @@ const (
 type window struct {
 	sent, asked, delivered int64         // bytes so far: written, covered by a piece, and confirmed
 	deliveredAt            time.Duration // time of the last receipt, or of the first write after a pause
+	writtenAt              time.Duration // when the last confirmed piece was written, or that first write
 	awaited                []awaited     // oldest first
 
 	trip    time.Duration // shortest round trip since the lane was last drained
@@ -44,6 +45,7 @@ type window struct {
 // awaited is a piece without a receipt, and the window's state just after it was written.
 type awaited struct {
 	at, deliveredAt time.Duration
+	writing         time.Duration // time taken to write the bytes in flight
 	sent, delivered int64
 	timesTrip       bool // it is empty, and no other piece was in flight
 }
@@ -92,6 +94,7 @@ func (w *window) age(now time.Duration) {
 func (w *window) wrote(now time.Duration, size int) {
 	if w.inFlight() == 0 {
 		w.deliveredAt = now
+		w.writtenAt = now
 	}
 	w.sent += int64(size)
 }
@@ -103,7 +106,9 @@ func (w *window) await(now time.Duration, empty bool) {
 		w.tripDue = now + max(minTripAge, tripsPerDrain*w.trip)
 	}
 	w.asked = w.sent
-	w.awaited = append(w.awaited, awaited{at: now, deliveredAt: w.deliveredAt, sent: w.sent, delivered: w.delivered, timesTrip: timesTrip})
+	w.awaited = append(w.awaited, awaited{
+		at: now, writing: now - w.writtenAt, deliveredAt: w.deliveredAt, sent: w.sent, delivered: w.delivered, timesTrip: timesTrip,
+	})
 }
 
 // confirm handles the receipt of the oldest awaited piece.
@@ -111,11 +116,13 @@ func (w *window) confirm(now time.Duration) delivery {
 	piece := w.awaited[0]
 	w.awaited = w.awaited[1:]
 	d := delivery{bytes: piece.sent - piece.delivered}
-	d.rate = float64(d.bytes) / max(now-piece.deliveredAt, time.Microsecond).Seconds()
+	// After a lost packet, receipts arrive in a burst. Nothing is delivered faster than it was written.
+	d.rate = float64(d.bytes) / max(now-piece.deliveredAt, piece.writing, time.Microsecond).Seconds()
 	w.age(now)
 	w.periods[0].rate = max(w.periods[0].rate, d.rate)
 	w.periods[0].bytes += piece.sent - w.delivered
 	w.delivered = piece.sent
+	w.writtenAt = piece.at
 	w.deliveredAt = now
 
 	trip := now - piece.at
