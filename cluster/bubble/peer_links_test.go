@@ -83,7 +83,7 @@ func TestImportHoldsUpNoSmallWriteBetweenBrokers(t *testing.T) {
 		delay                 time.Duration
 		shards, records, size int
 	}
-	loads := map[string]load{"short": {8e6, 40 * time.Millisecond, 1, 40, 100_000}}
+	loads := map[string]load{"short": {8e6, 40 * time.Millisecond, 1, 50, 100_000}}
 	if !testing.Short() {
 		loads["30 MB"] = load{8e6, 40 * time.Millisecond, 1, 3000, 10_000}
 		loads["near"] = load{8e6, 20 * time.Millisecond, 1, 100, 100_000}
@@ -140,7 +140,7 @@ func TestCatchUpHoldsUpNoSmallWriteBetweenBrokers(t *testing.T) {
 		followers[0].Boot()
 		time.Sleep(3 * time.Second)
 		followers[1].Kill()                                                           // so that the small writes need the link of the copy
-		if median := write(elapsed(3 * time.Second)); median > 500*time.Millisecond { // the copy takes 9 s
+		if median := write(elapsed(6 * time.Second)); median > 500*time.Millisecond { // the copy takes 9 s
 			t.Error("the small writes waited for the copy")
 		}
 		followers[1].Boot()

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	minPiece, maxPiece = 4 << 10, 512 << 10
+	minPiece, maxPiece = 2 << 10, 512 << 10
 	piecesPerWindow    = 6
 	// maxWhole is the largest message that is sent in one frame, during which no receipt shows progress.
 	maxWhole = 2 << 20

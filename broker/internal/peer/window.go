@@ -9,11 +9,14 @@ const (
 	// also bridges the pauses of a busy process.
 	queueing = 25 * time.Millisecond
 	// minWindow is part of every window, so that a session with a small share of a link gains on the others.
-	minWindow = 8 << 10
+	minWindow = 4 << 10
 	maxWindow = 16 << 20
 	// maxIdleQueue bounds the bytes that may queue on the evidence of an old rate.
 	maxIdleQueue = 128 << 10
 	initialRate  = 250e3 // bytes per second
+	// A link that has lately passed one write at fastRate has at least fastWindow, however light its load.
+	// Its late receipts come from a busy processor, to which small pieces would only add work.
+	fastRate, fastWindow = 4e6, 256 << 10
 
 	// The round trip is measured again after minTripAge, or after tripsPerDrain trips if that is longer. A busy
 	// lane must drain for that, which costs one trip.
@@ -32,6 +35,8 @@ type window struct {
 	deliveredAt            time.Duration // time of the last receipt, or of the first write after a pause
 	writtenAt              time.Duration // when the last confirmed piece was written, or that first write
 	awaited                []awaited     // oldest first
+	burst                  int           // bytes written at burstAt
+	burstAt                time.Duration // time of the last write
 
 	trip    time.Duration // shortest round trip since the lane was last drained
 	tripDue time.Duration // when to measure it again
@@ -47,6 +52,7 @@ type awaited struct {
 	at, deliveredAt time.Duration
 	writing         time.Duration // time taken to write the bytes in flight
 	sent, delivered int64
+	burst           int
 	timesTrip       bool // it is empty, and no other piece was in flight
 }
 
@@ -54,6 +60,7 @@ type awaited struct {
 type period struct {
 	rate  float64 // the highest
 	bytes int64
+	fast  bool // see fastRate
 }
 
 // delivery is the measurement that one receipt yields.
@@ -72,6 +79,9 @@ func (w *window) limit() int {
 	// Only sustained traffic earns a long queue, which would take long to drain if the link became slow.
 	sustained := float64(w.periods[0].bytes+w.periods[1].bytes) / 2
 	queued := max(min(w.recentRate()*queueing.Seconds(), sustained), min(w.rate*queueing.Seconds(), maxIdleQueue))
+	if w.periods[0].fast || w.periods[1].fast {
+		queued = max(queued, fastWindow)
+	}
 	// Until a queue forms, the limit doubles with each round trip.
 	return int(min(max(onTheWire+queued+minWindow, 2*float64(w.clear)), maxWindow))
 }
@@ -96,6 +106,11 @@ func (w *window) wrote(now time.Duration, size int) {
 		w.deliveredAt = now
 		w.writtenAt = now
 	}
+	if now != w.burstAt {
+		w.burst = 0
+		w.burstAt = now
+	}
+	w.burst += size
 	w.sent += int64(size)
 }
 
@@ -107,7 +122,8 @@ func (w *window) await(now time.Duration, empty bool) {
 	}
 	w.asked = w.sent
 	w.awaited = append(w.awaited, awaited{
-		at: now, writing: now - w.writtenAt, deliveredAt: w.deliveredAt, sent: w.sent, delivered: w.delivered, timesTrip: timesTrip,
+		at: now, writing: now - w.writtenAt, deliveredAt: w.deliveredAt, sent: w.sent, delivered: w.delivered,
+		burst: w.burst, timesTrip: timesTrip,
 	})
 }
 
@@ -126,6 +142,9 @@ func (w *window) confirm(now time.Duration) delivery {
 	w.deliveredAt = now
 
 	trip := now - piece.at
+	if piece.burst >= minPiece && float64(piece.burst) >= fastRate*trip.Seconds() {
+		w.periods[0].fast = true
+	}
 	if piece.timesTrip && trip > 2*w.trip+queueing { // the rate was that of another path
 		w.rate = min(w.rate, max(w.recentRate(), initialRate))
 	}
