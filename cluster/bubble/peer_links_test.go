@@ -116,8 +116,8 @@ func TestImportHoldsUpNoSmallWriteBetweenBrokers(t *testing.T) {
 				used := float64(8*l.records*l.size/leaders) / time.Since(began).Seconds() / float64(l.rate)
 				t.Logf("%.0f%% of the link", 100*used)
 				want := 0.8
-				if leaders > 1 { // the keys do not spread evenly, so some links finish early
-					want = 0.7
+				if leaders > 1 || l.rate < 8e6 { // short queues cost throughput if receipts wait too, or arrive in bursts
+					want = 0.65
 				}
 				if busy > 3*quiet || used < want {
 					t.Errorf("want at most three times the quiet median, and %.0f%% of the link", 100*want)
