@@ -5,6 +5,7 @@ package httpapi
 import (
 	"context"
 	"crypto/rand"
+	"sync"
 	"time"
 
 	"margay.dev/client"
@@ -95,6 +96,23 @@ func (l *lease) awaitExpiry(ctx context.Context, messages []*client.Message) {
 			return
 		}
 	}
+}
+
+// extendWhileSending extends the claims until the caller calls stop. A worker cannot do that before it
+// has read the receipts, which on a slow link may take longer than the ack wait. If the worker stops
+// reading, the response ends after the stall timeout, and the extensions with it.
+func (l *lease) extendWhileSending(ctx context.Context, messages []*client.Message) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	l.g.running.Go(func() {
+		for len(messages) > 0 && wait.Sleep(ctx, l.consumer.AckWait()/4) {
+			var extensions sync.WaitGroup
+			for _, m := range messages {
+				extensions.Go(func() { _ = m.Extend(ctx, 0) }) // the settlement reports a lost claim
+			}
+			extensions.Wait()
+		}
+	})
+	return cancel
 }
 
 // extend extends the claim, and the lease with it.

@@ -172,6 +172,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		list.ExpiresIn = min(list.ExpiresIn, max(time.Until(m.Deadline()).Milliseconds(), 0))
 		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), viewRecord(&m.Record)})
 	}
+	defer l.extendWhileSending(waiting, claimed)()
 	return c.ok(list)
 }
 
