@@ -5,11 +5,15 @@ export declare class Attempts {
     #private;
     private readonly session;
     private readonly call;
-    constructor(session: Session, call: Call, retryForMs: number, connectedTo?: string);
+    constructor(session: Session, call: Call, deadline: number, connectedTo?: string);
     /** Whether an earlier attempt may have been applied. */
     get inDoubt(): boolean;
+    /** Whether the next attempt is a retry. */
+    get failed(): boolean;
     /** Begins an attempt, and returns its gateway. */
     begin(): string;
     /** Returns the time to wait before the next attempt, or throws the call's error. */
     pauseMs(error: unknown): number;
+    /** Notes whether this attempt's gateway recognizes a repeat. If not, it must not get one. */
+    setRepeatable(repeatable: boolean): void;
 }

@@ -1,4 +1,3 @@
-import { type Producers } from "./producers.js";
 import type { Ack } from "./records.js";
 import type { Call, Session } from "./session.js";
 /** The largest value that shares a request. A larger one would gain less than its encoding costs. */
@@ -6,8 +5,7 @@ export declare const maxSharedBytes: number;
 export declare class Combiner {
     #private;
     private readonly session;
-    private readonly producers;
-    constructor(session: Session, producers: Producers);
+    constructor(session: Session);
     /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
     publish(log: string, line: string, alone: Call): Promise<Ack>;
 }

@@ -1,69 +1,113 @@
 // SPDX-License-Identifier: Apache-2.0
-const globalDispatcher = Symbol.for("undici.globalDispatcher.1");
-const builtinFetch = globalThis.fetch;
-const latin1 = (text) => text.toString("latin1");
-/** The dispatchers of fetch functions that have their own. */
-export const dispatchers = new WeakMap();
-function dispatcherOf(fetcher) {
-    if (fetcher !== builtinFetch)
-        return dispatchers.get(fetcher); // a user's function must be called
-    // Node sets it at the first fetch. Other runtimes never do.
-    return globalThis[globalDispatcher];
-}
-/**
- * Returns a function like `fetcher`, or else `fetcher` itself. Its responses have only `ok`, `status`,
- * `arrayBuffer`, and `get` and `has` of `headers`.
- */
-export function buffered(fetcher) {
-    const dispatcher = dispatcherOf(fetcher);
-    if (!dispatcher)
-        return fetcher;
-    return (url, init) => dispatch(dispatcher, url, init);
-}
-function dispatch(dispatcher, url, init) {
-    return new Promise((resolve, reject) => {
-        const { method, headers, body, signal } = init;
-        const fields = new Map();
-        const chunks = [];
-        let status = 0;
-        let abort;
-        signal?.addEventListener("abort", () => {
-            reject(signal.reason);
-            abort?.(signal.reason);
-        });
-        const handler = {
-            onConnect(abortRequest) {
-                abort = abortRequest;
-                if (signal?.aborted)
-                    abort(signal.reason); // the caller has given up, so nothing is sent
-            },
-            onHeaders(code, raw) {
-                status = code;
-                for (let i = 0; i < raw.length; i += 2) {
-                    fields.set(latin1(raw[i]).toLowerCase(), latin1(raw[i + 1]));
-                }
-                return true;
-            },
-            onData: (chunk) => chunks.push(chunk) > 0,
-            onComplete: () => resolve(responseOf(status, fields, chunks)),
-            onError: (cause) => reject(new TypeError("fetch failed", { cause })),
-        };
-        const at = url.indexOf("/", "https://".length);
-        const request = { origin: url.slice(0, at), path: url.slice(at), method, headers, body };
-        dispatcher.dispatch(request, handler);
-    });
-}
-function responseOf(status, fields, chunks) {
-    const body = new Uint8Array(chunks.reduce((size, chunk) => size + chunk.length, 0));
-    let at = 0;
-    for (const chunk of chunks) {
-        body.set(chunk, at);
-        at += chunk.length;
+import { fromNetwork, networkFailure } from "./errors.js";
+import { toBytes } from "./records.js";
+import { concatenate, Reply } from "./reply.js";
+import { after, cancelled, onAbort } from "./signals.js";
+const pieceBytes = 64 << 10;
+/** Header names and values in turn. Few are ever read, so they are decoded on demand. */
+class RawHeaders {
+    raw;
+    constructor(raw) {
+        this.raw = raw;
     }
-    const headers = {
-        get: (name) => fields.get(name.toLowerCase()) ?? null,
-        has: (name) => fields.has(name.toLowerCase()),
-    };
-    const ok = status >= 200 && status < 300;
-    return { ok, status, headers, arrayBuffer: async () => body.buffer };
+    get(name) {
+        for (let i = 0; i < this.raw.length; i += 2) {
+            const field = this.raw[i];
+            if (field.length !== name.length)
+                continue;
+            if (field.toString("latin1").toLowerCase() !== name.toLowerCase())
+                continue;
+            return this.raw[i + 1].toString("latin1");
+        }
+        return null;
+    }
+    has(name) {
+        return this.get(name) !== null;
+    }
+}
+/** An undici handler for one request. Progress in either direction restarts its timeout. */
+class Transfer {
+    request;
+    resolve;
+    reject;
+    #chunks = [];
+    #timer;
+    #unlisten;
+    #status = 0;
+    #raw = [];
+    #began = 0;
+    #abort; // set once the request may have been sent
+    #failure;
+    constructor(request, resolve, reject) {
+        this.request = request;
+        this.resolve = resolve;
+        this.reject = reject;
+        const { gateway, timeoutMs, signal } = request;
+        this.#timer = after(timeoutMs, () => this.#abandon(fromNetwork(networkFailure("ETIMEDOUT"), gateway)));
+        this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#abort)));
+    }
+    /** Yields a body in pieces. The dispatcher takes the next when the socket has accepted the last. */
+    *pieces(body) {
+        for (let at = 0; at < body.length; at += pieceBytes) {
+            yield body.subarray(at, at + pieceBytes);
+            this.#progress();
+        }
+    }
+    onConnect(abort) {
+        this.#abort = abort;
+        if (this.#failure)
+            abort(this.#failure); // the call has ended, so nothing is sent
+    }
+    onHeaders(status, raw) {
+        this.#status = status;
+        this.#raw = raw;
+        this.#began = performance.now();
+        this.#progress();
+        return true;
+    }
+    onData(chunk) {
+        this.#chunks.push(chunk);
+        this.#progress();
+        return true;
+    }
+    onComplete() {
+        this.#end();
+        const body = concatenate(this.#chunks);
+        this.resolve(new Reply(this.#status, new RawHeaders(this.#raw), body, this.request.gateway, this.#began));
+    }
+    onError(cause) {
+        this.#end();
+        this.reject(fromNetwork(new TypeError("fetch failed", { cause }), this.request.gateway));
+    }
+    #progress() {
+        this.#timer.refresh?.(); // a test environment such as jsdom replaces Node's timers
+    }
+    #abandon(failure) {
+        this.#failure = failure;
+        this.#end();
+        this.reject(failure);
+        this.#abort?.(failure);
+    }
+    #end() {
+        clearTimeout(this.#timer);
+        this.#unlisten();
+    }
+}
+export function dispatch(dispatcher, request) {
+    return new Promise((resolve, reject) => {
+        const { gateway, target, method, headers } = request;
+        const transfer = new Transfer(request, resolve, reject);
+        let body = request.body;
+        if (request.body && request.body.length > pieceBytes) {
+            const bytes = typeof request.body === "string" ? toBytes(request.body) : request.body;
+            headers["Content-Length"] = String(bytes.length);
+            body = transfer.pieces(bytes);
+        }
+        const prefixAt = gateway.indexOf("/", "https://".length);
+        const origin = prefixAt < 0 ? gateway : gateway.slice(0, prefixAt);
+        const path = gateway.slice(origin.length) + target;
+        // The transfer's timer replaces the dispatcher's two.
+        const options = { origin, path, method, headers, body, headersTimeout: 0, bodyTimeout: 0 };
+        dispatcher.dispatch(options, transfer);
+    });
 }

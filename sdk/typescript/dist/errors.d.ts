@@ -16,6 +16,8 @@ export declare class MargayError extends Error {
     /** The stable name of the error, such as "not_found" or "conflict". */
     code: string, message: string, fields?: Partial<Pick<MargayError, "mayHaveHappened" | "retryable" | "cause">>);
 }
+/** Returns the error of another call that has failed for the same reason. */
+export declare function copyOf(error: MargayError, mayHaveHappened: boolean): MargayError;
 /**
  * What an error shows about the gateway that was asked:
  *
@@ -55,12 +57,23 @@ export interface Problem {
     code: string;
     class: "refused" | "fatal" | "unknown";
     detail: string;
+    fenced?: boolean;
     errors?: {
         path: string;
         message: string;
     }[];
 }
+/** Returns the document of an error that came from a server, and not from a proxy or the network. */
+export declare const problemOf: (error: MargayError) => Problem | undefined;
+/** Reports whether no attempt of the write is stored, or ever will be. */
+export declare function isFenced(error: MargayError): boolean;
+/** Reports whether a gateway has refused a write for having a sequence. */
+export declare const refusesSequences: (error: MargayError) => boolean;
+/** Gives an error another code, and puts a reason before its message. */
+export declare function recode(error: MargayError, code: string, reason: string): MargayError;
 export declare function fromProblem(problem: Problem): MargayError;
-export declare function fromResponse(status: number, headers: Headers, body: string): MargayError;
+export declare function fromResponse(status: number, headers: Pick<Headers, "get">, body: string): MargayError;
+/** Returns a failure in the form of Node's fetch, for {@link fromNetwork}. */
+export declare const networkFailure: (code: string) => Error;
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */
 export declare function fromNetwork(failure: unknown, url: string, hint?: string): MargayError;

@@ -20,6 +20,12 @@ export class MargayError extends Error {
         Object.assign(this, fields);
     }
 }
+/** Returns the error of another call that has failed for the same reason. */
+export function copyOf(error, mayHaveHappened) {
+    const code = error.code === "outcome_unknown" && !mayHaveHappened ? "unavailable" : error.code;
+    const copy = new MargayError(code, error.message.slice(`${error.code}: `.length));
+    return Object.assign(copy, error, { code, mayHaveHappened, idempotencyKey: undefined });
+}
 const blames = new WeakMap();
 export const blameOf = (error) => blames.get(error);
 const namedGateways = new WeakMap();
@@ -66,22 +72,36 @@ export function duration(ms, name) {
 const noGatewayHint = "; the address may be a control plane's rather than a gateway's: pass a gateway" +
     " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
     "; or else the gateway is too old for this call";
-// An earlier release lacks these routes. Its "not_found" would mean that a job is gone.
-const recentRoute = /^no such path.*\/queues\/[^/]+\/(schedules|.*messages\/\d|.*\/depth)/;
+const problems = new WeakMap();
+/** Returns the document of an error that came from a server, and not from a proxy or the network. */
+export const problemOf = (error) => problems.get(error);
+/** Reports whether no attempt of the write is stored, or ever will be. */
+export function isFenced(error) {
+    const problem = problems.get(error);
+    return problem?.fenced === true && problem.class !== "unknown";
+}
+/** Reports whether a gateway has refused a write for having a sequence. */
+export const refusesSequences = (error) => "query.sequence" in error.details;
+/** Gives an error another code, and puts a reason before its message. */
+export function recode(error, code, reason) {
+    const recoded = new MargayError(code, `${reason} (${problems.get(error)?.detail})`);
+    return Object.assign(error, { code, message: recoded.message, stack: recoded.stack });
+}
 export function fromProblem(problem) {
     const unknown = problem.class === "unknown";
     // A batch that was partly stored is unknown, even if the rest can never succeed.
     const transient = problem.status >= 500 || problem.status === 429;
+    // Only this text tells a released control plane from a gateway that lacks the log.
     const noGateway = problem.detail.startsWith("no such path");
     let hint = noGateway ? noGatewayHint : "";
-    if (problem.detail === "validation failed" && problem.errors) {
+    if (problem.status === 422 && problem.errors) {
         hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
     }
-    const code = recentRoute.test(problem.detail) ? "unsupported" : problem.code;
-    const error = new MargayError(code, problem.detail + hint, {
+    const error = new MargayError(problem.code, problem.detail + hint, {
         mayHaveHappened: unknown,
         retryable: problem.class === "refused" || (unknown && transient),
     });
+    problems.set(error, problem);
     error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
     if (noGateway)
         blames.set(error, "no gateway");
@@ -109,6 +129,8 @@ export function fromResponse(status, headers, body) {
     namedGateways.set(error, headers.get("Margay-Gateways") ?? "");
     return error;
 }
+/** Returns a failure in the form of Node's fetch, for {@link fromNetwork}. */
+export const networkFailure = (code) => new Error("", { cause: { code } });
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */
 export function fromNetwork(failure, url, hint = "") {
     const cause = failure.cause;

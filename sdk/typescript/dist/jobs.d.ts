@@ -1,4 +1,6 @@
+import type { PushedBatch } from "./records.js";
 import type { Query } from "./session.js";
+import type { CallOptions } from "./signals.js";
 /** A message's state in a group. */
 export interface MessageState {
     id: string;
@@ -23,7 +25,7 @@ export interface Depth {
     exact: boolean;
     paused: boolean;
 }
-export interface CancelOptions {
+export interface CancelOptions extends CallOptions {
     /** Changes the message only for this group. The default is every group. */
     group?: string;
 }
@@ -43,3 +45,5 @@ export declare function encodeSelection(ids: DeadLetterSelection): {
     all?: true;
     ids?: string[];
 };
+/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
+export declare function pushedBatch(ids: string[] | undefined): PushedBatch;

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The arguments and results of the operations on a queue's groups and on single messages.
-import { duration } from "./errors.js";
-import { checkOptions } from "./options.js";
+import { duration, MargayError } from "./errors.js";
+import { checkStrictly } from "./options.js";
 export function checkedId(id) {
     if (typeof id === "string" && /^\d+\/\d+$/.test(id))
         return id;
     throw new TypeError(`message id ${id}: want SHARD/OFFSET, such as the id of a push's result`);
 }
 export function rescheduleQuery(options) {
-    checkOptions("reschedule", options, { delayMs: true, at: true, group: true });
+    checkStrictly("reschedule", options, { delayMs: true, at: true, group: true, signal: true });
     const { delayMs, at, group } = options;
     if (delayMs === undefined ? !(at instanceof Date) : at !== undefined) {
         throw new TypeError("reschedule: want either delayMs, or at as a Date");
@@ -25,4 +25,14 @@ export function encodeSelection(ids) {
     if (!Array.isArray(ids))
         throw new TypeError('want an array of message ids, or "all"');
     return { ids: ids.map(checkedId) };
+}
+/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
+export function pushedBatch(ids) {
+    if (ids)
+        return { ids };
+    const get = () => {
+        const message = "the batch is stored, but the gateway is too old to report its ids";
+        throw new MargayError("unsupported", message, { mayHaveHappened: true });
+    };
+    return Object.defineProperty({}, "ids", { get });
 }

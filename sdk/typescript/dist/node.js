@@ -3,14 +3,16 @@ import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { createSecureContext, rootCertificates } from "node:tls";
+import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
-import { dispatchers } from "./dispatch.js";
+import { connector } from "./dial.js";
 import { ConfigError } from "./errors.js";
 import { fromContext } from "./gateways.js";
 import { checkOptions } from "./options.js";
 import { clientNames } from "./session.js";
 export * from "./index.js";
+dialWith(connector());
 /**
  * Returns a client for the current context. MARGAY_ADDRESS and MARGAY_TOKEN stand in for `url` and
  * `token`. It sends nothing yet.
@@ -87,7 +89,7 @@ async function trusting(ca) {
     const undici = await import("undici");
     // With `ca` instead, each connection would parse the certificates, and block the event loop.
     const secureContext = createSecureContext({ ca });
-    const dispatcher = new undici.Agent({ connect: { secureContext } });
+    const dispatcher = new undici.Agent({ connect: connector(secureContext) });
     const trustingFetch = (url, init) => undici.fetch(url, { ...init, dispatcher });
     dispatchers.set(trustingFetch, dispatcher);
     return trustingFetch;

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+// JavaScript ignores a misspelt option, so every public function checks the names that it is given.
+import { callNames } from "./signals.js";
 /** The names that other libraries, or other operations, have for an option. */
 const synonyms = {
+    abortsignal: "signal",
     apikey: "token",
     attempts: "maxAttempts",
     ex: "ttlMs",
@@ -10,6 +13,7 @@ const synonyms = {
     maxretries: "maxAttempts",
     partitions: "shards",
     px: "ttlMs",
+    timeout: "timeLimitMs",
 };
 const stem = (name) => name
     .replace(/(Ms|_ms|Seconds|_seconds)$/, "")
@@ -41,14 +45,52 @@ export function checkObject(what, options) {
         throw new TypeError(`${what}: want the options as an object`);
     }
 }
-/** Throws a TypeError that names the right option, if an unknown one has a value. */
-export function checkOptions(what, options, known) {
+const maxRemembered = 256;
+// Each row of a batch has the same further fields, so the results of `intended` are remembered.
+const intentions = new WeakMap();
+function intention(name, known) {
+    const remembered = intentions.get(known) ?? new Map();
+    if (!remembered.has(name)) {
+        if (remembered.size >= maxRemembered)
+            remembered.clear();
+        intentions.set(known, remembered.set(name, intended(name, Object.keys(known))));
+    }
+    return remembered.get(name);
+}
+/**
+ * Throws a TypeError if a name resembles that of a missing option. Other names are ignored, because
+ * programs pass a database's rows and their own settings. `refused` lists the options of related
+ * operations that would silently have no effect here.
+ */
+export function checkOptions(what, options, known, refused) {
     checkObject(what, options);
-    for (const name of Object.keys(options)) {
-        if (!Object.hasOwn(known, name) && options[name] !== undefined) {
+    const given = options;
+    for (const name of Object.keys(given)) {
+        if (Object.hasOwn(known, name) || given[name] === undefined)
+            continue;
+        const right = intention(name, known);
+        const misspelt = right !== undefined && given[right] === undefined;
+        if (misspelt || (refused && Object.hasOwn(refused, name))) {
             throw unknownOption(what, name, Object.keys(known));
         }
     }
+    if (known.signal)
+        checkSignalOption(what, options);
+}
+/** Refuses every unknown name. No release of the operations that use it has accepted any. */
+export const checkStrictly = (what, options, known) => checkOptions(what, options, known, options);
+export function checkSignalOption(what, options) {
+    if ("throwIfAborted" in options || (options.signal && !options.signal.addEventListener)) {
+        throw new TypeError(`${what}: want { signal } with an AbortSignal`);
+    }
+}
+/** Returns the signal of an operation that has no other option. */
+export function signalOf(what, options) {
+    // As a callback of `map`, such an operation is given an index.
+    if (typeof options !== "object" || options === null)
+        return undefined;
+    checkOptions(what, options, callNames);
+    return options.signal;
 }
 /** Refuses a time that timers and comparisons would silently misread, such as "5s". */
 export function checkMs(name, ms) {

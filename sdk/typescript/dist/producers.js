@@ -1,33 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 // A shard stores each sequence of a producer once. A producer is a random secret, and serves one
 // request at a time, so a client has as many as it has had requests in flight.
-import { duration, MargayError } from "./errors.js";
+import { MargayError, refusesSequences } from "./errors.js";
 // Copies of a machine's snapshot would number different writes alike, so an idle producer is dropped.
 const maxIdleMs = 30_000;
 const fallbackMs = 300_000; // how long a cluster is assumed to refuse sequences
 const maxGrownLogs = 1024;
 const repeatKey = /^margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)$/;
+/** In a call's `doubts`, it stands for a gateway whose address is not known. */
+export const someGateway = "?";
 /** Returns the idempotency key that repeats a write. */
 export const keyOf = ({ secret, sequence, shards, since }) => `margay:${secret}:${sequence}:${shards}:${since}`;
 function identityOf(key) {
     const [, secret, ...numbers] = repeatKey.exec(key) ?? [];
     const [sequence = 0, shards = 0, since = 0] = numbers.map(Number);
-    return secret === undefined ? undefined : { secret, sequence, shards, since };
+    return secret === undefined
+        ? undefined
+        : { secret, sequence, shards, since, began: performance.now(), doubtMs: 0 };
 }
-function randomHex() {
+export function randomHex() {
     const bytes = crypto.getRandomValues(new Uint8Array(16));
     return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
-function parameters({ sequence, shards, since }, inDoubt) {
-    return [
-        ["sequence", sequence],
-        ["shards", shards || undefined],
-        ["doubt", inDoubt ? duration(Math.max(Date.now() - since, 1)) : undefined],
-    ];
-}
 /** Reports whether the gateway or the brokers may be too old for sequences. */
-const lacksSequences = (error) => error.code === "unsupported" || "query.sequence" in error.details;
-const withKey = (call, key) => ({
+const lacksSequences = (error) => error.code === "unsupported" || refusesSequences(error);
+export const withKey = (call, key) => ({
     ...call,
     headers: { ...call.headers, "Idempotency-Key": key },
 });
@@ -58,14 +55,30 @@ export class Producers {
         producer.lastUsed = Date.now();
         this.#free.push(producer);
     }
-    /** Numbers a producer's next writes to a log, and returns the identity of the first. */
-    identify(producer, log, count) {
+    /** Numbers a producer's next writes, and returns the identity of the first. */
+    identify(producer, count) {
         const sequence = producer.next;
         producer.next += count;
-        return { secret: producer.secret, sequence, ...this.#placement(log) };
+        return { secret: producer.secret, sequence, shards: 0, since: 0, began: 0, doubtMs: 0 };
     }
-    #placement(log) {
-        return { shards: this.#shards.get(log) ?? 0, since: Date.now() };
+    /**
+     * Updates an identity for its next attempt, and returns the parameters besides the sequence. A shard
+     * orders attempts by their doubt, and fences the lower ones. So once there is a doubt, it must rise.
+     */
+    attempt(log, identity, inDoubt) {
+        if (inDoubt || identity.doubtMs > 0) {
+            const age = Math.max(Date.now() - identity.since, performance.now() - identity.began);
+            identity.doubtMs = Math.max(identity.doubtMs + 1, Math.floor(age));
+        }
+        else {
+            identity.shards = this.#shards.get(log) ?? 0;
+            identity.since = Date.now();
+            identity.began = performance.now();
+        }
+        return [
+            ["shards", identity.shards || undefined],
+            ["doubt", identity.doubtMs ? `${identity.doubtMs}ms` : undefined],
+        ];
     }
     /** Notes the number of shards, if a gateway has refused a write for using another. */
     learn(log, reply) {
@@ -85,12 +98,13 @@ export class Producers {
         if (!this.inUse)
             return this.session.send(withKey(call, randomHex()));
         const producer = this.acquire();
-        return this.proceed(log, call, this.identify(producer, log, 1), () => this.release(producer));
+        return this.proceed(log, call, this.identify(producer, 1), () => this.release(producer));
     }
-    /** Sends a numbered write that is not in doubt. It calls `settled` unless the write ends in doubt. */
+    /** Sends a numbered write. It calls `settled` unless the write ends in doubt. */
     async proceed(log, call, identity, settled) {
+        const deadline = performance.now() + (call.retryForMs ?? this.session.retryForMs);
         try {
-            const reply = await this.#send(log, call, identity, false);
+            const reply = await this.#send(log, call, identity);
             settled?.();
             return reply;
         }
@@ -101,7 +115,8 @@ export class Producers {
             if (!lacksSequences(error))
                 throw error;
         }
-        const reply = await this.session.send(withKey(call, randomHex()));
+        const retryForMs = deadline - performance.now();
+        const reply = await this.session.send({ ...withKey(call, randomHex()), retryForMs });
         this.#fallbackUntil = performance.now() + fallbackMs; // only now is the sequence proved at fault
         return reply;
     }
@@ -110,24 +125,25 @@ export class Producers {
             throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
         }
         const identity = identityOf(key);
-        return identity ? this.#send(log, call, identity, true) : this.session.send(withKey(call, key));
+        if (!identity)
+            return this.session.send(withKey(call, key));
+        return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
     }
-    async #send(log, call, identity, repeat) {
-        const queryOf = (inDoubt) => {
-            if (!repeat && !inDoubt)
-                Object.assign(identity, this.#placement(log));
-            return [...(call.query ?? []), ...parameters(identity, repeat || inDoubt)];
-        };
-        const accepts = (reply) => {
+    async #send(log, call, identity) {
+        const queryOf = (inDoubt) => [
+            ...(call.query ?? []),
+            ["sequence", identity.sequence],
+            ...this.attempt(log, identity, inDoubt),
+        ];
+        const accepts = (reply, inDoubt) => {
             this.learn(log, reply);
-            return call.accepts?.(reply) ?? false;
+            return call.accepts?.(reply, inDoubt) ?? false;
         };
         try {
             return await this.session.send({ ...withKey(call, identity.secret), queryOf, accepts });
         }
         catch (error) {
             if (error instanceof MargayError) {
-                error.mayHaveHappened ||= repeat;
                 // If nothing is stored, any key will do, and the secret remains in use.
                 error.idempotencyKey = error.mayHaveHappened ? keyOf(identity) : randomHex();
             }

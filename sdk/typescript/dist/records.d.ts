@@ -27,11 +27,21 @@ export interface RecordOptions {
 export interface NewRecord<V extends Value = Data> extends RecordOptions {
     value: V;
 }
+export interface MessageOptions extends RecordOptions {
+    /** When groups receive the message, instead of `delayMs`. A past time means now. */
+    at?: Date;
+}
+/** A message of a batch. */
+export type NewMessage = NewRecord<Value> & MessageOptions;
+/** Formats a message's `at` for the gateway. */
+export declare function dueTime({ at }: MessageOptions): string | undefined;
 export declare const recordNames: Names<RecordOptions>;
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];
 /** Returns a record as a line of NDJSON. `inject` may change its headers. */
-export declare function encodeLine(given: NewRecord<Value> | Data, inject?: (options: RecordOptions) => RecordOptions): string;
+export declare function encodeLine(given: NewRecord<Value> | Data, inject?: (options: RecordOptions) => RecordOptions, at?: string): string;
+/** Like {@link encodeLine}, for options whose names have been checked. */
+export declare function lineOf(data: Data, record: RecordOptions, at?: string): string;
 /** Where a record is stored. */
 export interface Ack {
     shard: number;
@@ -43,6 +53,11 @@ export interface Ack {
 export interface Pushed extends Ack {
     /** SHARD/OFFSET, which is the `id` of the message that a worker receives. */
     id: string;
+}
+/** Where the messages of a batch are stored. */
+export interface PushedBatch {
+    /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
+    readonly ids: string[];
 }
 /** The gateway's form of a key, a value and headers. */
 interface Stored {
@@ -115,7 +130,7 @@ export declare class Message extends StreamRecord {
     /** The number of this attempt, from 1. */
     readonly attempt: number;
     constructor(data: StoredMessage, claim: AbortController);
-    /** Aborts if the claim has ended. Another worker may then have the message. */
+    /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal(): AbortSignal;
 }
 /** A message that a group no longer delivers. */

@@ -50,6 +50,14 @@ function decode(text, encoding) {
 function decodeText(text, encoding) {
     return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
 }
+/** Formats a message's `at` for the gateway. */
+export function dueTime({ at }) {
+    if (at === undefined || at === null)
+        return undefined;
+    if (!Number.isFinite(at.getTime?.()))
+        throw new TypeError(`at ${at}: want a valid Date`);
+    return at.toISOString();
+}
 export const recordNames = {
     key: true,
     headers: true,
@@ -62,7 +70,7 @@ const lineNames = { value: true, ...recordNames };
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 /** Returns a record as a line of NDJSON. `inject` may change its headers. */
-export function encodeLine(given, inject) {
+export function encodeLine(given, inject, at) {
     if (typeof given === "string" && !inject)
         return `{"value":${JSON.stringify(wellFormed(given))}}`;
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
@@ -70,19 +78,28 @@ export function encodeLine(given, inject) {
     const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
     if (!wasRead)
         checkOptions("a record of a batch", record, lineNames);
-    const [value, encoding] = encode(toData(record.value));
+    return lineOf(toData(record.value), inject ? inject(optionsOf(record)) : record, at);
+}
+/** Copies a record's options, which may be getters. */
+function optionsOf({ key, headers, delayMs, ttlMs, priority, shardKey }) {
+    return { key, headers, delayMs, ttlMs, priority, shardKey };
+}
+/** Like {@link encodeLine}, for options whose names have been checked. */
+export function lineOf(data, record, at) {
+    const [value, encoding] = encode(data);
     const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-    const headers = headersOf(inject?.({ headers: record.headers }) ?? record).map(([key, data]) => {
+    const headers = headersOf(record).map(([key, data]) => {
         const [value, encoding] = encode(data);
         return { key, value, encoding };
     });
     return JSON.stringify({
         value,
-        encoding,
+        encoding: encoding === "text" ? undefined : encoding,
         key,
         key_encoding,
         headers: headers.length > 0 ? headers : undefined,
         delay: duration(record.delayMs, "delayMs"),
+        at,
         ttl: duration(record.ttlMs, "ttlMs"),
         priority: record.priority,
         shard_key: record.shardKey,
@@ -161,7 +178,7 @@ export class Message extends StreamRecord {
         this.attempt = data.attempt;
         this.#claim = claim;
     }
-    /** Aborts if the claim has ended. Another worker may then have the message. */
+    /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal() {
         return this.#claim.signal;
     }

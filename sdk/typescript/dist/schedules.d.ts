@@ -1,7 +1,8 @@
 import { type RecordOptions, StreamRecord, type Value } from "./records.js";
-import { type Call } from "./session.js";
+import { type Call, type Session } from "./session.js";
+import type { CallOptions } from "./signals.js";
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
-export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority"> {
+export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority">, CallOptions {
     /** Five fields, six with the seconds first, or a name such as "@daily". */
     cron?: string;
     /** The IANA time zone of `cron`. The default is UTC. */
@@ -43,3 +44,8 @@ export declare function scheduleOf(data: StoredSchedule): Schedule;
 export declare const schedulePath: (queue: string, name: string) => string;
 /** Returns the call that creates or updates a schedule of the queue at a path. */
 export declare function storeSchedule(queue: string, name: string, value: Value, options: ScheduleOptions): Call;
+/** A schedule in the list of a namespace, which has no values and headers. */
+export interface ListedSchedule extends Schedule {
+    queue: string;
+}
+export declare function allSchedules(session: Session, signal?: AbortSignal): AsyncGenerator<ListedSchedule, void>;

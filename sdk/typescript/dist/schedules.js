@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { duration } from "./errors.js";
-import { checkOptions } from "./options.js";
+import { duration, MargayError } from "./errors.js";
+import { checkStrictly } from "./options.js";
 import { encodeLine, StreamRecord, toData } from "./records.js";
 import { segment } from "./session.js";
 const scheduleNames = {
@@ -11,6 +11,7 @@ const scheduleNames = {
     ttlMs: true,
     priority: true,
     update: true,
+    signal: true,
 };
 export function scheduleOf(data) {
     const { name, cron, zone, every, ttl, priority = 0, paused, ticks, problem, withheld = false, } = data;
@@ -48,14 +49,29 @@ function stable(value) {
 }
 /** Returns the call that creates or updates a schedule of the queue at a path. */
 export function storeSchedule(queue, name, value, options) {
-    checkOptions("createSchedule", options, scheduleNames);
+    checkStrictly("createSchedule", options, scheduleNames);
     const { cron, zone, everyMs, update, headers, ttlMs, priority } = options;
     const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
     const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
     return {
+        needs: "schedules",
+        signal: options.signal,
         method: update ? "PUT" : "POST",
         path: update ? schedulePath(queue, name) : `${queue}/schedules`,
         body: JSON.stringify(update ? settings : { ...settings, name }),
         headers: { "Content-Type": "application/json" },
     };
+}
+export async function* allSchedules(session, signal) {
+    const [path] = session.locate("schedules", "");
+    const missed = [];
+    for await (const page of session.pages({ path, needs: "all-schedules", signal })) {
+        for (const item of page.items)
+            yield { ...scheduleOf(item), queue: item.queue, withheld: true };
+        missed.push(...page.unreachable.map(({ queue, error }) => `${queue} (${error})`));
+    }
+    if (missed.length > 0) {
+        const message = `list schedules: those of these queues are missing: ${missed.join(", ")}`;
+        throw new MargayError("unavailable", message, { retryable: true });
+    }
 }

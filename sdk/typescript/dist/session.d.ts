@@ -1,9 +1,11 @@
 import { Combiner } from "./combiner.js";
-import { MargayError } from "./errors.js";
+import { Exchange, type Outgoing } from "./exchange.js";
+import { type Feature, Features } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { type Names } from "./options.js";
 import { Producers } from "./producers.js";
 import { type Data } from "./records.js";
+import type { Reply } from "./reply.js";
 export interface ClientOptions {
     /** The gateway, or several separated by commas. */
     url: string;
@@ -18,7 +20,7 @@ export interface ClientOptions {
     namespace?: string;
     /** Allows http:// to other hosts than this one, which exposes the credential. */
     allowPlain?: boolean;
-    /** The longest wait for a response, or for a watch's next bytes. The default is 40 s. */
+    /** The longest time in which a request or a watch makes no progress. The default is 40 s. */
     timeoutMs?: number;
     /**
      * How long a failed request is repeated. The default is 60 s. Together with `timeoutMs`, keep it
@@ -52,62 +54,55 @@ export interface Call {
     headers?: Record<string, string>;
     /** Whether the call must not be repeated after an unknown outcome. */
     once?: boolean;
+    /** Set by {@link Session.command}. `once` then applies only to gateways that ignore the key. */
+    command?: boolean;
+    /** The gateways at which an attempt may have been applied. The attempts update it. */
+    doubts?: Set<string>;
+    /** Whether the first attempt is a retry already. */
+    retry?: boolean;
+    /** The feature without which the call is "unsupported". */
+    needs?: Feature;
+    /** Asks for the ids of a batch. */
+    ids?: boolean;
     /** Instead of the client's. */
     retryForMs?: number;
     /** Instead of the client's. */
     token?: string;
     /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
     gateway?: string;
+    /** Whether the caller bounds its requests itself, so that they need not wait for a slot. */
+    bounded?: boolean;
+    signal?: AbortSignal;
     /** Selects the error responses that are results. */
-    accepts?: (reply: Reply) => boolean;
-}
-export declare class Reply {
-    #private;
-    readonly status: number;
-    readonly headers: Headers;
-    readonly body: Uint8Array;
-    readonly gateway: string;
-    constructor(status: number, headers: Headers, body: Uint8Array, gateway: string);
-    json<T>(): T;
-    /** Returns a header that every such response of a gateway has. */
-    header(name: string): string;
-    error(): MargayError;
+    accepts?: (reply: Reply, inDoubt: boolean) => boolean;
 }
 /** Returns a name as one segment of a path. */
 export declare function segment(name: string): string;
-/** Waits, but no longer than until the signal aborts. */
-export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 /** What a client's requests share. */
 export declare class Session {
     #private;
     readonly gateways: Gateways;
     readonly producers: Producers;
     readonly combiner: Combiner;
+    readonly features: Features;
     constructor(options: ClientOptions);
     get retryForMs(): number;
+    get timeoutMs(): number;
     get openTelemetry(): false | object | undefined;
     get renewsToken(): boolean;
-    token(): Promise<string>;
+    token(signal?: AbortSignal): string | Promise<string>;
     /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
     warn(message: string, cause?: unknown): void;
     /** Returns the path of a log's collection, and the last part of [[TENANT/]NAMESPACE/]NAME. */
     locate(kind: string, name: string): [collection: string, name: string];
+    /** Sends a call, and repeats it as long as that is safe and its time lasts. */
     send(call: Call): Promise<Reply>;
-    exchange(url: string, fetcher?: typeof fetch): Exchange;
-}
-/** One request and its response. */
-export declare class Exchange {
-    #private;
-    private readonly session;
-    readonly url: string;
-    private readonly fetcher;
-    private readonly timeoutMs;
-    constructor(session: Session, url: string, fetcher: typeof fetch, timeoutMs: number);
-    open({ method, path, query, body, headers, token }: Call): Promise<Response>;
-    /** Notes that the response lasts until {@link close}. */
-    hold(): void;
-    reply(response: Response): Promise<Reply>;
-    /** Waits for the network within the timeout, and translates its failures. */
-    wait<T>(operation: Promise<T>): Promise<T>;
-    close(): void;
+    /** Sends a change of a group or a schedule. A repeat or a late copy returns the first result. */
+    command(call: Call): Promise<Reply>;
+    /** Iterates over the pages of a list. */
+    pages<Page>(call: Omit<Call, "method">): AsyncGenerator<Page, void>;
+    /** Notes that a gateway has responded, and refuses a response to another request. */
+    checkResponse(request: Outgoing, headers: Reply["headers"], arrived?: number): void;
+    /** Returns an attempt of a call whose response is read as it arrives. */
+    exchange(call: Call, gateway: string, token: string): Exchange;
 }

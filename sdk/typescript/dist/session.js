@@ -1,13 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
+import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
-import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
+import { inBrowser } from "./browser.js";
 import { Combiner } from "./combiner.js";
-import { buffered } from "./dispatch.js";
-import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
+import { dispatch } from "./dispatch.js";
+import { blameOf, ConfigError, fromNetwork, MargayError, networkFailure } from "./errors.js";
+import { Exchange } from "./exchange.js";
+import { echoHeader, errorOf, Features, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions } from "./options.js";
-import { Producers } from "./producers.js";
-import { toBytes, toText } from "./records.js";
+import { Producers, randomHex, withKey } from "./producers.js";
+import { toBytes } from "./records.js";
+import { checkSignal, sleep, unlessAborted } from "./signals.js";
+import { Slots } from "./slots.js";
 export const clientNames = {
     url: true,
     token: true,
@@ -22,41 +27,9 @@ export const clientNames = {
     openTelemetry: true,
 };
 const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
-const echoHeader = "Margay-Echo";
-export class Reply {
-    status;
-    headers;
-    body;
-    gateway;
-    constructor(status, headers, body, gateway) {
-        this.status = status;
-        this.headers = headers;
-        this.body = body;
-        this.gateway = gateway;
-    }
-    json() {
-        try {
-            return JSON.parse(toText(this.body));
-        }
-        catch {
-            throw this.#foreign();
-        }
-    }
-    /** Returns a header that every such response of a gateway has. */
-    header(name) {
-        const value = this.headers.get(name);
-        if (value === null)
-            throw this.#foreign();
-        return value;
-    }
-    #foreign() {
-        const message = `${this.gateway} did not respond as a gateway`;
-        return new MargayError("protocol", message, { mayHaveHappened: true });
-    }
-    error() {
-        return fromResponse(this.status, this.headers, toText(this.body));
-    }
-}
+const largeBody = 64 << 10;
+const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
+const maxCommandMs = 60_000; // the least time for which a shard remembers a command
 /** Returns a name as one segment of a path. */
 export function segment(name) {
     // fetch would resolve these to another route.
@@ -64,17 +37,23 @@ export function segment(name) {
         throw new TypeError(`"${name}" is not a name`);
     return encodeURIComponent(name);
 }
+const unreserved = /^[\w.,-]*$/;
+function encodeByte(byte) {
+    const char = String.fromCharCode(byte);
+    return unreserved.test(char) ? char : `%${byte.toString(16).padStart(2, "0")}`;
+}
+function encodeValue(value) {
+    const data = typeof value === "object" ? value : String(value);
+    if (typeof data === "string" && unreserved.test(data))
+        return data;
+    return Array.from(toBytes(data), encodeByte).join("");
+}
 function encodeQuery(query = []) {
-    const encodeByte = (byte) => /[\w.-]/.test(String.fromCharCode(byte))
-        ? String.fromCharCode(byte)
-        : `%${byte.toString(16).padStart(2, "0")}`;
-    const parts = query.flatMap(([name, value]) => {
-        if (value === undefined)
-            return [];
-        const bytes = toBytes(typeof value === "object" ? value : String(value));
-        return `${name}=${Array.from(bytes, encodeByte).join("")}`;
-    });
-    const text = parts.join("&");
+    let text = "";
+    for (const [name, value] of query) {
+        if (value !== undefined)
+            text += `${text && "&"}${name}=${encodeValue(value)}`;
+    }
     if (text.length > maxQuery) {
         // A server would close the connection without a reason.
         throw new MargayError("too_large", "the key or the headers exceed a record's limits");
@@ -88,23 +67,13 @@ function checkToken(token) {
     }
     return token.trim();
 }
-/** Waits, but no longer than until the signal aborts. */
-export function sleep(ms, signal) {
-    return new Promise((resolve) => {
-        const wake = () => {
-            clearTimeout(timer);
-            signal?.removeEventListener("abort", wake);
-            resolve();
-        };
-        const timer = setTimeout(wake, signal?.aborted ? 0 : ms);
-        signal?.addEventListener("abort", wake);
-    });
-}
 /** What a client's requests share. */
 export class Session {
     gateways;
     producers;
     combiner;
+    features = new Features();
+    #slots = new Slots();
     #options; // private, so that logging a client does not show the token
     constructor(options) {
         checkOptions("new Client", options, clientNames);
@@ -113,12 +82,15 @@ export class Session {
         this.#options = options;
         this.gateways = new Gateways(options);
         this.producers = new Producers(this, options.deduplicate !== false);
-        this.combiner = new Combiner(this, this.producers);
+        this.combiner = new Combiner(this);
         if (typeof options.token !== "function")
             checkToken(options.token);
     }
     get retryForMs() {
         return this.#options.retryForMs ?? 60_000;
+    }
+    get timeoutMs() {
+        return this.#options.timeoutMs ?? 40_000;
     }
     get openTelemetry() {
         return this.#options.openTelemetry;
@@ -126,9 +98,11 @@ export class Session {
     get renewsToken() {
         return typeof this.#options.token === "function";
     }
-    async token() {
+    token(signal) {
         const { token } = this.#options;
-        return checkToken(typeof token === "function" ? await token() : token);
+        if (typeof token !== "function")
+            return checkToken(token);
+        return unlessAborted(Promise.resolve(token()).then(checkToken), signal);
     }
     /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
     warn(message, cause) {
@@ -154,98 +128,123 @@ export class Session {
         const tenant = segment(levels[2] ?? (this.#options.tenant || "default"));
         return [`/v1/tenants/${tenant}/namespaces/${namespace}/${kind}`, levels[0]];
     }
+    /** Sends a call, and repeats it as long as that is safe and its time lasts. */
     async send(call) {
-        const attempts = new Attempts(this, call, call.retryForMs ?? this.retryForMs);
+        const deadline = performance.now() + (call.retryForMs ?? this.retryForMs);
+        const attempts = new Attempts(this, call, deadline);
         for (;;) {
+            let line;
+            let outage;
+            let pauseMs;
             try {
-                const exchange = this.exchange(attempts.begin(), buffered(this.#options.fetch ?? fetch));
-                const query = call.queryOf?.(attempts.inDoubt);
-                const response = await exchange.open(query ? { ...call, query } : call);
-                const reply = await exchange.reply(response);
-                if (response.ok || call.accepts?.(reply))
+                checkSignal(call.signal);
+                const token = call.token ?? (await this.token(call.signal));
+                if (!call.bounded)
+                    line = await this.#slot(call, call.retry || attempts.failed, deadline);
+                const gateway = attempts.begin();
+                if (call.ids || call.command)
+                    await this.#negotiate(call, attempts, gateway, token);
+                const query = call.queryOf?.(attempts.inDoubt) ?? call.query;
+                const request = this.#outgoing(call, query, gateway, token);
+                const reply = await this.#transmit(request);
+                this.checkResponse(request, reply.headers, reply.began);
+                if (reply.ok || call.accepts?.(reply, attempts.inDoubt))
                     return reply;
-                throw reply.error();
+                throw errorOf(reply, call.needs);
             }
             catch (failure) {
-                await sleep(attempts.pauseMs(failure));
+                if (failure instanceof MargayError && failure.retryable && blameOf(failure))
+                    outage = failure;
+                pauseMs = attempts.pauseMs(failure);
+                outage = undefined; // the call has a further attempt
             }
+            finally {
+                if (line)
+                    this.#slots.release(line, outage);
+            }
+            await sleep(pauseMs, call.signal);
         }
     }
-    exchange(url, fetcher = this.#options.fetch ?? fetch) {
-        return new Exchange(this, url, fetcher, this.#options.timeoutMs ?? 40_000);
+    /** Sends a change of a group or a schedule. A repeat or a late copy returns the first result. */
+    command(call) {
+        const retryForMs = Math.min(this.retryForMs, maxCommandMs);
+        return this.send({ ...withKey(call, randomHex()), command: true, retryForMs });
     }
-}
-/** One request and its response. */
-export class Exchange {
-    session;
-    url;
-    fetcher;
-    timeoutMs;
-    // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
-    #controller = new AbortController();
-    #release; // set while a browser's connection is held
-    constructor(session, url, fetcher, timeoutMs) {
-        this.session = session;
-        this.url = url;
-        this.fetcher = fetcher;
-        this.timeoutMs = timeoutMs;
+    /** Iterates over the pages of a list. */
+    async *pages(call) {
+        let cursor;
+        do {
+            const query = [...(call.query ?? []), ["limit", 1000], ["cursor", cursor]];
+            const reply = await this.send({ ...call, method: "GET", query });
+            const page = reply.json();
+            yield page;
+            cursor = page.next;
+        } while (cursor);
     }
-    async open({ method, path, query, body, headers, token }) {
-        const { fetcher } = this; // a browser's fetch must not be called as a method
-        const target = this.url + path + encodeQuery(query);
-        const sent = {
-            Authorization: `Bearer ${token ?? (await this.session.token())}`,
-            ...headers,
-        };
-        // An older gateway would refuse a page's preflight request for this header.
-        if (inBrowser)
-            checkConnections(this.url);
-        else
-            sent[echoHeader] = Math.random().toString(36).slice(2);
-        const init = {
-            method,
-            body,
-            headers: sent,
-            redirect: "manual", // following one would turn a write into a GET
-            signal: this.#controller.signal,
-        };
-        const response = await this.wait(fetcher(target, init));
-        this.session.gateways.reached = true;
-        const echo = response.headers.get(echoHeader); // proxies and older gateways echo nothing
-        if (echo !== null && echo !== sent[echoHeader] && !inBrowser) {
-            this.close();
-            const cause = { code: "the response belongs to another request" };
-            throw fromNetwork(new Error("", { cause }), this.url);
+    /** Asks a gateway for its features, if they decide how the call is sent. */
+    async #negotiate(call, attempts, gateway, token) {
+        if (call.command && call.once) {
+            attempts.setRepeatable(supports(await this.#ask(call, gateway, token), "commands"));
         }
-        return response;
+        else if (call.ids && !this.features.takesNewHeaders(gateway)) {
+            // An old gateway hides that response from a page. The call itself reports other failures.
+            await this.#ask(call, gateway, token).catch(() => { });
+        }
     }
-    /** Notes that the response lasts until {@link close}. */
-    hold() {
-        if (inBrowser && !this.#controller.signal.aborted)
-            this.#release ??= holdConnection(this.url);
-    }
-    async reply(response) {
-        const body = new Uint8Array(await this.wait(response.arrayBuffer()));
-        return new Reply(response.status, response.headers, body, this.url);
-    }
-    /** Waits for the network within the timeout, and translates its failures. */
-    async wait(operation) {
-        const expire = () => this.#controller.abort(new Error("", { cause: { code: "ETIMEDOUT" } }));
-        const timer = setTimeout(expire, Math.min(this.timeoutMs, 2 ** 31 - 1));
+    async #ask({ signal }, gateway, token) {
+        const request = this.#outgoing({ method: "GET", path: "/v1/features", signal }, [], gateway, token);
         try {
-            return await operation;
+            const reply = await this.#transmit(request);
+            this.checkResponse(request, reply.headers);
+            if (reply.status >= 500)
+                throw reply.error();
+            return reply;
         }
         catch (failure) {
-            const timedOut = this.#controller.signal.aborted;
-            throw fromNetwork(failure, this.url, inBrowser && timedOut ? timeoutHint(this.url) : "");
-        }
-        finally {
-            clearTimeout(timer);
+            if (failure instanceof MargayError)
+                failure.mayHaveHappened = false; // the call is not sent yet
+            throw failure;
         }
     }
-    close() {
-        this.#controller.abort();
-        this.#release?.();
-        this.#release = undefined;
+    #slot(call, retry, deadline) {
+        checkSignal(call.signal);
+        const log = logPath.exec(call.path)?.[0] ?? "";
+        const small = retry ? "retry" : "first";
+        const kind = (call.body?.length ?? 0) > largeBody ? "large" : small;
+        return this.#slots.acquire(log, kind, deadline, call.signal);
+    }
+    #outgoing(call, query, gateway, token) {
+        const { method, body, signal } = call;
+        const headers = { Authorization: `Bearer ${token}`, ...call.headers };
+        // An older gateway would refuse a page's preflight request for this header.
+        if (!inBrowser)
+            headers[echoHeader] = Math.floor(Math.random() * 2 ** 30).toString(36);
+        if (method !== "GET" && this.features.takesNewHeaders(gateway)) {
+            // The gateway refuses a copy that arrives after the shard may have forgotten the call.
+            headers["Margay-Sent"] = String(this.features.timeAt(gateway));
+            if (call.ids)
+                headers.Prefer = "return=representation";
+        }
+        const target = call.path + encodeQuery(query);
+        return { gateway, target, method, headers, body, signal, timeoutMs: this.timeoutMs };
+    }
+    #transmit(request) {
+        checkSignal(request.signal);
+        const fetcher = this.#options.fetch ?? fetch;
+        const dispatcher = dispatcherOf(fetcher);
+        return dispatcher ? dispatch(dispatcher, request) : new Exchange(fetcher, request).complete();
+    }
+    /** Notes that a gateway has responded, and refuses a response to another request. */
+    checkResponse(request, headers, arrived = performance.now()) {
+        this.gateways.reached = true;
+        const echo = headers.get(echoHeader); // proxies and older gateways echo nothing
+        if (echo !== null && echo !== request.headers[echoHeader] && !inBrowser) {
+            throw fromNetwork(networkFailure("the response belongs to another request"), request.gateway);
+        }
+        this.features.note(request.gateway, headers, arrived);
+    }
+    /** Returns an attempt of a call whose response is read as it arrives. */
+    exchange(call, gateway, token) {
+        return new Exchange(this.#options.fetch ?? fetch, this.#outgoing(call, call.query, gateway, token));
     }
 }

@@ -1,10 +1,16 @@
 import { type Names } from "./options.js";
+import type { CallOptions } from "./signals.js";
 /** Settings as the REST API names them, such as `{ max_keys: 1000 }` or `{ ack_wait: "2m" }`. */
 export type Settings = Record<string, unknown>;
 /** Admits settings whose names the compiler does not know, such as a {@link Settings} variable. */
 export type Untyped<S> = S & (string extends keyof S ? unknown : never);
 /** The settings of a log. docs/reference/logs.md has their meanings and defaults. */
-export interface LogSettings {
+export interface LogSettings extends CallOptions {
+    /**
+     * Replaces the settings of an existing log, so that omitted ones return to their defaults. The log
+     * keeps its omitted shards, replicas, storage, keep, partitioner, tiered and Kafka settings.
+     */
+    update?: boolean;
     shards?: number;
     replicas?: number;
     ack?: OneOf<"leader" | "quorum">;
@@ -32,7 +38,7 @@ export interface LogSettings {
     localMaxAgeMs?: number;
     localMaxBytes?: number;
 }
-export interface GroupSettings {
+export interface GroupSettings extends CallOptions {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */
     start?: string;
     /**
@@ -67,5 +73,5 @@ export declare const logNames: Names<LogSettings>;
 export declare const groupNames: Names<GroupSettings>;
 export declare const restName: (name: string) => string;
 /** Returns settings of either spelling as the REST API wants them. */
-export declare function encodeSettings(what: string, settings: object, names: Record<string, true>): Settings;
+export declare function encodeSettings(what: string, settings: object, names: Record<string, true>): Settings & CallOptions;
 export {};

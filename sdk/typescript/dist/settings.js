@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { duration } from "./errors.js";
-import { checkObject, intended, unknownOption } from "./options.js";
+import { checkObject, checkSignalOption, intended, unknownOption } from "./options.js";
 export const logNames = {
+    update: true,
+    signal: true,
     shards: true,
     replicas: true,
     ack: true,
@@ -30,6 +32,7 @@ export const logNames = {
     localMaxBytes: true,
 };
 export const groupNames = {
+    signal: true,
     start: true,
     update: true,
     ackWaitMs: true,
@@ -45,6 +48,7 @@ export const restName = (name) => name.replace(/Ms$/, "").replace(/[A-Z]/g, (let
 /** Returns settings of either spelling as the REST API wants them. */
 export function encodeSettings(what, settings, names) {
     checkObject(what, settings);
+    checkSignalOption(what, settings);
     const known = Object.keys(names);
     const encoded = {};
     for (const [name, value] of Object.entries(settings)) {

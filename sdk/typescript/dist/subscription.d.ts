@@ -1,7 +1,9 @@
-import { type Call, type Session } from "./session.js";
+import type { Call, Session } from "./session.js";
+import { type CallOptions } from "./signals.js";
 /**
  * An iterator over records or changes, which reconnects by itself. Leaving a `for await` loop closes
- * it, and so does {@link close} from elsewhere.
+ * it, and so does {@link close} from elsewhere. If its signal aborts, it closes, and the iteration throws
+ * "cancelled".
  */
 export declare class Subscription<T> implements AsyncIterableIterator<T> {
     #private;
@@ -14,7 +16,7 @@ export declare class Subscription<T> implements AsyncIterableIterator<T> {
     next(): Promise<IteratorResult<T, undefined>>;
     return(): Promise<IteratorResult<T, undefined>>;
     /** Stores a durable subscription's position now, including the current record. */
-    commit(): Promise<void>;
+    commit(options?: CallOptions): Promise<void>;
     /** Commits the records that count as processed, and disconnects. */
     close(): Promise<void>;
 }

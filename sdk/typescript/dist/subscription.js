@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Attempts } from "./attempts.js";
 import { fromProblem, MargayError } from "./errors.js";
-import { sleep } from "./session.js";
+import { signalOf } from "./options.js";
+import { checkSignal, onAbort, sleep, unlessAborted } from "./signals.js";
 const commitEveryMs = 1000; // each commit waits for a flush in every shard
 const lastCommitForMs = 2000; // of retries when a subscription is closed
 /**
  * An iterator over records or changes, which reconnects by itself. Leaving a `for await` loop closes
- * it, and so does {@link close} from elsewhere.
+ * it, and so does {@link close} from elsewhere. If its signal aborts, it closes, and the iteration throws
+ * "cancelled".
  */
 export class Subscription {
     #session;
@@ -26,9 +28,12 @@ export class Subscription {
     #commitAt = 0;
     /** Returns a subscription that delivers every later write. */
     static async open(session, call, item, commits) {
+        checkSignal(call.signal);
         const subscription = new Subscription(session, call, item, commits);
-        while (!subscription.#connection?.ready)
+        while (!subscription.#connection?.ready) {
             await subscription.#step();
+            checkSignal(call.signal);
+        }
         return subscription;
     }
     constructor(session, call, item, commits) {
@@ -37,6 +42,8 @@ export class Subscription {
         this.#item = item;
         this.#commitPath = commits;
         this.#attempts = new Attempts(session, call, Infinity);
+        const unlisten = onAbort(call.signal, () => void this.close());
+        onAbort(this.#closed.signal, unlisten);
     }
     /** The position after the last item. Pass it as `start` to resume there. */
     get position() {
@@ -54,8 +61,9 @@ export class Subscription {
                 this.#position = next.position;
                 return { value: next.value, done: false };
             }
-            await this.#step();
+            await unlessAborted(this.#step(), this.#call.signal);
         }
+        checkSignal(this.#call.signal);
         await this.#closing;
         return { value: undefined, done: true };
     }
@@ -64,7 +72,12 @@ export class Subscription {
         return { value: undefined, done: true };
     }
     /** Stores a durable subscription's position now, including the current record. */
-    async commit() {
+    async commit(options) {
+        const signal = signalOf("commit", options);
+        checkSignal(signal);
+        return unlessAborted(this.#commit(), signal, true);
+    }
+    async #commit() {
         if (!this.#commitPath)
             throw new TypeError("commit: the subscription is not durable");
         this.#processed = this.#position;
@@ -118,10 +131,12 @@ export class Subscription {
         const headers = { Accept: "text/event-stream" };
         if (this.#position)
             headers["Last-Event-ID"] = this.#position;
-        const exchange = this.#session.exchange(this.#attempts.begin());
+        const token = await this.#session.token(this.#closed.signal); // a holder's commits need the same one
+        checkSignal(this.#closed.signal);
+        const exchange = this.#session.exchange({ ...this.#call, headers }, this.#attempts.begin(), token);
         this.#exchange = exchange;
-        const token = await this.#session.token(); // a holder's commits need the same one
-        const response = await exchange.open({ ...this.#call, headers, token });
+        const response = await exchange.open();
+        this.#session.checkResponse(exchange.request, response.headers);
         if (!response.ok)
             throw (await exchange.reply(response)).error();
         if (!response.body || !response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
@@ -171,6 +186,7 @@ export class Subscription {
             token: this.#connection?.token,
             gateway: this.#exchange?.url,
             retryForMs,
+            bounded: true,
         });
         this.#committed = position;
     }

@@ -6,7 +6,7 @@ import { basename, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { readContext } from "./context.js";
 import { connect } from "./node.js";
-import { checkOptions } from "./options.js";
+import { checkStrictly } from "./options.js";
 const startTimeoutMs = 60_000;
 const maxLog = 8 << 10; // characters of the server's log that are kept for an error
 function isolatedEnv(home) {
@@ -20,7 +20,7 @@ function isolatedEnv(home) {
  * leaves their contexts alone.
  */
 export async function startNode(options = {}) {
-    checkOptions("startNode", options, { binary: true });
+    checkStrictly("startNode", options, { binary: true });
     const { binary = "margay" } = options;
     const program = basename(binary) === binary ? binary : resolve(binary);
     const home = mkdtempSync(join(tmpdir(), "margay-"));

@@ -1,5 +1,6 @@
 import { Message } from "./records.js";
-import { type Session } from "./session.js";
+import type { Session } from "./session.js";
+import { type CallOptions } from "./signals.js";
 export type Handler = (message: Message) => unknown;
 export interface WorkerOptions {
     /** The number of handlers that run at once. The default is 1. */
@@ -10,6 +11,14 @@ export interface WorkerOptions {
     rate?: number;
     /** Identifies the worker in the group's listings. The default is HOST/PID, or "browser". */
     name?: string;
+    /**
+     * The time after which a running handler's attempt has failed. The message's `signal` then aborts, and
+     * the handler's result is ignored. The handler counts towards `concurrency` until it returns. The
+     * default is no limit.
+     */
+    timeLimitMs?: number;
+    /** Stops the worker, as {@link Worker.stop} does. */
+    signal?: AbortSignal;
 }
 /** Runs a handler within a trace. */
 type Span = (message: Message, handle: () => unknown) => unknown;
@@ -17,8 +26,8 @@ type Span = (message: Message, handle: () => unknown) => unknown;
 export declare class Worker {
     #private;
     constructor(session: Session, path: string, handler: Handler, options: WorkerOptions, span?: Span);
-    /** Works until {@link stop} or a lasting error, and then stops cleanly. */
-    run(): Promise<void>;
+    /** Works until {@link stop}, a signal or a lasting error, and then stops cleanly. */
+    run(options?: CallOptions): Promise<void>;
     /**
      * Resolves once the running handlers have finished and everything is settled. Messages that have
      * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default. A

@@ -1,6 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { blameOf, gatewaysOf, MargayError } from "./errors.js";
+import {
+  blameOf,
+  gatewaysOf,
+  isFenced,
+  MargayError,
+  problemOf,
+  refusesSequences,
+} from "./errors.js";
 import type { Call, Session } from "./session.js";
 
 export const backoffMs = (failures: number) =>
@@ -10,7 +17,9 @@ export const backoffMs = (failures: number) =>
 export class Attempts {
   readonly #end: number;
   #failures = 0;
-  #inDoubt = false;
+  readonly #doubts: Set<string>;
+  #once: boolean;
+  #clockWasSet = false;
   #renewed = false;
   #url: string; // of the current attempt
   #pin?: string; // the call's own gateway, until that is found down
@@ -21,17 +30,24 @@ export class Attempts {
   constructor(
     private readonly session: Session,
     private readonly call: Call,
-    retryForMs: number,
+    deadline: number,
     connectedTo = "",
   ) {
     this.#url = connectedTo;
-    this.#end = performance.now() + retryForMs;
+    this.#end = deadline;
     this.#pin = call.gateway;
+    this.#doubts = call.doubts ?? new Set();
+    this.#once = call.once ?? false;
   }
 
   /** Whether an earlier attempt may have been applied. */
   get inDoubt() {
-    return this.#inDoubt;
+    return this.#doubts.size > 0;
+  }
+
+  /** Whether the next attempt is a retry. */
+  get failed() {
+    return this.#failures > 0;
   }
 
   /** Begins an attempt, and returns its gateway. */
@@ -44,18 +60,41 @@ export class Attempts {
   pauseMs(error: unknown): number {
     if (!(error instanceof MargayError)) throw error;
     this.#failures++;
-    // A later refusal does not undo an earlier attempt.
     const refused = !error.mayHaveHappened;
-    this.#inDoubt ||= !refused && this.call.method !== "GET";
-    error.mayHaveHappened = this.#inDoubt;
-    error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
+    this.#weigh(error);
+    error.mayHaveHappened = this.inDoubt;
+    if (!this.call.command) error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
     const untried = this.#moveOn(error);
-    if (this.#inDoubt && this.call.once) throw error;
+    if (this.inDoubt && this.#once) throw error;
+    if (problemOf(error)?.status === 408 && refused && !this.#clockWasSet) {
+      this.#clockWasSet = true; // by this response; the request only looked late
+      return 0;
+    }
     // However short the call's time is, one dead address must not fail it.
     if (untried && refused && error.retryable) return 0;
     const pause = Math.max(untried ? 0 : error.retryAfterMs, backoffMs(this.#failures));
     if (!this.#mayRetry(error) || performance.now() + pause > this.#end) throw error;
     return pause;
+  }
+
+  /** Notes whether this attempt's gateway recognizes a repeat. If not, it must not get one. */
+  setRepeatable(repeatable: boolean) {
+    this.#once = !repeatable;
+    if (this.#once && this.inDoubt) {
+      throw new MargayError("outcome_unknown", `${this.#url} is too old to recognize a repeat`);
+    }
+  }
+
+  /** Updates the doubts. A refusal says nothing about earlier attempts, with two exceptions. */
+  #weigh(error: MargayError) {
+    if (error.mayHaveHappened) {
+      if (this.call.method !== "GET") this.#doubts.add(this.#url);
+    } else if (isFenced(error)) {
+      this.#doubts.clear();
+    } else if (refusesSequences(error) && !this.session.features.knewSequences(this.#url)) {
+      // That gateway has refused the earlier ones too, unless its address leads to several releases.
+      this.#doubts.delete(this.#url);
+    }
   }
 
   /** Leaves a gateway that may be at fault. Reports whether the next is new to this call. */
@@ -68,7 +107,8 @@ export class Attempts {
     if (blame === "untrusted") this.#distrust = error.message;
     else if (blame === "down" && this.#distrust) error.message += `; also ${this.#distrust}`;
     if (blame === "no gateway") {
-      gateways.addSpare();
+      // The release that needs the spare has none of the features either.
+      if (error.code !== "unsupported") gateways.addSpare();
       // Only a verified server may decide where the key goes.
       if (this.#url.startsWith("https:")) gateways.direct(gatewaysOf(error));
     }
@@ -77,6 +117,7 @@ export class Attempts {
       error.retryable = gateways.anyBesides(this.#misfits);
     }
     if (blame !== "failing") this.#pin = undefined;
+    this.session.features.forget(this.#url);
     gateways.leave(this.#url);
     return !this.#failed.has(this.#pin ?? gateways.url);
   }

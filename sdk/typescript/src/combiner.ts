@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Concurrent publishes to a log share requests. Each keeps its own sequence and result. A shared
-// request is sent once; a record that it does not store continues in a request of its own.
+// Concurrent publishes to a log share requests. Each keeps its own sequence, deadline and result. This
+// file decides which records share one, and when it starts; shared.ts sends and repeats it.
 
-import { MargayError, type Problem } from "./errors.js";
-import { type Identity, keyOf, type Producers } from "./producers.js";
 import type { Ack } from "./records.js";
-import type { Call, Reply, Session } from "./session.js";
+import type { Call, Session } from "./session.js";
+import { Flight, type Target, Write } from "./shared.js";
+import { checkSignal } from "./signals.js";
 
 /** The largest value that shares a request. A larger one would gain less than its encoding costs. */
 export const maxSharedBytes = 16 << 10;
@@ -15,39 +15,18 @@ const maxLength = 1 << 20; // characters of a request
 const maxRequests = 4; // in flight for a log; further records wait, and so form larger requests
 const patienceMs = 100; // then they stop waiting, because those requests may be stalled
 
-/** A record that must continue alone. */
-class Unfinished {
-  constructor(
-    /**
-     * The class of its failure. Unless that is "fatal", the record keeps its identity: a proxy may
-     * have repeated the request, and passed on only the second response.
-     */
-    readonly kind: Problem["class"],
-    readonly identity: Identity,
-    /** The failure of the whole request. */
-    readonly error?: MargayError,
-  ) {}
-}
-
-interface Waiting {
-  line: string;
-  settle: (result: Ack | Unfinished) => void;
-}
-
-/** The records for one log and credential. It exists while any is waiting or in flight. */
-interface Backlog {
+/** The records for one log and credential. It exists while any is waiting or unfinished. */
+interface Backlog extends Target {
   readonly id: string;
-  readonly log: string;
-  readonly path: string;
-  readonly token?: string;
-  readonly waiting: Waiting[];
-  requests: number;
+  readonly waiting: Write[];
+  requests: number; // first attempts in flight
+  retries: number; // requests that are being repeated
   scheduled: boolean;
   timer?: ReturnType<typeof setTimeout>;
 }
 
 /** Removes the records of one request. */
-function take(waiting: Waiting[]): Waiting[] {
+function take(waiting: Write[]): Write[] {
   let count = 0;
   for (let length = 0; count < Math.min(waiting.length, maxRecords) && length < maxLength; ) {
     length += waiting[count++]?.line.length ?? 0;
@@ -58,105 +37,85 @@ function take(waiting: Waiting[]): Waiting[] {
 export class Combiner {
   readonly #backlogs = new Map<string, Backlog>();
 
-  constructor(
-    private readonly session: Session,
-    private readonly producers: Producers,
-  ) {}
+  constructor(private readonly session: Session) {}
 
   /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
-  async publish(log: string, line: string, alone: Call): Promise<Ack> {
+  publish(log: string, line: string, alone: Call): Promise<Ack> {
     const { session } = this;
-    const began = performance.now();
+    const deadline = performance.now() + session.retryForMs;
+    const add = (token?: string) =>
+      new Promise<Ack>((resolve) => {
+        checkSignal(alone.signal);
+        this.#add(log, token, new Write(line, alone, deadline, resolve));
+      });
     // A function may return different users' tokens to different callers.
-    const token = session.renewsToken ? await session.token() : undefined;
-    const result = await new Promise<Ack | Unfinished>((settle) => {
-      this.#add(log, alone.path, token, { line, settle });
-    });
-    if (!(result instanceof Unfinished)) return result;
-    const retryForMs = Math.max(session.retryForMs - (performance.now() - began), 0);
-    return (await this.#finish(log, { ...alone, retryForMs }, result)).json<Ack>();
+    return session.renewsToken ? Promise.resolve(session.token(alone.signal)).then(add) : add();
   }
 
-  #finish(log: string, call: Call, { kind, identity, error }: Unfinished): Promise<Reply> {
-    if (kind === "fatal") return this.producers.write(log, call, undefined);
-    if (kind === "refused") return this.producers.proceed(log, call, identity);
-    const idempotencyKey = keyOf(identity);
-    if (!error || call.retryForMs) return this.producers.write(log, call, idempotencyKey);
-    const own = new MargayError(error.code, "");
-    throw Object.assign(own, error, { message: error.message, idempotencyKey });
-  }
-
-  #add(log: string, path: string, token: string | undefined, record: Waiting) {
-    const id = token === undefined ? path : `${path} ${token}`;
-    const backlog = this.#backlogs.get(id) ?? this.#open({ id, log, path, token });
-    backlog.waiting.push(record);
+  #add(log: string, token: string | undefined, write: Write) {
+    const id = token === undefined ? log : `${log} ${token}`;
+    const backlog = this.#backlogs.get(id) ?? this.#open(id, log, write.alone.path, token);
+    backlog.waiting.push(write);
     if (backlog.scheduled) return;
     backlog.scheduled = true;
-    queueMicrotask(() => {
+    // Node's queueMicrotask costs several times as much.
+    void Promise.resolve().then(() => {
       backlog.scheduled = false;
       this.#advance(backlog);
     });
   }
 
-  #open(target: Pick<Backlog, "id" | "log" | "path" | "token">): Backlog {
-    const backlog = { ...target, waiting: [], requests: 0, scheduled: false };
-    this.#backlogs.set(backlog.id, backlog);
+  #open(id: string, log: string, path: string, token: string | undefined): Backlog {
+    const backlog = {
+      id,
+      log,
+      path,
+      token,
+      waiting: [],
+      requests: 0,
+      retries: 0,
+      scheduled: false,
+      failing: false,
+    };
+    this.#backlogs.set(id, backlog);
     return backlog;
   }
 
   /** Starts the requests that may start. */
   #advance(backlog: Backlog) {
-    while (backlog.waiting.length > 0 && backlog.requests < maxRequests) void this.#send(backlog);
+    // In an outage every request fails at once, so each record would get one of its own to repeat.
+    const limit = backlog.failing && backlog.retries > 0 ? 0 : maxRequests;
+    while (backlog.waiting.length > 0 && backlog.requests < limit) void this.#send(backlog);
     if (backlog.waiting.length > 0) {
       backlog.timer ??= setTimeout(() => {
-        void this.#send(backlog);
-        this.#advance(backlog);
+        while (backlog.waiting.length > 0) void this.#send(backlog); // the slots bound them
       }, patienceMs);
-    } else if (backlog.requests === 0 && !backlog.scheduled) {
+    } else if (backlog.requests + backlog.retries === 0 && !backlog.scheduled) {
       this.#backlogs.delete(backlog.id);
     }
   }
 
   async #send(backlog: Backlog) {
+    const { producers } = this.session;
     clearTimeout(backlog.timer);
     backlog.timer = undefined;
-    backlog.requests++;
-    const records = take(backlog.waiting);
-    const results = await this.#request(backlog, records);
-    records.forEach(({ settle }, i) => {
-      settle(results[i] as Ack | Unfinished);
+    const writes = take(backlog.waiting);
+    const producer = producers.acquire();
+    const first = producers.identify(producer, writes.length);
+    writes.forEach((write, i) => {
+      write.sequence = first.sequence + i;
     });
+    const flight = new Flight(this.session, backlog, first, writes);
+    backlog.requests++;
+    await flight.send();
     backlog.requests--;
-    this.#advance(backlog);
-  }
-
-  /** Returns a result for each record. It never throws. */
-  async #request({ log, path, token }: Backlog, records: Waiting[]): Promise<(Ack | Unfinished)[]> {
-    const producer = this.producers.acquire();
-    const first = this.producers.identify(producer, log, records.length);
-    const identityAt = (i: number) => ({ ...first, sequence: first.sequence + i });
-    const sequences = records.map((_, i) => first.sequence + i).join(",");
-    try {
-      const reply = await this.session.send({
-        method: "POST",
-        // The query needs no escaping, which would cost more than the rest of the request.
-        path: `${path}?each=true&shards=${first.shards}&sequence=${sequences}`,
-        body: records.map(({ line }) => line).join("\n"),
-        headers: { "Content-Type": "application/x-ndjson", "Idempotency-Key": first.secret },
-        retryForMs: 0,
-        token,
-      });
-      this.producers.learn(log, reply);
-      const { results } = reply.json<{ results: (Ack & { error?: Problem })[] }>();
-      if (results.length !== records.length) throw new Error("results are missing");
-      if (results.every(({ error }) => !error || error.class === "fatal")) {
-        this.producers.release(producer);
-      }
-      return results.map((r, i) => (r.error ? new Unfinished(r.error.class, identityAt(i)) : r));
-    } catch (failure) {
-      const error = failure instanceof MargayError ? failure : undefined;
-      const kind = !error || error.mayHaveHappened ? "unknown" : "refused";
-      return records.map((_, i) => new Unfinished(kind, identityAt(i), error));
+    if (flight.unfinished) {
+      backlog.retries++;
+      this.#advance(backlog);
+      await flight.retry();
+      backlog.retries--;
     }
+    if (flight.settled) producers.release(producer);
+    this.#advance(backlog);
   }
 }

@@ -1,82 +1,131 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// In Node, most of a fetch's time goes to its streams and its Request and Response objects. Calls that
-// read their whole response skip those, and use the dispatcher below fetch. They share its connections,
-// and any proxy that the program has set for it.
+// In Node, most of a fetch's time goes to its streams, its signal and its Request and Response objects.
+// Calls that read their whole response skip those, and use the dispatcher below fetch.
 
-/** The part of version 1 of undici's Dispatcher that is used here. */
-export interface Dispatcher {
-  dispatch(options: never, handler: never): unknown;
-}
+import type { Dispatcher } from "./agents.js";
+import { fromNetwork, type MargayError, networkFailure } from "./errors.js";
+import type { Outgoing } from "./exchange.js";
+import { toBytes } from "./records.js";
+import { concatenate, Reply } from "./reply.js";
+import { after, cancelled, onAbort } from "./signals.js";
 
-const globalDispatcher = Symbol.for("undici.globalDispatcher.1");
-const builtinFetch = globalThis.fetch;
-const latin1 = (text: unknown) =>
-  (text as { toString(encoding: string): string }).toString("latin1");
+const pieceBytes = 64 << 10;
 
-/** The dispatchers of fetch functions that have their own. */
-export const dispatchers = new WeakMap<typeof fetch, Dispatcher>();
+/** Header names and values in turn. Few are ever read, so they are decoded on demand. */
+class RawHeaders {
+  constructor(private readonly raw: Buffer[]) {}
 
-function dispatcherOf(fetcher: typeof fetch): Dispatcher | undefined {
-  if (fetcher !== builtinFetch) return dispatchers.get(fetcher); // a user's function must be called
-  // Node sets it at the first fetch. Other runtimes never do.
-  return (globalThis as { [globalDispatcher]?: Dispatcher })[globalDispatcher];
-}
-
-/**
- * Returns a function like `fetcher`, or else `fetcher` itself. Its responses have only `ok`, `status`,
- * `arrayBuffer`, and `get` and `has` of `headers`.
- */
-export function buffered(fetcher: typeof fetch): typeof fetch {
-  const dispatcher = dispatcherOf(fetcher);
-  if (!dispatcher) return fetcher;
-  return (url, init) => dispatch(dispatcher, url as string, init as RequestInit);
-}
-
-function dispatch(dispatcher: Dispatcher, url: string, init: RequestInit): Promise<Response> {
-  return new Promise((resolve, reject) => {
-    const { method, headers, body, signal } = init;
-    const fields = new Map<string, string>();
-    const chunks: Uint8Array[] = [];
-    let status = 0;
-    let abort: ((reason: unknown) => void) | undefined;
-    signal?.addEventListener("abort", () => {
-      reject(signal.reason);
-      abort?.(signal.reason);
-    });
-    const handler = {
-      onConnect(abortRequest: (reason: unknown) => void) {
-        abort = abortRequest;
-        if (signal?.aborted) abort(signal.reason); // the caller has given up, so nothing is sent
-      },
-      onHeaders(code: number, raw: unknown[]) {
-        status = code;
-        for (let i = 0; i < raw.length; i += 2) {
-          fields.set(latin1(raw[i]).toLowerCase(), latin1(raw[i + 1]));
-        }
-        return true;
-      },
-      onData: (chunk: Uint8Array) => chunks.push(chunk) > 0,
-      onComplete: () => resolve(responseOf(status, fields, chunks)),
-      onError: (cause: unknown) => reject(new TypeError("fetch failed", { cause })),
-    };
-    const at = url.indexOf("/", "https://".length);
-    const request = { origin: url.slice(0, at), path: url.slice(at), method, headers, body };
-    dispatcher.dispatch(request as never, handler as never);
-  });
-}
-
-function responseOf(status: number, fields: Map<string, string>, chunks: Uint8Array[]): Response {
-  const body = new Uint8Array(chunks.reduce((size, chunk) => size + chunk.length, 0));
-  let at = 0;
-  for (const chunk of chunks) {
-    body.set(chunk, at);
-    at += chunk.length;
+  get(name: string): string | null {
+    for (let i = 0; i < this.raw.length; i += 2) {
+      const field = this.raw[i] as Buffer;
+      if (field.length !== name.length) continue;
+      if (field.toString("latin1").toLowerCase() !== name.toLowerCase()) continue;
+      return (this.raw[i + 1] as Buffer).toString("latin1");
+    }
+    return null;
   }
-  const headers = {
-    get: (name: string) => fields.get(name.toLowerCase()) ?? null,
-    has: (name: string) => fields.has(name.toLowerCase()),
-  };
-  const ok = status >= 200 && status < 300;
-  return { ok, status, headers, arrayBuffer: async () => body.buffer } as unknown as Response;
+
+  has(name: string): boolean {
+    return this.get(name) !== null;
+  }
+}
+
+/** An undici handler for one request. Progress in either direction restarts its timeout. */
+class Transfer {
+  readonly #chunks: Uint8Array[] = [];
+  readonly #timer: NodeJS.Timeout;
+  readonly #unlisten: () => void;
+  #status = 0;
+  #raw: Buffer[] = [];
+  #began = 0;
+  #abort?: (reason: unknown) => void; // set once the request may have been sent
+  #failure?: MargayError;
+
+  constructor(
+    private readonly request: Outgoing,
+    private readonly resolve: (reply: Reply) => void,
+    private readonly reject: (error: MargayError) => void,
+  ) {
+    const { gateway, timeoutMs, signal } = request;
+    this.#timer = after(timeoutMs, () =>
+      this.#abandon(fromNetwork(networkFailure("ETIMEDOUT"), gateway)),
+    );
+    this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#abort)));
+  }
+
+  /** Yields a body in pieces. The dispatcher takes the next when the socket has accepted the last. */
+  *pieces(body: Uint8Array) {
+    for (let at = 0; at < body.length; at += pieceBytes) {
+      yield body.subarray(at, at + pieceBytes);
+      this.#progress();
+    }
+  }
+
+  onConnect(abort: (reason: unknown) => void) {
+    this.#abort = abort;
+    if (this.#failure) abort(this.#failure); // the call has ended, so nothing is sent
+  }
+
+  onHeaders(status: number, raw: Buffer[]) {
+    this.#status = status;
+    this.#raw = raw;
+    this.#began = performance.now();
+    this.#progress();
+    return true;
+  }
+
+  onData(chunk: Uint8Array) {
+    this.#chunks.push(chunk);
+    this.#progress();
+    return true;
+  }
+
+  onComplete() {
+    this.#end();
+    const body = concatenate(this.#chunks);
+    this.resolve(
+      new Reply(this.#status, new RawHeaders(this.#raw), body, this.request.gateway, this.#began),
+    );
+  }
+
+  onError(cause: unknown) {
+    this.#end();
+    this.reject(fromNetwork(new TypeError("fetch failed", { cause }), this.request.gateway));
+  }
+
+  #progress() {
+    this.#timer.refresh?.(); // a test environment such as jsdom replaces Node's timers
+  }
+
+  #abandon(failure: MargayError) {
+    this.#failure = failure;
+    this.#end();
+    this.reject(failure);
+    this.#abort?.(failure);
+  }
+
+  #end() {
+    clearTimeout(this.#timer);
+    this.#unlisten();
+  }
+}
+
+export function dispatch(dispatcher: Dispatcher, request: Outgoing): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    const { gateway, target, method, headers } = request;
+    const transfer = new Transfer(request, resolve, reject);
+    let body: unknown = request.body;
+    if (request.body && request.body.length > pieceBytes) {
+      const bytes = typeof request.body === "string" ? toBytes(request.body) : request.body;
+      headers["Content-Length"] = String(bytes.length);
+      body = transfer.pieces(bytes);
+    }
+    const prefixAt = gateway.indexOf("/", "https://".length);
+    const origin = prefixAt < 0 ? gateway : gateway.slice(0, prefixAt);
+    const path = gateway.slice(origin.length) + target;
+    // The transfer's timer replaces the dispatcher's two.
+    const options = { origin, path, method, headers, body, headersTimeout: 0, bodyTimeout: 0 };
+    dispatcher.dispatch(options as never, transfer as never);
+  });
 }

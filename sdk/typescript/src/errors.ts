@@ -24,6 +24,13 @@ export class MargayError extends Error {
   }
 }
 
+/** Returns the error of another call that has failed for the same reason. */
+export function copyOf(error: MargayError, mayHaveHappened: boolean): MargayError {
+  const code = error.code === "outcome_unknown" && !mayHaveHappened ? "unavailable" : error.code;
+  const copy = new MargayError(code, error.message.slice(`${error.code}: `.length));
+  return Object.assign(copy, error, { code, mayHaveHappened, idempotencyKey: undefined });
+}
+
 /**
  * What an error shows about the gateway that was asked:
  *
@@ -92,6 +99,7 @@ export interface Problem {
   code: string;
   class: "refused" | "fatal" | "unknown";
   detail: string;
+  fenced?: boolean;
   errors?: { path: string; message: string }[];
 }
 
@@ -100,23 +108,41 @@ const noGatewayHint =
   " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
   "; or else the gateway is too old for this call";
 
-// An earlier release lacks these routes. Its "not_found" would mean that a job is gone.
-const recentRoute = /^no such path.*\/queues\/[^/]+\/(schedules|.*messages\/\d|.*\/depth)/;
+const problems = new WeakMap<MargayError, Problem>();
+
+/** Returns the document of an error that came from a server, and not from a proxy or the network. */
+export const problemOf = (error: MargayError) => problems.get(error);
+
+/** Reports whether no attempt of the write is stored, or ever will be. */
+export function isFenced(error: MargayError): boolean {
+  const problem = problems.get(error);
+  return problem?.fenced === true && problem.class !== "unknown";
+}
+
+/** Reports whether a gateway has refused a write for having a sequence. */
+export const refusesSequences = (error: MargayError) => "query.sequence" in error.details;
+
+/** Gives an error another code, and puts a reason before its message. */
+export function recode(error: MargayError, code: string, reason: string): MargayError {
+  const recoded = new MargayError(code, `${reason} (${problems.get(error)?.detail})`);
+  return Object.assign(error, { code, message: recoded.message, stack: recoded.stack });
+}
 
 export function fromProblem(problem: Problem): MargayError {
   const unknown = problem.class === "unknown";
   // A batch that was partly stored is unknown, even if the rest can never succeed.
   const transient = problem.status >= 500 || problem.status === 429;
+  // Only this text tells a released control plane from a gateway that lacks the log.
   const noGateway = problem.detail.startsWith("no such path");
   let hint = noGateway ? noGatewayHint : "";
-  if (problem.detail === "validation failed" && problem.errors) {
+  if (problem.status === 422 && problem.errors) {
     hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
   }
-  const code = recentRoute.test(problem.detail) ? "unsupported" : problem.code;
-  const error = new MargayError(code, problem.detail + hint, {
+  const error = new MargayError(problem.code, problem.detail + hint, {
     mayHaveHappened: unknown,
     retryable: problem.class === "refused" || (unknown && transient),
   });
+  problems.set(error, problem);
   error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
   if (noGateway) blames.set(error, "no gateway");
   else if (problem.code === "shutting_down") blames.set(error, "down");
@@ -124,7 +150,11 @@ export function fromProblem(problem: Problem): MargayError {
   return error;
 }
 
-export function fromResponse(status: number, headers: Headers, body: string): MargayError {
+export function fromResponse(
+  status: number,
+  headers: Pick<Headers, "get">,
+  body: string,
+): MargayError {
   let error: MargayError;
   try {
     error = fromProblem(JSON.parse(body));
@@ -140,6 +170,9 @@ export function fromResponse(status: number, headers: Headers, body: string): Ma
   namedGateways.set(error, headers.get("Margay-Gateways") ?? "");
   return error;
 }
+
+/** Returns a failure in the form of Node's fetch, for {@link fromNetwork}. */
+export const networkFailure = (code: string) => new Error("", { cause: { code } });
 
 /** Translates a failure of fetch. Node gives its cause; browsers never do. */
 export function fromNetwork(failure: unknown, url: string, hint = ""): MargayError {

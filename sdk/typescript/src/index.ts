@@ -1,15 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-export type {
-  Cache,
-  PutOptions,
-  Queue,
-  Selector,
-  Stream,
-  SubscribeOptions,
-  WatchOptions,
-  WriteOptions,
-} from "./client.js";
+export type { Cache, PutOptions, WatchOptions } from "./cache.js";
 export { Client } from "./client.js";
 export { ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
 export type {
@@ -19,6 +10,8 @@ export type {
   MessageState,
   RescheduleOptions,
 } from "./jobs.js";
+export type { Selector, WriteOptions } from "./log.js";
+export type { Queue } from "./queue.js";
 export type {
   Ack,
   Change,
@@ -26,14 +19,19 @@ export type {
   DeadLetter,
   Entry,
   Message,
+  MessageOptions,
+  NewMessage,
   NewRecord,
   Pushed,
+  PushedBatch,
   RecordOptions,
   StreamRecord,
   Value,
 } from "./records.js";
-export type { Schedule, ScheduleOptions } from "./schedules.js";
+export type { ListedSchedule, Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, LogSettings, Settings } from "./settings.js";
+export type { CallOptions } from "./signals.js";
+export type { Stream, SubscribeOptions } from "./stream.js";
 export type { Subscription } from "./subscription.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

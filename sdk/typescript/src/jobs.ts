@@ -2,9 +2,11 @@
 
 // The arguments and results of the operations on a queue's groups and on single messages.
 
-import { duration } from "./errors.js";
-import { checkOptions } from "./options.js";
+import { duration, MargayError } from "./errors.js";
+import { checkStrictly } from "./options.js";
+import type { PushedBatch } from "./records.js";
 import type { Query } from "./session.js";
+import type { CallOptions } from "./signals.js";
 
 /** A message's state in a group. */
 export interface MessageState {
@@ -32,7 +34,7 @@ export interface Depth {
   paused: boolean;
 }
 
-export interface CancelOptions {
+export interface CancelOptions extends CallOptions {
   /** Changes the message only for this group. The default is every group. */
   group?: string;
 }
@@ -48,7 +50,7 @@ export function checkedId(id: string): string {
 }
 
 export function rescheduleQuery(options: CancelOptions & { delayMs?: number; at?: Date }): Query {
-  checkOptions("reschedule", options, { delayMs: true, at: true, group: true });
+  checkStrictly("reschedule", options, { delayMs: true, at: true, group: true, signal: true });
   const { delayMs, at, group } = options;
   if (delayMs === undefined ? !(at instanceof Date) : at !== undefined) {
     throw new TypeError("reschedule: want either delayMs, or at as a Date");
@@ -64,4 +66,14 @@ export function encodeSelection(ids: DeadLetterSelection): { all?: true; ids?: s
   if (ids === "all") return { all: true };
   if (!Array.isArray(ids)) throw new TypeError('want an array of message ids, or "all"');
   return { ids: ids.map(checkedId) };
+}
+
+/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
+export function pushedBatch(ids: string[] | undefined): PushedBatch {
+  if (ids) return { ids };
+  const get = () => {
+    const message = "the batch is stored, but the gateway is too old to report its ids";
+    throw new MargayError("unsupported", message, { mayHaveHappened: true });
+  };
+  return Object.defineProperty({} as PushedBatch, "ids", { get });
 }

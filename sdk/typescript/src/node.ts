@@ -4,15 +4,18 @@ import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { createSecureContext, rootCertificates } from "node:tls";
+import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
-import { dispatchers } from "./dispatch.js";
+import { connector } from "./dial.js";
 import { ConfigError } from "./errors.js";
 import { fromContext, type Origin } from "./gateways.js";
 import { checkOptions } from "./options.js";
 import { type ClientOptions, clientNames } from "./session.js";
 
 export * from "./index.js";
+
+dialWith(connector());
 
 /** They override the environment, which overrides the context. */
 export interface ConnectOptions extends Partial<ClientOptions> {
@@ -104,7 +107,7 @@ async function trusting(ca: string[]): Promise<typeof fetch> {
   const undici = await import("undici");
   // With `ca` instead, each connection would parse the certificates, and block the event loop.
   const secureContext = createSecureContext({ ca });
-  const dispatcher = new undici.Agent({ connect: { secureContext } });
+  const dispatcher = new undici.Agent({ connect: connector(secureContext) });
   const trustingFetch: typeof undici.fetch = (url, init) =>
     undici.fetch(url, { ...init, dispatcher });
   dispatchers.set(trustingFetch as unknown as typeof fetch, dispatcher);

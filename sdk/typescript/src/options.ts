@@ -2,11 +2,14 @@
 
 // JavaScript ignores a misspelt option, so every public function checks the names that it is given.
 
+import { type CallOptions, callNames } from "./signals.js";
+
 /** The names of an options type. The compiler refuses a list that lacks one. */
 export type Names<T> = Record<keyof T, true>;
 
 /** The names that other libraries, or other operations, have for an option. */
 const synonyms: Record<string, string> = {
+  abortsignal: "signal",
   apikey: "token",
   attempts: "maxAttempts",
   ex: "ttlMs",
@@ -16,6 +19,7 @@ const synonyms: Record<string, string> = {
   maxretries: "maxAttempts",
   partitions: "shards",
   px: "ttlMs",
+  timeout: "timeLimitMs",
 };
 
 const stem = (name: string) =>
@@ -55,14 +59,56 @@ export function checkObject(what: string, options: unknown) {
   }
 }
 
-/** Throws a TypeError that names the right option, if an unknown one has a value. */
-export function checkOptions(what: string, options: object, known: Record<string, true>) {
+type Known = Record<string, true>;
+
+const maxRemembered = 256;
+// Each row of a batch has the same further fields, so the results of `intended` are remembered.
+const intentions = new WeakMap<Known, Map<string, string | undefined>>();
+
+function intention(name: string, known: Known): string | undefined {
+  const remembered = intentions.get(known) ?? new Map<string, string | undefined>();
+  if (!remembered.has(name)) {
+    if (remembered.size >= maxRemembered) remembered.clear();
+    intentions.set(known, remembered.set(name, intended(name, Object.keys(known))));
+  }
+  return remembered.get(name);
+}
+
+/**
+ * Throws a TypeError if a name resembles that of a missing option. Other names are ignored, because
+ * programs pass a database's rows and their own settings. `refused` lists the options of related
+ * operations that would silently have no effect here.
+ */
+export function checkOptions(what: string, options: object, known: Known, refused?: object) {
   checkObject(what, options);
-  for (const name of Object.keys(options)) {
-    if (!Object.hasOwn(known, name) && options[name as keyof object] !== undefined) {
+  const given = options as Record<string, unknown>;
+  for (const name of Object.keys(given)) {
+    if (Object.hasOwn(known, name) || given[name] === undefined) continue;
+    const right = intention(name, known);
+    const misspelt = right !== undefined && given[right] === undefined;
+    if (misspelt || (refused && Object.hasOwn(refused, name))) {
       throw unknownOption(what, name, Object.keys(known));
     }
   }
+  if (known.signal) checkSignalOption(what, options);
+}
+
+/** Refuses every unknown name. No release of the operations that use it has accepted any. */
+export const checkStrictly = (what: string, options: object, known: Known) =>
+  checkOptions(what, options, known, options);
+
+export function checkSignalOption(what: string, options: CallOptions) {
+  if ("throwIfAborted" in options || (options.signal && !options.signal.addEventListener)) {
+    throw new TypeError(`${what}: want { signal } with an AbortSignal`);
+  }
+}
+
+/** Returns the signal of an operation that has no other option. */
+export function signalOf(what: string, options: CallOptions | undefined): AbortSignal | undefined {
+  // As a callback of `map`, such an operation is given an index.
+  if (typeof options !== "object" || options === null) return undefined;
+  checkOptions(what, options, callNames);
+  return options.signal;
 }
 
 /** Refuses a time that timers and comparisons would silently misread, such as "5s". */

@@ -80,6 +80,21 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
   value: V;
 }
 
+export interface MessageOptions extends RecordOptions {
+  /** When groups receive the message, instead of `delayMs`. A past time means now. */
+  at?: Date;
+}
+
+/** A message of a batch. */
+export type NewMessage = NewRecord<Value> & MessageOptions;
+
+/** Formats a message's `at` for the gateway. */
+export function dueTime({ at }: MessageOptions): string | undefined {
+  if (at === undefined || at === null) return undefined;
+  if (!Number.isFinite(at.getTime?.())) throw new TypeError(`at ${at}: want a valid Date`);
+  return at.toISOString();
+}
+
 export const recordNames: Names<RecordOptions> = {
   key: true,
   headers: true,
@@ -99,25 +114,37 @@ export const headersOf = ({ headers }: RecordOptions): [string, Data][] =>
 export function encodeLine(
   given: NewRecord<Value> | Data,
   inject?: (options: RecordOptions) => RecordOptions,
+  at?: string,
 ): string {
   if (typeof given === "string" && !inject) return `{"value":${JSON.stringify(wellFormed(given))}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);
   if (!wasRead) checkOptions("a record of a batch", record, lineNames);
-  const [value, encoding] = encode(toData(record.value));
+  return lineOf(toData(record.value), inject ? inject(optionsOf(record)) : record, at);
+}
+
+/** Copies a record's options, which may be getters. */
+function optionsOf({ key, headers, delayMs, ttlMs, priority, shardKey }: RecordOptions) {
+  return { key, headers, delayMs, ttlMs, priority, shardKey };
+}
+
+/** Like {@link encodeLine}, for options whose names have been checked. */
+export function lineOf(data: Data, record: RecordOptions, at?: string): string {
+  const [value, encoding] = encode(data);
   const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
-  const headers = headersOf(inject?.({ headers: record.headers }) ?? record).map(([key, data]) => {
+  const headers = headersOf(record).map(([key, data]) => {
     const [value, encoding] = encode(data);
     return { key, value, encoding };
   });
   return JSON.stringify({
     value,
-    encoding,
+    encoding: encoding === "text" ? undefined : encoding,
     key,
     key_encoding,
     headers: headers.length > 0 ? headers : undefined,
     delay: duration(record.delayMs, "delayMs"),
+    at,
     ttl: duration(record.ttlMs, "ttlMs"),
     priority: record.priority,
     shard_key: record.shardKey,
@@ -136,6 +163,12 @@ export interface Ack {
 export interface Pushed extends Ack {
   /** SHARD/OFFSET, which is the `id` of the message that a worker receives. */
   id: string;
+}
+
+/** Where the messages of a batch are stored. */
+export interface PushedBatch {
+  /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
+  readonly ids: string[];
 }
 
 /** The gateway's form of a key, a value and headers. */
@@ -247,7 +280,7 @@ export class Message extends StreamRecord {
     this.#claim = claim;
   }
 
-  /** Aborts if the claim has ended. Another worker may then have the message. */
+  /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
   get signal(): AbortSignal {
     return this.#claim.signal;
   }

@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { duration } from "./errors.js";
-import { checkOptions, type Names } from "./options.js";
+import { duration, MargayError } from "./errors.js";
+import { checkStrictly, type Names } from "./options.js";
 import { encodeLine, type RecordOptions, StreamRecord, toData, type Value } from "./records.js";
-import { type Call, segment } from "./session.js";
+import { type Call, type Session, segment } from "./session.js";
+import type { CallOptions } from "./signals.js";
 
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
-export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority"> {
+export interface ScheduleOptions
+  extends Pick<RecordOptions, "headers" | "ttlMs" | "priority">,
+    CallOptions {
   /** Five fields, six with the seconds first, or a name such as "@daily". */
   cron?: string;
   /** The IANA time zone of `cron`. The default is UTC. */
@@ -25,6 +28,7 @@ const scheduleNames: Names<ScheduleOptions> = {
   ttlMs: true,
   priority: true,
   update: true,
+  signal: true,
 };
 
 /** A schedule's state, and the value and headers of its messages. */
@@ -116,14 +120,42 @@ export function storeSchedule(
   value: Value,
   options: ScheduleOptions,
 ): Call {
-  checkOptions("createSchedule", options, scheduleNames);
+  checkStrictly("createSchedule", options, scheduleNames);
   const { cron, zone, everyMs, update, headers, ttlMs, priority } = options;
   const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
   const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
   return {
+    needs: "schedules",
+    signal: options.signal,
     method: update ? "PUT" : "POST",
     path: update ? schedulePath(queue, name) : `${queue}/schedules`,
     body: JSON.stringify(update ? settings : { ...settings, name }),
     headers: { "Content-Type": "application/json" },
   };
+}
+
+/** A schedule in the list of a namespace, which has no values and headers. */
+export interface ListedSchedule extends Schedule {
+  queue: string;
+}
+
+interface SchedulePage {
+  items: (StoredSchedule & { queue: string })[];
+  unreachable: { queue: string; error: string }[];
+}
+
+export async function* allSchedules(
+  session: Session,
+  signal?: AbortSignal,
+): AsyncGenerator<ListedSchedule, void> {
+  const [path] = session.locate("schedules", "");
+  const missed: string[] = [];
+  for await (const page of session.pages<SchedulePage>({ path, needs: "all-schedules", signal })) {
+    for (const item of page.items) yield { ...scheduleOf(item), queue: item.queue, withheld: true };
+    missed.push(...page.unreachable.map(({ queue, error }) => `${queue} (${error})`));
+  }
+  if (missed.length > 0) {
+    const message = `list schedules: those of these queues are missing: ${missed.join(", ")}`;
+    throw new MargayError("unavailable", message, { retryable: true });
+  }
 }

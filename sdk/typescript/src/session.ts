@@ -1,14 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
-import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
+import { inBrowser } from "./browser.js";
 import { Combiner } from "./combiner.js";
-import { buffered } from "./dispatch.js";
-import { ConfigError, fromNetwork, fromResponse, MargayError } from "./errors.js";
+import { dispatch } from "./dispatch.js";
+import { blameOf, ConfigError, fromNetwork, MargayError, networkFailure } from "./errors.js";
+import { Exchange, type Outgoing } from "./exchange.js";
+import { echoHeader, errorOf, type Feature, Features, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
-import { Producers } from "./producers.js";
-import { type Data, toBytes, toText } from "./records.js";
+import { Producers, randomHex, withKey } from "./producers.js";
+import { type Data, toBytes } from "./records.js";
+import type { Reply } from "./reply.js";
+import { checkSignal, sleep, unlessAborted } from "./signals.js";
+import { type Line, Slots } from "./slots.js";
 
 export interface ClientOptions {
   /** The gateway, or several separated by commas. */
@@ -24,7 +30,7 @@ export interface ClientOptions {
   namespace?: string;
   /** Allows http:// to other hosts than this one, which exposes the credential. */
   allowPlain?: boolean;
-  /** The longest wait for a response, or for a watch's next bytes. The default is 40 s. */
+  /** The longest time in which a request or a watch makes no progress. The default is 40 s. */
   timeoutMs?: number;
   /**
    * How long a failed request is repeated. The default is 60 s. Together with `timeoutMs`, keep it
@@ -61,7 +67,9 @@ export const clientNames: Names<ClientOptions> = {
 };
 
 const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and headers take 72 KiB
-const echoHeader = "Margay-Echo";
+const largeBody = 64 << 10;
+const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
+const maxCommandMs = 60_000; // the least time for which a shard remembers a command
 
 /** Parameters that are undefined are left out. */
 export type Query = [name: string, value: Data | number | bigint | undefined][];
@@ -76,47 +84,27 @@ export interface Call {
   headers?: Record<string, string>;
   /** Whether the call must not be repeated after an unknown outcome. */
   once?: boolean;
+  /** Set by {@link Session.command}. `once` then applies only to gateways that ignore the key. */
+  command?: boolean;
+  /** The gateways at which an attempt may have been applied. The attempts update it. */
+  doubts?: Set<string>;
+  /** Whether the first attempt is a retry already. */
+  retry?: boolean;
+  /** The feature without which the call is "unsupported". */
+  needs?: Feature;
+  /** Asks for the ids of a batch. */
+  ids?: boolean;
   /** Instead of the client's. */
   retryForMs?: number;
   /** Instead of the client's. */
   token?: string;
   /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
   gateway?: string;
+  /** Whether the caller bounds its requests itself, so that they need not wait for a slot. */
+  bounded?: boolean;
+  signal?: AbortSignal;
   /** Selects the error responses that are results. */
-  accepts?: (reply: Reply) => boolean;
-}
-
-export class Reply {
-  constructor(
-    readonly status: number,
-    readonly headers: Headers,
-    readonly body: Uint8Array,
-    readonly gateway: string,
-  ) {}
-
-  json<T>(): T {
-    try {
-      return JSON.parse(toText(this.body));
-    } catch {
-      throw this.#foreign();
-    }
-  }
-
-  /** Returns a header that every such response of a gateway has. */
-  header(name: string): string {
-    const value = this.headers.get(name);
-    if (value === null) throw this.#foreign();
-    return value;
-  }
-
-  #foreign() {
-    const message = `${this.gateway} did not respond as a gateway`;
-    return new MargayError("protocol", message, { mayHaveHappened: true });
-  }
-
-  error(): MargayError {
-    return fromResponse(this.status, this.headers, toText(this.body));
-  }
+  accepts?: (reply: Reply, inDoubt: boolean) => boolean;
 }
 
 /** Returns a name as one segment of a path. */
@@ -126,17 +114,24 @@ export function segment(name: string): string {
   return encodeURIComponent(name);
 }
 
+const unreserved = /^[\w.,-]*$/;
+
+function encodeByte(byte: number): string {
+  const char = String.fromCharCode(byte);
+  return unreserved.test(char) ? char : `%${byte.toString(16).padStart(2, "0")}`;
+}
+
+function encodeValue(value: Data | number | bigint): string {
+  const data = typeof value === "object" ? value : String(value);
+  if (typeof data === "string" && unreserved.test(data)) return data;
+  return Array.from(toBytes(data), encodeByte).join("");
+}
+
 function encodeQuery(query: Query = []): string {
-  const encodeByte = (byte: number) =>
-    /[\w.-]/.test(String.fromCharCode(byte))
-      ? String.fromCharCode(byte)
-      : `%${byte.toString(16).padStart(2, "0")}`;
-  const parts = query.flatMap(([name, value]) => {
-    if (value === undefined) return [];
-    const bytes = toBytes(typeof value === "object" ? value : String(value));
-    return `${name}=${Array.from(bytes, encodeByte).join("")}`;
-  });
-  const text = parts.join("&");
+  let text = "";
+  for (const [name, value] of query) {
+    if (value !== undefined) text += `${text && "&"}${name}=${encodeValue(value)}`;
+  }
   if (text.length > maxQuery) {
     // A server would close the connection without a reason.
     throw new MargayError("too_large", "the key or the headers exceed a record's limits");
@@ -152,24 +147,13 @@ function checkToken(token: string): string {
   return token.trim();
 }
 
-/** Waits, but no longer than until the signal aborts. */
-export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const wake = () => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", wake);
-      resolve();
-    };
-    const timer = setTimeout(wake, signal?.aborted ? 0 : ms);
-    signal?.addEventListener("abort", wake);
-  });
-}
-
 /** What a client's requests share. */
 export class Session {
   readonly gateways: Gateways;
   readonly producers: Producers;
   readonly combiner: Combiner;
+  readonly features = new Features();
+  readonly #slots = new Slots();
   readonly #options: ClientOptions; // private, so that logging a client does not show the token
 
   constructor(options: ClientOptions) {
@@ -179,12 +163,16 @@ export class Session {
     this.#options = options;
     this.gateways = new Gateways(options);
     this.producers = new Producers(this, options.deduplicate !== false);
-    this.combiner = new Combiner(this, this.producers);
+    this.combiner = new Combiner(this);
     if (typeof options.token !== "function") checkToken(options.token);
   }
 
   get retryForMs() {
     return this.#options.retryForMs ?? 60_000;
+  }
+
+  get timeoutMs() {
+    return this.#options.timeoutMs ?? 40_000;
   }
 
   get openTelemetry() {
@@ -195,9 +183,10 @@ export class Session {
     return typeof this.#options.token === "function";
   }
 
-  async token(): Promise<string> {
+  token(signal?: AbortSignal): string | Promise<string> {
     const { token } = this.#options;
-    return checkToken(typeof token === "function" ? await token() : token);
+    if (typeof token !== "function") return checkToken(token);
+    return unlessAborted(Promise.resolve(token()).then(checkToken), signal);
   }
 
   /** Reports a failure. It never throws, because its callers are in the middle of recovering. */
@@ -223,95 +212,128 @@ export class Session {
     return [`/v1/tenants/${tenant}/namespaces/${namespace}/${kind}`, levels[0] as string];
   }
 
+  /** Sends a call, and repeats it as long as that is safe and its time lasts. */
   async send(call: Call): Promise<Reply> {
-    const attempts = new Attempts(this, call, call.retryForMs ?? this.retryForMs);
+    const deadline = performance.now() + (call.retryForMs ?? this.retryForMs);
+    const attempts = new Attempts(this, call, deadline);
     for (;;) {
+      let line: Line | undefined;
+      let outage: MargayError | undefined;
+      let pauseMs: number;
       try {
-        const exchange = this.exchange(attempts.begin(), buffered(this.#options.fetch ?? fetch));
-        const query = call.queryOf?.(attempts.inDoubt);
-        const response = await exchange.open(query ? { ...call, query } : call);
-        const reply = await exchange.reply(response);
-        if (response.ok || call.accepts?.(reply)) return reply;
-        throw reply.error();
+        checkSignal(call.signal);
+        const token = call.token ?? (await this.token(call.signal));
+        if (!call.bounded) line = await this.#slot(call, call.retry || attempts.failed, deadline);
+        const gateway = attempts.begin();
+        if (call.ids || call.command) await this.#negotiate(call, attempts, gateway, token);
+        const query = call.queryOf?.(attempts.inDoubt) ?? call.query;
+        const request = this.#outgoing(call, query, gateway, token);
+        const reply = await this.#transmit(request);
+        this.checkResponse(request, reply.headers, reply.began);
+        if (reply.ok || call.accepts?.(reply, attempts.inDoubt)) return reply;
+        throw errorOf(reply, call.needs);
       } catch (failure) {
-        await sleep(attempts.pauseMs(failure));
+        if (failure instanceof MargayError && failure.retryable && blameOf(failure))
+          outage = failure;
+        pauseMs = attempts.pauseMs(failure);
+        outage = undefined; // the call has a further attempt
+      } finally {
+        if (line) this.#slots.release(line, outage);
       }
+      await sleep(pauseMs, call.signal);
     }
   }
 
-  exchange(url: string, fetcher = this.#options.fetch ?? fetch): Exchange {
-    return new Exchange(this, url, fetcher, this.#options.timeoutMs ?? 40_000);
+  /** Sends a change of a group or a schedule. A repeat or a late copy returns the first result. */
+  command(call: Call): Promise<Reply> {
+    const retryForMs = Math.min(this.retryForMs, maxCommandMs);
+    return this.send({ ...withKey(call, randomHex()), command: true, retryForMs });
   }
-}
 
-/** One request and its response. */
-export class Exchange {
-  // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
-  readonly #controller = new AbortController();
-  #release?: () => void; // set while a browser's connection is held
+  /** Iterates over the pages of a list. */
+  async *pages<Page>(call: Omit<Call, "method">): AsyncGenerator<Page, void> {
+    let cursor: string | undefined;
+    do {
+      const query: Query = [...(call.query ?? []), ["limit", 1000], ["cursor", cursor]];
+      const reply = await this.send({ ...call, method: "GET", query });
+      const page = reply.json<Page & { next?: string }>();
+      yield page as Page;
+      cursor = page.next;
+    } while (cursor);
+  }
 
-  constructor(
-    private readonly session: Session,
-    readonly url: string,
-    private readonly fetcher: typeof fetch,
-    private readonly timeoutMs: number,
-  ) {}
-
-  async open({ method, path, query, body, headers, token }: Call): Promise<Response> {
-    const { fetcher } = this; // a browser's fetch must not be called as a method
-    const target = this.url + path + encodeQuery(query);
-    const sent: Record<string, string> = {
-      Authorization: `Bearer ${token ?? (await this.session.token())}`,
-      ...headers,
-    };
-    // An older gateway would refuse a page's preflight request for this header.
-    if (inBrowser) checkConnections(this.url);
-    else sent[echoHeader] = Math.random().toString(36).slice(2);
-    const init: RequestInit = {
-      method,
-      body,
-      headers: sent,
-      redirect: "manual", // following one would turn a write into a GET
-      signal: this.#controller.signal,
-    };
-    const response = await this.wait(fetcher(target, init));
-    this.session.gateways.reached = true;
-    const echo = response.headers.get(echoHeader); // proxies and older gateways echo nothing
-    if (echo !== null && echo !== sent[echoHeader] && !inBrowser) {
-      this.close();
-      const cause = { code: "the response belongs to another request" };
-      throw fromNetwork(new Error("", { cause }), this.url);
+  /** Asks a gateway for its features, if they decide how the call is sent. */
+  async #negotiate(call: Call, attempts: Attempts, gateway: string, token: string) {
+    if (call.command && call.once) {
+      attempts.setRepeatable(supports(await this.#ask(call, gateway, token), "commands"));
+    } else if (call.ids && !this.features.takesNewHeaders(gateway)) {
+      // An old gateway hides that response from a page. The call itself reports other failures.
+      await this.#ask(call, gateway, token).catch(() => {});
     }
-    return response;
   }
 
-  /** Notes that the response lasts until {@link close}. */
-  hold() {
-    if (inBrowser && !this.#controller.signal.aborted) this.#release ??= holdConnection(this.url);
-  }
-
-  async reply(response: Response): Promise<Reply> {
-    const body = new Uint8Array(await this.wait(response.arrayBuffer()));
-    return new Reply(response.status, response.headers, body, this.url);
-  }
-
-  /** Waits for the network within the timeout, and translates its failures. */
-  async wait<T>(operation: Promise<T>): Promise<T> {
-    const expire = () => this.#controller.abort(new Error("", { cause: { code: "ETIMEDOUT" } }));
-    const timer = setTimeout(expire, Math.min(this.timeoutMs, 2 ** 31 - 1));
+  async #ask({ signal }: Call, gateway: string, token: string): Promise<Reply> {
+    const request = this.#outgoing(
+      { method: "GET", path: "/v1/features", signal },
+      [],
+      gateway,
+      token,
+    );
     try {
-      return await operation;
+      const reply = await this.#transmit(request);
+      this.checkResponse(request, reply.headers);
+      if (reply.status >= 500) throw reply.error();
+      return reply;
     } catch (failure) {
-      const timedOut = this.#controller.signal.aborted;
-      throw fromNetwork(failure, this.url, inBrowser && timedOut ? timeoutHint(this.url) : "");
-    } finally {
-      clearTimeout(timer);
+      if (failure instanceof MargayError) failure.mayHaveHappened = false; // the call is not sent yet
+      throw failure;
     }
   }
 
-  close() {
-    this.#controller.abort();
-    this.#release?.();
-    this.#release = undefined;
+  #slot(call: Call, retry: boolean, deadline: number) {
+    checkSignal(call.signal);
+    const log = logPath.exec(call.path)?.[0] ?? "";
+    const small = retry ? "retry" : "first";
+    const kind = (call.body?.length ?? 0) > largeBody ? "large" : small;
+    return this.#slots.acquire(log, kind, deadline, call.signal);
+  }
+
+  #outgoing(call: Call, query: Query | undefined, gateway: string, token: string): Outgoing {
+    const { method, body, signal } = call;
+    const headers: Record<string, string> = { Authorization: `Bearer ${token}`, ...call.headers };
+    // An older gateway would refuse a page's preflight request for this header.
+    if (!inBrowser) headers[echoHeader] = Math.floor(Math.random() * 2 ** 30).toString(36);
+    if (method !== "GET" && this.features.takesNewHeaders(gateway)) {
+      // The gateway refuses a copy that arrives after the shard may have forgotten the call.
+      headers["Margay-Sent"] = String(this.features.timeAt(gateway));
+      if (call.ids) headers.Prefer = "return=representation";
+    }
+    const target = call.path + encodeQuery(query);
+    return { gateway, target, method, headers, body, signal, timeoutMs: this.timeoutMs };
+  }
+
+  #transmit(request: Outgoing): Promise<Reply> {
+    checkSignal(request.signal);
+    const fetcher = this.#options.fetch ?? fetch;
+    const dispatcher = dispatcherOf(fetcher);
+    return dispatcher ? dispatch(dispatcher, request) : new Exchange(fetcher, request).complete();
+  }
+
+  /** Notes that a gateway has responded, and refuses a response to another request. */
+  checkResponse(request: Outgoing, headers: Reply["headers"], arrived = performance.now()) {
+    this.gateways.reached = true;
+    const echo = headers.get(echoHeader); // proxies and older gateways echo nothing
+    if (echo !== null && echo !== request.headers[echoHeader] && !inBrowser) {
+      throw fromNetwork(networkFailure("the response belongs to another request"), request.gateway);
+    }
+    this.features.note(request.gateway, headers, arrived);
+  }
+
+  /** Returns an attempt of a call whose response is read as it arrives. */
+  exchange(call: Call, gateway: string, token: string): Exchange {
+    return new Exchange(
+      this.#options.fetch ?? fetch,
+      this.#outgoing(call, call.query, gateway, token),
+    );
   }
 }

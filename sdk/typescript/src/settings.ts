@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { duration } from "./errors.js";
-import { checkObject, intended, type Names, unknownOption } from "./options.js";
+import { checkObject, checkSignalOption, intended, type Names, unknownOption } from "./options.js";
+import type { CallOptions } from "./signals.js";
 
 /** Settings as the REST API names them, such as `{ max_keys: 1000 }` or `{ ack_wait: "2m" }`. */
 export type Settings = Record<string, unknown>;
@@ -10,7 +11,12 @@ export type Settings = Record<string, unknown>;
 export type Untyped<S> = S & (string extends keyof S ? unknown : never);
 
 /** The settings of a log. docs/reference/logs.md has their meanings and defaults. */
-export interface LogSettings {
+export interface LogSettings extends CallOptions {
+  /**
+   * Replaces the settings of an existing log, so that omitted ones return to their defaults. The log
+   * keeps its omitted shards, replicas, storage, keep, partitioner, tiered and Kafka settings.
+   */
+  update?: boolean;
   shards?: number;
   replicas?: number;
   ack?: OneOf<"leader" | "quorum">;
@@ -39,7 +45,7 @@ export interface LogSettings {
   localMaxBytes?: number;
 }
 
-export interface GroupSettings {
+export interface GroupSettings extends CallOptions {
   /** "earliest" (the default), "latest" or an RFC 3339 time. */
   start?: string;
   /**
@@ -72,6 +78,8 @@ type OneOf<T> = T | (string & {});
 export type RestSpelling = { [name: `${string}_${string}`]: unknown };
 
 export const logNames: Names<LogSettings> = {
+  update: true,
+  signal: true,
   shards: true,
   replicas: true,
   ack: true,
@@ -101,6 +109,7 @@ export const logNames: Names<LogSettings> = {
 };
 
 export const groupNames: Names<GroupSettings> = {
+  signal: true,
   start: true,
   update: true,
   ackWaitMs: true,
@@ -119,8 +128,9 @@ export const restName = (name: string) =>
 /** Returns settings of either spelling as the REST API wants them. */
 export function encodeSettings(what: string, settings: object, names: Record<string, true>) {
   checkObject(what, settings);
+  checkSignalOption(what, settings);
   const known = Object.keys(names);
-  const encoded: Settings = {};
+  const encoded: Settings & CallOptions = {};
   for (const [name, value] of Object.entries(settings)) {
     if (value === undefined) continue;
     const rest = restName(name);

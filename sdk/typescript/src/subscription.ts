@@ -2,7 +2,10 @@
 
 import { Attempts } from "./attempts.js";
 import { fromProblem, MargayError } from "./errors.js";
-import { type Call, type Exchange, type Session, sleep } from "./session.js";
+import type { Exchange } from "./exchange.js";
+import { signalOf } from "./options.js";
+import type { Call, Session } from "./session.js";
+import { type CallOptions, checkSignal, onAbort, sleep, unlessAborted } from "./signals.js";
 
 const commitEveryMs = 1000; // each commit waits for a flush in every shard
 const lastCommitForMs = 2000; // of retries when a subscription is closed
@@ -19,7 +22,8 @@ interface Connection {
 
 /**
  * An iterator over records or changes, which reconnects by itself. Leaving a `for await` loop closes
- * it, and so does {@link close} from elsewhere.
+ * it, and so does {@link close} from elsewhere. If its signal aborts, it closes, and the iteration throws
+ * "cancelled".
  */
 export class Subscription<T> implements AsyncIterableIterator<T> {
   readonly #session: Session;
@@ -40,8 +44,12 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
 
   /** Returns a subscription that delivers every later write. */
   static async open<T>(session: Session, call: Call, item: (data: never) => T, commits?: string) {
+    checkSignal(call.signal);
     const subscription = new Subscription(session, call, item, commits);
-    while (!subscription.#connection?.ready) await subscription.#step();
+    while (!subscription.#connection?.ready) {
+      await subscription.#step();
+      checkSignal(call.signal);
+    }
     return subscription;
   }
 
@@ -51,6 +59,8 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
     this.#item = item;
     this.#commitPath = commits;
     this.#attempts = new Attempts(session, call, Infinity);
+    const unlisten = onAbort(call.signal, () => void this.close());
+    onAbort(this.#closed.signal, unlisten);
   }
 
   /** The position after the last item. Pass it as `start` to resume there. */
@@ -71,8 +81,9 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
         this.#position = next.position;
         return { value: next.value, done: false };
       }
-      await this.#step();
+      await unlessAborted(this.#step(), this.#call.signal);
     }
+    checkSignal(this.#call.signal);
     await this.#closing;
     return { value: undefined, done: true };
   }
@@ -83,7 +94,13 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
   }
 
   /** Stores a durable subscription's position now, including the current record. */
-  async commit(): Promise<void> {
+  async commit(options?: CallOptions): Promise<void> {
+    const signal = signalOf("commit", options);
+    checkSignal(signal);
+    return unlessAborted(this.#commit(), signal, true);
+  }
+
+  async #commit() {
     if (!this.#commitPath) throw new TypeError("commit: the subscription is not durable");
     this.#processed = this.#position;
     if (this.#stepping) await this.#sendCommit(0); // that step may wait long for a record
@@ -136,10 +153,16 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
   async #connect() {
     const headers: Record<string, string> = { Accept: "text/event-stream" };
     if (this.#position) headers["Last-Event-ID"] = this.#position;
-    const exchange = this.#session.exchange(this.#attempts.begin());
+    const token = await this.#session.token(this.#closed.signal); // a holder's commits need the same one
+    checkSignal(this.#closed.signal);
+    const exchange = this.#session.exchange(
+      { ...this.#call, headers },
+      this.#attempts.begin(),
+      token,
+    );
     this.#exchange = exchange;
-    const token = await this.#session.token(); // a holder's commits need the same one
-    const response = await exchange.open({ ...this.#call, headers, token });
+    const response = await exchange.open();
+    this.#session.checkResponse(exchange.request, response.headers);
     if (!response.ok) throw (await exchange.reply(response)).error();
     if (!response.body || !response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
       throw new MargayError("protocol", `${exchange.url} did not respond as a gateway`);
@@ -190,6 +213,7 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
       token: this.#connection?.token,
       gateway: this.#exchange?.url,
       retryForMs,
+      bounded: true,
     });
     this.#committed = position;
   }

@@ -1,11 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { backoffMs } from "./attempts.js";
-import { duration, MargayError, Postpone, Reject, Retry } from "./errors.js";
-import { checkMs, checkOptions, type Names } from "./options.js";
+import { MargayError } from "./errors.js";
+import { checkMs, checkOptions, type Names, signalOf } from "./options.js";
+import {
+  failedItems,
+  type Item,
+  isDeliberate,
+  isPostponement,
+  type Outcome,
+  outcomeOf,
+  type Result,
+  shareRequest,
+} from "./outcomes.js";
 import { Rate } from "./rate.js";
-import { Message, type StoredMessage, toBytes, wellFormed } from "./records.js";
-import { type Query, type Reply, type Session, sleep } from "./session.js";
+import { Message, type StoredMessage, toBytes } from "./records.js";
+import type { Reply } from "./reply.js";
+import type { Query, Session } from "./session.js";
+import { after, type CallOptions, onAbort, sleep } from "./signals.js";
 
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
@@ -35,6 +47,14 @@ export interface WorkerOptions {
   rate?: number;
   /** Identifies the worker in the group's listings. The default is HOST/PID, or "browser". */
   name?: string;
+  /**
+   * The time after which a running handler's attempt has failed. The message's `signal` then aborts, and
+   * the handler's result is ignored. The handler counts towards `concurrency` until it returns. The
+   * default is no limit.
+   */
+  timeLimitMs?: number;
+  /** Stops the worker, as {@link Worker.stop} does. */
+  signal?: AbortSignal;
 }
 
 const workerNames: Names<WorkerOptions> = {
@@ -42,6 +62,8 @@ const workerNames: Names<WorkerOptions> = {
   createGroup: true,
   rate: true,
   name: true,
+  timeLimitMs: true,
+  signal: true,
 };
 
 /** Runs a handler within a trace. */
@@ -72,59 +94,6 @@ interface Claim {
   extendEveryMs: number;
 }
 
-interface Outcome {
-  action: "ack" | "nack" | "reject" | "release" | "postpone" | "extend";
-  delay?: string;
-  reason?: string;
-}
-
-type Item = Outcome & { receipt: string };
-
-interface Result {
-  gateway: string;
-  item: Item;
-}
-
-const isPostponement = (item?: Item) => item?.action === "postpone";
-
-/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
-const shareRequest = (a: Result, b: Result) =>
-  a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
-
-/** Returns the settlement for what a handler threw. Reading that runs the user's code. */
-function outcomeOf(failure: unknown): Outcome {
-  const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
-  try {
-    if (failure instanceof Postpone)
-      return { action: "postpone", delay: duration(failure.delayMs) };
-    if (failure instanceof Reject) outcome.action = "reject";
-    if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
-    if (failure instanceof Error || typeof failure !== "object") {
-      const text = String(isDeliberate(failure) ? failure.message : failure);
-      // The broker keeps no more of a reason, and a batch must fit in a request.
-      outcome.reason = wellFormed(text.slice(0, 256));
-    }
-  } catch {
-    // The attempt has failed all the same.
-  }
-  return outcome;
-}
-
-function isDeliberate(failure: unknown): failure is Retry | Postpone | Reject {
-  try {
-    return failure instanceof Retry || failure instanceof Postpone || failure instanceof Reject;
-  } catch {
-    return false; // a revoked proxy
-  }
-}
-
-/** Returns the codes of a settlement's failed items by index. All others took effect. */
-function failedItems(reply: Reply): Map<number, string> {
-  const details = Object.entries(reply.status === 200 ? {} : reply.error().details);
-  const items = details.filter(([path]) => path.startsWith("items["));
-  return new Map(items.map(([path, code]) => [Number(path.slice("items[".length, -1)), code]));
-}
-
 // A suspect, a message that may be crashing its workers, runs alone:
 //
 // 1. A receive says whether the worker is busy, and the gateway then withholds suspects.
@@ -139,6 +108,8 @@ export class Worker {
   readonly #concurrency: number;
   readonly #name: string;
   readonly #rate?: Rate;
+  readonly #timeLimitMs: number;
+  readonly #signal?: AbortSignal;
   #create: boolean;
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
@@ -149,6 +120,7 @@ export class Worker {
   #pausedUntil = 0; // for a suspect; being idle ends the pause
   readonly #omitUntil = new Map<string, number>(); // by parameter
   #pace = 0; // messages finished in about the last prefetchMs
+  #backlog = false; // whether the latest receive got all that it asked for
   #failures = 0; // consecutive, of receives
   #abandonAt?: number; // set once the worker is stopping
   #error?: unknown; // why the worker stopped by itself
@@ -169,6 +141,13 @@ export class Worker {
     this.#name = options.name ?? processName();
     this.#concurrency = options.concurrency ?? 1;
     this.#create = options.createGroup ?? false;
+    this.#signal = options.signal;
+    this.#timeLimitMs = options.timeLimitMs ?? Infinity;
+    if (typeof this.#timeLimitMs !== "number" || !(this.#timeLimitMs > 0)) {
+      throw new RangeError(
+        `timeLimitMs ${this.#timeLimitMs}: want a positive number of milliseconds`,
+      );
+    }
     if (options.rate !== undefined) this.#rate = new Rate(options.rate);
     if (!Number.isInteger(this.#concurrency) || this.#concurrency < 1) {
       throw new RangeError(`concurrency ${this.#concurrency}: want at least 1`);
@@ -186,10 +165,17 @@ export class Worker {
     }
   }
 
-  /** Works until {@link stop} or a lasting error, and then stops cleanly. */
-  run(): Promise<void> {
+  /** Works until {@link stop}, a signal or a lasting error, and then stops cleanly. */
+  run(options?: CallOptions): Promise<void> {
+    const signals = [this.#signal, signalOf("run", options)];
+    if (signals.some((signal) => signal?.aborted)) void this.stop();
+    const listening = signals.map((signal) => onAbort(signal, () => void this.stop()));
     this.#running ??= this.#dispatch();
-    return this.#running;
+    // `stop` marks that promise as handled, which a derived one would not be.
+    if (!signals.some(Boolean)) return this.#running;
+    return this.#running.finally(() => {
+      for (const unlisten of listening) unlisten();
+    });
   }
 
   /**
@@ -220,13 +206,15 @@ export class Worker {
 
   async #dispatch() {
     const active = this.#active;
+    let starved = false;
     for (;;) {
       const woken = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
       const now = performance.now();
       this.#at.wake = now + 60_000;
-      this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
+      // If waiting for the network lowered the pace, a distant worker would never fetch ahead.
+      if (!starved) this.#pace *= Math.exp((this.#at.paced - now) / prefetchMs);
       this.#at.paced = now;
       this.#release(now);
       if (this.#rate) this.#startDue(this.#rate, now);
@@ -237,6 +225,7 @@ export class Worker {
       if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
       const requests = active.receives + active.settlements + active.extensions;
       if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
+      starved = this.#backlog && active.receives > 0 && active.handlers === 0;
       const timer = setTimeout(this.#wake, this.#at.wake - now);
       await woken;
       clearTimeout(timer);
@@ -314,8 +303,11 @@ export class Worker {
         path: `${this.#path}/receive`,
         query: query.filter(([name]) => performance.now() >= (this.#omitUntil.get(name) ?? 0)),
         retryForMs: 1000, // the worker does the later retries, so that a stop need not wait
+        bounded: true,
       });
-      this.#hold(reply.json(), reply.gateway);
+      const list = reply.json<MessageList>();
+      this.#backlog = list.items.length === max;
+      this.#hold(list, reply);
       this.#failures = 0;
       this.#create = false; // a group that is deleted later must stay deleted
     } catch (error) {
@@ -342,11 +334,11 @@ export class Worker {
     void this.stop();
   }
 
-  #hold(list: MessageList, gateway: string) {
+  #hold(list: MessageList, { gateway, began }: Reply) {
     const received = performance.now();
     const pauses = { waiting: received + suspectPollMs, delivered: Infinity };
     this.#pausedUntil = list.suspect ? pauses[list.suspect] : 0;
-    const extendAt = received + list.expires_in_ms / 3;
+    const extendAt = began + list.expires_in_ms / 3; // claims age while a slow link delivers them
     const extendEveryMs = list.ack_wait_ms / 3;
     this.#at.extend = Math.min(this.#at.extend, extendAt);
     for (const data of list.items) {
@@ -381,19 +373,39 @@ export class Worker {
   async #handle(claim: Claim) {
     const { message } = claim;
     this.#active.handlers++;
+    const limited = this.#timeLimitMs < Infinity;
+    const deadline = limited ? performance.now() + this.#timeLimitMs : Infinity;
+    // A timer must not keep the process alive for a handler that `stop` has abandoned.
+    const timer = limited ? after(this.#timeLimitMs, () => this.#overrun(claim)) : undefined;
+    timer?.unref?.();
+    let outcome: Outcome = { action: "ack" };
     try {
       await this.#handler(message);
-      this.#record(claim, { action: "ack" });
     } catch (failure) {
       if (!isDeliberate(failure) && !message.signal.aborted) {
         this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
       }
-      this.#record(claim, outcomeOf(failure));
+      outcome = outcomeOf(failure);
     }
+    clearTimeout(timer);
+    // A handler that blocks the event loop returns before its timer can fire.
+    if (limited && performance.now() > deadline) this.#overrun(claim);
+    else this.#record(claim, outcome);
     this.#active.handlers--;
     this.#pace++;
     const results = this.#results.length;
     if (results === 1 || results === maxBatch || this.#wanted() > 0) this.#wake();
+  }
+
+  /** Fails the attempt of a handler that has exceeded its time limit. */
+  #overrun(claim: Claim) {
+    if (!this.#claims.has(claim.receipt)) return;
+    const ms = this.#timeLimitMs;
+    const reason = `the handler exceeded its time limit of ${ms < 1000 ? `${ms}ms` : `${ms / 1000}s`}`;
+    this.#session.warn(`attempt ${claim.message.attempt} of ${claim.message.id} failed: ${reason}`);
+    this.#record(claim, { action: "nack", reason });
+    claim.lost.abort(new DOMException(reason, "TimeoutError"));
+    this.#wake();
   }
 
   #extendDue(now: number) {
@@ -476,6 +488,7 @@ export class Worker {
       headers: { "Content-Type": "application/json" },
       retryForMs,
       gateway,
+      bounded: true,
       accepts: (reply) => failedItems(reply).size > 0,
     });
     return failedItems(reply);

@@ -244,6 +244,14 @@ test("an unknown option is an error that names the right one", async () => {
   for (const [mistake, hint] of mistakes) await assert.rejects(async () => mistake(), hint);
 });
 
+test("rows and an application's settings may have further fields", async () => {
+  const config = { port: 8080, databaseUrl: "x", timeout: 5, timeoutMs: 60_000 };
+  const stream = await create((await server.connect(config)).stream(newName()));
+  const row = { id: 7, key: "k", value: "v", createdAt: new Date(), at: 12 };
+  await stream.publishBatch([row]);
+  assert.equal((await stream.publish(row.value, row)).offset, 1);
+});
+
 test("settings have a typed and a REST spelling", async () => {
   const queue = client.queue(newName());
   await queue.create({ maxAgeMs: 86_400_000 });
@@ -257,9 +265,13 @@ test("settings have a typed and a REST spelling", async () => {
   await assert.rejects(queue.createGroup("other", untyped), /colour/);
 
   const { schemas } = (await (await fetch(`${server.url}/openapi.json`)).json()).components;
+  const own = { update: true, signal: true };
   const typed = (names: object) => new Set(Object.keys(names).map(restName));
-  assert.deepEqual(typed({ name: "", ...logNames }), typed(schemas.LogSpec.properties));
-  const group = { start: "", update: false, ...schemas.GroupSettings.properties };
+  assert.deepEqual(
+    typed({ name: "", ...logNames }),
+    typed({ ...own, ...schemas.LogSpec.properties }),
+  );
+  const group = { start: "", ...own, ...schemas.GroupSettings.properties };
   assert.deepEqual(typed(groupNames), typed(group));
 });
 

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import dns from "node:dns";
 import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -88,6 +89,17 @@ test("https trusts the context's CA", async (t) => {
   await cache.put("k", "v");
   for await (const change of await cache.watch()) if (change.text === "v") break;
   assert.equal(parsed.mock.callCount(), 0, "a connection parses the certificates again");
+  const misnamed = {
+    url: http.replace("127.0.0.1", "other.localhost"),
+    token: api_key,
+    ca: save(ca),
+  };
+  const loopback = [{ address: "127.0.0.1", family: 4 }];
+  const lookup = t.mock.method(dns, "lookup", (_: string, __: object, done: CallableFunction) =>
+    done(null, loopback),
+  );
+  await assert.rejects((await connect(misnamed)).cache("c").get("k"), /ALTNAME_INVALID/);
+  lookup.mock.restore();
   const untrusting = await connect({ url: http, token: api_key });
   const refused = { code: "unavailable", retryable: false, mayHaveHappened: false };
   await assert.rejects(untrusting.cache("c").put("k", "v"), refused);
@@ -139,12 +151,14 @@ test("the built package works in a browser, from another origin", async (t) => {
     const seen = [await flags.get("../größe"), await flags.compareAndSet("../größe", "on", { version: 0 })];
     for await (const change of changes) if (seen.push(change.key)) break;
     await jobs.push(Uint8Array.of(255));
+    const fresh = new client.constructor(${JSON.stringify(options)}); // it knows no features yet
+    seen.push(...(await fresh.queue("jobs").pushBatch([{ value: "later", delayMs: 1e7 }])).ids);
     const handle = (message) => { seen.push(message.value[0]); worker.stop(); };
     const worker = jobs.worker("g", handle, { createGroup: true });
     await worker.run();
     return seen;
   })()`);
-  assert.deepEqual(seen, [undefined, 1, "../größe", 255]);
+  assert.deepEqual(seen, [undefined, 1, "../größe", "0/1", 255]);
   assert.equal((await server.group("jobs")).acked, 1);
 
   const outcomes = await page.evaluate(`(async () => {

@@ -72,3 +72,31 @@ test("in the reports example, a job from the web and one from the schedule leave
   child.kill();
   assert.deepEqual(await exited, [0, null]);
 });
+
+test("the Express example counts each order once through a restart of its node", async (t) => {
+  const env = { ...server.options.env, PORT: "0" };
+  const child = spawn(process.execPath, [join(sdk, "examples/express.mjs")], { env });
+  t.after(() => child.kill("SIGKILL"));
+  const exited = once(child, "exit");
+  child.stderr.pipe(process.stderr);
+  const [url] = await Promise.race([once(createInterface(child.stdout), "line"), exited]);
+  const orders = 200;
+  const ids = new Set<string>();
+  let sent = 0;
+  async function order() {
+    while (sent < orders) {
+      const body = JSON.stringify({ cents: ++sent });
+      const headers = { "Content-Type": "application/json" };
+      const response = await fetch(`${url}/orders`, { method: "POST", headers, body });
+      assert.equal(response.status, 202);
+      ids.add((await response.json()).id);
+      if (ids.size === orders / 2) await server.kill().then(() => server.start());
+    }
+  }
+  await Promise.all(Array.from({ length: 16 }, order));
+  assert.deepEqual(ids, new Set(Array.from({ length: orders }, (_, n) => `0/${n}`)));
+  await eventually(async () => (await server.group("shop-orders", "billing")).acked === orders);
+  assert.equal(await (await fetch(`${url}/total`)).json(), (orders * (orders + 1)) / 2);
+  child.kill();
+  assert.deepEqual(await exited, [0, null]);
+});

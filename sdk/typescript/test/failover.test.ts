@@ -3,11 +3,14 @@
 // These servers only pretend to be gateways.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
 import { createServer, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import net, { type AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../src/node.js";
+import { eventually } from "./harness.js";
 
 type Respond = (response: ServerResponse) => unknown;
 
@@ -59,4 +62,185 @@ test("another server's page is not a key's value", async (t) => {
 test("control planes alone fail at once", async (t) => {
   const cache = cacheAt(await serve(t, noGateway), await serve(t, noGateway));
   await assert.rejects(cache.get("k"), { code: "not_found", retryable: false });
+});
+
+test("every call takes a signal", async (t) => {
+  let asked = 0;
+  const client = new Client({ url: await serve(t, () => asked++), token: "t" });
+  const [stream, queue, cache] = [client.stream("s"), client.queue("q"), client.cache("c")];
+  const controller = new AbortController();
+  const o = { signal: controller.signal };
+  const byName = [
+    "createGroup",
+    "depth",
+    "pause",
+    "resume",
+    "push",
+    "getSchedule",
+    "pauseSchedule",
+    "resumeSchedule",
+    "runSchedule",
+    "deleteSchedule",
+    "cancel",
+  ] as const;
+  const calls = () => [
+    ...byName.map((name) => queue[name]("0/0", o)),
+    client.schedules(o).next(),
+    stream.create(o),
+    stream.publish("v", o),
+    stream.publishBatch(["v"], o),
+    stream.subscribe(o),
+    queue.pushBatch(["v"], o),
+    queue.purge(o),
+    queue.createSchedule("s", "v", o),
+    queue.schedules(o).next(),
+    queue.state("g", "0/0", o),
+    queue.reschedule("0/0", { delayMs: 1, ...o }),
+    queue.deadLetters("g", o).next(),
+    queue.redrive("g", "all", o),
+    queue.discard("g", "all", o),
+    cache.get("k", o),
+    cache.put("k", "v", o),
+    cache.compareAndSet("k", "v", { version: 0, ...o }),
+    cache.delete("k", o),
+    cache.increment("k", 1, o),
+    cache.list(o).next(),
+    cache.watch(o),
+  ];
+  const sent = calls().map((call) => assert.rejects(call, { code: "cancelled" }));
+  await eventually(() => asked === sent.length);
+  controller.abort();
+  await Promise.all(sent);
+  const unsent = { code: "cancelled", mayHaveHappened: false };
+  await Promise.all(calls().map((call) => assert.rejects(call, unsent)));
+  assert.equal(asked, sent.length);
+  await assert.rejects(cache.get("k", controller.signal as never), /want { signal }/);
+});
+
+test("calls in a backoff hold no slot", async (t) => {
+  let refused = 0;
+  const full = problem(507, "storage_full", "refused", "the cache is full");
+  const url = await serve(t, (r) =>
+    r.req.method === "GET" ? value("v")(r) : ++refused && full(r),
+  );
+  const cache = new Client({ url, token: "t", retryForMs: Infinity }).cache("c");
+  const controller = new AbortController();
+  const put = () => cache.put("k", "v", { signal: controller.signal });
+  const puts = Array.from({ length: 100 }, () => assert.rejects(put(), { code: "cancelled" }));
+  await eventually(() => refused === 100);
+  assert.equal((await cache.get("k"))?.text, "v");
+  controller.abort();
+  await Promise.all(puts);
+});
+
+test("overdue calls do not each wait for a silent gateway", async (t) => {
+  const url = await serve(t, () => {});
+  const cache = new Client({ url, token: "t", retryForMs: 0, timeoutMs: 100 }).cache("c");
+  const puts = Array.from({ length: 300 }, () => cache.put("k", "v").catch((error) => error));
+  const sent = (await Promise.all(puts)).filter((error) => error.mayHaveHappened);
+  assert.equal(sent.length, 64);
+});
+
+test("a gateway that lists no features gets the fallback, or is too old", async (t) => {
+  let asked = 0;
+  const url = await serve(t, (r) => {
+    const path = String(r.req.url);
+    if (asked++ === 0 || path.endsWith("/redrive")) return r.destroy();
+    if (path.endsWith("/messages")) return r.end('{"shard":0,"offset":7}');
+    if (!path.includes("sequence=")) return problem(404, "not_found", "fatal", "any text")(r);
+    const errors = [{ path: "query.sequence", message: "" }];
+    const refusal = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
+    return r.writeHead(422).end(JSON.stringify(refusal));
+  });
+  const queue = new Client({ url, token: "t", retryForMs: Infinity }).queue("q");
+  assert.equal((await queue.push("job")).id, "0/7");
+  const calls = [queue.state("g", "0/7"), queue.depth("g"), queue.getSchedule("s"), queue.purge()];
+  await Promise.all(calls.map((call) => assert.rejects(call, { code: "unsupported" })));
+  const batch = await queue.pushBatch(["job"]);
+  assert.throws(() => batch.ids, { code: "unsupported" });
+  asked = 1;
+  await assert.rejects(queue.redrive("g", "all"), { code: "outcome_unknown" });
+  assert.equal(asked, 3, "want the question for the features, and one attempt");
+});
+
+test("a failed condition without a fence leaves a write in doubt", async (t) => {
+  let asked = 0;
+  const refuse = problem(412, "conflict", "fatal", "the key exists");
+  const cache = cacheAt(await serve(t, (r) => (asked++ === 0 ? r.destroy() : refuse(r))));
+  await assert.rejects(cache.compareAndSet("k", "v", { version: 0 }), { mayHaveHappened: true });
+});
+
+test("the list of all schedules ends with the queues that it missed", async (t) => {
+  const first = { items: [], unreachable: [{ queue: "emails", error: "no leader" }], next: "n" };
+  const second = { items: [{ queue: "reports", name: "s" }], unreachable: [] };
+  const url = await serve(t, (r) =>
+    r.end(JSON.stringify(r.req.url?.includes("cursor") ? second : first)),
+  );
+  const schedules = new Client({ url, token: "t" }).schedules();
+  assert.equal((await schedules.next()).value?.queue, "reports");
+  await assert.rejects(schedules.next(), /unavailable.*emails/);
+});
+
+test("a dial survives a dead address, and a resolver that fails or is silent", async (t) => {
+  const url = await serve(t, (r) => value("v")(r.setHeader("Connection", "close")));
+  const cache = new Client({
+    url: url.replace("127.0.0.1", "localhost"),
+    token: "t",
+    retryForMs: 0,
+  }).cache("c");
+  const { connect } = net;
+  const dead = new net.Socket(); // it never connects
+  t.mock.method(net, "connect", (to: net.TcpNetConnectOpts) =>
+    to.host === "127.0.0.2" ? dead : connect(to),
+  );
+  type Done = (error: Error | null, addresses?: object[]) => void;
+  const found =
+    (...all: string[]) =>
+    (done: Done) =>
+      done(
+        null,
+        all.map((address) => ({ address, family: 4 })),
+      );
+  const answers = [
+    found("127.0.0.2", "127.0.0.1"),
+    found("127.0.0.1"),
+    (done: Done) => done(new Error("EAI_AGAIN")),
+  ];
+  const lookup = t.mock.method(dns, "lookup", (_: string, __: object, done: Done) =>
+    answers.shift()?.(done),
+  );
+  for (let n = 0; n < 5; n++) assert.equal((await cache.get("k"))?.text, "v");
+  assert.deepEqual([dead.destroyed, lookup.mock.callCount()], [true, 4]); // the last two share one
+});
+
+test("a transfer that makes progress does not time out", async (t) => {
+  // Each of 30 steps takes a twentieth of the timeout.
+  const url = await serve(t, async (r) => {
+    let read = 0;
+    let steps = 0;
+    for await (const chunk of r.req) {
+      read += chunk.length;
+      if (read >> 20 > steps && steps++ < 30) await sleep(100);
+    }
+    r.setHeader("Margay-Version", read);
+    for (; steps < 30; steps++) await sleep(100, r.write("x"));
+    r.end();
+  });
+  const own: typeof fetch = (...args) => fetch(...args);
+  const transfers = [undefined, own].flatMap((fetch) => {
+    const cache = new Client({ url, token: "t", timeoutMs: 2000, retryForMs: 0, fetch }).cache("c");
+    return [cache.put("k", new Uint8Array(64 << 20)), cache.get("k").then((e) => e?.text.length)];
+  });
+  assert.deepEqual(await Promise.all(transfers), [64 << 20, 30, 64 << 20, 30]);
+});
+
+test("a dispatcher that the program has set is used", async (t) => {
+  const url = await serve(t, value("v"));
+  const { Agent, getGlobalDispatcher, setGlobalDispatcher } = await import("undici");
+  const before = getGlobalDispatcher();
+  t.after(() => setGlobalDispatcher(before));
+  let connections = 0;
+  setGlobalDispatcher(new Agent({ connections: 1 }).on("connect", () => connections++));
+  await cacheAt(url).get("k");
+  assert.equal(connections, 1);
 });

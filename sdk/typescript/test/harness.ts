@@ -171,6 +171,9 @@ export class LossyProxy {
   lose: string[] = [];
   /** Whether a lost response leaves its connection open. */
   hang = false;
+  /** The rate of all responses together. */
+  bytesPerMs = Infinity;
+  #busyUntil = 0;
   url = "";
   readonly #sockets: Socket[] = [];
   readonly #listener = createServer();
@@ -185,12 +188,22 @@ export class LossyProxy {
         if (this.lose[0] && data.includes(this.lose[0])) doomed = Boolean(this.lose.shift());
         far.write(data);
       });
-      far.on("data", (data) => (doomed ? this.hang || end() : near.write(data)));
+      far.on("data", (data) => (doomed ? this.hang || end() : this.#pass(data, far, near)));
       for (const socket of [near, far]) socket.on("error", end).on("close", end);
     });
     await once(this.#listener.listen(0, "127.0.0.1"), "listening");
     this.url = `http://127.0.0.1:${(this.#listener.address() as AddressInfo).port}`;
     return this;
+  }
+
+  async #pass(data: Buffer, from: Socket, to: Socket) {
+    if (this.bytesPerMs < Infinity) {
+      from.pause();
+      this.#busyUntil = Math.max(this.#busyUntil, Date.now()) + data.length / this.bytesPerMs;
+      await sleep(this.#busyUntil - Date.now());
+      from.resume();
+    }
+    to.write(data);
   }
 
   disconnect() {

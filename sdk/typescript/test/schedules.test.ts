@@ -2,9 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromProblem } from "../src/errors.js";
 import type { Message } from "../src/node.js";
-import { eventually, newName, sharedServer } from "./harness.js";
+import { eventually, newName, sharedServer, take } from "./harness.js";
 
 const server = await sharedServer();
 
@@ -44,8 +43,29 @@ test("equal declarations of a schedule do not conflict", async () => {
   assert.deepEqual([text, ttl, priority], ['{"x":"é","y":"é"}', "5m", 2]);
 });
 
-test("an earlier release reports no schedule as gone", () => {
-  const detail = 'no such path: "/v1/tenants/t/namespaces/n/queues/q/schedules/s"';
-  const error = fromProblem({ status: 404, code: "not_found", class: "fatal", detail });
-  assert.equal(error.code, "unsupported");
+test("one list has the schedules of all queues", async () => {
+  const client = await server.connect();
+  for (const queue of [client.queue("b"), client.queue("a")]) {
+    await queue.create({ shards: 1 });
+    await queue.createSchedule("daily", "x", { cron: "@daily" });
+  }
+  const daily = (await take(client.schedules())).filter(({ name }) => name === "daily");
+  assert.deepEqual(
+    daily.map(({ queue, cron }) => `${queue} ${cron}`),
+    ["a @daily", "b @daily"],
+  );
+});
+
+test("a declaration ignores the settings that it omits, unless it updates", async () => {
+  const queue = (await server.connect()).queue(newName());
+  await queue.create({ update: true });
+  await server.run("queue", "update", queue.name, "--max-age", "7d");
+  await queue.create();
+  await assert.rejects(queue.create({ max_age: "1d" }), { code: "already_exists" });
+  await queue.create({ max_age: "1d", update: true });
+  await queue.create({ max_age: "1d" });
+  await queue.createGroup("g", { maxAttempts: 3 });
+  await queue.createGroup("g");
+  await queue.createSchedule("s", "x", { cron: "@yearly", priority: 2 });
+  assert.equal((await queue.createSchedule("s", "x", { cron: "@yearly" })).priority, 2);
 });

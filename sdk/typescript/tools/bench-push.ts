@@ -13,6 +13,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { parseArgs, promisify } from "node:util";
+import { connect } from "margay"; // as it is shipped: tsx slows each closure down to name it
 import { newName, Server } from "../test/harness.js";
 
 const { values: flags } = parseArgs({
@@ -29,6 +30,7 @@ assert.ok(
   "want whole thousands of jobs",
 );
 const root = join(import.meta.dirname, "../../..");
+const warmupSeconds = seconds / 2; // at the case's own concurrency, so that its code is compiled
 const job = "x".repeat(128);
 
 interface Run {
@@ -79,13 +81,13 @@ const redis = await startRedis(server.home).catch(async (error) => {
   await server.close();
   throw error;
 });
-const client = await server.connect();
+const client = await connect({ context: server.context });
 
 /** Runs a case on a new queue, and checks that it holds every job once. */
-async function onMargay(run: (name: string) => Promise<Run>, warmup = 0): Promise<Run> {
+async function onMargay(run: (name: string) => Promise<Run>, warmupInFlight = 0): Promise<Run> {
   const queue = client.queue(newName());
   await queue.create({ shards: 1 });
-  const extra = await singly(() => queue.push(job), 64, warmup);
+  const extra = await singly(() => queue.push(job), warmupInFlight, warmupSeconds);
   const result = await counting(server.pid, () => run(queue.name));
   assert.equal((await queue.push(job)).offset, extra + result.jobs);
   await server.run("queue", "delete", queue.name);
@@ -104,7 +106,7 @@ async function bullmq(inFlight: number): Promise<Run> {
   const { Queue } = createRequire(join(root, "bin/bullmq/"))("bullmq");
   const queue = new Queue(newName(), { connection: { host: "127.0.0.1", port: redis.port } });
   const push = () => queue.add("job", job);
-  await singly(push, 64, seconds / 6);
+  await singly(push, inFlight, warmupSeconds);
   const run = await counting(redis.child.pid, () => timed(() => singly(push, inFlight, seconds)));
   await queue.obliterate({ force: true });
   await queue.close();
@@ -141,19 +143,19 @@ async function go(name: string): Promise<Run> {
 
 const cases = {
   "BullMQ, 64 in flight": () => bullmq(64),
-  "TypeScript, 64 in flight": () => onMargay(typescript(64), seconds / 6),
+  "TypeScript, 64 in flight": () => onMargay(typescript(64), 64),
   "Python asyncio, 64 tasks": () => onMargay(python("--seconds", seconds)),
   "BullMQ, one at a time": () => bullmq(1),
-  "TypeScript, one at a time": () => onMargay(typescript(1), seconds / 6),
+  "TypeScript, one at a time": () => onMargay(typescript(1), 1),
   "Go, 1,000 in flight": () => onMargay(go),
   "TypeScript, batches of 1,000": () => onMargay(typescriptBatches),
   "Python, batches of 1,000": () => onMargay(python("--jobs", jobs)),
 };
 type Case = keyof typeof cases;
 
-const ratios: [Case, over: Case][] = [
-  ["TypeScript, 64 in flight", "BullMQ, 64 in flight"],
-  ["TypeScript, one at a time", "BullMQ, one at a time"],
+const ratios: [Case, over: Case, target?: number][] = [
+  ["TypeScript, 64 in flight", "BullMQ, 64 in flight", 2],
+  ["TypeScript, one at a time", "BullMQ, one at a time", 0.9],
   ["Python asyncio, 64 tasks", "TypeScript, 64 in flight"],
   ["TypeScript, batches of 1,000", "Go, 1,000 in flight"],
   ["Python, batches of 1,000", "Go, 1,000 in flight"],
@@ -189,9 +191,9 @@ for (const [name, runs] of samples) {
   const cells = fields.map((field) => cell(median(runs.map((run) => run[field])), 3));
   console.log(`| ${name} | ${cells.join(" | ")} |`);
 }
-console.log("\n| Rate of | Over that of | Ratio |\n| --- | --- | ---: |");
-for (const [name, over] of ratios) {
+console.log("\n| Rate of | Over that of | Ratio | Target |\n| --- | --- | ---: | ---: |");
+for (const [name, over, target = ""] of ratios) {
   const rateOf = (of: Case, round: number) => samples.get(of)?.[round]?.rate ?? Number.NaN;
   const each = Array.from({ length: rounds }, (_, i) => rateOf(name, i) / rateOf(over, i));
-  console.log(`| ${name} | ${over} | ${cell(median(each), 2)} |`);
+  console.log(`| ${name} | ${over} | ${cell(median(each), 2)} | ${target} |`);
 }

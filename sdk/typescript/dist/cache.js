@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+import { duration, isFenced, MargayError } from "./errors.js";
+import { Log, selection, selectorNames, writeNames, } from "./log.js";
+import { checkOptions, signalOf } from "./options.js";
+import { Change, Entry, toBytes, toData, toText } from "./records.js";
+import { Subscription } from "./subscription.js";
+const putNames = { ttlMs: true, ...writeNames };
+const compareNames = { version: true, ...putNames };
+const deleteNames = { version: true, ...writeNames };
+const watchNames = { snapshot: true, start: true, ...selectorNames };
+function condition(version) {
+    if (!Number.isInteger(version))
+        throw new TypeError(`version ${version}: want an integer`);
+    return version === 0 ? { "If-None-Match": "*" } : { "If-Match": `"${version}"` };
+}
+const keyQuery = (key, { ttlMs } = {}) => [
+    ["key", toBytes(key)],
+    ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
+];
+const versionOf = (reply) => Number(reply.header("Margay-Version"));
+const conditionFailed = ({ status }) => status === 412;
+/** A failed condition is a result only if no earlier attempt can still take effect. */
+const failedForCertain = (reply, inDoubt) => conditionFailed(reply) && (!inDoubt || isFenced(reply.error()));
+/** A log that is read by key. */
+export class Cache extends Log {
+    /** Returns the key's entry, without its headers, or undefined if the key is missing. */
+    async get(key, options) {
+        const reply = await this.session.send({
+            method: "GET",
+            path: `${this.path}/key`,
+            query: keyQuery(key),
+            signal: signalOf("get", options),
+            // Without that header, the cache is missing.
+            accepts: ({ status, headers }) => status === 404 && headers.has("Margay-Version"),
+        });
+        if (reply.status === 404)
+            return undefined;
+        const expires = reply.headers.get("Margay-Expires");
+        return new Entry({ key, value: reply.body, version: versionOf(reply), expires });
+    }
+    /** Sets a key and returns its version. */
+    async put(key, value, options = {}) {
+        checkOptions("put", options, putNames, { version: true });
+        return versionOf(await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options));
+    }
+    /**
+     * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
+     * undefined if the key has another.
+     */
+    async compareAndSet(key, value, options) {
+        checkOptions("compareAndSet", options, compareNames);
+        const headers = condition(options.version);
+        const reply = await this.#write({ method: "PUT", body: toBytes(toData(value)), headers }, key, options);
+        return conditionFailed(reply) ? undefined : versionOf(reply);
+    }
+    /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
+    async delete(key, options = {}) {
+        checkOptions("delete", options, deleteNames);
+        const headers = options.version === undefined ? {} : condition(options.version);
+        return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
+    }
+    #write(call, key, options) {
+        const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
+        const accepts = call.headers && failedForCertain;
+        return this.write({ ...call, ...target, accepts }, options);
+    }
+    async increment(key, by = 1, options = {}) {
+        checkOptions("increment", options, putNames, { version: true });
+        const query = [...keyQuery(key, options), ["delta", by]];
+        const call = { method: "POST", path: `${this.path}/increment`, query };
+        const reply = await this.write(call, options);
+        const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
+        if (typeof by === "bigint")
+            return sum;
+        if (Number.isSafeInteger(Number(sum)))
+            return Number(sum);
+        const message = `the increment was applied, but the sum ${sum} needs a bigint`;
+        throw new MargayError("not_a_number", message, { mayHaveHappened: true });
+    }
+    /** Iterates over the entries in the byte order of their keys. */
+    list(selector = {}) {
+        checkOptions("list", selector, selectorNames);
+        const call = { path: `${this.path}/keys`, query: selection(selector), signal: selector.signal };
+        return this.items(call, (data) => new Entry(data));
+    }
+    /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
+    async watch(options = {}) {
+        checkOptions("watch", options, watchNames);
+        const snapshot = String(options.snapshot ?? true);
+        const query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
+        const call = { method: "GET", path: `${this.path}/keys`, query, signal: options.signal };
+        return Subscription.open(this.session, call, (data) => new Change(data));
+    }
+}

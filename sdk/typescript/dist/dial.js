@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+// Connects to a host by name, even if the resolver is slow or an address is dead. The rule is that of
+// the Go package wire/netdial:
+//
+// 1. A dial starts a lookup, or joins the one in flight.
+// 2. If the lookup is slow or fails, the dial tries the host's last known addresses. It adds the new
+//    ones when they arrive.
+// 3. Addresses are tried 250 ms apart, IPv4 first, and the first connection wins. Node's own
+//    `autoSelectFamily` abandons an address after that time, which fails on a slow link.
+import dns from "node:dns";
+import net from "node:net";
+import tls from "node:tls";
+const staggerMs = 250;
+const connectTimeoutMs = 10_000; // for each address, and again for a silent TLS handshake
+const maxKnown = 1024;
+const known = new Map();
+// Each lookup blocks one of the four threads that Node also reads files with.
+const lookups = new Map();
+async function lookUp(host) {
+    const found = await new Promise((resolve, reject) => {
+        dns.lookup(host, { all: true }, (error, all) => (error ? reject(error) : resolve(all)));
+    });
+    const addresses = found.sort((a, b) => a.family - b.family).map(({ address }) => address);
+    if (known.size >= maxKnown)
+        known.clear();
+    known.set(host, addresses);
+    return addresses;
+}
+function addressesOf(host) {
+    const lookup = lookups.get(host) ?? lookUp(host).finally(() => lookups.delete(host));
+    lookups.set(host, lookup);
+    return lookup;
+}
+/** Calls `done` once, when the socket emits the event, fails or stays silent. */
+function whenReady(socket, event, done) {
+    let finished = false;
+    const finish = (error) => {
+        if (finished)
+            return;
+        finished = true;
+        socket.setTimeout(0);
+        done(error);
+    };
+    socket.setTimeout(connectTimeoutMs, () => {
+        const fields = { code: "ETIMEDOUT", syscall: "connect" };
+        socket.destroy(Object.assign(new Error("connect ETIMEDOUT"), fields));
+    });
+    socket.once(event, () => finish()).on("error", finish);
+}
+/** One dial's race among a host's addresses. */
+class Race {
+    port;
+    win;
+    lose;
+    #tried = new Set();
+    #dialing = new Set();
+    #addresses;
+    #resolving = true;
+    #won = false;
+    #error;
+    #timer;
+    constructor(host, port, win, lose) {
+        this.port = port;
+        this.win = win;
+        this.lose = lose;
+        this.#addresses = known.get(host) ?? [];
+        this.#timer = setTimeout(() => this.#next(), staggerMs);
+        void this.#resolve(host);
+    }
+    async #resolve(host) {
+        try {
+            this.#addresses = await addressesOf(host);
+        }
+        catch (error) {
+            this.#error ??= error;
+        }
+        this.#resolving = false;
+        this.#next();
+    }
+    #next() {
+        clearTimeout(this.#timer);
+        if (this.#won)
+            return;
+        const host = this.#addresses.find((address) => !this.#tried.has(address));
+        if (host === undefined) {
+            if (!this.#resolving && this.#dialing.size === 0)
+                this.lose(this.#error);
+            return;
+        }
+        this.#tried.add(host);
+        const socket = net.connect({
+            host,
+            port: this.port,
+            noDelay: true,
+            keepAlive: true,
+            keepAliveInitialDelay: 60_000,
+        });
+        this.#dialing.add(socket);
+        this.#timer = setTimeout(() => this.#next(), staggerMs);
+        whenReady(socket, "connect", (error) => this.#finished(socket, error));
+    }
+    #finished(socket, error) {
+        this.#dialing.delete(socket);
+        if (error) {
+            this.#error ??= error;
+            this.#next();
+            return;
+        }
+        this.#won = true;
+        clearTimeout(this.#timer);
+        for (const loser of this.#dialing)
+            loser.destroy();
+        this.win(socket);
+    }
+}
+async function dial(target, secureContext) {
+    const secure = target.protocol === "https:";
+    const host = target.hostname;
+    const port = Number(target.port || (secure ? 443 : 80));
+    const socket = await new Promise((win, lose) => new Race(host, port, win, lose));
+    if (!secure)
+        return socket;
+    // The certificate is verified against `host`, whichever address has won.
+    const servername = net.isIP(host) ? undefined : host;
+    const secured = tls.connect({
+        socket,
+        host,
+        servername,
+        secureContext,
+        ALPNProtocols: ["http/1.1"],
+    });
+    return new Promise((resolve, reject) => {
+        whenReady(secured, "secureConnect", (error) => (error ? reject(error) : resolve(secured)));
+    });
+}
+/** Returns the option `connect` of an undici Agent. Without a context, Node's own CAs are trusted. */
+export function connector(secureContext) {
+    return (target, done) => {
+        dial(target, secureContext).then((socket) => done(null, socket), (error) => done(error, null));
+    };
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+import { dispatcherOption } from "./agents.js";
+import { checkConnections, holdConnection, inBrowser, timeoutHint } from "./browser.js";
+import { fromNetwork, networkFailure } from "./errors.js";
+import { toBytes } from "./records.js";
+import { concatenate, Reply } from "./reply.js";
+import { after, cancelled, onAbort } from "./signals.js";
+// fetch does not show an upload's progress, so a body adds the time that it takes at this rate.
+const slowBytesPerMs = 32;
+/** One request and its response, through fetch. */
+export class Exchange {
+    fetcher;
+    request;
+    // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
+    #controller = new AbortController();
+    #release; // set while a browser's connection is held
+    constructor(fetcher, request) {
+        this.fetcher = fetcher;
+        this.request = request;
+    }
+    get url() {
+        return this.request.gateway;
+    }
+    /** Sends the request, and reads the whole response. */
+    async complete() {
+        const { signal } = this.request;
+        const unlisten = onAbort(signal, () => this.close());
+        try {
+            return await this.reply(await this.open());
+        }
+        catch (failure) {
+            throw signal?.aborted ? cancelled(signal, true) : failure;
+        }
+        finally {
+            unlisten();
+        }
+    }
+    open() {
+        const { fetcher } = this; // a browser's fetch must not be called as a method
+        const { target, method, headers, body } = this.request;
+        if (inBrowser)
+            checkConnections(this.url);
+        const init = {
+            method,
+            // fetch would give a string a type of its own.
+            body: typeof body === "string" && !headers["Content-Type"] ? toBytes(body) : body,
+            headers,
+            redirect: "manual", // following one would turn a write into a GET
+            signal: this.#controller.signal,
+            ...dispatcherOption(fetcher),
+        };
+        return this.wait(fetcher(this.url + target, init), (body?.length ?? 0) / slowBytesPerMs);
+    }
+    /** Notes that the response lasts until {@link close}. */
+    hold() {
+        if (inBrowser && !this.#controller.signal.aborted)
+            this.#release ??= holdConnection(this.url);
+    }
+    async reply(response) {
+        const began = performance.now();
+        return new Reply(response.status, response.headers, await this.#read(response), this.url, began);
+    }
+    async #read(response) {
+        const reader = response.body?.getReader?.(); // node-fetch and React Native have no web streams
+        if (!reader)
+            return new Uint8Array(await this.wait(response.arrayBuffer()));
+        const chunks = [];
+        for (;;) {
+            const { value } = await this.wait(reader.read());
+            if (!value)
+                return concatenate(chunks);
+            chunks.push(value);
+        }
+    }
+    /** Waits for the network within the timeout, and translates its failures. */
+    async wait(operation, extraMs = 0) {
+        const expire = () => this.#controller.abort(networkFailure("ETIMEDOUT"));
+        const timer = after(this.request.timeoutMs + extraMs, expire);
+        try {
+            return await operation;
+        }
+        catch (failure) {
+            const timedOut = this.#controller.signal.aborted;
+            throw fromNetwork(failure, this.url, inBrowser && timedOut ? timeoutHint(this.url) : "");
+        }
+        finally {
+            clearTimeout(timer);
+        }
+    }
+    close() {
+        this.#controller.abort();
+        this.#release?.();
+        this.#release = undefined;
+    }
+}

@@ -1,0 +1,30 @@
+import { type MargayError } from "./errors.js";
+import type { Reply } from "./reply.js";
+export declare const echoHeader = "Margay-Echo";
+/** The statuses with which a gateway refuses a request for a feature that it lacks. */
+declare const refusals: {
+    jobs: number[];
+    schedules: number[];
+    "all-schedules": number[];
+    purge: number[];
+    ensure: number[];
+    at: number[];
+};
+export type Feature = keyof typeof refusals;
+/** Reports whether the gateway that sent a response has a feature. */
+export declare function supports({ headers }: Reply, feature: string): boolean;
+/** Returns a response's error. An old gateway's "not_found" would mean that a job is gone. */
+export declare function errorOf(reply: Reply, needs: Feature | undefined): MargayError;
+export declare class Features {
+    #private;
+    note(gateway: string, headers: Reply["headers"], arrived: number): void;
+    /** Forgets a clock, because an earlier release may be about to take the gateway's address. */
+    forget(gateway: string): void;
+    /** Reports whether a gateway has ever shown that it knows sequences. */
+    knewSequences(gateway: string): boolean;
+    /** Reports whether a request may have headers that an old gateway would refuse in a preflight. */
+    takesNewHeaders(gateway: string): boolean;
+    /** Returns the gateway's time in Unix milliseconds. Before its first response, that is a guess. */
+    timeAt(gateway: string): number;
+}
+export {};

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+import { maxSharedBytes } from "./combiner.js";
+import { duration } from "./errors.js";
+import { checkOptions } from "./options.js";
+import { headersOf, lineOf, recordNames, toBytes, toData, } from "./records.js";
+import { segment } from "./session.js";
+import { encodeSettings, logNames, } from "./settings.js";
+import { checkSignal } from "./signals.js";
+export const writeNames = { idempotencyKey: true, signal: true };
+export const appendNames = { ...recordNames, ...writeNames };
+export const selectorNames = {
+    key: true,
+    prefix: true,
+    pattern: true,
+    signal: true,
+};
+/** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
+const mayShare = ({ idempotencyKey, key, shardKey, priority }) => idempotencyKey === undefined &&
+    key?.length !== 0 &&
+    shardKey !== "" &&
+    Number.isInteger(priority ?? 0);
+export const selection = ({ key, prefix, pattern }) => [
+    ["key", key],
+    ["prefix", prefix],
+    ["pattern", pattern],
+];
+export function postJson(path, body) {
+    const headers = { "Content-Type": "application/json" };
+    return { method: "POST", path, body: JSON.stringify(body), headers };
+}
+export function checkBatch(what, records, options) {
+    checkOptions(what, options, writeNames, { ...recordNames, at: true });
+    if (!Array.isArray(records))
+        throw new TypeError("want an array of records");
+}
+/** What streams, queues and caches have in common. */
+export class Log {
+    session;
+    name;
+    path;
+    #collection;
+    constructor(session, kind, name) {
+        this.session = session;
+        [this.#collection, this.name] = session.locate(kind, name);
+        this.path = `${this.#collection}/${segment(this.name)}`;
+    }
+    async create(settings = {}) {
+        const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
+        const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
+        await this.session.send(update ? { ...call, method: "PUT", path: this.path, needs: "ensure" } : call);
+    }
+    append(route, given, options, at) {
+        const value = toData(given);
+        const query = [
+            ["key", options.key],
+            ["shard_key", options.shardKey],
+            ["delay", duration(options.delayMs, "delayMs")],
+            ["at", at],
+            ["ttl", duration(options.ttlMs, "ttlMs")],
+            ["priority", options.priority],
+        ];
+        for (const [name, data] of headersOf(options)) {
+            if (name.includes(":")) {
+                throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
+            }
+            query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+        }
+        // A character takes at most three bytes, so short text can share a request without being encoded.
+        const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
+        const body = short ? value : toBytes(value);
+        const needs = at ? "at" : undefined;
+        const call = {
+            method: "POST",
+            path: this.path + route,
+            query,
+            body,
+            needs,
+            signal: options.signal,
+        };
+        if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
+            return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
+        }
+        return this.write(call, options).then((reply) => reply.json());
+    }
+    appendLines(route, lines, options, call) {
+        const headers = { "Content-Type": "application/x-ndjson" };
+        const body = lines.join("\n");
+        return this.write({ method: "POST", path: this.path + route, body, headers, ...call }, options);
+    }
+    write(call, { idempotencyKey, signal }) {
+        return this.session.producers.write(this.path, { ...call, signal }, idempotencyKey);
+    }
+    async *items(call, item) {
+        for await (const page of this.session.pages(call)) {
+            for (const data of page.items) {
+                checkSignal(call.signal);
+                yield item(data);
+            }
+        }
+    }
+}

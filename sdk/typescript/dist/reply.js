@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+import { fromResponse, MargayError } from "./errors.js";
+import { toText } from "./records.js";
+export function concatenate(chunks) {
+    const body = new Uint8Array(chunks.reduce((size, chunk) => size + chunk.length, 0));
+    let at = 0;
+    for (const chunk of chunks) {
+        body.set(chunk, at);
+        at += chunk.length;
+    }
+    return body;
+}
+/** A whole response. */
+export class Reply {
+    status;
+    headers;
+    body;
+    gateway;
+    began;
+    constructor(status, headers, body, gateway, 
+    /** When the headers arrived, by `performance.now`. */
+    began) {
+        this.status = status;
+        this.headers = headers;
+        this.body = body;
+        this.gateway = gateway;
+        this.began = began;
+    }
+    get ok() {
+        return this.status >= 200 && this.status < 300;
+    }
+    json() {
+        try {
+            return JSON.parse(toText(this.body));
+        }
+        catch {
+            throw this.#foreign();
+        }
+    }
+    /** Returns a header that every such response of a gateway has. */
+    header(name) {
+        const value = this.headers.get(name);
+        if (value === null)
+            throw this.#foreign();
+        return value;
+    }
+    #foreign() {
+        const message = `${this.gateway} did not respond as a gateway`;
+        return new MargayError("protocol", message, { mayHaveHappened: true });
+    }
+    error() {
+        return fromResponse(this.status, this.headers, toText(this.body));
+    }
+}

@@ -1,0 +1,51 @@
+import { MargayError } from "./errors.js";
+import { type Identity } from "./producers.js";
+import type { Ack } from "./records.js";
+import type { Call, Session } from "./session.js";
+/** One call's record. */
+export declare class Write {
+    #private;
+    readonly line: string;
+    readonly alone: Call;
+    readonly deadline: number;
+    private readonly resolve;
+    sequence: number;
+    flight?: Flight;
+    /** The gateways at which a finished attempt may have stored the record. */
+    doubts?: Set<string>;
+    /** Whether the call has its result, or continues alone. */
+    done: boolean;
+    constructor(line: string, alone: Call, deadline: number, resolve: (result: Ack | Promise<Ack>) => void);
+    get inDoubt(): boolean;
+    finish(result: Ack | Promise<Ack>): void;
+    fail(cause: MargayError): void;
+}
+/** Where writes go. */
+export interface Target {
+    readonly log: string;
+    readonly path: string;
+    readonly token?: string;
+    /** Whether the latest attempt stored nothing, and is to be repeated. */
+    failing: boolean;
+}
+/** One attempt of some writes, with the pause before it. */
+export declare class Flight {
+    #private;
+    private readonly session;
+    private readonly target;
+    private readonly identity;
+    private readonly writes;
+    private readonly failures;
+    sending: boolean;
+    /** Whether no write needs its sequence any more, so that the producer may number others. */
+    settled: boolean;
+    constructor(session: Session, target: Target, identity: Identity, writes: Write[], failures?: number);
+    identityOf({ sequence }: Write): Identity;
+    endIfUnwanted(): void;
+    /** Makes the attempt. It never throws. */
+    send(): Promise<void>;
+    /** Whether the attempt has left writes for {@link retry}. */
+    get unfinished(): boolean;
+    /** Repeats the remaining writes until each is done. */
+    retry(): Promise<void>;
+}

@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+var _a;
+// The attempts of writes that share a request.
+//
+// 1. The writes get consecutive sequences of one producer, and are sent together.
+// 2. Those that may succeed later are repeated together, each until its own deadline. A request has
+//    one doubt for all its lines, so the writes in doubt part from the others.
+// 3. A write with any other failure continues in a request of its own. That gives it a new token, the
+//    fallback for old gateways, and the error of a lone call.
+import { backoffMs } from "./attempts.js";
+import { copyOf, fromProblem, isFenced, MargayError } from "./errors.js";
+import { keyOf, randomHex, someGateway } from "./producers.js";
+import { cancelled, onAbort, sleep } from "./signals.js";
+/** One call's record. */
+export class Write {
+    line;
+    alone;
+    deadline;
+    resolve;
+    sequence = 0;
+    flight;
+    /** The gateways at which a finished attempt may have stored the record. */
+    doubts;
+    /** Whether the call has its result, or continues alone. */
+    done = false;
+    #unlisten;
+    constructor(line, alone, deadline, resolve) {
+        this.line = line;
+        this.alone = alone;
+        this.deadline = deadline;
+        this.resolve = resolve;
+        this.#unlisten = onAbort(alone.signal, () => {
+            this.fail(cancelled(alone.signal));
+            this.flight?.endIfUnwanted();
+        });
+    }
+    get inDoubt() {
+        return !!this.doubts?.size;
+    }
+    finish(result) {
+        this.done = true;
+        this.#unlisten();
+        this.resolve(result);
+    }
+    fail(cause) {
+        const { flight } = this;
+        const error = copyOf(cause, this.inDoubt || !!flight?.sending);
+        error.idempotencyKey =
+            flight && error.mayHaveHappened ? keyOf(flight.identityOf(this)) : randomHex();
+        this.finish(Promise.reject(error));
+    }
+}
+/** One attempt of some writes, with the pause before it. */
+export class Flight {
+    session;
+    target;
+    identity;
+    writes;
+    failures;
+    sending = false;
+    /** Whether no write needs its sequence any more, so that the producer may number others. */
+    settled = true;
+    #unwanted;
+    #again = [];
+    #nextPauseMs = 0;
+    constructor(session, target, identity, writes, failures = 0) {
+        this.session = session;
+        this.target = target;
+        this.identity = identity;
+        this.writes = writes;
+        this.failures = failures;
+        for (const write of writes)
+            write.flight = this;
+        if (writes.every(({ alone }) => alone.signal))
+            this.#unwanted = new AbortController();
+    }
+    identityOf({ sequence }) {
+        return { ...this.identity, sequence };
+    }
+    endIfUnwanted() {
+        if (this.writes.every(({ done }) => done))
+            this.#unwanted?.abort();
+    }
+    /** Makes the attempt. It never throws. */
+    async send() {
+        const { session, target } = this;
+        const writes = this.writes.filter(({ done }) => !done);
+        if (writes.length < this.writes.length)
+            this.settled = false;
+        if (!writes[0])
+            return;
+        const doubts = new Set();
+        this.sending = true;
+        try {
+            const reply = await session.send({
+                method: "POST",
+                path: target.path,
+                query: [
+                    ["each", "true"],
+                    ["sequence", writes.map(({ sequence }) => sequence).join(",")],
+                    ...session.producers.attempt(target.log, this.identity, writes[0].inDoubt),
+                ],
+                body: writes.map(({ line }) => line).join("\n"),
+                headers: {
+                    "Content-Type": "application/x-ndjson",
+                    "Idempotency-Key": this.identity.secret,
+                },
+                retryForMs: 0,
+                retry: this.failures > 0,
+                token: target.token,
+                signal: this.#unwanted?.signal,
+                doubts,
+            });
+            doubts.add(someGateway); // in case the response is unreadable
+            session.producers.learn(target.log, reply);
+            const { results } = reply.json();
+            if (results.length !== writes.length)
+                throw new Error("results are missing");
+            this.sending = false;
+            this.#responded(writes, results);
+        }
+        catch (failure) {
+            this.sending = false;
+            this.#failed(writes, failure, doubts);
+        }
+        target.failing = this.#again.length === writes.length;
+    }
+    #responded(writes, results) {
+        // The first retry is immediate, even after the deadline: a line also fails if shards were added, or
+        // if it was merely slower than the others.
+        this.#nextPauseMs = this.failures && backoffMs(this.failures);
+        writes.forEach((write, i) => {
+            const result = results[i];
+            if (write.done)
+                this.settled = false; // its caller may repeat it with the error's key
+            else if (result.error)
+                this.#lineFailed(write, fromProblem(result.error));
+            else
+                write.finish(result);
+        });
+    }
+    #lineFailed(write, error) {
+        if (error.mayHaveHappened)
+            write.doubts = new Set([someGateway]);
+        else if (isFenced(error))
+            write.doubts = undefined;
+        // A refused write keeps its sequence: a proxy may have repeated the request, and passed on only the
+        // second response.
+        if (error.retryable)
+            this.#repeat(write, error);
+        else
+            this.#continueAlone(write, write.inDoubt);
+    }
+    #failed(writes, failure, doubts) {
+        const error = failure instanceof MargayError ? failure : undefined;
+        this.#nextPauseMs = Math.max(error?.retryAfterMs ?? 0, backoffMs(this.failures + 1));
+        for (const write of writes) {
+            write.doubts = new Set([...(write.doubts ?? []), ...doubts]);
+            // Until a gateway has responded, a lone call's rule decides whether the address is wrong.
+            const decided = this.session.gateways.reached || performance.now() >= write.deadline;
+            if (write.done)
+                this.settled = false;
+            else if (error?.retryable && decided)
+                this.#repeat(write, error);
+            else
+                this.#continueAlone(write, true);
+        }
+    }
+    #repeat(write, error) {
+        if (this.#nextPauseMs === 0 || performance.now() + this.#nextPauseMs <= write.deadline) {
+            this.#again.push(write);
+            return;
+        }
+        if (write.inDoubt)
+            this.settled = false;
+        write.fail(error);
+    }
+    #continueAlone(write, keepsSequence) {
+        const { producers } = this.session;
+        const { log } = this.target;
+        const retryForMs = write.deadline - performance.now();
+        const call = { ...write.alone, retryForMs, retry: true, doubts: write.doubts };
+        if (keepsSequence)
+            this.settled = false;
+        const reply = keepsSequence
+            ? producers.proceed(log, call, this.identityOf(write))
+            : producers.write(log, call, undefined);
+        write.finish(reply.then((stored) => stored.json()));
+    }
+    /** Whether the attempt has left writes for {@link retry}. */
+    get unfinished() {
+        return this.#again.length > 0;
+    }
+    /** Repeats the remaining writes until each is done. */
+    async retry() {
+        const parts = [true, false].map((inDoubt) => this.#again.filter((w) => w.inDoubt === inDoubt));
+        await Promise.all(parts.filter((part) => part.length > 0).map((part) => this.#retryPart(part)));
+    }
+    async #retryPart(writes) {
+        const next = new _a(this.session, this.target, { ...this.identity }, writes, this.failures + 1);
+        await sleep(this.#nextPauseMs, next.#unwanted?.signal);
+        await next.send();
+        await next.retry();
+        this.settled &&= next.settled;
+    }
+}
+_a = Flight;

@@ -1,0 +1,28 @@
+import { Log, type Selector, type WriteOptions } from "./log.js";
+import { type Ack, type Data, type NewRecord, type RecordOptions, StreamRecord, type Value } from "./records.js";
+import { Subscription } from "./subscription.js";
+export interface SubscribeOptions extends Selector {
+    /**
+     * Stores the position in the cluster under this name. A record counts as processed when the next
+     * one is requested. Commits happen during the iteration and on closing, so a crash repeats the
+     * last records. If another reader takes the name, the iteration throws "taken_over".
+     */
+    durable?: string;
+    /**
+     * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
+     * It does not apply to a durable name that exists.
+     */
+    start?: string;
+}
+/** A log that is read in order. */
+export declare class Stream extends Log {
+    /** Stores a record durably, and once despite retries. */
+    publish(value: Value, options?: RecordOptions & WriteOptions): Promise<Ack>;
+    /**
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+     */
+    publishBatch(records: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<void>;
+    /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+    subscribe(options?: SubscribeOptions): Promise<Subscription<StreamRecord>>;
+}

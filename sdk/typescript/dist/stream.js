@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+import { appendNames, checkBatch, Log, selection, selectorNames, } from "./log.js";
+import { checkOptions } from "./options.js";
+import { encodeLine, StreamRecord, } from "./records.js";
+import { segment } from "./session.js";
+import { Subscription } from "./subscription.js";
+const subscribeNames = { durable: true, start: true, ...selectorNames };
+/** A log that is read in order. */
+export class Stream extends Log {
+    /** Stores a record durably, and once despite retries. */
+    async publish(value, options = {}) {
+        checkOptions("publish", options, appendNames);
+        return this.append("/records", value, options);
+    }
+    /**
+     * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+     */
+    async publishBatch(records, options = {}) {
+        checkBatch("publishBatch", records, options);
+        if (records.length === 0)
+            return;
+        const lines = records.map((record) => encodeLine(record));
+        await this.appendLines("/records", lines, options);
+    }
+    /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+    async subscribe(options = {}) {
+        checkOptions("subscribe", options, subscribeNames);
+        const { durable } = options;
+        const query = [...selection(options), ["from", options.start]];
+        let commits;
+        if (durable !== undefined) {
+            query.push(["durable", durable], ["exclusive", "true"]);
+            commits = `${this.path}/cursors/${segment(durable)}/commit`;
+        }
+        const call = {
+            method: "GET",
+            path: `${this.path}/records`,
+            query,
+            signal: options.signal,
+        };
+        return Subscription.open(this.session, call, (data) => new StreamRecord(data), commits);
+    }
+}

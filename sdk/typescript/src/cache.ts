@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { duration, isFenced, MargayError } from "./errors.js";
+import {
+  Log,
+  type Selector,
+  selection,
+  selectorNames,
+  type WriteOptions,
+  writeNames,
+} from "./log.js";
+import { checkOptions, type Names, signalOf } from "./options.js";
+import { Change, type Data, Entry, toBytes, toData, toText, type Value } from "./records.js";
+import type { Reply } from "./reply.js";
+import type { Call, Query } from "./session.js";
+import type { CallOptions } from "./signals.js";
+import { Subscription } from "./subscription.js";
+
+export interface PutOptions extends WriteOptions {
+  /** The key's lifetime. The default is the cache's; "none" overrides that. */
+  ttlMs?: number | "none";
+}
+
+export interface WatchOptions extends Selector {
+  /** Begins with a reset and the current entries. The default is true. */
+  snapshot?: boolean;
+  /** Resumes after the `position` of an earlier watch instead. */
+  start?: string;
+}
+
+const putNames: Names<PutOptions> = { ttlMs: true, ...writeNames };
+const compareNames = { version: true, ...putNames } as const;
+const deleteNames = { version: true, ...writeNames } as const;
+const watchNames: Names<WatchOptions> = { snapshot: true, start: true, ...selectorNames };
+
+function condition(version: number): Record<string, string> {
+  if (!Number.isInteger(version)) throw new TypeError(`version ${version}: want an integer`);
+  return version === 0 ? { "If-None-Match": "*" } : { "If-Match": `"${version}"` };
+}
+
+const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
+  ["key", toBytes(key)],
+  ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
+];
+
+const versionOf = (reply: Reply) => Number(reply.header("Margay-Version"));
+const conditionFailed = ({ status }: { status: number }) => status === 412;
+
+/** A failed condition is a result only if no earlier attempt can still take effect. */
+const failedForCertain = (reply: Reply, inDoubt: boolean) =>
+  conditionFailed(reply) && (!inDoubt || isFenced(reply.error()));
+
+/** A log that is read by key. */
+export class Cache extends Log {
+  /** Returns the key's entry, without its headers, or undefined if the key is missing. */
+  async get(key: Data, options?: CallOptions): Promise<Entry | undefined> {
+    const reply = await this.session.send({
+      method: "GET",
+      path: `${this.path}/key`,
+      query: keyQuery(key),
+      signal: signalOf("get", options),
+      // Without that header, the cache is missing.
+      accepts: ({ status, headers }) => status === 404 && headers.has("Margay-Version"),
+    });
+    if (reply.status === 404) return undefined;
+    const expires = reply.headers.get("Margay-Expires");
+    return new Entry({ key, value: reply.body, version: versionOf(reply), expires });
+  }
+
+  /** Sets a key and returns its version. */
+  async put(key: Data, value: Value, options: PutOptions = {}): Promise<number> {
+    checkOptions("put", options, putNames, { version: true });
+    return versionOf(
+      await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options),
+    );
+  }
+
+  /**
+   * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or
+   * undefined if the key has another.
+   */
+  async compareAndSet(
+    key: Data,
+    value: Value,
+    options: PutOptions & { version: number },
+  ): Promise<number | undefined> {
+    checkOptions("compareAndSet", options, compareNames);
+    const headers = condition(options.version);
+    const reply = await this.#write(
+      { method: "PUT", body: toBytes(toData(value)), headers },
+      key,
+      options,
+    );
+    return conditionFailed(reply) ? undefined : versionOf(reply);
+  }
+
+  /** Deletes a key, which need not exist. Returns false only if it does not have `version`. */
+  async delete(key: Data, options: WriteOptions & { version?: number } = {}): Promise<boolean> {
+    checkOptions("delete", options, deleteNames);
+    const headers = options.version === undefined ? {} : condition(options.version);
+    return !conditionFailed(await this.#write({ method: "DELETE", headers }, key, options));
+  }
+
+  #write(call: Omit<Call, "path">, key: Data, options: PutOptions) {
+    const target = { path: `${this.path}/key`, query: keyQuery(key, options) };
+    const accepts = call.headers && failedForCertain;
+    return this.write({ ...call, ...target, accepts }, options);
+  }
+
+  /**
+   * Adds to a key's number, once despite retries, and returns the sum. A missing key is 0. For sums
+   * beyond 2^53, pass a bigint.
+   */
+  increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
+  increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
+  async increment(key: Data, by: number | bigint = 1, options: PutOptions = {}) {
+    checkOptions("increment", options, putNames, { version: true });
+    const query: Query = [...keyQuery(key, options), ["delta", by]];
+    const call: Call = { method: "POST", path: `${this.path}/increment`, query };
+    const reply = await this.write(call, options);
+    const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
+    if (typeof by === "bigint") return sum;
+    if (Number.isSafeInteger(Number(sum))) return Number(sum);
+    const message = `the increment was applied, but the sum ${sum} needs a bigint`;
+    throw new MargayError("not_a_number", message, { mayHaveHappened: true });
+  }
+
+  /** Iterates over the entries in the byte order of their keys. */
+  list(selector: Selector = {}): AsyncGenerator<Entry, void> {
+    checkOptions("list", selector, selectorNames);
+    const call = { path: `${this.path}/keys`, query: selection(selector), signal: selector.signal };
+    return this.items(call, (data) => new Entry(data));
+  }
+
+  /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */
+  async watch(options: WatchOptions = {}): Promise<Subscription<Change>> {
+    checkOptions("watch", options, watchNames);
+    const snapshot = String(options.snapshot ?? true);
+    const query: Query = [...selection(options), ["snapshot", snapshot], ["from", options.start]];
+    const call: Call = { method: "GET", path: `${this.path}/keys`, query, signal: options.signal };
+    return Subscription.open(this.session, call, (data) => new Change(data));
+  }
+}

@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { maxSharedBytes } from "./combiner.js";
+import { duration } from "./errors.js";
+import { checkOptions, type Names } from "./options.js";
+import {
+  type Ack,
+  type Data,
+  headersOf,
+  lineOf,
+  type RecordOptions,
+  recordNames,
+  toBytes,
+  toData,
+  type Value,
+} from "./records.js";
+import { type Call, type Query, type Session, segment } from "./session.js";
+import {
+  encodeSettings,
+  type LogSettings,
+  logNames,
+  type RestSpelling,
+  type Settings,
+  type Untyped,
+} from "./settings.js";
+import { type CallOptions, checkSignal } from "./signals.js";
+
+export interface WriteOptions extends CallOptions {
+  /** Deduplicates the write across processes. The client's own retries need none. */
+  idempotencyKey?: string;
+}
+
+/** Selects keys. A pattern is like "device/+/state". A cache takes only one of the three. */
+export interface Selector extends CallOptions {
+  key?: Data;
+  prefix?: Data;
+  pattern?: string;
+}
+
+export const writeNames: Names<WriteOptions> = { idempotencyKey: true, signal: true };
+export const appendNames = { ...recordNames, ...writeNames };
+export const selectorNames: Names<Selector> = {
+  key: true,
+  prefix: true,
+  pattern: true,
+  signal: true,
+};
+
+/** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
+const mayShare = ({ idempotencyKey, key, shardKey, priority }: RecordOptions & WriteOptions) =>
+  idempotencyKey === undefined &&
+  key?.length !== 0 &&
+  shardKey !== "" &&
+  Number.isInteger(priority ?? 0);
+
+export const selection = ({ key, prefix, pattern }: Selector): Query => [
+  ["key", key],
+  ["prefix", prefix],
+  ["pattern", pattern],
+];
+
+export function postJson(path: string, body: unknown): Call {
+  const headers = { "Content-Type": "application/json" };
+  return { method: "POST", path, body: JSON.stringify(body), headers };
+}
+
+export function checkBatch(what: string, records: unknown, options: WriteOptions) {
+  checkOptions(what, options, writeNames, { ...recordNames, at: true });
+  if (!Array.isArray(records)) throw new TypeError("want an array of records");
+}
+
+/** What streams, queues and caches have in common. */
+export class Log {
+  readonly name: string;
+  protected readonly path: string;
+  readonly #collection: string;
+
+  constructor(
+    protected readonly session: Session,
+    kind: string,
+    name: string,
+  ) {
+    [this.#collection, this.name] = session.locate(kind, name);
+    this.path = `${this.#collection}/${segment(this.name)}`;
+  }
+
+  /**
+   * Makes sure that the log exists. Without `update`, an existing log is not changed, and a given
+   * setting that it does not have is "already_exists".
+   */
+  create<S extends Settings>(settings: Untyped<S>): Promise<void>;
+  create(settings?: LogSettings | (LogSettings & RestSpelling & { ttl?: string })): Promise<void>;
+  async create(settings: object = {}) {
+    const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
+    const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
+    await this.session.send(
+      update ? { ...call, method: "PUT", path: this.path, needs: "ensure" } : call,
+    );
+  }
+
+  protected append(
+    route: string,
+    given: Value,
+    options: RecordOptions & WriteOptions,
+    at?: string,
+  ): Promise<Ack> {
+    const value = toData(given);
+    const query: Query = [
+      ["key", options.key],
+      ["shard_key", options.shardKey],
+      ["delay", duration(options.delayMs, "delayMs")],
+      ["at", at],
+      ["ttl", duration(options.ttlMs, "ttlMs")],
+      ["priority", options.priority],
+    ];
+    for (const [name, data] of headersOf(options)) {
+      if (name.includes(":")) {
+        throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
+      }
+      query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+    }
+    // A character takes at most three bytes, so short text can share a request without being encoded.
+    const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
+    const body = short ? value : toBytes(value);
+    const needs = at ? "at" : undefined;
+    const call: Call = {
+      method: "POST",
+      path: this.path + route,
+      query,
+      body,
+      needs,
+      signal: options.signal,
+    };
+    if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
+      return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
+    }
+    return this.write(call, options).then((reply) => reply.json<Ack>());
+  }
+
+  protected appendLines(
+    route: string,
+    lines: string[],
+    options: WriteOptions,
+    call?: Partial<Call>,
+  ) {
+    const headers = { "Content-Type": "application/x-ndjson" };
+    const body = lines.join("\n");
+    return this.write({ method: "POST", path: this.path + route, body, headers, ...call }, options);
+  }
+
+  protected write(call: Call, { idempotencyKey, signal }: WriteOptions) {
+    return this.session.producers.write(this.path, { ...call, signal }, idempotencyKey);
+  }
+
+  protected async *items<T>(call: Omit<Call, "method">, item: (data: never) => T) {
+    for await (const page of this.session.pages<{ items: never[] }>(call)) {
+      for (const data of page.items) {
+        checkSignal(call.signal);
+        yield item(data);
+      }
+    }
+  }
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Translates a handler's result into a settlement, and reads the gateway's response to it.
+
+import { duration, Postpone, Reject, Retry } from "./errors.js";
+import { wellFormed } from "./records.js";
+import type { Reply } from "./reply.js";
+
+export interface Outcome {
+  action: "ack" | "nack" | "reject" | "release" | "postpone" | "extend";
+  delay?: string;
+  reason?: string;
+}
+
+export type Item = Outcome & { receipt: string };
+
+export interface Result {
+  gateway: string;
+  item: Item;
+}
+
+export const isPostponement = (item?: Item) => item?.action === "postpone";
+
+/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
+export const shareRequest = (a: Result, b: Result) =>
+  a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
+
+/** Returns the settlement for what a handler threw. Reading that runs the user's code. */
+export function outcomeOf(failure: unknown): Outcome {
+  const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
+  try {
+    if (failure instanceof Postpone)
+      return { action: "postpone", delay: duration(failure.delayMs) };
+    if (failure instanceof Reject) outcome.action = "reject";
+    if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
+    if (failure instanceof Error || typeof failure !== "object") {
+      const text = String(isDeliberate(failure) ? failure.message : failure);
+      // The broker keeps no more of a reason, and a batch must fit in a request.
+      outcome.reason = wellFormed(text.slice(0, 256));
+    }
+  } catch {
+    // The attempt has failed all the same.
+  }
+  return outcome;
+}
+
+export function isDeliberate(failure: unknown): failure is Retry | Postpone | Reject {
+  try {
+    return failure instanceof Retry || failure instanceof Postpone || failure instanceof Reject;
+  } catch {
+    return false; // a revoked proxy
+  }
+}
+
+/** Returns the codes of a settlement's failed items by index. All others took effect. */
+export function failedItems(reply: Reply): Map<number, string> {
+  const details = Object.entries(reply.status === 200 ? {} : reply.error().details);
+  const items = details.filter(([path]) => path.startsWith("items["));
+  return new Map(items.map(([path, code]) => [Number(path.slice("items[".length, -1)), code]));
+}

@@ -1,0 +1,292 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import {
+  type CancelOptions,
+  checkedId,
+  type DeadLetterSelection,
+  type Depth,
+  encodeSelection,
+  type MessageState,
+  pushedBatch,
+  type RescheduleOptions,
+  rescheduleQuery,
+} from "./jobs.js";
+import { appendNames, checkBatch, Log, postJson, type WriteOptions } from "./log.js";
+import { checkOptions, checkStrictly, signalOf } from "./options.js";
+import {
+  type Data,
+  DeadLetter,
+  dueTime,
+  encodeLine,
+  type MessageOptions,
+  type NewMessage,
+  type Pushed,
+  type PushedBatch,
+  type Value,
+} from "./records.js";
+import type { Reply } from "./reply.js";
+import {
+  type Schedule,
+  type ScheduleOptions,
+  scheduleOf,
+  schedulePath,
+  storeSchedule,
+} from "./schedules.js";
+import { type Call, type Query, type Session, segment } from "./session.js";
+import {
+  encodeSettings,
+  type GroupSettings,
+  groupNames,
+  type RestSpelling,
+  type Settings,
+  type Untyped,
+} from "./settings.js";
+import { type CallOptions, callNames } from "./signals.js";
+import { type Inject, Tracing } from "./tracing.js";
+import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+
+const pushNames = { ...appendNames, at: true } as const;
+
+// biome-ignore lint/suspicious/noConfusingVoidType: programs may return it as a Promise<void>
+type BatchResult = PushedBatch & void;
+
+/** A log whose messages are shared among the workers of each group. */
+export class Queue extends Log {
+  readonly #tracing?: Tracing;
+
+  constructor(session: Session, kind: string, name: string) {
+    super(session, kind, name);
+    if (session.openTelemetry) this.#tracing = new Tracing(session.openTelemetry, name);
+  }
+
+  #pushing<T>(push: (inject?: Inject) => Promise<T>) {
+    return this.#tracing ? this.#tracing.pushing(push) : push();
+  }
+
+  /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
+  async push(value: Value, options: MessageOptions & WriteOptions = {}): Promise<Pushed> {
+    checkOptions("push", options, pushNames);
+    const { shard, offset, duplicate } = await this.#pushing((inject) =>
+      this.append("/messages", value, inject?.(options) ?? options, dueTime(options)),
+    );
+    return { shard, offset, duplicate, id: `${shard}/${offset}` };
+  }
+
+  /** Like `Stream.publishBatch`, and returns the messages' ids. */
+  async pushBatch(
+    messages: (NewMessage | Data)[],
+    options: WriteOptions = {},
+  ): Promise<BatchResult> {
+    checkBatch("pushBatch", messages, options);
+    if (messages.length === 0) return pushedBatch([]) as BatchResult;
+    // Text and bytes have a method named `at`.
+    const times = messages.map((m) =>
+      typeof m === "string" || ArrayBuffer.isView(m) ? undefined : dueTime(m),
+    );
+    const needs = times.some(Boolean) ? "at" : undefined;
+    const reply = await this.#pushing((inject) => {
+      const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
+      return this.appendLines("/messages", lines, options, { ids: true, needs });
+    });
+    return pushedBatch(reply.json<{ ids?: string[] }>().ids) as BatchResult;
+  }
+
+  /**
+   * Removes every message that was pushed before the call, for all groups, and returns their number.
+   * Groups and schedules stay. It needs the `manage` grant.
+   */
+  async purge(options: CallOptions = {}): Promise<number> {
+    checkStrictly("purge", options, callNames); // a filter must not be ignored
+    const { signal } = options;
+    const call: Call = { method: "POST", path: `${this.path}/purge`, needs: "purge", signal };
+    // The second request names its offsets, so that a repeat or a late copy removes nothing newer.
+    const plan = await this.session.send({ ...call, query: [["dry_run", "true"]] });
+    const { count, before } = plan.json<{ count: number; before: string }>();
+    await this.session.send({ ...call, query: [["before", before]] });
+    return count;
+  }
+
+  async #count(call: Call): Promise<number> {
+    return (await this.session.command(call)).json<{ count: number }>().count;
+  }
+
+  /**
+   * Makes the broker push a value by a cron expression or an interval. Each tick is pushed once and
+   * never early; after an outage, only the latest is. If the schedule exists with the given settings,
+   * nothing changes.
+   */
+  async createSchedule(name: string, value: Value, options: ScheduleOptions): Promise<Schedule> {
+    const reply = await this.session.command(storeSchedule(this.path, name, value, options));
+    return scheduleOf(reply.json());
+  }
+
+  /** Iterates over the queue's schedules by name. */
+  schedules(options?: CallOptions): AsyncGenerator<Schedule, void> {
+    const signal = signalOf("schedules", options);
+    return this.items({ path: `${this.path}/schedules`, needs: "schedules", signal }, scheduleOf);
+  }
+
+  /** Returns a schedule, or throws "not_found". */
+  async getSchedule(name: string, options?: CallOptions): Promise<Schedule> {
+    return scheduleOf((await this.#schedule("GET", name, "", options)).json());
+  }
+
+  /** Stops a schedule's ticks. */
+  async pauseSchedule(name: string, options?: CallOptions): Promise<Schedule> {
+    return scheduleOf((await this.#schedule("POST", name, "/pause", options)).json());
+  }
+
+  /** Resumes a schedule, without the ticks of its pause. */
+  async resumeSchedule(name: string, options?: CallOptions): Promise<Schedule> {
+    return scheduleOf((await this.#schedule("POST", name, "/resume", options)).json());
+  }
+
+  /** Pushes a schedule's message now, once despite retries, and returns its id. */
+  async runSchedule(name: string, options?: CallOptions): Promise<string> {
+    return (await this.#schedule("POST", name, "/run", options)).json<{ id: string }>().id;
+  }
+
+  /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
+  async deleteSchedule(name: string, options?: CallOptions): Promise<void> {
+    await this.#schedule("DELETE", name, "", options);
+  }
+
+  #schedule(method: Call["method"], name: string, route: string, options?: CallOptions) {
+    const path = schedulePath(this.path, name) + route;
+    const call: Call = {
+      method,
+      path,
+      needs: "schedules",
+      signal: signalOf(`schedule ${name}`, options),
+    };
+    return method === "GET" ? this.session.send(call) : this.session.command(call);
+  }
+
+  /**
+   * Makes sure that a group exists. Without `update`, a given setting that an existing group does not
+   * have is a "conflict". A queue keeps each message until every group has settled it.
+   */
+  createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
+  createGroup(
+    group: string,
+    options?: GroupSettings | (GroupSettings & RestSpelling & { backoff?: readonly string[] }),
+  ): Promise<void>;
+  async createGroup(group: string, options: object = {}) {
+    const { start, update, signal, ...settings } = encodeSettings(
+      "createGroup",
+      options,
+      groupNames,
+    );
+    const accepts = (reply: Reply) => Boolean(update) && reply.error().code === "conflict";
+    const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
+    await this.session.command({ ...create, accepts, signal });
+    if (!update) return;
+    // Update even without a conflict: an interrupted update may have reached only some shards.
+    const set = postJson(`${this.#group(group)}/settings`, settings);
+    await this.session.command({ ...set, method: "PUT", signal });
+  }
+
+  #group(name: string) {
+    return `${this.path}/groups/${segment(name)}`;
+  }
+
+  /** Counts the group's unsettled messages. */
+  async depth(group: string, options?: CallOptions): Promise<Depth> {
+    const path = `${this.#group(group)}/depth`;
+    const signal = signalOf("depth", options);
+    const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+    const { in_flight, ...rest } = reply.json<Omit<Depth, "inFlight"> & { in_flight: number }>();
+    return { ...rest, inFlight: in_flight };
+  }
+
+  /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
+  async pause(group: string, options?: CallOptions): Promise<void> {
+    const signal = signalOf("pause", options);
+    await this.session.command({ method: "POST", path: `${this.#group(group)}/pause`, signal });
+  }
+
+  /** Restarts the group's deliveries. */
+  async resume(group: string, options?: CallOptions): Promise<void> {
+    const signal = signalOf("resume", options);
+    await this.session.command({ method: "POST", path: `${this.#group(group)}/resume`, signal });
+  }
+
+  /** Returns a message's state in the group. An id that was never pushed is "not_found". */
+  async state(group: string, id: string, options?: CallOptions): Promise<MessageState> {
+    const signal = signalOf("state", options);
+    const path = `${this.#group(group)}/messages/${checkedId(id)}`;
+    const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+    const { due, ...rest } = reply.json<Omit<MessageState, "due"> & { due?: string }>();
+    return due ? { ...rest, due: new Date(due) } : rest;
+  }
+
+  /**
+   * Settles a waiting message for one group or for every group, and returns the number of groups. If
+   * no group can cancel it, the error is "conflict" while a worker has the message, and "not_found"
+   * once it is settled or dead.
+   */
+  async cancel(id: string, options: CancelOptions = {}): Promise<number> {
+    checkStrictly("cancel", options, { group: true, signal: true });
+    return this.#change(id, "cancel", [["group", options.group]], options);
+  }
+
+  /** Makes a waiting message due after a delay, or at a time. Otherwise it is like {@link cancel}. */
+  async reschedule(id: string, options: RescheduleOptions): Promise<number> {
+    return this.#change(id, "reschedule", rescheduleQuery(options), options);
+  }
+
+  #change(id: string, verb: string, query: Query, { signal }: CallOptions) {
+    const path = `${this.path}/messages/${checkedId(id)}/${verb}`;
+    return this.#count({ method: "POST", path, query, needs: "jobs", signal });
+  }
+
+  /**
+   * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
+   * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
+   * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
+   * Delivery is at least once.
+   */
+  worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
+    const span = this.#tracing?.processing.bind(this.#tracing, group);
+    return new Worker(this.session, this.#group(group), handler, options, span);
+  }
+
+  /** Iterates over the messages that the group no longer delivers. */
+  deadLetters(group: string, options?: CallOptions): AsyncGenerator<DeadLetter, void> {
+    const path = `${this.#group(group)}/dead-letters`;
+    const signal = signalOf("deadLetters", options);
+    return this.items({ path, signal }, (data) => new DeadLetter(data));
+  }
+
+  /**
+   * Delivers dead letters again with fresh attempts, and returns their number. `rate` limits them to
+   * that many per second.
+   */
+  async redrive(
+    group: string,
+    ids: DeadLetterSelection,
+    options: CallOptions & { rate?: number } = {},
+  ): Promise<number> {
+    checkStrictly("redrive", options, { rate: true, signal: true });
+    return this.#changeDead(group, "redrive", ids, options.signal, options.rate);
+  }
+
+  /** Settles dead letters, and returns their number. See also {@link redrive}. */
+  async discard(group: string, ids: DeadLetterSelection, options?: CallOptions): Promise<number> {
+    return this.#changeDead(group, "discard", ids, signalOf("discard", options));
+  }
+
+  async #changeDead(
+    group: string,
+    verb: string,
+    ids: DeadLetterSelection,
+    signal?: AbortSignal,
+    rate?: number,
+  ) {
+    const body = { ...encodeSelection(ids), rate };
+    if (body.ids?.length === 0) return 0;
+    const path = `${this.#group(group)}/dead-letters/${verb}`;
+    // At an old gateway, a repeat would also select the messages that have died since.
+    return this.#count({ ...postJson(path, body), once: true, signal });
+  }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import {
+  appendNames,
+  checkBatch,
+  Log,
+  type Selector,
+  selection,
+  selectorNames,
+  type WriteOptions,
+} from "./log.js";
+import { checkOptions, type Names } from "./options.js";
+import {
+  type Ack,
+  type Data,
+  encodeLine,
+  type NewRecord,
+  type RecordOptions,
+  StreamRecord,
+  type Value,
+} from "./records.js";
+import { type Call, type Query, segment } from "./session.js";
+import { Subscription } from "./subscription.js";
+
+export interface SubscribeOptions extends Selector {
+  /**
+   * Stores the position in the cluster under this name. A record counts as processed when the next
+   * one is requested. Commits happen during the iteration and on closing, so a crash repeats the
+   * last records. If another reader takes the name, the iteration throws "taken_over".
+   */
+  durable?: string;
+  /**
+   * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
+   * It does not apply to a durable name that exists.
+   */
+  start?: string;
+}
+
+const subscribeNames: Names<SubscribeOptions> = { durable: true, start: true, ...selectorNames };
+
+/** A log that is read in order. */
+export class Stream extends Log {
+  /** Stores a record durably, and once despite retries. */
+  async publish(value: Value, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
+    checkOptions("publish", options, appendNames);
+    return this.append("/records", value, options);
+  }
+
+  /**
+   * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
+   * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+   */
+  async publishBatch(
+    records: (NewRecord<Value> | Data)[],
+    options: WriteOptions = {},
+  ): Promise<void> {
+    checkBatch("publishBatch", records, options);
+    if (records.length === 0) return;
+    const lines = records.map((record) => encodeLine(record));
+    await this.appendLines("/records", lines, options);
+  }
+
+  /** Returns an iterator over the records, which reconnects without gaps or repeats. */
+  async subscribe(options: SubscribeOptions = {}): Promise<Subscription<StreamRecord>> {
+    checkOptions("subscribe", options, subscribeNames);
+    const { durable } = options;
+    const query: Query = [...selection(options), ["from", options.start]];
+    let commits: string | undefined;
+    if (durable !== undefined) {
+      query.push(["durable", durable], ["exclusive", "true"]);
+      commits = `${this.path}/cursors/${segment(durable)}/commit`;
+    }
+    const call: Call = {
+      method: "GET",
+      path: `${this.path}/records`,
+      query,
+      signal: options.signal,
+    };
+    return Subscription.open(this.session, call, (data) => new StreamRecord(data), commits);
+  }
+}
