@@ -79,9 +79,9 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 		return nil, err
 	}
 	done := &ev.Done
-	// After a command with settings, the schedule has those that the client has just sent, unless a create
-	// omitted its headers.
-	sent := f.Op.HasSettings() && len(done.Schedule.Settings.Headers) == len(f.Settings.Headers)
+	// A client may see what it has just sent. The schedule can have other contents if a create omits the
+	// headers, or if the command is a repeat.
+	sent := f.Op.HasSettings() && shard.SameScheduleContents(&done.Schedule.Settings, &f.Settings)
 	info := scheduleInfo(&done.Schedule, sent || mayReadSchedule(claims, rl, f.Name))
 	return &wire.ScheduleDone{Created: done.Created, Changed: done.Changed, Offset: a.Ack.BaseOffset, Schedule: info}, nil
 }

@@ -310,6 +310,11 @@ func sortedHeaders(s *batch.ScheduleSettings) []byte {
 	return batch.AppendHeaders(nil, headers)
 }
 
+// SameScheduleContents reports whether two schedules have the same value and headers.
+func SameScheduleContents(a, b *batch.ScheduleSettings) bool {
+	return bytes.Equal(a.Value, b.Value) && bytes.Equal(sortedHeaders(a), sortedHeaders(b))
+}
+
 // differingSettings describes each setting that differs.
 func differingSettings(have, want *batch.ScheduleSettings) (differences []string) {
 	note := func(name string, have, want any) {

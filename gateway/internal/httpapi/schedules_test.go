@@ -92,3 +92,16 @@ func TestListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
 	}
 	f.want(400, "GET /schedules?cursor=q/", "")
 }
+
+func TestRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
+	const set = "PUT /queues/q/schedules/a"
+	f := start(t, Config{})
+	publisher := f.key("publisher", "publish:default/q")
+	for _, want := range []string{"mine", ""} {
+		s := parse[schedule](publisher.want(200, set, `{"every":"1h","value":"mine"}`, "Idempotency-Key", "k").body)
+		if s.Value != want || s.Withheld != (want == "") {
+			t.Errorf("got %+v, want the value %q", s, want)
+		}
+		f.want(200, set, `{"every":"1h","value":"secret"}`)
+	}
+}
