@@ -28,6 +28,7 @@ import (
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/systems"
+	"margay.dev/bench/internal/tun"
 	"margay.dev/cluster/netem"
 )
 
@@ -57,14 +58,14 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if err != nil {
 		return err
 	}
-	tun, err := createDevice(ctx, *congestion)
+	file, err := createDevice(ctx, *congestion)
 	if err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- l.relay(ctx, tun) }()
+	go func() { ended <- l.relay(ctx, file) }()
 	result, err := measure(ctx, *binaries, *dir, fs.Args())
-	if err = errors.Join(err, tun.Close(), <-ended); err != nil {
+	if err = errors.Join(err, file.Close(), <-ended); err != nil {
 		return err
 	}
 	if l.packets == 0 {
@@ -84,7 +85,7 @@ func createDevice(ctx context.Context, congestion string) (*os.File, error) {
 	if len(addresses) > 0 {
 		return nil, errors.New("this network namespace is in use: run the command under `unshare -rn`")
 	}
-	tun, err := openTUN(device)
+	file, err := tun.Open(device)
 	if err != nil {
 		return nil, fmt.Errorf("create a TUN device: %w", err)
 	}
@@ -95,10 +96,10 @@ func createDevice(ctx context.Context, congestion string) (*os.File, error) {
 		{"ip", "route", "add", farAddress, "dev", device, "congctl", congestion},
 	} {
 		if _, err := launch.Run(ctx, launch.Command{Argv: argv}); err != nil {
-			return nil, errors.Join(err, tun.Close())
+			return nil, errors.Join(err, file.Close())
 		}
 	}
-	return tun, nil
+	return file, nil
 }
 
 func measure(ctx context.Context, binaries, dir string, workload []string) (result map[string]any, err error) {

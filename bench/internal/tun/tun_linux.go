@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package tun
 
 import (
 	"errors"
@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func openTUN(name string) (*os.File, error) {
+// Open creates a device, which exists until the file is closed.
+func Open(name string) (*os.File, error) {
 	req, err := unix.NewIfreq(name)
 	if err != nil {
 		return nil, err
