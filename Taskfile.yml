@@ -250,6 +250,16 @@ tasks:
     cmds:
       - go test -trimpath -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
 
+  test-slow-link:
+    desc: run the scenarios and both SDKs' tests at 80 ms, 10 Mbit/s and 0.5% loss (`-- -only kafka/`); needs Linux, root and iproute2
+    deps: [build, sdk-tools]
+    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
+    cmds:
+      - tools/postgres.sh install
+      - go test -c -o bin/slowlink/ ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/kafka ./cluster/tests/e2e
+      - go build -o bin/slowlink/ ./bench/slowlink
+      - tools/postgres.sh run bin/slowlink/slowlink -python {{.PYTHON}} {{.CLI_ARGS}}
+
   long:
     desc: run every test, including the long ones that -short skips
     cmds:
@@ -285,12 +295,13 @@ tasks:
       - task: peers
 
   weekly:
-    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `test-containers`, `mutations` and `long`); takes hours and needs root
+    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `test-containers`, `test-slow-link`, `mutations` and `long`); takes hours and needs root
     cmds:
       - task: test-bench
       - task: compat-all
       - task: test-kafka-clients
       - task: test-containers
+      - task: test-slow-link
       - task: mutations
       - task: long
 

@@ -98,7 +98,7 @@ func WithHeader(name string, value []byte) FindOption {
 // an earlier listing.
 func AfterMessage(id MessageID) FindOption { return findOption(func(f *findConfig) { f.after = &id }) }
 
-// findPage is how many messages a page of Find has, at most.
+// findPage is how many messages the first page of a shard has, at most.
 const findPage = 256
 
 // Find iterates over messages by shard and then by offset. Iteration ends after an error. Messages
@@ -139,36 +139,8 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 			yield(nil, err)
 			return
 		}
-		for _, shard := range shards {
-			ask := f.request(r.info.Log, shard)
-			if f.after != nil && shard < f.after.Shard {
-				continue
-			}
-			if f.after != nil && shard == f.after.Shard {
-				ask.HasAfter, ask.After = true, f.after.Offset
-			}
-			for more := true; more; {
-				page, err := q.browse(ctx, r, ask)
-				if err != nil {
-					yield(nil, err)
-					return
-				}
-				for i := range page.Messages {
-					m, err := queueRecord(shard, &page.Messages[i])
-					if err != nil {
-						yield(nil, err)
-						return
-					}
-					if !yield(m, nil) {
-						return
-					}
-				}
-				if more = page.More; more && ask.HasAfter && page.Next <= ask.After {
-					yield(nil, code.New(code.Protocol, "find in %s: the broker's page after offset %d does not advance (next offset %d)", q.name, ask.After, page.Next))
-					return
-				}
-				ask.HasAfter, ask.After = true, page.Next
-			}
+		if err := q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), yield); err != nil {
+			yield(nil, err)
 		}
 	}
 }
@@ -223,7 +195,7 @@ func (f *findConfig) request(log batch.LogID, shard uint32) *wire.Browse {
 }
 
 func (q *Queue) browse(ctx context.Context, r *route, ask *wire.Browse) (*wire.Browsed, *Error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	page := &wire.Browsed{}
 	if err := q.c.caller.call(ctx, ask, page); err != nil {

@@ -127,7 +127,7 @@ func (k *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, 
 }
 
 func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	r, err := k.resolve(ctx)
 	if err != nil {

@@ -216,6 +216,13 @@ func (grp *getGroup) send(l *requestLane) {
 	}
 }
 
+// onProgress restarts the timeout, unless that has passed and the group is being finished.
+func (grp *getGroup) onProgress() {
+	if grp.timer.Stop() {
+		grp.timer.Reset(DefaultRequestTimeout)
+	}
+}
+
 // onReply takes the reply, in the lane's goroutine.
 func (grp *getGroup) onReply(l *requestLane, r reply) {
 	got, err := grp.parse(r)

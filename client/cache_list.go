@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 	listPage = 4096
 	minPage  = 64
 	// Pages double, up to maxListPage entries over all shards, if they arrive within quickPages. On a
-	// slower link, larger ones could time out.
+	// slower link, larger ones would keep the caller waiting.
 	maxListPage = 4 * listPage
 	quickPages  = DefaultRequestTimeout / 16
 )
@@ -263,6 +264,9 @@ func (l *lister) readAhead(ctx context.Context) *Error {
 			due = append(due, p)
 		}
 	}
+	// The pages share one timeout, because they wait for each other on the link.
+	ctx, cancel := withTransferTimeout(ctx)
+	defer cancel()
 	start := time.Now()
 	err := together(len(due), func(i int) *Error {
 		p := due[i]
@@ -284,8 +288,6 @@ func (l *lister) readAhead(ctx context.Context) *Error {
 
 // fetch fills p with the entries after its position.
 func (l *lister) fetch(ctx context.Context, p *page) *Error {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
-	defer cancel()
 	ok := wire.Listed{Entries: p.buffer}
 	ask := &wire.List{
 		Log: l.r.info.Log, Shard: p.shard, Stale: l.o.stale, KeysOnly: l.o.keysOnly, Filter: l.o.filter,
@@ -309,6 +311,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 			return err
 		}
 	}
+	wait.Progress(ctx)
 	p.entries, p.buffer, p.more = ok.Entries, ok.Entries[:0], ok.More
 	p.after, p.has = ok.Next, ok.More
 	return nil

@@ -36,6 +36,7 @@ type Mirror struct {
 
 // Mirror copies the selected keys, or all keys, and returns when the copy is complete. ctx bounds
 // only that initial load; the mirror then follows the cache until [Mirror.Close] or a fatal error.
+// If ctx has no deadline, the load fails after [DefaultRequestTimeout] without progress.
 // It accepts every [WatchOption] except start positions.
 //
 //	flags, err := c.Cache("flags").Mirror(ctx, client.Prefix("checkout/"))
@@ -49,7 +50,7 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 	if cfg.starts > 0 {
 		return nil, code.New(code.BadRequest, "mirror %s: a start position is not allowed, because a mirror always starts from a snapshot", k.name)
 	}
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	w, err := k.Watch(ctx, append([]WatchOption{WithSnapshot(), Conflate()}, opts...)...)
 	if err != nil {
@@ -78,13 +79,26 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 
 // fill follows the watch to the end of the first snapshot.
 func (m *Mirror) fill(ctx context.Context) *Error {
+	const maxLoadResets = 2
+	_, hasDeadline := ctx.Deadline()
+	start := time.Now()
+	resets := 0
 	for {
 		var ch Change
 		if err := m.w.next(ctx, &ch, nil); err != nil {
 			return err
 		}
-		if m.apply(&ch); ch.Kind == SnapshotComplete {
+		m.apply(&ch)
+		switch ch.Kind {
+		case SnapshotComplete:
 			return nil
+		case Reset:
+			resets++
+		default:
+		}
+		// Each new snapshot is progress, so no stall would end a load that the changes keep overtaking.
+		if !hasDeadline && resets > maxLoadResets && time.Since(start) > DefaultRequestTimeout {
+			return code.New(code.Timeout, "mirror %s: the load has restarted %d times: select fewer keys", m.w.k.name, resets).WithClass(Refused)
 		}
 	}
 }

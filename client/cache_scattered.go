@@ -189,7 +189,7 @@ func (k *Cache) askNewest(ctx context.Context, r *route, shard uint32, request w
 // getScattered returns the values of the keys that exist. If atLeast is not 0, there is one key, and
 // its home waits for that offset.
 func (k *Cache) getScattered(ctx context.Context, r *route, keys []string, atLeast uint64) (found map[string]Entry, _ *Error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	err := k.onAllShards(ctx, r, func(r *route) (err *Error) {
 		found, err = k.getNewest(ctx, r, keys, atLeast)
@@ -200,7 +200,10 @@ func (k *Cache) getScattered(ctx context.Context, r *route, keys []string, atLea
 
 // getNewest is [Cache.getScattered] for the shards of one route.
 func (k *Cache) getNewest(ctx context.Context, r *route, keys []string, atLeast uint64) (map[string]Entry, *Error) {
-	deadline, _ := ctx.Deadline()
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = time.Now().Add(DefaultRequestTimeout)
+	}
 	found := make(map[string]Entry, len(keys))
 	responses := make([]wire.Newest, len(r.lanes))
 	candidates := make([]candidate, len(r.lanes))

@@ -30,7 +30,7 @@ type Cursor struct {
 
 // Cursors lists the durable subscriptions of a stream, by shard and name.
 func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	info, e := c.lookup(ctx, stream)
 	if e != nil {

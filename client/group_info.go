@@ -120,7 +120,7 @@ func (q *Queue) Groups(ctx context.Context, opts ...InfoOption) ([]*GroupInfo, e
 
 // infos describes one group or all. If partial is set, [WithPartialReads] applies.
 func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []InfoOption) ([]*GroupInfo, *Error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	r, err := q.resolve(ctx)
 	if err != nil {

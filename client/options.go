@@ -30,7 +30,7 @@ const (
 	// DefaultConnectTimeout bounds Connect when its context has no deadline.
 	DefaultConnectTimeout = 10 * time.Second
 	// DefaultRequestTimeout bounds a request whose context has no deadline, and each attempt to
-	// resume a subscription.
+	// resume a subscription. For a large read, it restarts as the data arrives.
 	DefaultRequestTimeout = 30 * time.Second
 )
 

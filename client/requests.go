@@ -66,12 +66,27 @@ type requestLane struct {
 // waiter receives a response on the lane's reading goroutine. It must not block.
 type waiter interface {
 	onReply(l *requestLane, r reply)
+	// onProgress reports that a part of a large response has arrived.
+	onProgress()
 }
 
 // oneReply waits for one response.
-type oneReply chan reply
+type oneReply struct {
+	ctx     context.Context //nolint:containedctx // of the waiting call
+	replies chan reply
+}
 
-func (c oneReply) onReply(_ *requestLane, r reply) { c <- r }
+func (w *oneReply) onReply(_ *requestLane, r reply) { w.replies <- r }
+
+func (w *oneReply) onProgress() { wait.Progress(w.ctx) }
+
+// withTransferTimeout is [withDefaultTimeout] for a read of any size. The default restarts as data arrives.
+func withTransferTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return context.WithCancel(ctx)
+	}
+	return wait.WithStallTimeout(ctx, DefaultRequestTimeout)
+}
 
 type reply struct {
 	head wire.Header
@@ -98,7 +113,7 @@ func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[string]
 func (c *caller) wait() { c.wg.Wait() }
 
 // call sends a request to the leader of its shard, retrying until it succeeds, fails permanently
-// or ctx ends. ctx must have a deadline.
+// or ctx ends. ctx must have a deadline or a stall timeout.
 func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error {
 	return c.callAndNote(ctx, request, response, func(*Error) {})
 }
@@ -266,15 +281,18 @@ func (l *requestLane) working() bool {
 }
 
 func (l *requestLane) ask(ctx context.Context, request wire.Frame) reply {
-	ch := make(oneReply, 1)
-	if err := l.post(request, ch); err != nil {
+	w := &oneReply{ctx: ctx, replies: make(chan reply, 1)}
+	if err := l.post(request, w); err != nil {
 		return reply{err: err}
 	}
 	select {
-	case r := <-ch:
+	case r := <-w.replies:
+		if len(r.body) >= wait.Step {
+			wait.Progress(ctx)
+		}
 		return r
 	case <-ctx.Done():
-		l.forget(ch)
+		l.forget(w)
 		return reply{err: ended(ctx, Refused, "%s", request.Type())}
 	}
 }
@@ -324,13 +342,22 @@ func (l *requestLane) read() {
 	l.lane.Reset(code.Cancelled)
 }
 
+func (l *requestLane) noteProgress(corr uint64) {
+	l.mu.Lock()
+	w := l.pending[corr]
+	l.mu.Unlock()
+	if w != nil {
+		w.onProgress()
+	}
+}
+
 func (l *requestLane) readAll() error {
 	for {
 		var buf []byte
 		if l.lends {
 			buf = getBody()
 		}
-		h, body, err := frames.Read(l.lane, buf)
+		h, body, err := frames.ReadInSteps(l.lane, buf, l.noteProgress)
 		if err != nil {
 			return err
 		}

@@ -95,14 +95,14 @@ func (in *instance) serve(ctx context.Context) error {
 	if in.replica != nil {
 		in.serveMembers(mux)
 	}
-	handler, connections := httpserver.ProxiesOf(in.cfg.Listener).Handler(mux), maxConnections
+	handler, connections := httpserver.ProxiesOf(in.cfg.Listener).Handler(httpserver.ExtendDeadlines(mux)), maxConnections
 	if m := in.cfg.Joined; m != nil && m.Wrap != nil {
 		handler = m.Wrap(handler)
 		connections += m.WrapConnections
 	}
 	web := &http.Server{
 		Handler: handler, TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: httpserver.MaxHeaderBytes,
-		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: httpserver.ReadTimeout, WriteTimeout: httpserver.WriteTimeout, IdleTimeout: 2 * time.Minute,
 		ErrorLog: httpserver.ErrorLog(in.cfg.Logger), HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	web.TLSConfig.ClientAuth = tls.VerifyClientCertIfGiven // only brokers have one

@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,8 +25,10 @@ const (
 	maxPending = 64 // requests of a connection that await their response
 	// idleTimeout is Kafka's default. Clients close idle connections earlier.
 	idleTimeout = 10 * time.Minute
-	// transferTimeout limits the time to receive a request that has begun, or to send a response.
+	// transferTimeout limits the time for each transferStep of a request that has begun, or of a response.
 	transferTimeout = 30 * time.Second
+	// transferStep is large, because each one costs a system call.
+	transferStep = 256 << 10
 	// closeGrace is how long a closing connection may take to send the responses that are ready.
 	closeGrace = 250 * time.Millisecond
 )
@@ -173,9 +176,13 @@ func (c *conn) send(correlation int32, r kmsg.Response) error {
 }
 
 func (c *conn) write(b []byte) error {
-	_ = c.socket.SetWriteDeadline(time.Now().Add(transferTimeout)) // a failure shows in the write
-	_, err := c.socket.Write(b)
-	return err
+	for part := range slices.Chunk(b, transferStep) {
+		_ = c.socket.SetWriteDeadline(time.Now().Add(transferTimeout)) // a failure shows in the write
+		if _, err := c.socket.Write(part); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // reply queues a response that is complete.

@@ -8,7 +8,10 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/group"
@@ -101,7 +104,7 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	doc := control.KafkaGroup{
 		Tenant: g.Name.Tenant, Namespace: g.Name.Namespace, Name: g.Name.Group, State: control.KafkaGroupRebalancing,
 		Protocol: protocol.ProtocolOf(g.Summary), ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
-		Members: []control.KafkaMember{}, Offsets: []control.KafkaOffset{},
+		Members: []control.KafkaMember{},
 	}
 	switch g.Summary.State {
 	case group.Empty:
@@ -134,16 +137,23 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 		}
 		o.addAssigned(ctx, g, m.ID, held, rows)
 	}
-	for p, row := range rows {
-		doc.Offsets = append(doc.Offsets, o.measure(ctx, g, p, row))
+	doc.Offsets = o.measureAll(ctx, g, rows)
+	if others := o.unassigned(ctx, g, rows); len(others) > 0 {
+		doc.Unassigned = o.measureAll(ctx, g, others)
 	}
-	doc.Unassigned = o.unassigned(ctx, g, rows)
 	byShard := func(a, b control.KafkaOffset) int {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
 	}
 	slices.SortFunc(doc.Offsets, byShard)
 	slices.SortFunc(doc.Unassigned, byShard)
 	return doc
+}
+
+// measureAll measures the rows concurrently, because each costs up to three round trips.
+func (o *Operator) measureAll(ctx context.Context, g *groupstore.Group, rows map[groupstore.Partition]control.KafkaOffset) []control.KafkaOffset {
+	return protocol.ForEachGroup(slices.Collect(maps.Keys(rows)), func(p groupstore.Partition) control.KafkaOffset {
+		return o.measure(ctx, g, p, rows[p])
+	})
 }
 
 // measure completes a row with the bounds of its partition, if the leader responds.
@@ -189,7 +199,8 @@ func (o *Operator) isEmpty(ctx context.Context, log string, p groupstore.Partiti
 
 // unassigned returns a row for each other partition of the topics in rows. A consumer that starts again
 // may get them all.
-func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map[groupstore.Partition]control.KafkaOffset) (others []control.KafkaOffset) {
+func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map[groupstore.Partition]control.KafkaOffset) map[groupstore.Partition]control.KafkaOffset {
+	others := map[groupstore.Partition]control.KafkaOffset{}
 	topics := map[string]bool{}
 	for _, row := range rows {
 		topics[row.Topic] = true
@@ -202,7 +213,7 @@ func (o *Operator) unassigned(ctx context.Context, g *groupstore.Group, rows map
 		for shard := range uint32(len(info.Shards)) {
 			p := groupstore.Partition{Log: info.Log, Shard: shard}
 			if _, listed := rows[p]; !listed {
-				others = append(others, o.measure(ctx, g, p, control.KafkaOffset{Topic: topicName}))
+				others[p] = control.KafkaOffset{Topic: topicName}
 			}
 		}
 	}
@@ -262,12 +273,8 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 	case to.Kind == control.StartAtOffset && len(offsets) > 1:
 		return doc, code.New(code.BadRequest, "each of the %d shards has its own offsets: name one log and shard, or give a time", len(offsets))
 	}
-	for p, next := range offsets {
-		next.Offset, err = o.position(ctx, logOf(g, next.Topic), p, to)
-		if err != nil {
-			return doc, err
-		}
-		offsets[p] = next
+	if err := o.positionAll(ctx, g, offsets, to); err != nil {
+		return doc, err
 	}
 	if !r.DryRun {
 		if err := store.SetOffsets(ctx, g.Name, offsets); err != nil {
@@ -314,6 +321,24 @@ func (o *Operator) toReset(ctx context.Context, g *groupstore.Group, r control.K
 		}
 	}
 	return offsets, nil
+}
+
+// positionAll sets each of the offsets to a position. It asks the partitions concurrently.
+func (o *Operator) positionAll(ctx context.Context, g *groupstore.Group, offsets map[groupstore.Partition]groupstore.Offset, to control.Start) error {
+	const maxSearches = 16 // a search by time takes a lane
+	var mu sync.Mutex
+	var searches errgroup.Group
+	searches.SetLimit(maxSearches)
+	for p, next := range maps.Clone(offsets) {
+		searches.Go(func() (err error) {
+			next.Offset, err = o.position(ctx, logOf(g, next.Topic), p, to)
+			mu.Lock()
+			defer mu.Unlock()
+			offsets[p] = next
+			return err
+		})
+	}
+	return searches.Wait()
 }
 
 // position returns the offset that a position stands for in a partition.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -159,8 +160,13 @@ func (c *conn) readBody(ctx context.Context, size int, to *memory.Charge) ([]byt
 			return nil, err
 		}
 		body = append(make([]byte, 0, want), body...)[:want]
-		if _, err := io.ReadFull(c.in, body[have:]); err != nil {
-			return nil, err
+		for part := range slices.Chunk(body[have:], transferStep) {
+			if have > 0 { // the start of the body shares the header's deadline
+				c.readWithin(transferTimeout)
+			}
+			if _, err := io.ReadFull(c.in, part); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return body, nil

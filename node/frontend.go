@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/client"
+	"margay.dev/wire/httpserver"
 	"margay.dev/wire/session"
 )
 
@@ -54,7 +55,7 @@ func (s *standalone) backend() Backend {
 
 // openFrontend sets n.front, and takes the descriptors that it needs from those for logs.
 func (n *node) openFrontend(d *descriptors) (err error) {
-	n.front = Frontend{Handler: n.role.api(), Close: func() {}}
+	n.front = Frontend{Handler: httpserver.ExtendDeadlines(n.role.api()), Close: func() {}}
 	host, ok := n.role.(interface{ backend() Backend })
 	if !ok || n.cfg.Frontend == nil {
 		return nil

@@ -376,7 +376,7 @@ func (n *node) url() string {
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
 func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
-		Handler: n.routes(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute,
+		Handler: n.routes(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: httpserver.ReadTimeout, WriteTimeout: httpserver.WriteTimeout,
 		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: httpserver.MaxHeaderBytes, ErrorLog: httpserver.ErrorLog(n.cfg.Logger),
 		HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}

@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of `./task weekly`, which exceed one job's time.
-        task: [test-bench, compat-all, test-kafka-clients, test-containers, mutations, long-simulations, long-race, long-variants]
+        task: [test-bench, compat-all, test-kafka-clients, test-containers, test-slow-link, mutations, long-simulations, long-race, long-variants]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/wait"
 )
 
 // DataPlane reaches the state that brokers keep outside the catalog. The API authorizes each request
@@ -54,8 +55,10 @@ type LogReaders interface {
 
 const (
 	// brokerTimeout bounds a request that goes to the brokers, including its wait for a permit. It is
-	// below [control.DefaultTimeout], so that the caller learns the cause.
+	// below [control.DefaultTimeout], so that the caller learns the cause. Progress restarts it.
 	brokerTimeout = 4 * time.Second
+	// maxBrokerTime bounds such a request in total, below the server's write timeout.
+	maxBrokerTime = 50 * time.Second
 	// maxBrokerRequests is the number of such requests that run concurrently.
 	maxBrokerRequests = 32
 	// brokerTokenLife allows for clocks that differ.
@@ -95,8 +98,10 @@ func (d dataRoutes) withBrokers(ctx context.Context, grant token.Grant, f func(c
 }
 
 func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func(context.Context, Brokers) error) error {
-	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, maxBrokerTime)
 	defer cancel()
+	ctx, stop := wait.WithStallTimeout(ctx, brokerTimeout)
+	defer stop()
 	select {
 	case d.permits <- struct{}{}:
 		defer func() { <-d.permits }()

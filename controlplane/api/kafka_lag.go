@@ -55,6 +55,9 @@ func (k kafkaRoutes) consumers(ctx context.Context, match func(log string) bool)
 	for _, l := range k.cfg.Cluster.FindLogs(ctx, func(name, _ string) bool { return match(name) }) {
 		presets[l.Log], namespaces[l.Log[:strings.LastIndex(l.Log, "/")]] = l.Preset, true
 	}
+	// The lag of the other readers must still reach the caller in time.
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
 	groups, complete := k.groups(ctx,
 		func(tenant, namespace string) bool { return namespaces[tenant+"/"+namespace] },
 		func(log string) bool { return presets[log] != "" })
@@ -80,7 +83,10 @@ type kafkaMetrics struct{ kafkaRoutes }
 func (kafkaMetrics) Describe(chan<- *prometheus.Desc) {}
 
 func (m kafkaMetrics) Collect(to chan<- prometheus.Metric) {
-	if ctx := context.Background(); m.inUse(ctx) {
+	// A late scrape would lose all other metrics too.
+	ctx, cancel := context.WithTimeout(context.Background(), brokerTimeout)
+	defer cancel()
+	if m.inUse(ctx) {
 		var asking sync.WaitGroup // both may wait for a broker, and a scrape's timeout allows only one wait
 		defer asking.Wait()
 		asking.Go(func() { m.collectTransactions(ctx, to) })

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"time"
 
 	"margay.dev/wire/control"
 )
@@ -15,6 +16,8 @@ const (
 	pageRows = 5000
 	// pageStep is how many groups are read before the rows of a page are counted again.
 	pageStep = 100
+	// pageTime ends a page early if the brokers are far away, so that it arrives within the caller's timeout.
+	pageTime = time.Second
 )
 
 // KafkaGroupPager is implemented by [KafkaGroups] that can read a page of groups without the others.
@@ -96,7 +99,12 @@ func (l kafkaListing) page(in PageInput) (control.KafkaGroupPage, error) {
 	out := control.KafkaGroupPage{Incomplete: !l.complete}
 	out.Items, out.Total, out.Next = []control.KafkaGroup{}, names.Total, names.Next
 	rows := 0
+	start := time.Now()
 	for step := range slices.Chunk(names.Items, pageStep) {
+		if len(out.Items) > 0 && time.Since(start) > pageTime {
+			out.Next = strconv.Itoa(slices.Index(l.names, step[0]))
+			return out, nil
+		}
 		groups, readErr := l.read(step)
 		out.Incomplete = out.Incomplete || readErr != nil
 		for _, g := range groups {

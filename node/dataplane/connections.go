@@ -15,10 +15,15 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
-// tcpTimeout is how long a broker's TCP port is tried before QUIC.
-const tcpTimeout = time.Second
+const (
+	// tcpHeadStart is how long only a broker's TCP port is tried.
+	tcpHeadStart = 400 * time.Millisecond
+	// downTimeout bounds a request to a broker that counts as down.
+	downTimeout = time.Second
+)
 
 func splitID(id string) (node, conn string, err error) {
 	node, conn, _ = strings.Cut(id, ":")
@@ -86,7 +91,7 @@ func (d *Dialer) CloseConnection(ctx context.Context, b api.Brokers, tenant, id 
 func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string, request, response wire.Frame) error {
 	if n.State == control.NodeDown { // it may only have missed a heartbeat
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, tcpTimeout)
+		ctx, cancel = context.WithTimeout(ctx, downTimeout)
 		defer cancel()
 	}
 	conn, err := d.dial(ctx, cmp.Or(d.Address, n.Address))
@@ -107,11 +112,33 @@ func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string,
 	return lane.Call(request, response)
 }
 
+// dial returns the first connection over either transport. Neither attempt ends because the other has
+// begun, so a slow link or a lost packet does not cost both.
 func (d *Dialer) dial(ctx context.Context, address string) (session.Conn, error) {
-	first, cancel := context.WithTimeout(ctx, tcpTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if conn, err := session.DialTLS(first, nil, address, d.tlsConfig(), session.Config{}); err == nil {
-		return conn, nil
+	trust := d.tlsConfig()
+	var overTCP session.Conn
+	var tcpErr error
+	tcpEnded := make(chan struct{})
+	go func() {
+		defer close(tcpEnded)
+		overTCP, tcpErr = session.DialTLS(ctx, nil, address, trust, session.Config{})
+		if tcpErr == nil {
+			cancel()
+		}
+	}()
+	wait.SleepOrWake(ctx, tcpHeadStart, tcpEnded)
+	overQUIC, err := session.DialQUIC(ctx, nil, address, trust, session.Config{})
+	if err == nil {
+		cancel()
 	}
-	return session.DialQUIC(ctx, nil, address, d.tlsConfig(), session.Config{})
+	<-tcpEnded
+	if tcpErr != nil {
+		return overQUIC, err
+	}
+	if err == nil {
+		_ = overQUIC.Close(0, "") // it was never used
+	}
+	return overTCP, nil
 }

@@ -12,6 +12,7 @@ import (
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -47,7 +48,7 @@ func downloadSegment(ctx context.Context, store tier.Store, name tier.Name, dst 
 func download(ctx context.Context, store tier.Store, name tier.Name, dst vfs.File) (size int64, _ error) {
 	sum := md5.New()
 	for more := true; more; {
-		limited, cancel := context.WithTimeout(ctx, fetchTimeout)
+		limited, cancel := wait.WithStallTimeout(ctx, fetchTimeout)
 		data, err := store.Get(limited, name.String(), size, fetchRange)
 		cancel()
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/wait"
 )
 
 // replacedSuffix ends the name of a saved original. Under its own name, it would count as a segment whose
@@ -92,7 +93,7 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 
 // listObjects returns the shard's objects by the sequence after their last batch.
 func (s *survey) listObjects(ctx context.Context, store tier.Store) (map[uint64]tier.Name, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, fetchTimeout)
 	defer cancel()
 	// An unmounted directory must not pass for a store without these objects.
 	if _, err := tier.ReadOwner(ctx, store); err != nil {

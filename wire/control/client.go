@@ -24,6 +24,7 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/netdial"
+	"margay.dev/wire/wait"
 )
 
 // APIKeyPrefix starts every API key, so that secret scanners can recognize leaked keys.
@@ -43,7 +44,8 @@ type ClientConfig struct {
 	CA      []byte // trusted PEM certificates; if empty, the system's roots
 	APIKey  string // exchanged for tokens as needed
 	Token   string // used instead of exchanging the key
-	// Timeout limits each request, including its response. The default is [DefaultTimeout].
+	// Timeout limits each request, including its response. It restarts with every 16 KiB that are
+	// transferred; use the context for a total limit. The default is [DefaultTimeout].
 	Timeout time.Duration
 	// AllowPlain permits unencrypted HTTP to any host. By default only loopback is allowed.
 	AllowPlain bool
@@ -195,7 +197,7 @@ func (c *Client) do(ctx context.Context, method, path, match string, in, out any
 }
 
 func (c *Client) once(ctx context.Context, method, path, token, match string, in, out any) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	r := request{method: method, path: path, token: token, match: match}
 	if in != nil {
@@ -226,6 +228,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 		return response{err: code.New(code.BadRequest, "%s %s: %w", r.method, r.path, err)}
 	}
 	if r.body != nil {
+		req.Body = wait.Body(ctx, req.Body)
 		req.Header.Set("Content-Type", "application/json")
 	}
 	req.Header.Set("Accept", "application/json, "+ProblemType)
@@ -248,7 +251,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 	if r.path == CatalogPath {
 		limit = maxCatalog
 	}
-	b, err := io.ReadAll(io.LimitReader(res.Body, int64(limit)+1))
+	b, err := io.ReadAll(io.LimitReader(wait.Body(ctx, res.Body), int64(limit)+1))
 	switch {
 	case err != nil:
 		return response{err: transportError(ctx, base, r, true, err)}

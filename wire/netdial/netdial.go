@@ -50,6 +50,28 @@ func (r Race[C]) connect(ctx context.Context, n *names, host string) (C, error) 
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return r.Dial(ctx, ip.Unmap())
 	}
+	ips, late, err := n.addresses(ctx, host)
+	if err != nil {
+		return none, err
+	}
+	return r.run(ctx, ips, late)
+}
+
+// LookupHost is like [net.Resolver.LookupHost], with steps 1 and 2 of a dial. It is for a library that has
+// to try each address itself. A slow lookup's new addresses reach only the next call.
+func LookupHost(ctx context.Context, host string) (addresses []string, _ error) {
+	if _, err := netip.ParseAddr(host); err == nil {
+		return []string{host}, nil
+	}
+	ips, _, err := processNames.addresses(ctx, host)
+	for _, ip := range ips {
+		addresses = append(addresses, ip.String())
+	}
+	return addresses, err
+}
+
+// addresses looks up a host. If it returns the last known addresses, late is the lookup in flight.
+func (n *names) addresses(ctx context.Context, host string) (ips []netip.Addr, late *lookup, _ error) {
 	l, known := n.begin(host)
 	var impatient <-chan time.Time
 	if len(known) > 0 {
@@ -57,17 +79,14 @@ func (r Race[C]) connect(ctx context.Context, n *names, host string) (C, error) 
 	}
 	select {
 	case <-impatient:
-		return r.run(ctx, known, l)
+		return known, l, nil
 	case <-l.done:
-		if l.err != nil {
-			return none, l.err
-		}
-		return r.run(ctx, l.ips, nil)
+		return l.ips, nil, l.err
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.Canceled) {
-			return none, ctx.Err()
+			return nil, nil, ctx.Err()
 		}
-		return none, &net.DNSError{Name: host, Err: "the resolver has not responded", IsTimeout: true, UnwrapErr: ctx.Err()}
+		return nil, nil, &net.DNSError{Name: host, Err: "the resolver has not responded", IsTimeout: true, UnwrapErr: ctx.Err()}
 	}
 }
 

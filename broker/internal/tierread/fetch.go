@@ -12,6 +12,7 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -91,7 +92,7 @@ func (c *Cache) start(p *piece) {
 		return
 	}
 	c.running.Go(func() {
-		ctx, cancel := context.WithTimeout(c.closing, fetchTimeout)
+		ctx, cancel := wait.WithStallTimeout(c.closing, fetchTimeout)
 		defer cancel()
 		result := c.fetch(ctx, p, entries)
 		c.mu.Lock()

@@ -13,10 +13,11 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 func list(ctx context.Context, store tier.Store, prefix string) ([]tier.Object, error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, listTimeout)
 	defer cancel()
 	return store.List(ctx, prefix)
 }

@@ -13,6 +13,7 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -62,7 +63,7 @@ func (o *object) get(ctx context.Context, at, length int64) ([]byte, error) {
 	if o.joined != nil {
 		return o.joined[at:][:length], nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, callTimeout)
 	defer cancel()
 	return tier.GetExact(ctx, o.store, o.name.String(), at, length)
 }

@@ -17,6 +17,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // This file recovers the records of segments that were still open. It joins each chain of [tier.Part] into
@@ -86,7 +87,7 @@ func downloadParts(ctx context.Context, store tier.Store, chain []tier.Part, siz
 	g.SetLimit(parallelParts)
 	for i, part := range chain {
 		g.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, listTimeout) // a part may be as large as a segment
+			ctx, cancel := wait.WithStallTimeout(ctx, listTimeout) // a part may be as large as a segment
 			defer cancel()
 			data, err := tier.GetExact(ctx, store, part.String(), 0, max(sizes[part], 1))
 			if err != nil && !isGone(err) {
@@ -112,7 +113,7 @@ func (p *preparation) storeJoined(ctx context.Context, found *survey) error {
 	if p.plan.State != control.RecoveryReady || p.order.Request.DryRun {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, listTimeout)
 	defer cancel()
 	store := p.service.cfg.Store
 	for _, o := range found.objects {

@@ -37,11 +37,15 @@ func (s *Shard) Export(ctx context.Context, row batch.TierRow, sizeOnly bool, em
 		return code.New(code.Unavailable, "read %s: %w", name, ErrNoStore)
 	}
 	hash := md5.New()
-	for at := int64(0); at < row.Size(); at += exportRange {
-		data, err := getPatiently(ctx, store, name, at, min(row.Size()-at, exportRange))
+	length := int64(exportPiece)
+	for at := int64(0); at < row.Size(); {
+		start := time.Now()
+		data, err := getPatiently(ctx, store, name, at, min(row.Size()-at, length))
 		if err != nil {
 			return s.exportError(ctx, row, err)
 		}
+		at += length
+		length = nextRange(length, time.Since(start))
 		hash.Write(data)
 		for ; len(data) > 0; data = data[min(len(data), exportPiece):] {
 			if err := emit(path.Base(name), data[:min(len(data), exportPiece)]); err != nil {
@@ -53,6 +57,13 @@ func (s *Shard) Export(ctx context.Context, row batch.TierRow, sizeOnly bool, em
 		return s.exportError(ctx, row, tier.ErrDamaged)
 	}
 	return nil
+}
+
+// nextRange returns a length that arrives well within exportPatience at the rate of the last range. A
+// longer timeout would not help, because the backup receives nothing until a range is complete.
+func nextRange(last int64, took time.Duration) int64 {
+	fits := last * int64(exportPatience/4) / max(int64(took), 1)
+	return min(max(fits, exportPiece), exportRange)
 }
 
 // exportError returns the error for an object that cannot be read. It is fatal if copying the shard again

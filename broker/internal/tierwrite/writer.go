@@ -24,6 +24,7 @@ import (
 	"margay.dev/broker/internal/meter"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -127,7 +128,7 @@ func (w *Writer) list(ctx context.Context, prefix string) ([]tier.Object, error)
 	if err := w.checkOwner(ctx); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, listTimeout)
 	defer cancel()
 	return w.store.List(ctx, prefix)
 }

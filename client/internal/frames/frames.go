@@ -17,6 +17,11 @@ const MaxSmall = 1 << 20
 // Read reads the next supported frame, with its body in buf, which grows as needed. It skips the
 // frames of a newer broker and responds to them with Unsupported.
 func Read(lane *session.Lane, buf []byte) (wire.Header, []byte, error) {
+	return ReadInSteps(lane, buf, func(uint64) {})
+}
+
+// ReadInSteps is like [Read], and calls progress with the correlation id while a large body arrives.
+func ReadInSteps(lane *session.Lane, buf []byte, progress func(corr uint64)) (wire.Header, []byte, error) {
 	h, err := lane.ReadSupported()
 	if err != nil {
 		return h, buf, err
@@ -24,7 +29,7 @@ func Read(lane *session.Lane, buf []byte) (wire.Header, []byte, error) {
 	if limit := limitOf(h.Type); h.Size > limit {
 		return h, buf, code.New(code.Protocol, "frame %s: body of %d bytes exceeds %d", h.Type, h.Size, limit)
 	}
-	buf, err = lane.AppendBody(buf[:0])
+	buf, err = lane.AppendBodyInSteps(buf[:0], func() { progress(h.Corr) })
 	return h, buf, err
 }
 
@@ -37,7 +42,7 @@ func limitOf(t wire.Type) uint32 {
 	switch t {
 	case wire.TypeCursors:
 		return wire.MaxFrame
-	case wire.TypeGot, wire.TypeListed, wire.TypeWatchEntries, wire.TypeBrowsed, wire.TypeGroupInfos:
+	case wire.TypeGot, wire.TypeListed, wire.TypeNewest, wire.TypeWatchEntries, wire.TypeBrowsed, wire.TypeGroupInfos:
 		return MaxEntries
 	default:
 		return MaxSmall

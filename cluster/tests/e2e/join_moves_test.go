@@ -140,7 +140,9 @@ func TestDebugChoosesAJoinedNode(t *testing.T) {
 	b.Start()
 	shows(t, a, "node list", func(out string) bool { return strings.Count(out, " up") == 2 })
 	a.Must(nil, "debug", "log-level", "debug", "--node", "b")
-	if own, other := a.Must(nil, "debug", "log-level", "-o", "raw"), b.Must(nil, "debug", "log-level", "-o", "raw"); own != "info\n" || other != "debug\n" {
+	own := a.Must(nil, "debug", "log-level", "-o", "raw", "--node", "a")
+	other := b.Must(nil, "debug", "log-level", "-o", "raw", "--node", "b")
+	if own != "info\n" || other != "debug\n" {
 		t.Errorf("a logs %q, and b %q", own, other)
 	}
 	a.Must(nil, "debug", "profile", "heap", "-o", "raw")

@@ -228,6 +228,7 @@ func (c *socket) receive(to kmsg.Request) kmsg.Response {
 
 func (c *socket) call(version int16, r kmsg.Request) kmsg.Response {
 	c.tb.Helper()
+	must(c.tb, c.SetDeadline(time.Now().Add(patience)))
 	c.send(version, r)
 	return c.receive(r)
 }

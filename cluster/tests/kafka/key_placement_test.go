@@ -227,3 +227,18 @@ func TestClientStopsAskingEveryShardAfterAnUndo(t *testing.T) {
 		return err == nil && string(e.Value) == "home"
 	})
 }
+
+func TestScatteredReadMayExceedASmallFrame(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createSharded(control.PresetStream, "orders")
+	write := s.writer("orders")
+	write(awayFromHome("k"), "k", "stray")
+	keys := []string{"a", "b", "c"}
+	for _, key := range keys {
+		write(0, key, strings.Repeat("x", 400<<10))
+	}
+	if found, err := s.connect().Cache("orders").GetMany(t.Context(), keys...); len(found) != len(keys) {
+		t.Errorf("found %d keys: %v", len(found), err)
+	}
+}

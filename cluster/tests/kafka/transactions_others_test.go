@@ -56,10 +56,11 @@ func TestCommitsSucceedWhileAPartitionIsDownAndKeepTheirOrder(t *testing.T) {
 		p := s.franz(kgo.TransactionalID(name), kgo.TransactionTimeout(time.Hour), kgo.MetadataMaxAge(500*time.Millisecond),
 			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		must(t, p.BeginTransaction())
-		for range 4 {
-			r := &kgo.Record{Topic: "t", Key: []byte(name), Value: make([]byte, 512<<10)}
+		for n := range 4 {
+			key := fmt.Sprint(name, "/", n) // compaction may run before the topic is read
+			r := &kgo.Record{Topic: "t", Key: []byte(key), Value: make([]byte, 512<<10)}
 			must(t, p.ProduceSync(within(t), r).FirstErr())
-			want = append(want, name)
+			want = append(want, key)
 		}
 		producers[name] = p
 	}

@@ -28,6 +28,7 @@ const (
 	compareBytes = 8 << 20 // size of one read from the store
 
 	// A request to the store gets storeTimeout, and the time that its bytes take at minStoreRate.
+	// Progress restarts that time, but a directory reports none.
 	storeTimeout  = time.Minute
 	minStoreRate  = 256 << 10 // bytes per second
 	storeAttempts = 4
@@ -212,7 +213,7 @@ func forEach(ctx context.Context, objects []object, f func(ctx context.Context, 
 // request calls the store with a deadline that fits the bytes that it moves, and retries a failure.
 func request(ctx context.Context, bytes int64, call func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
-		limited, cancel := context.WithTimeout(ctx, storeTimeout+time.Duration(bytes/minStoreRate)*time.Second)
+		limited, cancel := wait.WithStallTimeout(ctx, storeTimeout+time.Duration(bytes/minStoreRate)*time.Second)
 		err := call(limited)
 		cancel()
 		responded := err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrUnclaimed) || errors.Is(err, tier.ErrOwnerRunning)

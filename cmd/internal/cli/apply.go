@@ -9,7 +9,6 @@ import (
 	"errors"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -72,9 +71,7 @@ run it again. --timeout defaults to 1m.`,
 		Example: exampleLines("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
 		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
-			if !cmd.Flags().Changed("timeout") {
-				a.Global.Timeout = time.Minute
-			}
+			a.AllowMoreTime(cmd)
 		},
 	}
 	var f applyFlags

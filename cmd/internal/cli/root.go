@@ -154,6 +154,9 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	a.ExpandPaths(cmd.Flags())
+	if cmd.Flags().Changed("tiered") { // the brokers first test their store
+		a.AllowMoreTime(cmd)
+	}
 	if a.Global.Timeout <= 0 {
 		return exit.Misuse("--timeout %v: must be above zero", a.Global.Timeout)
 	}

@@ -27,6 +27,7 @@ deletes objects by its own retention.`,
 		Example:     exampleLines("tier claim", "", "--force"),
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
+		PreRun:      func(cmd *cobra.Command, _ []string) { a.AllowMoreTime(cmd) },
 	}
 	claim.Flags().BoolVar(&req.Force, "force", false, "take the store from another owner, or begin an empty one although streams are tiered")
 	return parentCommand("tier", "Manage the store of tiered streams, and recover from it",

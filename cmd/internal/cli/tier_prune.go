@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,9 +35,7 @@ files of their log. Shards without a leader are skipped. The command can be repe
 		Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, args []string) {
 			req.Logs = args
-			if !cmd.Flags().Changed("timeout") {
-				a.Global.Timeout = time.Minute
-			}
+			a.AllowMoreTime(cmd)
 		},
 	}
 	prune.Flags().BoolVar(&req.Remove, "yes", false, "remove the duplicates")

@@ -174,12 +174,12 @@ func (s *Stream) Next(ctx context.Context, f wire.Frame) (bool, error) {
 }
 
 func (s *Stream) read(ctx context.Context, lane *session.Lane, f wire.Frame) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(s.client.Timeout, minSilence))
+	ctx, cancel := wait.WithStallTimeout(ctx, max(s.client.Timeout, minSilence))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	h, err := lane.ReadHeader()
 	if err == nil {
-		s.body, err = lane.AppendBody(s.body[:0])
+		s.body, err = lane.AppendBodyInSteps(s.body[:0], func() { wait.Progress(ctx) })
 	}
 	var refusal wire.Error
 	switch {

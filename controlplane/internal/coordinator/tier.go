@@ -23,7 +23,7 @@ import (
 
 const (
 	// tierWait bounds the wait for the results of one order. It exceeds a broker's own wait for its store.
-	tierWait = 6 * time.Second
+	tierWait = 35 * time.Second
 	// tierPassLife is how long a passed check admits further logs, so that a manifest's logs share one.
 	tierPassLife = 2 * time.Second
 )

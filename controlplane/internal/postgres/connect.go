@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"margay.dev/wire/netdial"
 	"margay.dev/wire/wait"
 )
 
@@ -154,11 +155,9 @@ func race(ctx context.Context, hosts []*pgx.ConnConfig, dial func(context.Contex
 // dial connects to one host. Each of its addresses has the connection timeout, and the address of the
 // last server comes first.
 func dial(ctx context.Context, host *pgx.ConnConfig, use purpose, last *server) (*connection, error) {
-	lookUp, dialAddress := host.LookupFunc, host.DialFunc
+	dialAddress := host.DialFunc
 	host.LookupFunc = func(ctx context.Context, name string) ([]string, error) {
-		ctx, cancel := context.WithTimeout(ctx, bulkTimeout) // resolvers try their next server after 5 s
-		defer cancel()
-		ips, err := lookUp(ctx, name)
+		ips, err := netdial.LookupHost(ctx, name)
 		if last != nil && slices.Contains(ips, last.ip) {
 			i := slices.Index(ips, last.ip)
 			ips = slices.Concat(ips[i:], ips[:i])
@@ -190,9 +189,9 @@ func dial(ctx context.Context, host *pgx.ConnConfig, use purpose, last *server) 
 	return conn, nil
 }
 
-// within calls f with a context that ends after the timeout, or when the server has been replaced.
+// within calls f with a context that ends after the timeout without progress, or when the server has been replaced.
 func (c *connection) within(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, timeout)
 	defer cancel()
 	defer context.AfterFunc(c.server.replaced, cancel)()
 	err := f(ctx)
@@ -220,17 +219,20 @@ SELECT set_config('lock_timeout', '10s', true),
 
 // query runs one statement as a transaction, in one round trip, and passes its rows to scan.
 func (c *connection) query(ctx context.Context, timeout time.Duration, scan func(pgx.Rows) error, sql string, args ...any) error {
-	var b pgx.Batch
-	b.Queue(settingsSQL, c.searchPath)
-	b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			if err := scan(rows); err != nil {
-				return err
+	return c.within(ctx, timeout, func(ctx context.Context) error {
+		var b pgx.Batch
+		b.Queue(settingsSQL, c.searchPath)
+		b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
+			for rows.Next() {
+				wait.Progress(ctx)
+				if err := scan(rows); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
+			return nil
+		})
+		return c.SendBatch(ctx, &b).Close()
 	})
-	return c.within(ctx, timeout, func(ctx context.Context) error { return c.SendBatch(ctx, &b).Close() })
 }
 
 // into returns a scan function for a result of at most one row.

@@ -33,8 +33,7 @@ const (
 	eraHeader = "Margay-Era"    // the caller's
 
 	maxBody = 1 << 30
-	// requestTimeout bounds one attempt. It is long, because a response may hold the whole catalog.
-	// A change of leader ends an attempt sooner.
+	// requestTimeout bounds an attempt that makes no progress. A change of leader ends an attempt sooner.
 	requestTimeout = 20 * time.Second
 )
 
@@ -75,7 +74,7 @@ func newHTTPClient(g *gate) *http.Client {
 
 // attempt sends a request to the leader once.
 func (db *DB) attempt(ctx context.Context, req request) (response, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, requestTimeout)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
@@ -129,7 +128,7 @@ func (db *DB) searched() (addresses []string) {
 func (db *DB) search(ctx context.Context, req request) (res response, err error) {
 	err = errNotSent
 	for _, address := range db.searched() {
-		brief, cancel := context.WithTimeout(ctx, leaderWait)
+		brief, cancel := wait.WithStallTimeout(ctx, leaderWait)
 		res, failed := db.send(brief, Member{Address: address}.raftAddress(), req)
 		cancel()
 		if failed == nil {
@@ -151,6 +150,7 @@ func (db *DB) send(ctx context.Context, to raft.ServerAddress, req request) (res
 	if err != nil {
 		return res, err
 	}
+	r.Body = wait.Body(ctx, r.Body)
 	reply, err := db.http.Do(r)
 	if err != nil {
 		return res, err
@@ -158,7 +158,7 @@ func (db *DB) send(ctx context.Context, to raft.ServerAddress, req request) (res
 	defer reply.Body.Close()
 	switch reply.StatusCode {
 	case http.StatusOK:
-		err = json.NewDecoder(io.LimitReader(reply.Body, maxBody)).Decode(&res)
+		err = json.NewDecoder(io.LimitReader(wait.Body(ctx, reply.Body), maxBody)).Decode(&res)
 		return res, err
 	case http.StatusMisdirectedRequest:
 		return res, errNotSent

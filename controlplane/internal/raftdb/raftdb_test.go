@@ -38,6 +38,7 @@ type host struct {
 
 	disk    faultyDisk
 	blocked atomic.Bool // the port refuses other members
+	slow    atomic.Bool // its requests leave at 40 kB/s
 }
 
 type lab struct {
@@ -118,7 +119,11 @@ func (l *lab) publish() {
 
 func (h *host) options() Options {
 	return Options{Dir: h.dir, Self: h.self, Logger: slog.New(slog.DiscardHandler), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return nil, err
+		}
+		return slowWrites{conn, &h.slow}, nil
 	}}
 }
 

@@ -115,8 +115,9 @@ func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 	conn, err := s.connect(ctx, m)
 	if err != nil {
 		s.book.noteFailure(m)
+		return nil, err
 	}
-	return conn, err
+	return &patientConn{Conn: conn}, nil
 }
 
 func (s *streams) connect(ctx context.Context, to Member) (net.Conn, error) {

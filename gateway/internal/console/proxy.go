@@ -20,7 +20,9 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 	"margay.dev/wire/netdial"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -58,7 +60,7 @@ func NewProxy(instances []string, ca []byte, log *slog.Logger) (http.Handler, er
 		}
 	}
 	p.forward = httputil.ReverseProxy{
-		Rewrite: p.rewrite, ModifyResponse: hideGateways, ErrorHandler: p.fail, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		Rewrite: p.rewrite, ModifyResponse: adaptResponse, ErrorHandler: p.fail, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		Transport: &http.Transport{
 			TLSClientConfig: trust, ForceAttemptHTTP2: true, MaxConnsPerHost: 64, IdleConnTimeout: time.Minute,
 			DialContext: netdial.Dialer{Timeout: control.DefaultTimeout}.DialContext, TLSHandshakeTimeout: control.DefaultTimeout,
@@ -75,9 +77,11 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.ContentLength > maxProxyBody:
 		writeProblem(w, code.New(code.TooLarge, "the body is larger than %d bytes", maxProxyBody))
 	default:
-		ctx, cancel := context.WithTimeout(r.Context(), proxyTimeout)
+		ctx, cancel := wait.WithStallTimeout(r.Context(), proxyTimeout)
 		defer cancel()
-		p.forward.ServeHTTP(w, r.WithContext(ctx))
+		r = r.WithContext(ctx)
+		r.Body = wait.Body(ctx, r.Body)
+		httpserver.ExtendDeadlines(&p.forward).ServeHTTP(w, r)
 	}
 }
 
@@ -91,8 +95,9 @@ func (p *proxy) rewrite(r *httputil.ProxyRequest) {
 	}
 }
 
-// hideGateways keeps a client at this gateway. It may be unable to reach those that the control plane names.
-func hideGateways(res *http.Response) error {
+func adaptResponse(res *http.Response) error {
+	res.Body = wait.Body(res.Request.Context(), res.Body)
+	// This keeps a client at this gateway. It may be unable to reach those that the control plane names.
 	res.Header.Del(control.GatewaysHeader)
 	// A node's own gateway has set these, and this one sets them too.
 	res.Header.Del(control.FeaturesHeader)

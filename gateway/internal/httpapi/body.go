@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/httpserver"
 )
 
 // maxBody bounds a request's body, both as it is sent and after decoding.
@@ -69,7 +70,8 @@ func (c *call) readBody() error {
 	}
 	_ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(c.g.cfg.StallTimeout)) // else the server's applies
 	body := bytes.NewBuffer(make([]byte, 0, c.r.ContentLength+1+bytes.MinRead))
-	if sent := http.MaxBytesReader(c.w, c.r.Body, maxBody); compressed {
+	sent := http.MaxBytesReader(c.w, httpserver.ExtendingBody(c.w, c.r.Body, c.g.cfg.StallTimeout), maxBody)
+	if compressed {
 		err = gunzip(body, sent)
 	} else {
 		_, err = body.ReadFrom(sent)

@@ -61,7 +61,7 @@ type Config struct {
 	BodyMemory int64    // total bytes of request bodies in memory
 	Memory     int64    // bytes that the process may use; slow readers are disconnected before that. 0 for no limit
 
-	StallTimeout time.Duration // time allowed for reading a body, and for each write to a caller
+	StallTimeout time.Duration // time allowed without progress in reading a body or writing to a caller
 	KeepAlive    time.Duration // longest silence on a tail
 
 	Logger     *slog.Logger

@@ -45,8 +45,8 @@ type Server struct {
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	web := &http.Server{
 		Handler: http.HandlerFunc(s.route), TLSConfig: s.TLS, MaxHeaderBytes: httpserver.MaxHeaderBytes,
-		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second,
-		WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: httpserver.ReadTimeout,
+		WriteTimeout: httpserver.WriteTimeout, IdleTimeout: 2 * time.Minute,
 		HTTP2:    &http.HTTP2Config{WriteByteTimeout: s.Gateway.cfg.StallTimeout},
 		ErrorLog: httpserver.ErrorLog(s.Gateway.cfg.Logger),
 	}

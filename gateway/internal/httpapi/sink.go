@@ -7,10 +7,13 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/coder/websocket"
+
+	"margay.dev/wire/wait"
 )
 
 func (c *call) wantsSocket() bool { return strings.EqualFold(c.r.Header.Get("Upgrade"), "websocket") }
@@ -92,19 +95,38 @@ type socket struct {
 }
 
 func (s socket) send(events ...event) error {
-	ctx, cancel := context.WithTimeout(s.g.aborted, s.g.cfg.StallTimeout)
+	ctx, cancel := wait.WithStallTimeout(s.g.aborted, s.g.cfg.StallTimeout)
 	defer cancel()
 	defer s.g.memory.writing(cancel)()
 	for _, e := range events {
 		b, err := json.Marshal(e)
 		if err == nil {
-			err = s.conn.Write(ctx, websocket.MessageText, b)
+			err = s.write(ctx, b)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// write sends one message, a large one in fragments, and reports the progress to ctx.
+func (s socket) write(ctx context.Context, message []byte) error {
+	defer wait.Progress(ctx)
+	if len(message) <= writeChunk {
+		return s.conn.Write(ctx, websocket.MessageText, message)
+	}
+	w, err := s.conn.Writer(ctx, websocket.MessageText)
+	if err != nil {
+		return err
+	}
+	for part := range slices.Chunk(message, writeChunk) {
+		if _, err := w.Write(part); err != nil {
+			return err
+		}
+		wait.Progress(ctx)
+	}
+	return w.Close()
 }
 
 func (s socket) keepAlive(string) error {

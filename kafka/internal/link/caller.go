@@ -11,12 +11,14 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 // Lane matches the responses on one lane to their requests. It is safe for concurrent use.
 type Lane struct {
-	lane  *session.Lane
-	ended chan struct{}
+	lane     *session.Lane
+	ended    chan struct{}
+	arrivals atomic.Uint64 // counts responses, and the parts of large ones
 
 	mu      sync.Mutex
 	last    uint64 // the correlation id of the latest request
@@ -44,7 +46,8 @@ func (c *Lane) receive() {
 		if err != nil {
 			return
 		}
-		body, err := c.lane.AppendBody(nil)
+		c.arrivals.Add(1)
+		body, err := c.lane.AppendBodyInSteps(nil, func() { c.arrivals.Add(1) })
 		if err != nil {
 			return
 		}
@@ -120,6 +123,26 @@ func (c *Lane) Call(ctx context.Context, request, out wire.Frame) error {
 		return err
 	}
 	return nil
+}
+
+// callWithProgress is like Call, and reports any response on the lane as progress to ctx. The awaited
+// one may be queued behind them.
+func (c *Lane) callWithProgress(ctx context.Context, request, out wire.Frame) error {
+	waiting, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	seen := c.arrivals.Load()
+	watcher.Go(func() {
+		for more := true; more; {
+			more = wait.Sleep(waiting, brokerWait/8)
+			if now := c.arrivals.Load(); now != seen {
+				seen = now
+				wait.Progress(ctx)
+			}
+		}
+	})
+	return c.Call(ctx, request, out)
 }
 
 // writeGrace keeps a request that is cancelled or late from ending a lane that the broker is reading.

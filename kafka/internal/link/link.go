@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 // Features are the features of the native protocol that the listener offers. Without routing, the
@@ -34,6 +35,7 @@ func Open(ctx context.Context, conn session.Conn, client string, offered wire.Fe
 	if err != nil {
 		return nil, err
 	}
+	wait.Progress(ctx)
 	if err := n.Authenticate(ctx, token); err != nil {
 		n.Close()
 		return nil, err

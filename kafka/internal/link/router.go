@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// brokerWait limits a connection attempt or read. A broker that exceeds it is not asked
+	// brokerWait limits each step of connecting, and a silence. A broker that exceeds it is not asked
 	// again, so that the others can still respond within the REST request's time.
 	brokerWait = 1500 * time.Millisecond
 	// leaderRetry is the pause before a refused request is repeated.
@@ -45,12 +45,13 @@ func (b *Router) Close() {
 // Conn returns the connection to an address, which it opens at most once.
 func (b *Router) Conn(ctx context.Context, address string) (*Conn, error) {
 	n, err := b.links.Get(address, func() (*Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, brokerWait)
+		ctx, cancel := wait.WithStallTimeout(ctx, brokerWait)
 		defer cancel()
 		conn, err := b.Dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
+		wait.Progress(ctx)
 		return Open(ctx, conn, "margay-controlplane", Features, b.Token)
 	})
 	if err == nil {
@@ -67,9 +68,9 @@ func ask(ctx context.Context, n *Conn, request, response wire.Frame) error {
 	if request.Type() == wire.TypePublish {
 		return n.Control.Call(ctx, request, response)
 	}
-	ctx, cancel := context.WithTimeout(ctx, brokerWait)
+	ctx, cancel := wait.WithStallTimeout(ctx, brokerWait)
 	defer cancel()
-	err := n.Control.Call(ctx, request, response)
+	err := n.Control.callWithProgress(ctx, request, response)
 	if errors.Is(err, code.OutcomeUnknown) {
 		_ = n.Session.Close(code.Timeout, "no response in time") // it is of no further use either way
 		return code.New(code.Unavailable, "broker %s did not respond in time", n.Session.RemoteAddr())

@@ -22,6 +22,7 @@ import (
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/netdial"
+	"margay.dev/wire/wait"
 )
 
 var (
@@ -31,6 +32,7 @@ var (
 	errRemoved      = fmt.Errorf("%w: this broker was removed, or replaced by one that started without this directory; to join again, start it on an empty data directory", ErrRejected)
 )
 
+// These restart whenever a body makes progress.
 const (
 	callTimeout = 3 * time.Second
 	bulkTimeout = 30 * time.Second // timeout of requests that wait, or may carry the whole catalog
@@ -112,7 +114,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath || path == brokerapi.MeasurePath || path == brokerapi.KeysPath {
 		timeout = bulkTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, timeout)
 	defer cancel()
 	b, err := json.Marshal(brokerapi.Request[any]{Cluster: a.cfg.Cluster, Incarnation: a.cfg.Node.Incarnation, Head: head, Body: body})
 	if err != nil {
@@ -122,6 +124,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	if err != nil {
 		return err
 	}
+	req.Body = wait.Body(ctx, req.Body)
 	req.Header.Set("Content-Type", "application/json")
 	res, err := a.http.Do(req)
 	if err != nil && a.cfg.HostsInstance { // after a missed rotation, the node's instance fetches the new CA
@@ -132,7 +135,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	}
 	defer res.Body.Close()
 	in.stale.Store(res.Header.Get(control.StaleHeader) != "")
-	if b, err = io.ReadAll(io.LimitReader(res.Body, brokerapi.MaxBody)); err != nil {
+	if b, err = io.ReadAll(io.LimitReader(wait.Body(ctx, res.Body), brokerapi.MaxBody)); err != nil {
 		return err
 	}
 	if res.StatusCode != http.StatusOK {

@@ -13,9 +13,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"margay.dev/storage/tier"
+	"margay.dev/wire/wait"
 )
 
 const content = "0123456789" // of every object
@@ -173,4 +175,22 @@ func TestCredentialsFileAsPeopleTypeIt(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
+}
+
+func TestSlowUploadReportsItsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		data := strings.Repeat("x", 1<<20)
+		sum := md5.Sum([]byte(data))
+		s := openInMemory(t, "store.test", Config{}, func(w http.ResponseWriter, r *http.Request) {
+			for err := error(nil); err == nil; _, err = io.CopyN(io.Discard, r.Body, wait.Step) {
+				time.Sleep(time.Second)
+			}
+			w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sum))
+		})
+		ctx, cancel := wait.WithStallTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := s.Put(ctx, "x", strings.NewReader(data), int64(len(data)), sum); err != nil {
+			t.Error(err)
+		}
+	})
 }

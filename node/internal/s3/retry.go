@@ -95,7 +95,7 @@ func (t retrier) sendBuffered(r *http.Request, a *attempt) (_ *http.Response, er
 	return response, nil
 }
 
-// send makes one attempt, and records its outcome in a.
+// send makes one attempt, and records its outcome in a. It reports progress to the request's context.
 func (t retrier) send(r *http.Request, a *attempt) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	silent := time.AfterFunc(a.silence, func() {
@@ -104,7 +104,11 @@ func (t retrier) send(r *http.Request, a *attempt) (*http.Response, error) {
 			cancel(fmt.Errorf("%s sent nothing for %v", r.URL.Host, a.silence))
 		}
 	})
-	response, err := t.next.RoundTrip(r.WithContext(ctx))
+	sent := r.WithContext(ctx)
+	if r.ContentLength > wait.Step {
+		sent.Body = wait.Body(ctx, r.Body)
+	}
+	response, err := t.next.RoundTrip(sent)
 	if err != nil {
 		silent.Stop()
 		cancel(nil)
@@ -114,7 +118,7 @@ func (t retrier) send(r *http.Request, a *attempt) (*http.Response, error) {
 	}
 	a.header = response.Header
 	a.transient = isTransient(response.StatusCode)
-	response.Body = &watchedBody{body: response.Body, attempt: a, silent: silent, cancel: cancel}
+	response.Body = &watchedBody{body: wait.Body(ctx, response.Body), attempt: a, silent: silent, cancel: cancel}
 	return response, nil
 }
 

@@ -20,12 +20,13 @@ import (
 
 	"margay.dev/storage/tier"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 const (
-	// timeout bounds one examination. The control plane waits a little longer.
+	// timeout bounds each of the eight requests of an examination. The control plane waits longer.
 	timeout = 4 * time.Second
-	// watchTimeout bounds a periodic check, for which no request waits. A slow store is still usable.
+	// watchTimeout bounds each request of a periodic probe, for which no caller waits.
 	watchTimeout = 10 * time.Second
 	// The owner is reread at healthyInterval, and at faultyInterval after a failure.
 	healthyInterval = 15 * time.Second
@@ -103,7 +104,7 @@ func (c *Checker) watch(ctx context.Context) time.Duration {
 	if !c.cfg.InUse() {
 		return faultyInterval
 	}
-	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, watchTimeout)
 	defer cancel()
 	err := c.checkOwner(ctx, owner)
 	// A store bills each request, so a healthy one gets only that read.
@@ -161,6 +162,7 @@ func (c *Checker) Reread(ctx context.Context) error {
 }
 
 func (c *Checker) checkOwner(ctx context.Context, owner tier.Owner) error {
+	defer wait.Progress(ctx)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return tier.CheckOwner(ctx, c.cfg.Store, owner)
@@ -175,7 +177,7 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 		result.Problem = "the broker is still starting"
 		return result
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := wait.WithStallTimeout(ctx, timeout)
 	defer cancel()
 	err := c.checkOwner(ctx, owner)
 	if err != nil && order.Claim {
@@ -213,6 +215,7 @@ func (c *Checker) claim(ctx context.Context, owner tier.Owner, found error, forc
 	if err := tier.Claim(ctx, c.cfg.Store, owner); err != nil {
 		return err
 	}
+	wait.Progress(ctx)
 	return c.checkOwner(ctx, owner)
 }
 
@@ -236,10 +239,12 @@ func (c *Checker) probe(ctx context.Context) error {
 	case errors.Is(err, tier.ErrUnavailable): // the store has not judged the checksum
 		return err
 	}
+	wait.Progress(ctx)
 	name := c.nextProbeName()
 	if err := store.Put(ctx, name, bytes.NewReader(data), size, md5.Sum(data)); err != nil {
 		return err
 	}
+	wait.Progress(ctx)
 	read, err := store.Get(ctx, name, 1, size)
 	if err != nil {
 		return err
@@ -247,6 +252,7 @@ func (c *Checker) probe(ctx context.Context) error {
 	if !bytes.Equal(read, data[1:]) {
 		return fmt.Errorf("%s returned other bytes than were stored in %s", store, name)
 	}
+	wait.Progress(ctx)
 	listed, err := store.List(ctx, probePrefix)
 	if err != nil {
 		return err
@@ -254,5 +260,6 @@ func (c *Checker) probe(ctx context.Context) error {
 	if !slices.Contains(listed, tier.Object{Name: name, Size: size}) {
 		return fmt.Errorf("%s does not list the object %s that was just stored", store, name)
 	}
+	wait.Progress(ctx)
 	return store.Delete(ctx, name)
 }

@@ -32,6 +32,13 @@ func (a *App) AddGlobals(root *cobra.Command) {
 	Complete(root, "output", "text", "json", "raw")
 }
 
+// AllowMoreTime raises the default of --timeout, for a request whose server waits for many others.
+func (a *App) AllowMoreTime(cmd *cobra.Command) {
+	if !cmd.Flags().Changed("timeout") {
+		a.Global.Timeout = time.Minute
+	}
+}
+
 // FromEnvironment lets MARGAY_<NAME> stand in for a flag that is not given. It is opt-in: a flag such
 // as --key must not change because something of that name is in the environment.
 func FromEnvironment(flags *pflag.FlagSet, names ...string) {

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// Each read takes longer than client.DefaultRequestTimeout.
+func TestLargeReadsTimeOutOnlyIfTheyStall(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n, ctx := b.Start(), t.Context()
+		must(n.API().CreateCache(ctx, control.DefaultTenant, control.DefaultNamespace, control.CacheSpec{Name: "c", Shards: new(4)}))(t)
+		value := make([]byte, 500<<10)
+		must(rand.Read(value))(t)
+		near := n.Connect().Cache("c")
+		must(near.Put(ctx, "a", value))(t)
+		must(near.Put(ctx, "b", value))(t)
+		host := b.Network.NewHost()
+		far := n.ConnectFrom(host).Cache("c")
+		b.Network.LimitRate(host, 100_000)
+
+		if e, err := far.Get(ctx, "a"); len(e.Value) != len(value) {
+			t.Errorf("get: %v", err)
+		}
+		if found, err := far.GetMany(ctx, "a", "b"); len(found) != 2 {
+			t.Errorf("get many: %v", err)
+		}
+		m := must(far.Mirror(ctx))(t)
+		m.Close()
+		if m.Len() != 2 {
+			t.Errorf("mirrored %d keys", m.Len())
+		}
+
+		const untilStall = 45 * time.Second
+		start := time.Now()
+		time.AfterFunc(untilStall, func() { b.Network.CutOff(host) })
+		_, err := far.Mirror(ctx)
+		if late := time.Since(start) - untilStall; err == nil || late < 0 || late > client.DefaultRequestTimeout+time.Second {
+			t.Errorf("the load ended %v after it had stalled: %v", late, err)
+		}
+	})
+}
+
+func TestFindReadsShardsAhead(t *testing.T) {
+	const shards, messages, roundTrip = 32, 100, 150 * time.Millisecond
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n, ctx := b.Start(), t.Context()
+		must(n.API().CreateQueue(ctx, control.DefaultTenant, control.DefaultNamespace, control.QueueSpec{Name: "q", Shards: new(shards)}))(t)
+		q := n.Connect().Queue("q")
+		for i := range messages {
+			must(q.Push(ctx, client.Record{Key: []byte{byte(i)}, Value: []byte("v")}))(t)
+		}
+		b.Network.SetWeather(Weather{Delay: roundTrip / 2})
+		start := time.Now()
+		found := must(q.Peek(ctx, 2*messages))(t)
+		if trips := int(time.Since(start) / roundTrip); trips > shards/2 || len(found) != messages {
+			t.Fatalf("found %d messages in %d round trips", len(found), trips)
+		}
+		for i, m := range found[1:] {
+			if before := found[i]; m.Shard < before.Shard || m.Shard == before.Shard && m.Offset <= before.Offset {
+				t.Errorf("%s follows %s", m.ID(), before.ID())
+			}
+		}
+	})
+}
+
+// slowReads receives up to 1 KiB after each pause.
+type slowReads struct {
+	net.Conn
+	pause time.Duration
+}
+
+func (c slowReads) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p[:min(len(p), 1<<10)])
+	time.Sleep(c.pause)
+	return n, err
+}
+
+func TestRESTResponseTimesOutOnlyIfItStalls(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		const streams = 150
+		n := b.Start()
+		for i := range streams {
+			n.Create(control.StreamSpec{Name: fmt.Sprint("s", i), Shards: new(1)})
+		}
+		list := func(pause time.Duration) error {
+			c := must(control.NewClient(control.ClientConfig{
+				Address: n.Context().HTTP, APIKey: n.Context().APIKey, AllowPlain: true, Timeout: 40 * time.Second,
+				Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+					conn, err := b.Network.Dial(ctx, network, address)
+					return slowReads{conn, pause}, err
+				},
+			}))(t)
+			defer time.Sleep(2 * pause) // for the connection's reader to end
+			defer c.Close()
+			_, err := c.Logs(control.PresetStream).List(t.Context(), control.DefaultTenant, control.DefaultNamespace, "", streams)
+			return err
+		}
+		start := time.Now()
+		if err := list(2 * time.Second); err != nil || time.Since(start) < 90*time.Second {
+			t.Errorf("a listing that was to outlast the timeouts of both sides took %v: %v", time.Since(start), err)
+		}
+		if err := list(10 * time.Second); !errors.Is(err, code.Timeout) {
+			t.Errorf("a trickle: %v", err)
+		}
+	})
+}
