@@ -5,6 +5,7 @@
 // the link. It needs Linux, root and iproute2, and starts in the repository's root:
 //
 //	slowlink [flags]                     runs the suites
+//	unshare -n slowlink measure          checks the link
 //	unshare -n slowlink exec COMMAND...  runs one command
 package main
 
@@ -17,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"time"
 
 	"margay.dev/bench/internal/program"
@@ -61,6 +63,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 
 // acrossLink calls f while the namespace's loopback addresses are behind the link, and reports the traffic.
 func acrossLink(ctx context.Context, report io.Writer, f func() error) error {
+	runtime.GOMAXPROCS(1) // idle threads would spin after each packet
 	device, err := divertLoopback(ctx)
 	if err != nil {
 		return err

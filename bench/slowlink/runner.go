@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-const jobTimeout = 10 * time.Minute
+const jobTimeout = 13 * time.Minute
 
 //go:embed omitted.txt
 var omittedList string
@@ -39,6 +39,7 @@ type runner struct {
 // tally counts the tests of a suite.
 type tally struct {
 	passed     int
+	simulated  int // passed in virtual time, on an imitation of the link
 	offline    int // passed in a job that sent no packet
 	skipped    int // by the tests themselves, as on loopback
 	omitted    int
@@ -71,12 +72,12 @@ func (r *runner) run(ctx context.Context) (err error) {
 		}
 	}
 	err = jobs.Wait()
-	const row = "%-10v %8v %22v %8v %8v %12v"
-	r.print(row, "suite", "passed", "passed without traffic", "skipped", "omitted", "failed jobs")
+	const row = "%-10v %8v %16v %16v %8v %8v %12v"
+	r.print(row, "suite", "passed", "in virtual time", "without traffic", "skipped", "omitted", "failed jobs")
 	for i, t := range tallies {
-		r.print(row, suites[i].name, t.passed, t.offline, t.skipped, t.omitted, t.failedJobs)
+		r.print(row, suites[i].name, t.passed, t.simulated, t.offline, t.skipped, t.omitted, t.failedJobs)
 	}
-	if err == nil && !slices.ContainsFunc(tallies, func(t tally) bool { return t.passed > 0 }) {
+	if err == nil && !slices.ContainsFunc(tallies, func(t tally) bool { return t.passed+t.simulated > 0 }) {
 		return errors.New("no test has used the link")
 	}
 	return err
@@ -138,9 +139,12 @@ func (r *runner) runJob(ctx context.Context, s suite, tests []string, t *tally) 
 	defer r.mu.Unlock()
 	t.skipped += len(s.skipped.FindAll(printed, -1))
 	passed := len(s.passed.FindAll(printed, -1))
-	if bytes.Contains(printed, []byte(noTraffic)) {
+	switch {
+	case bytes.Contains(printed, []byte("the slow link is simulated")):
+		t.simulated += passed
+	case bytes.Contains(printed, []byte(noTraffic)):
 		t.offline += passed
-	} else {
+	default:
 		t.passed += passed
 	}
 	if err != nil {

@@ -24,16 +24,16 @@ type suite struct {
 func (r *runner) suites() []suite {
 	return []suite{
 		typeScriptSuite(),
-		r.goSuite("e2e", "join*_test.go peers*_test.go backup*_test.go restore*_test.go"),
+		r.goSuite("e2e", "join*_test.go peers*_test.go backup*_test.go restore*_test.go", "-test.short=false"),
 		r.pythonSuite(),
-		r.goSuite("kafka", "*_test.go"),
-		r.goSuite("queues", "*_test.go"),
-		r.goSuite("caches", "*_test.go"),
-		r.goSuite("streams", "*_test.go"),
+		r.goSuite("kafka", "*_test.go", "-test.short"),
+		r.goSuite("queues", "*_test.go", "-test.short"),
+		r.goSuite("caches", "*_test.go", "-test.short"),
+		r.goSuite("streams", "*_test.go", "-test.short"),
 	}
 }
 
-func (r *runner) goSuite(name, files string) suite {
+func (r *runner) goSuite(name, files, size string) suite {
 	binary := filepath.Join(r.dir, name+".test")
 	return suite{
 		name:   name,
@@ -42,7 +42,7 @@ func (r *runner) goSuite(name, files string) suite {
 		listed: regexp.MustCompile(`(?m)^Test\w+`),
 		perJob: 1,
 		command: func(tests []string) []string {
-			return []string{binary, "-test.short", "-test.v", "-test.parallel=8", "-test.timeout=8m", "-test.run=^(" + strings.Join(tests, "|") + ")$"}
+			return []string{binary, size, "-test.v", "-test.parallel=8", "-test.timeout=12m", "-test.run=^(" + strings.Join(tests, "|") + ")$"}
 		},
 		passed:  regexp.MustCompile(`(?m)^--- PASS`),
 		skipped: regexp.MustCompile(`(?m)^--- SKIP`),

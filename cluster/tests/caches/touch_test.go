@@ -42,7 +42,7 @@ func TestLargeValuesTouchedAtOnce(t *testing.T) {
 	}
 	wg.Wait()
 	for i := range values {
-		e, err := k.Get(ctx, fmt.Sprint(i))
+		e, err := k.Get(within(t), fmt.Sprint(i))
 		if err != nil || len(e.Value) != 1<<20 || e.Value[0] != byte(i) || e.Expires.IsZero() {
 			t.Errorf("key %d: got %d bytes with expiry %v, %v; want the 1 MiB value with an expiry", i, len(e.Value), e.Expires, err)
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -22,6 +23,19 @@ import (
 
 // soon is the most virtual time that an available message takes to arrive.
 const soon = time.Second
+
+// onSlowLink is set under bench/slowlink. No packet leaves a bubble, so its network imitates that link.
+var onSlowLink = os.Getenv("MARGAY_TEST_SLOW_LINK") != ""
+
+const slowRate = 10_000_000 // bits per second
+
+func newHost(b *bubble.Bubble) netip.Addr {
+	host := b.Network.NewHost()
+	if onSlowLink {
+		b.Network.LimitRate(host, slowRate)
+	}
+	return host
+}
 
 // world is a node with one queue, q, whose group g the test creates.
 type world struct {
@@ -49,7 +63,12 @@ func run(t *testing.T, spec *control.QueueSpec, cfg client.GroupConfig, test fun
 		if _, err := n.API().CreateQueue(t.Context(), control.DefaultTenant, control.DefaultNamespace, own); err != nil {
 			t.Fatal(err)
 		}
-		c := n.Connect()
+		if onSlowLink {
+			t.Log("the slow link is simulated") // bench/slowlink counts this line
+			b.Network.SetWeather(bubble.Weather{Delay: 40 * time.Millisecond, Loss: 0.005})
+			b.Network.LimitRate(bubble.NodeAddress().Addr(), slowRate)
+		}
+		c := n.ConnectFrom(newHost(b))
 		w := &world{t: t, b: b, n: n, c: c, q: c.Queue("q")}
 		w.g = w.q.Group("g")
 		if err := w.g.Ensure(t.Context(), cfg); err != nil {
@@ -125,7 +144,7 @@ type worker struct {
 // consume creates a consumer of g.
 func (w *world) consume(name string, opts ...client.ConsumeOption) *worker {
 	w.t.Helper()
-	host := w.b.Network.NewHost()
+	host := newHost(w.b)
 	c := w.n.ConnectFrom(host)
 	g, err := c.Queue("q").Consume(w.t.Context(), "g", append(opts, client.ConsumerName(name))...)
 	if err != nil {

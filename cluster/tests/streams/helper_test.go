@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -21,6 +23,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is the timeout of every wait. It only catches hangs.
 const patience = await.Patience
+
+// keepStalledReaders is for a subscriber that reads nothing during a flood. On a slow link the broker would
+// reset its lane meanwhile, and it would resume from the log without an overflow.
+var keepStalledReaders = margaytest.With(func(c *node.Config) { c.Session.WriteTimeout = time.Hour })
 
 func within(t *testing.T) context.Context {
 	t.Helper()

@@ -242,7 +242,7 @@ func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 // R2: a position never passes an unreported loss. Records dropped after the last delivery are
 // reported by the next progress frame at the latest, so records and gaps cover every offset.
 func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)
 	l := r.lane()

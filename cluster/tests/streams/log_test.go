@@ -115,7 +115,7 @@ func TestConnectionsAreLogged(t *testing.T) {
 // An operator sees which subscriber was too slow.
 func TestSlowConsumerIsLogged(t *testing.T) {
 	var log lines
-	n := margaytest.Start(t, logged(&log))
+	n := margaytest.Start(t, logged(&log), keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s"})
 	s := subscribe(t, n.Connect(), "s", client.Overflow(client.PolicyDisconnect), client.QueueLimits(64, 1<<20), client.ReceiveBuffer(32<<10))
 	p := n.Connect().Publisher("s")

@@ -257,7 +257,7 @@ func TestSlowSubscribers(t *testing.T) {
 
 // Each overflow policy has its documented outcome, and a loss is reported with the next delivery.
 func TestOverflowPolicies(t *testing.T) {
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s"})
 	for _, c := range []struct {
 		policy client.Policy
