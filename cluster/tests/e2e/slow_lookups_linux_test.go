@@ -66,12 +66,15 @@ func TestPeersByNameReconnectThroughASlowResolver(t *testing.T) {
 	sites, secret := newSites(t), filepath.Join(t.TempDir(), "secret")
 	var peers []string
 	for i, s := range sites {
-		peers = append(peers, strings.Replace(s.control, "127.0.0.1", fmt.Sprintf("b%d=b%[1]d.test", i), 1))
+		byName := strings.NewReplacer("127.0.0.1", fmt.Sprintf("b%d.test", i))
+		sites[i] = site{peer: byName.Replace(s.peer), control: byName.Replace(s.control)}
+		peers = append(peers, fmt.Sprintf("b%d=%s", i, sites[i].control))
 	}
 	var nodes []*process.Process
 	for i, s := range sites {
 		name := fmt.Sprint("b", i)
 		args := s.args("--name", name, "--advertise", name+".test", "--peers", strings.Join(peers, ","), "--secret-file", secret)
+		args = append(args, "--set", "cluster.peer_advertise="+s.peer) // otherwise brokers dial the bound address
 		nodes = append(nodes, process.New(t, process.Config{Args: args, Wrap: slow}))
 		nodes[i].Spawn()
 	}
@@ -98,7 +101,14 @@ func TestPeersByNameReconnectThroughASlowResolver(t *testing.T) {
 	}
 	nodes[2].Kill()
 	run("pub orders second")
-	if got := run("sub orders --from earliest --end -o raw"); !strings.Contains(got, "first\nsecond\n") {
+
+	// A restarted node's registration causes a second dial, and Go keeps a lookup that two dials share. So
+	// even a broker that abandons its lookups may have got this far. A pause causes no registration.
+	nodes[1].Freeze()
+	time.Sleep(8 * time.Second) // longer than the idle timeout between brokers
+	nodes[1].Resume()
+	run("pub orders third")
+	if got := run("sub orders --from earliest --end -o raw"); !strings.Contains(got, "first\nsecond\nthird\n") {
 		t.Errorf("the stream has %q", got)
 	}
 }
