@@ -92,7 +92,7 @@ func TestDueMessagesWakeConsumers(t *testing.T) {
 			if m == nil {
 				t.Fatalf("%s: no message within 30s", what)
 			}
-			if took := time.Since(began); took < 2900*time.Millisecond || took > 4*time.Second {
+			if took := time.Since(began); took < 2900*time.Millisecond-slack(time.Second) || took > 4*time.Second {
 				t.Fatalf("%s: delivered after %v, want 3s", what, took)
 			}
 			return m

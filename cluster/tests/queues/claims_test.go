@@ -14,7 +14,7 @@ import (
 
 // A settlement after the deadline affects neither the message's new holder nor any other message.
 func TestLateSettlements(t *testing.T) {
-	cfg := client.GroupConfig{AckWait: time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
+	cfg := client.GroupConfig{AckWait: 3 * time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(3))
 		w.push("acked", "nacked", "rejected")
@@ -23,7 +23,7 @@ func TestLateSettlements(t *testing.T) {
 		if err := w.g.Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Second) // the claims expire, and the messages are not yet redelivered
+		time.Sleep(4 * time.Second) // the claims expire, and the messages are not yet redelivered
 		w.lost("a late ack", late[0].Ack(t.Context()))
 		w.lost("a late extension", late[1].Extend(t.Context(), time.Minute))
 		if err := w.g.Resume(t.Context()); err != nil {

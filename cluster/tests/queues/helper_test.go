@@ -29,6 +29,14 @@ var onSlowLink = os.Getenv("MARGAY_TEST_SLOW_LINK") != ""
 
 const slowRate = 10_000_000 // bits per second
 
+// slack returns d on the slow link, and otherwise zero.
+func slack(d time.Duration) time.Duration {
+	if onSlowLink {
+		return d
+	}
+	return 0
+}
+
 func newHost(b *bubble.Bubble) netip.Addr {
 	host := b.Network.NewHost()
 	if onSlowLink {
@@ -171,9 +179,10 @@ func (k *worker) take(d time.Duration) *client.Message {
 // next returns the next message, which must arrive soon.
 func (k *worker) next() *client.Message {
 	k.w.t.Helper()
-	m := k.take(soon)
+	limit := soon + slack(10*time.Second) // it may have to reconnect
+	m := k.take(limit)
 	if m == nil {
-		k.w.t.Fatalf("no message within %v: %+v", soon, k.w.info())
+		k.w.t.Fatalf("no message within %v: %+v", limit, k.w.info())
 	}
 	return m
 }

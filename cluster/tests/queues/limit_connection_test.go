@@ -326,7 +326,7 @@ func TestUnreadLanesDoNotStallTheirConnection(t *testing.T) {
 		}
 		time.Sleep(soon)
 		began := time.Now()
-		if err := r.call(r.publish(1<<20, 0)); err != nil || time.Since(began) > soon {
+		if err := r.call(r.publish(1<<20, 0)); err != nil || time.Since(began) > soon+slack(15*time.Second) {
 			t.Errorf("a publish on another lane took %v: %v", time.Since(began), err)
 		}
 	})
