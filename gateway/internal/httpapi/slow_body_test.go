@@ -11,7 +11,6 @@ import (
 )
 
 func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
-	t.Parallel()
 	const timeout = 3 * time.Second
 	f := start(t, Config{StallTimeout: timeout})
 	for size, want := range map[int]int{wait.Step: 200, 1: 400} {
