@@ -22,7 +22,7 @@ func ExtendDeadlines(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			r = r.WithContext(r.Context()) // the server inspects the original's Body
-			r.Body = ExtendingBody(w, r.Body, ReadTimeout)
+			r.Body = ExtendingBody(w, r, ReadTimeout)
 		}
 		next.ServeHTTP(&extendingWriter{ResponseWriter: w}, r)
 	})
@@ -30,8 +30,14 @@ func ExtendDeadlines(next http.Handler) http.Handler {
 
 // ExtendingBody returns a request's body, whose progress renews the read deadline by timeout. It renews
 // the write deadline too, which runs from the start of the request.
-func ExtendingBody(w http.ResponseWriter, body io.ReadCloser, timeout time.Duration) io.ReadCloser {
-	return wait.OnStep(body, func() {
+//
+// A request with an Idempotency-Key keeps its deadline. Its retry may overtake it, and a shard recognizes
+// the late original only for a limited time.
+func ExtendingBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) io.ReadCloser {
+	if r.Header.Get("Idempotency-Key") != "" {
+		return r.Body
+	}
+	return wait.OnStep(r.Body, func() {
 		c, now := http.NewResponseController(w), time.Now()
 		_ = c.SetReadDeadline(now.Add(timeout))                     // else the server's applies
 		_ = c.SetWriteDeadline(now.Add(max(timeout, WriteTimeout))) // likewise

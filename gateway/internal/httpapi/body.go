@@ -70,7 +70,7 @@ func (c *call) readBody() error {
 	}
 	_ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(c.g.cfg.StallTimeout)) // else the server's applies
 	body := bytes.NewBuffer(make([]byte, 0, c.r.ContentLength+1+bytes.MinRead))
-	sent := http.MaxBytesReader(c.w, httpserver.ExtendingBody(c.w, c.r.Body, c.g.cfg.StallTimeout), maxBody)
+	sent := http.MaxBytesReader(c.w, httpserver.ExtendingBody(c.w, c.r, c.g.cfg.StallTimeout), maxBody)
 	if compressed {
 		err = gunzip(body, sent)
 	} else {

@@ -4,6 +4,7 @@ package httpapi
 
 import (
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,19 +14,30 @@ import (
 func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
 	const timeout = 3 * time.Second
 	f := start(t, Config{StallTimeout: timeout})
-	for size, want := range map[int]int{wait.Step: 200, 1: 400} {
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	for name, c := range map[string]struct {
+		size, want int
+		headers    []string
+	}{
+		"a slow body":                           {size: wait.Step, want: 200},
+		"a trickle":                             {size: 1, want: 400},
+		"a slow body that a retry may overtake": {size: wait.Step, want: 400, headers: []string{"Idempotency-Key", "k"}},
+	} {
 		body, w := io.Pipe()
 		go func() {
 			defer w.Close()
 			for range 40 {
-				w.Write(make([]byte, size))
+				w.Write(make([]byte, c.size))
 				time.Sleep(timeout / 30)
 			}
 		}()
-		res := f.send(post, body)
-		res.Body.Close()
-		if res.StatusCode != want {
-			t.Errorf("in parts of %d bytes: %s", size, res.Status)
-		}
+		sending.Go(func() {
+			res := f.send(post, body, c.headers...)
+			res.Body.Close()
+			if res.StatusCode != c.want {
+				t.Errorf("%s: %s", name, res.Status)
+			}
+		})
 	}
 }
