@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/process"
+	"margay.dev/storage/tier"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -189,6 +191,8 @@ func TestRestoreTieredClusterToAnEmptyStore(t *testing.T) {
 	operator.Run(t, c.Context(), 0, "stream", "delete", "events")
 	await.True(t, "the store to hold only its owner", func() bool {
 		left, err := os.ReadDir(store)
+		// The killed leader's presence object stays if the stream is deleted before it has renewed that.
+		left = slices.DeleteFunc(left, func(e os.DirEntry) bool { return e.Name()+"/" == tier.PresencePrefix })
 		return err == nil && len(left) == 1
 	})
 }
