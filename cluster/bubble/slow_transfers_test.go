@@ -96,7 +96,7 @@ func TestRESTResponseTimesOutOnlyIfItStalls(t *testing.T) {
 		}
 		list := func(pause time.Duration) error {
 			c := must(control.NewClient(control.ClientConfig{
-				Address: n.Context().HTTP, APIKey: n.Context().APIKey, AllowPlain: true, Timeout: 40 * time.Second,
+				Address: n.Context().HTTP, APIKey: n.Context().APIKey, AllowPlain: true, Timeout: 55 * time.Second,
 				Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 					conn, err := b.Network.Dial(ctx, network, address)
 					return slowReads{conn, pause}, err

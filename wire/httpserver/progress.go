@@ -31,14 +31,16 @@ func ExtendDeadlines(next http.Handler) http.Handler {
 // ExtendingBody returns a request's body, whose progress renews the read deadline by timeout. It renews
 // the write deadline too, which runs from the start of the request.
 //
-// A request with an Idempotency-Key keeps its deadline. Its retry may overtake it, and a shard recognizes
-// the late original only for a limited time.
+// A request with an Idempotency-Key may be overtaken by its retry, and must arrive while a shard still
+// recognizes it. It keeps its deadline, unless it has a sequence: then the retry leaves a fence.
 func ExtendingBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) io.ReadCloser {
-	if r.Header.Get("Idempotency-Key") != "" {
-		return r.Body
-	}
+	const maxFencedTime = 30 * time.Minute // half the life of a fence
+	start := time.Now()
 	return wait.OnStep(r.Body, func() {
 		c, now := http.NewResponseController(w), time.Now()
+		if r.Header.Get("Idempotency-Key") != "" && (!r.URL.Query().Has("sequence") || now.Sub(start) > maxFencedTime) {
+			return
+		}
 		_ = c.SetReadDeadline(now.Add(timeout))                     // else the server's applies
 		_ = c.SetWriteDeadline(now.Add(max(timeout, WriteTimeout))) // likewise
 	})

@@ -4,6 +4,7 @@ package httpapi
 
 import (
 	"io"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,11 +19,13 @@ func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
 	defer sending.Wait()
 	for name, c := range map[string]struct {
 		size, want int
+		query      string
 		headers    []string
 	}{
 		"a slow body":                           {size: wait.Step, want: 200},
 		"a trickle":                             {size: 1, want: 400},
 		"a slow body that a retry may overtake": {size: wait.Step, want: 400, headers: []string{"Idempotency-Key", "k"}},
+		"a slow numbered write":                 {size: wait.Step, want: 200, query: "?sequence=1", headers: []string{"Idempotency-Key", strings.Repeat("a", 32)}},
 	} {
 		body, w := io.Pipe()
 		go func() {
@@ -33,7 +36,7 @@ func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
 			}
 		}()
 		sending.Go(func() {
-			res := f.send(post, body, c.headers...)
+			res := f.send(post+c.query, body, c.headers...)
 			res.Body.Close()
 			if res.StatusCode != c.want {
 				t.Errorf("%s: %s", name, res.Status)
