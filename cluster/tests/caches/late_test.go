@@ -18,7 +18,8 @@ import (
 )
 
 // largeRequest is the size by which the proxy tells the test's request from others, without decrypting it.
-const largeRequest = 3000
+// It fits into one packet, so that one read returns all of it.
+const largeRequest = 1000
 
 // keeper is a TCP proxy. Once it is armed, it keeps one large request, and ends all of the client's
 // connections without the broker's knowledge.
