@@ -52,6 +52,9 @@ type Attempt struct {
 	// Transit is how long an attempt in doubt has taken to arrive, such as the time of a slow upload. A shard
 	// adds it when it judges whether it may have forgotten the first attempt.
 	Transit time.Duration
+	// FenceCopies promises that a refused write is repeated only with more Doubt. If the write expects an
+	// absent key and fails, the shard may then also refuse a proxy's copy of this attempt.
+	FenceCopies bool
 }
 
 func (a Attempt) applyPut(o *putOptions)       { o.attempt = &a }
@@ -247,11 +250,12 @@ type externalBatch struct {
 	wire.External
 	id, sequence uint64
 	attempt      uint32 // the producer's own doubt (ms) if DoubtMs includes the transit, or 0
+	fenceCopies  bool
 }
 
 // identify returns the identity of the attempt's batch for a lane.
 func (a *Attempt) identify(l *lane) externalBatch {
-	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence}
+	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence, fenceCopies: a.FenceCopies}
 	millis := func(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), math.MaxUint32)) }
 	b.DoubtMs = millis(a.Doubt)
 	if b.DoubtMs > 0 && a.Transit > usualTransit {

@@ -168,6 +168,9 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
 			External: it.Value.external.External, Probe: it.Value.probe, Attempt: max(it.Attempt, it.Value.external.attempt),
 		}
+		if it.Value.external.fenceCopies {
+			head.Previous = wire.FenceCopies
+		}
 		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))
 		if len(head.Batch) <= joinBelow {

@@ -4,6 +4,11 @@ package wire
 
 import "margay.dev/wire/code"
 
+// FenceCopies, as the [Publish.Previous] of an external producer, promises that the producer never repeats a
+// refused attempt with the same doubt. The shard may then fence its copies. Such a producer has no preceding
+// sequence, and earlier releases ignore the value, whereas they would refuse a flag.
+const FenceCopies uint64 = 1<<64 - 1
+
 // Fenced reports whether the refusal of a [Publish] also holds for the batch's earlier attempts: none is
 // stored, and none will be. The shard shows that by adding the batch's sequence to the error.
 func Fenced(err *code.Error) bool {

@@ -15,6 +15,7 @@ import (
 func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
 	p := shard.Publish{Batch: b, Previous: f.Previous, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
 	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
+	p.FenceCopies = p.External && f.Previous == wire.FenceCopies
 	for _, x := range f.Conditions {
 		p.Conditions = append(p.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
 	}

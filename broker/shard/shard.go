@@ -69,6 +69,8 @@ type Publish struct {
 	Doubt time.Duration
 	// Attempt, unless 0, numbers a retry instead of Doubt; see [verdicts.fence].
 	Attempt uint32
+	// FenceCopies is set if the producer never repeats a refused attempt; see [verdicts.fenceCopies].
+	FenceCopies bool
 	// Refusal, unless nil, is the response if the batch is no duplicate. The host sets it instead of
 	// responding itself, so that earlier attempts are fenced.
 	Refusal *code.Error

@@ -60,7 +60,7 @@ func TestFencedRefusalIsFinal(t *testing.T) {
 			l.step(&shard.Publish{
 				Batch:    build(t, a.producer, 1, batch.Record{Key: []byte("lock"), Value: []byte("v"), Timestamp: 1}),
 				External: a.producer%2 == 0, Doubt: time.Duration(a.number) * time.Second, Attempt: uint32(a.number),
-				Conditions: []shard.Condition{{}}, To: a,
+				Conditions: []shard.Condition{{}}, FenceCopies: a.producer%4 == 0, To: a,
 			})
 		}
 	}
@@ -122,5 +122,23 @@ func TestVerdictsAreBoundedAndSpareFirstAttempts(t *testing.T) {
 	l.now += (3 * time.Minute).Microseconds()
 	if err := retry(); err != nil {
 		t.Errorf("after three minutes: %v", err)
+	}
+}
+
+func TestPolledLockDisplacesNoRecords(t *testing.T) {
+	l := externalLog(t, shard.Config{MaxBytes: 1 << 20})
+	l.learned()
+	l.set("lock", "holder")
+	l.flush()
+	batches := len(l.batches)
+	l.step(&shard.Publish{
+		Batch:    build(t, 7, 1, batch.Record{Key: []byte("lock"), Value: []byte("v"), Timestamp: 1}),
+		External: true, FenceCopies: true, Conditions: []shard.Condition{{}}, To: "poll",
+	})
+	l.flush()
+	err := l.lastResponse().Err
+	wantCode(t, err, code.Conflict)
+	if len(l.batches) != batches || wire.Fenced(err) {
+		t.Errorf("the refusal took %d batches of a log with a size limit; fenced: %v", len(l.batches)-batches, wire.Fenced(err))
 	}
 }

@@ -66,8 +66,9 @@ func (t *verdicts) fence(now int64, p *Publish, eff *Effects) *code.Error {
 // fenceCopies takes the result of a publish's conditions, and returns its refusal, if any. A proxy may send
 // one attempt of an external producer twice, and the second copy must not succeed after the first has failed.
 // A key never returns to a version, so that needs a verdict only if the write expects an absent key.
+// The producer must ask for it, because earlier releases let one poll a lock with a single sequence.
 func (t *verdicts) fenceCopies(now int64, p *Publish, failed *code.Error, eff *Effects) *code.Error {
-	if !p.External || !slices.ContainsFunc(p.Conditions, func(c Condition) bool { return c.Version == 0 }) {
+	if !p.FenceCopies || !slices.ContainsFunc(p.Conditions, func(c Condition) bool { return c.Version == 0 }) {
 		return failed
 	}
 	request := writeRequest(p.Batch)
@@ -81,6 +82,8 @@ func (t *verdicts) fenceCopies(now int64, p *Publish, failed *code.Error, eff *E
 	case failed == nil:
 		return nil
 	case refusedBefore:
+	case t.log.cfg.MaxBytes > 0 && !t.log.cfg.KeepNewest:
+		return failed // the verdicts of a polled lock would displace records, including the lock
 	case t.log.full, t.crowded(now):
 		return failed // clients that poll a lock must leave disk space and verdicts for retries
 	default:

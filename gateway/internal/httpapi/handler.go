@@ -45,11 +45,13 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			(&call{g: g, w: w, r: r, id: rand.Text()}).fail(err)
 			return
 		}
-		r.Header.Del(sentHeader) // a node that it is forwarded to has another clock
 		path := routePath(r.URL.EscapedPath())
-		switch methods := g.methods(path); {
-		case len(methods) > 0:
+		if methods := g.methods(path); len(methods) > 0 {
 			g.serve(w, r, path, methods)
+			return
+		}
+		r.Header.Del(sentHeader) // a node that it is forwarded to has another clock
+		switch {
 		case (path == openAPIPath || path == docsPath) && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 			documents.ServeHTTP(w, r)
 		case path == tokenPath && g.listedOrigin(r):

@@ -35,7 +35,7 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 		{"POST /caches/c/touch?key=later&ttl=1h&sequence=5", "&doubt=1s", "X-None", 404},
 	}
 	for _, w := range writes {
-		if r := f.want(w.status, w.request+w.doubt, "", "Idempotency-Key", secret, w.condition, "*"); !r.problem().Fenced {
+		if r := f.want(w.status, w.request+w.doubt, "", "Idempotency-Key", secret, w.condition, "*", sentHeader, sentNow()); !r.problem().Fenced {
 			t.Errorf("%s is not fenced: %s", w.request, r.body)
 		}
 	}
@@ -43,7 +43,7 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 	f.want(204, "PUT /caches/c/keys/later", "v")
 	c := f.restarted()
 	for _, w := range writes {
-		if r := c.try(w.request, "", "Idempotency-Key", secret, w.condition, "*"); !strings.Contains(r.body, "out_of_order") {
+		if r := c.try(w.request, "", "Idempotency-Key", secret, w.condition, "*", sentHeader, sentNow()); !strings.Contains(r.body, "out_of_order") {
 			t.Errorf("the late %s: %d %s", w.request, r.status, r.body)
 		}
 	}
@@ -52,6 +52,18 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 	for _, i := range []int{0, 2, 4} {
 		c.want(204, writes[i].request+"&doubt=2s", "", "Idempotency-Key", secret, writes[i].condition, "*")
 	}
+}
+
+func sentNow() string { return fmt.Sprint(time.Now().UnixMilli()) }
+
+// Earlier releases promised only that each sequence is stored once.
+func TestUndatedCallerPollsALockWithOneSequence(t *testing.T) {
+	f := start(t, Config{})
+	const lock = "PUT /caches/c/keys/lock"
+	f.want(204, lock, "holder")
+	f.want(412, lock+"?sequence=1", "next", "Idempotency-Key", secret, "If-None-Match", "*")
+	f.want(204, "DELETE /caches/c/keys/lock", "")
+	f.want(204, lock+"?sequence=1", "next", "Idempotency-Key", secret, "If-None-Match", "*")
 }
 
 func TestFullLogFencesARetry(t *testing.T) {

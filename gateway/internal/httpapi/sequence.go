@@ -51,6 +51,7 @@ func (c *call) attempts(in Sequenced) ([]client.Attempt, error) {
 		return nil, badRequest("doubt is negative")
 	}
 	a := client.Attempt{Shards: in.Shards, Doubt: in.Doubt.value, Transit: time.Since(c.began)}
+	a.FenceCopies = c.r.Header.Get(sentHeader) != "" // a caller from before that header may repeat a refused attempt
 	secret, err := hex.DecodeString(key)
 	if copy(a.Producer[:], secret); err != nil || len(secret) != len(a.Producer) || a.Producer == [16]byte{} {
 		return nil, badRequest("with a sequence, Idempotency-Key is the producer's secret: want 32 random hexadecimal digits")
