@@ -44,3 +44,24 @@ func TestPutCreatesOrReplacesTheSettings(t *testing.T) {
 	}
 	l.do("PUT", queues+"/s", l.owner, `{"name":"s"}`).problem(http.StatusConflict, "already_exists")
 }
+
+func TestSetChecksPreconditions(t *testing.T) {
+	l := newLab(t)
+	put := func(maxAge, header, value string, want int) (etag string) {
+		t.Helper()
+		a := l.do("PUT", base+"/s", l.owner, `{"name":"s","max_age":"`+maxAge+`"}`, header, value)
+		if a.status != want {
+			t.Fatalf("%s %s: got %d %.200s, want %d", header, value, a.status, a.body, want)
+		}
+		return a.header.Get("ETag")
+	}
+	put("1h", "If-Match", "*", 412)
+	put("1h", "If-None-Match", "7", 400)
+	first := put("1h", "If-None-Match", "*", 200)
+	second := put("7d", "If-Match", first, 200)
+	put("1h", "If-Match", first, 412)
+	put("1h", "If-None-Match", "*", 412)
+	if got := put("7d", "If-Match", second, 200); got != second {
+		t.Errorf("the same settings changed the ETag from %s to %s", second, got)
+	}
+}

@@ -44,6 +44,8 @@ type createInput[Spec any] struct {
 
 type setInput[Spec any] struct {
 	LogInput
+	Precondition
+	NoneMatch
 	Body Spec
 }
 
@@ -190,14 +192,11 @@ func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *setInpu
 	if control.StoredName(spec.Name) != in.Name {
 		return nil, k.api.fail(ctx, code.New(code.BadRequest, "the body names %.100q, and the path %q", spec.Name, in.Name))
 	}
-	if len(of(ctx).header["If-Match"]) > 0 { // "*" would pass, although the log may be missing
-		return nil, k.api.fail(ctx, code.New(code.BadRequest, "a PUT takes no If-Match: use PATCH for a conditional change"))
-	}
 	// As in a POST, only kafka_name lets a name that is invalid here create a log.
 	if _, err := k.api.cfg.Logs.Get(ctx, k.preset, in.key()); err == nil || spec.KafkaName != nil {
 		spec.Name = in.Name
 	}
-	l, err := k.api.cfg.Logs.Set(ctx, k.preset, in.Tenant, in.Namespace, spec)
+	l, err := k.api.cfg.Logs.Set(ctx, k.preset, in.Tenant, in.Namespace, spec, of(ctx).evaluateVersion)
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
 	}

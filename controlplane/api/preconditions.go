@@ -67,6 +67,18 @@ func (r *request) evaluate(etag string) error {
 	return code.New(code.Conflict, "%w: If-None-Match lists the current ETag %s", catalog.ErrVersion, etag)
 }
 
+// evaluateVersion checks the preconditions against a log's version, which is 0 if the log is missing.
+func (r *request) evaluateVersion(version uint64) error {
+	if version != 0 {
+		return r.evaluate(control.ETag(version))
+	}
+	if _, present := r.header["If-Match"]; present {
+		return code.New(code.Conflict, "%w: If-Match needs an existing log", catalog.ErrVersion)
+	}
+	_, err := r.matches("If-None-Match") // nothing matches, but the list may be malformed
+	return err
+}
+
 // conditionally evaluates the preconditions against a log and calls change, which must apply only to
 // that version of it. If the request has no condition, the version is zero.
 func (a *API) conditionally(ctx context.Context, preset string, n catalog.Name, change func(*control.Log) error) error {

@@ -25,12 +25,18 @@ func onlyGiven(differences []control.Problem, spec *control.LogSpec) []control.P
 
 // Set creates a log, or gives the existing one the settings of spec. Omitted settings return to their
 // defaults, except those that cannot change back, the replicas and the settings of a Kafka topic.
-func (s *Service) Set(ctx context.Context, preset, tenant, namespace string, spec control.LogSpec) (control.Log, error) {
+// Set changes only a version that admit accepts. A missing log has version 0.
+func (s *Service) Set(
+	ctx context.Context, preset, tenant, namespace string, spec control.LogSpec, admit func(version uint64) error,
+) (control.Log, error) {
 	name := catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}
 	for ctx.Err() == nil { // each further round follows another caller's change
 		have, err := s.Store.Log(ctx, name)
 		switch {
 		case errors.Is(err, catalog.ErrNotFound):
+			if err := admit(0); err != nil {
+				return control.Log{}, err
+			}
 			l, created, err := s.Create(ctx, preset, tenant, namespace, spec)
 			if created || err != nil && !errors.Is(err, code.AlreadyExists) {
 				return l, err
@@ -40,6 +46,9 @@ func (s *Service) Set(ctx context.Context, preset, tenant, namespace string, spe
 		case have.Preset != preset:
 			return control.Log{}, errOtherPreset(&have)
 		default:
+			if err := admit(have.Version); err != nil {
+				return control.Log{}, err
+			}
 			if l, err := s.replace(ctx, &have, spec); !errors.Is(err, catalog.ErrVersion) {
 				return l, err
 			}

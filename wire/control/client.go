@@ -171,6 +171,9 @@ func BearerToken(header string) (string, bool) {
 	return strings.TrimSpace(token), ok && strings.EqualFold(scheme, "Bearer")
 }
 
+// ifMissing replaces an ETag in a request that may only create its resource.
+const ifMissing = "missing"
+
 func ifMatch(version uint64) string {
 	if version == 0 {
 		return ""
@@ -237,7 +240,11 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 			req.Header.Set(k, v)
 		}
 	}
-	set("If-Match", r.match)
+	if r.match == ifMissing {
+		set("If-None-Match", "*")
+	} else {
+		set("If-Match", r.match)
+	}
 	set("User-Agent", c.cfg.UserAgent)
 	if r.token != "" {
 		req.Header.Set("Authorization", "Bearer "+r.token)

@@ -3,10 +3,14 @@
 package control
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
+
+	"margay.dev/wire/code"
 )
 
 // Logs manages the logs of one preset: streams, caches or queues.
@@ -33,8 +37,27 @@ func (s Logs) Create(ctx context.Context, tenant, namespace string, spec LogSpec
 // Set creates a log, or replaces its settings. Omitted ones return to their defaults, except the shards,
 // replicas, storage, keep, tiering, partitioner and those of Kafka.
 func (s Logs) Set(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
-	var d LogDocument
-	return d, s.client.do(ctx, http.MethodPut, s.one(tenant, namespace, spec.Name), "", spec, &d)
+	var (
+		tried    string // the condition of the previous round
+		conflict error  // the result of the previous round
+	)
+	// Without a condition, a request that arrives late would undo a later change.
+	for {
+		have, err := s.Get(ctx, tenant, namespace, spec.Name)
+		if err != nil && !errors.Is(err, code.NotFound) {
+			return LogDocument{}, err
+		}
+		match := cmp.Or(ifMatch(have.Version), ifMissing)
+		if match == tried { // no concurrent change has caused the conflict
+			return LogDocument{}, conflict
+		}
+		var d LogDocument
+		err = s.client.do(ctx, http.MethodPut, s.one(tenant, namespace, spec.Name), match, spec, &d)
+		if !errors.Is(err, code.Conflict) {
+			return d, err
+		}
+		tried, conflict = match, err
+	}
 }
 
 // Get returns a log's settings.

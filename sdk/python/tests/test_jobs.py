@@ -227,8 +227,10 @@ def test_declarations_ignore_omitted_settings(connect: Connect, server: Server, 
     queue.create()
     queue.create_group("g")
     assert queue.create_schedule("s", "tick", every=3600).priority == 5
-    with pytest.raises(MargayError, match="already_exists"):
+    with pytest.raises(MargayError, match=r"already_exists.*max_age"):
         queue.create(max_age="1d")
+    with pytest.raises(MargayError, match=r"bad_request.*shards"):
+        queue.create(shards=9, update=True)
     queue.create(max_age="1d", update=True)
     queue.create(max_age="1d")
     assert queue.create_schedule("s", "tick", every=3600, update=True).priority == 0

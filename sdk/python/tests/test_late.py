@@ -75,6 +75,17 @@ def test_repeated_command_has_its_first_result(connect: Connect, proxy: Proxy, n
     assert (proxy.lose, queue.depth("g").ready) == ([], 2)
 
 
+def test_late_settings_undo_no_later_ones(connect: Connect, proxy: Proxy, name: str) -> None:
+    queue = connect(url=proxy.url).queue(name)
+    for max_age in "1h", "2h":  # the first creates the queue
+        proxy.hold = [b"PUT "]
+        queue.create(max_age=max_age, update=True)
+    proxy.lose = [b"PUT "]
+    queue.create(max_age="7d", update=True)
+    assert [proxy.deliver(), proxy.deliver()] == [412, 412]
+    queue.create(max_age="7d")
+
+
 def test_late_command_undoes_no_later_call(connect: Connect, proxy: Proxy, name: str) -> None:
     queue = create(connect(url=proxy.url), name)
     queue.push_batch(range(3))

@@ -96,7 +96,7 @@ class Attempts(Generic[T]):
         """Raises the errors that the call's own reader would misunderstand."""
         if self._doubts:
             self._resolve_doubts(response)
-        if self._doubts and response.status_code == 412:
+        if self._doubts and self._call.write and response.status_code == 412:
             check(response)  # "not set" would be wrong if an earlier attempt still arrives
         if _lacks(response, self._call.needs):  # "not_found" would mean that a job is gone
             error = from_response(response)

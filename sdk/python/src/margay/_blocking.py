@@ -281,7 +281,10 @@ def _once(
         with span(self._log.given_name):
             call = build(self._log, *args, **kwargs)
             result = self._client._writer.send(call)
-            return self._client._writer.send(call.then) if call.then else result
+            while call.then:
+                call = call.then
+                result = self._client._writer.send(call)
+            return result
 
     functools.update_wrapper(method, build)
     return method

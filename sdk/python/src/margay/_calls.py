@@ -36,6 +36,9 @@ Lifetime = Seconds | Literal["none"] | None
 # The largest value that shares a request. A larger one would gain less than its encoding costs.
 _MAX_SHARED = 16 << 10
 
+# How often `create` tries to update a log that other callers keep changing.
+_MAX_SET_ROUNDS = 100
+
 
 def namespace_path(tenant: str, namespace: str) -> str:
     return f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}"
@@ -121,13 +124,28 @@ def create(log: Log, /, *, update: bool = False, **settings: Unpack[LogSettings]
     spec = {**encode_settings("create", settings, LogSettings), "name": log.name}
     if not update:
         return post_json(log.collection, spec, nothing)
+    return _set(log, spec, _MAX_SET_ROUNDS)
 
-    def read(response: Response) -> None:
+
+def _set(log: Log, spec: Json, rounds: int) -> Call[None]:
+    """Replaces only the version that it has read, so that a late attempt undoes no later change."""
+
+    def found(response: Response) -> None:
+        if response.status_code == 404:
+            put.headers["If-None-Match"] = "*"
+        else:
+            put.headers["If-Match"] = f'"{check(response).json()["version"]}"'
+
+    def replaced(response: Response) -> None:
         if response.status_code == 405:
             raise MargayError("unsupported", "create with update: upgrade the server")
-        check(response)
+        if response.status_code == 412 and rounds > 1:
+            put.then = _set(log, spec, rounds - 1)
+        else:
+            check(response)
 
-    return replace(post_json(log.path, spec, read), method="PUT")
+    put = replace(post_json(log.path, spec, replaced), method="PUT")
+    return Call("GET", log.path, found, then=put)
 
 
 def publish(

@@ -110,9 +110,10 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
     error._local = problem["status"] >= 502
     error._expired = problem["status"] == 408 and problem["class"] == "refused"
     error._fenced = problem.get("fenced") is True
-    if error.message == "validation failed" and error.details:
-        faults = (f"{path.rpartition('.')[2]}: {text}" for path, text in error.details.items())
-        error.message += ": " + "; ".join(faults)
+    if problem["status"] == 422 or error.code == "already_exists":
+        unsaid = [(path, text) for path, text in error.details.items() if text not in error.message]
+        if faults := "; ".join(f"{path.rpartition('.')[2]}: {text}" for path, text in unsaid):
+            error.message += f": {faults}"
     # Nothing else tells a control plane from a released gateway that lacks the log.
     if error.message.startswith("no such path"):
         error._misfit = True

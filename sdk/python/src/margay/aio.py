@@ -309,7 +309,10 @@ def _once(
         with span(self._log.given_name):
             call = build(self._log, *args, **kwargs)
             result = await self._client._writer.send(call)
-            return await self._client._writer.send(call.then) if call.then else result
+            while call.then:
+                call = call.then
+                result = await self._client._writer.send(call)
+            return result
 
     functools.update_wrapper(method, build)
     return method
