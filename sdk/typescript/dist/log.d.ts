@@ -27,7 +27,7 @@ export declare const appendNames: {
 export declare const selectorNames: Names<Selector>;
 export declare const selection: ({ key, prefix, pattern }: Selector) => Query;
 export declare function postJson(path: string, body: unknown): Call;
-export declare function checkBatch(what: string, records: unknown, options: WriteOptions): void;
+export declare function checkBatch(what: string, records: unknown, options: WriteOptions, names?: Names<WriteOptions>): void;
 /** What streams, queues and caches have in common. */
 export declare class Log {
     #private;
@@ -45,6 +45,6 @@ export declare class Log {
     })): Promise<void>;
     protected append(route: string, given: Value, options: RecordOptions & WriteOptions, at?: string): Promise<Ack>;
     protected appendLines(route: string, lines: string[], options: WriteOptions, call?: Partial<Call>): Promise<import("./reply.js").Reply>;
-    protected write(call: Call, { idempotencyKey, signal }: WriteOptions): Promise<import("./reply.js").Reply>;
+    protected write(call: Call, options: WriteOptions): Promise<import("./reply.js").Reply>;
     protected items<T>(call: Omit<Call, "method">, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
 }

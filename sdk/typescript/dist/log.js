@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
-import { checkOptions } from "./options.js";
+import { checkOptions, realSignal } from "./options.js";
 import { headersOf, lineOf, recordNames, toBytes, toData, } from "./records.js";
 import { segment } from "./session.js";
 import { encodeSettings, logNames, } from "./settings.js";
@@ -14,6 +14,8 @@ export const selectorNames = {
     pattern: true,
     signal: true,
 };
+/** How often `create` tries to update a log that other callers keep changing. */
+const maxSetRounds = 100;
 /** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
 const mayShare = ({ idempotencyKey, key, shardKey, priority }) => idempotencyKey === undefined &&
     key?.length !== 0 &&
@@ -28,8 +30,8 @@ export function postJson(path, body) {
     const headers = { "Content-Type": "application/json" };
     return { method: "POST", path, body: JSON.stringify(body), headers };
 }
-export function checkBatch(what, records, options) {
-    checkOptions(what, options, writeNames, { ...recordNames, at: true });
+export function checkBatch(what, records, options, names = writeNames) {
+    checkOptions(what, options, names, { ...recordNames, at: true });
     if (!Array.isArray(records))
         throw new TypeError("want an array of records");
 }
@@ -47,7 +49,25 @@ export class Log {
     async create(settings = {}) {
         const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
         const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
-        await this.session.send(update ? { ...call, method: "PUT", path: this.path, needs: "ensure" } : call);
+        if (update)
+            await this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" });
+        else
+            await this.session.send(call);
+    }
+    /** Replaces only the version that it has read, so that a late attempt undoes no later change. */
+    async #set(put) {
+        const get = { method: "GET", path: put.path, signal: put.signal };
+        for (let round = 1;; round++) {
+            const found = await this.session.send({ ...get, accepts: ({ status }) => status === 404 });
+            const headers = { ...put.headers };
+            if (found.ok)
+                headers["If-Match"] = `"${found.json().version}"`;
+            else
+                headers["If-None-Match"] = "*";
+            const accepts = ({ status }) => status === 412 && round < maxSetRounds;
+            if ((await this.session.send({ ...put, headers, accepts })).ok)
+                return;
+        }
     }
     append(route, given, options, at) {
         const value = toData(given);
@@ -75,7 +95,7 @@ export class Log {
             query,
             body,
             needs,
-            signal: options.signal,
+            signal: realSignal(options),
         };
         if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
             return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
@@ -87,8 +107,9 @@ export class Log {
         const body = lines.join("\n");
         return this.write({ method: "POST", path: this.path + route, body, headers, ...call }, options);
     }
-    write(call, { idempotencyKey, signal }) {
-        return this.session.producers.write(this.path, { ...call, signal }, idempotencyKey);
+    write(call, options) {
+        const signal = realSignal(options);
+        return this.session.producers.write(this.path, { ...call, signal }, options.idempotencyKey);
     }
     async *items(call, item) {
         for await (const page of this.session.pages(call)) {

@@ -1,20 +1,28 @@
 import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
 import { Log, type WriteOptions } from "./log.js";
-import { type Data, DeadLetter, type MessageOptions, type NewMessage, type Pushed, type PushedBatch, type Value } from "./records.js";
+import { type Data, DeadLetter, type MessageOptions, type NewRecord, type Pushed, type PushedBatch, type Value } from "./records.js";
 import { type Schedule, type ScheduleOptions } from "./schedules.js";
 import { type Session } from "./session.js";
 import { type GroupSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+export interface BatchOptions<M> extends WriteOptions {
+    /**
+     * When groups receive the messages: one time for all, or a function that returns each one's. No
+     * field of a message has that effect, because an application's rows may have their own `at`.
+     */
+    at?: Date | ((message: M, index: number) => Date | null | undefined);
+}
 type BatchResult = PushedBatch & void;
 /** A log whose messages are shared among the workers of each group. */
 export declare class Queue extends Log {
     #private;
     constructor(session: Session, kind: string, name: string);
     /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
-    push(value: Value, options?: MessageOptions & WriteOptions): Promise<Pushed>;
+    push(value: Value, options?: (MessageOptions | NewRecord<Value>) & WriteOptions): Promise<Pushed>;
     /** Like `Stream.publishBatch`, and returns the messages' ids. */
-    pushBatch(messages: (NewMessage | Data)[], options?: WriteOptions): Promise<BatchResult>;
+    pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<BatchResult>;
+    pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M>): Promise<BatchResult>;
     /**
      * Removes every message that was pushed before the call, for all groups, and returns their number.
      * Groups and schedules stay. It needs the `manage` grant.

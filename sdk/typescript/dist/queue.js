@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, } from "./jobs.js";
-import { appendNames, checkBatch, Log, postJson } from "./log.js";
-import { checkOptions, checkStrictly, signalOf } from "./options.js";
+import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
+import { checkOptions, checkStrictly, isRow, signalOf } from "./options.js";
 import { DeadLetter, dueTime, encodeLine, } from "./records.js";
 import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { segment } from "./session.js";
@@ -10,6 +10,7 @@ import { callNames } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
 const pushNames = { ...appendNames, at: true };
+const batchNames = { ...writeNames, at: true };
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
     #tracing;
@@ -24,16 +25,16 @@ export class Queue extends Log {
     /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     async push(value, options = {}) {
         checkOptions("push", options, pushNames);
-        const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, dueTime(options)));
+        const at = isRow(options) ? undefined : dueTime(options.at);
+        const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at));
         return { shard, offset, duplicate, id: `${shard}/${offset}` };
     }
-    /** Like `Stream.publishBatch`, and returns the messages' ids. */
     async pushBatch(messages, options = {}) {
-        checkBatch("pushBatch", messages, options);
+        checkBatch("pushBatch", messages, options, batchNames);
         if (messages.length === 0)
             return pushedBatch([]);
-        // Text and bytes have a method named `at`.
-        const times = messages.map((m) => typeof m === "string" || ArrayBuffer.isView(m) ? undefined : dueTime(m));
+        const { at } = options;
+        const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
         const needs = times.some(Boolean) ? "at" : undefined;
         const reply = await this.#pushing((inject) => {
             const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));

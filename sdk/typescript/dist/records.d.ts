@@ -28,13 +28,14 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
     value: V;
 }
 export interface MessageOptions extends RecordOptions {
-    /** When groups receive the message, instead of `delayMs`. A past time means now. */
+    /**
+     * When groups receive the message, instead of `delayMs`. A past time means now. An object that also
+     * has `value` is a row, whose `at` is ignored.
+     */
     at?: Date;
 }
-/** A message of a batch. */
-export type NewMessage = NewRecord<Value> & MessageOptions;
 /** Formats a message's `at` for the gateway. */
-export declare function dueTime({ at }: MessageOptions): string | undefined;
+export declare function dueTime(at: Date | null | undefined): string | undefined;
 export declare const recordNames: Names<RecordOptions>;
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];

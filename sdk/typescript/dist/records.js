@@ -51,7 +51,7 @@ function decodeText(text, encoding) {
     return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
 }
 /** Formats a message's `at` for the gateway. */
-export function dueTime({ at }) {
+export function dueTime(at) {
     if (at === undefined || at === null)
         return undefined;
     if (!Number.isFinite(at.getTime?.()))
@@ -71,7 +71,7 @@ const lineNames = { value: true, ...recordNames };
 export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] : Object.entries(headers ?? {});
 /** Returns a record as a line of NDJSON. `inject` may change its headers. */
 export function encodeLine(given, inject, at) {
-    if (typeof given === "string" && !inject)
+    if (typeof given === "string" && !inject && !at)
         return `{"value":${JSON.stringify(wellFormed(given))}}`;
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
     // A record that was read may be written again, although it has further fields.

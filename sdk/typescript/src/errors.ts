@@ -135,7 +135,7 @@ export function fromProblem(problem: Problem): MargayError {
   // Only this text tells a released control plane from a gateway that lacks the log.
   const noGateway = problem.detail.startsWith("no such path");
   let hint = noGateway ? noGatewayHint : "";
-  if (problem.status === 422 && problem.errors) {
+  if ((problem.status === 422 || problem.code === "already_exists") && problem.errors) {
     hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
   }
   const error = new MargayError(problem.code, problem.detail + hint, {

@@ -11,7 +11,7 @@ export type {
   RescheduleOptions,
 } from "./jobs.js";
 export type { Selector, WriteOptions } from "./log.js";
-export type { Queue } from "./queue.js";
+export type { BatchOptions, Queue } from "./queue.js";
 export type {
   Ack,
   Change,
@@ -20,7 +20,6 @@ export type {
   Entry,
   Message,
   MessageOptions,
-  NewMessage,
   NewRecord,
   Pushed,
   PushedBatch,

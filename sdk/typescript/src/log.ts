@@ -2,7 +2,7 @@
 
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
-import { checkOptions, type Names } from "./options.js";
+import { checkOptions, type Names, realSignal } from "./options.js";
 import {
   type Ack,
   type Data,
@@ -46,6 +46,9 @@ export const selectorNames: Names<Selector> = {
   signal: true,
 };
 
+/** How often `create` tries to update a log that other callers keep changing. */
+const maxSetRounds = 100;
+
 /** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
 const mayShare = ({ idempotencyKey, key, shardKey, priority }: RecordOptions & WriteOptions) =>
   idempotencyKey === undefined &&
@@ -64,8 +67,13 @@ export function postJson(path: string, body: unknown): Call {
   return { method: "POST", path, body: JSON.stringify(body), headers };
 }
 
-export function checkBatch(what: string, records: unknown, options: WriteOptions) {
-  checkOptions(what, options, writeNames, { ...recordNames, at: true });
+export function checkBatch(
+  what: string,
+  records: unknown,
+  options: WriteOptions,
+  names = writeNames,
+) {
+  checkOptions(what, options, names, { ...recordNames, at: true });
   if (!Array.isArray(records)) throw new TypeError("want an array of records");
 }
 
@@ -93,9 +101,21 @@ export class Log {
   async create(settings: object = {}) {
     const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
     const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
-    await this.session.send(
-      update ? { ...call, method: "PUT", path: this.path, needs: "ensure" } : call,
-    );
+    if (update) await this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" });
+    else await this.session.send(call);
+  }
+
+  /** Replaces only the version that it has read, so that a late attempt undoes no later change. */
+  async #set(put: Call) {
+    const get: Call = { method: "GET", path: put.path, signal: put.signal };
+    for (let round = 1; ; round++) {
+      const found = await this.session.send({ ...get, accepts: ({ status }) => status === 404 });
+      const headers = { ...put.headers };
+      if (found.ok) headers["If-Match"] = `"${found.json<{ version: number }>().version}"`;
+      else headers["If-None-Match"] = "*";
+      const accepts: Call["accepts"] = ({ status }) => status === 412 && round < maxSetRounds;
+      if ((await this.session.send({ ...put, headers, accepts })).ok) return;
+    }
   }
 
   protected append(
@@ -129,7 +149,7 @@ export class Log {
       query,
       body,
       needs,
-      signal: options.signal,
+      signal: realSignal(options),
     };
     if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
       return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
@@ -148,8 +168,9 @@ export class Log {
     return this.write({ method: "POST", path: this.path + route, body, headers, ...call }, options);
   }
 
-  protected write(call: Call, { idempotencyKey, signal }: WriteOptions) {
-    return this.session.producers.write(this.path, { ...call, signal }, idempotencyKey);
+  protected write(call: Call, options: WriteOptions) {
+    const signal = realSignal(options);
+    return this.session.producers.write(this.path, { ...call, signal }, options.idempotencyKey);
   }
 
   protected async *items<T>(call: Omit<Call, "method">, item: (data: never) => T) {

@@ -11,15 +11,15 @@ import {
   type RescheduleOptions,
   rescheduleQuery,
 } from "./jobs.js";
-import { appendNames, checkBatch, Log, postJson, type WriteOptions } from "./log.js";
-import { checkOptions, checkStrictly, signalOf } from "./options.js";
+import { appendNames, checkBatch, Log, postJson, type WriteOptions, writeNames } from "./log.js";
+import { checkOptions, checkStrictly, isRow, signalOf } from "./options.js";
 import {
   type Data,
   DeadLetter,
   dueTime,
   encodeLine,
   type MessageOptions,
-  type NewMessage,
+  type NewRecord,
   type Pushed,
   type PushedBatch,
   type Value,
@@ -46,6 +46,15 @@ import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
 const pushNames = { ...appendNames, at: true } as const;
+const batchNames = { ...writeNames, at: true } as const;
+
+export interface BatchOptions<M> extends WriteOptions {
+  /**
+   * When groups receive the messages: one time for all, or a function that returns each one's. No
+   * field of a message has that effect, because an application's rows may have their own `at`.
+   */
+  at?: Date | ((message: M, index: number) => Date | null | undefined);
+}
 
 // biome-ignore lint/suspicious/noConfusingVoidType: programs may return it as a Promise<void>
 type BatchResult = PushedBatch & void;
@@ -64,25 +73,29 @@ export class Queue extends Log {
   }
 
   /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
-  async push(value: Value, options: MessageOptions & WriteOptions = {}): Promise<Pushed> {
+  async push(
+    value: Value,
+    options: (MessageOptions | NewRecord<Value>) & WriteOptions = {},
+  ): Promise<Pushed> {
     checkOptions("push", options, pushNames);
+    const at = isRow(options) ? undefined : dueTime(options.at);
     const { shard, offset, duplicate } = await this.#pushing((inject) =>
-      this.append("/messages", value, inject?.(options) ?? options, dueTime(options)),
+      this.append("/messages", value, inject?.(options) ?? options, at),
     );
     return { shard, offset, duplicate, id: `${shard}/${offset}` };
   }
 
   /** Like `Stream.publishBatch`, and returns the messages' ids. */
-  async pushBatch(
-    messages: (NewMessage | Data)[],
-    options: WriteOptions = {},
-  ): Promise<BatchResult> {
-    checkBatch("pushBatch", messages, options);
+  pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<BatchResult>;
+  pushBatch<M extends NewRecord<Value> | Data>(
+    messages: M[],
+    options: BatchOptions<M>,
+  ): Promise<BatchResult>;
+  async pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M> = {}) {
+    checkBatch("pushBatch", messages, options, batchNames);
     if (messages.length === 0) return pushedBatch([]) as BatchResult;
-    // Text and bytes have a method named `at`.
-    const times = messages.map((m) =>
-      typeof m === "string" || ArrayBuffer.isView(m) ? undefined : dueTime(m),
-    );
+    const { at } = options;
+    const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
     const needs = times.some(Boolean) ? "at" : undefined;
     const reply = await this.#pushing((inject) => {
       const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));

@@ -81,15 +81,15 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
 }
 
 export interface MessageOptions extends RecordOptions {
-  /** When groups receive the message, instead of `delayMs`. A past time means now. */
+  /**
+   * When groups receive the message, instead of `delayMs`. A past time means now. An object that also
+   * has `value` is a row, whose `at` is ignored.
+   */
   at?: Date;
 }
 
-/** A message of a batch. */
-export type NewMessage = NewRecord<Value> & MessageOptions;
-
 /** Formats a message's `at` for the gateway. */
-export function dueTime({ at }: MessageOptions): string | undefined {
+export function dueTime(at: Date | null | undefined): string | undefined {
   if (at === undefined || at === null) return undefined;
   if (!Number.isFinite(at.getTime?.())) throw new TypeError(`at ${at}: want a valid Date`);
   return at.toISOString();
@@ -116,7 +116,8 @@ export function encodeLine(
   inject?: (options: RecordOptions) => RecordOptions,
   at?: string,
 ): string {
-  if (typeof given === "string" && !inject) return `{"value":${JSON.stringify(wellFormed(given))}}`;
+  if (typeof given === "string" && !inject && !at)
+    return `{"value":${JSON.stringify(wellFormed(given))}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);

@@ -252,6 +252,23 @@ test("rows and an application's settings may have further fields", async () => {
   assert.equal((await stream.publish(row.value, row)).offset, 1);
 });
 
+test("a row's own at and signal are no options", async () => {
+  const queue = await create(client.queue(newName()));
+  await queue.createGroup("g");
+  const tomorrow = new Date(Date.now() + 86_400_000);
+  const rows = [tomorrow, 12, "home"].map((at) => ({ value: "v", at }));
+  await queue.pushBatch(rows);
+  for (const row of rows) await queue.push(row.value, row);
+  const reading: object = { value: "v", signal: -70 };
+  await queue.push("v", reading);
+  await (await create(client.cache(newName()))).put("k", "v", reading);
+  assert.equal((await queue.depth("g")).ready, 7);
+
+  await queue.pushBatch(["text", ...rows], { at: tomorrow });
+  await queue.pushBatch([{ value: "v", sendAt: tomorrow }], { at: (row) => row.sendAt });
+  assert.equal((await queue.depth("g")).delayed, 5);
+});
+
 test("settings have a typed and a REST spelling", async () => {
   const queue = client.queue(newName());
   await queue.create({ maxAgeMs: 86_400_000 });

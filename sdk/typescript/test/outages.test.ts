@@ -26,12 +26,12 @@ async function newQueue(url?: string) {
 
 const reset = () => new TypeError("fetch failed", { cause: { code: "ECONNRESET" } });
 
-/** Returns a client whose first request is reset, and kept for `deliver`. */
+/** Returns a client whose first write is reset, and kept for `deliver`. */
 async function delaying() {
   let kept: Request | undefined;
   const client = await server.connect({
     fetch: async (url, init) => {
-      if (kept) return fetch(url, init);
+      if (kept || init?.method === "GET") return fetch(url, init);
       kept = new Request(url, init);
       throw reset();
     },
@@ -62,6 +62,17 @@ test("a late attempt does not take a lock that its caller was refused", async ()
   await locks.delete("lock");
   await late.deliver();
   assert.deepEqual([version, await locks.get("lock")], [undefined, undefined]);
+});
+
+test("late settings undo no later ones", async () => {
+  const queue = client.queue(newName());
+  for (const state of ["missing", "existing"]) {
+    const late = await delaying();
+    await late.client.queue(queue.name).create({ max_age: "1h", update: true });
+    await Promise.all([1, 2, 3].map(() => queue.create({ max_age: "7d", update: true })));
+    assert.equal((await late.deliver()).status, 412, state);
+    await queue.create({ max_age: "7d" });
+  }
 });
 
 test("a late pause does not undo a resume", async () => {

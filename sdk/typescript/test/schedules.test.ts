@@ -61,7 +61,7 @@ test("a declaration ignores the settings that it omits, unless it updates", asyn
   await queue.create({ update: true });
   await server.run("queue", "update", queue.name, "--max-age", "7d");
   await queue.create();
-  await assert.rejects(queue.create({ max_age: "1d" }), { code: "already_exists" });
+  await assert.rejects(queue.create({ max_age: "1d" }), /already_exists.*max_age/);
   await queue.create({ max_age: "1d", update: true });
   await queue.create({ max_age: "1d" });
   await queue.createGroup("g", { maxAttempts: 3 });

@@ -390,11 +390,9 @@ describe("workers and jobs", { concurrency: 5 }, () => {
     const at = new Date(Date.now() + 86_400_000);
     await queue.push("shared", { at });
     await queue.push("alone", { at, idempotencyKey: "k" });
-    const batch = queue.pushBatch([
-      { value: "later", at },
-      "now",
-      { value: "past", at: new Date(0) },
-    ]);
+    const batch = queue.pushBatch(["later", "now", { value: "past" }], {
+      at: (_, index) => [at, undefined, new Date(0)][index],
+    });
     assert.deepEqual((await batch).ids, ["0/2", "0/3", "0/4"]);
     await (batch satisfies Promise<void>); // its type in earlier releases
     for (const id of ["0/0", "0/1", "0/2"]) {
