@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"margay.dev/broker/shard"
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -67,7 +66,7 @@ func TestFencedRefusalIsFinal(t *testing.T) {
 	fenced, stored := map[uint64]uint64{}, map[uint64]uint64{}
 	for _, r := range l.responses {
 		switch a, ok := r.To.(attempt); {
-		case ok && wire.Fenced(r.Err):
+		case ok && isFenced(r.Err):
 			fenced[a.producer] = max(fenced[a.producer], a.number)
 		case ok && r.Err == nil && !r.Ack.Duplicate:
 			stored[a.producer] = a.number
@@ -97,7 +96,7 @@ func TestFenceNeedsAMajorityWithWeakAcks(t *testing.T) {
 		t.Fatalf("the refusal came before a majority had its fence: %v", a.Err)
 	}
 	confirm()
-	if err := l.lastResponse().Err; !wire.Fenced(err) {
+	if err := l.lastResponse().Err; !isFenced(err) {
 		t.Errorf("the refusal is not fenced: %v", err)
 	}
 }
@@ -138,7 +137,13 @@ func TestPolledLockDisplacesNoRecords(t *testing.T) {
 	l.flush()
 	err := l.lastResponse().Err
 	wantCode(t, err, code.Conflict)
-	if len(l.batches) != batches || wire.Fenced(err) {
-		t.Errorf("the refusal took %d batches of a log with a size limit; fenced: %v", len(l.batches)-batches, wire.Fenced(err))
+	if len(l.batches) != batches || isFenced(err) {
+		t.Errorf("the refusal took %d batches of a log with a size limit; fenced: %v", len(l.batches)-batches, isFenced(err))
 	}
+}
+
+// isFenced reads a refusal as a client does. A core may not import the package of frames, which has that rule.
+func isFenced(err *code.Error) bool {
+	return err != nil && err.Class != code.ClassUnknown && err.Code != code.OutOfOrder &&
+		err.Details.Set.Has(code.DetailLastSequence)
 }
