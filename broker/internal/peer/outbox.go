@@ -138,7 +138,7 @@ func (o *outbox) writePiece(now time.Duration, p *piece) {
 
 // timeTrip measures the round trip if that is due and the lane has drained.
 func (o *outbox) timeTrip(now time.Duration) {
-	if now >= o.window.tripDue && len(o.window.awaited) == 0 {
+	if w := &o.window; now >= w.tripDue && (len(w.awaited) == 0 || w.drainExpired()) {
 		o.writePiece(now, &piece{})
 		// If data shared its TLS record, the piece could be read only after that data had arrived.
 		o.paused = !o.flushed(o.resume)
@@ -155,6 +155,9 @@ func (o *outbox) resume() {
 // fill writes pieces until the window is full. If any remain, a receipt is due, which calls it again.
 func (o *outbox) fill(now time.Duration) {
 	w := &o.window
+	if now >= w.tripDue && (len(o.order) > 0 || o.test.running) {
+		w.waitForDrain()
+	}
 	o.timeTrip(now)
 	limit := w.limit()
 	size := min(max(limit/piecesPerWindow, minPiece), maxPiece)

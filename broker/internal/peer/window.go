@@ -23,6 +23,8 @@ const (
 	minTripAge    = 2 * time.Second
 	tripsPerDrain = 50
 	minPeriod     = 500 * time.Millisecond
+	// maxDrainTrips bounds that wait. Steady small messages may keep the lane from ever becoming empty.
+	maxDrainTrips = 3
 )
 
 // window limits the bytes in flight on a data lane to those that keep the link busy. More would only wait
@@ -43,6 +45,9 @@ type window struct {
 	rate    float64       // highest since the link was last found full; it outlasts a pause
 	clear   int64         // bytes in flight with the last confirmed piece, if it met no queue
 
+	drainTrips int   // round trips begun while pieces have waited for that measurement
+	drainEnd   int64 // the value of delivered at which the last of them ends
+
 	periods   [2]period // the current one, and the one before
 	periodEnd time.Duration
 }
@@ -53,7 +58,7 @@ type awaited struct {
 	writing         time.Duration // time taken to write the bytes in flight
 	sent, delivered int64
 	burst           int
-	timesTrip       bool // it is empty, and no other piece was in flight
+	timesTrip       bool // it is empty, and the lane had drained
 }
 
 // period sums up the receipts of a few round trips.
@@ -114,10 +119,23 @@ func (w *window) wrote(now time.Duration, size int) {
 	w.sent += int64(size)
 }
 
+// waitForDrain notes that pieces are held back until the round trip has been measured.
+func (w *window) waitForDrain() {
+	if w.delivered >= w.drainEnd {
+		w.drainTrips++
+		w.drainEnd = w.sent
+	}
+}
+
+// drainExpired reports whether the lane counts as drained, although small messages are in flight.
+func (w *window) drainExpired() bool { return w.drainTrips > maxDrainTrips }
+
 // await notes that the last frame was a piece, for which the peer will send a receipt.
 func (w *window) await(now time.Duration, empty bool) {
-	timesTrip := empty && w.sent-w.asked <= minWindow && len(w.awaited) == 0 && now >= w.tripDue
+	drained := w.sent-w.asked <= minWindow && len(w.awaited) == 0 || w.drainExpired()
+	timesTrip := empty && drained && now >= w.tripDue
 	if timesTrip {
+		w.drainTrips = 0
 		w.tripDue = now + max(minTripAge, tripsPerDrain*w.trip)
 	}
 	w.asked = w.sent
