@@ -108,22 +108,16 @@ func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(parallel)
 	for _, l := range logs {
-		locate := sync.OnceValues(func() (shards []control.ShardDocument, err error) {
-			err = t.from.Retry(running, func(bool) (err error) {
-				shards, err = t.from.Shards(running, &l)
-				return err
-			})
-			return shards, err
-		})
+		located := t.from.Locate(running, &l)
 		for i := copied[l.ID]; i < l.Shards && running.Err() == nil; i++ {
 			g.Go(func() error {
 				defer t.progress.Shards.Add(1)
-				shards, err := locate()
-				if err == nil && l.Storage != control.StorageMemory {
-					err = t.from.RetryShard(running, &l, shards[i], func(s control.ShardDocument) error {
-						return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard}, t.kindOf(&l))
-					})
-				}
+				err := located.Retry(running, i, func(s control.ShardDocument) error {
+					if l.Storage == control.StorageMemory {
+						return nil
+					}
+					return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard}, t.kindOf(&l))
+				})
 				if errors.Is(err, copies.ErrDeleted) {
 					t.deleted.Store(l.ID, true)
 				} else if err != nil {
