@@ -37,7 +37,7 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 	if err == nil || !retryable(err) {
 		return e, orNil(err)
 	}
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	retry := k.c.backoff()
 	var change leaderChange
@@ -106,9 +106,12 @@ func (k *Cache) gone(r *route, err *Error) {
 
 // getAlone uses a frame of its own, so that a get that waits for a version does not delay others.
 func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOptions) (e Entry, found bool, err *Error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
-	deadline, _ := ctx.Deadline()
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = time.Now().Add(DefaultRequestTimeout)
+	}
 	var got wire.Got
 	ask := &wire.Get{
 		Log: r.info.Log, Shard: r.shardOf(key), Stale: o.stale, AtLeast: o.atLeast, TimeoutMs: responseWait(time.Until(deadline)),

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -60,6 +61,8 @@ type getGroup struct {
 	lane  *requestLane
 	timer *time.Timer
 
+	callers []context.Context // one for each key; final once the group is sent
+
 	// done is closed when the fields below are final.
 	done    chan struct{}
 	entries []wire.Entry
@@ -76,6 +79,7 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 	}
 	g.mu.Lock()
 	grp, i := g.join(key)
+	grp.callers = append(grp.callers, ctx)
 	if i == 0 && g.lastKeys > 1 {
 		g.gather(grp)
 	}
@@ -123,7 +127,7 @@ func (g *getter) join(key string) (*getGroup, int) {
 		grp = g.queue[n-1]
 	}
 	if grp == nil || len(grp.keys) == wire.MaxGetKeys || len(grp.arena)+len(key) > getBytes {
-		grp = &getGroup{g: g, done: make(chan struct{})}
+		grp = &getGroup{g: g, done: make(chan struct{}), callers: make([]context.Context, 0, g.lastKeys)}
 		grp.keys, grp.arena = make([][]byte, 0, g.lastKeys), make([]byte, 0, g.lastBytes)
 		grp.timer = time.AfterFunc(DefaultRequestTimeout, grp.expire)
 		g.queue = append(g.queue, grp)
@@ -216,8 +220,12 @@ func (grp *getGroup) send(l *requestLane) {
 	}
 }
 
-// onProgress restarts the timeout, unless that has passed and the group is being finished.
+// onProgress restarts the timeout, unless that has passed and the group is being finished. It also
+// restarts the callers' stall timeouts.
 func (grp *getGroup) onProgress() {
+	for _, ctx := range grp.callers {
+		wait.Progress(ctx)
+	}
 	if grp.timer.Stop() {
 		grp.timer.Reset(DefaultRequestTimeout)
 	}

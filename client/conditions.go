@@ -198,10 +198,13 @@ func (p *Publisher) Sequences(ctx context.Context) ([]uint64, error) {
 		return nil, err
 	}
 	all := make([]uint64, originalShards(r.info))
-	for s := range all {
-		if all[s], err = p.lastSequence(ctx, r, uint32(s)); err != nil {
-			return nil, err
-		}
+	failed := inWaves(len(all), func(s int) *Error {
+		last, err := p.lastSequence(ctx, r, uint32(s))
+		all[s] = last
+		return code.From(err)
+	})
+	if failed != nil {
+		return nil, failed
 	}
 	return all, nil
 }

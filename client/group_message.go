@@ -20,7 +20,7 @@ func (g *Group) message(ctx context.Context, id MessageID) (*QueueRecord, *Error
 	if err := checkGroup(g.q.name, g.name); err != nil {
 		return nil, err
 	}
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
 	r, err := g.q.resolve(ctx)
 	if err != nil {

@@ -88,15 +88,20 @@ func (c *Client) Offsets(ctx context.Context, name string) ([]Offsets, error) {
 		return nil, err
 	}
 	all := make([]Offsets, len(shards))
-	for s, shard := range shards {
+	err = inWaves(len(shards), func(s int) *Error {
+		shard := shards[s]
 		var ok wire.OffsetsOk
 		if err := c.caller.call(ctx, &wire.Offsets{Log: i.Log, Shard: shard}, &ok); err != nil {
-			return nil, err
+			return err
 		}
 		all[s] = Offsets{Shard: shard, Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest}
 		if ok.AppendTime != 0 {
 			all[s].AppendTime = time.UnixMicro(ok.AppendTime)
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return all, nil
 }

@@ -156,6 +156,19 @@ func firstShards(n int) []uint32 {
 	return all
 }
 
+// waveSize is a quarter of the requests that a broker lets one connection have pending.
+const waveSize = 64
+
+// inWaves is like [together], but runs at most waveSize calls at once, and stops after a wave with an error.
+func inWaves(n int, f func(i int) *Error) *Error {
+	for first := 0; first < n; first += waveSize {
+		if err := together(min(waveSize, n-first), func(i int) *Error { return f(first + i) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // changeShards calls change concurrently for each index of shards. If it fails in only some of them,
 // the error names those.
 func changeShards(shards []uint32, change func(i int) *Error) *Error {

@@ -27,14 +27,27 @@ func TestLargeReadsTimeOutOnlyIfTheyStall(t *testing.T) {
 		must(near.Put(ctx, "a", value))(t)
 		must(near.Put(ctx, "b", value))(t)
 		host := b.Network.NewHost()
-		far := n.ConnectFrom(host).Cache("c")
+		farClient := n.ConnectFrom(host)
+		far := farClient.Cache("c")
+		must(n.API().CreateQueue(ctx, control.DefaultTenant, control.DefaultNamespace, control.QueueSpec{Name: "q", Shards: new(1)}))(t)
+		q := farClient.Queue("q")
+		if err := q.Group("g").Ensure(ctx, client.GroupConfig{}); err != nil {
+			t.Fatal(err)
+		}
+		job := must(q.Push(ctx, client.Record{Value: value}))(t)
 		b.Network.LimitRate(host, 100_000)
 
 		if e, err := far.Get(ctx, "a"); len(e.Value) != len(value) {
 			t.Errorf("get: %v", err)
 		}
+		if e, err := far.Get(ctx, "a", client.AtLeast(1)); len(e.Value) != len(value) {
+			t.Errorf("get of a version: %v", err)
+		}
 		if found, err := far.GetMany(ctx, "a", "b"); len(found) != 2 {
 			t.Errorf("get many: %v", err)
+		}
+		if found, err := q.Group("g").Message(ctx, client.MessageID{Offset: job.Offset}); found == nil {
+			t.Errorf("message: %v", err)
 		}
 		m := must(far.Mirror(ctx))(t)
 		m.Close()
@@ -70,6 +83,29 @@ func TestFindReadsShardsAhead(t *testing.T) {
 		for i, m := range found[1:] {
 			if before := found[i]; m.Shard < before.Shard || m.Shard == before.Shard && m.Offset <= before.Offset {
 				t.Errorf("%s follows %s", m.ID(), before.ID())
+			}
+		}
+	})
+}
+
+func TestOffsetsAndSequencesTakeFewRoundTrips(t *testing.T) {
+	const shards, roundTrip = 70, 150 * time.Millisecond
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n, ctx := b.Start(), t.Context()
+		n.Create(control.StreamSpec{Name: "s", Shards: new(shards)})
+		c := n.Connect()
+		p := c.Publisher("s", client.ProducerName("p"))
+		ack := must(p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("v")}, client.Sequence(7)))(t)
+		b.Network.SetWeather(Weather{Delay: roundTrip / 2})
+		start := time.Now()
+		offsets, sequences := must(c.Offsets(ctx, "s"))(t), must(p.Sequences(ctx))(t)
+		if trips := time.Since(start) / roundTrip; trips > 15 {
+			t.Errorf("took %d round trips", trips)
+		}
+		for shard := range uint32(shards) {
+			o, written := offsets[shard], shard == ack.Shard
+			if o.Shard != shard || (o.Latest == 1) != written || (sequences[shard] == 7) != written {
+				t.Errorf("shard %d: %+v, sequence %d", shard, o, sequences[shard])
 			}
 		}
 	})

@@ -40,7 +40,7 @@ shard. On a single node, neither changes the result.`,
 			if f.atLeast > 0 && len(args) > 2 {
 				return exit.Misuse("--at-least requires exactly one key: versions from different shards are not comparable")
 			}
-			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
+			return a.readCache(cmd.Context(), args[0], func(ctx context.Context, k *keyed) error {
 				return a.get(ctx, k, args[1:], &f)
 			})
 		},

@@ -19,10 +19,14 @@ import (
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // completedKeys is how many keys a shell is offered.
 const completedKeys = 100
+
+// maxTransfer is how long beyond --timeout a value may keep arriving.
+const maxTransfer = time.Hour
 
 // keyed is a cache that a command uses: the handle, and its name as the user typed it.
 type keyed struct {
@@ -46,6 +50,21 @@ func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
+	return do(ctx, k)
+}
+
+// readCache is like [app.cacheWithin], but --timeout starts again as parts of a large value arrive.
+func (a *app) readCache(ctx context.Context, cache string, do func(ctx context.Context, k *keyed) error) error {
+	k, err := a.openCache(ctx, cache)
+	if err != nil {
+		return err
+	}
+	defer k.c.Close()
+	// Without a deadline, the client's default would cut a longer --timeout short.
+	ctx, cancel := context.WithDeadline(ctx, time.Now().Add(a.Global.Timeout).Add(maxTransfer))
+	defer cancel()
+	ctx, stop := wait.WithStallTimeout(ctx, a.Global.Timeout)
+	defer stop()
 	return do(ctx, k)
 }
 

@@ -122,17 +122,22 @@ func (a *app) put(cmd *cobra.Command, args []string, options []client.PutOption)
 	if err != nil {
 		return err
 	}
-	key := args[1]
-	return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
-		ack, err := k.PutAsync(ctx, key, value, options...).Wait(ctx)
-		if err != nil {
-			return k.aboutKey(ctx, err, key)
-		}
-		if a.Format() == output.Text {
-			return a.Line("%s %s version %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), ack.Version(), a.Dim(reachedByAck(ack)))
-		}
-		return a.printPut(0, key, ack)
-	})
+	ctx, key := cmd.Context(), args[1]
+	k, err := a.openCache(ctx, args[0], a.deliveryOptions(cmd, false)...)
+	if err != nil {
+		return err
+	}
+	defer k.c.Close()
+	ack, err := k.PutAsync(ctx, key, value, options...).Wait(ctx)
+	if err != nil {
+		ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+		defer cancel()
+		return k.aboutKey(ctx, err, key)
+	}
+	if a.Format() == output.Text {
+		return a.Line("%s %s version %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), ack.Version(), a.Dim(reachedByAck(ack)))
+	}
+	return a.printPut(0, key, ack)
 }
 
 // putView is an acknowledged put in JSON.
@@ -166,11 +171,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 	if len(args) > 1 {
 		return exit.Misuse("KEY and --lines cannot be used together")
 	}
-	var delivery []client.Option
-	if cmd.Flags().Changed("timeout") { // a pipeline is better off riding out a restart
-		delivery = append(delivery, client.WithStallTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
-	}
-	k, err := a.openCache(cmd.Context(), args[0], delivery...)
+	k, err := a.openCache(cmd.Context(), args[0], a.deliveryOptions(cmd, true)...)
 	if err != nil {
 		return err
 	}
