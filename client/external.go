@@ -22,7 +22,7 @@ const (
 	// neighborPatience is how long finished writes wait for the others of their call.
 	neighborPatience = time.Second
 	// usualTransit is the [Attempt.Transit] that shards allow for anyway. Only a longer one is sent, because
-	// brokers of earlier releases refuse it.
+	// brokers of earlier releases refuse it in a retry.
 	usualTransit = 10 * time.Second
 )
 
@@ -49,8 +49,8 @@ type Attempt struct {
 	// It must rise by at least a millisecond with each attempt, because a shard that has seen one attempt
 	// ignores those with less doubt.
 	Doubt time.Duration
-	// Transit is how long an attempt in doubt has taken to arrive, such as the time of a slow upload. A shard
-	// adds it when it judges whether it may have forgotten the first attempt.
+	// Transit is how long the attempt has taken to arrive, such as the time of a slow upload. A shard
+	// adds it when it judges whether it may have forgotten another attempt.
 	Transit time.Duration
 	// FenceCopies promises that a refused write is repeated only with more Doubt. If the write expects an
 	// absent key and fails, the shard may then also refuse a proxy's copy of this attempt.
@@ -250,17 +250,26 @@ type externalBatch struct {
 	wire.External
 	id, sequence uint64
 	attempt      uint32 // the producer's own doubt (ms) if DoubtMs includes the transit, or 0
-	fenceCopies  bool
+	marker       uint64 // replaces [wire.Publish.Previous], unless 0
 }
 
 // identify returns the identity of the attempt's batch for a lane.
 func (a *Attempt) identify(l *lane) externalBatch {
-	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence, fenceCopies: a.FenceCopies}
+	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence}
+	if a.FenceCopies {
+		b.marker = wire.FenceCopies
+	}
 	millis := func(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), math.MaxUint32)) }
 	b.DoubtMs = millis(a.Doubt)
-	if b.DoubtMs > 0 && a.Transit > usualTransit {
+	switch {
+	case a.Transit <= usualTransit:
+	case b.DoubtMs > 0:
 		// A slow attempt must not rank above the later ones.
 		b.attempt, b.DoubtMs = b.DoubtMs, max(b.DoubtMs, millis(a.Doubt+a.Transit))
+	case a.FenceCopies:
+		b.marker, b.DoubtMs = wire.SlowOriginalFenceCopies, millis(a.Transit)
+	default:
+		b.marker, b.DoubtMs = wire.SlowOriginal, millis(a.Transit)
 	}
 	b.id = b.ProducerID(l.r.info.Log, l.shard)
 	return b

@@ -168,8 +168,8 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
 			External: it.Value.external.External, Probe: it.Value.probe, Attempt: max(it.Attempt, it.Value.external.attempt),
 		}
-		if it.Value.external.fenceCopies {
-			head.Previous = wire.FenceCopies
+		if marker := it.Value.external.marker; marker != 0 {
+			head.Previous = marker
 		}
 		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))

@@ -9,6 +9,13 @@ import "margay.dev/wire/code"
 // sequence, and earlier releases ignore the value, whereas they would refuse a flag.
 const FenceCopies uint64 = 1<<64 - 1
 
+// These values of an external producer's [Publish.Previous] mark a first attempt that was slow. Its doubt is
+// only its age, and must not rank it above a retry that has overtaken it.
+const (
+	SlowOriginal            = FenceCopies - 1
+	SlowOriginalFenceCopies = FenceCopies - 2 // also makes the promise of [FenceCopies]
+)
+
 // Fenced reports whether the refusal of a [Publish] also holds for the batch's earlier attempts: none is
 // stored, and none will be. The shard shows that by adding the batch's sequence to the error.
 func Fenced(err *code.Error) bool {

@@ -15,7 +15,8 @@ import (
 func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
 	p := shard.Publish{Batch: b, Previous: f.Previous, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
 	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
-	p.FenceCopies = p.External && f.Previous == wire.FenceCopies
+	p.FenceCopies = p.External && (f.Previous == wire.FenceCopies || f.Previous == wire.SlowOriginalFenceCopies)
+	p.SlowOriginal = p.External && (f.Previous == wire.SlowOriginal || f.Previous == wire.SlowOriginalFenceCopies)
 	for _, x := range f.Conditions {
 		p.Conditions = append(p.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
 	}

@@ -48,12 +48,14 @@ func (p *external) newest() *stored { return &p.window[len(p.window)-1] }
 //     highest, differs from s by less than that span. There are fewer than [ProducerWindow] such
 //     sequences, so s is still in the window.
 //   - They are many and never close, so they are forgotten sooner. A retry states its age, and is
-//     refused if the shard may have forgotten its original.
+//     refused if the shard may have forgotten its original. So is a slow original, which a retry may
+//     have overtaken.
 type externals struct {
 	env
 	byID      map[uint64]*external
 	announced uint64 // id of the producer whose first batch comes next
 	evictAt   int64  // shard time (us) before which evict does nothing
+	forgotAt  int64  // shard time (us) after which every write is remembered; 0 if all are
 }
 
 func newExternals(e env) externals { return externals{env: e, byID: map[uint64]*external{}} }
@@ -77,7 +79,7 @@ func (t *externals) longIdle() time.Duration {
 // seenBefore handles a publish that is a retry or that the table refuses, and reports whether it did.
 func (t *externals) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	t.evict(t.log.at(now))
-	was, err := t.check(p)
+	was, err := t.check(t.log.at(now), p)
 	switch {
 	case err != nil:
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
@@ -95,7 +97,7 @@ func (t *externals) seenBefore(now int64, p *Publish, eff *Effects) bool {
 
 // check returns the original if the batch is a retry, an error if it is refused, or neither if it may
 // be appended.
-func (t *externals) check(publish *Publish) (*stored, *code.Error) {
+func (t *externals) check(at int64, publish *Publish) (*stored, *code.Error) {
 	id, seq := publish.Batch.ProducerID(), publish.Batch.ProducerSequence()
 	if !publish.External {
 		if t.owns(id) { // a reader has seen the id, but only the producer has its secret
@@ -117,7 +119,10 @@ func (t *externals) check(publish *Publish) (*stored, *code.Error) {
 	}
 	// The size is compared with half of keptExternals, because a rollback can shrink the table.
 	if publish.Doubt > t.idle()-doubtMargin && len(t.byID) >= keptExternals/2 {
-		return nil, forgotten("its first attempt was %v ago", seq, publish.Doubt)
+		forgotSince := t.forgotAt != 0 && t.forgotAt >= at-(publish.Doubt+doubtMargin).Microseconds()
+		if forgotSince || !publish.SlowOriginal {
+			return nil, forgotten("its first attempt was %v ago", seq, publish.Doubt)
+		}
 	}
 	if limit := externalBurst * t.cfg.MaxExternals; p == nil && len(t.byID) >= limit {
 		return nil, code.New(code.ProducersFull, "the shard has reached its limit of %d HTTP producers active within %s: "+
@@ -170,10 +175,14 @@ func (t *externals) evict(now int64) {
 		return
 	}
 	t.evictAt = now + time.Second.Microseconds()
+	before := len(t.byID)
 	t.evictIdle(now-t.longIdle().Microseconds(), keptExternals)
 	// Only the table's size shows that producers were forgotten early, also after a restart. It must
 	// therefore stay crowded even if every pending batch is rolled back.
 	t.evictIdle(now-MinExternalIdle.Microseconds(), t.cfg.MaxExternals+len(t.log.pending))
+	if len(t.byID) < before {
+		t.forgotAt = now
+	}
 }
 
 // evictIdle forgets producers whose last write was before a time, but keeps at least keep.
@@ -237,6 +246,8 @@ func (t *externals) load(e batch.ExternalProducer) {
 	if len(e.Window) == 0 {
 		t.announced = e.ID
 	}
+	// A checkpoint does not say whether it lacks producers, but those would be older than its newest.
+	t.forgotAt = max(t.forgotAt, e.LastAppend)
 	window := make([]stored, len(e.Window))
 	for i, s := range e.Window {
 		window[i] = stored{sequence: s.Sequence, base: s.BaseOffset, count: s.Count, appendTime: s.AppendTime, generation: s.Generation}

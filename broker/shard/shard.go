@@ -71,6 +71,8 @@ type Publish struct {
 	Attempt uint32
 	// FenceCopies is set if the producer never repeats a refused attempt; see [verdicts.fenceCopies].
 	FenceCopies bool
+	// SlowOriginal is set if this is the first attempt, and Doubt is the time that it took to arrive.
+	SlowOriginal bool
 	// Refusal, unless nil, is the response if the batch is no duplicate. The host sets it instead of
 	// responding itself, so that earlier attempts are fenced.
 	Refusal *code.Error

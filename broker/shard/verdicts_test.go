@@ -32,6 +32,37 @@ func TestLateWriteIsIgnoredAfterItsProducerIsForgotten(t *testing.T) {
 	}
 }
 
+func (l *log) slowOriginal(producer uint64, took time.Duration) shard.Answer {
+	l.step(&shard.Publish{Batch: records(l.t, producer, 1, 1), External: true, SlowOriginal: true, Doubt: took, To: "slow"})
+	l.flush()
+	return l.lastResponse()
+}
+
+func TestSlowOriginalIsRefusedOnlyIfItsRetryMayBeForgotten(t *testing.T) {
+	const upload = 5 * time.Minute
+	l := externalLog(t, shard.Config{})
+	l.external(7, 1, time.Second) // the retry overtakes the upload
+	for id := range uint64(200) {
+		l.external(100+id, 1, 0)
+	}
+	l.now += upload.Microseconds()
+	if err := l.slowOriginal(8, upload).Err; err != nil {
+		t.Errorf("while nothing is forgotten: %v", err)
+	}
+
+	for n := range uint64(50_000) { // these displace both the retry's producer and its fence
+		l.external(1000+n%300, 1+n/300, time.Second)
+	}
+	wantCode(t, l.slowOriginal(7, upload).Err, code.OutOfOrder)
+	l.core.Roll(l.now, 0, &l.eff)
+	l.flush()
+	l.reopen()
+	wantCode(t, l.slowOriginal(7, upload).Err, code.OutOfOrder)
+	if a := l.external(7, 1, 0); a.Err != nil || a.Ack.Duplicate {
+		t.Errorf("the test proves nothing, because the shard remembers the retry: %+v, %v", a.Ack, a.Err)
+	}
+}
+
 // Attempts of conditional writes arrive in any order, among failed writes, crashes and a full disk. Once an
 // attempt is reported as fenced, no earlier one may be stored.
 func TestFencedRefusalIsFinal(t *testing.T) {

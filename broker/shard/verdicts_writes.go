@@ -12,7 +12,7 @@ import (
 
 // attempt returns the number that orders the attempts of a write. It is 0 if no earlier one is in doubt.
 func (p *Publish) attempt() uint32 {
-	if p.Attempt == 0 {
+	if p.Attempt == 0 && !p.SlowOriginal {
 		return uint32(p.Doubt.Milliseconds())
 	}
 	return p.Attempt

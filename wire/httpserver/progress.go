@@ -32,9 +32,10 @@ func ExtendDeadlines(next http.Handler) http.Handler {
 // the write deadline too, which runs from the start of the request.
 //
 // A request with an Idempotency-Key may be overtaken by its retry, and must arrive while a shard still
-// recognizes it. It keeps its deadline, unless it has a sequence: then the retry leaves a fence.
+// recognizes it. It keeps its deadline, unless it has a sequence: then the shard learns its age, and
+// refuses it if it may have forgotten the retry.
 func ExtendingBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) io.ReadCloser {
-	const maxFencedTime = 30 * time.Minute // half the life of a fence
+	const maxFencedTime = 30 * time.Minute // half the life of a fence in a shard that is not crowded
 	start := time.Now()
 	return wait.OnStep(r.Body, func() {
 		c, now := http.NewResponseController(w), time.Now()

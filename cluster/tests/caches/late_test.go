@@ -147,12 +147,18 @@ func TestSlowAttemptIsAgedButNotPromoted(t *testing.T) {
 	if err := put(1, time.Second, time.Minute); !errors.Is(err, client.ErrOutOfOrder) {
 		t.Errorf("an earlier attempt that was slow: %v", err)
 	}
+	if err := put(1, 0, time.Minute); !errors.Is(err, client.ErrOutOfOrder) {
+		t.Errorf("a first attempt that was slow: %v", err)
+	}
 	others := make([]client.ExternalWrite, 200) // enough that the shard may forget producers
 	for i := range others {
 		others[i].Attempt = client.Attempt{Producer: [16]byte{2, byte(i)}, Sequence: 1}
 		others[i].Records = []client.Record{{Key: []byte("k"), Value: []byte("v")}}
 	}
 	external.Publish(ctx, others)
+	if err := put(3, 0, 20*time.Minute); err != nil {
+		t.Errorf("a slow first attempt, while the shard has forgotten nothing: %v", err)
+	}
 	if err := put(2, time.Second, time.Hour); !errors.Is(err, client.ErrOutOfOrder) {
 		t.Errorf("a retry that took longer than the shard remembers: %v", err)
 	}

@@ -51,6 +51,9 @@ func (c *call) attempts(in Sequenced) ([]client.Attempt, error) {
 		return nil, badRequest("doubt is negative")
 	}
 	a := client.Attempt{Shards: in.Shards, Doubt: in.Doubt.value, Transit: time.Since(c.began)}
+	if sent, err := strconv.ParseInt(c.r.Header.Get(sentHeader), 10, 64); err == nil && a.Doubt == 0 {
+		a.Transit = max(a.Transit, time.Since(time.UnixMilli(sent))) // a retry may have overtaken the headers too
+	}
 	a.FenceCopies = c.r.Header.Get(sentHeader) != "" // a caller from before that header may repeat a refused attempt
 	secret, err := hex.DecodeString(key)
 	if copy(a.Producer[:], secret); err != nil || len(secret) != len(a.Producer) || a.Producer == [16]byte{} {
