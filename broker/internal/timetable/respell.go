@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	cron "github.com/netresearch/go-cron"
 )
 
 // field describes one field of a cron expression.
@@ -48,8 +50,8 @@ func allFields() [6]field {
 //
 // [Parse] reads stored expressions, and its reading must never change: brokers of every release since format
 // version 5 have to agree on their ticks. If that reading differs from cron(8)'s, Respell returns an
-// expression for the same times that both read alike. It returns every other expression unchanged, and
-// so its own results too.
+// expression for the same times that both read alike, if there is one. It returns every other expression
+// unchanged, and so its own results too.
 func Respell(text string) (string, error) {
 	given := strings.Fields(text)
 	if len(text) > MaxCron || len(given) != 5 && len(given) != 6 {
@@ -62,7 +64,10 @@ func Respell(text string) (string, error) {
 	case slices.Equal(fields, given):
 		return text, nil
 	}
-	return strings.Join(fields, " "), nil
+	if respelled := strings.Join(fields, " "); len(respelled) <= MaxCron {
+		return respelled, nil
+	}
+	return text, nil
 }
 
 func respellFields(given []string) ([]string, error) {
@@ -71,6 +76,7 @@ func respellFields(given []string) ([]string, error) {
 	// cron(8) requires both day fields to match if either begins with a star, even one with a step.
 	both := beginsWithStar(fields[monthDayField]) || beginsWithStar(fields[weekdayField])
 	twoDayFields := !isStar(fields[monthDayField]) && !isStar(fields[weekdayField])
+	_, unreadable := parseDays(fields)
 	for i, f := range allFields() {
 		isDay := i == monthDayField || i == weekdayField
 		if !isDay && strings.Contains(fields[i], "?") {
@@ -87,7 +93,15 @@ func respellFields(given []string) ([]string, error) {
 		}
 		fields[i] = strings.Join(items, ",")
 	}
-	return fields[omitted:], respellDays(fields, both)
+	// Days that cannot be respelled keep the reading of earlier releases, if those accepted them.
+	if err := respellDays(fields, both); err != nil && unreadable != nil {
+		return nil, err
+	}
+	return fields[omitted:], nil
+}
+
+func parseDays(fields []string) (*cron.SpecSchedule, error) {
+	return parseExpression("0 0 " + fields[monthDayField] + " * " + fields[weekdayField])
 }
 
 func beginsWithStar(field string) bool { return isStar(field[:1]) }
@@ -157,8 +171,7 @@ func wrappedWeekdays(item string, first, last, step int) string {
 
 // respellDays changes the day fields so that a day matches if it matched both of them, or else either.
 func respellDays(fields []string, both bool) error {
-	days := "0 0 " + fields[monthDayField] + " * " + fields[weekdayField]
-	read, err := parseExpression(days)
+	read, err := parseDays(fields)
 	switch {
 	case err != nil:
 		return nil //nolint:nilerr // Parse reports it, with the whole expression in view
@@ -210,7 +223,11 @@ func Warning(stored string) string {
 		return fmt.Sprintf(kept+"a new one would mean %q: update the schedule to that if you meant it", now)
 	}
 	if read, err := parseExpression(stored); err == nil && (read.Dom|read.Dow)&starred == 0 {
-		return "a day that matches either day field has ticks, as in cron(8) and unlike in Celery; the first Monday of a month is * and mon#1"
+		others := "as in cron(8) and unlike in Celery"
+		if f := strings.Fields(stored); len(f) >= 5 && (beginsWithStar(f[len(f)-3]) || beginsWithStar(f[len(f)-1])) {
+			others = "unlike in cron(8) and Celery"
+		}
+		return "a day that matches either day field has ticks, " + others + "; the first Monday of a month is * and mon#1"
 	}
 	return ""
 }

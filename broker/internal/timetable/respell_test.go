@@ -41,15 +41,31 @@ func TestNewExpressionsAreStoredInAFormThatEveryReleaseReadsAlike(t *testing.T) 
 
 func TestMisleadingExpressionsAreRefused(t *testing.T) {
 	for given, cause := range map[string]string{
-		"0 12 * * ? *":       "? belongs in a day field",
-		"0 18 ? * MON-FRI *": "? belongs in a day field",
-		"*/90 * * * *":       "an interval",
-		"0 0 */45 * *":       "an interval",
-		"0 0 */2 * mon":      "both day fields",
-		"0 0 1-7,L * */7":    "both day fields",
+		"0 12 * * ? *":        "? belongs in a day field",
+		"0 18 ? * MON-FRI *":  "? belongs in a day field",
+		"*/90 * * * *":        "an interval",
+		"0 0 */45 * *":        "an interval",
+		"0 0 */100,1-5 * mon": "both day fields",
 	} {
 		if got, err := Respell(given); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: got %q, %v, want %q", given, got, err, cause)
+		}
+	}
+}
+
+// Parse is what release e2901bff accepted.
+func TestDaysThatWereAcceptedStillAre(t *testing.T) {
+	for _, days := range strings.Fields("* ? */2 */30 */2,L 1-7 1-28 1-7,L 15W 5,* 25-5/3") {
+		for _, weekdays := range strings.Fields("* ? mon */2 */7 */2,1,3 0-6 fri-tue/2 5L fri#3 1,*") {
+			given := "0 0 " + days + " * " + weekdays
+			if _, err := parseExpression(given); err != nil {
+				continue
+			}
+			stored, err := Respell(given)
+			if err != nil {
+				t.Fatal(err)
+			}
+			parse(t, Spec{Cron: stored})
 		}
 	}
 }
@@ -60,7 +76,7 @@ func TestStoredExpressionsKeepTheirTicksAndGetAWarning(t *testing.T) {
 		{"0 12 * * ? *", "2027-01-03T00:12:00Z", "would be refused"},
 		{"0 0 * * fri-tue/2", "2027-01-04T00:00:00Z", "fri,sun,tue"},
 		{"0 0 1-7 * */7", "2027-01-04T00:00:00Z", "sun#1"},
-		{"0 0 */2 * mon", "2027-01-04T00:00:00Z", "would be refused"},
+		{"0 0 */2 * mon", "2027-01-04T00:00:00Z", "either day field has ticks, unlike in cron(8)"},
 		{"0 0 1-7 * fri", "2027-01-04T00:00:00Z", "Celery"},
 	} {
 		next, _ := parse(t, Spec{Cron: c.stored}).Next(at(t, "2027-01-03T00:00:00Z"))
