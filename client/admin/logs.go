@@ -127,23 +127,7 @@ func (s logs) remove(ctx context.Context, name string, version uint64) error {
 	if err != nil {
 		return err
 	}
-	if version != 0 {
-		return s.Delete(ctx, t, n, base, version)
-	}
-	// A request without a version could arrive late, and delete a log that was created again meanwhile.
-	for {
-		have, getErr := s.Get(ctx, t, n, base)
-		if getErr != nil {
-			return getErr
-		}
-		if err != nil && have.Version == version { // no concurrent update has caused the conflict
-			return err
-		}
-		version = have.Version
-		if err = s.Delete(ctx, t, n, base, version); !errors.Is(err, code.Conflict) {
-			return err
-		}
-	}
+	return s.DeletePinned(ctx, t, n, base, version)
 }
 
 func pointer(d control.LogDocument, err error) (*control.LogDocument, error) {

@@ -96,6 +96,29 @@ func (s Logs) Delete(ctx context.Context, tenant, namespace, name string, versio
 	return s.client.do(ctx, http.MethodDelete, s.one(tenant, namespace, name), ifMatch(version), nil, nil)
 }
 
+// DeletePinned is like [Logs.Delete], but if version is 0, it first reads the log's version. A request without
+// one could arrive late, and delete a log that was created again meanwhile.
+func (s Logs) DeletePinned(ctx context.Context, tenant, namespace, name string, version uint64) error {
+	if version != 0 {
+		return s.Delete(ctx, tenant, namespace, name, version)
+	}
+	var conflict error // the result of the previous round
+	for {
+		have, err := s.Get(ctx, tenant, namespace, name)
+		if err != nil {
+			return err
+		}
+		if conflict != nil && have.Version == version { // no concurrent update has caused it
+			return conflict
+		}
+		err = s.Delete(ctx, tenant, namespace, name, have.Version)
+		if !errors.Is(err, code.Conflict) {
+			return err
+		}
+		version, conflict = have.Version, err
+	}
+}
+
 func (s Logs) all(tenant, namespace string) string {
 	return "/v1/tenants/" + url.PathEscape(tenant) + "/namespaces/" + url.PathEscape(namespace) + s.collection
 }

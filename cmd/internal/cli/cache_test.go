@@ -35,7 +35,7 @@ func TestCacheCommands(t *testing.T) {
 		if got.code != 0 || got.out != test.out || got.err != "" {
 			t.Errorf("%s: %+v", test.args, got)
 		}
-		if len(plane.bodies) == 0 || plane.bodies[0] != test.sent {
+		if !plane.beganWith(test.sent) {
 			t.Errorf("%s: sent %q, want %q", test.args, plane.bodies, test.sent)
 		}
 	}

@@ -61,6 +61,15 @@ func (p *planeStub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// beganWith reports whether a request was the first, apart from the read that precedes a deletion.
+func (p *planeStub) beganWith(request string) bool {
+	i := 0
+	if strings.HasPrefix(request, http.MethodDelete) {
+		i = 1
+	}
+	return len(p.bodies) > i && p.bodies[i] == request
+}
+
 func sessions() *control.Log {
 	l := &control.Log{Name: "sessions", Preset: control.PresetCache, TTL: 30 * time.Minute}
 	l.SetDefaults()
@@ -112,8 +121,28 @@ func TestStreamCommands(t *testing.T) {
 		if got.code != 0 || got.out != test.out || got.err != "" {
 			t.Errorf("%s: %+v", test.args, got)
 		}
-		if len(plane.bodies) == 0 || plane.bodies[0] != test.sent {
+		if !plane.beganWith(test.sent) {
 			t.Errorf("%s: sent %q, want %q", test.args, plane.bodies, test.sent)
+		}
+	}
+}
+
+func TestDeletionIsPinnedToTheVersionThatWasRead(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodGet:
+			_ = json.NewEncoder(w).Encode(control.Stream{Name: "orders", Version: 7})
+		case r.Header.Get("If-Match") == control.ETag(7):
+			w.WriteHeader(http.StatusNoContent)
+		default:
+			w.WriteHeader(http.StatusPreconditionRequired)
+		}
+	}))
+	defer server.Close()
+	sh := shell{env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
+	for _, preset := range []string{"stream", "cache", "queue"} {
+		if got := sh.run(t.Context(), preset, "delete", "orders"); got.code != 0 {
+			t.Errorf("%s: %+v", preset, got)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { logPath, send } from "../../api/client";
+import { get, logPath, send } from "../../api/client";
 import type { Caller, Log, Settings } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { useQuery } from "../../hooks/query";
@@ -40,7 +40,9 @@ const describe = (d: Settings) => ({
 function DeleteLog({ log, path, name }: { log: Log; path: string; name: string }) {
   const remove = async (fields: Fields) => {
     if (fields("name") !== name) throw new Error("the name does not match");
-    await send("DELETE", path);
+    // Without a version, a late request could delete a log that was created again.
+    const { version } = await get<Settings>(path);
+    await send("DELETE", path, undefined, `"${version}"`);
     location.hash = `#/${log.preset}s`;
     return `Deleted ${name}`;
   };
