@@ -110,6 +110,9 @@ func TestPurgeRemovesMessagesInEveryState(t *testing.T) {
 				t.Errorf("purged %d, %v, want %d", n, err, want)
 			}
 		}
+		if lost := w.info().Totals.Lost; lost != 5 {
+			t.Errorf("the group counts %d messages as lost, want 5", lost)
+		}
 		w.lost("nack a purged message", held.Nack(t.Context(), 0))
 		w.kill()
 		w.push("new")
