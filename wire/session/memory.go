@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // MemoryListener is a [Listener] for clients in the same process, such as an adapter for another
@@ -37,7 +38,8 @@ func (l *MemoryListener) Dial(ctx context.Context, remote net.Addr) (Conn, error
 }
 
 // DialBuffered is like [MemoryListener.Dial], but behaves more like a network: opening a lane and
-// small writes do not wait for the peer. Use it for a client that may write while the server does.
+// small writes do not wait for the peer, and opening blocks at the lane limit.
+// Use it for a client that may write while the server does.
 func (l *MemoryListener) DialBuffered(ctx context.Context, remote net.Addr) (Conn, error) {
 	return l.dial(ctx, remote, &memoryLink{lanes: make(chan *memoryStream, memoryBacklog), buffer: memoryBuffer})
 }
@@ -50,6 +52,7 @@ const (
 func (l *MemoryListener) dial(ctx context.Context, remote net.Addr, link *memoryLink) (Conn, error) {
 	link.listener = l
 	link.done = make(chan struct{})
+	link.freed = make(chan struct{}, 1)
 	link.streams = map[*memoryStream]struct{}{}
 	own := l.cfg
 	own.Stats = new(Stats) // the listener's counts cover only its own ends
@@ -126,7 +129,8 @@ type memoryLink struct {
 	accepted *memoryConn
 	lanes    chan *memoryStream
 	done     chan struct{}
-	buffer   int // bytes that each pipe may hold for its reader
+	freed    chan struct{} // wakes one caller that waits at the lane limit; capacity 1
+	buffer   int           // bytes that each pipe may hold for its reader
 
 	mu      sync.Mutex
 	streams map[*memoryStream]struct{} // both ends of each lane, until they are released
@@ -150,18 +154,8 @@ func (c *memoryConn) OpenLane(ctx context.Context) (*Lane, error) {
 	out, in := newPipe(), newPipe()
 	own := &memoryStream{conn: c, in: in, out: out}
 	peer := &memoryStream{conn: k.accepted, in: out, out: in}
-	k.mu.Lock()
-	full := int64(len(k.streams)) >= 2*c.shared.cfg.MaxLanes
-	usable := !full && k.endedBy == nil
-	if usable {
-		k.streams[own], k.streams[peer] = struct{}{}, struct{}{}
-	}
-	k.mu.Unlock()
-	if full {
-		return nil, code.New(code.TooMany, "open lane: the connection has reached the server's limits.lanes_per_connection")
-	}
-	if !usable {
-		return nil, c.Err()
+	if err := c.admit(ctx, own, peer); err != nil {
+		return nil, err
 	}
 	select {
 	case k.lanes <- peer:
@@ -173,6 +167,48 @@ func (c *memoryConn) OpenLane(ctx context.Context) (*Lane, error) {
 		peer.Release()
 		return nil, convert("open lane", ctx.Err())
 	}
+}
+
+// admit registers both ends of a new lane. At the limit, a buffered connection waits, as QUIC does.
+func (c *memoryConn) admit(ctx context.Context, own, peer *memoryStream) error {
+	k := c.link
+	switch admitted := c.tryAdmit(own, peer); {
+	case admitted:
+		return nil
+	case c.Err() != nil:
+		return c.Err()
+	case k.buffer == 0:
+		return code.New(code.TooMany, "open lane: the connection has reached the server's limits.lanes_per_connection")
+	}
+	defer reportLaneLimit(ctx)()
+	for {
+		select {
+		case <-k.freed:
+		case <-k.done:
+			return c.Err()
+		case <-ctx.Done():
+			e := code.From(convert("open lane", atLaneLimit(ctx.Err())))
+			if e.Class == code.ClassUnknown {
+				e.Class = code.ClassRefused // there is no lane, so nothing was applied on it
+			}
+			return e
+		}
+		if admitted := c.tryAdmit(own, peer); admitted {
+			wait.Signal(k.freed) // one signal may stand for several lanes
+			return nil
+		}
+	}
+}
+
+func (c *memoryConn) tryAdmit(own, peer *memoryStream) bool {
+	k := c.link
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.endedBy != nil || int64(len(k.streams)) >= 2*c.shared.cfg.MaxLanes {
+		return false
+	}
+	k.streams[own], k.streams[peer] = struct{}{}, struct{}{}
+	return true
 }
 
 func (c *memoryConn) AcceptLane(ctx context.Context) (*Lane, error) {

@@ -185,6 +185,7 @@ func (s *memoryStream) Release() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.streams, s)
+	wait.Signal(k.freed)
 }
 
 func (s *memoryStream) Done() <-chan struct{} { return s.out.done }

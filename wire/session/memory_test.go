@@ -127,6 +127,24 @@ func TestMemoryLanesAreLimited(t *testing.T) {
 	})
 }
 
+func TestBufferedMemoryConnectionWaitsAtTheLaneLimit(t *testing.T) {
+	inMemoryWith(t, (*MemoryListener).DialBuffered, Config{MaxLanes: 1}, func(t *testing.T, p *memoryPair) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := p.client.OpenLane(ctx); !errors.Is(err, code.Timeout) || code.From(err).Class != code.ClassRefused {
+			t.Errorf("while no lane is freed: %v", err)
+		}
+		relieve := func() {
+			p.near.Reset(0)
+			p.far.Reset(0)
+		}
+		if _, err := p.client.OpenLane(OnLaneLimit(t.Context(), relieve)); err != nil {
+			t.Errorf("with a caller that frees a lane: %v", err)
+		}
+	})
+}
+
 func TestBufferedMemoryLaneKeepsOrderAndBound(t *testing.T) {
 	inMemoryWith(t, (*MemoryListener).DialBuffered, Config{}, func(t *testing.T, p *memoryPair) {
 		t.Helper()
