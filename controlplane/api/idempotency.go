@@ -27,3 +27,15 @@ func withIdempotencyKey(op huma.Operation) huma.Operation {
 	})
 	return op
 }
+
+// announceCommands tells gateways that this release honors an Idempotency-Key. Earlier ones ignore it.
+func announceCommands(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodHead || r.URL.Path != control.FeaturesPath {
+			next.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set(control.FeaturesHeader, control.FeatureCommands)
+		w.WriteHeader(http.StatusNoContent)
+	})
+}

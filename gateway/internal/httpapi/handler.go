@@ -37,8 +37,8 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			w.Header().Set(echoHeader, echo)
 			r.Header.Del(echoHeader) // next may forward the request to a node, which would echo it too
 		}
+		w.Header().Set(control.FeaturesHeader, featuresFor(r, next))
 		now := time.Now()
-		w.Header().Set(control.FeaturesHeader, features)
 		w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
 		if err := checkAge(r.Header, now); err != nil {
 			g.allowOrigin(w, r)

@@ -91,6 +91,20 @@ def test_discard_is_not_repeated_without_command_ids(
     assert sum("/discard" in head for head in at_a + at_b) == 1
 
 
+def test_redrive_is_not_repeated_at_an_old_control_plane(connect: Connect, serve: Serve) -> None:
+    def respond(head: str) -> str:
+        if head.startswith("GET /v1/features"):
+            return response("{}", headers="Margay-Features: jobs\r\n")
+        return response("bad gateway", 502, headers="Margay-Features: jobs,commands\r\n")
+
+    url, heads = serve(respond)
+    queue = connect(url=url, retry_for=2).queue("q")
+    for calls in (1, 2):
+        with pytest.raises(MargayError, match="may have happened"):
+            queue.redrive("g", all=True)
+        assert sum("/redrive" in head for head in heads) == calls
+
+
 def test_missing_feature_sends_no_key_to_the_spare_port(serve: Serve) -> None:
     url, _ = serve(lambda head: problem(404, "not_found", "fatal", "no such path", echo(head)))
     other, seen = serve(lambda _: response("wrong"))

@@ -43,6 +43,9 @@ class Attempts(Generic[T]):
         self._doubts = call.doubts
         self._renewed = self._redated = False
         self._asking = False  # the current attempt asks for the features, instead of the call
+        # Whether each gateway recognizes a repeat. Only the list that a call has asked for takes
+        # the control plane's release into account.
+        self._confirmed: dict[str, bool] = {}
         self._address = connected_to or session.address
         self._failed: set[Address] = set()
         self._misfits: set[Address] = set()
@@ -59,10 +62,10 @@ class Attempts(Generic[T]):
         self._address = address
         gateway = self._session.gateways[address.url]
         headers = {"Authorization": f"Bearer {call.token or self._session.token()}"}
-        self._asking = call.command and not call.repeatable and gateway.features is None
+        self._asking = call.command and not call.repeatable and address.url not in self._confirmed
         if self._asking:
             return Request(address, "GET", "/v1/features", headers, b"")
-        if self._doubts and not call.repeatable and not gateway.supports("commands"):
+        if self._doubts and not call.repeatable and not self._recognized(frozenset([address.url])):
             raise MargayError("outcome_unknown", f"{address.url} is too old to repeat the call")
         if call.prepare:
             call.prepare(bool(self._doubts))
@@ -82,7 +85,7 @@ class Attempts(Generic[T]):
         if self._asking:
             if response.status_code >= 500:
                 check(response)
-            gateway.features = gateway.features or frozenset()
+            self._confirmed[response.address.url] = "commands" in (features_of(response) or ())
             raise _Asked("", "")
         if not response.is_success:
             self._check_refusal(response)
@@ -119,6 +122,8 @@ class Attempts(Generic[T]):
 
     def _recognized(self, urls: frozenset[str]) -> bool:
         """Reports whether the call is a command whose id all of these gateways pass on."""
+        if not self._call.repeatable and not all(self._confirmed.get(url) for url in urls):
+            return False
         gateways = self._session.gateways
         return self._call.command and all(gateways[url].supports("commands") for url in urls)
 
