@@ -96,6 +96,10 @@ func (s spread) zone(ctx context.Context) (string, error) {
 	if _, err := c.Create(ctx, linkrows.Replicated, zoneLog); err != nil {
 		return "", err
 	}
+	// The first writes wait for the shard to open and for the publisher's window to widen.
+	if _, err := linkrows.Steady(ctx, c, zoneLog, 5*time.Millisecond, time.After(2*time.Second)); err != nil {
+		return "", err
+	}
 	latency, err := linkrows.Steady(ctx, c, zoneLog, 5*time.Millisecond, time.After(2*time.Second))
 	if err != nil {
 		return "", err
