@@ -256,7 +256,7 @@ test("pages, sorts and searches 2,000 logs by keyboard, and deletes one", async 
 
 test("links to the API reference", async () => {
   await ui.follow("API reference");
-  await ui.page.getByText("Create a cache").click();
+  await ui.page.getByText("Create a cache POST").click();
   await ui.see("Repeating a request returns the same cache");
   if (process.env.CONSOLE_SCREENSHOTS) await ui.audit("docs"); // too large to check on every run
   ui.expectClean();

@@ -214,24 +214,31 @@ test("a dial survives a dead address, and a resolver that fails or is silent", a
 });
 
 test("a transfer that makes progress does not time out", async (t) => {
-  // Each of 30 steps takes a twentieth of the timeout.
+  let timeoutMs = 2000; // each of 30 steps takes a twentieth of it
   const url = await serve(t, async (r) => {
     let read = 0;
     let steps = 0;
     for await (const chunk of r.req) {
       read += chunk.length;
-      if (read >> 20 > steps && steps++ < 30) await sleep(100);
+      if (read >> 20 > steps && steps++ < 30) await sleep(timeoutMs / 20);
     }
     r.setHeader("Margay-Version", read);
-    for (; steps < 30; steps++) await sleep(100, r.write("x"));
+    for (; steps < 30; steps++) await sleep(timeoutMs / 20, r.write("x"));
     r.end();
   });
   const own: typeof fetch = (...args) => fetch(...args);
-  const transfers = [undefined, own].flatMap((fetch) => {
-    const cache = new Client({ url, token: "t", timeoutMs: 2000, retryForMs: 0, fetch }).cache("c");
-    return [cache.put("k", new Uint8Array(64 << 20)), cache.get("k").then((e) => e?.text.length)];
+  const body = new Uint8Array(64 << 20);
+  const transfers = () =>
+    [undefined, own].flatMap((fetch) => {
+      const cache = new Client({ url, token: "t", timeoutMs, retryForMs: 0, fetch }).cache("c");
+      return [cache.put("k", body), cache.get("k").then((e) => e?.text.length)];
+    });
+  // A busy machine can stall a transfer. A limit on its total time fails at the slower pace too.
+  const sizes = await Promise.all(transfers()).catch(() => {
+    timeoutMs *= 10;
+    return Promise.all(transfers());
   });
-  assert.deepEqual(await Promise.all(transfers), [64 << 20, 30, 64 << 20, 30]);
+  assert.deepEqual(sizes, [body.length, 30, body.length, 30]);
 });
 
 test("a dispatcher that the program has set is used", async (t) => {
