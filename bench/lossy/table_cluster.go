@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/bench/internal/linkrows"
@@ -74,14 +75,15 @@ func (t *table) zoneRows(ctx context.Context) string {
 	if !slices.Contains(t.only, "zones") {
 		return ""
 	}
-	text := "\n" + heading("Round trip", "Transport", "Median publish", "One shard's rate", "Failover")
+	var text strings.Builder
+	text.WriteString("\n" + heading("Round trip", "Transport", "Median publish", "One shard's rate", "Failover"))
 	for _, trip := range []time.Duration{2 * time.Millisecond, 30 * time.Millisecond, 80 * time.Millisecond} {
 		for _, transport := range []string{"quic", "tls"} {
 			result, err := t.onSpread(ctx, transport, netem.Link{Delay: trip / 2}, spread.zone)
-			text += line(fmt.Sprint(trip.Milliseconds(), " ms"), "`"+transport+"`", t.cell(fmt.Sprint("zones/", trip, "/", transport), result, err))
+			text.WriteString(line(fmt.Sprint(trip.Milliseconds(), " ms"), "`"+transport+"`", t.cell(fmt.Sprint("zones/", trip, "/", transport), result, err)))
 		}
 	}
-	return text
+	return text.String()
 }
 
 const zoneLog = "zones"

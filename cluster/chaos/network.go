@@ -120,7 +120,7 @@ func (t target) linkAll(l local.Link, ends []string) (err error) {
 }
 
 func (t target) spreadOut(context.Context) (string, error) {
-	l := local.Link{Delay: pick(t.rng, []time.Duration{5, 20, 40}) * time.Millisecond, Rate: 10e6, Loss: 0.005}
+	l := local.Link{Delay: time.Duration(pick(t.rng, []int{5, 20, 40})) * time.Millisecond, Rate: 10e6, Loss: 0.005}
 	err := t.linkAll(l, t.ends())
 	if t.Postgres() != nil {
 		zone := l // a control plane runs in the region of its database

@@ -55,8 +55,8 @@ func TestMisleadingExpressionsAreRefused(t *testing.T) {
 
 // Parse is what release e2901bff accepted.
 func TestDaysThatWereAcceptedStillAre(t *testing.T) {
-	for _, days := range strings.Fields("* ? */2 */30 */2,L 1-7 1-28 1-7,L 15W 5,* 25-5/3") {
-		for _, weekdays := range strings.Fields("* ? mon */2 */7 */2,1,3 0-6 fri-tue/2 5L fri#3 1,*") {
+	for days := range strings.FieldsSeq("* ? */2 */30 */2,L 1-7 1-28 1-7,L 15W 5,* 25-5/3") {
+		for weekdays := range strings.FieldsSeq("* ? mon */2 */7 */2,1,3 0-6 fri-tue/2 5L fri#3 1,*") {
 			given := "0 0 " + days + " * " + weekdays
 			if _, err := parseExpression(given); err != nil {
 				continue

@@ -54,7 +54,7 @@ func TestTimeLimitFailsTheAttemptWhateverTheHandlerDoes(t *testing.T) {
 }
 
 func TestPushForATime(t *testing.T) {
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+	run(t, nil, client.GroupConfig{}, func(_ *testing.T, w *world) {
 		at := client.At(time.Now().Add(time.Minute))
 		time.Sleep(30 * time.Second)
 		w.pushRecord(client.Record{Value: []byte("later")}, at)
