@@ -49,13 +49,21 @@ class Server:
         # By default, these ports of a joined node would follow from the one that is now fixed.
         command += ["--set", "cluster.control_listen=127.0.0.1:0"]
         command += ["--set", "cluster.peer_listen=127.0.0.1:0"]
-        with (self.home / "log").open("a") as log:
-            self.process = subprocess.Popen(
-                command, cwd=self.home, env=self.env, stdout=subprocess.PIPE, stderr=log
-            )
-        assert self.process.stdout
-        line = self.process.stdout.readline()
-        assert line, (self.home / "log").read_text()
+        end = time.monotonic() + PATIENCE
+        while True:
+            with (self.home / "log").open("a") as log:
+                self.process = subprocess.Popen(
+                    command, cwd=self.home, env=self.env, stdout=subprocess.PIPE, stderr=log
+                )
+            assert self.process.stdout
+            if line := self.process.stdout.readline():
+                break
+            self.process.communicate()
+            # While the node was down, the system may have given its port to a client's socket.
+            text = (self.home / "log").read_text()
+            assert "address already in use" in text.splitlines()[-1], text
+            assert time.monotonic() < end, text
+            time.sleep(0.5)
         ready = json.loads(line)
         self.url = ready["http"]
         self._listen, self._http = (ready[k].partition("://")[2] for k in ("address", "http"))

@@ -67,14 +67,20 @@ export class Server {
 
   /** Starts a server and returns what it prints once it is ready. */
   async spawn(...args: string[]): Promise<{ address: string; http: string }> {
-    const child = spawn(binary, [...args, "--output", "json"], this.options);
-    this.#children.push(child);
-    let log = "";
-    child.stderr.on("data", (text) => {
-      log += text;
-    });
-    for await (const line of createInterface(child.stdout)) return JSON.parse(line);
-    return assert.fail(log);
+    for (const end = Date.now() + patienceMs; ; await sleep(500)) {
+      const child = spawn(binary, [...args, "--output", "json"], this.options);
+      const closed = once(child, "close");
+      this.#children.push(child);
+      let log = "";
+      child.stderr.on("data", (text) => {
+        log += text;
+      });
+      for await (const line of createInterface(child.stdout)) return JSON.parse(line);
+      await closed;
+      this.#children = this.#children.filter((other) => other !== child);
+      // While the server was down, the system may have given its port to a client's socket.
+      assert.ok(log.includes("address already in use") && Date.now() < end, log);
+    }
   }
 
   async kill(signal: NodeJS.Signals = "SIGKILL") {
