@@ -132,20 +132,20 @@ def _set(log: Log, spec: Json, rounds: int) -> Call[None]:
 
     def found(response: Response) -> None:
         if response.status_code == 404:
-            put.headers["If-None-Match"] = "*"
+            replacement.headers["If-None-Match"] = "*"
         else:
-            put.headers["If-Match"] = f'"{check(response).json()["version"]}"'
+            replacement.headers["If-Match"] = f'"{check(response).json()["version"]}"'
 
     def replaced(response: Response) -> None:
         if response.status_code == 405:
             raise MargayError("unsupported", "create with update: upgrade the server")
         if response.status_code == 412 and rounds > 1:
-            put.then = _set(log, spec, rounds - 1)
+            replacement.then = _set(log, spec, rounds - 1)
         else:
             check(response)
 
-    put = replace(post_json(log.path, spec, replaced), method="PUT")
-    return Call("GET", log.path, found, then=put)
+    replacement = replace(post_json(log.path, spec, replaced), method="PUT")
+    return Call("GET", log.path, found, then=replacement)
 
 
 def publish(
