@@ -215,7 +215,7 @@ test("a dial survives a dead address, and a resolver that fails or is silent", a
 
 test("a transfer that makes progress does not time out", async (t) => {
   let timeoutMs = 2000; // each of 30 steps takes a twentieth of it
-  const url = await serve(t, async (r) => {
+  const slowly = async (r: ServerResponse) => {
     let read = 0;
     let steps = 0;
     for await (const chunk of r.req) {
@@ -225,7 +225,8 @@ test("a transfer that makes progress does not time out", async (t) => {
     r.setHeader("Margay-Version", read);
     for (; steps < 30; steps++) await sleep(timeoutMs / 20, r.write("x"));
     r.end();
-  });
+  };
+  const url = await serve(t, (r) => slowly(r).catch(() => r.destroy()));
   const own: typeof fetch = (...args) => fetch(...args);
   const body = new Uint8Array(64 << 20);
   const transfers = () =>
