@@ -90,6 +90,9 @@ func (s *site) walkRoutes() {
 // absent.
 func (s *site) walkGateway(forged, neighbor string) {
 	for _, op := range s.gateway {
+		if op.path == "/v1/features" { // public, like the header that every response has
+			continue
+		}
 		path := strings.Replace(op.path, "/messages/{shard}/{offset}", "/messages/0/0", 1)
 		url := s.url + pathParameter.ReplaceAllString(path, "present")
 		body := ""
