@@ -160,8 +160,12 @@ func (x *linkedBrokers) followersOfS() (followers []*Node) {
 
 // The batch takes longer than a commit may, and longer than a repair's fetch may.
 func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
-	const size, transfer = 600_000, 20 * time.Second
-	onPeerLinks(t, netem.Link{Rate: 256e3, Delay: 20 * time.Millisecond}, func(t *testing.T, x *linkedBrokers) {
+	size, rate, transfer := 600_000, int64(256e3), 20*time.Second
+	// At the lower rate the link queues only two packets, and QUIC's losses occasionally end a session.
+	if testing.Short() {
+		size, rate, transfer = 1_000_000, 600e3, 14*time.Second
+	}
+	onPeerLinks(t, netem.Link{Rate: rate, Delay: 20 * time.Millisecond}, func(t *testing.T, x *linkedBrokers) {
 		x.create(control.PresetStream, control.LogSpec{SegmentBytes: new(int64(4 << 10))})
 		calm, p := x.wantCalm(), x.patient()
 		p.PublishAsync(t.Context(), noiseRecord(0, size))
