@@ -92,7 +92,7 @@ tasks:
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     vars:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
-      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper)|client/internal/(contexts|fold|order|settle)|controlplane/(election|internal/placement)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
+      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|controlplane/(election|internal/placement)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
         ./gateway/internal/httpapi ./cluster/tests/node
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
