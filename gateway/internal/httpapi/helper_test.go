@@ -54,13 +54,17 @@ func (c caller) as(credential string) caller { c.credential = credential; return
 
 // send takes a request as "METHOD /path", and headers as names and values.
 func (c caller) send(request string, body io.Reader, headers ...string) *http.Response {
+	return must(c.trySend(request, body, headers...))
+}
+
+func (c caller) trySend(request string, body io.Reader, headers ...string) (*http.Response, error) {
 	method, path, _ := strings.Cut(request, " ")
 	req := must(http.NewRequestWithContext(c.t.Context(), method, c.base+path, body))
 	req.Header.Set("Authorization", "Bearer "+c.credential)
 	for i := 0; i < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
 	}
-	return must(c.http.Do(req))
+	return c.http.Do(req)
 }
 
 type reply struct {

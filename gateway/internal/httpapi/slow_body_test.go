@@ -36,7 +36,13 @@ func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
 			}
 		}()
 		sending.Go(func() {
-			res := f.send(post+c.query, body, c.headers...)
+			res, err := f.trySend(post+c.query, body, c.headers...)
+			if err != nil { // a refusal closes the connection, and the next write may fail before it is read
+				if c.want == 200 {
+					t.Errorf("%s: %v", name, err)
+				}
+				return
+			}
 			res.Body.Close()
 			if res.StatusCode != c.want {
 				t.Errorf("%s: %s", name, res.Status)
