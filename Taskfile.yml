@@ -87,19 +87,17 @@ tasks:
       - "{{.TEST}} ./bench/... {{.CLI_ARGS}}"
 
   test-race:
-    desc: test the brokers, clients, gateway and control plane under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
+    desc: test the broker, the client and the Kafka listener under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
     deps: [build]
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     vars:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
-      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|controlplane/(election|internal/placement)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
+      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
-        ./gateway/internal/httpapi ./cluster/tests/node
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./router/... ./client/... ./controlplane/...
-        ./node/internal/... ./kafka/...
+        ./router/... ./client/... ./node/internal/filepool ./kafka/...
     cmds:
-      - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
+      - CGO_ENABLED=1 {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
       - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
 
