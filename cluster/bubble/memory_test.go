@@ -16,9 +16,6 @@ import (
 
 // An unused cursor expires after 30 days of the stream's time. One that is used meanwhile does not.
 func TestUnusedCursorsExpire(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs a node's timers for two months")
-	}
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})
@@ -90,9 +87,6 @@ func TestDedupWindowOverTime(t *testing.T) {
 // A publisher that is idle for a month, across power cuts, resumes automatically. Nothing is
 // refused or stored twice.
 func TestIdleProducersResume(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs a node's timers for a month")
-	}
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxAge: new(control.Duration(day))})

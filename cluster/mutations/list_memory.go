@@ -54,7 +54,7 @@ func memoryRules() []mutation {
 			old:  "		case asOf-v.value.Updated <= idle:\n",
 			new:  "		case asOf-v.value.Updated <= idle/2:\n",
 
-			caught: byLong("cluster/bubble", "TestUnusedCursorsExpire"),
+			caught: by("cluster/bubble", "TestUnusedCursorsExpire"),
 		},
 		{
 			name: "leave-the-producers-out-of-a-checkpoint",
