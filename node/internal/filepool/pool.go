@@ -6,7 +6,7 @@
 // Two rules keep that invisible to a log:
 //
 //  1. A file is flushed before it is parked. The kernel may forget the failed write-back of a file
-//     that nobody has open, and a later flush would then report success.
+//     that is closed, and a later flush would then report success.
 //  2. A file is *pinned* before its name is removed or moved: it is opened, and never parked again.
 //     The name could otherwise lead to another file. All such changes must go through the pool.
 package filepool
