@@ -272,9 +272,9 @@ func replicationRules() []mutation {
 		{
 			name:   "wipe-forget-the-reset-key",
 			why:    "F2: clients would wait out the idle timeout on a dead connection.",
-			file:   "node/member.go",
+			file:   "node/internal/member/member.go",
 			old:    "{ return m.reset }",
-			new:    "{ return [32]byte([]byte(randomHex(16))) }",
+			new:    "{ return [32]byte([]byte(randomid.Hex(16))) }",
 			caught: by("cluster", "TestClientReconnectsToAWipedBroker"),
 		},
 		{

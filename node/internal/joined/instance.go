@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package joined
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"margay.dev/controlplane"
+	"margay.dev/controlplane/catalog"
+	"margay.dev/node/dataplane"
+	"margay.dev/node/faults"
+	"margay.dev/node/internal/descriptors"
+	"margay.dev/node/internal/hostport"
+	"margay.dev/node/internal/web"
+	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
+)
+
+// runningInstance is a call of [controlplane.Run].
+type runningInstance struct {
+	cancel context.CancelFunc
+	ready  chan struct{} // closed once info is set
+	info   controlplane.InstanceInfo
+	ended  chan struct{} // closed once err is set
+	err    error
+}
+
+func (j *Role) startInstance(ctx context.Context) error {
+	n := j.node
+	m := j.cfg
+	listener, err := n.Config.Sockets.Listen(ctx, "tcp", m.InstanceAddress(n.Config.Listen, j.dir.Address()))
+	if err != nil {
+		return fmt.Errorf("listen for other nodes (cluster.control_listen): %w", err)
+	}
+	bound := listener.Addr().String()
+	j.address = hostport.Advertised(cmp.Or(m.ControlAdvertise, hostport.Host(n.Address)), bound, "")
+	j.local = hostport.Advertised("", bound, "127.0.0.1")
+	in := &runningInstance{ready: make(chan struct{}), ended: make(chan struct{})}
+	cfg := controlplane.InstanceConfig{
+		Name:           j.Name,
+		Certs:          j.Certs,
+		Listener:       listener,
+		HealAfter:      m.HealAfter,
+		RebalanceAfter: m.RebalanceAfter,
+		MaxMoves:       m.MaxMoves,
+		Version:        n.Config.Version,
+		Logger:         n.Config.Logger,
+		Level:          n.Config.Level,
+		Wall:           j.wall,
+		DataPlane:      &dataplane.Dialer{CurrentCA: j.authorities},
+		MaxFormat:      n.Config.MaxFormat,
+		Joined: &controlplane.MemberConfig{
+			Member:           j.dir,
+			Address:          j.address,
+			Changed:          j.observe,
+			Wrap:             j.withGateway,
+			WrapConnections:  descriptors.ProcessLimit() / 8,
+			Verifier:         j.verifyInstances.Set,
+			AuthorityChanged: j.authorityChanged,
+			Seeds:            m.seeds(j.address),
+			SecretFile:       m.SecretFile,
+		},
+		Ready: func(info controlplane.InstanceInfo) {
+			in.info = info
+			close(in.ready)
+		},
+	}
+	if j.Dialer != nil {
+		cfg.Joined.Dial = j.Dialer.DialContext
+	}
+	if table, ok := j.Dialer.(faults.Table); ok {
+		cfg.Joined.BeforeWrite = table.BeforeCatalogWrite
+	}
+	ctx, in.cancel = context.WithCancel(context.WithoutCancel(ctx)) // the broker needs it while it stops
+	go func() {
+		defer close(in.ended)
+		in.err = controlplane.Run(ctx, cfg)
+		if errors.Is(in.err, controlplane.ErrNotMember) || errors.Is(in.err, catalog.ErrDamaged) {
+			in.err = fmt.Errorf("%w: %w", ErrRejoin, in.err)
+		}
+	}()
+	j.instance = in
+	return nil
+}
+
+func (j *Role) observe(instances, brokers []string) {
+	j.view.Store(&clusterView{instances, brokers})
+	wait.Signal(j.changed)
+}
+
+func (j *Role) awaitFirstContact(ctx context.Context) error {
+	select {
+	case <-j.instance.ready:
+		_ = j.ensureKey(ctx) // upkeep tries again
+		return nil
+	case <-j.instance.ended:
+		return j.instance.err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(firstContactWait):
+		return fmt.Errorf("%w: no leader of the catalog has reached this node at %s: open that TCP port or set --advertise, and start it again",
+			ErrJoin, j.address)
+	}
+}
+
+// instanceURLs returns the URL of this node's instance, followed by the others.
+func (j *Role) instanceURLs() []string {
+	urls := []string{"https://" + j.local}
+	for _, address := range j.view.Load().instances {
+		if address != j.address {
+			urls = append(urls, "https://"+address)
+		}
+	}
+	return urls
+}
+
+func errNoCatalog() *code.Error {
+	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", controlplane.MajorityAdvice)
+}
+
+func (j *Role) catalogCaughtUp(ctx context.Context) error {
+	select {
+	case <-j.instance.ready:
+		if err := j.checkFormed(); err != nil {
+			return err
+		}
+		return j.instance.info.CaughtUp(ctx)
+	default:
+		return errNoCatalog()
+	}
+}
+
+// checkFormed fails while the cluster that this process has founded or joined lacks its first nodes.
+func (j *Role) checkFormed() error {
+	have := len(j.view.Load().brokers)
+	want := int(j.awaitedNodes.Load())
+	if want == FormedNodes { // until they vote, the catalog depends on its founder
+		have = min(have, len(j.instance.info.Voters()))
+	}
+	if have < want {
+		return fmt.Errorf("the cluster is forming: %d of %d nodes have joined", have, want)
+	}
+	j.awaitedNodes.Store(0) // a later removal is the operator's decision
+	return nil
+}
+
+// API serves the REST API of the node's instance.
+func (j *Role) API() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/readyz/replicas" {
+			j.probe.ServeHTTP(w, r)
+			return
+		}
+		select {
+		case <-j.instance.ready:
+			j.instance.info.API.ServeHTTP(w, r)
+		default:
+			web.WriteProblem(w, errNoCatalog(), "")
+		}
+	})
+}

@@ -1,0 +1,265 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package member is the role of a cluster's broker. It has a port for other brokers, and an agent that
+// follows a control plane in other processes.
+package member
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/broker"
+	"margay.dev/broker/host"
+	"margay.dev/controlplane/identity"
+	"margay.dev/node/faults"
+	"margay.dev/node/internal/agent"
+	"margay.dev/node/internal/hostport"
+	"margay.dev/node/internal/keypair"
+	"margay.dev/node/internal/peernet"
+	"margay.dev/node/internal/randomid"
+	"margay.dev/node/internal/server"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+)
+
+// Config has the fields of [margay.dev/node.Cluster], which documents them.
+type Config struct {
+	Name          string
+	ControlPlanes []string
+	Certs         string
+	Rack          string
+	PeerListen    string
+	PeerAdvertise string
+	PeerTLS       bool
+	TokenGrace    time.Duration
+	CopyRate      int64
+	Faults        string
+	Dialer        peernet.Dialer
+	Boot          func() time.Duration
+}
+
+// Role is the role of a cluster's broker.
+type Role struct {
+	// Config may be changed until Open is called.
+	Config
+	// Cert is the broker's node certificate. Identify loads it.
+	Cert *identity.Node
+
+	node    *server.Node
+	leaf    *x509.Certificate // the broker's certificate, as loaded at the start
+	reset   [32]byte          // the key for stateless resets, derived from the certificate's private key
+	cluster server.Cluster
+	stale   sustained // how long the control plane has had a later catalog than the broker
+
+	// These verifiers compare the keys of instances and of brokers with the catalog's. They are nil
+	// unless an instance of the control plane runs in this process.
+	verifyInstances, verifyBrokers *peernet.Verifier
+}
+
+var _ server.Role = (*Role)(nil)
+
+// New returns the role for one run of n.
+func New(n *server.Node, cfg Config) *Role {
+	return &Role{Config: cfg, node: n, cluster: server.Cluster{TokenGrace: cfg.TokenGrace}}
+}
+
+// NewWithInstance returns the role of a broker that shares its process with an instance of the control
+// plane. The broker connects only to the instances that verifyInstances accepts.
+func NewWithInstance(n *server.Node, cfg Config, verifyInstances *peernet.Verifier) *Role {
+	m := New(n, cfg)
+	m.verifyInstances = verifyInstances
+	m.verifyBrokers = new(peernet.Verifier)
+	return m
+}
+
+// Identify loads the certificate, which names the cluster, and applies [Config.Faults].
+func (m *Role) Identify(storage.Identity) (id storage.Identity, err error) {
+	if err := m.loadCertificate(); err != nil {
+		return id, fmt.Errorf("%w: %w", keypair.ErrUnusable, err)
+	}
+	if m.Faults != "" {
+		table, err := faults.Open(m.Faults)
+		if err != nil {
+			return id, err
+		}
+		m.Dialer = table
+		m.node.Config.FS = table.FS(m.node.Config.FS)
+		m.node.Config.Wall = table.Now
+	}
+	m.cluster.Peers = peernet.Network{Cert: m.Cert, TCP: m.PeerTLS, Dialer: m.Dialer, Verify: m.verifyBrokers}
+	return storage.Identity{Node: m.Name, Cluster: m.Cert.Cluster()}, nil
+}
+
+// loadCertificate reads the node certificate and checks that clients will accept it.
+func (m *Role) loadCertificate() (err error) {
+	if m.Cert, err = identity.LoadNode(m.Certs, m.Name); err != nil {
+		return err
+	}
+	cert, err := m.Cert.ServerTLS().GetCertificate(&tls.ClientHelloInfo{})
+	if err != nil {
+		return err
+	}
+	private, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
+	if err != nil {
+		return err
+	}
+	m.leaf = cert.Leaf
+	m.reset = sha256.Sum256(append([]byte("margay stateless reset"), private...))
+	cfg := &m.node.Config
+	if cfg.Advertise == "" && !hostport.IsWildcard(cfg.Listen) {
+		cfg.Advertise = hostport.Host(cfg.Listen) // a name stays a name
+	}
+	m.Cert.SetDialedHosts(m.Name) // peers verify the name
+	switch host := cmp.Or(hostport.Host(cfg.Advertise), m.WildcardHost()); {
+	case host == "":
+		return fmt.Errorf("it names no host to advertise for the wildcard address %s", cfg.Listen)
+	case cfg.TLS.Cert == "":
+		m.Cert.SetDialedHosts(m.Name, host)
+		return m.leaf.VerifyHostname(host)
+	}
+	return nil
+}
+
+// NewResetKey is derived from the private key, so that it survives the loss of the data directory.
+// Otherwise clients would keep using their dead connections until the idle timeout.
+func (m *Role) NewResetKey() [32]byte { return m.reset }
+
+// WildcardHost returns the first host that the operator added to the certificate, or "".
+func (m *Role) WildcardHost() string {
+	for _, name := range m.leaf.DNSNames {
+		if name != m.Name && name != "localhost" && hostport.IsName(name) {
+			return name
+		}
+	}
+	for _, ip := range m.leaf.IPAddresses {
+		if !ip.IsLoopback() {
+			return ip.String()
+		}
+	}
+	return ""
+}
+
+// Open listens for other brokers, and registers the broker with the control plane.
+func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) error {
+	n := m.node
+	peers := &m.cluster.Peers
+	incarnation, err := host.NewIncarnation(n.Dir, n.Formats().StartIDPrefix(n.RecordedFormat())+randomid.Hex(8))
+	if err != nil {
+		return err
+	}
+	err = peers.Listen(ctx, peernet.ListenConfig{
+		Address:      cmp.Or(m.PeerListen, peernet.DefaultAddress(n.Config.Listen)),
+		Sockets:      n.Config.Sockets,
+		ResetKey:     resetKey,
+		OperatorCert: n.OperatorCert,
+		Logger:       n.Config.Logger,
+		Registry:     n.Registry,
+	})
+	if err != nil {
+		return fmt.Errorf("listen for other brokers (--peer-listen): %w", err)
+	}
+	a, err := agent.Start(ctx, m.registration(control.Node{
+		ID:          m.Name,
+		Address:     n.Address,
+		Rack:        m.Rack,
+		PeerAddress: hostport.Advertised(m.PeerAdvertise, peers.Listeners[0].Addr().String(), hostport.Host(n.Address)),
+		Incarnation: incarnation,
+	}))
+	if err != nil {
+		return err
+	}
+	m.cluster.Agent = a
+	if m.verifyBrokers != nil {
+		m.verifyBrokers.Set(peernet.VerifyBroker(a.NodeKey))
+	}
+	n.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "margay_broker_certificate_expiry_timestamp_seconds",
+		Help: "When the broker's node certificate expires.",
+	}, func() float64 { return float64(m.Cert.Expires().Unix()) }))
+	cfg.ControlPlane = a
+	cfg.Peers = &broker.Peers{
+		Incarnation:    incarnation,
+		Listener:       peers.Listeners[0],
+		MoreListeners:  peers.Listeners[1:],
+		Dial:           peers.DialPeer,
+		DialClient:     peers.DialClient,
+		CatalogCurrent: a.CatalogCurrent,
+		CatalogVouched: a.CatalogVouched,
+		Outage:         a.Outage,
+		TokenGrace:     m.TokenGrace,
+		Boot:           m.Boot,
+		CopyRate:       m.CopyRate,
+	}
+	return nil
+}
+
+// registration returns the configuration of the broker's agent.
+func (m *Role) registration(self control.Node) agent.Config {
+	n := m.node
+	cfg := agent.Config{
+		URLs:           m.ControlPlanes,
+		TLS:            m.instanceTLS(),
+		Cluster:        n.ID.Cluster,
+		Node:           self,
+		Dir:            n.Config.Dir,
+		Status:         n.Status,
+		Stored:         n.StoredShards,
+		Logger:         n.Config.Logger,
+		Wall:           n.Config.Wall,
+		HostsInstance:  m.verifyInstances != nil,
+		Formats:        n.Formats(),
+		RecordedFormat: n.RecordedFormat,
+	}
+	for _, l := range n.Listeners {
+		l.Register(&cfg)
+	}
+	if pruner := n.Tier.Pruner(); pruner != nil {
+		cfg.Tier = pruner
+		cfg.StoreJobs = n.Tier.StoreJob
+	}
+	if m.Dialer != nil {
+		cfg.Dial = m.Dialer.DialContext
+	}
+	return cfg
+}
+
+// API serves this broker's own status. The control plane reports on the whole cluster.
+func (m *Role) API() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET "+control.StatusPath, m.node.Guard.Operators(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(m.node.Status()) // fails only if the caller has gone
+	})))
+	mux.Handle("GET /readyz/replicas", m.ReplicaProbe(nil))
+	return mux
+}
+
+// Run follows the catalog and sends heartbeats, until ctx ends.
+func (m *Role) Run(ctx context.Context) error { return m.cluster.Agent.Run(ctx, m.node.Broker) }
+
+// ServerTLS presents the node certificate.
+func (m *Role) ServerTLS() *tls.Config { return m.Cert.ServerTLS() }
+
+// ReloadCertificate implements [server.Role].
+func (m *Role) ReloadCertificate() (bool, error) { return m.Cert.Reload() }
+
+// CertificateExpiry implements [server.Role].
+func (m *Role) CertificateExpiry() time.Time { return m.Cert.Expires() }
+
+// Describe adds nothing: a cluster's broker has no API key, and issues no tokens.
+func (*Role) Describe(*server.Info) {}
+
+// Cluster implements [server.Role].
+func (m *Role) Cluster() *server.Cluster { return &m.cluster }
+
+// Close closes the port for other brokers.
+func (m *Role) Close() error { return m.cluster.Peers.Close() }

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+
+	"margay.dev/broker"
+	"margay.dev/node/internal/agent"
+	"margay.dev/node/internal/descriptors"
+	"margay.dev/wire/session"
+)
+
+// NewListener creates a [Listener] for one run of a node. It does no I/O.
+type NewListener func(*Node) Listener
+
+// Listener is a source of client connections other than the node's own transports, such as the
+// adapter of another protocol. To add one, implement this interface and list it in [Config.Listeners].
+//
+// The node calls the methods in the order below. If opening fails, it skips to Close.
+type Listener interface {
+	// Bind takes the listener's ports. The node's address is known, and its directory is untouched,
+	// so a busy port leaves no trace.
+	Bind(ctx context.Context) error
+	// Configure takes the listener's share of the descriptors, and sets what it needs of the broker.
+	Configure(d *descriptors.Budget, cfg *broker.Config)
+	// Register adds to what a cluster's broker tells the control plane. A single node skips it.
+	Register(cfg *agent.Config)
+	// Open returns the connections for the broker to accept. The broker does not exist yet. The node
+	// closes the result.
+	Open(ctx context.Context) (session.Listener, error)
+	// Serve runs until ctx ends, which is after the broker has stopped. An error stops the node.
+	Serve(ctx context.Context) error
+	// Describe adds to the description of a node that is ready. It runs concurrently with Serve.
+	Describe(info *Info)
+	// Close releases what Bind took. It is also called if Bind has failed or has not run.
+	Close() error
+	// Pinned returns the listener for the next run in this process, which binds the same ports. It is
+	// called if a single node becomes a cluster.
+	Pinned() NewListener
+}
+
+func (n *Node) openListeners(ctx context.Context) error {
+	for _, l := range n.Listeners {
+		source, err := l.Open(ctx)
+		if err != nil {
+			return err
+		}
+		n.serving = append(n.serving, source)
+	}
+	return nil
+}
