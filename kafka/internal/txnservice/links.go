@@ -20,7 +20,7 @@ type brokerLinks struct {
 	dial   func(context.Context, router.Shard) (*link.Conn, error)
 	mu     sync.Mutex
 	byNode map[string]*link.Kept
-	calls  map[linkShare]int // in flight
+	calls  map[linkShare]int // the number of calls in flight, for each broker and tenant
 	closed bool
 }
 

@@ -57,7 +57,7 @@ func (t *Service) abortOverrun(ctx context.Context, before slotSet) slotSet {
 		return nil
 	}
 	overrun := slotSet{}
-	unreachable := map[uint32]bool{} // shards of coordinators; each attempt may take seconds
+	unreachable := map[uint32]bool{} // coordinators' shards whose call failed; each attempt may take seconds
 	for _, p := range t.Staging.OverrunTransactions(ctx) {
 		s, ok := t.partitionSlot(p)
 		if !ok {
@@ -81,8 +81,8 @@ func (t *Service) abortOverrun(ctx context.Context, before slotSet) slotSet {
 
 // openSlot is a transaction that a participant on this broker has not seen the end of.
 type openSlot struct {
-	id   groupstore.Name
-	call txn.Call // that has opened it
+	id   groupstore.Name // the transactional id, with its tenant and namespace
+	call txn.Call        // the coordinator's call that opened this slot
 }
 
 // resolveOverdue asks for the outcome of each slot that was already open in the last round, and returns
@@ -91,7 +91,7 @@ type openSlot struct {
 func (t *Service) resolveOverdue(ctx context.Context, before slotSet) slotSet {
 	open := slotSet{}
 	outcomes := map[listenerCall]batch.SlotState{} // a transaction may have many slots here
-	unreachable := map[uint32]bool{}               // shards of coordinators; each attempt may take seconds
+	unreachable := map[uint32]bool{}               // coordinators' shards whose call failed; each attempt may take seconds
 	for _, s := range t.openSlots(ctx) {
 		open[s] = true
 		if !before[s] || unreachable[s.id.Shard()] {

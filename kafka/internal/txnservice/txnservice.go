@@ -41,8 +41,8 @@ type Config struct {
 	Catalog *catalog.Catalog
 	Groups  *groupshards.Shards
 	Report  protocol.Report
-	Broker  Broker  // nil if the broker cannot store transactions
-	Staging Staging // nil if the broker does not report on staged records
+	Broker  Broker  // the local broker; nil if it cannot store transactions
+	Staging Staging // the broker's reports on staged records; nil if it has none
 	// Dial connects to a shard's leader in this broker's name.
 	Dial func(ctx context.Context, to router.Shard) (*link.Conn, error)
 }
@@ -60,8 +60,8 @@ type Service struct {
 
 	enabled   atomic.Bool   // the catalog allows transactions
 	enabling  chan struct{} // held while the control plane is asked; guards the two fields below
-	enableErr error
-	askedAt   time.Time
+	enableErr error         // the result of the latest request to enable transactions
+	askedAt   time.Time     // when that request ended
 }
 
 // New returns a service, which the caller must close.

@@ -78,13 +78,13 @@ type Agent struct {
 	catalog *catalog
 	keys    *keyDirectory
 	sample  atomic.Pointer[sample]
-	broker  Broker // nil before Run
+	broker  Broker // the source of the reports; nil before Run
 
 	known        atomic.Pointer[[]*instance]
 	knownChanged chan struct{}
 
 	saved          atomic.Uint64 // the version of the catalog on disk; 0 until this process has saved it
-	saveAttempted  atomic.Uint64 // see [Agent.SaveAttempted]
+	saveAttempted  atomic.Uint64 // the result of [Agent.SaveAttempted]
 	earlierContact time.Time     // last contact with the control plane before this process started
 }
 

@@ -17,7 +17,7 @@ import (
 
 // catalog is the broker's copy of the catalog. It is safe for concurrent use.
 type catalog struct {
-	head   atomic.Pointer[brokerapi.Head] // written under mu
+	head   atomic.Pointer[brokerapi.Head] // the catalog's current position; written under mu
 	urgent chan struct{}                  // signalled by changes that should be saved without delay
 
 	mu      sync.Mutex

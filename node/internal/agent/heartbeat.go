@@ -89,7 +89,7 @@ func (a *Agent) relayChanges(ctx context.Context) error {
 // them and resolves refusals.
 func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 	interval, degraded := brokerapi.HeartbeatInterval, 0
-	var jobs []brokerapi.StoreJob // of the last receipt
+	var jobs []brokerapi.StoreJob // the jobs in the last receipt
 	for sequence := uint64(1); ; sequence++ {
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{

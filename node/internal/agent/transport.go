@@ -42,8 +42,8 @@ const (
 type instance struct {
 	url     string
 	wake    chan struct{}           // triggers a heartbeat
-	contact atomic.Pointer[contact] // never nil
-	vouched atomic.Pointer[contact] // see [instance.vouch]
+	contact atomic.Pointer[contact] // the latest contact with the instance; never nil
+	vouched atomic.Pointer[contact] // the latest contact that [instance.vouch] has recorded
 	stale   atomic.Bool             // the instance's latest response had control.StaleHeader
 	rejects atomic.Bool             // the latest heartbeat to the instance failed with [ErrRejected]
 }

@@ -32,7 +32,7 @@ type Pool struct {
 	// mu is never held during I/O, and is taken after a file's lock.
 	mu      sync.Mutex
 	changed sync.Cond          // signals that used has fallen, or that open has grown
-	limit   int                // descriptors; 0 for no limit
+	limit   int                // the most descriptors that may be in use; 0 for no limit
 	used    int                // descriptors of the files in open, and of those being opened
 	open    list.List          // the files that can be parked, the next candidate first
 	named   map[string][]*file // the files that are not closed, by name

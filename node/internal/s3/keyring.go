@@ -26,7 +26,7 @@ type keyring struct {
 	keys    credentials.Value
 	renewAt time.Time
 	refused bool     // the store has refused keys since the last renewal
-	renewal *renewal // nil unless one is in flight
+	renewal *renewal // the renewal in flight, or nil
 }
 
 type renewal struct {

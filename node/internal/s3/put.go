@@ -91,7 +91,7 @@ func (s *Store) confirm(ctx context.Context, a *attempt, put minio.UploadInfo, s
 // Encryption asks the server to encrypt objects. With the zero value, the bucket's default applies.
 type Encryption struct {
 	Algorithm string // AES256, aws:kms or aws:kms:dsse
-	KMSKeyID  string // optional
+	KMSKeyID  string // the KMS key; optional
 }
 
 // Type implements [encrypt.ServerSide].

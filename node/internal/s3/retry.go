@@ -31,7 +31,7 @@ const (
 // response's headers and the cause of a network error.
 type attempt struct {
 	silence   time.Duration // how long a read may receive nothing
-	header    http.Header   // of the response
+	header    http.Header   // the response's header
 	transient bool          // another attempt may succeed
 }
 

@@ -30,10 +30,10 @@ import (
 
 // Config locates a store. Endpoint, Region, Bucket and Credentials are required.
 type Config struct {
-	Endpoint *url.URL // scheme and host
+	Endpoint *url.URL // the server's scheme and host
 	Region   string
 	Bucket   string
-	Prefix   string // without a slash at either end
+	Prefix   string // the folder in the bucket, without a slash at either end
 	CA       string // file with the certificates that verify the endpoints; default the system's
 
 	// Addressing is [PathStyle] or [VirtualHost]. By default, only well-known endpoints get virtual hosts.
@@ -45,11 +45,11 @@ type Config struct {
 // Store implements [tier.Store].
 type Store struct {
 	cfg         Config
-	prefix      string // of every key; empty, or ends with a slash
+	prefix      string // the start of every key; empty, or ends with a slash
 	core        *minio.Core
 	keys        *keyring
 	transport   http.RoundTripper
-	ownerExpiry atomic.Pointer[error] // see [Store.Expiry]
+	ownerExpiry atomic.Pointer[error] // the result of [Store.Expiry]
 }
 
 // Open returns a store. It sends no request.

@@ -19,9 +19,9 @@ const (
 // health sums up the checks of a store. The zero value means that there was none.
 type health struct {
 	passed    bool      // the latest check has passed
-	problem   error     // why it has failed
+	problem   error     // why the latest check has failed
 	lostAt    time.Time // when the present series of failures makes the store lost
-	settledAt time.Time // when the present series of passes makes it usable
+	settledAt time.Time // when the present series of passes makes the store usable
 }
 
 // note records a check.
@@ -50,7 +50,7 @@ func (c *Checker) note(err error) {
 	inUse := c.cfg.InUse()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !inUse { // a store that awaits its first claim is not lost
+	if !inUse { // a store that awaits its first owner is not lost
 		c.health = health{passed: err == nil}
 		return
 	}

@@ -13,7 +13,7 @@ import (
 const (
 	// presencePoll is how soon the presence object follows the first tiered log, or the deletion of the last.
 	presencePoll = time.Second
-	// presenceRetry is the pause after a failure. It leaves a claimant's wait time for further attempts.
+	// presenceRetry is the pause after a failure. It leaves time for further attempts while a new owner waits.
 	presenceRetry = 3 * time.Second
 	// leaveTimeout bounds the time by which a silent store delays the broker's stop.
 	leaveTimeout = time.Second
@@ -23,7 +23,7 @@ const (
 // restore then does not take the store by mistake. It reports no failure: [Checker.Problem] and the
 // uploads meet the same ones.
 func (c *Checker) KeepPresence(ctx context.Context) {
-	var due time.Time // of the next visit to the store; zero while no presence object may exist
+	var due time.Time // when the next visit to the store is due; zero while no presence object may exist
 	for wait.Sleep(ctx, presencePoll) {
 		inUse := c.cfg.InUse()
 		switch {

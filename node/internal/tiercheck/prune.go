@@ -24,7 +24,7 @@ type Pruner struct {
 
 	mu        sync.Mutex
 	submitted []string               // ids of the latest orders
-	results   []brokerapi.TierResult // replaced, never modified
+	results   []brokerapi.TierResult // results of the latest orders; the slice is replaced, never modified
 	lastEnded time.Time
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tiercheck finds out whether a broker can use its store for tiered logs, and claims the store.
+// Package tiercheck finds out whether a broker can use its store for tiered logs, and records the
+// store's owner.
 //
 // A [Checker] carries out the control plane's orders. While logs are tiered, it also rereads the store's
 // owner, so that a follower reports a bad key or a missing mount before it has to lead. [Checker.Access]
@@ -39,12 +40,12 @@ const (
 	maxOrders = 8
 )
 
-// Config configures a [Checker]. Only Claimed is optional. The functions must not block.
+// Config configures a [Checker]. Only OwnerFound is optional. The functions must not block.
 type Config struct {
 	Store tier.Store
 	Node  string
-	// Claimed, if set, is called if an order finds the claim that the previous one did not find.
-	Claimed func()
+	// OwnerFound, if set, is called if an order finds the right owner, and the previous one did not.
+	OwnerFound func()
 	// Owner returns the owner that the store must name, once the broker knows it.
 	Owner func() (owner tier.Owner, known bool)
 	// InUse reports whether the catalog has tiered logs.
@@ -58,13 +59,13 @@ type Config struct {
 type Checker struct {
 	cfg    Config
 	orders chan submission
-	probes int // names used so far; only the goroutine that probes uses it
+	probes int // counts the names of probe objects; only the goroutine that probes uses it
 
-	unowned bool // at the latest call of Examine
+	unowned bool // the latest call of Examine did not find the right owner
 
 	mu        sync.Mutex
 	submitted []string               // ids of the latest orders
-	results   []brokerapi.TierResult // replaced, never modified
+	results   []brokerapi.TierResult // results of the latest orders; the slice is replaced, never modified
 	health    health
 }
 
@@ -169,7 +170,8 @@ func (c *Checker) checkOwner(ctx context.Context, owner tier.Owner) error {
 }
 
 // Examine carries out an order within a bounded time. It changes nothing in a store of another owner or
-// of none, except by a claim. Calls must not overlap, because they use the same objects.
+// of none, unless the order is to take ownership. Calls must not overlap, because they use the
+// same objects.
 func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) brokerapi.TierResult {
 	result := brokerapi.TierResult{ID: order.ID}
 	owner, known := c.cfg.Owner()
@@ -181,10 +183,10 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 	defer cancel()
 	err := c.checkOwner(ctx, owner)
 	if err != nil && order.Claim {
-		err = c.claim(ctx, owner, err, order.Force)
+		err = c.takeOwnership(ctx, owner, err, order.Force)
 	}
-	if err == nil && c.unowned && c.cfg.Claimed != nil {
-		c.cfg.Claimed()
+	if err == nil && c.unowned && c.cfg.OwnerFound != nil {
+		c.cfg.OwnerFound()
 	}
 	c.unowned = err != nil
 	if err == nil {
@@ -198,14 +200,14 @@ func (c *Checker) Examine(ctx context.Context, order brokerapi.TierOrder) broker
 	return result
 }
 
-// claim writes the owner, if the error that reading it gave permits that.
-func (c *Checker) claim(ctx context.Context, owner tier.Owner, found error, force bool) error {
-	unclaimed := errors.Is(found, tier.ErrUnclaimed)
+// takeOwnership writes the owner, if the error that reading it gave permits that.
+func (c *Checker) takeOwnership(ctx context.Context, owner tier.Owner, found error, force bool) error {
+	ownerless := errors.Is(found, tier.ErrUnclaimed)
 	switch {
-	case !unclaimed && !errors.Is(found, tier.ErrOtherOwner) && !errors.Is(found, tier.ErrMoved) && !errors.Is(found, tier.ErrDamaged):
+	case !ownerless && !errors.Is(found, tier.ErrOtherOwner) && !errors.Is(found, tier.ErrMoved) && !errors.Is(found, tier.ErrDamaged):
 		return found // the owner is unknown, so even force must not overwrite it
 	case force:
-	case !unclaimed:
+	case !ownerless:
 		return found
 	case c.cfg.InUse():
 		// Uploads into an empty mount point would be hidden once the real store is mounted.

@@ -71,12 +71,12 @@ func Open(cfg Config, h Host) (_ *Tier, err error) {
 		return nil, err
 	}
 	t.checker = tiercheck.New(tiercheck.Config{
-		Store:   t.store,
-		Node:    h.Node,
-		InUse:   t.inUse,
-		Owner:   func() (tier.Owner, bool) { return t.broker().TierOwner() }, // the broker does not exist yet
-		Suspect: func() bool { return t.broker().StoreSuspect() },
-		Claimed: func() { t.broker().ReviewTier() },
+		Store:      t.store,
+		Node:       h.Node,
+		InUse:      t.inUse,
+		Owner:      func() (tier.Owner, bool) { return t.broker().TierOwner() }, // the broker does not exist yet
+		Suspect:    func() bool { return t.broker().StoreSuspect() },
+		OwnerFound: func() { t.broker().ReviewTier() },
 	})
 	t.pruner = tiercheck.NewPruner(t.checker, t.prune)
 	return t, nil
