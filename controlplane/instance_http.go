@@ -80,6 +80,11 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *front) unavailable(w http.ResponseWriter) {
+	if fault := f.fault.Load(); fault != nil && errors.Is(*fault, raftdb.ErrDisksFull) {
+		// The caller is not authenticated, so the response omits the fault's addresses.
+		coordinator.WriteProblem(w, code.New(code.Unavailable, "%v: %s", raftdb.ErrDisksFull, raftdb.SpaceAdvice))
+		return
+	}
 	if f.joined {
 		coordinator.WriteProblem(w, code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", raftdb.MajorityAdvice))
 		return

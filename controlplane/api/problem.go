@@ -63,7 +63,9 @@ func (a *API) failure(ctx context.Context, err error) *failure {
 	case errors.Is(err, catalog.ErrUnavailable):
 		a.cfg.Logger.Warn("request failed", "request", requestID(ctx), "error", err)
 		f.doc.Detail = "the control plane's database is unreachable or read-only; nothing was changed"
-		if a.joined() {
+		if errors.Is(err, raftdb.ErrDisksFull) {
+			f.doc.Detail = raftdb.ErrDisksFull.Error() + ", so nothing was changed: " + raftdb.SpaceAdvice
+		} else if a.joined() {
 			f.doc.Detail = "most of the catalog's voters are down or unreachable, so nothing was changed: " + raftdb.MajorityAdvice
 		}
 	case e.Code == code.Internal || e.Code == code.OutcomeUnknown || e.Code == code.StorageFull:

@@ -3,6 +3,7 @@
 package faults
 
 import (
+	"syscall"
 	"time"
 
 	"margay.dev/storage/vfs"
@@ -33,7 +34,7 @@ func (t Table) BeforeCatalogWrite() error {
 		time.Sleep(pollInterval)
 	}
 	if t.has(CatalogDisk, NoSpace) {
-		return vfs.ErrFull
+		return syscall.ENOSPC // the catalog does not use package vfs
 	}
 	return nil
 }

@@ -7,3 +7,6 @@ const findAdvice = "start the nodes that are down; if their addresses have chang
 
 // MajorityAdvice is the remedy for a catalog without a majority. Recovery comes last, because it can lose changes.
 const MajorityAdvice = findAdvice + "; if most are lost permanently, see `margay node recover --help`"
+
+// SpaceAdvice is the remedy for [ErrDisksFull].
+const SpaceAdvice = "free or add space on those nodes; changes resume automatically"

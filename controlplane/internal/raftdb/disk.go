@@ -3,10 +3,12 @@
 package raftdb
 
 import (
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +19,9 @@ const (
 	stallAfter = 3 * time.Second
 	// abstainFor is how long a member does not stand for election after a failed write.
 	abstainFor = 5 * time.Second
+	// fullFor is how long a disk counts as full after a write has found no space. A voter that loses
+	// elections may write nothing for several times abstainFor.
+	fullFor = 30 * time.Second
 )
 
 // raftStore is what Raft needs of [files].
@@ -38,6 +43,9 @@ type disk struct {
 	writing sync.Mutex                // held for a whole write, with its repetitions
 	began   atomic.Pointer[time.Time] // when the write in progress began, or nil
 	failed  atomic.Pointer[time.Time] // when the latest write failed; nil if it succeeded
+	// noSpace is when a write last found the disk full, or nil if entries were stored since. Other
+	// writes do not reset it, because terms and votes may still fit into the file's free pages.
+	noSpace atomic.Pointer[time.Time]
 }
 
 func newDisk(s raftStore, closed <-chan struct{}, log *slog.Logger) *disk {
@@ -59,6 +67,12 @@ func (d *disk) failing() bool {
 	return failed != nil && time.Since(*failed) < abstainFor
 }
 
+// full reports whether a recent write has found no space.
+func (d *disk) full() bool {
+	noSpace := d.noSpace.Load()
+	return noSpace != nil && time.Since(*noSpace) < fullFor
+}
+
 // write calls f. If patient is set, it repeats f until that succeeds or the member closes.
 func (d *disk) write(patient bool, f func() error) error {
 	d.writing.Lock()
@@ -72,6 +86,9 @@ func (d *disk) write(patient bool, f func() error) error {
 			return nil
 		}
 		d.failed.Store(new(time.Now()))
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			d.noSpace.Store(new(time.Now()))
+		}
 		if !patient {
 			return err
 		}
@@ -99,7 +116,11 @@ func (d *disk) attempt(write func() error) error {
 // then count votes by a list that no log holds.
 func (d *disk) StoreLogs(entries []*raft.Log) error {
 	configures := slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration })
-	return d.write(configures, func() error { return d.raftStore.StoreLogs(entries) })
+	err := d.write(configures, func() error { return d.raftStore.StoreLogs(entries) })
+	if err == nil {
+		d.noSpace.Store(nil)
+	}
+	return err
 }
 
 func (d *disk) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }

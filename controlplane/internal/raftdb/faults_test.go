@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 )
 
@@ -223,4 +225,33 @@ func TestHeartbeatWithANewTermGoesToTheMainGoroutine(t *testing.T) {
 		err := heartbeat(db.raft.CurrentTerm() + 1)
 		return err != nil && err.Error() == errDiskUnwell.Error()
 	})
+}
+
+// The fourth member has no vote. It is sent nothing to write, so only the others can tell it the cause.
+func TestFullDisksAreNamedAsTheCauseOfAnOutage(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 4)
+	s := l.store(l.hosts[0])
+	for _, h := range l.hosts {
+		h.disk.full.Store(true)
+	}
+	if s.SetNode(t.Context(), control.Node{ID: "refused"}) == nil {
+		t.Fatal("full disks have stored a change")
+	}
+	voters := l.hosts[0].db.Load().Voters()
+	voteless := slices.IndexFunc(l.hosts, func(h *host) bool { return !slices.Contains(voters, h.self.ID) })
+	for _, h := range []*host{l.hosts[0], l.hosts[voteless]} {
+		l.await("a load that blames the disks", func() bool {
+			_, _, err := h.db.Load().Load(t.Context(), store.Head{})
+			return errors.Is(err, catalog.ErrUnavailable) && errors.Is(err, ErrDisksFull)
+		})
+	}
+
+	for _, h := range l.hosts {
+		h.disk.full.Store(false)
+	}
+	l.write(l.hosts[0], "a")
+	for _, h := range l.hosts {
+		l.await("the disk to count as free", func() bool { return !h.db.Load().disk.full() })
+	}
 }

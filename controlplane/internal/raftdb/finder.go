@@ -186,7 +186,9 @@ func (db *DB) greet(ctx context.Context, address string) (id string, err error) 
 		return conn.peer.ID, nil
 	}
 	db.book.noteFound(Member{ID: conn.peer.ID, Address: address})
-	db.book.noteHearsay(db.gate.askStanding(ctx, conn, address).Addresses)
+	s := db.gate.askStanding(ctx, conn, address)
+	db.book.noteHearsay(s.Addresses)
+	db.fullDisks.note(conn.peer.ID, s.DiskFull)
 	return conn.peer.ID, nil
 }
 

@@ -233,12 +233,15 @@ type standing struct {
 	Introduction trust.Introduction `json:"introduction,omitempty"`
 	// Addresses maps ids to the addresses that the member has learned outside the catalog.
 	Addresses map[string]string `json:"addresses,omitempty"`
+	// DiskFull is set if the member has no space for its copy. Earlier releases never set it.
+	DiskFull bool `json:"disk_full,omitempty"`
 }
 
 func (db *DB) serveStanding(w http.ResponseWriter, r *http.Request, from trust.Peer) {
 	db.book.noteReported(Member{ID: from.ID, Address: r.Header.Get(addressHeader)})
 	s := standing{Era: db.machine.currentEra(), Removed: db.Roll().Removed, Introduction: db.gate.introduction()}
 	s.Addresses = db.book.shared()
+	s.DiskFull = db.disk.full()
 	_ = json.NewEncoder(w).Encode(s) // fails only if the caller has disconnected
 }
 

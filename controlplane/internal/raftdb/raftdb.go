@@ -11,6 +11,7 @@
 package raftdb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,6 +84,7 @@ type DB struct {
 	raft      *raft.Raft
 	http      *http.Client
 	roster    roster
+	fullDisks fullDisks
 
 	failingSince atomic.Pointer[time.Time] // nil if the latest request reached a leader
 	close        func() error
@@ -204,7 +206,7 @@ func (db *DB) servers() []raft.Server { return db.raft.GetConfiguration().Config
 func (db *DB) Load(ctx context.Context, since store.Head) ([]store.Row, bool, error) {
 	res, _, err := db.askLeader(ctx, request{Load: &since})
 	if err != nil {
-		return nil, false, failure(ctx, err)
+		return nil, false, db.failure(ctx, err)
 	}
 	return res.Rows, res.Full, nil
 }
@@ -215,18 +217,21 @@ func (db *DB) Commit(ctx context.Context, base, next store.Head, rows []store.Ro
 	res, sent, err := db.askLeader(ctx, request{Commit: &commit{Base: base, Next: next, Rows: rows}})
 	switch {
 	case err != nil && sent:
-		return fmt.Errorf("%w: %w", catalog.ErrUncertain, err)
+		return fmt.Errorf("%w: %w", catalog.ErrUncertain, cmp.Or(db.checkSpace(), err))
 	case err != nil:
-		return failure(ctx, err)
+		return db.failure(ctx, err)
 	case res.Stale:
 		return store.ErrStale
 	}
 	return nil
 }
 
-func failure(ctx context.Context, err error) error {
+func (db *DB) failure(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if full := db.checkSpace(); full != nil {
+		return fmt.Errorf("%w: %w", catalog.ErrUnavailable, full)
 	}
 	return fmt.Errorf("%w: most of the catalog's voters are down or unreachable (%w): %s", catalog.ErrUnavailable, err, MajorityAdvice)
 }
