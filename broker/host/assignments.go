@@ -3,222 +3,33 @@
 package host
 
 import (
-	"maps"
-	"slices"
-
-	"margay.dev/broker/internal/peersession"
-	"margay.dev/broker/internal/promise"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/wait"
 )
 
-const (
-	// maxReported bounds the assignments in one heartbeat. If there are more, they take turns.
-	maxReported = 256
-	// forcedGap is the least by which a forced promotion raises the generation.
-	forcedGap = 1 << 20
-)
-
-// assignments holds the newest assignment of each shard whose replicas elect the leader. One spreads
-// in these steps:
-//
-//  1. The leader stores it in its promise file, and announces it to every broker.
-//  2. Each broker merges it into known and wakes its host's loop.
-//  3. The loop merges known with the catalog, starts or stops replicas, and swaps the routing map.
-//  4. The shard's holders repeat it in their heartbeats until the catalog has it.
-//
-// A candidate has no assignment of its own, so its generation never reaches a routing map.
-// [Cluster.mu] guards the fields.
-type assignments struct {
-	known      map[Ref]control.Assignment
-	unmerged   map[Ref]bool               // shards whose assignment has changed since the host's loop last merged them
-	unreported map[Ref]control.Assignment // assignments to report, for shards whose copy this broker holds or has lost
-	reported   int                        // index of the next assignment to report
-}
-
-// loadAssignments starts from the records in the promise file.
-func (c *Cluster) loadAssignments() {
-	c.assignments = assignments{known: map[Ref]control.Assignment{}, unmerged: map[Ref]bool{}, unreported: map[Ref]control.Assignment{}}
-	for ref, e := range c.promises.All() {
-		if e.Assignment.Elects() {
-			c.known[ref] = e.Assignment
-			c.switched.Store(true)
-		}
-	}
-}
-
-// learn merges an assignment into known, announces it if that is this broker's task, and reports
-// whether it was news. The caller holds mu.
-func (c *Cluster) learn(a control.Assignment) bool {
-	ref := a.Ref()
-	old := c.known[ref]
-	merged, changed := old.Merge(a)
-	if !changed {
-		return false
-	}
-	c.known[ref] = merged.WithoutPlan()
-	c.switched.Store(true)
-	// Everyone relays a forced promotion, because the old majority may be unable to reach its leader.
-	forced := isForced(merged) || merged.Generation >= old.Generation+forcedGap
-	if merged.Compare(old) > 0 && (forced || merged.Leader == c.node) {
-		for _, p := range c.peers.Sorted() {
-			p.Outbound().Announce(ref)
-		}
-	}
-	return true
-}
-
-func isForced(a control.Assignment) bool { return a.Replication != nil && a.Replication.Forced }
-
-// hear is learn for an assignment that the host's loop has not seen. The caller holds mu.
-func (c *Cluster) hear(a control.Assignment) {
-	isNews := c.learn(a)
-	if isNews {
-		c.unmerged[a.Ref()] = true
-		c.wakeHost()
-	}
-}
-
-// wakeHost makes the host's loop run. The caller holds mu.
-func (c *Cluster) wakeHost() {
-	if c.runner.Simulated() && len(c.woken) == 0 {
-		c.runner.Start(nil, func() {}) // the loop runs after each job
-	}
-	wait.Signal(c.woken)
-}
-
-// toAnnounce returns the shards whose assignments a new session needs, in order. The caller holds mu.
-func (c *Cluster) toAnnounce() (refs []Ref) {
-	for ref, a := range c.known {
-		if a.Leader == c.node || isForced(a) {
-			refs = append(refs, ref)
-		}
-	}
-	slices.SortFunc(refs, compareRefs)
-	return refs
-}
-
-// receiveAssignment handles the assignment in a peer's message. The caller holds mu.
-func (c *Cluster) receiveAssignment(from *peersession.Peer, m *replica.Message) {
-	if m.Election == nil || !m.Election.Assignment.Elects() {
-		return
-	}
-	a := m.Election.Assignment
-	c.hear(a)
-	if m.Kind == replica.Announce && a.Generation < c.known[m.Shard].Generation {
-		from.Outbound().Announce(m.Shard) // the peer may believe that it still leads
-	}
-}
-
-// storeRecords durably applies edit to the records of some shards, and publishes their assignments.
-func (c *Cluster) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
-	if err := c.cfg.Dir.RequireElections(); err != nil {
-		return err
-	}
-	if err := c.disk.CountWrite(c.promises.Update(edit, refs...)); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, ref := range refs {
-		if a := c.promises.Get(ref).Assignment; a.Elects() {
-			c.learn(a)
-			c.unmerged[ref] = true // even if it is known, the broker may now have to report it
-		}
-	}
-	c.wakeHost()
-	return nil
-}
-
-func (c *Cluster) storeRecord(ref Ref, r replica.Record) error {
-	return c.storeRecords(func(_ Ref, e *promise.Entry) { e.Record = r }, ref)
-}
-
-// mergeAssignments brings the catalog's entries up to date with the known assignments, for the
-// shards of which either has changed.
+// mergeAssignments brings the catalog's entries up to date with the assignments that the cluster has
+// heard of, for the shards of which either has changed.
 func (h *Host) mergeAssignments() {
-	c, changed := h.cfg.Cluster, h.catalog.unmerged
+	changed := h.catalog.unmerged
 	h.catalog.unmerged = nil
-	if c == nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	select {
-	case <-h.woken:
-	default:
-	}
-	changed = append(changed, slices.SortedFunc(maps.Keys(c.unmerged), compareRefs)...)
-	clear(c.unmerged)
-	for _, ref := range changed {
-		l := h.catalog.logs[ref.Log]
-		if l == nil || !l.live() || int(ref.Shard) >= len(l.listed) {
-			continue // it is merged when the catalog lists it
-		}
-		listed := l.listed[ref.Shard]
-		merged, ahead := listed.Merge(c.known[ref])
-		l.assignments[ref.Shard], h.catalog.dirty[ref.Log] = merged, true
-		c.learn(listed)
-		if ahead && c.holdsOrLost(merged) {
-			c.unreported[ref] = c.known[ref]
-			wait.Signal(c.changed)
-			continue
-		}
-		_, wasUnreported := c.unreported[ref]
-		delete(c.unreported, ref)
-		if wasUnreported && len(c.unreported) > 0 { // the rest may not have fitted into the last heartbeat
-			wait.Signal(c.changed)
-		}
+	if h.cluster != nil {
+		h.cluster.MergeAssignments(&h.catalog, changed)
 	}
 }
 
-// holdsOrLost reports whether this broker has a record of a shard, or is listed as having lost its copy.
-// A wiped broker has no record, but may be the only one that knows of its loss.
-func (c *Cluster) holdsOrLost(a control.Assignment) bool {
-	return c.promises.Get(a.Ref()).Assignment.Elects() || slices.Contains(a.Expand().Replication.Lost, c.node)
+// Listed implements [clusterstate.Catalog].
+func (c *catalog) Listed(ref Ref) (a control.Assignment, ok bool) {
+	l := c.logs[ref.Log]
+	if l == nil || !l.live() || int(ref.Shard) >= len(l.listed) {
+		return a, false
+	}
+	return l.listed[ref.Shard], true
 }
 
-// forgetAssignments drops what is known about the shards of a log that is not in the catalog.
-func (c *Cluster) forgetAssignments(id batch.LogID, shards int, deleted bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := range shards {
-		ref := Ref{Log: id, Shard: uint32(i)}
-		delete(c.unreported, ref)
-		if deleted { // a log that is merely missing may return
-			delete(c.known, ref)
-		}
-	}
-}
-
-// reportAssignments returns the assignments for a heartbeat. The caller holds mu.
-func (c *Cluster) reportAssignments() (all []control.Assignment) {
-	refs := slices.SortedFunc(maps.Keys(c.unreported), compareRefs)
-	if len(refs) <= maxReported {
-		c.reported = 0
-	}
-	for range min(len(refs), maxReported) {
-		c.reported %= len(refs)
-		all = append(all, c.unreported[refs[c.reported]])
-		c.reported++
-	}
-	return all
-}
-
-// lostUnrecorded reports whether a lists this broker's copy as lost, and its record does not.
-// c may be nil.
-func (c *Cluster) lostUnrecorded(a control.Assignment) bool {
-	if !a.Elects() || c == nil {
-		return false
-	}
-	set := a.Expand().Replication
-	if !slices.Contains(set.Lost, c.node) {
-		return false
-	}
-	lost, e := set.Copy(c.node), c.promises.Get(a.Ref())
-	return lost.Disk == c.cfg.Dir.Disk() && (e.Lost == "" || e.Copy != lost)
+// SetMerged implements [clusterstate.Catalog].
+func (c *catalog) SetMerged(ref Ref, a control.Assignment) {
+	c.logs[ref.Log].assignments[ref.Shard] = a
+	c.dirty[ref.Log] = true
 }
 
 // recordLoss stores that a closed copy is lost, so that it does not vote after a restart with an older
@@ -227,5 +38,5 @@ func (h *Host) recordLoss(s *shardEntry, a control.Assignment) {
 	record := replica.Record{
 		Assignment: a.WithoutPlan(), Copy: a.Expand().Replication.Copy(h.cfg.Node), Lost: "the copy was excluded from the replica set",
 	}
-	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.cfg.Cluster.storeRecord(a.Ref(), record) }, shardEntry{})
+	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.cluster.StoreRecord(a.Ref(), record) }, shardEntry{})
 }

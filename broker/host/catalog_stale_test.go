@@ -41,8 +41,7 @@ func TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow(t *testing.T) {
 				m.Host().Report()
 			}
 			setFree(x.a, 100<<20)
-			inContact := false
-			x.a.cluster.SetCatalogCurrent(func() bool { return inContact })
+			x.a.outOfContact = true
 			x.want(x.acked(x.publish(x.a)), "publish")
 			x.run(15 * time.Second)
 			setFree(x.a, 60<<20)
@@ -51,7 +50,7 @@ func TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow(t *testing.T) {
 
 			switch end {
 			case "contact":
-				inContact = true
+				x.a.outOfContact = false
 			case "a follower is full":
 				setFree(x.b, 255<<10)
 			default:

@@ -3,24 +3,22 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"path"
-	"slices"
 	"time"
 
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/wait"
 )
 
 // A deletion returns once every broker that the control plane hears has applied it. A broker that is
 // cut off keeps serving the log, because it cannot tell that from an outage. The deletion does not
 // cover the records that it acknowledges meanwhile, so it must not delete them (S11):
 //
-//  1. [Shard.noteUnvouched] durably notes the sequence of the first record that a shard appends while
+//  1. The shard durably notes the sequence of the first record that it appends while
 //     the control plane does not vouch for the broker's catalog.
 //  2. Once it vouches again, [Host.resolveUnvouched] removes the notes of the logs that still exist.
 //  3. If a log with a note is deleted, [Host.keepUnvouched] first copies the batches from that sequence
@@ -32,41 +30,17 @@ import (
 // resolvePoll is how often the host checks whether notes can be removed.
 const resolvePoll = time.Second
 
-// vouched reports whether no log can have been deleted without this broker's knowledge. c may be nil.
-func (c *Cluster) vouched() bool {
-	return c == nil || c.cfg.CatalogVouched == nil || c.cfg.CatalogVouched()
-}
-
-// noteUnvouched must succeed before the batches in eff are written. A memory log promises no durability.
-func (s *Shard) noteUnvouched() error {
-	c := s.retention.guard.cluster
-	if s.cfg.Memory || c.vouched() {
-		return nil
-	}
-	first := slices.IndexFunc(s.eff.Append, isPublished)
-	if first < 0 {
-		return nil
-	}
-	return c.unvouched.Add(s.Ref, s.eff.Append[first].Sequence(), func() {
-		wait.Signal(c.woken) // so that the host starts to poll
-		s.inbox.wake.mayBlock()
-	})
-}
-
-// isPublished reports whether a batch holds records that a client sent.
-func isPublished(b batch.Batch) bool { return b.HasOffsets() && !b.IsExpired() || b.IsStaged() }
-
 // resolveUnvouched removes the notes of the logs that no deletion can have preceded.
 func (h *Host) resolveUnvouched() {
-	c := h.cfg.Cluster
-	if c == nil || c.unvouched.Len() == 0 || !c.vouched() {
+	c := h.cluster
+	if c == nil || c.Unvouched().Len() == 0 || !c.Vouched() {
 		return
 	}
-	err := c.unvouched.RemoveFunc(func(ref Ref) bool {
+	err := c.Unvouched().RemoveFunc(func(ref Ref) bool {
 		l := h.catalog.logs[ref.Log]
 		deleted := l != nil && l.log.Deleted && !l.removed
 		// Ask again, because a shard that has lost contact since then relies on its note.
-		return !deleted && c.vouched()
+		return !deleted && c.Vouched()
 	})
 	if err != nil { // the next start removes them
 		h.log.Warn("cannot record that logs are confirmed", "error", err)
@@ -76,13 +50,13 @@ func (h *Host) resolveUnvouched() {
 // keepUnvouched reports whether the closed shards of a deleted log have no note left. If one has, it
 // starts to keep that shard's records, and the log is reconciled again afterwards.
 func (h *Host) keepUnvouched(l *control.Log) (done bool) {
-	c := h.cfg.Cluster
+	c := h.cluster
 	if c == nil {
 		return true
 	}
 	for shard := range uint32(l.Shards) {
 		ref := Ref{Log: l.ID, Shard: shard}
-		from, noted := c.unvouched.From(ref)
+		from, noted := c.Unvouched().From(ref)
 		if !noted {
 			continue
 		}
@@ -112,8 +86,8 @@ func (h *Host) keepUnvouched(l *control.Log) (done bool) {
 // keepTail moves a closed shard's batches from a sequence on to lost/, reports that, and removes the note.
 func (h *Host) keepTail(ref Ref, l *control.Log, from uint64) error {
 	defer h.disk.BeginRecovery()()
-	c := h.cfg.Cluster
-	kept, err := h.store.copyTail(ref, l, from)
+	c := h.cluster
+	kept, err := h.store.CopyTail(ref, l, from)
 	if err != nil { // the copy is damaged, or there is no space; a rename needs neither
 		kept = fmt.Sprintf("the whole copy is kept in %s/%s-%d-0", storage.LostName, ref.Log, ref.Shard)
 		if asideErr := h.cfg.Dir.SetAside(ref.Log, ref.Shard, 0); asideErr != nil {
@@ -127,32 +101,58 @@ func (h *Host) keepTail(ref Ref, l *control.Log, from uint64) error {
 		reason := fmt.Sprintf("%s was deleted while this broker had no contact with the control plane and acknowledged writes to it; %s",
 			l.FullName(), kept)
 		h.log.Warn(reason, "shard", ref.Shard)
-		c.reportKept(control.Loss{Shard: ref, Node: h.cfg.Node, Reason: reason})
+		c.ReportKept(control.Loss{Shard: ref, Node: h.cfg.Node, Reason: reason})
 	}
-	if err := c.unvouched.Remove(ref); err != nil { // a deletion must free space on a full disk
+	if err := c.Unvouched().Remove(ref); err != nil { // a deletion must free space on a full disk
 		h.log.Warn("cannot record that records are kept", "error", err)
 	}
 	return nil
 }
 
-// copyTail copies a closed shard's batches from a sequence on to lost/. It returns a description of the
-// entry, or "" if there are no such batches.
-func (st *logStore) copyTail(ref Ref, l *control.Log, from uint64) (kept string, err error) {
-	d, _, err := st.open(st.options(ref, l), nil)
-	if d == nil {
-		return "", err
+// removeFiles deletes the files of a log that the catalog marks as deleted. A log that is merely
+// missing from the catalog is never deleted (S11).
+func (h *Host) removeFiles(l *catalogLog) {
+	if h.cluster != nil && !h.catalog.current { // the mark comes from a saved catalog
+		return
 	}
-	defer st.descriptors.Release()
-	defer func() { err = errors.Join(err, d.Close()) }()
-	state := d.State()
-	from = max(from, state.StartSequence)
-	if from >= state.Length {
-		return "", nil
+	if saver, ok := h.cfg.ControlPlane.(CatalogSaver); ok && saver.SaveAttempted() < l.deletedAt {
+		h.retryAt(l.log.ID, h.cfg.Clock().Add(savePoll))
+		return
 	}
-	first, err := firstChange(d, from)
-	if first == nil {
-		return "", err
+	if done := h.keepUnvouched(l.log); !done {
+		return
 	}
-	entry, err := st.dir.KeepTail(d, from)
-	return fmt.Sprintf("the records from offset %d on are kept in %s/%s", *first, storage.LostName, path.Base(entry)), err
+	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
+		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
+		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))
+		return
+	}
+	if h.cluster != nil {
+		h.cluster.ForgetLog(l.log.ID)
+	}
+	l.removed = true
+}
+
+// forget reports to the control plane that this broker has removed the files of deleted logs.
+func (h *Host) forget(ctx context.Context, ids []batch.LogID) {
+	if len(ids) == 0 {
+		return
+	}
+	h.spawn(func() func() {
+		call, cancel := context.WithTimeout(ctx, controlTimeout)
+		defer cancel()
+		err := h.cfg.ControlPlane.Forget(call, ids...)
+		return func() {
+			if err == nil || ctx.Err() != nil {
+				return
+			}
+			h.log.Warn("confirming the removal of deleted logs failed; retrying", "error", err)
+			for _, id := range ids {
+				if l := h.catalog.logs[id]; l != nil {
+					l.removed = false
+					h.retryAt(id, h.cfg.Clock().Add(controlTimeout))
+				}
+			}
+		}
+	})
 }

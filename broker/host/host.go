@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package host runs the shards of one broker.
+// Package host decides which shards a broker holds. [Host] follows the catalog, starts and ends their
+// replicas, removes the files that the catalog has released, and maintains the routing map.
 //
-//   - [Host] follows the catalog, opens and closes shards, and maintains the routing map.
-//   - [Shard] and [Replica] perform the disk and network work that the shard and replica cores decide on.
-//   - [Cluster] is what the replicas share. It routes the peers' messages to them.
+// The work on a shard is done by internal packages, none of which imports an earlier one:
 //
-// The jobs that serve all shards have their own packages, which cannot reach the host: [diskspace],
-// [diskhealth], [brokertime], [hot], peersession, heartbeat, repair, lineage and lastwill.
+//  1. [replicaloop] runs the turns of one replica, which owns the log.
+//  2. [leader] serves one shard that this broker leads. [Shard] is its type.
+//  3. [clusterstate] holds what the replicas share in a cluster. [Cluster] wraps it.
+//  4. [logstore] opens, flushes and trims the logs in the data directory.
 package host
 
 import (
 	"context"
 	"log/slog"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,14 +22,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/clusterstate"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/diskspace"
-	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/leader"
+	"margay.dev/broker/internal/logstore"
+	"margay.dev/broker/internal/replicaloop"
 	"margay.dev/broker/internal/rolelog"
-	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/internal/shardloop"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/broker/internal/tierrecover"
+	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timetable"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
@@ -114,114 +117,53 @@ type Config struct {
 
 // Host runs the shards of one broker.
 type Host struct {
-	cfg         Config
-	log         *slog.Logger
-	metrics     *metrics
-	disk        *diskhealth.Monitor
-	roles       rolelog.Log
-	descriptors *diskspace.Descriptors
-	space       *diskspace.Space
-	sessions    Sessions
-	store       *logStore
-	scheduler   *scheduler.Scheduler // steps the replicas
-	shards      *shardFactory
-	runner      shardloop.Runner
-	keyMemory   *hot.KeyMemory
-	time        *brokertime.Clock
+	cfg      Config
+	log      *slog.Logger
+	metrics  *metrics
+	cluster  *clusterstate.Cluster // nil on a single node
+	replicas *replicaloop.Pool
+	shards   *leader.Factory
+	store    *logstore.Store
+	disk     *diskhealth.Monitor
+	space    *diskspace.Space
+	time     *brokertime.Clock
+	history  *historypool.Pool // nil in a simulation
+	roles    rolelog.Log
+	sessions Sessions
+	runner   shardloop.Runner
 
 	stepped *Stepped      // set if a simulation drives the host instead of Run
 	results chan func()   // results of background work, which the host's loop runs
 	woken   chan struct{} // signaled by the cluster, which must not wait for the host's loop
 	workers sync.WaitGroup
 	health  health
-	format  atomic.Int64 // see [Host.Format]
 
-	tierOwner atomic.Pointer[tier.Owner] // nil before the first catalog
+	format      atomic.Int64  // format version that the host may write
+	connections atomic.Uint64 // number of the latest Kafka connection
+
+	tierSurvey *tierwrite.Survey
+	tierOwner  atomic.Pointer[tier.Owner] // owner of the store; nil before the first catalog
 	loop
 }
+
+// maxBackoff is the longest delay before a lone copy opens again, or a removal is repeated.
+const maxBackoff = 30 * time.Second
 
 // loop is the state that only the host's loop uses.
 type loop struct {
 	catalog  catalog
 	routes   *router.Map
 	entries  map[Ref]*shardEntry
-	seeds    map[Ref]*tierrecover.Seed // to install before their shards open
+	seeds    map[Ref]*tierrecover.Seed // seeds to install before their shards open
 	retries  map[batch.LogID]time.Time // when to reconcile a log again
-	opening  int                       // shards with one copy that are being opened
+	opening  int                       // lone copies that are being opened
 	running  int                       // background tasks whose result is outstanding
-	ready    bool
-	stopping bool
+	ready    bool                      // OnReady has been called
+	stopping bool                      // the shards have been asked to close, and no work may begin
 }
-
-const (
-	defaultReserve    = 8 << 20
-	defaultGroupBytes = 256 << 20
-	defaultFlushLimit = 16
-
-	defaultSealedFiles = 256
-	firstBackoff       = 500 * time.Millisecond
-	maxBackoff         = 30 * time.Second
-)
 
 // New returns a host. Call [Host.Run] to start it.
-func New(cfg Config) *Host {
-	if cfg.Steady == nil && cfg.Clock == nil && cfg.Cluster == nil {
-		cfg.Steady = cfg.Wall // before the defaults, which would hide that only Wall was set
-	}
-	if cfg.Wall == nil {
-		cfg.Wall = time.Now
-	}
-	if cfg.Clock == nil {
-		cfg.Clock = time.Now
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Reserve == 0 {
-		cfg.Reserve = defaultReserve
-	}
-	if cfg.SealedFiles <= 0 {
-		cfg.SealedFiles = defaultSealedFiles
-	}
-	if cfg.SaveKeys <= 0 {
-		cfg.SaveKeys = defaultSaveKeys
-	}
-	if cfg.KeyBytes <= 0 {
-		cfg.KeyBytes = defaultKeyBytes
-	}
-	if cfg.FlushSlots <= 0 {
-		cfg.FlushSlots = defaultFlushLimit
-	}
-	h := &Host{
-		cfg: cfg, log: cfg.Logger,
-		keyMemory: hot.NewKeyMemory(cfg.KeyBytes),
-		results:   make(chan func(), 1024),
-		health:    health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, purges: map[batch.LogID]error{}, moved: make(chan struct{})},
-		loop: loop{
-			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
-			routes:  router.New(0, cfg.Node, nil), entries: map[Ref]*shardEntry{}, retries: map[batch.LogID]time.Time{},
-			seeds: map[Ref]*tierrecover.Seed{},
-		},
-	}
-	h.trackDisk()
-	h.woken = make(chan struct{}, 1)
-	h.time = newBrokerTime(&cfg)
-	h.store = h.newLogStore()
-	h.scheduler = scheduler.New(runtime.GOMAXPROCS(0), h.store.cycle.run)
-	h.store.cycle.scheduler = h.scheduler
-	h.shards = h.newShardFactory()
-	h.shards.archives = tierread.New(h.tierCacheConfig())
-	h.shards.recovery = h.newRecovery()
-	h.metrics = newMetrics(h)
-	h.store.metrics = h.metrics
-	if c := cfg.Cluster; c != nil {
-		c.attach(brokerResources{
-			node: cfg.Node, log: h.log, wall: cfg.Wall, time: h.time, space: h.space, disk: h.disk,
-			metrics: h.metrics, roles: &h.roles, runner: &h.runner, woken: h.woken, storeAccess: cfg.Tier.access,
-		})
-	}
-	return h
-}
+func New(cfg Config) *Host { return assemble(cfg, nil) }
 
 // Sessions returns the registry of connected clients that have a last will.
 func (h *Host) Sessions() *Sessions { return &h.sessions }
@@ -232,9 +174,9 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 func (h *Host) Run(ctx context.Context) error {
 	h.space.Measure()
 	defer h.roles.Write(h.log) // the last events are those of the stop
-	defer h.shards.archives.Close()
+	defer h.shards.Archives.Close()
 	defer h.workers.Wait()
-	defer h.scheduler.Close() // before that: a cycle's flush may start a worker
+	defer h.replicas.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
 	feed := catalogFeed{plane: h.cfg.ControlPlane, snapshots: h.cfg.OnSnapshot != nil, log: h.log}
@@ -243,13 +185,12 @@ func (h *Host) Run(ctx context.Context) error {
 		h.History().Run(gctx)
 		return nil
 	})
-	if recovery := h.shards.recovery; recovery != nil {
+	if recovery := h.shards.Recovery; recovery != nil {
 		h.workers.Go(func() { recovery.Run(gctx) })
 	}
-	g.Go(func() error { return writeBackJournal(gctx, h.cfg.Dir.Journal()) })
-	if h.cfg.Cluster != nil {
-		pruner := pendingPruner{store: h.store, cluster: h.cfg.Cluster, copies: h.Copies}
-		g.Go(func() error { return pruner.run(gctx) })
+	g.Go(func() error { return h.store.WriteBackJournal(gctx) })
+	if h.cluster != nil {
+		g.Go(func() error { return h.replicas.PrunePendingCopies(gctx) })
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for wait.Sleep(gctx, time.Second) {
 				h.space.Measure()
@@ -257,7 +198,7 @@ func (h *Host) Run(ctx context.Context) error {
 			return nil
 		})
 		g.Go(func() error {
-			h.cfg.Cluster.keepCounts(gctx)
+			h.cluster.KeepCounts(gctx)
 			return nil
 		})
 	} else {
@@ -267,7 +208,7 @@ func (h *Host) Run(ctx context.Context) error {
 	g.Go(func() error {
 		defer h.closeAll()
 		for {
-			if err := h.turn(gctx, changes); err != nil {
+			if err := h.next(gctx, changes); err != nil {
 				return err
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file connects package [lineage] to the host's loop and to the peers.
+// This file connects package [lineage] to the host's loop.
 
 // ErrRolledBack ends [Host.Run] if a peer proves that the data directory has lost flushed writes.
 var ErrRolledBack = lineage.ErrRolledBack
@@ -22,7 +22,7 @@ func NewIncarnation(dir *storage.Dir, random string) (control.Incarnation, error
 
 // endBranch records that the control plane has registered this run.
 func (h *Host) endBranch() {
-	l, ok := h.cfg.Cluster.cfg.Incarnation.Lineage()
+	l, ok := h.cluster.Incarnation().Lineage()
 	if !ok {
 		return
 	}
@@ -32,29 +32,4 @@ func (h *Host) endBranch() {
 		}
 		return func() {}
 	})
-}
-
-// foundRollback handles a peer's report that an earlier run on this directory reached a count. The
-// caller holds mu.
-func (c *Cluster) foundRollback(peer string, count uint64) {
-	proved := c.witness.Accuse(peer, count)
-	if proved {
-		c.peers.CloseAll() // no replica may vote or confirm with what it has forgotten
-		c.wakeHost()
-	}
-}
-
-// disown returns the error that ends the run if the directory was rolled back. c may be nil.
-func (c *Cluster) disown() error {
-	if c == nil {
-		return nil
-	}
-	return c.witness.Disown()
-}
-
-// saveCounts saves the write counters. It does nothing until replicas elect their leaders.
-func (c *Cluster) saveCounts() {
-	if c.switched.Load() {
-		c.witness.Save(c.disk.Writes(), c.wall())
-	}
 }

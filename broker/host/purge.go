@@ -35,7 +35,7 @@ func (h *Host) purged(ctx context.Context, l *catalogLog) bool {
 		p.running = true
 		id := l.log.ID
 		h.spawn(func() func() {
-			kept, err := h.shards.tierWriter.Purge(ctx, id)
+			kept, err := h.shards.TierWriter.Purge(ctx, id)
 			return func() {
 				if ctx.Err() == nil {
 					h.purgeEnded(l, kept, err)

@@ -4,14 +4,12 @@ package host
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"margay.dev/broker/internal/diskspace"
-	"margay.dev/storage"
+	"margay.dev/broker/internal/leader"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/wait"
 )
@@ -45,11 +43,11 @@ type Unwell struct {
 // Report is the host's health, for readiness and status.
 type Report struct {
 	Ready       bool
-	Shards      [states]int // by State
-	Unwell      []Unwell    // the worst first
+	Shards      [states]int // number of shards in each State
+	Unwell      []Unwell    // shards that are not open or cannot write, the worst first
 	Quarantined map[Ref]string
 	Unwritable  map[Ref]string // shards, led or followed, whose writes fail or hang, with the reason
-	ClockSkew   time.Duration  // the greatest [Shard.Skew]
+	ClockSkew   time.Duration  // the greatest skew of a shard's time
 	ClockError  time.Duration  // how far the wall clock is ahead of [Host.Time], or zero if they agree
 	DiskFull    bool
 	DiskSlow    bool   // the disk has recently stalled while those of other brokers did not
@@ -61,9 +59,9 @@ type Report struct {
 // health is what the host's loop publishes for other goroutines.
 type health struct {
 	mu      sync.Mutex
-	shards  map[Ref]Unwell // state of each shard that this broker is to lead or that is faulty, even if it is open
-	open    map[Ref]*Shard
-	purges  map[batch.LogID]error // see [Host.notePurge]
+	shards  map[Ref]Unwell        // state of each shard that this broker is to lead or that is faulty, even if it is open
+	open    map[Ref]*Shard        // shards that serve clients
+	purges  map[batch.LogID]error // why the objects of a deleted log are not deleted yet
 	unknown int                   // shard directories that are not in the catalog
 	loaded  bool                  // a catalog has been applied
 	applied uint64                // catalog version whose shards have finished opening
@@ -84,8 +82,8 @@ func (h *Host) Report() Report {
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {
 			r.ClockSkew = max(r.ClockSkew, open.Skew())
-			if err := open.log.Damage.Load(); err != nil {
-				s.State, s.Reason = Quarantined, h.store.faultText(err)
+			if err := leader.Damage(open); err != nil {
+				s.State, s.Reason = Quarantined, h.store.FaultText(err)
 			}
 		}
 		r.Shards[s.State]++
@@ -122,8 +120,8 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 		h.disk.NoteWrite(ref, nil) // no later write would clear its last failure
 		return
 	}
-	if s.shard != nil {
-		h.health.open[ref] = s.shard
+	if s.status.Serving != nil {
+		h.health.open[ref] = s.status.Serving
 	}
 	if state, reason := s.state(h.cfg.Dir); a.Leader == h.cfg.Node || state > Opening {
 		h.health.shards[ref] = Unwell{ref, l.log.FullName(), state, reason}
@@ -131,25 +129,7 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	}
 }
 
-func (s *shardEntry) state(dir *storage.Dir) (State, string) {
-	switch {
-	case s.shard != nil:
-		return Open, ""
-	case s.damaged != nil:
-		return Quarantined, faultText(dir, s.damaged)
-	case s.waiting != "":
-		return Waiting, s.waiting
-	case s.replica != nil:
-		return Opening, "waiting for a majority of its replicas"
-	case s.opening || s.retry.err == nil:
-		return Opening, "its log is being read"
-	case errors.Is(s.retry.err, diskspace.ErrNoDescriptor):
-		return NoRoom, s.retry.err.Error()
-	}
-	return Waiting, s.retry.err.Error()
-}
-
-// noteApplied publishes the catalog version once no shard with one copy is still opening.
+// noteApplied publishes the catalog version once no lone copy is still opening.
 func (h *Host) noteApplied() {
 	h.health.mu.Lock()
 	h.health.loaded = h.catalog.version > 0
@@ -157,8 +137,8 @@ func (h *Host) noteApplied() {
 		h.health.applied = h.catalog.version
 		close(h.health.moved)
 		h.health.moved = make(chan struct{})
-		if h.cfg.Cluster != nil {
-			wait.Signal(h.cfg.Cluster.changed)
+		if h.cluster != nil {
+			wait.Signal(h.cluster.Changed())
 		}
 	}
 	h.health.mu.Unlock()
@@ -202,23 +182,4 @@ func (h *Host) Shards() []*Shard {
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	return slices.Collect(maps.Values(h.health.open))
-}
-
-// queued returns the total size of the shards' inboxes.
-func queued(shards []*Shard) (requests, bytes int) {
-	for _, s := range shards {
-		n, size := s.inbox.size()
-		requests, bytes = requests+n, bytes+size
-	}
-	return requests, bytes
-}
-
-// remembered counts the cursors and last wills of the shards.
-func remembered(shards []*Shard) (cursors, lasts int) {
-	for _, s := range shards {
-		v := s.View()
-		cursors += v.Cursors
-		lasts += v.Lasts
-	}
-	return cursors, lasts
 }

@@ -11,8 +11,8 @@ import (
 // noteRegistered allows retired copies and deleted logs to be removed once the catalog lists this
 // process. A catalog saved by an earlier process may call a copy retired that has since been rebuilt.
 func (h *Host) noteRegistered(nodes []control.Node) {
-	c := h.cfg.Cluster
-	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Incarnation == c.cfg.Incarnation }) {
+	c := h.cluster
+	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Incarnation == c.Incarnation() }) {
 		return
 	}
 	h.catalog.current = true
@@ -31,16 +31,16 @@ func isRetired(node string, listed, newest control.Assignment) bool {
 // removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
 // copy that is merely not assigned to this broker is never deleted (S11).
 func (h *Host) removeRetired(s *shardEntry, a control.Assignment) {
-	record, allowed := h.cfg.Cluster.promises.Get(a.Ref()).Retire(h.cfg.Node, a)
+	record, allowed := h.cluster.Record(a.Ref()).Retire(h.cfg.Node, a)
 	switch {
 	case s.removed:
-		h.cfg.Cluster.reportDeleted(a.Ref(), a.SetVersion())
+		h.cluster.ReportDeleted(a.Ref(), a.SetVersion())
 	case a.Replication.Changing: // the remaining members may not have everything yet
 	case allowed || !a.Elects():
 		l := h.catalog.logs[a.Log].log
 		h.changeClosed(s, a.Ref(), "removing a retired replica", func() error {
 			if a.Elects() { // the record keeps the broker from voting without its files
-				if err := h.cfg.Cluster.storeRecord(a.Ref(), record); err != nil {
+				if err := h.cluster.StoreRecord(a.Ref(), record); err != nil {
 					return err
 				}
 			}
@@ -53,7 +53,7 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 	defer h.space.Measure()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
-	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.store.inDoubt(a, l) {
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cluster.Record(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {
 		return h.cfg.Dir.SetAsideForRebuild(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)
@@ -61,18 +61,11 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 
 // inDoubt reports whether a closed copy may hold acknowledged batches that an election has missed,
 // because it has not followed a leader since one that depended on a restarted voter.
-func (st *logStore) inDoubt(a control.Assignment, l *control.Log) bool {
+func (h *Host) inDoubt(a control.Assignment, l *control.Log) bool {
 	if a.Replication.CompleteSince <= 1 || l.Storage == control.StorageMemory {
 		return false
 	}
-	defer st.disk.BeginRecovery()()
-	end, err := st.storedEnd(a.Ref(), l)
+	defer h.disk.BeginRecovery()()
+	end, err := h.store.StoredEnd(a.Ref(), l)
 	return err != nil || end.Length > 0 && end.Generation < a.Replication.CompleteSince
-}
-
-// reportDeleted sets or, without a version, withdraws the confirmation for a retired copy.
-func (c *Cluster) reportDeleted(ref Ref, version ...control.SetVersion) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.setReportLocked(ref, &control.Heartbeat{Deleted: version})
 }

@@ -18,16 +18,17 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 		route := router.Shard{Leader: a.Leader, Address: h.catalog.addresses[a.Leader], Generation: a.Generation}
 		switch s := h.entries[a.Ref()]; {
 		case s == nil || !h.assigned(l, a):
-		case s.replica != nil: // a local fault leads to an election, so clients are not told of it
-			if s.shard != nil && s.shard.lease.generation == a.Generation {
-				route.Handle = s.shard
+		case s.member: // a local fault leads to an election, so clients are not told of it
+			if s.status.Serving != nil && s.status.Generation == a.Generation {
+				route.Handle = s.status.Serving
 			}
-		case s.shard != nil:
-			route.Handle, route.Generation = s.shard, s.shard.View().Generation
+		case s.status.Serving != nil:
+			route.Handle = s.status.Serving
+			route.Generation = s.status.Serving.View().Generation
 		case s.damaged != nil:
-			route.Fault = h.store.faultText(s.damaged)
-		case errors.Is(s.retry.err, diskspace.ErrNoDescriptor):
-			route.NoRoom = s.retry.err.Error()
+			route.Fault = h.store.FaultText(s.damaged)
+		case errors.Is(s.retry.Err, diskspace.ErrNoDescriptor):
+			route.NoRoom = s.retry.Err.Error()
 		}
 		r.Shards[i] = route
 	}

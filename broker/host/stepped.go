@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/broker/internal/replicaloop"
 	"margay.dev/broker/internal/shardref"
-	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -17,19 +17,15 @@ import (
 // steps as [Host.Run]. A step is atomic except for its file system calls, where a hook may run
 // other steps.
 type Stepped struct {
-	h    *Host
-	jobs []func()
+	h       *Host
+	jobs    []func()
+	members map[*replicaloop.Replica]*Replica // the results of Replicas, which callers compare
 }
 
 // NewStepped returns a host for a simulation. cfg should set the simulation's clocks.
 func NewStepped(cfg Config) *Stepped {
-	x := &Stepped{h: New(cfg)}
-	x.h.stepped, x.h.runner.Queue = x, &x.jobs
-	x.h.shards.history = nil // its slices depend on real time
-	x.h.shards.tierWriter.Simulate()
-	inline := x.h.tierCacheConfig()
-	inline.Inline = true
-	x.h.shards.archives = tierread.New(inline)
+	x := &Stepped{members: map[*replicaloop.Replica]*Replica{}}
+	x.h = assemble(cfg, x)
 	x.h.space.Measure()
 	return x
 }
@@ -53,14 +49,14 @@ func (x *Stepped) Again(ctx context.Context) error {
 // [Host.Run] does periodically in a cluster.
 func (x *Stepped) CheckSpace() {
 	x.h.space.Measure()
-	if c := x.h.cfg.Cluster; c != nil && c.switched.Load() {
-		x.jobs = append(x.jobs, c.saveCounts)
+	if c := x.h.cluster; c != nil && c.Elects() {
+		x.jobs = append(x.jobs, c.SaveCounts)
 	}
 }
 
 // Disown returns [ErrRolledBack] if [Host.Run] would end with it. The data directory then has a new
 // disk id, and the caller must end the simulated process.
-func (x *Stepped) Disown() error { return x.h.cfg.Cluster.disown() }
+func (x *Stepped) Disown() error { return x.h.cluster.Disown() }
 
 // UntilAgain returns the time until the next retry is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }
@@ -79,66 +75,83 @@ func (x *Stepped) Work(ctx context.Context) error {
 	return x.Again(ctx)
 }
 
-// Shards returns the shards with one copy that are open or closing, in order.
-func (x *Stepped) Shards() []*Shard {
-	all := make([]*Shard, 0, len(x.h.entries))
-	for _, s := range x.h.entries {
-		if s.shard != nil && s.replica == nil {
-			all = append(all, s.shard)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Shard) int { return compareRefs(a.Ref, b.Ref) })
-	return all
-}
-
-func compareRefs(a, b Ref) int { return shardref.Compare(a, b) }
-
-// Turn runs one iteration of a shard's loop and reports whether it was the last.
-func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
-	if !s.turn() {
-		return false, nil
-	}
-	x.h.reap(s)
-	return true, x.Again(ctx)
-}
-
 // Stop asks every shard to close. They close in their next turns.
 func (x *Stepped) Stop() { x.h.stop() }
 
-// Replicas returns the host's copies of replicated shards, in order.
-func (x *Stepped) Replicas() []*Replica {
-	var all []*Replica
-	for _, s := range x.h.entries {
-		if s.replica != nil {
-			all = append(all, s.replica)
-		}
-	}
-	slices.SortFunc(all, func(a, b *Replica) int { return compareRefs(a.Ref, b.Ref) })
-	return all
+// queueOpening makes a job of a lone copy's first turn. The caller can name a lone copy only by its
+// [Shard], which that turn opens.
+func (x *Stepped) queueOpening(ref Ref, r *replicaloop.Replica) {
+	x.jobs = append(x.jobs, func() { x.turn(ref, r) })
 }
 
-// TurnReplica runs one iteration of a replica's loop, which includes the [Shard] that it leads, and
-// reports whether it was the last. A leader's flush is a job for [Stepped.Work].
-func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
-	ended = x.h.turnReplica(r)
+func (x *Stepped) turn(ref Ref, r *replicaloop.Replica) (ended bool) {
+	ended = r.Turn()
 	if ended {
-		x.h.reapReplica(r)
-	}
-	if len(x.h.catalog.dirty) > 0 || len(x.h.woken) > 0 {
-		x.h.apply(ctx)
+		delete(x.members, r)
+		x.h.reap(ref)
 	}
 	return ended
 }
 
+// Shards returns the shards with one copy that are open or closing, in order.
+func (x *Stepped) Shards() []*Shard {
+	all := make([]*Shard, 0, len(x.h.entries))
+	for _, s := range x.h.entries {
+		if s.status.Serving != nil && !s.member {
+			all = append(all, s.status.Serving)
+		}
+	}
+	slices.SortFunc(all, func(a, b *Shard) int { return shardref.Compare(a.Ref, b.Ref) })
+	return all
+}
+
+// Turn runs one turn of the replica of one of the [Stepped.Shards], including its flush, and reports
+// whether it was the last.
+func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
+	if !x.turn(s.Ref, x.h.entries[s.Ref].replica) {
+		return false, nil
+	}
+	return true, x.Again(ctx)
+}
+
+// Replica is a simulated broker's copy of a replicated shard.
+type Replica struct {
+	Ref   Ref
+	turns *replicaloop.Replica
+}
+
+// Busy reports whether the replica has work for another turn.
+func (r *Replica) Busy() bool { return r.turns.Busy() }
+
+// Pause returns how long the replica may go without a turn if nothing arrives.
+func (r *Replica) Pause() time.Duration { return r.turns.Pause() }
+
 // Inspect returns the replica's log, or nil if it is closed, and the length known to be committed. It
 // may be called only between turns of a [Stepped] host.
-func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.log.disk, r.core.Mark() }
+func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.turns.Inspect() }
 
-// LogState is the state of the shard's log, if it has one.
-func (s *Shard) LogState() (storage.State, bool) {
-	l := s.log.Load()
-	if l == nil {
-		return storage.State{}, false
+// Replicas returns the host's copies of replicated shards, in order.
+func (x *Stepped) Replicas() []*Replica {
+	var all []*Replica
+	for ref, s := range x.h.entries {
+		if !s.member {
+			continue
+		}
+		if x.members[s.replica] == nil {
+			x.members[s.replica] = &Replica{Ref: ref, turns: s.replica}
+		}
+		all = append(all, x.members[s.replica])
 	}
-	return l.State(), true
+	slices.SortFunc(all, func(a, b *Replica) int { return shardref.Compare(a.Ref, b.Ref) })
+	return all
+}
+
+// TurnReplica runs one turn of a replica, which includes the [Shard] that it leads, and reports whether
+// it was the last. A leader's flush is a job for [Stepped.Work].
+func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
+	ended = x.turn(r.Ref, r.turns)
+	if len(x.h.catalog.dirty) > 0 || len(x.h.woken) > 0 {
+		x.h.apply(ctx)
+	}
+	return ended
 }

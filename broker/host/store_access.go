@@ -23,16 +23,5 @@ func (t TierConfig) access() brokerapi.StoreAccess {
 // StoreSuspect reports whether this broker fails to change the store, or a live peer cannot use it. It is
 // safe for concurrent use, and does not block.
 func (h *Host) StoreSuspect() bool {
-	return h.TierStats().Failure != nil || h.cfg.Cluster != nil && h.cfg.Cluster.peerLacksStore()
-}
-
-func (c *Cluster) peerLacksStore() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for p := range c.peers.All() {
-		if !p.Unreachable() && p.LacksStore() {
-			return true
-		}
-	}
-	return false
+	return h.TierStats().Failure != nil || h.cluster != nil && h.cluster.PeerLacksStore()
 }

@@ -4,13 +4,10 @@ package host
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
-	"time"
 
+	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/internal/tierwrite"
-	"margay.dev/broker/shard"
+	"margay.dev/broker/internal/tierread"
 	"margay.dev/storage/tier"
 )
 
@@ -27,23 +24,20 @@ type TierConfig struct {
 	Describe bool
 }
 
-// TierStats describes the tiered shards that a broker leads.
-type TierStats struct {
-	Shards       int
-	RemoteBytes  int64         // size of the uploaded segments
-	BacklogBytes int64         // size of the sealed segments that await their upload
-	BacklogAge   time.Duration // how long the oldest of them has waited
-	// Failure is the error of an upload, sweep or deletion that has not succeeded since, or nil.
-	Failure  error
-	Warnings []TierWarning
-}
+type (
+	// TierStats describes the tiered shards that a broker leads.
+	TierStats = leader.TierStats
+	// TierWarning reports a shard whose objects or manifest need an operator's attention.
+	TierWarning = leader.TierWarning
+)
 
-// TierWarning reports a shard whose objects or manifest need an operator's attention. Shard and Log are
-// zero for objects that belong to no shard.
-type TierWarning struct {
-	Shard   Ref
-	Log     string // full name
-	Message string
+// TierStats describes the tiered shards that the host leads. It is safe for concurrent use, and calls
+// neither the store nor a shard's loop.
+func (h *Host) TierStats() (stats TierStats) {
+	stats = leader.TierStatsOf(h.Shards())
+	stats.Warnings = append(stats.Warnings, h.surveyWarnings()...)
+	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
+	return stats
 }
 
 // TierOwner returns the owner that the store must name before this broker changes it. If the host has
@@ -53,47 +47,6 @@ func (h *Host) TierOwner() (owner tier.Owner, known bool) {
 		return *o, true
 	}
 	return tier.Owner{}, false
-}
-
-func (h *Host) newTierWriter() *tierwrite.Writer {
-	cfg := &h.cfg
-	return tierwrite.New(tierwrite.Config{
-		Store: cfg.Tier.Store, Owner: h.TierOwner, Vouched: cfg.Cluster.vouched, Rate: cfg.Tier.UploadRate, Registerer: cfg.Registerer,
-	})
-}
-
-// TierStats describes the tiered shards that the host leads. It is safe for concurrent use, and calls
-// neither the store nor a shard's loop.
-func (h *Host) TierStats() (stats TierStats) {
-	shards := slices.DeleteFunc(h.Shards(), func(s *Shard) bool { return !s.View().Tiered() })
-	slices.SortFunc(shards, func(a, b *Shard) int { return compareRefs(a.Ref, b.Ref) })
-	for _, s := range shards {
-		v := s.View()
-		backlog := s.backlog(&v)
-		stats.Shards++
-		stats.RemoteBytes += v.Manifest.Bytes
-		stats.BacklogBytes += backlog.Bytes
-		if backlog.Bytes > 0 {
-			stats.BacklogAge = max(stats.BacklogAge, time.Duration(s.Now()-backlog.Since)*time.Microsecond)
-		}
-		if err := cmp.Or(s.uploads.Failure(), s.describer.Failure()); err != nil && stats.Failure == nil {
-			stats.Failure = fmt.Errorf("shard %d of %s: %w", s.Ref.Shard, s.uploads.Name, err)
-		}
-		for _, message := range append(s.uploads.Warnings(), s.log.Archive.Warnings(v.Manifest)...) {
-			stats.Warnings = append(stats.Warnings, TierWarning{Shard: s.Ref, Log: s.uploads.Name, Message: message})
-		}
-	}
-	stats.Warnings = append(stats.Warnings, h.surveyWarnings()...)
-	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
-	return stats
-}
-
-func (s *Shard) backlog(v *shard.View) tierwrite.Backlog {
-	log := s.log.Load()
-	if log == nil {
-		return tierwrite.Backlog{}
-	}
-	return tierwrite.BacklogOf(v, log.Segments())
 }
 
 func (h *Host) tierMetrics(on meter.Set) {
@@ -109,4 +62,19 @@ func (h *Host) tierMetrics(on meter.Set) {
 	on.GaugeFunc("margay_tier_warnings", "Warnings of missing, damaged or stray objects, or of a manifest near its limit.", func() float64 {
 		return float64(len(h.TierStats().Warnings))
 	})
+}
+
+func (h *Host) tierReadMetrics(on meter.Set) {
+	stats := func() tierread.Stats { return h.shards.Archives.Stats() }
+	on.GaugeFunc("margay_tier_cache_bytes", "Memory that holds parts of objects for readers, including fetches in flight.", func() float64 {
+		return float64(stats().Bytes)
+	})
+	on.GaugeFunc("margay_tier_fetches_waiting", "Reads from the object store that are queued or in flight.", func() float64 {
+		return float64(stats().Waiting)
+	})
+	on.CounterFunc("margay_tier_fetches_total", "Reads from the object store that have ended.", func() uint64 { return stats().Fetches })
+	on.CounterFunc("margay_tier_fetch_failures_total", "Reads from the object store that failed or returned damaged bytes.", func() uint64 {
+		return stats().Failures
+	})
+	on.CounterFunc("margay_tier_fetched_bytes_total", "Bytes read from the object store.", func() uint64 { return stats().FetchedBytes })
 }

@@ -5,23 +5,21 @@ package host
 import (
 	"context"
 
+	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/wire/control/brokerapi"
 )
 
 // SurveyTier searches the store for objects that belong to no shard, until ctx ends. [Host.TierStats]
 // reports them. The host must have a store.
-func (h *Host) SurveyTier(ctx context.Context) { h.shards.tierSurvey.Run(ctx, h.log) }
+func (h *Host) SurveyTier(ctx context.Context) { h.tierSurvey.Run(ctx, h.log) }
 
 // ReviewTier has the store compared with the catalog and the manifests soon, because it may have been
 // replaced. It is safe for concurrent use, and does not block.
 func (h *Host) ReviewTier() {
-	h.shards.tierSurvey.Repeat()
+	h.tierSurvey.Repeat()
 	for _, s := range h.Shards() {
-		if s.View().Tiered() {
-			s.describer.Repeat() // first, because the next call wakes the shard
-			s.uploads.SweepSoon()
-		}
+		leader.ReviewTier(s)
 	}
 }
 
@@ -29,7 +27,7 @@ func (h *Host) ReviewTier() {
 func (h *Host) PruneTier(ctx context.Context, order brokerapi.PruneOrder) (brokerapi.PruneResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerapi.PruneTimeout)
 	defer cancel()
-	p := tierwrite.Prune{Order: order, Survey: h.shards.tierSurvey, Node: h.cfg.Node, Leader: h.uploadsOf, OnDisk: h.shardsOnDisk}
+	p := tierwrite.Prune{Order: order, Survey: h.tierSurvey, Node: h.cfg.Node, Leader: h.uploadsOf, OnDisk: h.shardsOnDisk}
 	return p.Run(ctx)
 }
 
@@ -38,10 +36,10 @@ func (h *Host) uploadsOf(ref Ref) *tierwrite.Shard {
 	h.health.mu.Lock()
 	s := h.health.open[ref]
 	h.health.mu.Unlock()
-	if s == nil || s.tasks.Closing() || s.CheckLease() != nil {
+	if s == nil || !leader.MayChangeStore(s) {
 		return nil
 	}
-	return &s.uploads
+	return leader.Uploads(s)
 }
 
 func (h *Host) shardsOnDisk() (refs []Ref, err error) {
@@ -54,10 +52,10 @@ func (h *Host) shardsOnDisk() (refs []Ref, err error) {
 
 // surveyWarnings describes the objects that no sweep reports.
 func (h *Host) surveyWarnings() (all []TierWarning) {
-	survey := h.shards.tierSurvey
+	survey := h.tierSurvey
 	for _, s := range h.Shards() {
-		if message := survey.Unswept(&s.uploads); message != "" {
-			all = append(all, TierWarning{Shard: s.Ref, Log: s.uploads.Name, Message: message})
+		if message := survey.Unswept(leader.Uploads(s)); message != "" {
+			all = append(all, TierWarning{Shard: s.Ref, Log: leader.Uploads(s).Name, Message: message})
 		}
 	}
 	for _, message := range survey.Warnings() {

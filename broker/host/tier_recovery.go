@@ -4,14 +4,11 @@ package host
 
 import (
 	"errors"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
-	"margay.dev/broker/group"
 	"margay.dev/broker/internal/tierrecover"
-	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/code"
@@ -27,27 +24,16 @@ func (h *Host) newRecovery() *tierrecover.Service {
 		return nil
 	}
 	return tierrecover.New(tierrecover.Config{
-		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time, NewCore: h.shards.newDetachedCore, Copy: h.ledCopy,
+		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time, NewCore: h.shards.NewDetachedCore, Copy: h.ledCopy,
 	})
 }
 
 // StoreJob implements [brokerapi.StoreJobs].
 func (h *Host) StoreJob(job brokerapi.StoreJob, ended func()) (result brokerapi.StoreResult, done bool) {
-	if h.shards.recovery == nil {
+	if h.shards.Recovery == nil {
 		return brokerapi.StoreResult{ID: job.ID, Problem: "tier.url is not set"}, true
 	}
-	return h.shards.recovery.Do(job, ended)
-}
-
-// newDetachedCore returns a core that only replays a tiered log, and uses none of the broker's budgets.
-func (f *shardFactory) newDetachedCore(l *control.Log) *shard.Core {
-	cfg := f.config(l, 0)
-	cfg.GroupMemory = group.NewBudget(math.MaxInt64)
-	cfg.Zone = f.zones.Load
-	// Tiering needs a later format version than these, although a new cluster has yet to choose one.
-	cfg.Fields = func() bool { return true }
-	cfg.Schedules = cfg.Fields
-	return shard.New(cfg)
+	return h.shards.Recovery.Do(job, ended)
 }
 
 // ledCopy implements [tierrecover.Config.Copy].
@@ -69,7 +55,7 @@ func (h *Host) ledCopy(ref Ref) (c tierrecover.Copy, ok bool) {
 // dueSeed returns the seed that must be installed before a shard opens again, or nil.
 func (h *Host) dueSeed(ref Ref, l *catalogLog) *tierrecover.Seed {
 	if a := l.assignments[ref.Shard]; h.assigned(l, a) && l.log.Tiered {
-		if seed := h.shards.recovery.Due(ref, a.Generation); seed != nil {
+		if seed := h.shards.Recovery.Due(ref, a.Generation); seed != nil {
 			h.seeds[ref] = seed
 		}
 	} else {
@@ -91,7 +77,7 @@ func (h *Host) installSeed(ref Ref, s *shardEntry, l *control.Log, seed *tierrec
 	default:
 		h.changeClosed(s, ref, "recovering a shard from the store", func() error {
 			defer h.disk.BeginRecovery()()
-			return seed.Install(h.cfg.Dir, h.store.options(ref, l))
+			return seed.Install(h.cfg.Dir, h.store.Options(ref, l))
 		}, shardEntry{})
 	}
 }

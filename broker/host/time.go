@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/clusterstate"
 	"margay.dev/wire/wait"
 )
 
 // This file connects package [brokertime] to the host.
 
-func newBrokerTime(cfg *Config) *brokertime.Clock {
+func newBrokerTime(cfg *Config, c *clusterstate.Cluster) *brokertime.Clock {
 	clocks := brokertime.Config{Wall: cfg.Wall, Interval: cfg.Clock, Steady: cfg.Steady, Boot: cfg.Boot, Logger: cfg.Logger}
-	if c := cfg.Cluster; c != nil {
+	if c != nil {
 		clocks.InCluster = true
-		clocks.Boot = c.cfg.Boot
-		clocks.Changed = c.changed // the heartbeat reports a wrong clock
+		clocks.Boot = c.Boot
+		clocks.Changed = c.Changed() // the heartbeat reports a wrong clock
 	}
 	return brokertime.New(clocks)
 }
@@ -45,12 +46,3 @@ func (h *Host) awaitTime(ctx context.Context) {
 		}
 	}
 }
-
-// Now returns the shard's time in Unix microseconds, by which records are stamped and expire. It is
-// never below the last append time, and never decreases while the shard is open.
-func (s *Shard) Now() int64 { return s.clock.Now() }
-
-// Skew returns how far the shard's time is ahead of [Host.Wall]. It is zero unless that time was set
-// back or is behind an earlier leader's. It is negative if a single node's clock was set forward, or
-// while no other clock confirms a broker's.
-func (s *Shard) Skew() time.Duration { return s.clock.Skew() }

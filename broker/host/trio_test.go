@@ -42,6 +42,7 @@ type trio struct {
 
 type member struct {
 	*host.Stepped
+	outOfContact bool // the broker does not reach the control plane
 	node         control.Node
 	cluster      *host.Cluster
 	table        *router.Table
@@ -112,6 +113,7 @@ func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.
 	m.node = control.Node{ID: name, Incarnation: identify(dir)}
 	m.cluster, err = host.OpenCluster(host.ClusterConfig{
 		Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now },
+		CatalogCurrent: func() bool { return !m.outOfContact },
 		CatalogVouched: func() bool { return !m.unvouched },
 	})
 	x.want(err == nil, "open: %v", err)

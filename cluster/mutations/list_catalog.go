@@ -14,17 +14,17 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "retain-by-unconfirmed-limits", why: "S11: a partition from the control plane may hide a raised limit.",
-			file: "broker/host/retention.go", old: "r.guard.limitsSuspended()", new: "r.guard.catalogMayBeStale()",
+			file: "broker/internal/leader/retention.go", old: "r.catalog.LimitsSuspended()", new: "r.catalog.CatalogMayBeStale()",
 			caught: by("broker/host", "TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow"),
 		},
 		{
 			name: "drop-oldest-by-a-stale-catalog", why: "S11: on_full may have been changed to refuse.",
-			file: "broker/host/drop_oldest.go", old: "case s.retention.guard.catalogMayBeStale():", new: "case false:",
+			file: "broker/internal/leader/space.go", old: "if s.catalog.CatalogMayBeStale() {", new: "if false {",
 			caught: by("broker/host", "TestLeaderWithAStaleCatalogDoesNotDropOldest"),
 		},
 		{
 			name: "delete-writes-that-followed-the-deletion", why: "S11: a broker that was cut off has acknowledged them.",
-			file: "broker/host/deleted_log.go", old: "if s.cfg.Memory || c.vouched() {", new: "if true {",
+			file: "broker/internal/leader/unvouched.go", old: "if s.cfg.Memory || s.catalog.Vouched() {", new: "if true {",
 			caught: by("broker/host", "TestDeletionKeepsOnlyWritesWithoutContact"),
 		},
 		{
@@ -53,7 +53,7 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "remove-a-log-before-saving-its-deletion", why: "After a crash, the broker could serve the log without its records.",
-			file: "broker/host/manage.go", old: "saver.SaveAttempted() < l.deletedAt", new: "saver == nil",
+			file: "broker/host/deleted_log.go", old: "saver.SaveAttempted() < l.deletedAt", new: "saver == nil",
 			caught: by("broker/host", "TestDeletedLogIsKeptUntilTheCatalogIsSaved"),
 		},
 		{

@@ -50,7 +50,7 @@ func deliveryRules() []mutation {
 		{
 			name: "fan-out-less-than-is-committed",
 			why:  "R1: every batch below the hub's position must have been offered to subscribers.",
-			file: "broker/host/round.go",
+			file: "broker/internal/leader/deliver.go",
 			old:  "		} else if c.Batch.HasOffsets() {\n",
 			new:  "		} else if false {\n",
 
@@ -122,27 +122,27 @@ func deliveryRules() []mutation {
 		{
 			name: "reopen-without-truncating-after-a-failed-flush",
 			why:  "S7: unflushed batches would be read back from the page cache, although their publishes failed with an unknown outcome.",
-			file: "broker/host/single.go",
-			old:  "		s.retry.cut = &flushed\n",
-			new:  "		_ = flushed\n",
+			file: "broker/internal/replicaloop/lone.go",
+			old:  "l.log.truncateTo = new(l.log.state().Flushed)",
+			new:  "_ = l.log.truncateTo",
 
 			caught: by("broker/host", "TestFailedFlush"),
 		},
 		{
 			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
-			file: "broker/host/single_turn.go",
-			old:  "	if err != nil {\n		s.lose(now, err)\n		return\n	}\n",
-			new:  "	if err != nil {\n		defer s.lose(now, err)\n		length = s.log.Load().State().Length\n	}\n",
+			file: "broker/internal/replicaloop/lone.go",
+			old:  "\tl.leader.FlushFailed(l.leader.Now(), err)\n",
+			new:  "\tl.leader.Commit(l.leader.Now(), l.log.state().Length, shard.Quorum{})\n\tl.leader.FlushFailed(l.leader.Now(), err)\n",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},
 		{
 			name: "keep-reopening-a-damaged-shard",
 			why:  "R6: a damaged shard stays closed until an operator has looked at it.",
-			file: "broker/host/single.go",
-			old:  "	case isDamage(err):",
-			new:  "	case isDamage(err) && false:",
+			file: "broker/host/replicas.go",
+			old:  "case result.Damaged:",
+			new:  "case result.Damaged && false:",
 
 			caught: by("cluster/tests/node", "TestStatusNamesADamagedShard"),
 		},

@@ -32,8 +32,8 @@ func electionRules() []mutation {
 		{
 			name:   "elect-resign-before-weak-acks-cross-a-slow-link",
 			why:    "A healthy leader would abandon records that it has acknowledged.",
-			file:   "broker/host/slow_links.go",
-			old:    "case r.settings.MinAck != control.AckQuorum || mark < s.View().Mark:",
+			file:   "broker/internal/replicaloop/member_handover.go",
+			old:    "case m.settings.MinAck != control.AckQuorum || mark < m.leader.View().Mark:",
 			new:    "case false:",
 			caught: by("cluster/bubble", "TestBrokerWithSlowLinksHandsOver"),
 		},

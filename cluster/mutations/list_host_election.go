@@ -5,7 +5,7 @@ package main
 // hostElectionRules are the broker's rules for shards whose replicas elect the leader.
 func hostElectionRules() []mutation {
 	const host = "broker/host"
-	const assignments, rollback = host + "/assignments.go", "broker/internal/lineage/witness.go"
+	const assignments, rollback = "broker/internal/clusterstate/assignments.go", "broker/internal/lineage/witness.go"
 	return []mutation{
 		{
 			name: "host-deletes-by-a-restored-catalog", why: "F8: the copy may have been rebuilt in the same generation.",
@@ -15,7 +15,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-forgets-a-loss", why: "A lost copy must not complete a majority after a restart.",
-			file: host + "/manage.go", old: "lost := l.live() && h.cfg.Cluster.lostUnrecorded(a)", new: "lost := false",
+			file: "broker/host/reconcile.go", old: "lost := l.live() && h.cluster.LostUnrecorded(a)", new: "lost := false",
 			caught: by(host, "TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog"),
 		},
 		{
@@ -25,7 +25,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-reuses-the-generation-of-its-log", why: "A generation has one opening.",
-			file: host + "/single.go", old: "if inLog < generation ||", new: "if true ||",
+			file: "broker/internal/clusterstate/records.go", old: "if inLog < generation ||", new: "if true ||",
 			caught: by(host, "TestOnlyCopyElectsItself"),
 		},
 		{
@@ -40,12 +40,12 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",
-			file: host + "/stalls.go", old: "\t\tc.depose(stall)\n", new: "\t\t_ = stall\n",
+			file: "broker/internal/clusterstate/stalls.go", old: "\t\tc.depose(stall)\n", new: "\t\t_ = stall\n",
 			caught: by(host, "TestLeaderWithAHungDiskIsReplaced"),
 		},
 		{
 			name: "host-tests-no-idle-disk", why: "F14: a freeze of all disks would look like a fault of the leader.",
-			file: host + "/peer.go", old: "if ping.TestDisk {", new: "if false {",
+			file: "broker/internal/clusterstate/peer.go", old: "if ping.TestDisk {", new: "if false {",
 			caught: by("cluster/bubble", "TestBusyDisksCauseNoElection"),
 		},
 	}

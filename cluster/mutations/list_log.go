@@ -31,7 +31,7 @@ func logRules() []mutation {
 		{
 			name: "read-from-the-log-beyond-the-mark",
 			why:  "S4: reads of history must stop at the high-water mark.",
-			file: "broker/host/reads.go",
+			file: "broker/internal/leader/reads.go",
 			old:  "	batches, err := s.log.Read(buf, seq, s.hub.Sequence(), limit)\n",
 			new:  "	batches, err := s.log.Read(buf, seq, s.log.Load().State().Length, limit)\n",
 			also: []edit{{ // or the reader would wait for the hub to reach its position

@@ -55,7 +55,7 @@ func placementRules() []mutation {
 		{
 			name: "placement-guess-the-origin-of-a-misplaced-key",
 			why:  "Native records with a shard key would cost a log its conditions.",
-			file: "broker/host/placement.go",
+			file: "broker/internal/leader/placement.go",
 			old:  "return found.Kafka > 0, err",
 			new:  "return found.Kafka+found.Unknown > 0, err",
 

@@ -33,7 +33,7 @@ func simulatorRules() []mutation {
 		},
 		{
 			name: "simulated-deletion-is-not-watched", why: "F14: a leader that hangs while it deletes a segment would never be replaced.",
-			file: "broker/host/drop_segments.go", old: "\tsegments := l.Segments()\n",
+			file: "broker/internal/logstore/drop_segments.go", old: "\tsegments := l.Segments()\n",
 			new:    "\tsegments := l.Segments()\n\twatch.EndTurn(false)\n\tdefer watch.Progress()\n",
 			caught: by(sim, "TestShardCommitsWhileADeletionHangs"),
 		},

@@ -53,7 +53,7 @@ func tierRules() []mutation {
 		},
 		{
 			name: "tiered-leader-takes-the-archive-for-damage", why: "R6: no tiered shard would open again.",
-			file: host + "/open.go", old: "s.core.View().LocalStart()", new: "s.core.View().Start",
+			file: "broker/internal/leader/open.go", old: "s.core.View().LocalStart()", new: "s.core.View().Start",
 			caught: by(host, "TestTieredFilesMustReachBackToTheLocalStart"),
 		},
 		{

@@ -13,7 +13,7 @@ func tierCheckRules() []mutation {
 	return []mutation{
 		{
 			name: "store-file-is-deleted-without-a-check", why: "T1: a lost object would cost its records.",
-			file: host + "/round.go", old: "tick.Checked = true, checked", new: "tick.Checked = false, checked",
+			file: "broker/internal/leader/round.go", old: "check.CheckObjects = true", new: "check.CheckObjects = false",
 			caught: by(host, "TestFaultyObjectIsUploadedAgainBeforeItsSegmentLeaves"),
 		},
 		{
@@ -73,7 +73,7 @@ func tierCheckRules() []mutation {
 		},
 		{
 			name: "store-segments-wait-for-a-full-disk", why: "Writes would be refused during each upload and check.",
-			file: host + "/retention.go", old: "spare >= tierHeadroom {", new: "true {",
+			file: "broker/internal/leader/space.go", old: "spare >= tierHeadroom {", new: "true {",
 			caught: by(host, "TestSegmentsLeaveASmallDiskBeforeItIsFull"),
 		},
 	}

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// loop stands for the goroutine of a replica, or of a shard with one copy. A turn is one iteration.
+// loop stands for the turns of a replica. The host names a lone copy by its shard.
 type loop struct {
 	p        *process
 	ledger   *ledger

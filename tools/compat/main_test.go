@@ -46,7 +46,7 @@ func TestCompareReportsOnlyBreakingChanges(t *testing.T) {
 }
 
 func TestMovedTypeKeepsItsFields(t *testing.T) {
-	moved["m/old"] = "m/current"
+	moved["m/old"] = []string{"m/current"}
 	defer delete(moved, "m/old")
 	const user = "import p \"m/old\"\nfunc F() *p.T { return nil }"
 	before := module(t, map[string]string{"old": "type T struct{ A, B int }", "user": user})

@@ -14,7 +14,7 @@ import (
 // minWait is the shortest wait that anything reacts to.
 const minWait = 2 * ReviewInterval
 
-// Watch shows other goroutines how long a replica, or a shard with one copy, has been waiting.
+// Watch shows other goroutines how long a replica has been waiting.
 //
 // It times whole iterations of the loop, not calls. An iteration blocks only on the disk, or on a lock
 // whose holder does, so every file operation is covered and a new one needs no code here. Work that is

@@ -66,7 +66,7 @@ type Log struct {
 	Archive tierread.Archive
 	View    *atomic.Pointer[shard.View]
 
-	Damage *atomic.Pointer[storage.CorruptError] // first damage found; shared with the replica, if any
+	Damage *atomic.Pointer[storage.CorruptError] // first damage found; shared with the replica
 	// OnDamage has the replica report and repair the damage, and reports whether another replica could
 	// take over. It is nil for a shard with one copy.
 	OnDamage  func() (takeover bool)

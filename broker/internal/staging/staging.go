@@ -34,8 +34,7 @@ const (
 
 var releaseBuffers = sync.Pool{New: func() any { return new([releaseBytes]byte) }}
 
-// Stage serves the transactions of one shard. Only the shard's loop may call [Stage.Promise] and
-// [Stage.Read].
+// Stage serves the transactions of one shard. Only the shard's loop may call [Stage.Read].
 type Stage struct {
 	Config *shard.Config
 	Log    *shardlog.Log
@@ -43,12 +42,10 @@ type Stage struct {
 	Tasks  *shardloop.Tasks
 	Space  *diskspace.Space
 	Logger *slog.Logger
-
-	promised int64 // disk bytes kept for the release of the staged batches
 }
 
-// Await is like [shardloop.Do], for an event whose response may wait for a release. A shard with one
-// copy closes without failing such events, so Await also returns when the shard ends.
+// Await is like [shardloop.Do], for an event whose response may wait for a release. It also returns
+// when the shard ends.
 func (s *Stage) Await(ctx context.Context, event func(to any) shard.Event) (shard.Answer, error) {
 	return shardloop.DoUntil(ctx, s.Inbox, event, s.Tasks.Quit(), s.Log.Shard)
 }
@@ -72,14 +69,6 @@ func (s *Stage) OverrunSlots(ctx context.Context) ([]shard.KafkaProducer, error)
 		return nil, err
 	}
 	return slots, nil
-}
-
-// Promise keeps disk space for the release of so many staged bytes.
-func (s *Stage) Promise(bytes int64) {
-	if bytes != s.promised {
-		s.Space.Promise(bytes - s.promised)
-		s.promised = bytes
-	}
 }
 
 // Read reads staged batches in the background, and posts them to the core. start is the sequence

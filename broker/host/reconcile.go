@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/router"
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// This file decides which shards this broker holds.
+
+func (h *Host) applyChange(ctx context.Context, change *control.Change) {
+	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
+	h.catalog.merge(change)
+	h.noteFormat(change)
+	owner := tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion}
+	if was := h.tierOwner.Swap(&owner); was == nil || *was != owner {
+		defer h.tierSurvey.Repeat() // once it knows the logs
+	}
+	if c := h.cluster; c != nil {
+		defer c.SetCatalogVersion(change.Version) // once the shards have been sent their settings
+	}
+	h.noteRegistered(change.Nodes)
+	if change.Full || h.health.unknown > 0 {
+		h.countUnknown()
+	}
+	h.apply(ctx)
+	if h.cluster != nil {
+		// After the assignments: a peer with a new disk may connect only once the replicas know that
+		// its copies are lost.
+		h.cluster.SetNodes(change.Nodes)
+	}
+}
+
+// apply reconciles the logs that changed with the catalog, and swaps the routing map.
+func (h *Host) apply(ctx context.Context) {
+	h.resolveUnvouched()
+	h.mergeAssignments()
+	for id, at := range h.retries {
+		if !h.cfg.Clock().Before(at) {
+			delete(h.retries, id)
+			h.catalog.dirty[id] = true
+		}
+	}
+	// Sorted, so that a simulation is repeatable.
+	ids := slices.SortedFunc(maps.Keys(h.catalog.dirty), func(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) })
+	h.catalog.dirty = map[batch.LogID]bool{}
+	var (
+		toOpen  []Ref
+		removed []batch.LogID
+		routed  []*router.Log
+		gone    []router.LogID
+		dropped bool // a log has left the catalog without being deleted, so its files are orphans
+	)
+	for _, id := range ids {
+		l := h.catalog.logs[id]
+		if l == nil {
+			continue
+		}
+		h.tierSurvey.NoteLog(l.log, !l.absent)
+		inUse := false
+		for i := range l.assignments {
+			ref := Ref{Log: id, Shard: uint32(i)}
+			if due := h.reconcile(ref, l); due {
+				toOpen = append(toOpen, ref)
+			}
+			inUse = inUse || h.entries[ref] != nil
+			h.noteHealth(ref, l)
+		}
+		if l.live() {
+			routed = append(routed, h.routesOf(l))
+			continue
+		}
+		gone = append(gone, router.LogID(id))
+		if c := h.cluster; c != nil {
+			c.ForgetAssignments(id, len(l.assignments), l.log.Deleted)
+		}
+		if !inUse && l.log.Deleted && !l.removed {
+			h.removeFiles(l)
+			l.forgetDue = l.removed
+		}
+		// The objects first, because nothing would delete them once the catalog has forgotten the log.
+		if l.forgetDue && h.purged(ctx, l) {
+			l.forgetDue = false
+			removed = append(removed, id)
+		}
+		if !inUse && l.absent { // until then, the shards' results refer to the entry
+			delete(h.catalog.logs, id)
+			h.notePurge(l, nil)
+			dropped = dropped || !l.removed
+		}
+	}
+	if dropped {
+		h.countUnknown()
+	}
+	h.takeGenerations(ctx, toOpen)
+	h.forget(ctx, removed)
+	h.routes = h.routes.With(h.catalog.version, routed, gone)
+	h.cfg.Table.Swap(h.routes)
+	h.noteApplied()
+}
+
+// reconcile starts, updates or stops one shard. It reports whether a lone copy is due to open.
+func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
+	s, a := h.entries[ref], l.assignments[ref.Shard]
+	if s == nil {
+		s = &shardEntry{}
+	}
+	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
+	retired := l.live() && h.catalog.current && !assigned && isRetired(h.cfg.Node, l.listed[ref.Shard], a)
+	lost := l.live() && h.cluster.LostUnrecorded(a)
+	seed := h.dueSeed(ref, l)
+	if s.removed && !retired {
+		s.removed = false
+		h.cluster.ReportDeleted(ref)
+	}
+	if !assigned && !s.inUse() && s.leftover.Memory != nil {
+		// Free the records now, because an idle lane's routing map may still refer to the shard.
+		_ = s.leftover.Memory.Close() // closing a memory log cannot fail
+		s.leftover.Memory = nil
+	}
+	if !assigned && !retired && !unread && !lost && !s.inUse() {
+		delete(h.entries, ref)
+		return false
+	}
+	h.entries[ref] = s
+	switch {
+	case !l.live():
+		s.close(code.New(code.Deleted, "the log was deleted"))
+	case seed != nil: // first, so that the old files never serve the new generation
+		h.installSeed(ref, s, l.log, seed)
+	case assigned && a.Replication == nil && !s.member:
+		return h.reconcileLone(ref, s, l.log, a)
+	case assigned && h.appointedTooEarly(a):
+		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
+	case assigned && a.Replication != nil && s.member:
+		s.replica.Assign(l.log, a)
+	case s.inUse(): // it has left this broker, or changes between one copy and several
+		s.close(clusterstate.NotLeader(ref))
+	case h.stopping: // closeAll waits for the work in flight, so none may begin
+	case lost: // first, so that the copy cannot vote after a restart with an older catalog
+		h.recordLoss(s, a)
+	case unread: // before its removal, because a forced promotion may need it
+		h.readRemnant(ref, s, l.log)
+	case retired:
+		h.removeRetired(s, l.listed[ref.Shard])
+	default:
+		h.startMember(s, l.log, a)
+	}
+	return false
+}
+
+// assigned reports whether this broker is to hold the shard.
+func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
+	if a.Replication != nil {
+		return l.live() && h.cluster != nil && a.Replication.Holds(h.cfg.Node)
+	}
+	return l.live() && a.Leader == h.cfg.Node
+}

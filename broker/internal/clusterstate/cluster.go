@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package clusterstate holds what a broker's replicas share in a cluster: sessions with peers, promises,
+// the newest assignments, leases, the broker's fitness to lead, and reports for the control plane.
+//
+// Each replica of a replicated shard has a [Member]. The package calls neither the replicas nor the
+// host. It queues their input and wakes them.
+package clusterstate
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/diskhealth"
+	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/heartbeat"
+	"margay.dev/broker/internal/lineage"
+	"margay.dev/broker/internal/logstore"
+	"margay.dev/broker/internal/peersession"
+	"margay.dev/broker/internal/promise"
+	"margay.dev/broker/internal/rolelog"
+	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/replica"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// Ref names a shard.
+type Ref = control.ShardRef
+
+// ReviewInterval is how often [Cluster.Review] must be called. Silence is counted in reviews, so a
+// broker that was itself paused does not blame its peers.
+const ReviewInterval = diskhealth.ReviewInterval
+
+// unfitReviews is for how many reviews elections avoid a broker after a disk error.
+const unfitReviews = 100
+
+// ClusterConfig configures a [Cluster].
+type ClusterConfig struct {
+	Dir         *storage.Dir
+	Incarnation control.Incarnation
+	// Boot is the lease clock. It must be monotonic and positive, and count while the machine sleeps.
+	Boot func() time.Duration
+	// Window is the number of bytes in flight to one follower of one shard. The default is 4 MiB.
+	Window int
+	// CopyRate limits the bytes per second sent to learners and lagging followers, over all shards.
+	// The default is 128 MiB. Each of them also gets twice its shard's write rate. A follower that a
+	// majority needs is not limited.
+	CopyRate int64
+	// CatalogCurrent, if set, reports whether the broker is in contact with the control plane. It must
+	// not block.
+	CatalogCurrent func() bool
+	// CatalogVouched, if set, reports whether the host has applied every deletion that the control plane
+	// has confirmed. It must not block.
+	CatalogVouched func() bool
+}
+
+// Cluster is one broker's part of a cluster. A transport connects it to its peers.
+//
+// It is safe for concurrent use. Nothing waits for a disk or a shard while it holds the cluster's
+// lock, so a stalled disk does not delay leases.
+type Cluster struct {
+	cfg       ClusterConfig
+	Resources               // set by [Cluster.Attach]
+	started   time.Duration // when this process opened the cluster, on the lease clock
+	promises  *promise.Store
+	witness   *lineage.Witness
+	changed   chan struct{} // a heartbeat is due
+	doubts                  // set by [Cluster.Attach]
+
+	catalogVersion atomic.Uint64 // latest catalog version that the host has received
+	switched       atomic.Bool   // some shard elects its leader
+	liveUntil      atomic.Int64  // time on the lease clock until which the broker counts as having live traffic
+
+	mu         sync.Mutex
+	peers      *peersession.Table
+	members    map[Ref]*Member
+	reports    heartbeat.Reports
+	remnants   map[Ref]control.Remnant // what remains on disk of each copy that counts as lost
+	leaderless []control.Resignation   // shards whose leader is connected but does not replicate; see findLeaderless
+	kept       []keptReport            // recent additions to lost/
+	reviews    int                     // calls of Review so far
+	unfit      string                  // the last disk fault
+	unfitUntil int                     // the review at which that fault stops counting
+	stopping   bool                    // the broker is handing over its shards
+	copiedTill time.Duration           // time on the lease clock until which the copy rate is used up
+	self       fitness
+	needsTime  bool         // a replica waits for the broker's first time
+	abandoned  map[Ref]bool // shards that this process should lead and does not; see resignAbandoned
+	pace       *diskhealth.Pace
+	testDue    chan struct{} // a disk test is due
+	links      linkState
+	assignments
+}
+
+// Resources is what a [Cluster] uses of its broker. All of it is safe for concurrent use.
+type Resources struct {
+	Node    string
+	Log     *slog.Logger
+	Wall    func() time.Time
+	Time    *brokertime.Clock
+	Space   *diskspace.Space
+	Disk    *diskhealth.Monitor
+	Shipped prometheus.Counter // counts the bytes of batches sent to peers
+	Roles   *rolelog.Log
+	Runner  *shardloop.Runner
+	Woken   chan struct{} // wakes the host's loop
+
+	StoreAccess func() brokerapi.StoreAccess
+}
+
+// Attach gives the cluster its broker's resources. It precedes every other use of the cluster.
+func (c *Cluster) Attach(r Resources) {
+	c.Resources = r
+	c.pace = r.Disk.NewPace()
+	c.doubts = doubts{heldTime: c.openDoubts(heldTimeFile), unvouched: c.openDoubts(unvouchedFile)}
+}
+
+// Open reads the broker's promises and assignments. It returns a [*storage.CorruptError] if they are lost.
+func Open(cfg ClusterConfig) (*Cluster, error) {
+	promises, err := promise.Open(cfg.Dir.FS(), cfg.Dir.Path())
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{
+		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
+		members:  map[Ref]*Member{},
+		remnants: map[Ref]control.Remnant{},
+	}
+	c.testDue = make(chan struct{}, 1)
+	c.loadAssignments()
+	c.witness = lineage.OpenWitness(cfg.Dir, cfg.Incarnation)
+	c.peers = peersession.New(peersession.Config{Broker: localBroker{c}, Lock: &c.mu, Boot: cfg.Boot})
+	return c, nil
+}
+
+// SetNodes updates the peers from the catalog.
+func (c *Cluster) SetNodes(nodes []control.Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.peers.SetNodes(c.Node, nodes)
+}
+
+// Undialed returns the peers to which this broker has no outbound session, in order of name.
+func (c *Cluster) Undialed() (nodes []control.Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers.Undialed()
+}
+
+// Review pings the peers, detects silent ones, and compares their clocks and disks with this broker's.
+func (c *Cluster) Review() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reviews++
+	if c.reviews%leaderlessReviews == 0 {
+		c.findLeaderless()
+		c.resignAbandoned()
+	}
+	c.Time.Review(c.peers.Len())
+	c.reviewDisk()
+	c.reviewLinks()
+	c.Roles.WriteIfDue(c.Log, c.reviews)
+	c.reviewFitness() // after the time, the disk and the links, on which it depends
+	c.peers.Tick(c.ping)
+}
+
+// DiskFailed makes elections avoid this broker for a while.
+func (c *Cluster) DiskFailed(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unfit = logstore.FaultText(c.cfg.Dir, err)
+	c.unfitUntil = c.reviews + unfitReviews
+	c.reviewFitness()
+}
+
+// wakeLeaders makes every leader look at its sessions and its lease again. The caller holds mu.
+func (c *Cluster) wakeLeaders() {
+	for _, member := range c.members {
+		if member.leading.Load() != 0 {
+			member.wake.Signal()
+		}
+	}
+}
+
+// leaseEnd returns the time until which a majority will not replace the leader of a generation.
+func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *control.Replication) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers.LeaseEnd(ref, generation, set)
+}
+
+// FollowerSpace counts the connected followers with and without free disk space.
+func (c *Cluster) FollowerSpace(set *control.Replication) (free, full int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers.FollowerSpace(set)
+}
+
+// Boot reads the lease clock.
+func (c *Cluster) Boot() time.Duration { return c.cfg.Boot() }
+
+// Incarnation returns the identity of this process.
+func (c *Cluster) Incarnation() control.Incarnation { return c.cfg.Incarnation }
+
+// ReplicaConfig returns the configuration of a replica's core, as far as the cluster knows it.
+func (c *Cluster) ReplicaConfig(a control.Assignment) replica.Config {
+	stored, started := c.promises.Get(a.Ref()), c.started
+	if a.Elects() {
+		started = c.Boot() // an earlier replica in this process may have granted a lease
+	}
+	return replica.Config{
+		Shard: a.Ref(), Node: c.Node, StartID: c.cfg.Incarnation.StartID, Started: started, Window: c.cfg.Window,
+		Disk: c.cfg.Incarnation.Disk, Promised: stored.Promised, Record: stored.Record,
+	}
+}

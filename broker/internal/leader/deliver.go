@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package leader
+
+import (
+	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/compaction"
+	"margay.dev/broker/internal/expiry"
+	"margay.dev/broker/shard"
+)
+
+// This file is step 5 of a round; see [Loop].
+
+// Deliver performs the effects that the core has collected, and returns the size of the batches that have
+// committed. The caller must check the lease first.
+func (s *Loop) Deliver() (committed int64) {
+	for _, c := range s.eff.Committed {
+		committed += int64(len(c.Batch))
+	}
+	s.publishView() // first, so that a client that has its response can read its write
+	s.respond()
+	s.fanOut()
+	s.startReads()
+	s.deliverToGroups()
+	s.keys.SaveIfDue(s.view.Load(), s.core)
+	s.retention.moved(s.eff.Moves)
+	if s.eff.Rows > 0 {
+		s.retention.checkSoon() // the local limits may have waited for the upload
+	}
+	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
+		s.retention.drop(s.eff.Drop)
+	}
+	if s.writer.failure == nil { // likewise for the objects below that start
+		s.describer.Step(s.view.Load())
+		s.uploads.Step()
+		s.startOverdue()
+	}
+	s.metrics.did(&s.eff)
+	s.eff.Reset()
+	return committed
+}
+
+func (s *Shard) publishView() {
+	v := s.core.View()
+	if was := s.view.Load(); was == nil || *was != v {
+		s.placement.Observe(v.Placement)
+		s.view.Store(&v)
+	}
+}
+
+// RespondWithoutAck sends the responses collected so far if the log allows publishes with ack none,
+// which must not wait for a flush.
+func (s *Loop) RespondWithoutAck() {
+	if s.cfg.MinAck == shard.AckNone {
+		s.respond()
+	}
+}
+
+// respond sends the collected responses, with one send per lane.
+func (s *Shard) respond() {
+	for _, a := range s.eff.Answers {
+		switch to := a.To.(type) {
+		case *Request:
+			s.recoverSums(to, &a)
+			if first := to.Lane.Answer(to, a.Ack, a.Err); first {
+				s.touched = append(s.touched, to.Lane)
+			}
+		case Waiter:
+			to.Answered(a)
+		}
+	}
+	clear(s.eff.Answers)
+	s.eff.Answers = s.eff.Answers[:0]
+	for i, l := range s.touched {
+		l.Flush()
+		s.touched[i] = nil
+	}
+	s.touched = s.touched[:0]
+}
+
+// fanOut passes the batches just committed to the live subscribers.
+func (s *Shard) fanOut() {
+	if len(s.eff.Committed) == 0 {
+		return
+	}
+	v := s.core.View()
+	envs := make([]*fanout.Envelope, 0, len(s.eff.Committed))
+	for _, c := range s.eff.Committed {
+		// A request's buffer becomes the frame, unless the core stored a batch derived from it.
+		if r, ok := c.To.(*Request); ok && !r.Publish.Derived {
+			envs = append(envs, r.envelope(s.Ref.Shard, v.Ceiling))
+		} else if c.Batch.HasOffsets() {
+			envs = append(envs, envelopeOf(c.Batch, s.Ref.Shard, v.Ceiling))
+		}
+	}
+	s.hub.Publish(envs, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}, s.Now())
+}
+
+// startReads starts the long reads of the log that the core has asked for. They run in the
+// background, so that publishes do not wait for them.
+func (s *Shard) startReads() {
+	if s.eff.Keys != nil {
+		s.keys.Build(s.eff.Keys)
+	}
+	if s.eff.Places != nil {
+		s.groups.BuildPlaces(s.eff.Places)
+	}
+	if s.eff.Reclaim != nil {
+		compaction.Start(compaction.Shard{
+			Config: &s.cfg, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks, Logger: s.logger, Relocated: s.metrics.relocated,
+		}, *s.eff.Reclaim)
+	}
+	if s.eff.Staged != nil {
+		s.staging.Read(s.eff.Staged, s.View().LocalStart().Sequence)
+	}
+	if s.eff.Expiry != nil {
+		producers := s.retention.producers
+		s.retention.producers = expiry.Producers{} // the scan owns them until it ends
+		expiry.Start(expiry.Shard{
+			Log: &s.log, View: s.View(), Tasks: s.tasks, Logger: s.logger, Done: s.retention.expiryScanned,
+		}, s.eff.Expiry, producers)
+	}
+}
+
+// recoverSums fills in the counter values for a retried increment by reading the stored batch.
+//
+// If that batch cannot be read, as after compaction, the retry is acknowledged without sums, which the
+// client reports at once. It must not fail: the client would resend it until its timeout, ahead of its
+// other writes.
+func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
+	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
+		return
+	}
+	sums, err := s.log.SumsAt(a.Ack.BaseOffset, &r.Publish)
+	if err != nil {
+		s.logger.Debug("the sum of a retried increment cannot be read", "offset", a.Ack.BaseOffset, "error", err)
+		return
+	}
+	a.Ack.Sums = sums
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package leader
+
+import (
+	"context"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+)
+
+// LiveBytes estimates the size of the records that the shard still needs: a cache's current values,
+// a queue's unsettled messages and schedules, or a stream's retained records in both tiers. Unlike
+// the size of the files, it falls as soon as records are deleted, settled or trimmed.
+func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
+	v, log := s.View(), s.log.Load()
+	switch {
+	case log == nil:
+		return 0, nil
+	case s.cfg.KeepNewest && v.Keys != nil:
+		return v.Keys.LiveBytes(), nil
+	case s.cfg.KeepUnsettled && v.Groups > 0:
+		var unsettled int64
+		if err := s.Ask(ctx, func(c *shard.Core) { unsettled = c.UnsettledBytes(s.log.Load().ForCore()) }); err != nil {
+			return 0, err
+		}
+		return unsettled + v.ScheduleBytes, nil
+	}
+	return retainedBytes(&v, log), nil
+}
+
+// retainedBytes estimates the size of a stream from its start on. A segment that is in both tiers counts
+// once.
+func retainedBytes(v *shard.View, log storage.Log) (retained int64) {
+	add := func(from, to uint64, bytes int64) {
+		switch start := v.Start.Offset; {
+		case from >= start:
+			retained += bytes
+		case to > start:
+			retained += int64(float64(bytes) * float64(to-start) / float64(to-from))
+		}
+	}
+	if v.Tiered() {
+		for _, row := range v.Manifest.Rows {
+			add(row.FromOffset, row.ToOffset, row.SegmentBytes)
+		}
+	}
+	uploaded := v.Manifest.End().Sequence
+	for _, seg := range log.Segments() {
+		if seg.BaseSequence >= uploaded {
+			add(seg.BaseOffset, seg.NextOffset, seg.Bytes)
+		}
+	}
+	return retained
+}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package leader
+
+import (
+	"errors"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Loop is the side of a [Shard] that its replica drives. The shard does its work in rounds, whose steps
+// follow in this file:
+//
+//  1. [Loop.BeginRound] takes publishes up to a size limit, and all events, from the inbox.
+//  2. [Loop.Step] passes them to the core, and then the timers that are due. The core does no I/O
+//     except to read a stored record. It collects its effects in eff.
+//  3. [Loop.Append] appends the new batches in one write.
+//  4. The replica makes them durable, and calls [Loop.Commit] in a later turn. The core then advances
+//     the high-water mark.
+//  5. [Loop.Deliver] publishes the view, responds, fans out, starts background reads, and deletes
+//     segments. It follows steps 3 and 4.
+//  6. [Loop.EndRound] runs the functions passed to [Shard.Ask].
+//
+// Requests that arrive during a write or flush share the next one: the group commit. No step starts a
+// round or waits for work. Unless its comment says otherwise, only the replica's turns may call a method.
+//
+// Calls run one way: from the replica to the shard, from the shard to its parts, and from those to
+// the log. Results come back as values. A part holds only what it uses, and never the shard.
+//
+// Invariants:
+//
+//   - Only the loop, the sequence of turns that run the rounds, touches the core. Other goroutines read
+//     the view, the hub and the committed part of the log. Background work posts its result to the inbox.
+//   - The view is published before the responses, so a client can read its own write, and before
+//     segments are deleted, so a reader sees the new start first.
+//   - Every request that the inbox accepts gets exactly one response, which may be a refusal.
+//   - After a failed flush, nothing more is written. The shard closes and is opened again at the
+//     last flushed length.
+type Loop struct {
+	*Shard
+	factory *Factory
+	latest  *control.Log // settings last passed to [Loop.Update]
+}
+
+// Round is the work that a shard takes from its inbox at once. It is valid until the next one.
+type Round struct {
+	Now       int64 // the shard's time (us)
+	publishes []*Request
+	events    []posted
+	asks      []func(*shard.Core)
+}
+
+// Publishes returns the number of publishes in the round.
+func (r *Round) Publishes() int { return len(r.publishes) }
+
+// BeginRound takes up to limit bytes of publishes from the inbox, and applies changed settings.
+func (s *Loop) BeginRound(limit int) Round {
+	r := s.inbox.drain(limit)
+	s.reviewHold()
+	r.Now = s.Now()
+	s.applySettings()
+	return r
+}
+
+// Step passes a round's publishes and events to the core, and then the timers that are due.
+func (s *Loop) Step(r *Round) {
+	skew := s.Skew().Microseconds()
+	for _, request := range r.publishes {
+		p := &request.Publish
+		if p.Deadline != 0 { // it was taken from the wall clock
+			p.Deadline += skew
+		}
+		s.core.Step(r.Now, p, &s.eff)
+	}
+	s.postponeReleaseIfHeld(r)
+	s.stepEvents(r.Now, r.events)
+	s.retain(r.Now)
+	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
+		s.core.Step(r.Now, limit, &s.eff)
+	}
+}
+
+// retain has the core apply retention if that is due, or if an object has passed its check.
+func (s *Shard) retain(now int64) {
+	checked := s.uploads.TakeChecked()
+	if checked.Valid() {
+		s.retention.checkSoon()
+	}
+	check, due := s.retention.check()
+	if !due {
+		return
+	}
+	check.CheckObjects = true
+	check.Checked = checked
+	s.core.Step(now, check, &s.eff)
+	s.uploads.RequestCheck(s.eff.Check)
+	s.uploads.Look() // a check follows every roll
+	s.noteOverdue(now, check)
+}
+
+// Batches returns the batches that the core has accepted since [Loop.ForgetBatches].
+func (s *Loop) Batches() []batch.Batch { return s.eff.Append }
+
+// Append writes those batches to the log, and reports the result to the core. If it returns an
+// error, the core has rolled back and refused the batches that were not written.
+func (s *Loop) Append(now int64) error {
+	if err := s.prepareAppend(); err != nil {
+		s.AppendFailed(now, err)
+		return err
+	}
+	state, err := s.writer.append(s.eff.Append)
+	s.core.Step(now, shard.Written{Length: state.Length}, &s.eff)
+	if err != nil {
+		// If the write rolled a segment, the batches before the roll are flushed and must be
+		// acknowledged.
+		s.core.Step(now, shard.Flushed{Length: state.Flushed}, &s.eff)
+		s.AppendFailed(now, err)
+		return err
+	}
+	bytes, rolled := s.writer.count(s.eff.Append)
+	s.keys.Wrote(bytes)
+	if rolled {
+		s.retention.checkSoon() // a sealed segment may be more than retention allows
+	}
+	return nil
+}
+
+// prepareAppend writes the notes that must be durable before the batches in eff are.
+func (s *Shard) prepareAppend() error {
+	if err := s.noteHeldAppend(); err != nil {
+		return err
+	}
+	return s.noteUnvouched()
+}
+
+// AppendFailed has the core roll back the batches that are not in the log.
+func (s *Loop) AppendFailed(now int64, err error) {
+	refusal := s.writer.refusal(err)
+	switch {
+	case errors.Is(err, storage.ErrPoisoned): // a roll flushes, so an append can fail as a flush does
+		s.FlushFailed(now, err)
+		return
+	case s.lostCorrections(): // the next opening makes them again
+		s.FlushFailed(now, err)
+		return
+	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step
+		s.retention.checkSoon()
+	case errors.Is(err, storage.ErrFull):
+		s.core.Step(now, s.retention.diskFilled(), &s.eff)
+	}
+	s.core.Step(now, shard.WriteFailed{Err: refusal}, &s.eff)
+}
+
+// ForgetBatches ends an append. Without a lease, the other effects are kept for a later delivery, and the
+// batches must not be written twice.
+func (s *Loop) ForgetBatches() {
+	clear(s.eff.Append)
+	s.eff.Append = s.eff.Append[:0]
+}
+
+// Commit reports to the core how much this copy has flushed, and how much a majority holds.
+func (s *Loop) Commit(now int64, flushed uint64, quorum shard.Quorum) {
+	s.core.Step(now, shard.Flushed{Length: flushed}, &s.eff)
+	s.core.Step(now, quorum, &s.eff)
+}
+
+// EndRound runs the round's queries. They come last, so that they see its effects.
+func (s *Loop) EndRound(r *Round) {
+	s.inbox.releaseRound()
+	s.publishView()
+	for _, ask := range r.asks {
+		ask(s.core)
+	}
+}

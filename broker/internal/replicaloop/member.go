@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicaloop
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/leader"
+	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/internal/shardkeys"
+	"margay.dev/broker/replica"
+	"margay.dev/storage"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// member is the [replicaSet] of a replicated shard. It lives as long as the broker is a member or the
+// learner. The rules of elections and replication are in [replica.Core], which stores, flushes, sends and
+// changes the replica's role through [memberEnv].
+type member struct {
+	*Replica
+	cluster *clusterstate.Cluster
+	entry   *clusterstate.Member // the cluster's entry for this replica
+	core    *replica.Core
+	env     replica.Env
+	log     *memberLog // the replica's log, with what the core needs of it
+
+	given      assignment    // assignment last passed to the core
+	assignment               // assignment that the core acts on, which may be newer
+	due        time.Duration // when the core must advance; zero if it waits for events
+	term       term          // valid while the replica leads
+	successor  string        // node to which the leader is handing over
+	standby    shardkeys.Standby
+	repair     *repair.Repairer
+	catchUp    *historypool.Job // reads the log for followers that catch up
+	declined   []replica.Event  // last declined poll that was logged for each peer
+}
+
+func newMember(r *Replica, a control.Assignment, registered bool) *member {
+	c := r.pool.cfg.Cluster
+	r.log.opts.MemoryBytes = 2 * storage.DefaultMemoryBytes // a follower deletes segments later than its leader
+	m := &member{Replica: r, cluster: c, log: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics}}
+	m.env = memberEnv{m.log, c.Network(), m}
+	cfg := c.ReplicaConfig(a)
+	cfg.Empty = r.log.memory && r.log.disk == nil
+	cfg.Unregistered = !registered
+	m.core = replica.New(cfg)
+	m.repair = m.newRepairer()
+	m.catchUp = r.pool.cfg.Shards.History.Polling(r.next.settings.Tenant, historypool.Upkeep, r.wake.Signal)
+	m.entry = c.NewMember(a, r.next.settings.FullName(), r.wake)
+	r.generation.Store(max(m.core.Generation(), a.Generation))
+	return m
+}
+
+func (m *member) start() { m.entry.Join() }
+
+func (m *member) receive() (mustFlush bool) {
+	// The messages first. A peer with a new disk connects only after the host has assigned its loss, and
+	// its messages must not meet an older assignment.
+	inbox := m.entry.TakeMessages()
+	next, _ := m.input()
+	if next != m.given || !m.isRoutine(inbox) {
+		m.wake.MayBlock()
+	}
+	if next != m.given {
+		m.reassign(next)
+	}
+	m.log.openIfDue()
+	m.checkLog() // before any message, so that a log in doubt confirms nothing and casts no vote
+	now := m.cluster.Boot()
+	for _, in := range inbox {
+		message := in.Message
+		if message.Kind == replica.Append && len(message.Batches) > 0 {
+			m.log.holdAppends(!message.Lazy && m.mayHoldAppends())
+			mustFlush = !message.Lazy
+		}
+		if repair.Handles(message.Kind) {
+			m.repair.Receive(now, in.From.Peer, message)
+			m.noteRepaired()
+		} else {
+			m.core.Receive(now, m.env, in.From, message)
+		}
+		in.Release()
+	}
+	return mustFlush && m.leader == nil && m.log.disk != nil && !m.log.memory
+}
+
+// isRoutine reports whether a turn will only replicate. Any other turn may wait for the disk. Thousands
+// of elections share their flushes only if they wait at the same time, so they must not queue for the
+// scheduler's few workers.
+func (m *member) isRoutine(inbox []clusterstate.Received) bool {
+	settled := m.serving() || m.core.Following() != replica.Session{}
+	return settled && m.log.disk != nil && !slices.ContainsFunc(inbox, func(in clusterstate.Received) bool {
+		kind := in.Message.Kind
+		beginsSegment := slices.ContainsFunc(in.Message.Batches, batch.Batch.IsCheckpointStart)
+		return kind != replica.Append && kind != replica.Ack || beginsSegment
+	})
+}
+
+func (m *member) reassign(next assignment) {
+	old := m.settings
+	m.given = next
+	m.settings = next.settings // m.assigned follows the core, which may know a newer one
+	m.core.Assign(m.env, next.assigned)
+	m.followCore()
+	if m.leader != nil && leader.MustReopen(old, next.settings) { // the next leader opens with them
+		m.core.Fail(m.env, "the log's settings changed")
+	}
+}
+
+// followCore adopts the assignment that the core acts on.
+func (m *member) followCore() {
+	a := m.core.Assignment()
+	if a == m.assigned {
+		return
+	}
+	m.assigned = a
+	m.log.alone = slices.Equal(a.Replication.Members, []string{m.cluster.Node})
+	if m.leader != nil {
+		m.term.lease.SetReplicas(a.Replication)
+	}
+}
+
+// checkLog takes the replica out of its role if its log is damaged or a flush has failed.
+func (m *member) checkLog() {
+	m.advanceRepair()
+	switch err := m.log.damaged; {
+	case err != nil && !m.log.alone && !m.repair.Awaited(m.assigned.Replication): // the only copy waits for an operator
+		m.core.Lose(m.env, m.store.FaultText(err))
+	case m.log.poisoned():
+		m.core.Fail(m.env, errFlushFailed.Error())
+		m.log.closePoisoned()
+	}
+}
+
+// advance lets the core act on what the turn has received. If it wins an election, the core calls
+// [memberEnv.StartLeading].
+func (m *member) advance() {
+	m.stepCore(m.core.Advance)
+	if m.log.startsLate && m.core.CaughtUp() {
+		m.log.recheckStart()
+	}
+	if m.leader != nil {
+		m.reviewTerm()
+	}
+}
+
+// stepCore runs [replica.Core.Advance] or [replica.Core.Ship].
+func (m *member) stepCore(step func(time.Duration, replica.Env) time.Duration) {
+	if m.entry.Granted() {
+		defer m.entry.ReturnGrants()
+	}
+	m.due = step(m.cluster.Boot(), m.env)
+	m.catchUp.Release() // the rest of the turn is live work, and may block
+	m.followCore()
+}
+
+// conclude never ends the replica. A member recovers within its set, or leaves it.
+func (m *member) conclude() (end *code.Error) {
+	if m.leader != nil {
+		m.resignIfDue()
+	} else if m.settings.Keep == control.KeepNewest {
+		m.standby.CatchUp(m.store.Clock(), shardkeys.FollowerLog{
+			Start: m.log.State().Start, Mark: m.core.Mark(), Readable: m.log.disk != nil && m.log.damaged == nil,
+			PastGap: m.log.PastGap, Read: m.log.read,
+		}, m.pool.cfg.Shards.KeyMemory)
+	}
+	m.repair.AdvanceCheck(m.assigned.Replication.Move, m.leader != nil)
+	m.checkLog() // again, because nothing else would wake the replica for a fault of this turn
+	m.reportToCluster()
+	m.noteFaults()
+	return nil
+}
+
+// reportToCluster publishes the replica's role, and its part of the heartbeat.
+func (m *member) reportToCluster() {
+	var hb control.Heartbeat
+	m.core.Report(&hb)
+	m.reportDamage(&hb)
+	m.followCore()
+	for i := range hb.Degraded {
+		m.measureLag(&hb.Degraded[i])
+	}
+	m.entry.SetActive(m.leader != nil)
+	if m.assigned.Leader != m.cluster.Node {
+		m.successor = ""
+	}
+	m.entry.Report(clusterstate.Role{Assignment: m.assigned, Following: m.core.Following(), Successor: m.successor, Serving: m.serving()}, &hb)
+	m.generation.Store(max(m.core.Generation(), m.log.State().End.Generation))
+}
+
+// measureLag adds to a leader's report how far its lagging followers are behind. A follower that
+// has not responded in this generation is counted from the election.
+func (m *member) measureLag(d *control.DegradedShard) {
+	mark := m.core.Mark()
+	for _, node := range d.Lagging {
+		confirmed, _ := m.core.Confirmed(node)
+		d.Behind = append(d.Behind, mark-min(mark, cmp.Or(confirmed, m.assigned.Replication.Elected.Length)))
+	}
+}
+
+// noteFaults adds the state of the copy to the replica's status.
+func (m *member) noteFaults() {
+	m.status.Waiting = ""
+	if err := cmp.Or(m.log.damaged, m.log.retry.Err); err != nil {
+		m.status.Waiting = m.store.FaultText(err)
+	}
+	if lost := m.core.Lost(); lost != m.status.Lost {
+		m.status.Lost = lost
+		m.log.opts.Logger.Error("this copy of the shard is damaged and leaves the replica set", "shard", m.ref.Shard, "reason", lost)
+	}
+}
+
+// finish leaves the shard's pending batches to the next leader.
+func (m *member) finish(why *code.Error) {
+	m.core.Fail(m.env, why.Message)
+	m.entry.Leave()
+	m.standby.Take(m.pool.cfg.Shards.KeyMemory)
+	m.repair.Close()
+	m.catchUp.End()
+	if m.log.poisoned() { // records the length at which the next opening must truncate
+		m.log.closePoisoned()
+	}
+}
+
+func (m *member) mark() uint64 { return m.core.Mark() }
+
+func (m *member) pause() time.Duration {
+	d := m.repair.Pause()
+	if m.due != 0 {
+		d = min(d, m.due-m.cluster.Boot())
+	}
+	if m.log.retry.Err != nil {
+		d = min(d, m.log.retry.At.Sub(m.store.Clock()))
+	}
+	if m.leader != nil {
+		d = min(d, m.leaderPause())
+	} else if m.standby.Behind {
+		d = min(d, m.standby.Due.Sub(m.store.Clock()))
+	}
+	return d
+}
+
+func (m *member) failure() (failure error, damaged bool) { return nil, false }

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicaloop
+
+import (
+	"errors"
+	"time"
+
+	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/broker/internal/repair"
+	"margay.dev/broker/replica"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+)
+
+// This file connects a member to its [repair.Repairer].
+
+func (m *member) newRepairer() *repair.Repairer {
+	return repair.New(repair.Config{
+		Shard: m.ref, Node: m.cluster.Node, Options: m.log.opts, Memory: m.log.memory, PieceBytes: shipBytes,
+		Log: repairedLog{m.log}, Peers: repairPeers{m.cluster.Network()}, Space: m.store.Space,
+		Boot: m.cluster.Boot, Installed: m.pool.metrics.repairedSegments.Inc,
+	})
+}
+
+// repairedLog implements [repair.Log].
+type repairedLog struct{ log *memberLog }
+
+func (x repairedLog) Opened() storage.Log  { return x.log.disk }
+func (x repairedLog) Flawed() bool         { return x.log.flaw.Load() != nil }
+func (x repairedLog) ReadFailed(err error) { _ = x.log.check(err) }
+
+func (x repairedLog) Repaired(file string) {
+	l := x.log
+	// A reader may have found damage in another file meanwhile, which must stay known.
+	if flaw := l.flaw.Load(); flaw != nil && flaw.File == file {
+		l.flaw.CompareAndSwap(flaw, nil)
+	}
+	l.damaged, l.repaired = nil, true
+	l.openIfDue()
+}
+
+// noteRepaired lets the readers of the log try again, if the repairer has just replaced a segment.
+func (m *member) noteRepaired() {
+	if !m.log.repaired {
+		return
+	}
+	m.log.repaired = false
+	m.standby.Due = time.Time{}
+	if m.leader != nil {
+		m.leader.Repaired()
+	}
+}
+
+// repairPeers implements [repair.Peers].
+type repairPeers struct{ clusterstate.Network }
+
+func (p repairPeers) Send(node string, message *replica.Message) {
+	p.Network.Send(p.Outbound(node), message)
+}
+
+// damagedSegment returns the segment file that other copies could replace, or "".
+func (l *memberLog) damagedSegment() string {
+	if l.memory || l.alone {
+		return ""
+	}
+	damage := l.flaw.Load()
+	if l.damaged != nil {
+		damage, _ = errors.AsType[*storage.CorruptError](l.damaged)
+	}
+	return repair.SegmentOf(damage)
+}
+
+// advanceRepair starts, continues or abandons a repair.
+func (m *member) advanceRepair() {
+	file := m.log.damagedSegment()
+	if m.core.Lost() != "" {
+		file = "" // the whole copy will be rebuilt
+	}
+	m.repair.Advance(file, m.assigned.Replication)
+	m.noteRepaired()
+}
+
+// reportDamage adds the state of the repair and the check to a heartbeat.
+func (m *member) reportDamage(hb *control.Heartbeat) {
+	var damage error
+	if flaw := m.log.flaw.Load(); flaw != nil {
+		damage = flaw
+	} else if m.core.Lost() == "" {
+		damage = m.log.damaged
+	}
+	if damage != nil {
+		// A reader may have found the damage after this turn's last look at the repair.
+		repairing := m.log.damagedSegment() != "" && !m.repair.Stalled()
+		node := m.cluster.Node
+		hb.Damaged = []control.Loss{{
+			Shard: m.ref, Node: node, Copy: m.core.Assignment().Replication.Copy(node),
+			Reason: m.store.FaultText(damage), Repairing: repairing,
+		}}
+	}
+	for i := range hb.Progress {
+		hb.Progress[i].Unchecked = !m.repair.Checked()
+	}
+}
+
+// PastGap implements [replica.Gaps].
+func (l *memberLog) PastGap(sequence uint64) uint64 {
+	if disk, ok := l.disk.(*storage.Disk); ok {
+		return disk.PastGap(sequence)
+	}
+	return sequence
+}
