@@ -41,7 +41,7 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	var sent, units int
-	var refused int // catch-ups in a row that found no slot
+	var refused int // catch-ups in a row that found no permit
 	for sent < turnBytes && units < turnUnits && len(f.catching) > refused {
 		c := f.catching[0]
 		n, done, err := c.turn(ctx, f)
@@ -50,7 +50,7 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 			return units > 0, nil
 		}
 		switch {
-		case errors.Is(err, errNoSlot): // the snapshots continue meanwhile
+		case errors.Is(err, errNoPermit): // the snapshots continue meanwhile
 			refused++
 		case err != nil:
 			return false, err
@@ -69,8 +69,8 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 	return units > 0, nil
 }
 
-// errNoSlot means that a catch-up must wait for the history pool, which then wakes the feed.
-var errNoSlot = errors.New("no slot of the history pool is free")
+// errNoPermit means that a catch-up must wait for the history pool, which then wakes the feed.
+var errNoPermit = errors.New("no permit of the history pool is free")
 
 // notYetError postpones a catch-up.
 type notYetError struct{ why *code.Error }
@@ -209,7 +209,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 		return 0, true, h.done(f)
 	}
 	if !f.sub.MayReadHistory() {
-		return 0, false, errNoSlot
+		return 0, false, errNoPermit
 	}
 	buf := chunks.Get().(*[readChunk]byte)
 	defer chunks.Put(buf) // the entries that point into buf have been encoded by then

@@ -339,7 +339,7 @@ func TestOnlyAWatchFromAnOldOffsetWaitsForThePool(t *testing.T) {
 		old := l.must(&wire.Watch{ID: 1, Start: wire.WatchOffset, Offset: 0})
 		live := l.must(&wire.Watch{ID: 2, Start: wire.WatchOffset, Offset: b.next})
 		b.put(rec("fresh", "v"))
-		b.get("fresh", "k0") // it would never return if it needed a slot
+		b.get("fresh", "k0") // it would never return if it needed a permit
 		if len(live.events) != 1 || old.done {
 			t.Errorf("with a full pool: %d live changes, and the old watch is done: %v", len(live.events), old.done)
 		}

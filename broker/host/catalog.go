@@ -36,11 +36,11 @@ type catalog struct {
 type catalogLog struct {
 	log         *control.Log         // replaced, never modified
 	listed      []control.Assignment // assignments as the catalog lists them
-	assignments []control.Assignment // listed, merged with the assignments that leaders have written since
+	assignments []control.Assignment // the catalog's assignments, merged with newer ones from leaders
 	absent      bool                 // the catalog no longer lists the log; this entry is removed once its shards are closed
 	deletedAt   uint64               // the first version that marks it as deleted, or zero
 	removed     bool                 // the log is deleted, and its files are gone
-	forgetDue   bool                 // removed, and the control plane is yet to be told
+	forgetDue   bool                 // the files are gone, and the control plane has not been told
 	purge       purge
 }
 

@@ -127,7 +127,7 @@ type Host struct {
 	disk     *diskhealth.Monitor
 	space    *diskspace.Space
 	time     *brokertime.Clock
-	history  *historypool.Pool // nil in a simulation
+	history  *historypool.Pool // pool for replays and background reads; nil in a simulation
 	roles    rolelog.Log
 	sessions Sessions
 	runner   shardloop.Runner

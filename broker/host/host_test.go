@@ -166,6 +166,34 @@ func TestFailedFlush(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 1), other)
 }
 
+// A publish that waits in the inbox while a flush fails was never written, so its outcome is known.
+func TestPublishQueuedDuringAFailedFlushIsRefused(t *testing.T) {
+	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
+	l := hosttest.Log()
+	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
+	s, a := r.Shard(l.ID, 0), hosttest.NewAnswers()
+	submit := func(corr uint64) {
+		if err := s.Submit(hosttest.Request(t, a, corr)); err != nil {
+			t.Errorf("publish %d: %v", corr, err)
+		}
+	}
+	submit(0)
+	hosttest.Eventually(t, "the first response", func() bool { return a.N.Load() == 1 })
+
+	fs.Add(&faultfs.Rule{
+		Ops: []faultfs.Op{faultfs.Sync}, Path: func(p string) bool { return strings.HasPrefix(p, r.Dir.ShardDir(l.ID, 0)) },
+		Hook: func(faultfs.Call) { submit(2) }, Err: syscall.EIO, Max: 1,
+	})
+	submit(1)
+	hosttest.Eventually(t, "the responses after the failed flush", func() bool { return a.N.Load() == 3 })
+	if err := a.Errs[1]; err == nil || err.Class != code.ClassUnknown {
+		t.Errorf("the publish in the flush got %v, want an unknown outcome", err)
+	}
+	if err := a.Errs[2]; err == nil || err.Code != code.Opening {
+		t.Errorf("the queued publish got %v, want a refusal because the shard reopens", err)
+	}
+}
+
 // checkAcked checks that each acknowledged record is stored once, intact, at its offset (S2, S3).
 func checkAcked(t *testing.T, s *host.Shard, a *hosttest.Answers) {
 	t.Helper()

@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file is the host's loop, the one goroutine that owns the catalog and the entries. It waits for no
-// disk, and starts background work instead.
+// This file is the host's loop, the one goroutine that owns the catalog and the entries. It starts
+// background work for whatever touches a shard's log, and itself only removes the files of deleted logs.
 
 // next waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.

@@ -10,10 +10,10 @@ import (
 
 // metrics are those of the host itself. The packages that run its shards register their own.
 type metrics struct {
-	shipped     prometheus.Counter // also registered on a single node, where it stays zero
+	shipped     prometheus.Counter // bytes sent to followers; zero on a single node
 	openSeconds prometheus.Histogram
 	unknown     prometheus.Gauge
-	shards      []prometheus.Gauge // by State
+	shards      []prometheus.Gauge // shard counts, indexed by State
 }
 
 func (h *Host) newMetrics(on meter.Set) *metrics {

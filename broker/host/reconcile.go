@@ -25,7 +25,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.noteFormat(change)
 	owner := tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion}
 	if was := h.tierOwner.Swap(&owner); was == nil || *was != owner {
-		defer h.tierSurvey.Repeat() // once it knows the logs
+		defer h.tierSurvey.Repeat() // after apply has passed it the logs
 	}
 	if c := h.cluster; c != nil {
 		defer c.SetCatalogVersion(change.Version) // once the shards have been sent their settings

@@ -53,7 +53,7 @@ type Report struct {
 	DiskSlow    bool   // the disk has recently stalled while those of other brokers did not
 	Free        uint64 // free bytes on the disk
 	Reserve     uint64 // records are refused if fewer bytes than this are free
-	Unknown     int    // shard directories that the catalog does not know; kept
+	Unknown     int    // number of shard directories that the catalog does not list; they are kept
 }
 
 // health is what the host's loop publishes for other goroutines.

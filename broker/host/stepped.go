@@ -19,7 +19,7 @@ import (
 type Stepped struct {
 	h       *Host
 	jobs    []func()
-	members map[*replicaloop.Replica]*Replica // the results of Replicas, which callers compare
+	members map[*replicaloop.Replica]*Replica // wrapper of each replica, cached so that callers can compare pointers
 }
 
 // NewStepped returns a host for a simulation. cfg should set the simulation's clocks.

@@ -120,7 +120,7 @@ func TestCopyHasTheWholeWindowWithoutLiveTraffic(t *testing.T) {
 	c := newCopying(t, 1000, withLearner)
 	c.live, c.noSlot = false, true
 	c.reply("d", replica.Report, 0, 0)
-	c.want(c.inFlight("d") == 0, "nothing is read without a slot")
+	c.want(c.inFlight("d") == 0, "nothing is read without a permit")
 	c.noSlot = false
 	c.wait(0)
 	c.want(c.inFlight("d") == replica.DefaultWindow, "the whole window")
@@ -133,7 +133,7 @@ func TestFollowerThatWritesDependOnNeedsNoSlot(t *testing.T) {
 	c.want(c.last("b").Position.Length == 100, "the first follower gets everything at once")
 	c.reply("b", replica.Ack, 2, 101)
 	c.reply("c", replica.Report, 0, 0)
-	c.want(c.inFlight("c") == 0, "the second waits for a slot")
+	c.want(c.inFlight("c") == 0, "the second waits for a permit")
 	c.log = append(c.log, 2)
 	c.wait(0)
 	c.want(c.last("b").Position.Length == 101, "the follower that is in sync does not")

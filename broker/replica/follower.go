@@ -127,7 +127,7 @@ func (c *Core) appendBatches(env Env, a appendRequest, size int) {
 }
 
 // confirm flushes and acknowledges everything appended since the last call: a follower's group commit.
-// [Core.Advance] calls it. The host has usually flushed by then, together with other replicas.
+// [Core.Advance] calls it. Its caller has usually flushed by then, together with other replicas.
 func (c *Core) confirm(env Env) {
 	f := &c.following
 	if !f.unacked {

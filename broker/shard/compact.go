@@ -19,12 +19,12 @@ const (
 	compactionPause     = 10 * time.Second // pause after compaction has freed almost nothing
 )
 
-// ReclaimHead asks the host to compact the oldest segment, which ends at To. The host reads its
+// ReclaimHead asks the caller to compact the oldest segment, which ends at To. The caller reads its
 // live records in order, submits them with [Carry], and finishes with [Carried].
 type ReclaimHead struct {
 	From, To LogStart
 	Bytes    int64 // size of the segment
-	// If Expired is set, the host abandons the compaction unless at least half of the records have
+	// If Expired is set, the caller abandons the compaction unless at least half of the records have
 	// expired by AsOf (us).
 	Expired bool
 	AsOf    int64

@@ -9,15 +9,15 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ExpiryScan asks the host to find the records of a cache that are older than [Cleanup.Retention].
+// ExpiryScan asks the caller to find the records of a cache that are older than [Cleanup.Retention].
 //
 // Unlike a TTL, the retention is in no record and no index, so a change applies to all that is stored.
 // Append times rise with offsets, which makes expiry a position that moves through the log:
 //
-//  1. The host reads the stored records from Next on, in offset order, and passes them to
+//  1. The caller reads the stored records from Next on, in offset order, and passes them to
 //     [ExpiryScan.Judge] a page at a time.
 //  2. It submits each result. The core appends a tombstone for each key that still has the record.
-//  3. At the first record that is too young, the host returns the scan in [ExpiryScanned].
+//  3. At the first record that is too young, the caller returns the scan in [ExpiryScanned].
 //  4. Compaction deletes the segments that hold the expired records.
 //
 // The position is not stored. A new leader starts at the earliest offset.

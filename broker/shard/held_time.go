@@ -23,7 +23,7 @@ const maxHeldSegment = 4 << 30
 //  3. ConfirmTime moves the dedup windows, grace periods, claims and backoffs that began during the
 //     hold forward with the jump.
 //
-// The log does not show that it was written during a hold. The host remembers that until the batches
+// The log does not show that it was written during a hold. The caller remembers that until the batches
 // of ConfirmTime are flushed, and resumes the hold if the shard opens again before then.
 type hold struct {
 	active   bool
@@ -49,7 +49,7 @@ func (c *Core) ResumeHold(offset uint64) {
 }
 
 // ConfirmTime ends a hold. held and now are the shard's time before and after the jump (us). If the
-// batches that it appends cannot be written, the host must report [Lost], because no step repeats it.
+// batches that it appends cannot be written, the caller must report [Lost], because no step repeats it.
 func (c *Core) ConfirmTime(held, now int64, eff *Effects) {
 	h := c.log.hold
 	held, now = c.log.at(held), c.log.at(now)

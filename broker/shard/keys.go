@@ -23,7 +23,7 @@ const (
 	keysSoon   = 20 * time.Millisecond
 )
 
-// BuildKeys asks the host to index the committed batches at sequences [From, Until) and respond
+// BuildKeys asks the caller to index the committed batches at sequences [From, Until) and respond
 // with [KeysBuilt]. Publishing continues meanwhile.
 type BuildKeys struct {
 	From, Until uint64
@@ -197,7 +197,7 @@ func (k *keys) require(now int64, eff *Effects) *code.Error {
 	return code.New(code.Opening, "the shard is still building its key index").Retry(keysSoon)
 }
 
-// startBuild starts an index. The core tracks pending and later batches, while the host reads the
+// startBuild starts an index. The core tracks pending and later batches, while the caller reads the
 // committed ones in the background.
 func (k *keys) startBuild(now int64, eff *Effects) {
 	k.drop(nil, 0)

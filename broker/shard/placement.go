@@ -198,7 +198,7 @@ func (c *Core) checkPlacement(p *Publish) *code.Error {
 	return nil
 }
 
-// checkReviewed refuses a Kafka producer's batch that was admitted before the host knew of a review. The
+// checkReviewed refuses a Kafka producer's batch that was admitted before the caller knew of a review. The
 // listener sends it again.
 func (c *Core) checkReviewed(p *Publish) *code.Error {
 	if p.FromKafka && !p.KeysChecked && c.placements.newest().Reviewed {

@@ -30,7 +30,7 @@ type place struct {
 	message  group.Message
 }
 
-// BuildPlaces asks the host to pass the batches at sequences [From, Until) to [BuildPlaces.Add] and
+// BuildPlaces asks the caller to pass the batches at sequences [From, Until) to [BuildPlaces.Add] and
 // then respond with [PlacesBuilt].
 type BuildPlaces struct {
 	From, Until uint64

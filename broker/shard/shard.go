@@ -73,7 +73,7 @@ type Publish struct {
 	FenceCopies bool
 	// SlowOriginal is set if this is the first attempt, and Doubt is the time that it took to arrive.
 	SlowOriginal bool
-	// Refusal, unless nil, is the response if the batch is no duplicate. The host sets it instead of
+	// Refusal, unless nil, is the response if the batch is no duplicate. The caller sets it instead of
 	// responding itself, so that earlier attempts are fenced.
 	Refusal *code.Error
 	// Probe, unless 0, is the log's number of shards, and the batch is only checked for being a duplicate.
@@ -82,7 +82,7 @@ type Publish struct {
 	Earliest uint64
 	// FromKafka is set if a Kafka client wrote the records, so that [Cleanup.Retention] may apply.
 	FromKafka bool
-	// KeysChecked is set if the host has made sure that the batch's misplaced keys are declared. A Kafka
+	// KeysChecked is set if the caller has made sure that the batch's misplaced keys are declared. A Kafka
 	// producer's batch needs that after [PlaceReview].
 	KeysChecked bool
 	// KeysMoved is set if shards were added to the log, so that this one may lack a key's newest record.
@@ -124,7 +124,7 @@ type Answer struct {
 	Err    *code.Error
 }
 
-// Effects lists what the host must do after a step, in this order: write, flush, respond, fan out,
+// Effects lists what the caller must do after a step, in this order: write, flush, respond, fan out,
 // delete segments.
 type Effects struct {
 	Append    []batch.Batch // write these as one run at the tail
@@ -238,7 +238,7 @@ func (Tick) shardEvent()        {}
 //     including pending batches. A refused request appends nothing.
 //  2. Append. The sequencer assigns the sequence, offsets and time, and adds the batch to
 //     [Effects.Append]. Each part of the core records the batch's effect as pending.
-//  3. Store. The host writes, flushes and replicates the batch. It reports progress with
+//  3. Store. The caller writes, flushes and replicates the batch. It reports progress with
 //     [Written], [Flushed] and [Quorum].
 //  4. Commit. On each report the mark advances as far as the log's ack and fsync settings allow.
 //     Each part then makes its pending state below the mark visible.
@@ -250,7 +250,7 @@ func (Tick) shardEvent()        {}
 //   - Rollback. [WriteFailed] removes the unwritten batches, and [Lost] all pending ones. Each part
 //     undoes their effects, and every request that depends on them fails. After WriteFailed the
 //     next append reuses their offsets. After Lost the core appends nothing more.
-//   - Timeout. If a publish's deadline passes or the host reports [Stalled], the request fails with
+//   - Timeout. If a publish's deadline passes or the caller reports [Stalled], the request fails with
 //     an unknown outcome. Its batch stays pending and may still commit.
 //   - Early acknowledgement. A publish that asks for a weaker [AckLevel] than the log's is
 //     acknowledged when its batch reaches that level. Readers still wait for the commit.
@@ -452,7 +452,7 @@ func (c *Core) Next() int64 {
 	return next
 }
 
-// mayAppend reports whether the host still writes batches appended during this event. It reports
+// mayAppend reports whether the caller still writes batches appended during this event. It reports
 // write results after it has consumed Effects.Append.
 func mayAppend(ev Event) bool {
 	switch ev.(type) {

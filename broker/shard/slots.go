@@ -49,7 +49,7 @@ type StagedTotals struct {
 //  2. The producer's batches are staged: appended inside control batches, without offsets. No reader
 //     sees them.
 //  3. The coordinator ends the slot. An abort forgets the staged batches.
-//  4. After a commit, the host reads them back, and the core releases them: it appends each as an
+//  4. After a commit, the caller reads them back, and the core releases them: it appends each as an
 //     ordinary batch. That also removes it from the slot, so a replay resumes with the next one.
 //  5. The coordinator gets its response once the last one has committed.
 //

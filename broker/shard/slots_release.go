@@ -25,11 +25,11 @@ const (
 type StagedBatch struct {
 	Producer uint64
 	Sequence uint64 // of its control batch, which is committed
-	// Batch is set by the host, and then owned by the core. It stays nil if a repair has deleted it.
+	// Batch is set by the caller, and then owned by the core. It stays nil if a repair has deleted it.
 	Batch batch.Batch
 }
 
-// ReadStaged asks the host to read staged batches in order, as many as it sees fit, and to respond with
+// ReadStaged asks the caller to read staged batches in order, as many as it sees fit, and to respond with
 // [Release]. One read runs at a time.
 type ReadStaged struct{ Batches []StagedBatch }
 
@@ -199,7 +199,7 @@ func (t *slots) nextToRelease() (read []StagedBatch) {
 	return read
 }
 
-// release appends the batches that the host has read. It checks no limit, because they are committed.
+// release appends the batches that the caller has read. It checks no limit, because they are committed.
 func (t *slots) release(now int64, ev *Release, eff *Effects) {
 	r := &t.releases
 	r.reading = false

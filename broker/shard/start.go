@@ -161,7 +161,7 @@ func (c *compactor) finishTrim(now int64, segments []Segment, eff *Effects) bool
 	if c.cfg.KeepUnsettled && !c.queue.places.ready {
 		return false
 	}
-	if c.cfg.KeepNewest && (c.compacting || !c.keys.ready()) { // the host is reading those segments
+	if c.cfg.KeepNewest && (c.compacting || !c.keys.ready()) { // the caller is reading those segments
 		return false
 	}
 	start := c.log.pendingStart()

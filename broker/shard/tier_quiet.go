@@ -6,7 +6,7 @@ import "time"
 
 // Every checkpoint repeats the manifest. If each segment age ended a segment, the bytes of a quiet tiered
 // log would grow with the square of its age. So such a segment stays open until it is large compared with
-// the manifest. The host keeps the two promises of [Config.SegmentAge] meanwhile:
+// the manifest. The caller keeps the two promises of [Config.SegmentAge] meanwhile:
 //
 //   - It copies the segment's new records to the store; see [Core.SegmentOverdue].
 //   - It finds the records within a segment that exceed the age limit; see [Core.RecordsOverdue].
@@ -48,7 +48,7 @@ func (seq *sequencer) tooSmallForRow(now int64, files []Segment) bool {
 	return rows >= freeRows && seq.segment.bytes < rows*bytesPerRow
 }
 
-// SegmentOverdue reports whether a [Tick] has left the newest segment open beyond the segment age. The host
+// SegmentOverdue reports whether a [Tick] has left the newest segment open beyond the segment age. The caller
 // must then copy its new records to the store once in each segment age.
 func (c *Core) SegmentOverdue(now int64) bool {
 	s := c.log.segment
@@ -56,8 +56,8 @@ func (c *Core) SegmentOverdue(now int64) bool {
 }
 
 // RecordsOverdue reports whether a tick may have kept records beyond the age limit plus the segment age,
-// because their segment has younger ones. The host must then look up the returned time, and post an
-// [AgeOut]. No record in the log was appended before oldest, which is 0 if the host knows nothing.
+// because their segment has younger ones. The caller must then look up the returned time, and post an
+// [AgeOut]. No record in the log was appended before oldest, which is 0 if the caller knows nothing.
 func (c *Core) RecordsOverdue(now int64, tick Tick, oldest int64) (before int64, overdue bool) {
 	before, limited := c.log.ageLimit(now)
 	moving := len(c.log.moves) > 0 // the oldest segment may be about to go

@@ -9,7 +9,7 @@ import (
 
 // TrimKeys is one step of deleting a cache's records below an offset, as Kafka's DeleteRecords does:
 //
-//  1. The host walks the key index, and submits the keys whose values are below the offset, a page at
+//  1. The caller walks the key index, and submits the keys whose values are below the offset, a page at
 //     a time. The core appends silent expiries for them, so that watchers and the index drop the keys.
 //  2. With the last page, the core stores the offset in the horizon, which hides the records from
 //     replays, and raises the start's offset to it.

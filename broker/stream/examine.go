@@ -18,7 +18,7 @@ const examineRecords = 2048
 var chunks = sync.Pool{New: func() any { return &chunk{buf: new([readChunk]byte)} }}
 
 // chunk is one read of the log. All work on its records precedes the first write, because a write gives
-// up the slot of the history pool.
+// up the permit of the history pool.
 type chunk struct {
 	buf      *[readChunk]byte
 	examined []byte         // the batches to deliver; any after them are read again

@@ -54,7 +54,7 @@ func (s *Subscription) Next() uint64 { return s.parts[0].next }
 func (s *Subscription) Ready() <-chan struct{} { return s.queue.Ready() }
 
 // Rest frees the memory that a subscription needs only while busy. A node has many idle ones. It also
-// frees a slot of the history pool.
+// frees a permit of the history pool.
 func (s *Subscription) Rest() {
 	s.job.Release()
 	if len(s.out) == 0 && cap(s.out) > restBuffer { // frames that were added must not be lost

@@ -16,11 +16,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// errNoSlot means that a part must wait for the history pool, which then wakes the subscription.
-var errNoSlot = errors.New("no slot of the history pool is free")
+// errNoPermit means that a part must wait for the history pool, which then wakes the subscription.
+var errNoPermit = errors.New("no permit of the history pool is free")
 
 // MayReadHistory reports whether the subscription may read a chunk of the log now. If it may not,
-// [Subscription.Ready] receives a value once it may. The next write, Step or Rest frees the slot.
+// [Subscription.Ready] receives a value once it may. The next write, Step or Rest frees the permit.
 func (s *Subscription) MayReadHistory() bool {
 	if s.job == nil {
 		s.job = s.parts[0].shard.ReplayJob(s.queue.Wake)
@@ -42,8 +42,8 @@ func (s *Subscription) histories(ctx context.Context) (more bool, err error) {
 		}
 		busy, err := s.history(ctx, p)
 		switch {
-		case errors.Is(err, errNoSlot):
-			if !refused { // or the first part would take every slot, until it has caught up
+		case errors.Is(err, errNoPermit):
+			if !refused { // or the first part would take every permit, until it has caught up
 				s.first, refused = i, true
 			}
 		case err != nil:
@@ -92,7 +92,7 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 		return true, nil // the hub has moved on meanwhile
 	}
 	if !s.MayReadHistory() {
-		return false, errNoSlot
+		return false, errNoPermit
 	}
 	var gap *storage.GapError
 	c := chunks.Get().(*chunk)

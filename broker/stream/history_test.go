@@ -20,7 +20,7 @@ import (
 // largeSegments lets one read return a whole chunk, which is written before the step ends.
 func largeSegments(l *control.Log) { l.SegmentBytes = 1 << 20 }
 
-// publishHistory stores more than a subscription may read without a slot of the history pool.
+// publishHistory stores more than a subscription may read without a permit of the history pool.
 func (b *bench) publishHistory() {
 	b.t.Helper()
 	for range 60 {
@@ -52,7 +52,7 @@ func TestOnlyHistoryWaitsForThePool(t *testing.T) {
 		}
 		tail.finish()
 		if got := received(t, replay.lane, 0); got == b.next {
-			t.Error("the replay has ended without a slot")
+			t.Error("the replay has ended without a permit")
 		}
 		free()
 		if got, gaps := offsets(t, replay.finish()); !slices.Equal(got, upTo(0, b.next)) || len(gaps) > 0 {
@@ -90,7 +90,7 @@ func TestLiveShardDeliversWhileAnotherWaitsForThePool(t *testing.T) {
 	})
 }
 
-// No time passes in this test, so the pool takes no slot away from a job.
+// No time passes in this test, so the pool takes no permit away from a job.
 func TestSubscribersThatStopReadingHoldNoSlot(t *testing.T) {
 	inBubbleWith(t, largeSegments, func(t *testing.T, b *bench) {
 		b.publishHistory()
@@ -99,7 +99,7 @@ func TestSubscribersThatStopReadingHoldNoSlot(t *testing.T) {
 			slow := b.subscribe(&wire.Subscribe{}, wire.Start{Kind: wire.StartEarliest}, true)
 			defer slow.finish()
 			defer close(slow.lane.Gate)
-			for before := pool.Granted(); pool.Granted() == before; synctest.Wait() { // until it needs slots
+			for before := pool.Granted(); pool.Granted() == before; synctest.Wait() { // until it needs permits
 				slow.lane.Gate <- struct{}{}
 			}
 		}

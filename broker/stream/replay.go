@@ -48,7 +48,7 @@ func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error)
 			return nil
 		}
 		if !s.MayReadHistory() {
-			return errNoSlot
+			return errNoPermit
 		}
 		run := sameBatch(r.page.Records)
 		b, err := p.shard.Batch(c.buf[:], run[0].Sequence)

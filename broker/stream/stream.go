@@ -4,7 +4,7 @@
 // switches to live batches without a gap or repeat. A slow subscriber never blocks a publisher.
 //
 // History is read in the broker's [historypool.Pool]. A subscription never blocks on the pool, because
-// its other shards may be live, and it holds no slot while it writes. Nor does it block on the object
+// its other shards may be live, and it holds no permit while it writes. Nor does it block on the object
 // store: a part that needs a fetch is left out until that has ended.
 package stream
 
@@ -334,7 +334,7 @@ func (s *Subscription) flush() error {
 	return err
 }
 
-// send writes to the lane. That may block, so the subscription must neither hold nor get a slot meanwhile.
+// send writes to the lane. That may block, so the subscription must neither hold nor get a permit meanwhile.
 func (s *Subscription) send(parts ...[]byte) error {
 	s.job.Suspend()
 	defer s.job.Release()

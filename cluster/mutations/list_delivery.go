@@ -132,10 +132,15 @@ func deliveryRules() []mutation {
 			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
 			file: "broker/internal/replicaloop/lone.go",
-			old:  "\tl.leader.FlushFailed(l.leader.Now(), err)\n",
-			new:  "\tl.leader.Commit(l.leader.Now(), l.log.state().Length, shard.Quorum{})\n\tl.leader.FlushFailed(l.leader.Now(), err)\n",
+			old:  "\tl.leader.FlushFailed(l.shard.Now(), err)\n",
+			new:  "\tl.leader.Commit(l.shard.Now(), l.log.state().Length, shard.Quorum{})\n\tl.leader.FlushFailed(l.shard.Now(), err)\n",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
+		},
+		{
+			name: "run-a-round-after-a-failed-flush", why: "Requests that were never written would get an unknown outcome.",
+			file: "broker/internal/replicaloop/lone.go", old: "return l.failed != nil && !l.readOnly", new: "return false",
+			caught: by("broker/host", "TestPublishQueuedDuringAFailedFlushIsRefused"),
 		},
 		{
 			name: "keep-reopening-a-damaged-shard",

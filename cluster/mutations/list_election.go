@@ -33,7 +33,7 @@ func electionRules() []mutation {
 			name:   "elect-resign-before-weak-acks-cross-a-slow-link",
 			why:    "A healthy leader would abandon records that it has acknowledged.",
 			file:   "broker/internal/replicaloop/member_handover.go",
-			old:    "case m.settings.MinAck != control.AckQuorum || mark < m.leader.View().Mark:",
+			old:    "case m.settings.MinAck != control.AckQuorum || mark < m.shard.View().Mark:",
 			new:    "case false:",
 			caught: by("cluster/bubble", "TestBrokerWithSlowLinksHandsOver"),
 		},

@@ -12,7 +12,7 @@ func historyRules() []mutation {
 			old:  "	s.used += used\n",
 			new:  "",
 
-			caught: by("broker/internal/historypool", "TestSlotRestsUntilTheNetworkIsPolled"),
+			caught: by("broker/internal/historypool", "TestPermitRestsUntilTheNetworkIsPolled"),
 		},
 		{
 			name: "history-rests-without-a-poll",
@@ -33,7 +33,7 @@ func historyRules() []mutation {
 			caught: by("broker/internal/historypool", "TestTenantsAndTheirClassesAlternate"),
 		},
 		{
-			name: "history-slot-kept-during-a-write",
+			name: "history-permit-kept-during-a-write",
 			why:  "Subscribers that stop reading would hold up compaction and all other replays.",
 			file: "broker/stream/stream.go",
 			old:  "	s.job.Suspend()\n",
@@ -42,7 +42,7 @@ func historyRules() []mutation {
 			caught: by("broker/stream", "TestSubscribersThatStopReadingHoldNoSlot"),
 		},
 		{
-			name: "history-slot-for-a-follower-that-writes-need",
+			name: "history-permit-for-a-follower-that-writes-need",
 			why:  "Publishes would wait behind replays.",
 			file: "broker/replica/catch_up.go",
 			old:  " || !c.commitsWithout(f) {",

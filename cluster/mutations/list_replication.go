@@ -324,7 +324,7 @@ func replicationRules() []mutation {
 			file:   "broker/internal/replicaloop/lead.go",
 			old:    "\t\tresult.err = r.write(now)\n",
 			new:    "\t\tr.set.afterAppend(now, appended{batches: batches})\n\t\tresult.err = r.write(now)\n",
-			also:   []edit{{"broker/internal/replicaloop/member_log.go", "\ts := l.disk.State()\n", "\ts := l.disk.State()\n\tfor _, b := range l.recent {\n\t\ts.Length = b.Sequence() + 1\n\t}\n"}},
+			also:   []edit{{"broker/internal/replicaloop/member_log.go", "\ts := l.stored.State()\n", "\ts := l.stored.State()\n\tfor _, b := range l.recent {\n\t\ts.Length = b.Sequence() + 1\n\t}\n"}},
 			caught: by("broker/host", "TestFailedWriteIsNotShipped"),
 		},
 		{
@@ -387,7 +387,7 @@ func replicationRules() []mutation {
 			name:   "move-hand-over-before-the-successor-has-everything",
 			why:    "Records with weak acks would be lost.",
 			file:   "broker/internal/replicaloop/member_handover.go",
-			old:    "min(confirmed, m.core.Mark()) == m.log.State().End.Length",
+			old:    "min(confirmed, m.core.Mark()) == m.coreLog.State().End.Length",
 			new:    "confirmed > 0",
 			caught: by("broker/host", "TestHandoverWaitsForTheSuccessor"),
 		},

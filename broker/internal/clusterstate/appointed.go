@@ -20,8 +20,8 @@ const leaderlessReviews = 10
 // The caller holds mu.
 func (c *Cluster) findLeaderless() {
 	c.leaderless = nil
-	for ref, member := range c.members {
-		w := &member.watch
+	for ref, entry := range c.entries {
+		w := &entry.watch
 		p := c.peers.Peer(w.leader)
 		if w.elects || p == nil || p.Inbound() == nil || p.Inbound().ID() == w.following {
 			w.misses = 0
@@ -42,8 +42,8 @@ func (c *Cluster) reportAbsentLeaders(hb *control.Heartbeat) {
 	// A leader that is blocked on its disk cannot resign by itself.
 	hung := c.Disk.Hung()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), shardref.Compare) {
-		if member := c.members[ref]; member != nil && member.leading.Load() != 0 && !member.watch.elects {
-			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: member.leading.Load(), Reason: hung[ref]})
+		if entry := c.entries[ref]; entry != nil && entry.leading.Load() != 0 && !entry.watch.elects {
+			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: entry.leading.Load(), Reason: hung[ref]})
 		}
 	}
 }

@@ -3,7 +3,7 @@
 // Package clusterstate holds what a broker's replicas share in a cluster: sessions with peers, promises,
 // the newest assignments, leases, the broker's fitness to lead, and reports for the control plane.
 //
-// Each replica of a replicated shard has a [Member]. The package calls neither the replicas nor the
+// Each replica of a replicated shard has an [Entry]. The package calls neither the replicas nor the
 // host. It queues their input and wakes them.
 package clusterstate
 
@@ -67,12 +67,12 @@ type ClusterConfig struct {
 // lock, so a stalled disk does not delay leases.
 type Cluster struct {
 	cfg       ClusterConfig
-	Resources               // set by [Cluster.Attach]
+	Resources               // the broker's resources; set by [Cluster.Attach]
 	started   time.Duration // when this process opened the cluster, on the lease clock
 	promises  *promise.Store
 	witness   *lineage.Witness
 	changed   chan struct{} // a heartbeat is due
-	doubts                  // set by [Cluster.Attach]
+	doubts                  // notes of the writes made in doubt; set by [Cluster.Attach]
 
 	catalogVersion atomic.Uint64 // latest catalog version that the host has received
 	switched       atomic.Bool   // some shard elects its leader
@@ -80,7 +80,7 @@ type Cluster struct {
 
 	mu         sync.Mutex
 	peers      *peersession.Table
-	members    map[Ref]*Member
+	entries    map[Ref]*Entry
 	reports    heartbeat.Reports
 	remnants   map[Ref]control.Remnant // what remains on disk of each copy that counts as lost
 	leaderless []control.Resignation   // shards whose leader is connected but does not replicate; see findLeaderless
@@ -90,11 +90,11 @@ type Cluster struct {
 	unfitUntil int                     // the review at which that fault stops counting
 	stopping   bool                    // the broker is handing over its shards
 	copiedTill time.Duration           // time on the lease clock until which the copy rate is used up
-	self       fitness
-	needsTime  bool         // a replica waits for the broker's first time
-	abandoned  map[Ref]bool // shards that this process should lead and does not; see resignAbandoned
-	pace       *diskhealth.Pace
-	testDue    chan struct{} // a disk test is due
+	self       fitness                 // this broker's fitness to lead
+	needsTime  bool                    // a replica waits for the broker's first time
+	abandoned  map[Ref]bool            // shards that this process should lead and does not; see resignAbandoned
+	pace       *diskhealth.Pace        // compares the disk's waits with those of the peers
+	testDue    chan struct{}           // a disk test is due
 	links      linkState
 	assignments
 }
@@ -130,7 +130,7 @@ func Open(cfg ClusterConfig) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
-		members:  map[Ref]*Member{},
+		entries:  map[Ref]*Entry{},
 		remnants: map[Ref]control.Remnant{},
 	}
 	c.testDue = make(chan struct{}, 1)
@@ -182,9 +182,9 @@ func (c *Cluster) DiskFailed(err error) {
 
 // wakeLeaders makes every leader look at its sessions and its lease again. The caller holds mu.
 func (c *Cluster) wakeLeaders() {
-	for _, member := range c.members {
-		if member.leading.Load() != 0 {
-			member.wake.Signal()
+	for _, entry := range c.entries {
+		if entry.leading.Load() != 0 {
+			entry.wake.Signal()
 		}
 	}
 }

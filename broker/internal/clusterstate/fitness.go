@@ -25,8 +25,8 @@ type fitness struct {
 }
 
 // Broker describes a broker for an election of the member's shard. set is the shard's replica set.
-func (m *Member) Broker(node string, set *control.Replication, tiered bool) replica.Broker {
-	c := m.cluster
+func (e *Entry) Broker(node string, set *control.Replication, tiered bool) replica.Broker {
+	c := e.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if node == c.Node {
@@ -87,9 +87,9 @@ func (c *Cluster) reviewFitness() {
 // wakeElectors wakes the replicas that elect their leader. Package peersession also calls it, through
 // [localBroker], if a peer's liveness changes. The caller holds mu.
 func (c *Cluster) wakeElectors() {
-	for _, member := range c.members {
-		if member.watch.elects {
-			member.wake.Signal()
+	for _, entry := range c.entries {
+		if entry.watch.elects {
+			entry.wake.Signal()
 		}
 	}
 }
@@ -104,7 +104,7 @@ func (c *Cluster) resignAbandoned() {
 		if !c.isLeaderOf(a) {
 			continue
 		}
-		if member := c.members[ref]; member == nil || !member.active.Load() || member.stalledIn.Load() == a.Generation {
+		if entry := c.entries[ref]; entry == nil || !entry.active.Load() || entry.stalledIn.Load() == a.Generation {
 			c.abandoned[ref] = true
 		}
 	}

@@ -47,8 +47,8 @@ func (c *Cluster) BeginHandOver() {
 func (c *Cluster) stillLed() (left, moving bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, member := range c.members {
-		w := &member.watch
+	for _, entry := range c.entries {
+		w := &entry.watch
 		next := c.peers.Peer(w.successor)
 		if !w.alone && (w.leader == c.Node || w.leader == "" && next != nil) {
 			left, moving = true, moving || next != nil && next.Outbound() != nil

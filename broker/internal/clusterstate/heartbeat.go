@@ -67,7 +67,8 @@ func (c *Cluster) setReport(ref Ref, r *control.Heartbeat) {
 	}
 }
 
-// ReportDeleted sets or, without a version, withdraws the confirmation for a retired copy.
+// ReportDeleted reports in heartbeats that a retired copy is deleted. Without a version, it withdraws the
+// report.
 func (c *Cluster) ReportDeleted(ref Ref, version ...control.SetVersion) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,7 @@ type leaderWatch struct {
 	serving    bool   // this replica leads, and its opening has committed
 	leader     string
 	successor  string
-	elects     bool // the replicas elect the leader, and so need no report
+	elects     bool // the replicas elect the leader, so its absence is not reported to the control plane
 	alone      bool // the set has one member
 	generation uint64
 	following  replica.Session

@@ -54,7 +54,7 @@ func (l *Lease) SetReplicas(set *control.Replication) { l.set.Store(&leasedSet{R
 func (l *Lease) Check() *code.Error {
 	set := l.set.Load()
 	now, end := l.cluster.cfg.Boot(), time.Duration(set.leaseEnd.Load())
-	if now >= end { // only then, because it takes the cluster's lock
+	if now >= end { // recompute only after the cached end, because that takes the cluster's lock
 		end = l.cluster.leaseEnd(l.ref, l.generation, set.Replication)
 		set.leaseEnd.Store(int64(end))
 	}

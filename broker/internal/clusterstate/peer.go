@@ -73,9 +73,9 @@ func (s *PeerSession) Receive(m *replica.Message, done func()) {
 	queued := false
 	if s.session == nil {
 		s.reportRollback(m)
-	} else if member := s.cluster.dispatch(s.session, m); member != nil {
+	} else if entry := s.cluster.dispatch(s.session, m); entry != nil {
 		in.From = s.session.ID()
-		queued = member.receive(in)
+		queued = entry.receive(in)
 	}
 	if !queued {
 		in.Release()
@@ -90,10 +90,10 @@ func (s *PeerSession) reportRollback(m *replica.Message) {
 
 // dispatch handles pings and leases, and returns the member that the message is for, if any. It runs
 // on the transport's goroutine, so a replica that waits for its disk delays no lease.
-func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Member {
+func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	member := c.members[m.Shard]
+	entry := c.entries[m.Shard]
 	switch {
 	case !s.Accepts(m.Kind):
 		return nil
@@ -110,13 +110,13 @@ func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Member {
 	case m.Kind.IsResponse():
 		s.HearResponse(m)
 	// No replica can respond, and silence would make the sender wait for a timeout.
-	case member == nil && m.Kind == replica.Probe:
+	case entry == nil && m.Kind == replica.Probe:
 		s.Respond(m.Refusal(replica.NotMember, 0))
-	case member == nil && (m.Kind == replica.Poll || m.Kind == replica.Vote):
+	case entry == nil && (m.Kind == replica.Poll || m.Kind == replica.Vote):
 		s.Respond(m.Absence(c.known[m.Shard]))
 	}
 	c.receiveAssignment(s.Peer(), m)
-	return member
+	return entry
 }
 
 // ping returns the next ping. The caller holds mu.

@@ -20,7 +20,7 @@ const SlowLinksReason = "its links are slow, while those between other brokers a
 type linkState struct {
 	judge   linkhealth.Judge
 	calling bool        // this review's pings call for a test
-	slow    atomic.Bool // the verdict, which leaders read without the lock
+	slow    atomic.Bool // this broker's links are slow; leaders read it without the lock
 }
 
 // reviewLinks advances the tests, and publishes a new verdict. The caller holds mu.
@@ -45,12 +45,12 @@ func (c *Cluster) reviewLinks() {
 func (c *Cluster) SlowLinks() bool { return c.links.slow.Load() }
 
 // InTransit reports whether the leader's batches for any of the nodes wait for a link that makes progress.
-func (m *Member) InTransit(nodes ...string) bool {
-	c := m.cluster
+func (e *Entry) InTransit(nodes ...string) bool {
+	c := e.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.ContainsFunc(nodes, func(node string) bool {
-		return c.peers.Outbound(node).InTransit(sender{m}, m.ref)
+		return c.peers.Outbound(node).InTransit(sender{e}, e.ref)
 	})
 }
 

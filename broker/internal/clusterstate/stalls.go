@@ -32,11 +32,11 @@ func (c *Cluster) reviewDisk() {
 type paceView struct{ c *Cluster }
 
 func (v paceView) Leads(ref Ref) (set *control.Replication, serving bool) {
-	member, a := v.c.members[ref], v.c.known[ref]
-	if member == nil || !member.active.Load() || !v.c.isLeaderOf(a) {
+	entry, a := v.c.entries[ref], v.c.known[ref]
+	if entry == nil || !entry.active.Load() || !v.c.isLeaderOf(a) {
 		return nil, false
 	}
-	return a.Replication, member.watch.serving
+	return a.Replication, entry.watch.serving
 }
 
 func (v paceView) PeerDisks() map[string]diskhealth.PeerDisk {
@@ -55,14 +55,14 @@ func (c *Cluster) isLeaderOf(a control.Assignment) bool {
 // depose ends a stalled leader's generation. The members are told at once, and the replica steps down
 // when it can run again. The caller holds mu.
 func (c *Cluster) depose(stall diskhealth.Stall) {
-	member, a := c.members[stall.Shard], c.known[stall.Shard]
-	deposed := member.stalledIn.Swap(a.Generation)
+	entry, a := c.entries[stall.Shard], c.known[stall.Shard]
+	deposed := entry.stalledIn.Swap(a.Generation)
 	if deposed == a.Generation {
 		return // [Cluster.resignAbandoned] repeats the message
 	}
-	member.wake.Signal()
+	entry.wake.Signal()
 	c.sendResign(a)
-	c.Roles.Add(member.ref, member.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
+	c.Roles.Add(entry.ref, entry.watch.name, replica.Event{Kind: replica.Resigned, Generation: a.Generation, Reason: stall.Reason()})
 }
 
 // testDiskForPeer starts a disk test unless one is running or has just ended. The caller holds mu.

@@ -34,8 +34,8 @@ const (
 	// its disk meanwhile, because it may have no other work.
 	probation = 5 * time.Minute
 
-	askedTestTicks = 3  // least reviews between two disk tests that peers ask for
-	ownTestTicks   = 10 // reviews between two disk tests during probation
+	askedTestReviews = 3  // least reviews between two disk tests that peers ask for
+	ownTestReviews   = 10 // reviews between two disk tests during probation
 )
 
 // PeerDisk is what a peer has reported about its disk.
@@ -61,7 +61,7 @@ type Cluster interface {
 }
 
 // Pace finds a leader that keeps its commits waiting, if a majority without it would not. It runs on
-// the cluster's tick, because the leader's turn may be blocked.
+// the cluster's review, because the leader's turn may be blocked.
 //
 //  1. Each broker sends its delay in pongs: its longest recent wait, from the [Watch] of any shard.
 //  2. A broker whose leader waits asks its peers to test their disks. They may be idle only because
@@ -75,16 +75,16 @@ type Cluster interface {
 type Pace struct {
 	monitor *Monitor
 	record  stallRecord
-	ticks   int           // number of reviews so far
+	reviews int           // number of reviews so far
 	delay   time.Duration // longest recent wait
 	hung    bool          // some shard has waited for HungAfter
 	asking  bool          // peers should test their disks
 
 	// The times are on [Monitor.uptime].
-	reviewed  time.Duration // when the last review ran
-	resumed   time.Duration // when the process last continued after a pause
-	testBegan time.Duration // zero unless a disk test is due or running
-	testTick  int           // value of ticks when the last test ended
+	reviewed   time.Duration // when the last review ran
+	resumed    time.Duration // when the process last continued after a pause
+	testBegan  time.Duration // zero unless a disk test is due or running
+	testReview int           // value of reviews when the last test ended
 }
 
 // NewPace returns a Pace that judges the monitor's watches.
@@ -122,7 +122,7 @@ func (s Stall) Reason() string {
 
 // Review updates the broker's delay and decides whether it is slow.
 func (p *Pace) Review(c Cluster) (v Verdict) {
-	p.ticks++
+	p.reviews++
 	now := p.monitor.uptime()
 	period := now - p.reviewed
 	p.reviewed = now
@@ -149,7 +149,7 @@ func (p *Pace) Review(c Cluster) (v Verdict) {
 		if longest >= stallAfter && anyKeepsUp(c.PeerDisks(), longest) {
 			stall = longest
 		}
-		v.TestDisk = p.beginTest(ownTestTicks)
+		v.TestDisk = p.beginTest(ownTestReviews)
 	}
 	p.record.observe(now, period, stall)
 	slow := now < p.record.slowUntil
@@ -232,11 +232,11 @@ func (p *Pace) setSlow(slow bool) (changed bool) {
 
 // BeginAskedTest handles a peer's request for a disk test. If it returns true, the caller must write
 // to the disk, and then call [Pace.EndTest].
-func (p *Pace) BeginAskedTest() bool { return p.beginTest(askedTestTicks) }
+func (p *Pace) BeginAskedTest() bool { return p.beginTest(askedTestReviews) }
 
 // beginTest starts timing a test, unless one is running or ended less than pause reviews ago.
 func (p *Pace) beginTest(pause int) bool {
-	if p.testBegan != 0 || p.ticks < p.testTick+pause {
+	if p.testBegan != 0 || p.reviews < p.testReview+pause {
 		return false
 	}
 	p.testBegan = p.monitor.uptime()
@@ -246,7 +246,7 @@ func (p *Pace) beginTest(pause int) bool {
 // EndTest records that the disk test has ended.
 func (p *Pace) EndTest() {
 	p.testBegan = 0
-	p.testTick = p.ticks
+	p.testReview = p.reviews
 }
 
 // stallRecord decides from a broker's stalls whether it is slow. Times are on [Monitor.uptime].

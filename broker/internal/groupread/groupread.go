@@ -30,7 +30,7 @@ type Reader struct {
 	Logger *slog.Logger
 }
 
-// Scan reads part of the log below mark and posts the result. Deliveries wait for it, so it takes no slot
+// Scan reads part of the log below mark and posts the result. Deliveries wait for it, so it takes no permit
 // of the history pool.
 func (g *Reader) Scan(x group.Scan, mark uint64) {
 	g.Tasks.Start(func() {

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// ExemptBytes is how much of a log a job from [Job.Exempt] reads before it needs a slot.
+// ExemptBytes is how much of a log a job from [Job.Exempt] reads before it needs a permit.
 const ExemptBytes = 256 << 10
 
 // Class is the kind of a job. The classes of one tenant alternate.
@@ -43,16 +43,16 @@ type Job struct {
 	quit   <-chan struct{} // ends a Wait
 
 	// Used by the job's owner alone.
-	exempt  int       // bytes that it may still read without a slot
+	exempt  int       // bytes that it may still read without a permit
 	asked   bool      // state may be other than idle
 	working bool      // it has begun the slice for which it was admitted
 	began   time.Time // of that slice
 
 	// Guarded by Pool.mu.
 	state     state
-	slot      *slot // nil unless admitted, and once the slot was taken
-	overdue   bool  // counted in Pool.overdue
-	suspended bool  // see Job.Suspend
+	permit    *permit // nil unless admitted, and once the permit was taken
+	overdue   bool    // counted in Pool.overdue
+	suspended bool    // see Job.Suspend
 }
 
 // Blocking returns a job for [Job.Wait], which ends early once quit is closed.
@@ -72,7 +72,7 @@ func (p *Pool) Polling(tenant string, class Class, wake func()) *Job {
 	return &Job{pool: p, tenant: tenant, class: class, wake: wake}
 }
 
-// Exempt lets the job work without a slot until it has counted [ExemptBytes], and returns it. Use it for a
+// Exempt lets the job work without a permit until it has counted [ExemptBytes], and returns it. Use it for a
 // read that may turn out to be short, as at the tail of a log: that is live work.
 func (j *Job) Exempt() *Job {
 	if j != nil {
@@ -122,11 +122,11 @@ func (j *Job) Wait() {
 	}
 }
 
-// Release frees the job's slot. A job that is waiting keeps its position. If it was admitted and has not
+// Release frees the job's permit. A job that is waiting keeps its position. If it was admitted and has not
 // yet begun, its next [Job.Try] still succeeds.
 func (j *Job) Release() { j.release(false) }
 
-// Suspend is like [Job.Release], and also keeps the job from getting a slot until the next Release. Call
+// Suspend is like [Job.Release], and also keeps the job from getting a permit until the next Release. Call
 // it before anything that may block for long, such as a write to a client.
 func (j *Job) Suspend() { j.release(true) }
 
@@ -140,14 +140,14 @@ func (j *Job) release(suspend bool) {
 	switch {
 	case j.working:
 		j.leave()
-	case j.slot != nil: // the slot pays now for the slice that the job will work later
-		p.vacate(j.slot, slice)
+	case j.permit != nil: // the permit pays now for the slice that the job will work later
+		p.vacate(j.permit, slice)
 	}
 	j.forgetOverdue()
 	j.suspended = suspend && j.state == queued
 }
 
-// End frees the job's slot, or removes the job from the waitlist. The job may be used again.
+// End frees the job's permit, or removes the job from the waitlist. The job may be used again.
 func (j *Job) End() {
 	if j == nil || !j.asked {
 		return
@@ -162,7 +162,7 @@ func (j *Job) leave() {
 	if j.state == queued {
 		j.pool.waiting.remove(j)
 	}
-	if s := j.slot; s != nil {
+	if s := j.permit; s != nil {
 		j.pool.vacate(s, time.Since(s.since))
 	}
 	j.forgetOverdue()

@@ -22,12 +22,12 @@ type rig struct {
 	woken []string // names of the jobs, in order; guarded by Pool.mu
 }
 
-func inBubble(t *testing.T, slots int, test func(r *rig)) {
+func inBubble(t *testing.T, permits int, test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		r := &rig{Pool: New(slots), t: t, polls: make(chan struct{}), stop: stop}
+		r := &rig{Pool: New(permits), t: t, polls: make(chan struct{}), stop: stop}
 		go r.run(ctx, func() {
 			select {
 			case <-r.polls:
@@ -69,24 +69,24 @@ func (r *rig) wantWoken(want string) {
 	}
 }
 
-func TestJobsUseEverySlotAndNoMore(t *testing.T) {
+func TestJobsUseEveryPermitAndNoMore(t *testing.T) {
 	inBubble(t, 3, func(r *rig) {
 		first, fourth := r.job("a1", Reading), r.job("a4", Reading)
 		for _, j := range []*Job{first, r.job("a2", Reading), r.job("a3", Reading)} {
-			r.try(j, true, "one tenant may take all slots")
+			r.try(j, true, "one tenant may take all permits")
 		}
-		r.try(fourth, false, "all slots are taken")
+		r.try(fourth, false, "all permits are taken")
 		first.Release()
 		r.wantWoken("a4")
-		r.try(first, false, "the freed slot belongs to the job that waited")
+		r.try(first, false, "the freed permit belongs to the job that waited")
 		r.try(fourth, true, "it was woken")
 	})
 }
 
-func TestSlotRestsUntilTheNetworkIsPolled(t *testing.T) {
+func TestPermitRestsUntilTheNetworkIsPolled(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
 		j := r.job("a", Reading)
-		r.try(j, true, "the slot is free")
+		r.try(j, true, "the permit is free")
 		time.Sleep(slice - 1)
 		r.try(j, true, "its slice has not ended")
 		time.Sleep(time.Nanosecond)
@@ -94,7 +94,7 @@ func TestSlotRestsUntilTheNetworkIsPolled(t *testing.T) {
 		r.wantWoken("")
 		r.poll()
 		r.wantWoken("a")
-		r.try(j, true, "the slot has rested")
+		r.try(j, true, "the permit has rested")
 	})
 }
 
@@ -102,25 +102,25 @@ func TestShortJobsShareOneSlice(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
 		for range 4 {
 			j := r.job("a", Reading)
-			r.try(j, true, "the slot has time left")
+			r.try(j, true, "the permit has time left")
 			time.Sleep(slice / 4)
 			j.End()
 		}
-		r.try(r.job("a", Reading), false, "the slot must rest")
+		r.try(r.job("a", Reading), false, "the permit must rest")
 	})
 }
 
 func TestTenantsAndTheirClassesAlternate(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
 		holder, jobs := r.job("x", Reading), map[string]*Job{}
-		r.try(holder, true, "the slot is free")
+		r.try(holder, true, "the permit is free")
 		for name := range strings.FieldsSeq("a1 a2 a3 a4 aUpkeep b1 b2 c1") {
 			class := Reading
 			if strings.HasSuffix(name, "Upkeep") {
 				class = Upkeep
 			}
 			jobs[name] = r.job(name, class)
-			r.try(jobs[name], false, "the slot is taken")
+			r.try(jobs[name], false, "the permit is taken")
 		}
 		jobs["a2"].End()
 		for holder.End(); r.Waiting() > 0; {
@@ -130,9 +130,9 @@ func TestTenantsAndTheirClassesAlternate(t *testing.T) {
 	})
 }
 
-func TestShortReadNeedsNoSlot(t *testing.T) {
+func TestShortReadNeedsNoPermit(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
-		r.try(r.job("a", Reading), true, "the slot is free")
+		r.try(r.job("a", Reading), true, "the permit is free")
 		j := r.job("b", Reading).Exempt()
 		j.Count(ExemptBytes - 1)
 		r.try(j, true, "it is exempt")
@@ -141,17 +141,17 @@ func TestShortReadNeedsNoSlot(t *testing.T) {
 	})
 }
 
-func TestSuspendedJobHoldsNoSlotAndLosesNoTurn(t *testing.T) {
+func TestSuspendedJobHoldsNoPermitAndLosesNoTurn(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
 		holder, slow, next := r.job("a", Reading), r.job("b", Reading), r.job("c", Reading)
-		r.try(holder, true, "the slot is free")
-		r.try(slow, false, "the slot is taken")
-		r.try(next, false, "the slot is taken")
+		r.try(holder, true, "the permit is free")
+		r.try(slow, false, "the permit is taken")
+		r.try(next, false, "the permit is taken")
 		slow.Suspend()
 		holder.Suspend()
-		r.try(next, false, "the slot pays for the slow job's slice")
+		r.try(next, false, "the permit pays for the slow job's slice")
 		r.poll()
-		r.try(next, true, "neither suspended job holds the slot")
+		r.try(next, true, "neither suspended job holds the permit")
 		slow.Release()
 		r.try(slow, true, "its turn came while it was suspended")
 		slow.Release()
@@ -159,12 +159,12 @@ func TestSuspendedJobHoldsNoSlotAndLosesNoTurn(t *testing.T) {
 	})
 }
 
-func TestBlockedJobsLoseTheirSlotsUpToABound(t *testing.T) {
+func TestBlockedJobsLoseTheirPermitsUpToABound(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
 		var jobs []*Job
-		for i := range overduePerSlot + 2 {
+		for i := range overduePerPermit + 2 {
 			jobs = append(jobs, r.job(fmt.Sprint("a", i), Reading))
-			r.try(jobs[i], i == 0, "there is one slot")
+			r.try(jobs[i], i == 0, "there is one permit")
 		}
 		pass := func() {
 			for range 4 * len(jobs) {
@@ -182,7 +182,7 @@ func TestBlockedJobsLoseTheirSlotsUpToABound(t *testing.T) {
 
 func TestWaitEndsWithItsOwnerOrThePool(t *testing.T) {
 	inBubble(t, 1, func(r *rig) {
-		r.try(r.job("a", Reading), true, "the slot is free")
+		r.try(r.job("a", Reading), true, "the permit is free")
 		quit := make(chan struct{})
 		go r.Blocking("b", Upkeep, quit).Wait()
 		go r.Blocking("c", Upkeep, nil).Wait()
@@ -197,7 +197,7 @@ func TestWaitEndsWithItsOwnerOrThePool(t *testing.T) {
 	})
 }
 
-// The jobs would never end if the pool lost a slot or a wake-up.
+// The jobs would never end if the pool lost a permit or a wake-up.
 func TestConcurrentJobsLeaveThePoolEmpty(t *testing.T) {
 	p := New(2)
 	ctx, stop := context.WithCancel(t.Context())
@@ -218,7 +218,7 @@ func TestConcurrentJobsLeaveThePoolEmpty(t *testing.T) {
 	jobs.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.slots[0].job != nil || p.slots[1].job != nil || p.overdue != 0 || p.waiting.jobs != 0 || len(p.waiting.tenants) != 0 {
-		t.Errorf("slots %+v, %d overdue, waitlist %+v", p.slots, p.overdue, p.waiting)
+	if p.permits[0].job != nil || p.permits[1].job != nil || p.overdue != 0 || p.waiting.jobs != 0 || len(p.waiting.tenants) != 0 {
+		t.Errorf("permits %+v, %d overdue, waitlist %+v", p.permits, p.overdue, p.waiting)
 	}
 }

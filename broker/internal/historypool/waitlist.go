@@ -4,7 +4,7 @@ package historypool
 
 import "slices"
 
-// waitlist orders the jobs that wait for a slot. Tenants are served round-robin, so that one with many
+// waitlist orders the jobs that wait for a permit. Tenants are served round-robin, so that one with many
 // jobs gets no more than one with few. A tenant's classes alternate, so that its replays do not hold up
 // its compaction. Within a class, the job that has waited longest is first. The zero value is empty.
 type waitlist struct {

@@ -10,7 +10,7 @@ import (
 )
 
 // FillHistory occupies the host's history pool until free is called, or the test ends. It must run in a
-// synctest bubble, because it waits for the pool to stop replacing the slots of overdue jobs.
+// synctest bubble, because it waits for the pool to stop replacing the permits of overdue jobs.
 func (r *Rig) FillHistory() (free func()) {
 	var jobs []*historypool.Job
 	for admitted := true; admitted; {

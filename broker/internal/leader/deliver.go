@@ -9,7 +9,7 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// This file is step 5 of a round; see [Loop].
+// This file performs the effects of a round or a commit: responses, deliveries, reads and deletions.
 
 // Deliver performs the effects that the core has collected, and returns the size of the batches that have
 // committed. The caller must check the lease first.
@@ -28,6 +28,7 @@ func (s *Loop) Deliver() (committed int64) {
 		s.retention.checkSoon() // the local limits may have waited for the upload
 	}
 	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
+		s.inbox.wake.MayBlock()
 		s.retention.drop(s.eff.Drop)
 	}
 	if s.writer.failure == nil { // likewise for the objects below that start

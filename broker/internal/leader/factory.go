@@ -49,14 +49,14 @@ type Factory struct {
 	KeyMemory   *hot.KeyMemory
 	Store       *logstore.Store
 	Catalog     Catalog
-	HeldTime    *doubt.Set // notes of a [timeHold]; nil on a single node
+	HeldTime    *doubt.Set // shards written while the clock was unconfirmed; nil on a single node
 	Sessions    *Sessions
 	Metrics     *Metrics
 	Time        *brokertime.Clock
 	Format      func() control.Format
 	Charge      func(log string, bytes int) *code.Error // counts a schedule against quotas; may be nil
 	Zones       *timetable.Zones
-	History     *historypool.Pool // nil in a simulation
+	History     *historypool.Pool // pool for replays and background reads; nil in a simulation
 	TierWriter  *tierwrite.Writer
 	Archives    *tierread.Cache
 	Recovery    *tierrecover.Service // nil unless the broker describes its shards in a store
@@ -74,7 +74,8 @@ type Catalog interface {
 	LimitsSuspended() bool
 	// Vouched reports whether no log can have been deleted without this broker's knowledge.
 	Vouched() bool
-	// NoteUnvouched durably notes the sequence of the first record that a shard appends otherwise.
+	// NoteUnvouched durably notes the sequence of the first record that a shard appends while Vouched
+	// is false.
 	NoteUnvouched(ref control.ShardRef, sequence uint64, mayBlock func()) error
 }
 
@@ -86,8 +87,8 @@ type Lease interface {
 	Admit() *code.Error
 }
 
-// Term is what a replica gives the shard that it leads for one generation.
-type Term struct {
+// Config is what a replica gives the shard that it leads for one generation.
+type Config struct {
 	Generation uint64
 	Lease      Lease
 	Replicas   []string // members of a replicated shard; nil for a lone copy
@@ -96,22 +97,22 @@ type Term struct {
 	Wake     shardloop.Waker
 	Watch    *diskhealth.Watch
 	Damage   *atomic.Pointer[storage.CorruptError] // where readers record damage
-	OnDamage func() (takeover bool)                // see [shardlog.Log.OnDamage]; may be nil
+	OnDamage func() (takeover bool)                // called if a reader finds damage; reports whether another copy can take over; may be nil
 }
 
-// NewLoop returns a shard with an empty core. [Loop.Start] describes how to open it.
-func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, term Term) *Loop {
+// NewLoop returns a shard with an empty core. open.go lists the steps that open it.
+func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loop {
 	store, opts := f.Store, f.Store.Options(ref, l)
 	logger := store.Logger.With("log", ref.Log, "name", l.FullName(), "shard", ref.Shard)
 	s := &Shard{
-		Ref: ref, cfg: f.config(l, term.Generation), lease: term.Lease, catalog: f.Catalog, shared: &f.shared, logger: logger, metrics: f.Metrics,
-		inbox: inbox{shard: ref.Shard, wake: term.Wake, lease: term.Lease},
+		Ref: ref, cfg: f.config(l, cfg.Generation), lease: cfg.Lease, catalog: f.Catalog, shared: &f.shared, logger: logger, metrics: f.Metrics,
+		inbox: inbox{shard: ref.Shard, wake: cfg.Wake, lease: cfg.Lease},
 		clock: f.Time.NewShardClock(),
 	}
 	s.tasks = shardloop.NewTasks(store.Runner, &s.inbox)
 	s.log = shardlog.Log{
 		Shard: ref.Shard, Opening: f.openings.Add(1), Hot: &f.hot, Quit: s.tasks.Quit(), Clock: store.Clock,
-		History: f.History, Tenant: l.Tenant, Damage: term.Damage, OnDamage: term.OnDamage, View: &s.view,
+		History: f.History, Tenant: l.Tenant, Damage: cfg.Damage, OnDamage: cfg.OnDamage, View: &s.view,
 		Archive: tierread.Archive{Cache: f.Archives, Log: ref.Log, Shard: ref.Shard, Tenant: l.Tenant, Quit: s.tasks.Quit(), Lists: s.listsRow},
 	}
 	s.placement = placement.New(l.FullName(), &s.log, &s.view, &s.inbox, store.Logger)
@@ -121,7 +122,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, term Term) *Loop
 		schedule: flushSchedule{interval: l.FsyncInterval},
 	}
 	s.retention = retention{
-		ref: ref, cfg: &s.cfg, dir: opts.Dir, log: &s.log, store: store, catalog: f.Catalog, watch: term.Watch, logger: logger,
+		ref: ref, cfg: &s.cfg, dir: opts.Dir, log: &s.log, store: store, catalog: f.Catalog, watch: cfg.Watch, logger: logger,
 		metrics: f.Metrics,
 	}
 	s.keys = shardkeys.State{
@@ -147,8 +148,8 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, term Term) *Loop
 	if name := l.FullName(); f.Charge != nil {
 		s.cfg.Charge = func(bytes int) *code.Error { return f.Charge(name, bytes) }
 	}
-	s.cfg.Replicas = term.Replicas
-	s.cfg.Forced = term.Forced
+	s.cfg.Replicas = cfg.Replicas
+	s.cfg.Forced = cfg.Forced
 	s.core = shard.New(s.cfg)
 	if store.Runner.Simulated() {
 		s.inbox.simulated = s.core

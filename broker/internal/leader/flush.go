@@ -36,8 +36,8 @@ func (s *Loop) PostponeFlush() {
 	}
 }
 
-// FlushDue reports whether the oldest unflushed write of a log with fsync interval is that old.
-func (s *Loop) FlushDue() bool {
+// FlushIntervalElapsed reports whether the oldest unflushed write of a log with fsync interval is that old.
+func (s *Loop) FlushIntervalElapsed() bool {
 	w := &s.writer
 	if w.failure != nil { // a second flush could succeed without writing the lost pages
 		return false
@@ -45,9 +45,9 @@ func (s *Loop) FlushDue() bool {
 	return w.schedule.dirty() && s.cfg.Fsync == shard.FsyncInterval && !s.log.Clock().Before(w.schedule.due())
 }
 
-// FlushRequested records that a flush will cover all writes so far.
-func (s *Loop) FlushRequested() { s.writer.schedule.oldest = time.Time{} }
+// NoteFlushRequested records that a flush will cover all writes so far.
+func (s *Loop) NoteFlushRequested() { s.writer.schedule.oldest = time.Time{} }
 
-// BeginFlush counts a background flush as the shard's work until ended is called, so that [Loop.Stop]
+// TrackFlush counts a background flush as the shard's work until ended is called, so that [Loop.Stop]
 // waits for it.
-func (s *Loop) BeginFlush() (ended func()) { return s.tasks.Begin() }
+func (s *Loop) TrackFlush() (ended func()) { return s.tasks.Begin() }

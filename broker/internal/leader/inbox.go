@@ -25,9 +25,9 @@ type inbox struct {
 	mu        sync.Mutex
 	publishes []*Request
 	events    []posted
-	asks      []func(*shard.Core)
-	bytes     int         // size of the queued publishes and events
-	closed    *code.Error // why new work is refused
+	asks      []func(*shard.Core) // functions passed to Ask
+	bytes     int                 // size of the queued publishes and events
+	closed    *code.Error         // why new work is refused
 
 	last Round // the previous round, whose slices are reused
 }

@@ -12,7 +12,7 @@ import (
 // Metrics are summed over a broker's shards: a label per shard would grow with the catalog.
 type Metrics struct {
 	expired, lasts, ticks, expiredKeys, relocated prometheus.Counter
-	moves, deletedRecords                         []prometheus.Counter // by shard.Cause
+	moves, deletedRecords                         []prometheus.Counter // log start moves and deleted records, indexed by shard.Cause
 }
 
 // causes are spelled in the order of shard.Cause.

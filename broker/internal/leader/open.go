@@ -58,7 +58,7 @@ func (s *Loop) Start() {
 	s.retention.nextCheck = s.log.Clock()
 }
 
-// WriteOpening passes the batches that begin the generation to write.
+// WriteOpening builds the generation's opening batches, and calls write with them.
 func (s *Loop) WriteOpening(write func([]batch.Batch) error) error {
 	s.core.Open(s.Now(), &s.eff)
 	defer s.eff.Reset()

@@ -11,10 +11,10 @@ import (
 	"margay.dev/wire/code"
 )
 
-// HoldForReads reports whether a shard whose flush failed should stay open. Reopening has to write,
+// StayOpenForReads reports whether a shard whose flush failed should stay open. Reopening has to write,
 // so on a read-only file system it would only stop the reads too. The shard refuses all changes
 // until the file system is writable, and then reopens as after any failed flush.
-func (s *Loop) HoldForReads() bool {
+func (s *Loop) StayOpenForReads() bool {
 	known := s.writer.readOnly()
 	if readOnly := s.writer.probe(); !readOnly {
 		return false

@@ -49,7 +49,7 @@ type retention struct {
 	pressure shard.Pressure // shortage of disk space at the latest round
 
 	producers expiry.Producers // Kafka producers that the last expiry scan found, for the next one
-	unknown   atomic.Int64     // result of [Shard.RecordsOfUnknownOrigin], which any goroutine may call
+	unknown   atomic.Int64     // number of records of unknown origin; any goroutine may read it
 }
 
 // checkEvery returns the interval of retention checks: a tenth of the time limit, within bounds.

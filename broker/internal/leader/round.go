@@ -59,7 +59,7 @@ func (r *Round) Publishes() int { return len(r.publishes) }
 // BeginRound takes up to limit bytes of publishes from the inbox, and applies changed settings.
 func (s *Loop) BeginRound(limit int) Round {
 	r := s.inbox.drain(limit)
-	s.reviewHold()
+	s.reviewTimeHold()
 	r.Now = s.Now()
 	s.applySettings()
 	return r

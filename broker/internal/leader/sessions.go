@@ -12,7 +12,7 @@ import (
 // Sessions tracks the connected clients that have a last will. A reopened shard consults it,
 // because those clients keep their connections and do not register again.
 type Sessions struct {
-	registry lastwill.Registry // its lock is taken before the inbox's and the cluster's
+	registry lastwill.Registry // connected clients with a last will; its lock is taken before the inbox's and the cluster's
 }
 
 // Claim is [Sessions.Swap] without the result. It is unrelated to a consumer's claim on a message.

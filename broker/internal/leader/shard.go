@@ -3,8 +3,8 @@
 // Package leader serves one shard that this broker leads. A [Shard] is the side that clients' requests
 // and readers use. Its [Loop] is the side that the shard's replica drives.
 //
-// The package does not know how many copies the shard has, who elected its leader, or how batches
-// become durable. It appends them to the log that it is given, and is told how many have committed.
+// The package neither elects, ships nor flushes. It appends
+// batches to the log that it is given, and is told how many have committed.
 package leader
 
 import (
@@ -56,20 +56,20 @@ type Shard struct {
 	catalog   Catalog
 	tasks     *shardloop.Tasks
 	hub       *fanout.Hub
-	times     *timeindex.Index
+	times     *timeindex.Index // finds records by their timestamps
 	uploads   tierwrite.Shard
 	parts     *tierwrite.Parts
-	aging     ageSearch
+	aging     ageSearch // finds the records of a tiered shard that exceed the age limit
 	describer tierrecover.Describer
 	view      atomic.Pointer[shard.View]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil
 	placement *placement.Tracker
 	newest    *newestindex.Index
-	holes     logsearch.Holes
-	shared    *shared
-	ahead     atomic.Uint64 // sequence after the last batch read by SharedBatch
-	logger    *slog.Logger  // names the log and the shard
+	holes     logsearch.Holes // finds the next record after offsets that hold none
+	shared    *shared         // batches that consumer groups are delivering, of all shards
+	ahead     atomic.Uint64   // sequence after the last batch read by SharedBatch
+	logger    *slog.Logger    // names the log and the shard
 	metrics   *Metrics
 }
 

@@ -25,7 +25,7 @@ type ageSearch struct {
 // noteOverdue records what a retention check has left to do for segments that outlast the segment age.
 func (s *Shard) noteOverdue(now int64, check shard.Tick) {
 	s.aging.before, s.aging.due = s.core.RecordsOverdue(now, check, s.aging.oldest.Load())
-	s.parts.Tick(s.core.SegmentOverdue(now), s.cfg.SegmentAge)
+	s.parts.Check(s.core.SegmentOverdue(now), s.cfg.SegmentAge)
 }
 
 // startOverdue starts that work. It has the preconditions of the uploads' step.

@@ -15,7 +15,7 @@ import (
 //
 //  1. [Shard.startClock] begins the hold, or resumes one that a restart interrupted.
 //  2. [Shard.noteHeldAppend] durably notes the shard before its first batch with a held time.
-//  3. Once another clock is heard, [Shard.reviewHold] lets the time jump, and has the core correct what
+//  3. Once another clock is heard, [Shard.reviewTimeHold] lets the time jump, and has the core correct what
 //     was stamped.
 //  4. When those corrections are flushed, it removes the note.
 
@@ -29,7 +29,7 @@ type timeHold struct {
 	corrected uint64     // the log's length after the corrections, until they are flushed
 }
 
-// pending reports whether [Shard.reviewHold] has work left.
+// pending reports whether [Shard.reviewTimeHold] has work left.
 func (h *timeHold) pending() bool { return h.active || h.corrected > 0 }
 
 // startClock starts the shard's time after the replay.
@@ -57,9 +57,9 @@ func (s *Shard) noteHeldAppend() error {
 	return s.hold.notes.Add(s.Ref, s.eff.Append[0].BaseOffset(), s.inbox.wake.MayBlock)
 }
 
-// reviewHold takes steps 3 and 4, if they are due. It is the only place where the shard's time leaves
+// reviewTimeHold takes steps 3 and 4, if they are due. It is the only place where the shard's time leaves
 // a hold, so the core never sees the jump unprepared.
-func (s *Shard) reviewHold() {
+func (s *Shard) reviewTimeHold() {
 	h := &s.hold
 	switch {
 	case h.active && !s.clock.Unconfirmed():

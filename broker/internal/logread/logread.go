@@ -49,7 +49,7 @@ type Source struct {
 	// OnGap, if set, is called for each range that a repair has deleted. If it returns false, the
 	// iterator fails with that error. Otherwise it continues after the gap.
 	OnGap func(*storage.GapError) bool
-	// Job, if set, waits for a slot before each read and each batch. The caller must end it. Read must
+	// Job, if set, waits for a permit before each read and each batch. The caller must end it. Read must
 	// fail once the job's quit channel is closed.
 	Job *historypool.Job
 }

@@ -36,7 +36,7 @@ type Config struct {
 	Workers     *sync.WaitGroup // counts background work that may outlast its shard
 	Meter       meter.Set
 
-	OpenLogs     int // limit of Descriptors; 0 for none
+	OpenLogs     int // most logs that may be open at once; 0 for no limit
 	SealedFiles  int // descriptors for reading sealed segments, over all logs
 	FlushPermits int // flushes that may run concurrently
 }

@@ -5,7 +5,7 @@
 //
 // Every broker dials every other, so a [Peer] has up to two [Session] values. On the outbound one, this
 // broker sends pings and the requests of the shards that it leads. On the inbound one, it responds as
-// a follower. Package peer is the transport below; the host routes the messages to its replicas.
+// a follower. Package peer is the transport below; package clusterstate routes the messages to replicas.
 //
 // Liveness is tracked per broker, so an idle shard needs no timer and no message. Silence is counted
 // in ticks, so a broker that was itself paused does not blame its peers.

@@ -13,7 +13,7 @@ import (
 // cycleFlush collects the flushes that replicas request during a cycle. It is safe for concurrent use.
 type cycleFlush struct {
 	store     *logstore.Store
-	scheduler *scheduler.Scheduler // calls run; unused in a simulation
+	scheduler *scheduler.Scheduler // calls run at the end of each cycle; unused in a simulation
 
 	mu       sync.Mutex
 	requests []flushRequest // flushes requested in this cycle, at most one for each replica

@@ -15,9 +15,9 @@ import (
 // This file runs the shard of a replica that leads. A publish takes two turns of [Replica.lead]:
 //
 //  1. [Replica.runRound] takes it from the inbox and steps the shard's core.
-//  2. [Replica.append] appends the batch. The set adds the log to the [cycleFlush], and ships the batch
-//     to its followers, if it has any. That flush begins when the scheduler's cycle ends, and the
-//     followers flush concurrently.
+//  2. [Replica.append] appends the batch. The set then adds the log to the [cycleFlush]: a member in
+//     afterAppend, where it also ships the batch, and a lone copy in flush. That flush begins when the
+//     scheduler's cycle ends, and the followers flush concurrently.
 //  3. In a later turn, [Replica.commit] reports to the core how much a majority has flushed.
 //  4. [Replica.deliver] checks the lease, and the shard responds.
 //
@@ -29,7 +29,7 @@ import (
 //   - The shard serves no client until its set reports that the leader is established.
 //   - Without a lease, no response or record leaves the shard (S6).
 //
-// None of these steps ends the leadership. The set does that afterwards, when it concludes the turn.
+// None of these steps ends the leadership. The set does that, before or after them.
 
 // maxUncommitted bounds the bytes of one shard that wait for a majority.
 const maxUncommitted = 32 << 20
@@ -44,18 +44,20 @@ type leadership struct {
 }
 
 // startLeading replays the log into a new shard, and opens the log for that if it is closed. The caller
-// completes the opening, and passes the shard to [Replica.setLeader].
-func (r *Replica) startLeading(settings *control.Log, term leader.Term) (*leader.Loop, error) {
+// completes the opening, and passes the shard to [Replica.setShard].
+func (r *Replica) startLeading(settings *control.Log, cfg leader.Config) (*leader.Loop, error) {
 	r.wake.MayBlock()
-	r.leadership = leadership{generation: term.Generation}
-	term.Wake, term.Watch, term.Damage = r.wake, r.log.watch, &r.log.flaw
-	s := r.pool.cfg.Shards.NewLoop(r.ref, settings, term)
+	r.leadership = leadership{generation: cfg.Generation}
+	cfg.Wake = r.wake
+	cfg.Watch = r.log.watch
+	cfg.Damage = &r.log.foundDamage
+	s := r.pool.cfg.Shards.NewLoop(r.ref, settings, cfg)
 	defer r.log.watch.BeginRecovery()()
 	if err := r.log.replay(s.Replay); err != nil {
 		return nil, err
 	}
-	if r.log.disk != nil { // otherwise the first append creates it
-		if err := s.Attach(r.log.disk); err != nil {
+	if r.log.stored != nil { // otherwise the first append creates it
+		if err := s.Attach(r.log.stored); err != nil {
 			return nil, err
 		}
 	}
@@ -65,7 +67,7 @@ func (r *Replica) startLeading(settings *control.Log, term leader.Term) (*leader
 
 // lead commits what a majority has confirmed, and then takes new requests.
 func (r *Replica) lead() {
-	s := r.leader
+	s := r.shard
 	quorum, established := r.set.quorum()
 	if !established { // until the opening commits, a later leader may replace what it inherited
 		return
@@ -90,9 +92,9 @@ func (r *Replica) lead() {
 	r.set.flush() // also for the writes that the previous flush did not cover
 }
 
-// runRound is step 1. It returns the number of publishes that it took.
+// runRound takes one round from the inbox, and appends its batches. It returns the number of publishes.
 func (r *Replica) runRound() (publishes int) {
-	s := r.leader
+	s := r.shard
 	round := s.BeginRound(r.set.roundLimit())
 	if bytes, dropsOldest := s.SpaceWanted(&round); dropsOldest {
 		r.set.dropOldest(round.Now, bytes)
@@ -101,7 +103,7 @@ func (r *Replica) runRound() (publishes int) {
 	s.Step(&round)
 	r.append(round.Now)
 	r.deliver() // the responses that wait for no flush, such as refusals
-	if s.FlushDue() {
+	if s.FlushIntervalElapsed() {
 		r.requestFlush()
 	}
 	s.EndRound(&round)
@@ -115,9 +117,9 @@ type appended struct {
 	err     error
 }
 
-// append is step 2. It writes the batches that the shard's core has accepted, and requests their flush.
+// append writes the batches that the shard's core has accepted, and requests their flush.
 func (r *Replica) append(now int64) {
-	s := r.leader
+	s := r.shard
 	batches := s.Batches()
 	if len(batches) == 0 && !s.DemandsFlush() {
 		return
@@ -146,27 +148,27 @@ func (r *Replica) append(now int64) {
 // write has the shard append its batches. It creates the log if there is none, so a shard that is never
 // written needs no file.
 func (r *Replica) write(now int64) error {
-	s := r.leader
-	if r.log.disk == nil || slices.ContainsFunc(s.Batches(), batch.Batch.IsCheckpointStart) {
+	s := r.shard
+	if r.log.stored == nil || slices.ContainsFunc(s.Batches(), batch.Batch.IsCheckpointStart) {
 		r.wake.MayBlock() // a new segment takes several flushes
 	}
-	if r.log.disk == nil {
+	if r.log.stored == nil {
 		if err := r.log.create(); err != nil {
 			r.store.Disk.NoteWrite(r.ref, err)
 			s.AppendFailed(now, err)
 			return err
 		}
-		s.SetLog(r.log.disk)
+		s.SetLog(r.log.stored)
 		r.show(0)
 	}
-	r.log.holdAppends(!s.Lazy() && r.set.mayHoldAppends())
+	r.log.holdAppends(!s.Lazy() && r.set.mayBufferAppends())
 	return s.Append(now)
 }
 
 // requestFlush makes the next flush cover everything written so far.
 func (r *Replica) requestFlush() {
 	r.leadership.flushTo = r.log.state().Length
-	r.leader.FlushRequested()
+	r.shard.NoteFlushRequested()
 }
 
 // flushWanted reports whether a requested flush has yet to begin.
@@ -176,9 +178,9 @@ func (r *Replica) flushWanted() bool {
 
 // startFlush adds the leader's log to the cycle's flush, whose end wakes the replica.
 func (r *Replica) startFlush() {
-	r.leader.FlushRequested()
+	r.shard.NoteFlushRequested()
 	// As work of the shard, so that the flush has ended before the replica follows another leader.
-	ended := r.leader.BeginFlush()
+	ended := r.shard.TrackFlush()
 	r.log.startFlush(func() {
 		r.wake.Signal()
 		r.wake.Resume() // a replica that awaits the flush may have ignored an earlier signal
@@ -186,17 +188,17 @@ func (r *Replica) startFlush() {
 	})
 }
 
-// commit is step 3.
+// commit reports to the shard how much this copy and a majority have flushed.
 func (r *Replica) commit(now int64, quorum shard.Quorum) {
-	r.leader.Commit(now, r.log.state().Flushed, quorum)
+	r.shard.Commit(now, r.log.state().Flushed, quorum)
 	r.show(quorum.Length) // before the responses, so that a client finds its write in the copy
 }
 
-// deliver is step 4. It checks the lease once more before anything leaves the shard (S6), because the
+// deliver has the shard respond. It checks the lease once more before anything leaves the shard (S6), because the
 // write may have taken long. Without one, responses become unknown outcomes, and the other effects wait
 // until the lease returns.
 func (r *Replica) deliver() {
-	s, l := r.leader, &r.leadership
+	s, l := r.shard, &r.leadership
 	if err := s.CheckLease(); err != nil {
 		l.suspended = true
 		r.failRequests(s.Now(), err)
@@ -209,17 +211,17 @@ func (r *Replica) deliver() {
 // failRequests ends every client request that waits.
 func (r *Replica) failRequests(now int64, why *code.Error) {
 	if r.leadership.serving { // otherwise no client can reach the shard yet
-		r.leader.FailRequests(now, why)
+		r.shard.FailRequests(now, why)
 	}
 }
 
 // serving reports whether the replica leads, and clients may use its shard.
-func (r *Replica) serving() bool { return r.leader != nil && r.leadership.serving }
+func (r *Replica) serving() bool { return r.shard != nil && r.leadership.serving }
 
 // takesRequests reports whether the replica leads, and may run a round now.
 func (r *Replica) takesRequests() bool {
 	switch {
-	case !r.serving() || r.leadership.suspended || r.set.holdsRequests():
+	case !r.serving() || r.leadership.suspended || r.set.pausesRequests():
 		return false
 	case r.log.flushing.Load(): // requests that arrive during a flush share the next write: the group commit
 		return false
@@ -231,7 +233,7 @@ func (r *Replica) takesRequests() bool {
 // its inbox was closed. Pending batches stay in the log, for the next leader to commit or truncate.
 func (r *Replica) stopLeading() (s *leader.Loop, why *code.Error) {
 	r.wake.MayBlock() // the shard waits for its flush, which begins only when the cycle ends
-	s = r.leader
-	r.setLeader(nil)
+	s = r.shard
+	r.setShard(nil)
 	return s, s.Stop()
 }

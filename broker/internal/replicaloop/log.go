@@ -22,10 +22,10 @@ type localLog struct {
 	watch  *diskhealth.Watch
 	memory bool
 
-	disk       storage.Log                          // nil while the log is closed, or has never been written
-	truncateTo *uint64                              // after a failed flush, the length known to be durable
-	made       bool                                 // the data directory records that this copy has held batches
-	flaw       atomic.Pointer[storage.CorruptError] // damage found in the open log
+	stored      storage.Log                          // the open log; nil while the log is closed, or has never been written
+	truncateTo  *uint64                              // after a failed flush, the length known to be durable
+	made        bool                                 // the data directory records that this copy has held batches
+	foundDamage atomic.Pointer[storage.CorruptError] // damage found in the open log
 	// staged keeps disk space for the release of Kafka transactions, whatever the replica's role.
 	staged diskspace.Staged
 
@@ -35,10 +35,10 @@ type localLog struct {
 
 // state returns the zero state if there is no open log.
 func (l *localLog) state() storage.State {
-	if l.disk == nil {
+	if l.stored == nil {
 		return storage.State{}
 	}
-	return l.disk.State()
+	return l.stored.State()
 }
 
 // open opens the log's files if it has any, and passes the batches from the newest checkpoint on to
@@ -61,7 +61,7 @@ func (l *localLog) open(visit func(batch.Batch) error) error {
 	l.made = made
 	l.truncateTo = nil
 	if disk != nil {
-		l.disk = disk
+		l.stored = disk
 		l.staged.Promise(l.store.Space)
 	}
 	return nil
@@ -69,29 +69,29 @@ func (l *localLog) open(visit func(batch.Batch) error) error {
 
 // replay is like open, but the log may be open already.
 func (l *localLog) replay(visit func(batch.Batch) error) error {
-	if l.disk == nil {
+	if l.stored == nil {
 		return l.open(visit)
 	}
-	return l.disk.Replay(l.store.Disk.WithProgress(visit))
+	return l.stored.Replay(l.store.Disk.WithProgress(visit))
 }
 
 // create creates an empty log. Call it only if open has found none.
 func (l *localLog) create() error {
 	if l.memory {
-		l.disk = storage.NewMemory(l.opts)
+		l.stored = storage.NewMemory(l.opts)
 		return nil
 	}
 	disk, err := l.store.Create(l.opts)
 	if err != nil {
 		return err
 	}
-	l.disk = disk
+	l.stored = disk
 	return nil
 }
 
 // holdAppends calls [storage.Disk.HoldSmallAppends] if the log is on disk.
 func (l *localLog) holdAppends(on bool) {
-	if disk, ok := l.disk.(*storage.Disk); ok {
+	if disk, ok := l.stored.(*storage.Disk); ok {
 		disk.HoldSmallAppends(on)
 	}
 }
@@ -117,7 +117,7 @@ func (l *localLog) countAppended(batches []batch.Batch) (bytes int64) {
 func (l *localLog) startFlush(done func()) {
 	l.flushing.Store(true)
 	l.watch.BeginFlush()
-	l.cycle.add(l.disk, func(err error) {
+	l.cycle.add(l.stored, func(err error) {
 		l.flushErr = err
 		l.watch.EndFlush()
 		l.flushing.Store(false)
@@ -145,13 +145,13 @@ func (l *localLog) markMade(mayBlock func()) error {
 func (l *localLog) poisoned() bool { return l.state().Poisoned }
 
 func (l *localLog) close() {
-	if l.disk == nil {
+	if l.stored == nil {
 		return
 	}
-	if err := l.disk.Close(); err != nil && !l.poisoned() { // a failed flush is logged already
+	if err := l.stored.Close(); err != nil && !l.poisoned() { // a failed flush is logged already
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
-	l.disk = nil
+	l.stored = nil
 	l.staged.Reset()
 	l.staged.Promise(l.store.Space)
 	if !l.memory {

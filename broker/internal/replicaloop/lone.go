@@ -20,10 +20,11 @@ import (
 type lone struct {
 	*Replica
 	granted    uint64 // generation that the host has taken for this replica
-	opening    bool   // this turn has opened the shard
+	justOpened bool   // this turn has opened the shard
 	flushBegun bool   // the result of a flush in the cycle has yet to be taken
 	failed     error  // why the log could not be opened or flushed
-	damaged    bool   // that failure shows damage, which waits for an operator
+	damaged    bool   // failed is damage, which only an operator can repair
+	readOnly   bool   // the shard stays open for reads despite that failure
 }
 
 // permanentLease implements [leader.Lease] for a leader that cannot be replaced.
@@ -39,29 +40,29 @@ func (l *lone) start() { l.generation.Store(l.granted) }
 func (l *lone) receive() (mustFlush bool) { return false }
 
 func (l *lone) advance() {
-	l.opening = l.leader == nil
-	if l.opening {
+	l.justOpened = l.shard == nil
+	if l.justOpened {
 		l.failed = l.open()
 		l.damaged = logstore.IsDamage(l.failed)
 	}
 	l.takeFlushResult()
 }
 
-// open writes nothing to the log, not even an opening batch.
+// open writes nothing to the log. The shard's core appends the opening batch before the first other one.
 func (l *lone) open() error {
 	next, _ := l.input()
-	s, err := l.startLeading(next.settings, leader.Term{Generation: l.granted, Lease: permanentLease{}})
+	s, err := l.startLeading(next.settings, leader.Config{Generation: l.granted, Lease: permanentLease{}})
 	if err != nil {
 		return err
 	}
-	if l.log.disk != nil && !l.log.memory {
+	if l.log.stored != nil && !l.log.memory {
 		if err := l.pool.cfg.Cluster.CheckUnused(l.ref, l.granted, l.log.state().Generation); err != nil {
 			return err
 		}
 	}
-	l.markMade() // earlier releases did not
+	l.markMade() // earlier releases did not record that the copy holds batches
 	l.generation.Store(s.View().Generation)
-	l.setLeader(s)
+	l.setShard(s)
 	l.wake.Signal()
 	return nil
 }
@@ -70,10 +71,10 @@ func (l *lone) conclude() (end *code.Error) {
 	if l.failed == nil {
 		return nil
 	}
-	if l.leader != nil {
+	if l.shard != nil {
 		l.wake.MayBlock()
-		held := l.leader.HoldForReads()
-		if held {
+		l.readOnly = l.shard.StayOpenForReads()
+		if l.readOnly {
 			return nil
 		}
 	}
@@ -82,13 +83,13 @@ func (l *lone) conclude() (end *code.Error) {
 
 // finish first commits all that the shard has accepted, because no later leader would respond to it.
 func (l *lone) finish(*code.Error) {
-	if l.leader == nil {
+	if l.shard == nil {
 		return
 	}
 	l.takeFlushResult()
 	for more := true; ; {
-		l.requestFlush() // of a lazy log too
-		l.flushNow(l.leader.Now())
+		l.requestFlush() // a lazy log must be flushed too
+		l.flushNow(l.shard.Now())
 		l.deliver()
 		if !more || l.failed != nil {
 			break
@@ -97,7 +98,7 @@ func (l *lone) finish(*code.Error) {
 	}
 	s, _ := l.stopLeading()
 	s.SaveKeys()
-	if l.failed != nil && l.log.disk != nil {
+	if l.failed != nil && l.log.stored != nil {
 		l.log.truncateTo = new(l.log.state().Flushed)
 	}
 }
@@ -115,15 +116,20 @@ func (l *lone) quorum() (q shard.Quorum, established bool) {
 
 func (l *lone) afterCommit(int64, time.Time) {}
 
-// holdsRequests ends the first turn early, so that the broker's readiness waits for no write.
-func (l *lone) holdsRequests() bool { return l.opening }
+func (l *lone) pausesRequests() bool {
+	if l.justOpened { // the broker's readiness must wait for no write
+		return true
+	}
+	// The shard is about to close, and then refuses them. Its core would report an unknown outcome.
+	return l.failed != nil && !l.readOnly
+}
 
 func (l *lone) roundLimit() int { return leader.MaxRound }
 
 // dropOldest deletes segments until so many more bytes fit, within the turn, so that the round's records
 // are not refused. It keeps the reserve free, because moving the log's start is itself a write.
 func (l *lone) dropOldest(now, bytes int64) {
-	s, space := l.leader, l.store.Space
+	s, space := l.shard, l.store.Space
 	for l.failed == nil && space.Missing(bytes) > 0 {
 		before := l.log.state()
 		s.DropOldest(now, space.Missing(bytes))
@@ -141,18 +147,18 @@ func (l *lone) dropOldest(now, bytes int64) {
 }
 
 func (l *lone) checkSpace() (refuse, anyFull bool) {
-	full := l.leader.OutOfSpace()
+	full := l.shard.OutOfSpace()
 	return full, full
 }
 
-// mayHoldAppends is false, because damage to the journal would then cost the only copy of a record.
-func (l *lone) mayHoldAppends() bool { return false }
+// mayBufferAppends is false, because damage to the journal would then cost the only copy of a record.
+func (l *lone) mayBufferAppends() bool { return false }
 
 // afterAppend flushes a lazy log at once if the core demands that. Its core commits a batch as soon as it
 // is written, so the responses could otherwise precede the flush of the generation's opening batch.
 func (l *lone) afterAppend(now int64, _ appended) {
 	l.noteFailure()
-	s := l.leader
+	s := l.shard
 	if !s.Lazy() || !s.DemandsFlush() {
 		return
 	}
@@ -161,13 +167,13 @@ func (l *lone) afterAppend(now int64, _ appended) {
 }
 
 // flush suspends the replica until the cycle's flush has ended, because it has nothing to do meanwhile.
-// That is exactly as if the flush had blocked, which is what it does in a simulation.
+// A simulation lets the flush block instead.
 func (l *lone) flush() {
 	switch {
 	case l.failed != nil: // a second flush could succeed without writing the lost pages
 	case !l.flushWanted():
 	case l.store.Runner.Simulated():
-		l.flushNow(l.leader.Now())
+		l.flushNow(l.shard.Now())
 		l.deliver()
 	default:
 		l.awaitsFlush = true
@@ -178,9 +184,10 @@ func (l *lone) flush() {
 
 // flushNow performs a requested flush within the turn, and commits what it covers.
 func (l *lone) flushNow(now int64) {
-	if l.failed == nil && l.flushWanted() {
+	// A poisoned log must return its error, even if it has nothing to flush.
+	if l.failed == nil && (l.flushWanted() || l.log.poisoned()) {
 		l.wake.MayBlock()
-		l.endFlush(l.store.Flush(l.log.disk))
+		l.endFlush(l.store.Flush(l.log.stored))
 	}
 	quorum, _ := l.quorum()
 	l.commit(now, quorum)
@@ -199,7 +206,7 @@ func (l *lone) endFlush(err error) {
 		l.markMade()
 		return
 	}
-	l.leader.FlushFailed(l.leader.Now(), err)
+	l.shard.FlushFailed(l.shard.Now(), err)
 	l.noteFailure()
 }
 
@@ -213,7 +220,7 @@ func (l *lone) markMade() {
 
 // noteFailure reports, once, that the shard's writes have ended.
 func (l *lone) noteFailure() {
-	err := l.leader.Failure()
+	err := l.shard.Failure()
 	if err == nil || l.failed != nil {
 		return
 	}

@@ -25,34 +25,34 @@ import (
 type member struct {
 	*Replica
 	cluster *clusterstate.Cluster
-	entry   *clusterstate.Member // the cluster's entry for this replica
+	entry   *clusterstate.Entry // the cluster's entry for this replica
 	core    *replica.Core
 	env     replica.Env
-	log     *memberLog // the replica's log, with what the core needs of it
+	coreLog *memberLog // the replica's log, wrapped to implement [replica.Log] and [replica.Storage]
 
-	given      assignment    // assignment last passed to the core
-	assignment               // assignment that the core acts on, which may be newer
-	due        time.Duration // when the core must advance; zero if it waits for events
-	term       term          // valid while the replica leads
-	successor  string        // node to which the leader is handing over
-	standby    shardkeys.Standby
-	repair     *repair.Repairer
-	catchUp    *historypool.Job // reads the log for followers that catch up
-	declined   []replica.Event  // last declined poll that was logged for each peer
+	passedToCore shardConfig       // what the host had assigned when the core was last told
+	shardConfig                    // what the core acts on, which may be newer
+	due          time.Duration     // when the core must advance; zero if it waits for events
+	tenure       tenure            // state as the leader; valid only while the replica leads
+	successor    string            // node to which the leader is handing over; it stays set until another node leads
+	standby      shardkeys.Standby // a cache's key index, which a follower keeps current for a takeover
+	repair       *repair.Repairer
+	catchUp      *historypool.Job // reads the log for followers that catch up
+	declined     []replica.Event  // last declined poll that was logged for each peer
 }
 
 func newMember(r *Replica, a control.Assignment, registered bool) *member {
 	c := r.pool.cfg.Cluster
 	r.log.opts.MemoryBytes = 2 * storage.DefaultMemoryBytes // a follower deletes segments later than its leader
-	m := &member{Replica: r, cluster: c, log: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics}}
-	m.env = memberEnv{m.log, c.Network(), m}
+	m := &member{Replica: r, cluster: c, coreLog: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics}}
+	m.env = memberEnv{m.coreLog, c.Network(), m}
 	cfg := c.ReplicaConfig(a)
-	cfg.Empty = r.log.memory && r.log.disk == nil
+	cfg.Empty = r.log.memory && r.log.stored == nil
 	cfg.Unregistered = !registered
 	m.core = replica.New(cfg)
 	m.repair = m.newRepairer()
 	m.catchUp = r.pool.cfg.Shards.History.Polling(r.next.settings.Tenant, historypool.Upkeep, r.wake.Signal)
-	m.entry = c.NewMember(a, r.next.settings.FullName(), r.wake)
+	m.entry = c.NewEntry(a, r.next.settings.FullName(), r.wake)
 	r.generation.Store(max(m.core.Generation(), a.Generation))
 	return m
 }
@@ -64,19 +64,19 @@ func (m *member) receive() (mustFlush bool) {
 	// its messages must not meet an older assignment.
 	inbox := m.entry.TakeMessages()
 	next, _ := m.input()
-	if next != m.given || !m.isRoutine(inbox) {
+	if next != m.passedToCore || !m.isRoutine(inbox) {
 		m.wake.MayBlock()
 	}
-	if next != m.given {
+	if next != m.passedToCore {
 		m.reassign(next)
 	}
-	m.log.openIfDue()
+	m.coreLog.openIfDue()
 	m.checkLog() // before any message, so that a log in doubt confirms nothing and casts no vote
 	now := m.cluster.Boot()
 	for _, in := range inbox {
 		message := in.Message
 		if message.Kind == replica.Append && len(message.Batches) > 0 {
-			m.log.holdAppends(!message.Lazy && m.mayHoldAppends())
+			m.coreLog.holdAppends(!message.Lazy && m.mayBufferAppends())
 			mustFlush = !message.Lazy
 		}
 		if repair.Handles(message.Kind) {
@@ -87,7 +87,7 @@ func (m *member) receive() (mustFlush bool) {
 		}
 		in.Release()
 	}
-	return mustFlush && m.leader == nil && m.log.disk != nil && !m.log.memory
+	return mustFlush && m.shard == nil && m.coreLog.stored != nil && !m.coreLog.memory
 }
 
 // isRoutine reports whether a turn will only replicate. Any other turn may wait for the disk. Thousands
@@ -95,20 +95,20 @@ func (m *member) receive() (mustFlush bool) {
 // scheduler's few workers.
 func (m *member) isRoutine(inbox []clusterstate.Received) bool {
 	settled := m.serving() || m.core.Following() != replica.Session{}
-	return settled && m.log.disk != nil && !slices.ContainsFunc(inbox, func(in clusterstate.Received) bool {
+	return settled && m.coreLog.stored != nil && !slices.ContainsFunc(inbox, func(in clusterstate.Received) bool {
 		kind := in.Message.Kind
 		beginsSegment := slices.ContainsFunc(in.Message.Batches, batch.Batch.IsCheckpointStart)
 		return kind != replica.Append && kind != replica.Ack || beginsSegment
 	})
 }
 
-func (m *member) reassign(next assignment) {
+func (m *member) reassign(next shardConfig) {
 	old := m.settings
-	m.given = next
+	m.passedToCore = next
 	m.settings = next.settings // m.assigned follows the core, which may know a newer one
 	m.core.Assign(m.env, next.assigned)
 	m.followCore()
-	if m.leader != nil && leader.MustReopen(old, next.settings) { // the next leader opens with them
+	if m.shard != nil && leader.MustReopen(old, next.settings) { // the next leader opens with them
 		m.core.Fail(m.env, "the log's settings changed")
 	}
 }
@@ -120,21 +120,21 @@ func (m *member) followCore() {
 		return
 	}
 	m.assigned = a
-	m.log.alone = slices.Equal(a.Replication.Members, []string{m.cluster.Node})
-	if m.leader != nil {
-		m.term.lease.SetReplicas(a.Replication)
+	m.coreLog.soleMember = slices.Equal(a.Replication.Members, []string{m.cluster.Node})
+	if m.shard != nil {
+		m.tenure.lease.SetReplicas(a.Replication)
 	}
 }
 
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (m *member) checkLog() {
 	m.advanceRepair()
-	switch err := m.log.damaged; {
-	case err != nil && !m.log.alone && !m.repair.Awaited(m.assigned.Replication): // the only copy waits for an operator
+	switch err := m.coreLog.openDamage; {
+	case err != nil && !m.coreLog.soleMember && !m.repair.Awaited(m.assigned.Replication): // the only copy waits for an operator
 		m.core.Lose(m.env, m.store.FaultText(err))
-	case m.log.poisoned():
+	case m.coreLog.poisoned():
 		m.core.Fail(m.env, errFlushFailed.Error())
-		m.log.closePoisoned()
+		m.coreLog.closePoisoned()
 	}
 }
 
@@ -142,11 +142,11 @@ func (m *member) checkLog() {
 // [memberEnv.StartLeading].
 func (m *member) advance() {
 	m.stepCore(m.core.Advance)
-	if m.log.startsLate && m.core.CaughtUp() {
-		m.log.recheckStart()
+	if m.coreLog.startsLate && m.core.CaughtUp() {
+		m.coreLog.recheckStart()
 	}
-	if m.leader != nil {
-		m.reviewTerm()
+	if m.shard != nil {
+		m.reviewTenure()
 	}
 }
 
@@ -162,15 +162,15 @@ func (m *member) stepCore(step func(time.Duration, replica.Env) time.Duration) {
 
 // conclude never ends the replica. A member recovers within its set, or leaves it.
 func (m *member) conclude() (end *code.Error) {
-	if m.leader != nil {
+	if m.shard != nil {
 		m.resignIfDue()
 	} else if m.settings.Keep == control.KeepNewest {
 		m.standby.CatchUp(m.store.Clock(), shardkeys.FollowerLog{
-			Start: m.log.State().Start, Mark: m.core.Mark(), Readable: m.log.disk != nil && m.log.damaged == nil,
-			PastGap: m.log.PastGap, Read: m.log.read,
+			Start: m.coreLog.State().Start, Mark: m.core.Mark(), Readable: m.coreLog.stored != nil && m.coreLog.openDamage == nil,
+			PastGap: m.coreLog.PastGap, Read: m.coreLog.read,
 		}, m.pool.cfg.Shards.KeyMemory)
 	}
-	m.repair.AdvanceCheck(m.assigned.Replication.Move, m.leader != nil)
+	m.repair.AdvanceCheck(m.assigned.Replication.Move, m.shard != nil)
 	m.checkLog() // again, because nothing else would wake the replica for a fault of this turn
 	m.reportToCluster()
 	m.noteFaults()
@@ -186,12 +186,12 @@ func (m *member) reportToCluster() {
 	for i := range hb.Degraded {
 		m.measureLag(&hb.Degraded[i])
 	}
-	m.entry.SetActive(m.leader != nil)
+	m.entry.SetActive(m.shard != nil)
 	if m.assigned.Leader != m.cluster.Node {
 		m.successor = ""
 	}
 	m.entry.Report(clusterstate.Role{Assignment: m.assigned, Following: m.core.Following(), Successor: m.successor, Serving: m.serving()}, &hb)
-	m.generation.Store(max(m.core.Generation(), m.log.State().End.Generation))
+	m.generation.Store(max(m.core.Generation(), m.coreLog.State().End.Generation))
 }
 
 // measureLag adds to a leader's report how far its lagging followers are behind. A follower that
@@ -207,12 +207,12 @@ func (m *member) measureLag(d *control.DegradedShard) {
 // noteFaults adds the state of the copy to the replica's status.
 func (m *member) noteFaults() {
 	m.status.Waiting = ""
-	if err := cmp.Or(m.log.damaged, m.log.retry.Err); err != nil {
+	if err := cmp.Or(m.coreLog.openDamage, m.coreLog.retry.Err); err != nil {
 		m.status.Waiting = m.store.FaultText(err)
 	}
 	if lost := m.core.Lost(); lost != m.status.Lost {
 		m.status.Lost = lost
-		m.log.opts.Logger.Error("this copy of the shard is damaged and leaves the replica set", "shard", m.ref.Shard, "reason", lost)
+		m.coreLog.opts.Logger.Error("this copy of the shard is damaged and leaves the replica set", "shard", m.ref.Shard, "reason", lost)
 	}
 }
 
@@ -223,8 +223,8 @@ func (m *member) finish(why *code.Error) {
 	m.standby.Take(m.pool.cfg.Shards.KeyMemory)
 	m.repair.Close()
 	m.catchUp.End()
-	if m.log.poisoned() { // records the length at which the next opening must truncate
-		m.log.closePoisoned()
+	if m.coreLog.poisoned() { // records the length at which the next opening must truncate
+		m.coreLog.closePoisoned()
 	}
 }
 
@@ -235,10 +235,10 @@ func (m *member) pause() time.Duration {
 	if m.due != 0 {
 		d = min(d, m.due-m.cluster.Boot())
 	}
-	if m.log.retry.Err != nil {
-		d = min(d, m.log.retry.At.Sub(m.store.Clock()))
+	if m.coreLog.retry.Err != nil {
+		d = min(d, m.coreLog.retry.At.Sub(m.store.Clock()))
 	}
-	if m.leader != nil {
+	if m.shard != nil {
 		d = min(d, m.leaderPause())
 	} else if m.standby.Behind {
 		d = min(d, m.standby.Due.Sub(m.store.Clock()))

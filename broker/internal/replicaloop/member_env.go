@@ -28,10 +28,10 @@ var (
 )
 
 // StartLeading implements [replica.Env].
-func (e memberEnv) StartLeading(generation uint64) error { return e.m.beginTerm(generation) }
+func (e memberEnv) StartLeading(generation uint64) error { return e.m.beginTenure(generation) }
 
 // StopLeading implements [replica.Env].
-func (e memberEnv) StopLeading() { e.m.endTerm() }
+func (e memberEnv) StopLeading() { e.m.endTenure() }
 
 // Send implements [replica.Network].
 func (e memberEnv) Send(to replica.Session, message *replica.Message) bool {
@@ -54,8 +54,8 @@ func (e memberEnv) Store(record replica.Record) error {
 	if err := m.cluster.StoreRecord(m.ref, record); err != nil {
 		return e.check(err)
 	}
-	if m.leader != nil && m.leadership.generation == a.Generation {
-		m.term.lease.SetReplicas(a.Expand().Replication) // the lease of the old set ends at once
+	if m.shard != nil && m.leadership.generation == a.Generation {
+		m.tenure.lease.SetReplicas(a.Expand().Replication) // the lease of the old set ends at once
 	}
 	return nil
 }
@@ -63,14 +63,14 @@ func (e memberEnv) Store(record replica.Record) error {
 // Broker implements [replica.Elector].
 func (e memberEnv) Broker(node string) replica.Broker {
 	m := e.m
-	b := m.entry.Broker(node, m.given.assigned.Replication, m.settings.Tiered)
-	b.Damaged = node == m.cluster.Node && (e.damaged != nil || e.flaw.Load() != nil)
+	b := m.entry.Broker(node, m.passedToCore.assigned.Replication, m.settings.Tiered)
+	b.Damaged = node == m.cluster.Node && (e.openDamage != nil || e.foundDamage.Load() != nil)
 	return b
 }
 
 // GenerationEnd implements [replica.Archive].
 func (e memberEnv) GenerationEnd(generation uint64) control.Position {
-	return e.m.leader.GenerationEnd(generation)
+	return e.m.shard.GenerationEnd(generation)
 }
 
 // MayReadHistory implements [replica.History].

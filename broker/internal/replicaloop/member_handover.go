@@ -17,25 +17,24 @@ const (
 	// hands over. The successor replays that segment before it serves.
 	maxReplay = 1 << 20
 
-	// minSlowTerm is how long a leader with slow links stays. It may have won because no other could.
-	minSlowTerm = 5 * time.Second
+	// minSlowTenure is how long a leader with slow links stays. It may have won because no other could.
+	minSlowTenure = 5 * time.Second
 )
 
 // handover is a leader's progress in passing its shard to a successor. Safety does not depend on it,
 // since an ordinary election follows. It ensures that no request has an unknown outcome, that weakly
 // acknowledged records survive, and that the successor can win.
 type handover struct {
-	successor string    // member that should lead next, or ""
-	done      bool      // the successor and a majority have the whole log
-	holding   bool      // new requests stay in the inbox
-	until     time.Time // when the hold ends, or the pause that follows it
+	done    bool      // the successor and a majority have the whole log
+	holding bool      // new requests stay in the inbox
+	until   time.Time // when the hold ends, or the pause that follows it
 }
 
 // handOver stops taking requests if there is a successor. It is done once that replica and a
 // majority have flushed the whole log.
 func (m *member) handOver(now int64, clock time.Time) {
-	t := &m.term
-	confirmed, inSync := m.core.Confirmed(t.handover.successor)
+	t := &m.tenure
+	confirmed, inSync := m.core.Confirmed(m.successor)
 	due := !clock.Before(t.handover.until)
 	switch {
 	case !inSync: // requests must not wait for a successor that is far behind
@@ -43,14 +42,14 @@ func (m *member) handOver(now int64, clock time.Time) {
 	case due && m.takesRequests():
 		t.handover.holding = true
 		t.handover.until = clock.Add(maxHold)
-		m.leader.PrepareHandover(now, maxReplay)
+		m.shard.PrepareHandover(now, maxReplay)
 		m.append(now)
 		m.deliver()
 		m.wake.Signal()
 	case !t.handover.holding:
-	case min(confirmed, m.core.Mark()) == m.log.State().End.Length:
+	case min(confirmed, m.core.Mark()) == m.coreLog.State().End.Length:
 		t.handover.done = true
-	case due && m.entry.InTransit(t.handover.successor): // being in sync, it needs only a few seconds
+	case due && m.entry.InTransit(m.successor): // being in sync, it needs only a few seconds
 		t.handover.until = clock.Add(maxHold)
 	case due:
 		t.handover.holding = false
@@ -64,8 +63,8 @@ func (m *member) handOver(now int64, clock time.Time) {
 // A [handover] would wait for the whole backlog, which may take minutes. This waits for it only if the
 // log allows weak acks. Otherwise clients send those batches again, to the next leader.
 func (m *member) yieldToFasterLinks(clock time.Time) bool {
-	t, c, set := &m.term, m.cluster, m.term.lease.Replicas()
-	if !c.SlowLinks() || clock.Sub(t.since) < minSlowTerm || !c.OthersCanLead(set) {
+	t, c, replicas := &m.tenure, m.cluster, m.tenure.lease.Replicas()
+	if !c.SlowLinks() || clock.Sub(t.since) < minSlowTenure || !c.OthersCanLead(replicas) {
 		t.yielding = time.Time{}
 		return false
 	}
@@ -74,12 +73,12 @@ func (m *member) yieldToFasterLinks(clock time.Time) bool {
 		m.requestFlush() // the followers of a lazy log flush only if the leader has
 	}
 	switch mark := m.core.Mark(); {
-	case mark >= m.log.State().End.Length:
-	case m.settings.MinAck != control.AckQuorum || mark < m.leader.View().Mark: // it may hold the only copy of acknowledged records
+	case mark >= m.coreLog.State().End.Length:
+	case m.settings.MinAck != control.AckQuorum || mark < m.shard.View().Mark: // it may hold the only copy of acknowledged records
 		return false
 	case clock.Sub(t.yielding) < maxHold: // spares clients an unknown outcome
 		return false
 	}
-	c.DiscardAppends(m.ref) // the release would wait for them
+	c.DiscardAppends(m.ref) // the Release message would queue behind the appends
 	return true
 }

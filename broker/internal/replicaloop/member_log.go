@@ -37,12 +37,12 @@ type memberLog struct {
 	cluster *clusterstate.Cluster // holds the promises, and learns of disk faults
 	metrics *metrics
 
-	lazy  bool // the leader does not flush after every write
-	alone bool // this is the only member
+	lazy       bool // the leader does not flush after every write
+	soleMember bool // this is the only member of a replicated shard, which is not a lone copy
 
-	retry    logstore.Retry // next attempt to open the log
-	damaged  error          // why the log cannot be opened
-	repaired bool           // a segment was replaced, and the replica has yet to take note
+	retry      logstore.Retry // next attempt to open the log
+	openDamage error          // why the log cannot be opened
+	repaired   bool           // a segment was replaced, and the replica has yet to take note
 	// startsLate means that the files begin after the start that the log recorded when it was opened.
 	// Either a file is missing, or a rebuild has not yet copied the entry that moved the start.
 	startsLate bool
@@ -51,12 +51,12 @@ type memberLog struct {
 }
 
 func (l *memberLog) openIfDue() {
-	if l.disk != nil || l.damaged != nil || l.store.Clock().Before(l.retry.At) {
+	if l.stored != nil || l.openDamage != nil || l.store.Clock().Before(l.retry.At) {
 		return
 	}
 	defer l.watch.BeginRecovery()()
 	err := l.check(l.openOrCreate())
-	if err == nil || l.damaged != nil { // damage waits for a repair, not for another attempt
+	if err == nil || l.openDamage != nil { // damage waits for a repair, not for another attempt
 		l.retry = logstore.Retry{}
 		l.truncateTo = nil
 	} else {
@@ -69,15 +69,15 @@ func (l *memberLog) openIfDue() {
 func (l *memberLog) openOrCreate() error {
 	var found storage.StartFinder
 	err := l.open(found.Visit)
-	if err == nil && l.disk == nil {
+	if err == nil && l.stored == nil {
 		err = l.create()
 	}
-	disk, onDisk := l.disk.(*storage.Disk)
+	disk, onDisk := l.stored.(*storage.Disk)
 	if err != nil || !onDisk {
 		return err
 	}
 	l.startsLate = disk.CheckStart(found.Start) != nil
-	if err := repair.AdmitGaps(disk, l.opts.Dir, l.alone); err != nil {
+	if err := repair.AdmitGaps(disk, l.opts.Dir, l.soleMember); err != nil {
 		l.close()
 		return err
 	}
@@ -92,7 +92,7 @@ func (l *memberLog) recountStaged() error {
 	defer l.watch.BeginRecovery()()
 	defer l.staged.Promise(l.store.Space)
 	l.staged.Reset()
-	return l.disk.Replay(l.store.Disk.WithProgress(func(b batch.Batch) error {
+	return l.stored.Replay(l.store.Disk.WithProgress(func(b batch.Batch) error {
 		l.staged.Add(b)
 		return nil
 	}))
@@ -100,7 +100,7 @@ func (l *memberLog) recountStaged() error {
 
 // recheckStart settles startsLate. Call it only once the log holds every committed batch.
 func (l *memberLog) recheckStart() {
-	disk, ok := l.disk.(*storage.Disk)
+	disk, ok := l.stored.(*storage.Disk)
 	if !ok || !l.startsLate {
 		return
 	}
@@ -117,10 +117,10 @@ func (l *memberLog) check(err error) error {
 	corrupt, _ := errors.AsType[*storage.CorruptError](err)
 	switch {
 	case err == nil || errors.Is(err, storage.ErrDropped):
-	case corrupt != nil && l.disk != nil && !logstore.IsNewer(err): // the intact parts of an open log still serve
-		l.flaw.Store(corrupt)
+	case corrupt != nil && l.stored != nil && !logstore.IsNewer(err): // the intact parts of an open log still serve
+		l.foundDamage.Store(corrupt)
 	case logstore.IsDamage(err) && !logstore.IsNewer(err):
-		l.damaged = err
+		l.openDamage = err
 	case errors.Is(err, storage.ErrFull):
 		if !l.memory {
 			l.store.Space.MarkFull()
@@ -134,7 +134,7 @@ func (l *memberLog) check(err error) error {
 // closePoisoned closes the log after a failed flush. It reopens at the length known to be durable,
 // which covers everything that the replica has confirmed.
 func (l *memberLog) closePoisoned() {
-	flushed := l.disk.State().Flushed
+	flushed := l.stored.State().Flushed
 	l.metrics.poisoned.Inc()
 	l.opts.Logger.Error("flush failed; reopening the replica at its last flushed batch", "shard", l.ref.Shard)
 	l.close()
@@ -143,10 +143,10 @@ func (l *memberLog) closePoisoned() {
 }
 
 func (l *memberLog) State() replica.LogState {
-	if l.disk == nil {
+	if l.stored == nil {
 		return replica.LogState{Appended: l.appended}
 	}
-	s := l.disk.State()
+	s := l.stored.State()
 	return replica.LogState{
 		Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length},
 		Flushed: s.Flushed, Lazy: l.lazy, Appended: l.appended,
@@ -188,7 +188,7 @@ func (l *memberLog) ReadUpTo(sequence uint64, bytes int) ([]batch.Batch, error) 
 }
 
 func (l *memberLog) read(from, until uint64, limit int) ([]batch.Batch, error) {
-	data, err := l.disk.Read(from, until, limit)
+	data, err := l.stored.Read(from, until, limit)
 	if err == nil && len(data) == 0 {
 		err = fmt.Errorf("read log %s: no batch at sequence %d", l.opts.Dir, from)
 	}
@@ -206,7 +206,7 @@ func (l *memberLog) Append(batches []batch.Batch) error {
 	}
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage
 	// from a torn tail. Keeping the leader's figure would force one flush here for each of its own.
-	state := l.disk.State()
+	state := l.stored.State()
 	if state.Segments == 0 { // a rebuilt log begins at its first batch, wherever that is
 		state.Flushed = batches[0].Sequence()
 	}
@@ -239,7 +239,7 @@ func (l *memberLog) appendBySegment(batches []batch.Batch) error {
 		if n == 0 {
 			n = len(batches)
 		}
-		if err := repair.AppendCopied(l.disk, l.disk.State(), batches[:n]); err != nil {
+		if err := repair.AppendCopied(l.stored, l.stored.State(), batches[:n]); err != nil {
 			return err
 		}
 		if batches[0].IsCheckpointStart() {
@@ -253,10 +253,10 @@ func (l *memberLog) appendBySegment(batches []batch.Batch) error {
 }
 
 func (l *memberLog) Flush() error {
-	if l.disk == nil {
-		return cmp.Or(l.damaged, l.retry.Err, storage.ErrClosed)
+	if l.stored == nil {
+		return cmp.Or(l.openDamage, l.retry.Err, storage.ErrClosed)
 	}
-	if err := l.store.Flush(l.disk); err != nil {
+	if err := l.store.Flush(l.stored); err != nil {
 		return l.check(err)
 	}
 	return l.check(l.markMade(func() {})) // before the copy counts in a majority
@@ -264,14 +264,14 @@ func (l *memberLog) Flush() error {
 
 func (l *memberLog) Truncate(length uint64) error {
 	l.metrics.truncations.Inc()
-	if err := l.disk.Truncate(length); err != nil {
+	if err := l.stored.Truncate(length); err != nil {
 		return l.check(err)
 	}
 	return l.check(l.recountStaged())
 }
 
 func (l *memberLog) Erase() error {
-	if l.disk.State().Segments == 0 {
+	if l.stored.State().Segments == 0 {
 		return nil
 	}
 	l.opts.Logger.Warn("the replica shares no retained batch with its leader; copying the log again", "shard", l.ref.Shard)
@@ -284,7 +284,7 @@ func (l *memberLog) replace(remove func() error) error {
 	l.close()
 	err := remove()
 	if err == nil {
-		l.flaw.Store(nil)
+		l.foundDamage.Store(nil)
 		l.store.Space.Measure()
 		err = l.openOrCreate()
 	}
@@ -295,12 +295,12 @@ func (l *memberLog) replace(remove func() error) error {
 }
 
 func (l *memberLog) DropBefore(sequence uint64) {
-	n, err := l.store.DropSegments(l.watch, l.disk, l.opts.Dir, sequence)
+	n, err := l.store.DropSegments(l.watch, l.stored, l.opts.Dir, sequence)
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
 	l.store.CountDeleted(n)
-	repair.ForgetDeleted(&l.flaw, l.disk)
+	repair.ForgetDeleted(&l.foundDamage, l.stored)
 	if l.store.Space.KnownFull() { // otherwise the leader may delete more than necessary
 		l.store.Space.Measure()
 	}

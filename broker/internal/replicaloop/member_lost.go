@@ -16,7 +16,7 @@ import (
 
 // Keep implements [replica.Archive].
 func (l *memberLog) Keep(from uint64) error {
-	disk, onDisk := l.disk.(*storage.Disk)
+	disk, onDisk := l.stored.(*storage.Disk)
 	if !onDisk { // a memory log promises nothing after a restart
 		return nil
 	}

@@ -17,8 +17,8 @@ import (
 
 func (m *member) newRepairer() *repair.Repairer {
 	return repair.New(repair.Config{
-		Shard: m.ref, Node: m.cluster.Node, Options: m.log.opts, Memory: m.log.memory, PieceBytes: shipBytes,
-		Log: repairedLog{m.log}, Peers: repairPeers{m.cluster.Network()}, Space: m.store.Space,
+		Shard: m.ref, Node: m.cluster.Node, Options: m.coreLog.opts, Memory: m.coreLog.memory, PieceBytes: shipBytes,
+		Log: repairedLog{m.coreLog}, Peers: repairPeers{m.cluster.Network()}, Space: m.store.Space,
 		Boot: m.cluster.Boot, Installed: m.pool.metrics.repairedSegments.Inc,
 	})
 }
@@ -26,29 +26,29 @@ func (m *member) newRepairer() *repair.Repairer {
 // repairedLog implements [repair.Log].
 type repairedLog struct{ log *memberLog }
 
-func (x repairedLog) Opened() storage.Log  { return x.log.disk }
-func (x repairedLog) Flawed() bool         { return x.log.flaw.Load() != nil }
+func (x repairedLog) Opened() storage.Log  { return x.log.stored }
+func (x repairedLog) Flawed() bool         { return x.log.foundDamage.Load() != nil }
 func (x repairedLog) ReadFailed(err error) { _ = x.log.check(err) }
 
 func (x repairedLog) Repaired(file string) {
 	l := x.log
 	// A reader may have found damage in another file meanwhile, which must stay known.
-	if flaw := l.flaw.Load(); flaw != nil && flaw.File == file {
-		l.flaw.CompareAndSwap(flaw, nil)
+	if flaw := l.foundDamage.Load(); flaw != nil && flaw.File == file {
+		l.foundDamage.CompareAndSwap(flaw, nil)
 	}
-	l.damaged, l.repaired = nil, true
+	l.openDamage, l.repaired = nil, true
 	l.openIfDue()
 }
 
 // noteRepaired lets the readers of the log try again, if the repairer has just replaced a segment.
 func (m *member) noteRepaired() {
-	if !m.log.repaired {
+	if !m.coreLog.repaired {
 		return
 	}
-	m.log.repaired = false
+	m.coreLog.repaired = false
 	m.standby.Due = time.Time{}
-	if m.leader != nil {
-		m.leader.Repaired()
+	if m.shard != nil {
+		m.shard.Repaired()
 	}
 }
 
@@ -61,19 +61,19 @@ func (p repairPeers) Send(node string, message *replica.Message) {
 
 // damagedSegment returns the segment file that other copies could replace, or "".
 func (l *memberLog) damagedSegment() string {
-	if l.memory || l.alone {
+	if l.memory || l.soleMember {
 		return ""
 	}
-	damage := l.flaw.Load()
-	if l.damaged != nil {
-		damage, _ = errors.AsType[*storage.CorruptError](l.damaged)
+	damage := l.foundDamage.Load()
+	if l.openDamage != nil {
+		damage, _ = errors.AsType[*storage.CorruptError](l.openDamage)
 	}
 	return repair.SegmentOf(damage)
 }
 
 // advanceRepair starts, continues or abandons a repair.
 func (m *member) advanceRepair() {
-	file := m.log.damagedSegment()
+	file := m.coreLog.damagedSegment()
 	if m.core.Lost() != "" {
 		file = "" // the whole copy will be rebuilt
 	}
@@ -84,14 +84,14 @@ func (m *member) advanceRepair() {
 // reportDamage adds the state of the repair and the check to a heartbeat.
 func (m *member) reportDamage(hb *control.Heartbeat) {
 	var damage error
-	if flaw := m.log.flaw.Load(); flaw != nil {
+	if flaw := m.coreLog.foundDamage.Load(); flaw != nil {
 		damage = flaw
 	} else if m.core.Lost() == "" {
-		damage = m.log.damaged
+		damage = m.coreLog.openDamage
 	}
 	if damage != nil {
 		// A reader may have found the damage after this turn's last look at the repair.
-		repairing := m.log.damagedSegment() != "" && !m.repair.Stalled()
+		repairing := m.coreLog.damagedSegment() != "" && !m.repair.Stalled()
 		node := m.cluster.Node
 		hb.Damaged = []control.Loss{{
 			Shard: m.ref, Node: node, Copy: m.core.Assignment().Replication.Copy(node),
@@ -105,7 +105,7 @@ func (m *member) reportDamage(hb *control.Heartbeat) {
 
 // PastGap implements [replica.Gaps].
 func (l *memberLog) PastGap(sequence uint64) uint64 {
-	if disk, ok := l.disk.(*storage.Disk); ok {
+	if disk, ok := l.stored.(*storage.Disk); ok {
 		return disk.PastGap(sequence)
 	}
 	return sequence

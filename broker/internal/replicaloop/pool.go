@@ -40,7 +40,7 @@ type Config struct {
 // Pool runs the turns of a broker's replicas. It is safe for concurrent use.
 type Pool struct {
 	cfg       Config
-	scheduler *scheduler.Scheduler // unused in a simulation
+	scheduler *scheduler.Scheduler // steps the replicas; unused in a simulation
 	cycle     *cycleFlush
 	metrics   metrics
 
@@ -88,10 +88,10 @@ func (p *Pool) StartLone(spec Spec) *Replica {
 
 func (p *Pool) newReplica(spec Spec) *Replica {
 	ref, store := spec.Assignment.Ref(), p.cfg.Store
-	r := &Replica{ref: ref, pool: p, store: store, onStatus: spec.OnStatus, next: assignment{spec.Settings, spec.Assignment}}
+	r := &Replica{ref: ref, pool: p, store: store, onStatus: spec.OnStatus, next: shardConfig{spec.Settings, spec.Assignment}}
 	r.log = localLog{
 		store: store, cycle: p.cycle, ref: ref, opts: store.Options(ref, spec.Settings), watch: store.Disk.NewWatch(ref),
-		memory: spec.Settings.Storage == control.StorageMemory, disk: spec.Leftover.Memory, truncateTo: spec.Leftover.TruncateTo,
+		memory: spec.Settings.Storage == control.StorageMemory, stored: spec.Leftover.Memory, truncateTo: spec.Leftover.TruncateTo,
 	}
 	if !store.Runner.Simulated() {
 		r.task = p.scheduler.Add(r.step)
@@ -151,7 +151,7 @@ func (p *Pool) ReportDamage(ref control.ShardRef, damage *storage.CorruptError) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r := p.replicas[ref]; r != nil {
-		r.log.flaw.Store(damage)
+		r.log.foundDamage.Store(damage)
 		r.wake.Signal()
 	}
 }

@@ -27,25 +27,25 @@ type Replica struct {
 	onStatus   func(Status)
 	generation atomic.Uint64 // highest generation that the replica has seen
 
-	// The turns write leader and shown under mu, and may read them without it.
+	// The turns write shard and shown under mu, and may read them without it.
 	mu     sync.Mutex
-	next   assignment   // newest settings and assignment from the host
+	next   shardConfig  // newest settings and assignment from the host
 	closed *code.Error  // why the replica must end, or nil
-	leader *leader.Loop // nil unless the replica leads
+	shard  *leader.Loop // the shard that the replica leads, or nil
 	shown  Copy         // the log as other goroutines may read it
 
 	// Owned by the turns, which never overlap.
-	set         replicaSet
+	set         replicaSet // what depends on the other copies
 	log         localLog
-	leadership  leadership // valid while the replica leads
+	leadership  leadership // progress as the leader; valid only while the replica leads
 	awaitsFlush bool       // no step runs until the flush in flight has ended
 	midTurn     bool       // the next step is the second half of a turn
 	status      Status     // status at the end of this turn
 	reported    Status     // status last passed to onStatus
 }
 
-// assignment is a shard's settings, leader and members, from the catalog or a peer.
-type assignment struct {
+// shardConfig is a shard's settings, leader and members, from the catalog or a peer.
+type shardConfig struct {
 	settings *control.Log
 	assigned control.Assignment
 }
@@ -53,7 +53,7 @@ type assignment struct {
 // Status is what the host needs to know for routing and health.
 type Status struct {
 	Serving    *leader.Shard // nil unless the replica leads, and clients may use the shard
-	Generation uint64        // generation that it serves
+	Generation uint64        // generation of Serving; zero if that is nil
 	Lost       string        // why the copy no longer counts, or ""
 	Waiting    string        // why the log cannot be opened, or ""
 }
@@ -96,13 +96,13 @@ func (c Copy) DiskBytes() (n int64) {
 func (r *Replica) Assign(l *control.Log, a control.Assignment) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := assignment{l, a}
+	next := shardConfig{l, a}
 	if r.next == next {
 		return
 	}
 	r.next = next
-	if r.leader != nil {
-		r.leader.Update(l)
+	if r.shard != nil {
+		r.shard.Update(l)
 	}
 	r.wake.Signal()
 }
@@ -113,8 +113,8 @@ func (r *Replica) Close(why *code.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = cmp.Or(r.closed, why)
-	if r.leader != nil {
-		r.leader.Close(r.closed)
+	if r.shard != nil {
+		r.shard.Close(r.closed)
 	}
 	r.wake.Signal()
 }
@@ -125,26 +125,26 @@ func (r *Replica) Done() <-chan struct{} { return r.task.Done() }
 // Result may be called once the last turn has ended.
 func (r *Replica) Result() Result {
 	failure, damaged := r.set.failure()
-	return Result{Leftover: Leftover{Memory: r.log.disk, TruncateTo: r.log.truncateTo}, Failure: failure, Damaged: damaged}
+	return Result{Leftover: Leftover{Memory: r.log.stored, TruncateTo: r.log.truncateTo}, Failure: failure, Damaged: damaged}
 }
 
 // Inspect returns the log, or nil if it is closed, and the length known to be committed. Only a
 // simulation may call it, between turns.
-func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.log.disk, r.set.mark() }
+func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.log.stored, r.set.mark() }
 
 // input returns the newest assignment, and the reason if the replica must end.
-func (r *Replica) input() (next assignment, closed *code.Error) {
+func (r *Replica) input() (next shardConfig, closed *code.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.next, r.closed
 }
 
-// setLeader records the shard that the replica leads, or nil. A new shard gets the settings that have
+// setShard records the shard that the replica leads, or nil. A new shard gets the settings that have
 // changed while it opened.
-func (r *Replica) setLeader(s *leader.Loop) {
+func (r *Replica) setShard(s *leader.Loop) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.leader = s
+	r.shard = s
 	if s != nil {
 		s.Update(r.next.settings)
 	}
@@ -152,7 +152,7 @@ func (r *Replica) setLeader(s *leader.Loop) {
 
 // show publishes the log and its committed length to [Pool.Copies].
 func (r *Replica) show(mark uint64) {
-	next := Copy{Ref: r.ref, Log: r.log.disk, Mark: mark}
+	next := Copy{Ref: r.ref, Log: r.log.stored, Mark: mark}
 	if next == r.shown {
 		return
 	}

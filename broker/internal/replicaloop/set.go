@@ -35,7 +35,7 @@ type turnRules interface {
 	mark() uint64
 	// pause returns how long the set may go without a turn.
 	pause() time.Duration
-	// failure returns the fields of the same names in [Result].
+	// failure returns why the replica has ended by itself, and whether the cause is damage.
 	failure() (failure error, damaged bool)
 }
 
@@ -43,18 +43,19 @@ type turnRules interface {
 type leaderRules interface {
 	// quorum returns how much a majority holds. If established is false, the shard must not serve yet.
 	quorum() (q shard.Quorum, established bool)
-	// afterCommit follows each commit. began is when that commit began.
+	// afterCommit follows each commit, which began at now in the shard's time (us), and at began on
+	// the broker's clock for intervals.
 	afterCommit(now int64, began time.Time)
-	// holdsRequests reports whether new requests must stay in the inbox.
-	holdsRequests() bool
+	// pausesRequests reports whether new requests must stay in the inbox.
+	pausesRequests() bool
 	// roundLimit returns the most bytes that the next round may take.
 	roundLimit() int
 	// dropOldest deletes old segments if the disks lack space for so many bytes.
 	dropOldest(now, bytes int64)
 	// checkSpace reports whether records must be refused, and whether any copy's disk is full.
 	checkSpace() (refuse, anyFull bool)
-	// mayHoldAppends reports whether a small append may stay in memory while only the journal has it.
-	mayHoldAppends() bool
+	// mayBufferAppends reports whether a small append may stay in memory while only the journal has it.
+	mayBufferAppends() bool
 	// afterAppend passes on the result of an append.
 	afterAppend(now int64, a appended)
 	// flush flushes what the turn has requested, or starts to.

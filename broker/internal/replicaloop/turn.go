@@ -23,7 +23,8 @@ import (
 //     messages to one peer are queued together, and so share a write.
 //
 // A follower's turn is suspended between steps 1 and 2, exactly as if its flush had blocked. A
-// simulation therefore runs both halves in one call.
+// simulation therefore runs both halves in one call. A lone copy is suspended after step 4, until its
+// flush ends.
 
 // untilWoken is the pause of a replica that waits for an event.
 const untilWoken = time.Hour
@@ -68,7 +69,7 @@ func (r *Replica) Turn() (ended bool) {
 	return r.endTurn()
 }
 
-// beginTurn is step 1.
+// beginTurn has the set receive its input, unless the replica must end.
 func (r *Replica) beginTurn() (mustFlush, ended bool) {
 	r.log.watch.BeginTurn()
 	r.wake.Clear()
@@ -79,10 +80,10 @@ func (r *Replica) beginTurn() (mustFlush, ended bool) {
 	return r.set.receive(), false
 }
 
-// endTurn is steps 2 to 4.
+// endTurn has the set advance, runs the shard if the replica leads, and reports the result.
 func (r *Replica) endTurn() (ended bool) {
 	r.set.advance()
-	if r.leader != nil {
+	if r.shard != nil {
 		r.lead()
 	}
 	if why := r.set.conclude(); why != nil {
@@ -99,7 +100,7 @@ func (r *Replica) endTurn() (ended bool) {
 func (r *Replica) report() {
 	r.status.Serving, r.status.Generation = nil, 0
 	if r.serving() {
-		r.status.Serving, r.status.Generation = r.leader.Shard, r.leadership.generation
+		r.status.Serving, r.status.Generation = r.shard.Shard, r.leadership.generation
 	}
 	if r.status != r.reported {
 		r.reported = r.status
@@ -111,8 +112,8 @@ func (r *Replica) report() {
 // finish is the last turn.
 func (r *Replica) finish(why *code.Error) {
 	r.wake.MayBlock()
-	if r.leader != nil {
-		r.leader.Close(why) // first, so that clients get this reason rather than a redirect
+	if r.shard != nil {
+		r.shard.Close(why) // first, so that clients get this reason rather than a redirect
 	}
 	r.set.finish(why)
 	r.pool.remove(r)
@@ -123,13 +124,13 @@ func (r *Replica) finish(why *code.Error) {
 }
 
 // Busy reports whether the replica has work for another turn.
-func (r *Replica) Busy() bool { return r.wake.Pending() || r.takesRequests() && r.leader.Busy() }
+func (r *Replica) Busy() bool { return r.wake.Pending() || r.takesRequests() && r.shard.Busy() }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
 	d := r.set.pause()
 	if r.takesRequests() { // otherwise a timer that is due would make the loop spin
-		d = min(d, r.leader.Pause())
+		d = min(d, r.shard.Pause())
 	}
 	return max(d, time.Millisecond)
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // Patience is how long a step may run before its worker is replaced. It is also the watchdog's period,
-// and each tick wakes a thread, so a shorter time costs throughput.
+// and each inspection wakes a thread, so a shorter time costs throughput.
 const Patience = 10 * time.Millisecond
 
 // spareWorkers is how many idle goroutines are kept in addition to the pool's size. Their stacks have
@@ -34,23 +34,23 @@ const spareWorkers = 4
 type Scheduler struct {
 	size     int
 	endCycle func()
-	resume   chan struct{} // to idle goroutines; it has capacity for all of them
+	resume   chan struct{} // wakes the idle goroutines; it has capacity for all of them
 	running  sync.WaitGroup
 
 	mu       sync.Mutex
-	first    *Task // of the queue, which holds each task at most once
-	last     *Task
-	cycle    uint64
+	first    *Task   // head of the queue, which holds each task at most once
+	last     *Task   // tail of the queue
+	cycle    uint64  // number of the current cycle
 	workers  int     // goroutines in the pool
-	stepping []*Task // by those
+	stepping []*Task // tasks that the workers are stepping
 	extra    int     // by how many the pool may exceed its size, because steps have blocked without notice
-	idle     int
+	idle     int     // goroutines that wait for resume
 	closed   bool
 
-	watchdog *time.Timer
-	watching bool
-	ticks    uint64 // of the watchdog
-	stepped  bool   // since its last tick
+	watchdog    *time.Timer
+	watching    bool   // the watchdog is armed
+	inspections uint64 // times that the watchdog has run
+	stepped     bool   // a step has begun since the last inspection
 }
 
 // New returns a scheduler with at most the given number of workers. It calls endCycle after each
@@ -160,7 +160,7 @@ func (s *Scheduler) work() (endsCycle bool) {
 
 // step steps a task, and reports whether the goroutine is still in the pool. It releases mu meanwhile.
 func (s *Scheduler) step(t *Task) (inPool bool) {
-	t.state, t.cycle, t.tick = stepping, s.cycle, s.ticks
+	t.state, t.cycle, t.inspection = stepping, s.cycle, s.inspections
 	s.stepping = append(s.stepping, t)
 	s.watch()
 	s.mu.Unlock()
@@ -219,19 +219,19 @@ func (s *Scheduler) watch() {
 	}
 	s.watching = true
 	if s.watchdog == nil {
-		s.watchdog = time.AfterFunc(Patience, s.tick)
+		s.watchdog = time.AfterFunc(Patience, s.inspect)
 	} else {
 		s.watchdog.Reset(Patience)
 	}
 }
 
-// tick detaches the steps that began before the previous tick. The watchdog stops when nothing runs.
-func (s *Scheduler) tick() {
+// inspect detaches the steps that began before the previous inspection. The watchdog stops when nothing runs.
+func (s *Scheduler) inspect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	overdue := slices.DeleteFunc(slices.Clone(s.stepping), func(t *Task) bool { return t.tick == s.ticks })
+	overdue := slices.DeleteFunc(slices.Clone(s.stepping), func(t *Task) bool { return t.inspection == s.inspections })
 	if len(overdue) > 0 && len(overdue) >= s.workers {
-		// The queued steps may all block too. Doubling the pool gets past n of them in log n ticks.
+		// The queued steps may all block too. Doubling the pool gets past n of them in log n inspections.
 		s.extra = 2*s.workers - min(s.size, 2*s.workers)
 	} else if len(s.stepping) < s.workers || s.first == nil {
 		s.extra = 0
@@ -242,7 +242,7 @@ func (s *Scheduler) tick() {
 	for s.extra > 0 && s.first != nil && s.workers < s.size+s.extra && !s.closed {
 		s.addWorker()
 	}
-	s.ticks++
+	s.inspections++
 	s.watching = !s.closed && (s.stepped || len(s.stepping) > 0)
 	s.stepped = false
 	if s.watching {

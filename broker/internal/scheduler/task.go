@@ -17,7 +17,7 @@ const (
 	waiting state = iota
 	queued
 	stepping
-	wokenAgain // while it is stepping
+	wokenAgain // the task was woken during its step
 	over
 )
 
@@ -28,15 +28,15 @@ type Task struct {
 	done chan struct{}
 
 	// Guarded by s.mu.
-	state state
-	next  *Task  // in the queue
-	cycle uint64 // of its last step
-	tick  uint64 // of the watchdog, when that step began
+	state      state
+	next       *Task  // following task in the queue
+	cycle      uint64 // cycle of the task's last step
+	inspection uint64 // the scheduler's inspections when that step began
 
 	// Owned by the step.
 	timer *time.Timer
 	due   time.Time
-	armed atomic.Bool // cleared by the timer
+	armed atomic.Bool // the timer is set, and has not fired
 }
 
 // Add returns a task that waits for its first [Task.Wake].

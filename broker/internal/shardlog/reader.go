@@ -20,7 +20,7 @@ type Reader struct {
 	job *historypool.Job
 }
 
-// Reader returns a reader that frees the slot of job while it waits. A caller without a job passes nil.
+// Reader returns a reader that frees the permit of job while it waits. A caller without a job passes nil.
 func (l *Log) Reader(job *historypool.Job) Reader { return Reader{l, job} }
 
 // Read is [Log.Read]. Once the shard has ended, its error is [ErrClosing].

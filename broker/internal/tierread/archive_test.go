@@ -321,7 +321,7 @@ func TestWaitHoldsNoSlotAndItsFetchOutlivesIt(t *testing.T) {
 		}()
 		synctest.Wait()
 		if !pool.Polling("", historypool.Reading, func() {}).Try() {
-			t.Error("the reader holds its slot while it waits")
+			t.Error("the reader holds its permit while it waits")
 		}
 		if err := <-ended; !errors.Is(err, code.Unavailable) || time.Since(began) != tierread.Patience {
 			t.Errorf("after %v: %v", time.Since(began), err)

@@ -3,12 +3,12 @@
 // Package tierread reads the segments of tiered logs from the store, through one [Cache] per broker.
 //
 // A read never waits for the store. If the cache lacks its bytes, it requests a fetch and fails.
-// So neither a shard's turn nor the holder of a slot can be delayed by accident. A goroutine that may block
+// So neither a shard's turn nor the holder of a permit can be delayed by accident. A goroutine that may block
 // reads through shardlog.Reader, which waits in [Await]. One that also serves live traffic uses a [Waiter].
 //
 // The cache holds pieces of objects: an index, a time index, or a range of whole batches. A piece is:
 //
-//  1. Queued. Tenants take turns, and the first piece starts once a fetch slot and memory are free.
+//  1. Queued. Tenants take turns, and the first piece starts once a fetch permit and memory are free.
 //  2. Fetched and verified, on a goroutine that outlives its waiters.
 //  3. Unread. It is evicted only if nothing else can be, and no reader has touched it for [grace].
 //  4. Spent, once a read has reached its end. Spent pieces are evicted in LRU order.

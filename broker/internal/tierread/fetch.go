@@ -18,7 +18,7 @@ import (
 const (
 	maxFetches = 8    // in flight
 	maxQueued  = 8192 // for each tenant
-	// fetchTimeout frees the slot of a request that hangs. It exceeds Patience, so that a slow store
+	// fetchTimeout frees the permit of a request that hangs. It exceeds Patience, so that a slow store
 	// still fills the cache for a client's next attempt.
 	fetchTimeout = 30 * time.Second
 	warnEvery    = 10 * time.Second // least time between two log messages
@@ -46,7 +46,7 @@ func (c *Cache) request(p *piece) error {
 	return nil
 }
 
-// dispatch starts the fetches for which there are slots and memory. The caller holds mu.
+// dispatch starts the fetches for which there are permits and memory. The caller holds mu.
 func (c *Cache) dispatch() {
 	for p := c.queue.first(); p != nil; p = c.queue.first() {
 		// After an outage, the store would otherwise first serve the readers that have left.

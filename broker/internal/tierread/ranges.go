@@ -105,7 +105,7 @@ func (a *Archive) readAhead(rows []batch.TierRow, p *piece) {
 // has requested the range. The caller holds Cache.mu.
 func (a *Archive) requestAhead(row batch.TierRow, at target, previous *piece) *piece {
 	c := a.Cache
-	// Read-ahead must not take the fetch slots or the memory for which other readers wait.
+	// Read-ahead must not take the fetch permits or the memory for which other readers wait.
 	if c.queue.length > 0 || c.wantedBytes+2*previous.nominal > c.cfg.Bytes/2 {
 		return nil
 	}

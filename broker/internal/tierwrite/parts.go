@@ -18,7 +18,7 @@ import (
 // [tier.Part] has the batches since the previous one, and adds nothing to the log. It is deleted once the
 // store has the whole segment.
 //
-// A tick starts at most one task, which takes these steps:
+// A retention check starts at most one task, which takes these steps:
 //
 //  1. If the last plan is outdated, it lists the parts and calls [planParts]. A new leader thus continues
 //     its predecessor's chain, and a chain with a lost part is continued from before that.
@@ -28,8 +28,8 @@ type Parts struct {
 	shard *Shard
 
 	// The loop owns these.
-	ticked bool
-	every  time.Duration // time between two parts; zero while none is needed
+	due   bool          // the next step may start a task
+	every time.Duration // time between two parts; zero while none is needed
 
 	mu       sync.Mutex
 	busy     bool
@@ -46,9 +46,9 @@ func (s *Shard) Parts() *Parts {
 	return &s.parts
 }
 
-// Tick lets the next step start a task. overdue is [shard.Core.SegmentOverdue]. Only the loop may call it.
-func (p *Parts) Tick(overdue bool, segmentAge time.Duration) {
-	p.ticked, p.every = true, 0
+// Check lets the next step start a task. overdue is [shard.Core.SegmentOverdue]. Only the loop may call it.
+func (p *Parts) Check(overdue bool, segmentAge time.Duration) {
+	p.due, p.every = true, 0
 	if overdue {
 		p.every = segmentAge
 	}
@@ -57,10 +57,10 @@ func (p *Parts) Tick(overdue bool, segmentAge time.Duration) {
 // Step starts the task that is due, if any. The loop calls it after [Shard.Step].
 func (p *Parts) Step() {
 	s := p.shard
-	if !p.ticked || s.ctx == nil || s.Tasks.Closing() {
+	if !p.due || s.ctx == nil || s.Tasks.Closing() {
 		return
 	}
-	p.ticked = false
+	p.due = false
 	if task := p.begin(); task != nil {
 		s.Tasks.Start(func() { p.end(task, task.run(s.ctx)) })
 	}

@@ -60,9 +60,9 @@ type Writer struct {
 	owner   func() (tier.Owner, bool)
 	vouched func() bool
 	limiter *rate.Limiter // nil for no limit
-	uploads slots
-	checks  slots
-	sweeps  slots
+	uploads permits
+	checks  permits
+	sweeps  permits
 
 	uploadedBytes, deleted, failures prometheus.Counter
 }
@@ -72,7 +72,7 @@ func New(cfg Config) *Writer {
 	on := meter.On(cfg.Registerer)
 	w := &Writer{
 		store: cfg.Store, owner: cfg.Owner, vouched: cfg.Vouched,
-		uploads: make(slots, maxUploads), checks: make(slots, maxChecks), sweeps: make(slots, maxSweeps),
+		uploads: make(permits, maxUploads), checks: make(permits, maxChecks), sweeps: make(permits, maxSweeps),
 		uploadedBytes: on.Counter("margay_tier_uploaded_bytes_total", "Bytes of the objects that were stored for tiered logs."),
 		deleted:       on.Counter("margay_tier_deleted_objects_total", "Objects deleted from the store of tiered logs."),
 		failures:      on.Counter("margay_tier_write_failures_total", "Uploads, sweeps and deletions in the store that failed; each is retried."),
@@ -88,11 +88,11 @@ func New(cfg Config) *Writer {
 // precede any other call.
 func (w *Writer) Simulate() { w.limiter, w.uploads, w.checks, w.sweeps = nil, nil, nil, nil }
 
-// slots bounds concurrent work, in order of arrival. If it is nil, there is no bound.
-type slots chan struct{}
+// permits bounds concurrent work, in order of arrival. If it is nil, there is no bound.
+type permits chan struct{}
 
-// run calls work once a slot is free.
-func (s slots) run(ctx context.Context, work func() error) error {
+// run calls work once a permit is free.
+func (s permits) run(ctx context.Context, work func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

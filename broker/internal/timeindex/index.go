@@ -32,7 +32,7 @@ type Log interface {
 	// Segments is [storage.Log.Segments].
 	Segments() []storage.SegmentInfo
 	// Read returns some batches with sequences in [seq, until), and errors like [storage.Log.Read].
-	// It frees the slot of job while it waits for an object store.
+	// It frees the permit of job while it waits for an object store.
 	Read(ctx context.Context, job *historypool.Job, seq, until uint64) ([]byte, error)
 }
 

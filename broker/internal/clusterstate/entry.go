@@ -11,9 +11,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Member is the cluster's entry for one replica of a replicated shard. The cluster queues the peers'
+// Entry is the cluster's record of one replica of a replicated shard. The cluster queues the peers'
 // messages in it and wakes the replica, but never calls it. It is safe for concurrent use.
-type Member struct {
+type Entry struct {
 	ref     Ref
 	cluster *Cluster
 	wake    shardloop.Waker
@@ -22,7 +22,7 @@ type Member struct {
 	stalledIn atomic.Uint64 // generation that the replica must stop leading; see [Cluster.depose]
 	active    atomic.Bool   // the replica leads, or is preparing to
 	granted   atomic.Bool   // a congested session may be waiting for the replica to send
-	watch     leaderWatch   // guarded by Cluster.mu
+	watch     leaderWatch   // what is known of the shard's leader; guarded by Cluster.mu
 
 	mu    sync.Mutex
 	inbox []Received // messages for the next turn; the transport bounds them
@@ -33,7 +33,7 @@ type Member struct {
 type Received struct {
 	From    replica.Session
 	Message *replica.Message
-	done    func() // may be nil
+	done    func() // releases the transport's memory; may be nil
 }
 
 // Release reports to the transport that the message has been processed.
@@ -43,66 +43,66 @@ func (r Received) Release() {
 	}
 }
 
-// NewMember returns the entry for a replica that is starting. name is the log's full name.
-func (c *Cluster) NewMember(a control.Assignment, name string, wake shardloop.Waker) *Member {
-	m := &Member{ref: a.Ref(), cluster: c, wake: wake, watch: leaderWatch{name: name, elects: a.Elects()}}
-	m.active.Store(true) // opening the log may take long
-	return m
+// NewEntry returns the entry for a replica that is starting. name is the log's full name.
+func (c *Cluster) NewEntry(a control.Assignment, name string, wake shardloop.Waker) *Entry {
+	e := &Entry{ref: a.Ref(), cluster: c, wake: wake, watch: leaderWatch{name: name, elects: a.Elects()}}
+	e.active.Store(true) // opening the log may take long
+	return e
 }
 
 // Join adds the entry to the cluster. The replica may be woken at once.
-func (m *Member) Join() {
-	c := m.cluster
+func (e *Entry) Join() {
+	c := e.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.members[m.ref] = m
+	c.entries[e.ref] = e
 }
 
 // Leave removes the entry and its part of the heartbeat, and releases the queued messages.
-func (m *Member) Leave() {
-	c := m.cluster
+func (e *Entry) Leave() {
+	c := e.cluster
 	c.mu.Lock()
-	delete(c.members, m.ref)
-	c.reports.Delete(m.ref)
+	delete(c.entries, e.ref)
+	c.reports.Delete(e.ref)
 	c.mu.Unlock()
-	m.mu.Lock()
-	m.left = true
-	m.mu.Unlock()
-	for _, in := range m.TakeMessages() {
+	e.mu.Lock()
+	e.left = true
+	e.mu.Unlock()
+	for _, in := range e.TakeMessages() {
 		in.Release()
 	}
 }
 
 // receive queues a message, and reports whether it did.
-func (m *Member) receive(in Received) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.left {
+func (e *Entry) receive(in Received) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.left {
 		return false
 	}
-	m.inbox = append(m.inbox, in)
-	m.wake.Signal()
+	e.inbox = append(e.inbox, in)
+	e.wake.Signal()
 	return true
 }
 
 // TakeMessages removes the queued messages. The caller must release each.
-func (m *Member) TakeMessages() []Received {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	inbox := m.inbox
-	m.inbox = nil
+func (e *Entry) TakeMessages() []Received {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	inbox := e.inbox
+	e.inbox = nil
 	return inbox
 }
 
 // SetLeading records the generation that the replica leads, or zero.
-func (m *Member) SetLeading(generation uint64) { m.leading.Store(generation) }
+func (e *Entry) SetLeading(generation uint64) { e.leading.Store(generation) }
 
 // SetActive records whether the replica leads or is preparing to. If an assignment names this process as
 // the leader and its replica is not active, the cluster resigns for it.
-func (m *Member) SetActive(active bool) { m.active.Store(active) }
+func (e *Entry) SetActive(active bool) { e.active.Store(active) }
 
 // Deposed reports whether the cluster has resigned for the leader of a generation, whose disk stalled.
-func (m *Member) Deposed(generation uint64) bool { return m.stalledIn.Load() == generation }
+func (e *Entry) Deposed(generation uint64) bool { return e.stalledIn.Load() == generation }
 
 // Role is a replica's state at the end of a turn.
 type Role struct {
@@ -113,10 +113,10 @@ type Role struct {
 }
 
 // Report publishes the replica's role, and replaces its part of the heartbeat.
-func (m *Member) Report(role Role, hb *control.Heartbeat) {
-	c := m.cluster
+func (e *Entry) Report(role Role, hb *control.Heartbeat) {
+	c := e.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m.watch.update(role)
-	c.setReport(m.ref, hb)
+	e.watch.update(role)
+	c.setReport(e.ref, hb)
 }
