@@ -64,10 +64,27 @@ func Respell(text string) (string, error) {
 	case slices.Equal(fields, given):
 		return text, nil
 	}
-	if respelled := strings.Join(fields, " "); len(respelled) <= MaxCron {
+	if respelled := strings.Join(fields, " "); len(respelled) <= MaxCron && !bothDaily(text, respelled) {
 		return respelled, nil
 	}
 	return text, nil
+}
+
+// bothDaily reports whether [Parse] gives two expressions the same ticks, on every day. The day fields then
+// need no other spelling, which an earlier release would take for other settings.
+func bothDaily(given, respelled string) bool {
+	a, errA := parseExpression(given)
+	b, errB := parseExpression(respelled)
+	return errA == nil && errB == nil && isDaily(a) && isDaily(b) &&
+		a.Second == b.Second && a.Minute == b.Minute && a.Hour == b.Hour && a.Month == b.Month
+}
+
+func isDaily(s *cron.SpecSchedule) bool {
+	monthDays, weekdays := s.Dom&everyMonthDay == everyMonthDay, s.Dow&everyWeekday == everyWeekday
+	if (s.Dom|s.Dow)&starred != 0 {
+		return monthDays && weekdays
+	}
+	return monthDays || weekdays
 }
 
 func respellFields(given []string) ([]string, error) {

@@ -100,3 +100,32 @@ func FuzzRespellingTwiceChangesNothing(f *testing.F) {
 		}
 	})
 }
+
+// After going back, release e2901bff compares a declared expression with the stored one as text.
+func TestExpressionThatEveryReleaseReadsAlikeKeepsItsSpelling(t *testing.T) {
+	var all []string
+	for days := range strings.FieldsSeq("* ? */1 */2 */31 1-31 1-7 5-6/2 31/2 25-5/3 1,* L") {
+		for weekdays := range strings.FieldsSeq("* ? */1 */2 */7 0-6 mon 5-6/2 6/2 fri-tue/2 sat-sun/2 fri-mon/7 1,*") {
+			all = append(all, "0 0 "+days+" * "+weekdays)
+		}
+	}
+	for minutes := range strings.FieldsSeq("*/59 */60 30/29 30/30 59/2 5-5/2 5-10/5 5-10/6 50-5/15 50-5/20") {
+		all = append(all, minutes+" * * * *")
+	}
+	for _, given := range all {
+		stored, err := Respell(given)
+		if _, unreadable := parseExpression(given); err != nil || unreadable != nil || stored == given {
+			continue
+		}
+		before, after := parse(t, Spec{Cron: given}), parse(t, Spec{Cron: stored})
+		same := true
+		for n, now := 0, at(t, "2027-01-03T00:00:00Z"); same && n < 100; n++ {
+			want, _ := before.Next(now)
+			now, _ = after.Next(now)
+			same = now.Equal(want)
+		}
+		if same {
+			t.Errorf("%q is stored as %q, which has the same ticks", given, stored)
+		}
+	}
+}
