@@ -52,8 +52,8 @@ type Attempt struct {
 	// Transit is how long the attempt has taken to arrive, such as the time of a slow upload. A shard
 	// adds it when it judges whether it may have forgotten another attempt.
 	Transit time.Duration
-	// FenceCopies promises that a refused write is repeated only with more Doubt. If the write expects an
-	// absent key and fails, the shard may then also refuse a proxy's copy of this attempt.
+	// FenceCopies promises that a refused write is repeated only with more Doubt, unless the error is
+	// transient. If the write fails for the state of its key, the shard then also refuses a proxy's copy of it.
 	FenceCopies bool
 }
 

@@ -55,8 +55,10 @@ const (
 	FlagSettings uint8 = 1 << 0
 	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
-	// FlagShard of CursorList and CursorDelete: the body ends with a shard number.
+	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
 	FlagShard uint8 = 1 << 0
+	// FlagCommand of CursorDelete: the body ends with the request's id.
+	FlagCommand uint8 = 1 << 1
 )
 
 // flags returns the flags that this build knows of the type.
@@ -82,8 +84,10 @@ func (t Type) flags() uint8 {
 		return FlagSettings
 	case TypeBrowse:
 		return FlagHeader
-	case TypeCursorList, TypeCursorDelete:
+	case TypeCursorList:
 		return FlagShard
+	case TypeCursorDelete:
+		return FlagShard | FlagCommand
 	default:
 		return 0
 	}

@@ -213,6 +213,7 @@ func samples() []sample {
 		{"committed", 11, &Committed{}},
 		{"cursor_list", 12, &CursorList{Log: log}},
 		{"cursor_list_shard", 12, &CursorList{Log: log, HasShard: true, Shard: 2}},
+		{"cursor_delete_id", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2, ID: [16]byte{1, 15: 2}}},
 		{"cursor_delete_shard", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2}},
 		{"follow", 0, &Follow{Log: log, Stop: true}},
 		{"routes", 0, &Routes{Log: log, MapVersion: 9, Shards: []Route{{"b1:7420", 3}, {"", 4}}}},
@@ -358,6 +359,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeGroupCommand, FlagSettings, "settings"},
 		{TypeCursorList, FlagShard, "shard"},
 		{TypeCursorDelete, FlagShard, "shard"},
+		{TypeCursorDelete, FlagCommand, "id"},
 		{TypeBrowse, FlagHeader, "header"},
 		{TypeBrowse, FlagHeader, "header_value"},
 	} {

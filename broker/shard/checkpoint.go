@@ -137,21 +137,13 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.externals.load(e)
 		case batch.Dedup:
 			c.dedups.load(e)
-		case batch.Command:
-			c.replayCommand(b, e)
-		case batch.Group, batch.Settled, batch.Attempt, batch.Dead:
+		case batch.Verdict:
+			c.verdicts.put(b.Sequence(), e)
+		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command:
 			c.queue.groups.Replay(e, b.IsCheckpoint())
 		default:
 			return fmt.Errorf("control entry %T: %w", e, batch.ErrUnknownEntry)
 		}
 	}
 	return nil
-}
-
-func (c *Core) replayCommand(b batch.Batch, e batch.Command) {
-	if v, ok := e.Verdict(); ok {
-		c.verdicts.put(b.Sequence(), v)
-		return
-	}
-	c.queue.groups.Replay(e, b.IsCheckpoint())
 }

@@ -29,9 +29,11 @@ func (k *keys) conditionsHold(now int64, p *Publish, eff *Effects) bool {
 		return false
 	}
 	dependsOn, err := k.compare(k.log.at(now), p)
-	err = k.verdicts.fenceCopies(now, p, err, eff)
 	if err == nil {
 		return true
+	}
+	if mayHoldLater(p.Conditions, k.log.nextOffset) {
+		k.verdicts.fenceCopies(now, p, err, eff)
 	}
 	k.replies.refuseAfter(p, dependsOn, err, eff)
 	return false

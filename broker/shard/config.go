@@ -71,6 +71,8 @@ type Config struct {
 	Fields func() bool
 	// Schedules is like Fields for format version 5, which permits creating a schedule.
 	Schedules func() bool
+	// Verdicts is like Fields for format version 7, which permits the entry [batch.Verdict].
+	Verdicts func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
 	Zone func(name string) (*time.Location, error)

@@ -62,7 +62,10 @@ type CursorCommit struct {
 // DeleteCursor forgets a cursor. A holder's commits are refused from then on.
 type DeleteCursor struct {
 	Name string
-	To   any
+	// Request, unless zero, is the same in each retry. A repeat changes nothing and gets the first result,
+	// with [Ack.Duplicate] set.
+	Request [16]byte
+	To      any
 }
 
 func (*OpenCursor) shardEvent()    {}
@@ -236,14 +239,33 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.lost})
 		return
 	}
-	is, ok := t.get(ev.Name)
-	if !ok {
-		t.refuse(ev.Name, ev.To, code.New(code.NotFound, "the shard has no cursor %q", ev.Name), eff)
+	if v := t.verdicts.ofCommand(ev.Request); v != nil {
+		t.replies.respondAfterPending(Answer{To: ev.To, Ack: Ack{Duplicate: true}, Err: v.err()}, eff)
 		return
 	}
-	sequence, _ := t.log.beginControl(now, entrySize, eff)
+	identified := ev.Request != [16]byte{}
+	is, ok := t.get(ev.Name)
+	if !ok {
+		err := code.New(code.NotFound, "the shard has no cursor %q", ev.Name)
+		if identified {
+			t.replies.respondAfterPending(Answer{To: ev.To, Err: t.verdicts.refuseCommand(now, ev.Request, err, eff)}, eff)
+			return
+		}
+		t.refuse(ev.Name, ev.To, err, eff)
+		return
+	}
+	if err := t.verdicts.admit(now); err != nil && identified {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
+		return
+	}
+	sequence, _ := t.log.beginControl(now, 2*entrySize, eff)
 	t.remove(sequence, ev.Name, is.value)
-	t.log.control(now, eff, is.value.removal())
+	entries := []batch.Entry{is.value.removal()}
+	if identified {
+		entries = append(entries, t.verdicts.entry(now, commandRequest(ev.Request), outcomeChanged))
+		t.log.durable.strict = sequence + 1 // every later leader must know the verdict, whatever the log's acks are
+	}
+	t.log.control(now, eff, entries...)
 	t.replies.respondAfter(sequence, Answer{To: ev.To}, eff)
 }
 

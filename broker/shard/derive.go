@@ -56,6 +56,7 @@ func (k *keys) derive(now int64, p *Publish, eff *Effects) (tell []int64, counte
 	d := derivation{keys: k, at: k.log.at(now), own: map[string]batch.Record{}, build: batch.NewBuilder(batch.Limits{})}
 	made, err := d.run(p)
 	if err != nil {
+		k.verdicts.fenceCopies(now, p, err, eff)
 		k.replies.refuseAfter(p, d.dependsOn, err, eff)
 		return nil, nil, false
 	}

@@ -20,6 +20,9 @@ const (
 
 // storable returns the entries in the form that the cluster's format version permits.
 func (cfg *Config) storable(entries []batch.Entry) []batch.Entry {
+	if cfg.Verdicts == nil || !cfg.Verdicts() {
+		entries = forFormat6(entries)
+	}
 	if cfg.writesFields() {
 		return entries
 	}
@@ -59,7 +62,7 @@ func appendFormat3(out []batch.Entry, e batch.Entry) []batch.Entry {
 // provesFields reports whether a placement can only have been stored at format version 4.
 func provesFields(p batch.Placement) bool { return p != batch.Placement{Level: p.Level} }
 
-// readEntries returns the entries of a control batch as format version 4 has them.
+// readEntries returns the entries of a control batch as the newest format version has them.
 func readEntries(b batch.Batch) ([]batch.Entry, error) {
 	entries, err := b.Entries()
 	if err != nil {
@@ -73,6 +76,8 @@ func readEntries(b batch.Batch) ([]batch.Entry, error) {
 			starts = append(starts, e)
 		case batch.Producer:
 			out = append(out, fromProducer(e))
+		case batch.Cursor:
+			out = append(out, fromCursor(e))
 		default:
 			out = append(out, e)
 		}

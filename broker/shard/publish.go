@@ -87,7 +87,12 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {
 			dependsOn = c.log.nextOffset // the keys that fill the shard may be rolled back
 		}
+		c.verdicts.fenceCopies(now, p, err, eff)
 		c.replies.refuseAfter(p, dependsOn, err, eff)
+		return
+	}
+	if err := c.verdicts.checkCopy(now, p); err != nil {
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
 	c.keys.sums.note(counters)

@@ -30,12 +30,14 @@ type verdict struct {
 }
 
 // verdicts remembers decided requests of which a copy may still be in the network: writes that were
-// retried (see [verdicts.fence]), refused group commands, and changes of schedules. A verdict is logged, and
-// a refusal waits for its commit, so every later leader knows what the caller was told.
+// retried (see [verdicts.fence]), refused group commands, changes of schedules and deletions of cursors. A
+// verdict is logged, and a refusal waits for its commit, so every later leader knows what the caller was told.
 type verdicts struct {
 	log    *sequencer
 	order  []*verdict // oldest first, including pending and replaced ones
 	latest map[[12]byte]*verdict
+
+	unlogged unlogged
 }
 
 func (t *verdicts) reset() { t.order, t.latest = nil, map[[12]byte]*verdict{} }
@@ -85,7 +87,7 @@ func (t *verdicts) record(now int64, request [12]byte, outcome uint32, eff *Effe
 func (t *verdicts) entry(now int64, request [12]byte, outcome uint32) batch.Entry {
 	v := batch.Verdict{Request: request, Outcome: outcome, At: t.log.at(now)}
 	t.put(t.log.length, v)
-	return v.Command()
+	return v
 }
 
 func (t *verdicts) put(sequence uint64, v batch.Verdict) {
@@ -112,7 +114,7 @@ func (t *verdicts) entries() (out []batch.Entry) {
 	t.forget(t.log.lastAppend)
 	for _, row := range t.order {
 		if t.latest[row.Request] == row {
-			out = append(out, row.Command())
+			out = append(out, row.Verdict)
 		}
 	}
 	return out

@@ -161,15 +161,28 @@ func TestPolledLockDisplacesNoRecords(t *testing.T) {
 	l.set("lock", "holder")
 	l.flush()
 	batches := len(l.batches)
-	l.step(&shard.Publish{
-		Batch:    build(t, 7, 1, batch.Record{Key: []byte("lock"), Value: []byte("v"), Timestamp: 1}),
-		External: true, FenceCopies: true, Conditions: []shard.Condition{{}}, To: "poll",
-	})
-	l.flush()
+	poll := func(producer uint64) {
+		l.step(&shard.Publish{
+			Batch:    build(t, producer, 1, batch.Record{Key: []byte("lock"), Value: []byte("v"), Timestamp: 1}),
+			External: true, FenceCopies: true, Conditions: []shard.Condition{{}}, To: "poll",
+		})
+		l.flush()
+	}
+	poll(7)
 	err := l.lastResponse().Err
 	wantCode(t, err, code.Conflict)
 	if len(l.batches) != batches || isFenced(err) {
 		t.Errorf("the refusal took %d batches of a log with a size limit; fenced: %v", len(l.batches)-batches, isFenced(err))
+	}
+
+	l.now += (90 * time.Second).Microseconds()
+	l.set("lock", "", func(r *batch.Record) { r.Value = nil })
+	l.flush()
+	poll(7)
+	wantCode(t, l.lastResponse().Err, code.OutOfOrder) // a proxy's copy
+	poll(8)
+	if l.lastResponse().Err != nil {
+		t.Errorf("another caller: %v", l.lastResponse().Err)
 	}
 }
 
@@ -177,4 +190,33 @@ func TestPolledLockDisplacesNoRecords(t *testing.T) {
 func isFenced(err *code.Error) bool {
 	return err != nil && err.Class != code.ClassUnknown && err.Code != code.OutOfOrder &&
 		err.Details.Set.Has(code.DetailLastSequence)
+}
+
+// Release e2901bff refuses a verdict's own entry, and limits the number of commands.
+func TestVerdictHasItsOwnEntryOnlyFromFormat7(t *testing.T) {
+	format7 := false
+	l := externalLog(t, shard.Config{Verdicts: func() bool { return format7 }})
+	for i, want := range []batch.EntryType{batch.TypeCursor, batch.TypeVerdict} {
+		format7 = want == batch.TypeVerdict
+		from, sequence := len(l.batches), uint64(1<<40+i)
+		l.step(shard.Space{Full: true})
+		l.external(7, sequence, 2*time.Second)
+		l.step(shard.Space{})
+		l.core.Roll(l.now, 0, &l.eff)
+		l.flush()
+		types := map[batch.EntryType]int{}
+		for _, b := range l.batches[from:] {
+			entries, _ := b.Entries()
+			for _, e := range entries {
+				types[e.Type()]++
+			}
+		}
+		// The new verdict is logged, and the checkpoint repeats it and all earlier ones.
+		if all := types[batch.TypeCursor] + types[batch.TypeVerdict] + types[batch.TypeCommand]; types[want] != 2+i || all != 2+i {
+			t.Errorf("with format 7 = %v, the entries by type are %v", format7, types)
+		}
+		l.reopen()
+		wantCode(t, l.external(7, 1<<40, time.Second).Err, code.OutOfOrder)
+		wantCode(t, l.external(7, sequence, time.Second).Err, code.OutOfOrder)
+	}
 }

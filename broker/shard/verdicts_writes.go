@@ -4,7 +4,6 @@ package shard
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -61,36 +60,6 @@ func (t *verdicts) fence(now int64, p *Publish, eff *Effects) *code.Error {
 	t.record(now, request, attempt, eff)
 	p.fenced = true
 	return nil
-}
-
-// fenceCopies takes the result of a publish's conditions, and returns its refusal, if any. A proxy may send
-// one attempt of an external producer twice, and the second copy must not succeed after the first has failed.
-// A key never returns to a version, so that needs a verdict only if the write expects an absent key.
-// The producer must ask for it, because earlier releases let one poll a lock with a single sequence.
-func (t *verdicts) fenceCopies(now int64, p *Publish, failed *code.Error, eff *Effects) *code.Error {
-	if !p.FenceCopies || !slices.ContainsFunc(p.Conditions, func(c Condition) bool { return c.Version == 0 }) {
-		return failed
-	}
-	request := writeRequest(p.Batch)
-	request[0] ^= 0xff // the gateway may go on to try this attempt with another version
-	v := t.latest[request]
-	refusedBefore := v != nil && v.Outcome >= p.attempt()
-	switch {
-	case failed == nil && refusedBefore:
-		return code.New(code.OutOfOrder, "write %d has failed its condition before: use a new sequence",
-			p.Batch.ProducerSequence()).WithClass(code.ClassUnknown)
-	case failed == nil:
-		return nil
-	case refusedBefore:
-	case t.log.cfg.MaxBytes > 0 && !t.log.cfg.KeepNewest:
-		return failed // the verdicts of a polled lock would displace records, including the lock
-	case t.log.full, t.crowded(now):
-		return failed // clients that poll a lock must leave disk space and verdicts for retries
-	default:
-		t.record(now, request, p.attempt(), eff)
-	}
-	p.fenced = true
-	return failed
 }
 
 // refuseFenced fails a publish once its fence, and whatever else the refusal depends on, is committed.

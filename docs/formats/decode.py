@@ -572,6 +572,7 @@ ENTRIES[19] = lambda c: read_producer(c) | {"type": "external_producer"}
 ENTRIES[20] = read_schedule_entry
 ENTRIES[21] = read_uploaded
 ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
+ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcome": c.u32(), "at": c.varint()}
 
 
 def check_batch(raw, want):
@@ -853,7 +854,7 @@ FRAMES = {
     39: ("committed", []),
     40: ("cursor_list", [("log", "log"), ("shard", "I", 1)]),
     41: ("cursors", [("cursors", CURSOR)]),
-    42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1)]),
+    42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1), ("id", "log", 2)]),
     86: ("connection_list", [("tenant", "name_or_none"), ("after", "name_or_none"), ("limit", "I")]),
     87: ("connections", [("connections", CONNECTION)]),
     88: ("connection_close", [("tenant", "name_or_none"), ("id", "name")]),

@@ -43,10 +43,13 @@ const (
 	TypeLocalStart EntryType = 22
 )
 
+// TypeVerdict is the entry type that a cluster may store from its format version 7 on.
+const TypeVerdict EntryType = 23
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
-// [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded] or
-// [LocalStart].
+// [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
+// [LocalStart] or [Verdict].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -197,6 +200,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseUploaded(&in)
 	case TypeLocalStart:
 		e = LocalStart(parseLogStart(&in))
+	case TypeVerdict:
+		e = parseVerdict(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

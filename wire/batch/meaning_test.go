@@ -246,6 +246,8 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 		}
 	case batch.Uploaded:
 		return uploadedMeaning(e)
+	case batch.Verdict:
+		return map[string]any{"type": "verdict", "request": hex.EncodeToString(e.Request[:]), "outcome": e.Outcome, "at": e.At}
 	case batch.LocalStart:
 		return map[string]any{"type": "local_start", "sequence": e.Sequence, "offset": e.Offset}
 	case batch.ExternalProducer:

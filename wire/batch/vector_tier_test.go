@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// tierCases are the control batches of tiered logs.
+// tierCases are the control batches of tiered logs, and of later format versions.
 func tierCases(t *testing.T) []vectorCase {
 	t.Helper()
 	row := batch.Uploaded{
@@ -25,6 +25,7 @@ func tierCases(t *testing.T) []vectorCase {
 	}
 	return []vectorCase{
 		stored("control_tiering", "a row of the manifest, and a local start after it", row, batch.LocalStart{Sequence: 900, Offset: 7000}),
+		stored("control_verdict", "the second attempt of a write has decided it", batch.Verdict{Request: [12]byte{7, 8: 1}, Outcome: 1500, At: start}),
 		stored("refused_uploaded_empty", "a row has at least one batch", empty),
 		stored("refused_uploaded_overflow", "a row's end fits 64 bits", backwards),
 		stored("refused_uploaded_size", "a part of an object is at most 2^40 bytes", huge),

@@ -2,28 +2,26 @@
 
 package batch
 
-// Verdict is the view of a [Command] that affected no group and no message. It records that a request
-// was decided, so that a copy that arrives late is not applied. Earlier releases keep it like the id of
-// any other command, so it needs no format version.
+// Verdict records that a request was decided, so that a copy that arrives late is not applied. The newest
+// entry for a request wins. It needs the cluster's format version 7.
 type Verdict struct {
 	Request [12]byte // identifies the request in its shard
 	// Outcome is the number of the attempt that was decided if the request is a write, and otherwise its
-	// result. It is part of the command's id, because no two entries may share an id.
+	// result.
 	Outcome uint32
 	At      int64 // Unix microseconds
 }
 
-// Command returns the entry that stores the verdict.
-func (v Verdict) Command() Command {
-	e := Command{At: v.At}
-	n := copy(e.ID[:], v.Request[:])
-	le.PutUint32(e.ID[n:], v.Outcome)
-	return e
+// Type returns TypeVerdict.
+func (Verdict) Type() EntryType { return TypeVerdict }
+
+// AppendTo appends the entry's bytes.
+func (e Verdict) AppendTo(dst []byte) []byte {
+	return appendVarint(appendUvarint(append(dst, e.Request[:]...), uint64(e.Outcome)), e.At)
 }
 
-// Verdict returns the verdict that the entry stores, if it stores one.
-func (e Command) Verdict() (v Verdict, ok bool) {
-	n := copy(v.Request[:], e.ID[:])
-	v.Outcome, v.At = le.Uint32(e.ID[n:]), e.At
-	return v, e.Group == 0 && e.Count == 0
+func parseVerdict(c *cursor) (e Verdict) {
+	copy(e.Request[:], c.bytes(len(e.Request)))
+	e.Outcome, e.At = c.u32(), c.varint()
+	return e
 }

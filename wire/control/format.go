@@ -34,6 +34,9 @@ const (
 	FormatTiering Format = 6
 	// FormatAwaitOpen permits the topic config [KafkaAwaitOpen].
 	FormatAwaitOpen Format = 7
+	// FormatVerdicts permits the entry of a verdict on a request. No request needs it, because shards store
+	// verdicts in an older form until then.
+	FormatVerdicts = FormatAwaitOpen
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request

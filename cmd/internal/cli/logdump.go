@@ -269,6 +269,8 @@ func entryName(e batch.Entry) string {
 		return "uploaded"
 	case batch.LocalStart:
 		return "local_start"
+	case batch.Verdict:
+		return "verdict"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }
