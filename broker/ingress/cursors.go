@@ -134,9 +134,9 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	}
 	d := &deletion{lane: l, corr: h.Corr, of: f, left: len(shards)}
 	for _, s := range shards {
-		to := host.Func(func(a shard.Answer) { d.shardDone(a.Err) })
-		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, To: to}, to); refused != nil {
-			d.shardDone(refused)
+		to := host.Func(func(a shard.Answer) { d.shardDone(a.Err, a.Ack.Duplicate) })
+		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, Request: f.ID, To: to}, to); refused != nil {
+			d.shardDone(refused, false)
 		}
 	}
 	return nil
@@ -150,25 +150,27 @@ type deletion struct {
 
 	mu      sync.Mutex
 	left    int
-	deleted bool
+	deleted bool        // by this request or an earlier copy of it
+	fresh   bool        // by this request; after a repeat, the name may have a new holder
 	err     *code.Error // any other error takes precedence over NotFound
 }
 
-func (d *deletion) shardDone(err *code.Error) {
+func (d *deletion) shardDone(err *code.Error, repeat bool) {
 	d.mu.Lock()
 	switch {
 	case err == nil:
 		d.deleted = true
+		d.fresh = d.fresh || !repeat
 	case d.err == nil || errors.Is(d.err, code.NotFound):
 		d.err = err
 	}
 	d.left--
-	last, deleted, failed := d.left == 0, d.deleted, d.err
+	last, deleted, fresh, failed := d.left == 0, d.deleted, d.fresh, d.err
 	d.mu.Unlock()
 	if !last {
 		return
 	}
-	if deleted {
+	if fresh {
 		d.lane.conn.srv.holders.End(d.of.Log, d.of.Name, code.New(code.Deleted, "the durable subscription %q was deleted", d.of.Name))
 	}
 	if failed == nil || deleted && errors.Is(failed, code.NotFound) {
