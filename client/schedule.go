@@ -205,7 +205,8 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 			refused := failed.Class == Refused && (failed.Code == code.StorageFull || failed.Code == code.Overloaded)
 			uncertain = uncertain || !refused
 		})
-		if err != nil && err.Class != Fatal && uncertain {
+		// A shard remembers no refusal of a run, and does not recognize its repeat once the schedule is deleted.
+		if err != nil && uncertain && (err.Class != Fatal || f.Op == wire.ScheduleRun) {
 			unknown := *err
 			return unknown.WithClass(Unknown)
 		}

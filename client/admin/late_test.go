@@ -3,9 +3,13 @@
 package admin
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
+
+	"margay.dev/wire/code"
 )
 
 func TestLateDeletionSparesALogThatWasCreatedAgain(t *testing.T) {
@@ -40,5 +44,27 @@ func TestLateDeletionSparesALogThatWasCreatedAgain(t *testing.T) {
 	}
 	if _, err := c.Stream(within(t), "s"); err != nil {
 		t.Errorf("the new stream: %v", err)
+	}
+}
+
+func TestRefusalAfterALostCreationLeavesItInDoubt(t *testing.T) {
+	var lost atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !lost.Swap(true) {
+			panic(http.ErrAbortHandler) // the proxy may still deliver the request
+		}
+		problem(w, code.PermissionDenied)
+	}))
+	defer proxy.Close()
+	c, err := New(Config{HTTP: proxy.URL, Token: "t", Tenant: "acme", Namespace: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, want := range []code.Class{code.ClassUnknown, code.ClassFatal} {
+		_, err := c.EnsureStream(within(t), StreamSpec{Name: "s"})
+		if !errors.Is(err, code.PermissionDenied) || code.From(err).Class != want {
+			t.Errorf("got %v, want class %v", err, want)
+		}
 	}
 }

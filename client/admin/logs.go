@@ -40,19 +40,27 @@ func (s logs) set(ctx context.Context, spec control.LogSpec) (*control.LogDocume
 	return retrying(ctx, func() (*control.LogDocument, error) { return pointer(s.Set(ctx, t, n, spec)) })
 }
 
-// retrying repeats an idempotent request after transient failures, until ctx ends.
+// retrying repeats an idempotent request after transient failures, until ctx ends. An attempt whose outcome
+// is unknown may still arrive, so the class of any later error is unknown too.
 func retrying(ctx context.Context, request func() (*control.LogDocument, error)) (*control.LogDocument, error) {
 	retry := backoff.Backoff{
 		Rand: backoff.NewRand(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))), Base: 50 * time.Millisecond, Cap: 2 * time.Second,
 	}
+	inDoubt := false
 	for {
 		d, err := request()
-		if err == nil || code.From(err).Class == code.ClassFatal || ctx.Err() != nil {
-			return d, err
+		if err == nil {
+			return d, nil
 		}
-		if !wait.Sleep(ctx, max(retry.Next(), code.From(err).RetryAfter)) {
-			return nil, err
+		e := *code.From(err)
+		if e.Class != code.ClassFatal && ctx.Err() == nil && wait.Sleep(ctx, max(retry.Next(), e.RetryAfter)) {
+			inDoubt = inDoubt || e.Class == code.ClassUnknown
+			continue
 		}
+		if inDoubt {
+			return d, e.WithClass(code.ClassUnknown)
+		}
+		return d, err
 	}
 }
 
@@ -127,7 +135,7 @@ func (s logs) remove(ctx context.Context, name string, version uint64) error {
 	if err != nil {
 		return err
 	}
-	return s.DeletePinned(ctx, t, n, base, version)
+	return s.Delete(ctx, t, n, base, version)
 }
 
 func pointer(d control.LogDocument, err error) (*control.LogDocument, error) {

@@ -3,8 +3,10 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"margay.dev/wire/control"
 )
@@ -64,4 +66,15 @@ func TestSetChecksPreconditions(t *testing.T) {
 	if got := put("7d", "If-Match", second, 200); got != second {
 		t.Errorf("the same settings changed the ETag from %s to %s", second, got)
 	}
+}
+
+func TestExpiredCreationIsRefused(t *testing.T) {
+	l := newLab(t)
+	create := func(sent string) response {
+		return l.do(http.MethodPost, base, l.owner, `{"name":"s"}`, control.SentHeader, sent)
+	}
+	late := create(fmt.Sprint(time.Now().Add(-2 * time.Minute).UnixMilli()))
+	late.problem(http.StatusRequestTimeout, "timeout")
+	l.do(http.MethodGet, base+"/s", l.owner, "").problem(http.StatusNotFound, "not_found")
+	create(late.header.Get(control.TimeHeader)).decode(http.StatusCreated, &control.Stream{})
 }

@@ -11,11 +11,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// withIdempotencyKey lets an operation that changes a group take an Idempotency-Key, which reaches the
-// shards through the context. It leaves other operations as they are.
+// withIdempotencyKey lets an operation that changes a group or a cursor take an Idempotency-Key, which
+// reaches the shards through the context. It leaves other operations as they are.
 func withIdempotencyKey(op huma.Operation) huma.Operation {
 	const header = "Idempotency-Key"
-	if op.Method == http.MethodGet || !slices.Contains(op.Tags, "groups") {
+	reachesShards := slices.Contains(op.Tags, "groups") || slices.Contains(op.Tags, "cursors")
+	if op.Method == http.MethodGet || !reachesShards {
 		return op
 	}
 	op.Parameters = append(op.Parameters, &huma.Param{

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/netip"
 	"runtime/debug"
+	"strconv"
+	"time"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
@@ -78,6 +80,9 @@ func (a *API) surround(next http.Handler) http.Handler {
 			writeProblem(seen, p)
 			return
 		}
+		if refuseExpired(seen, r, req.id) {
+			return
+		}
 		inner := r.Clone(ctx)
 		if r.Method == http.MethodHead {
 			inner.Method = http.MethodGet // net/http discards the body
@@ -85,6 +90,23 @@ func (a *API) surround(next http.Handler) http.Handler {
 		req.method, req.header = inner.Method, inner.Header
 		next.ServeHTTP(seen, inner)
 	})
+}
+
+// refuseExpired responds if a request's date is invalid or too old, and reports whether it has.
+func refuseExpired(w http.ResponseWriter, r *http.Request, id string) bool {
+	now := time.Now()
+	err := control.CheckAge(r.Header, now)
+	if err == nil {
+		return false
+	}
+	p := control.NewProblem(err, id)
+	if err.Code == code.Timeout {
+		p.Status, p.Title = http.StatusRequestTimeout, http.StatusText(http.StatusRequestTimeout)
+		// Other responses may pass through a gateway, which adds its own time.
+		w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
+	}
+	writeProblem(w, p)
+	return true
 }
 
 // givenID takes over a caller's name for the request if it cannot be anything else in a log.

@@ -71,6 +71,8 @@ type Client struct {
 	http      *http.Client
 	trust     *trustTransport
 	cached    atomic.Pointer[cachedToken]
+
+	clockOffset atomic.Int64 // milliseconds by which the server's clock is ahead
 }
 
 // NewClient checks the configuration; it does not connect.
@@ -222,8 +224,17 @@ func (c *Client) once(ctx context.Context, method, path, token, match string, in
 	return nil
 }
 
-// send makes one attempt at one instance.
+// send makes one attempt at one instance. If the request only looked late, because the clocks differ, it
+// sends it once more.
 func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
+	res := c.sendDated(ctx, base, r)
+	if res.expired {
+		return c.sendDated(ctx, base, r)
+	}
+	return res
+}
+
+func (c *Client) sendDated(ctx context.Context, base *url.URL, r request) response {
 	var connected atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	req, err := http.NewRequestWithContext(traced, r.method, base.String()+r.path, bytes.NewReader(r.body))
@@ -246,6 +257,10 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 		set("If-Match", r.match)
 	}
 	set("User-Agent", c.cfg.UserAgent)
+	if !r.repeatable() {
+		set(SentHeader, strconv.FormatInt(c.serverTime(), 10))
+		setCommandKey(ctx, req.Header)
+	}
 	if r.token != "" {
 		req.Header.Set("Authorization", "Bearer "+r.token)
 	}
@@ -267,7 +282,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 	case res.StatusCode < 200 || res.StatusCode > 299:
 		err = responseError(r, res, b)
 	}
-	return response{body: b, err: err, stale: res.Header.Get(StaleHeader) != ""}
+	return response{body: b, err: err, stale: res.Header.Get(StaleHeader) != "", expired: c.learnTime(res)}
 }
 
 // transportError classifies a request that got no response. If the connection was never

@@ -144,7 +144,7 @@ func TestClientDeadlines(t *testing.T) {
 	defer close(release)
 	c := newClient(t, ClientConfig{Address: p.URL, Token: "t1", Timeout: 50 * time.Millisecond})
 	var e *code.Error
-	if err := c.DeleteStream(t.Context(), "t", "n", "x", 0); !errors.As(err, &e) || e.Code != code.Timeout || e.Class != code.ClassUnknown {
+	if err := c.DeleteStream(t.Context(), "t", "n", "x", 1); !errors.As(err, &e) || e.Code != code.Timeout || e.Class != code.ClassUnknown {
 		t.Errorf("a change without a response: got %v, want Timeout of class Unknown", err)
 	}
 	if _, err := c.Stream(t.Context(), "t", "n", "x"); !errors.As(err, &e) || e.Code != code.Timeout || e.Class != code.ClassRefused {
@@ -162,7 +162,7 @@ func TestClientWithUnreachableServer(t *testing.T) {
 	p.Close()
 	c := newClient(t, ClientConfig{Address: p.URL, Token: "t1"})
 	var e *code.Error
-	if err := c.DeleteStream(t.Context(), "t", "n", "x", 0); !errors.As(err, &e) || e.Code != code.Unavailable || e.Class != code.ClassRefused {
+	if err := c.DeleteStream(t.Context(), "t", "n", "x", 1); !errors.As(err, &e) || e.Code != code.Unavailable || e.Class != code.ClassRefused {
 		t.Errorf("%v", err)
 	}
 	if _, err := newClient(t, ClientConfig{Address: p.URL}).Stream(t.Context(), "t", "n", "x"); !errors.Is(err, code.Unauthenticated) {

@@ -88,30 +88,38 @@ func (s Logs) List(ctx context.Context, tenant, namespace, cursor string, limit 
 // version, Update fails with code.Conflict.
 func (s Logs) Update(ctx context.Context, tenant, namespace, name string, version uint64, patch LogPatch) (LogDocument, error) {
 	var d LogDocument
-	return d, s.client.do(ctx, http.MethodPatch, s.one(tenant, namespace, name), ifMatch(version), patch, &d)
+	err := s.pinned(ctx, tenant, namespace, name, version, func(version uint64) error {
+		return s.client.do(ctx, http.MethodPatch, s.one(tenant, namespace, name), ifMatch(version), patch, &d)
+	})
+	return d, err
 }
 
 // Delete deletes a log and its records. It checks version as [Logs.Update] does.
 func (s Logs) Delete(ctx context.Context, tenant, namespace, name string, version uint64) error {
-	return s.client.do(ctx, http.MethodDelete, s.one(tenant, namespace, name), ifMatch(version), nil, nil)
+	return s.pinned(ctx, tenant, namespace, name, version, func(version uint64) error {
+		return s.client.do(ctx, http.MethodDelete, s.one(tenant, namespace, name), ifMatch(version), nil, nil)
+	})
 }
 
-// DeletePinned is like [Logs.Delete], but if version is 0, it first reads the log's version. A request without
-// one could arrive late, and delete a log that was created again meanwhile.
-func (s Logs) DeletePinned(ctx context.Context, tenant, namespace, name string, version uint64) error {
+// pinned calls change with the given version, or with the log's current one if that is 0. A request without
+// a version could arrive late, and undo a later change or delete a log that was created again.
+func (s Logs) pinned(ctx context.Context, tenant, namespace, name string, version uint64, change func(version uint64) error) error {
 	if version != 0 {
-		return s.Delete(ctx, tenant, namespace, name, version)
+		return change(version)
 	}
 	var conflict error // the result of the previous round
 	for {
 		have, err := s.Get(ctx, tenant, namespace, name)
+		if errors.Is(err, code.PermissionDenied) {
+			return change(0) // it needs the same grant, and the audit log must show its refusal
+		}
 		if err != nil {
 			return err
 		}
 		if conflict != nil && have.Version == version { // no concurrent update has caused it
 			return conflict
 		}
-		err = s.Delete(ctx, tenant, namespace, name, have.Version)
+		err = change(have.Version)
 		if !errors.Is(err, code.Conflict) {
 			return err
 		}

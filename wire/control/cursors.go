@@ -26,5 +26,5 @@ func (c *Client) Cursors(ctx context.Context, tenant, namespace, log string) ([]
 
 // DeleteCursor deletes a durable subscription in all shards and ends its reader.
 func (c *Client) DeleteCursor(ctx context.Context, tenant, namespace, log, cursor string) error {
-	return c.do(ctx, http.MethodDelete, c.Logs("log").one(tenant, namespace, log)+"/cursors"+pathLevel(cursor), "", nil, nil)
+	return c.do(asCommand(ctx), http.MethodDelete, c.Logs("log").one(tenant, namespace, log)+"/cursors"+pathLevel(cursor), "", nil, nil)
 }

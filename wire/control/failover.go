@@ -60,9 +60,10 @@ func parseAddresses(cfg *ClientConfig) ([]*url.URL, error) {
 
 // response is the result of one attempt at one instance.
 type response struct {
-	body  []byte
-	err   error
-	stale bool // it has StaleHeader
+	body    []byte
+	err     error
+	stale   bool // it has StaleHeader
+	expired bool // the request's date was refused, and the client has corrected its clock
 }
 
 // route sends a request to an instance that can serve it and returns the response body.

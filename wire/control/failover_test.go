@@ -35,13 +35,13 @@ func TestClientFailsOver(t *testing.T) {
 	dead := httptest.NewServer(nil)
 	dead.Close()
 	stuck := newClient(t, ClientConfig{Address: noDatabase.URL + ",http://" + frozen.Addr().String(), Token: "t1", Timeout: 2 * time.Second})
-	if err := stuck.DeleteStream(t.Context(), "t", "n", "s", 0); !tryAnother(err) {
+	if err := stuck.DeleteStream(t.Context(), "t", "n", "s", 1); !tryAnother(err) {
 		t.Errorf("no instance could apply the change, but got %v", err)
 	}
 	for _, first := range []string{dead.URL, "http://" + frozen.Addr().String(), noDatabase.URL} {
 		for _, cfg := range []ClientConfig{{Token: healthy.good.Load().(string)}, {APIKey: "key"}} {
 			cfg.Address, cfg.Timeout = first+", "+healthy.URL, time.Minute
-			if err := newClient(t, cfg).DeleteStream(t.Context(), "t", "n", "s", 0); err != nil || deletes.Swap(0) != 1 {
+			if err := newClient(t, cfg).DeleteStream(t.Context(), "t", "n", "s", 1); err != nil || deletes.Swap(0) != 1 {
 				t.Errorf("%+v: %v", cfg, err)
 			}
 		}
@@ -54,7 +54,7 @@ func TestChangeWithUnknownOutcomeIsNotRepeated(t *testing.T) {
 		deletes.Add(1)
 		panic(http.ErrAbortHandler)
 	})
-	err := newClient(t, ClientConfig{Address: p.URL + "," + p.URL, Token: "t1"}).DeleteStream(t.Context(), "t", "n", "s", 0)
+	err := newClient(t, ClientConfig{Address: p.URL + "," + p.URL, Token: "t1"}).DeleteStream(t.Context(), "t", "n", "s", 1)
 	if !errors.Is(err, code.OutcomeUnknown) || deletes.Load() != 1 {
 		t.Errorf("%d attempts: %v", deletes.Load(), err)
 	}
@@ -104,7 +104,7 @@ func TestHalfFailedInstanceIsNotTheFinalError(t *testing.T) {
 			if got, err := client(healthy).Tenancy().Tenants().Get(t.Context(), "t"); err != nil || got.Name != "healthy" {
 				t.Errorf("a read got %q, %v", got.Name, err)
 			}
-			if err := client(healthy).DeleteStream(t.Context(), "t", "n", "s", 0); err != nil {
+			if err := client(healthy).DeleteStream(t.Context(), "t", "n", "s", 1); err != nil {
 				t.Errorf("a change got %v", err)
 			}
 			if name == "hanging database" {
@@ -128,7 +128,7 @@ func TestChangeThatWasNeverSentIsRefused(t *testing.T) {
 	}
 	defer frozen.Close()
 	c := newClient(t, ClientConfig{Address: "https://" + frozen.Addr().String(), Token: "t", Timeout: 100 * time.Millisecond})
-	if err := c.DeleteStream(t.Context(), "t", "n", "s", 0); code.From(err).Class != code.ClassRefused {
+	if err := c.DeleteStream(t.Context(), "t", "n", "s", 1); code.From(err).Class != code.ClassRefused {
 		t.Errorf("got %v of class %v", err, code.From(err).Class)
 	}
 }

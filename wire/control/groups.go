@@ -134,7 +134,7 @@ func (c *Client) Groups(tenant, namespace, log string) Groups {
 }
 
 func (g Groups) do(ctx context.Context, method, group, suffix string, in, out any) error {
-	return g.client.do(ctx, method, g.path+pathLevel(group)+suffix, "", in, out)
+	return g.client.do(asCommand(ctx), method, g.path+pathLevel(group)+suffix, "", in, out)
 }
 
 // List returns the groups in order of name.
@@ -155,7 +155,7 @@ func (g Groups) Create(ctx context.Context, spec GroupSpec) (d GroupDocument, er
 		GroupSpec
 		Settings settings `json:"settings,omitzero"`
 	}{spec, settings{spec.Settings, spec.Settings.FairKeys, spec.Settings.DeadLetterExpired}}
-	err = g.client.do(ctx, http.MethodPost, g.path, "", body, &d)
+	err = g.client.do(asCommand(ctx), http.MethodPost, g.path, "", body, &d)
 	return d, err
 }
 

@@ -208,7 +208,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
-				if err := c.Logs(k.preset).DeletePinned(cmd.Context(), tenant, namespace, name, version); err != nil {
+				if err := c.Logs(k.preset).Delete(cmd.Context(), tenant, namespace, name, version); err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
 				}
 				full := control.FullName(tenant, namespace, name)

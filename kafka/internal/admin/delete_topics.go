@@ -56,7 +56,7 @@ func (h *Handler) DeleteTopics(ctx context.Context, r *kmsg.DeleteTopicsRequest)
 		case lookups[i] != nil:
 			return lookups[i]
 		case asked[i].named:
-			return adminError(a.plane.Logs(t.Preset).DeletePinned(ctx, t.Tenant, t.Namespace, t.Name, 0))
+			return adminError(a.plane.Logs(t.Preset).Delete(ctx, t.Tenant, t.Namespace, t.Name, 0))
 		default:
 			return a.deleteByID(ctx, t)
 		}
