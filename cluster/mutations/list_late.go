@@ -44,11 +44,20 @@ func lateRequestRules() []mutation {
 		{
 			name: "fence-no-copy-of-a-refused-lock",
 			why:  "R26: a proxy's copy would take the lock.",
-			file: "broker/shard/verdicts_writes.go",
-			old:  "case failed == nil && refusedBefore:",
-			new:  "case false:",
+			file: "broker/shard/verdicts_copies.go",
+			old:  "if !p.External {",
+			new:  "if true {",
 
 			caught: by("gateway/internal/httpapi", "TestRefusedWriteCannotSucceedLater"),
+		},
+		{
+			name: "fence-no-cursor-deletion",
+			why:  "R27: a late copy would delete a cursor that was created again.",
+			file: "broker/shard/cursors.go",
+			old:  "if v := t.verdicts.ofCommand(ev.Request); v != nil {",
+			new:  "if v := t.verdicts.ofCommand(ev.Request); false {",
+
+			caught: by("gateway/internal/httpapi", "TestLateDeletionSparesACursorThatWasCreatedAgain"),
 		},
 		{
 			name: "ask-for-no-fence-after-a-conflict",
@@ -80,7 +89,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "accept-an-expired-request",
 			why:  "R28: it could outlive its verdict.",
-			file: "gateway/internal/httpapi/expiry.go",
+			file: "wire/control/expiry.go",
 			old:  "age > requestLife {",
 			new:  "false {",
 

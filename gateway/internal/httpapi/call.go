@@ -174,7 +174,7 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 func needsValue(op *huma.Operation, p *huma.Param) bool {
 	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation || op.OperationID == purgeOperation ||
 		p.Name == "at" && op.RequestBody != nil ||
-		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group"}, p.Name)
+		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group", "dedup_key"}, p.Name)
 }
 
 func (c *call) setWriteDeadline(t time.Time) {

@@ -87,28 +87,50 @@ func (c conditions) holds(version uint64) bool {
 	return c.matches(version) && !listed(c.noneMatch, version, "") && !listed(c.noneMatch, version, "W/")
 }
 
+// noVersion is a version that no key has.
+const noVersion = math.MaxInt64
+
+// exact reports whether the conditions hold for at most one version, so that the first conflict is final.
+func (c conditions) exact() bool {
+	if c.match == nil {
+		return slices.Contains(c.noneMatch, "*")
+	}
+	return len(c.match) == 1 && c.match[0] != "*"
+}
+
 // apply calls write, a compare-and-swap, until it succeeds or finds a version that breaks the
 // conditions. It returns the new or the offending version. Conflicts reveal the current version, so
 // the caller needs no permission to read.
-func (c conditions) apply(write func(expected uint64) (uint64, error)) (uint64, error) {
+//
+// A write is final if none follows its conflict, so only a final one may fence the request's copies. If
+// fenceCopies is set, a failure always ends with one.
+func (c conditions) apply(fenceCopies bool, write func(expected uint64, final bool) (uint64, error)) (uint64, error) {
 	var expected uint64
 	if c.match != nil {
 		expected, _ = strconv.ParseUint(strings.Trim(c.match[0], `"`), 10, 63) // only a first guess
 	}
 	if !c.holds(expected) {
-		expected = math.MaxInt64 // no key has this version
+		expected = noVersion
 	}
 	for {
-		version, err := write(expected)
+		version, err := write(expected, c.exact())
 		current, _, conflict := client.CurrentVersion(err)
 		if !conflict {
 			return version, err
 		}
-		if expected = current; !c.holds(current) {
-			failed := preconditionFailed(current)
-			code.From(failed).Details = code.From(err).Details // they show whether the write is fenced
-			return current, failed
+		expected = current
+		if c.holds(current) {
+			continue
 		}
+		if fenceCopies && !c.exact() {
+			version, err = write(noVersion, true)
+			if _, _, conflict = client.CurrentVersion(err); !conflict { // a copy may be stored by now
+				return version, err
+			}
+		}
+		failed := preconditionFailed(current)
+		code.From(failed).Details = code.From(err).Details // they show whether the write is fenced
+		return current, failed
 	}
 }
 

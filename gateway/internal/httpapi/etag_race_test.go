@@ -15,7 +15,7 @@ func TestETagMatchesNothingIfTheCacheIsRecreatedDuringTheRequest(t *testing.T) {
 	k := f.node.Connect().Cache("c")
 	version := must(k.Put(ctx, "k", []byte("old")))
 	cond, recreated := conditions{match: []string{etag(must(k.ID(ctx)), version)}}, false
-	_, _, err := writeInOneCache(ctx, k, cond, func(opts ...client.PutOption) (uint64, error) {
+	_, _, err := writeInOneCache(ctx, k, cond, nil, func(opts ...client.PutOption) (uint64, error) {
 		if !recreated { // other requests get in between the check of the tag and the write
 			recreated = true
 			f.operator().want(204, "DELETE /caches/c", "")

@@ -19,6 +19,7 @@ import (
 type Repeatable struct {
 	Sequenced
 	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"A repeat within the cache's dedup window changes nothing and returns the first result; values and parameters are not compared"`
+	DedupKey       string `query:"dedup_key" maxLength:"255" doc:"With sequence: has the effect that the same Idempotency-Key has without one"`
 }
 
 func (r Repeatable) repeatable() Repeatable { return r }
@@ -49,17 +50,37 @@ func withCommandKey[In any](handle func(context.Context, *call, *In) error) func
 // the request has an Idempotency-Key. A dedup id covers the verb and the key, so that no other write is
 // taken for a repeat.
 func onceOptions[Option any](c *call, in Repeatable, verb, key string) (*client.Cache, []Option, error) {
+	deduplicated := func(idempotencyKey string) Option {
+		return client.DedupID(dedupID(fmt.Appendf(nil, "%s %q %s", verb, idempotencyKey, key))).(Option)
+	}
 	attempt, err := c.oneAttempt(in.Sequenced)
 	switch {
 	case err != nil:
 		return nil, nil, err
+	case attempt != nil && in.DedupKey != "":
+		return c.session.external(c.log).Cache(), []Option{any(*attempt).(Option), deduplicated(in.DedupKey)}, nil
 	case attempt != nil:
 		return c.session.external(c.log).Cache(), []Option{any(*attempt).(Option)}, nil
+	case in.DedupKey != "":
+		return nil, nil, badRequest("dedup_key requires a sequence: without one, use the header Idempotency-Key")
 	case in.IdempotencyKey == "":
 		return c.session.cache(c.log), nil, nil
 	}
-	id := dedupID(fmt.Appendf(nil, "%s %q %s", verb, in.IdempotencyKey, key))
-	return c.session.cache(c.log), []Option{client.DedupID(id).(Option)}, nil
+	return c.session.cache(c.log), []Option{deduplicated(in.IdempotencyKey)}, nil
+}
+
+// withoutFenceCopies returns options with which the write may be repeated after a refusal. It reports whether
+// they differ from the given ones.
+func withoutFenceCopies[Option any](once []Option) (repeatable []Option, differ bool) {
+	for i, option := range once {
+		if a, ok := any(option).(client.Attempt); ok && a.FenceCopies {
+			a.FenceCopies = false
+			repeatable = slices.Clone(once)
+			repeatable[i] = any(a).(Option)
+			return repeatable, true
+		}
+	}
+	return once, false
 }
 
 // dedupID returns the id for a text that identifies a write. Gateways of all releases must agree on it.

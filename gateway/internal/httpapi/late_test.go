@@ -33,6 +33,10 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 		{"PUT /caches/c/keys/later?sequence=3", "&doubt=1s", "If-Match", 412},
 		{"POST /caches/c/increment?key=lock&sequence=4", "&doubt=1s", "X-None", 409},
 		{"POST /caches/c/touch?key=later&ttl=1h&sequence=5", "&doubt=1s", "X-None", 404},
+		{"PUT /caches/c/keys/later?sequence=6", "", "If-Match", 412},
+		{"POST /caches/c/increment?key=lock&sequence=7", "", "X-None", 409},
+		{"POST /caches/c/touch?key=later&ttl=1h&sequence=8", "", "X-None", 404},
+		{"PUT /caches/c/keys/lock?sequence=9&dedup_key=job", "", "If-None-Match", 412},
 	}
 	for _, w := range writes {
 		if r := f.want(w.status, w.request+w.doubt, "", "Idempotency-Key", secret, w.condition, "*", sentHeader, sentNow()); !r.problem().Fenced {
@@ -52,6 +56,62 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 	for _, i := range []int{0, 2, 4} {
 		c.want(204, writes[i].request+"&doubt=2s", "", "Idempotency-Key", secret, writes[i].condition, "*")
 	}
+}
+
+// The gateway tries several versions for such a condition, so it must fence only when it has given up.
+func TestConditionWithSeveralVersionsFencesOnlyItsFailure(t *testing.T) {
+	f := start(t, Config{})
+	const put = "PUT /caches/c/keys/k"
+	first := f.want(204, put, "1").header.Get("ETag")
+	unless := func(status int, sequence string) reply {
+		return f.want(status, put+"?sequence="+sequence, "mine", "Idempotency-Key", secret, "If-None-Match", first, sentHeader, sentNow())
+	}
+	unless(412, "1")
+	f.want(204, put, "2")
+	if r := f.try(put+"?sequence=1", "copy", "Idempotency-Key", secret, "If-None-Match", first, sentHeader, sentNow()); r.status == 204 {
+		t.Error("the copy of a refused write is stored")
+	}
+	unless(204, "2")
+}
+
+func TestNumberedWriteKeepsItsCallersKey(t *testing.T) {
+	f := start(t, Config{})
+	const lock = "PUT /caches/c/keys/lock"
+	numbered := func(status, sequence int) reply {
+		request := fmt.Sprint(lock, "?dedup_key=job&sequence=", sequence)
+		return f.want(status, request, "job", "Idempotency-Key", secret, "If-None-Match", "*", sentHeader, sentNow())
+	}
+	f.want(204, lock, "holder")
+	numbered(412, 1)
+	f.want(204, "DELETE /caches/c/keys/lock", "")
+	taken := numbered(204, 2).header.Get("ETag") // a refusal does not use up the key
+	repeats := []reply{numbered(204, 3), f.want(204, lock, "job", "Idempotency-Key", "job", "If-None-Match", "*")}
+	for _, r := range repeats {
+		if got := r.header.Get("ETag"); got != taken {
+			t.Errorf("a repeat has the ETag %s, want %s", got, taken)
+		}
+	}
+	f.want(400, lock+"?dedup_key=job", "job")
+}
+
+func TestLateDeletionSparesACursorThatWasCreatedAgain(t *testing.T) {
+	f := start(t, Config{})
+	const remove = "DELETE /logs/s/cursors/d"
+	repeat := func(c caller) {
+		c.want(404, remove, "", "Idempotency-Key", "early")
+		c.want(204, remove, "", "Idempotency-Key", "first")
+	}
+	f.want(404, remove, "", "Idempotency-Key", "early")
+	f.page("durable=d")
+	repeat(f.caller)
+	tail := f.tail("/streams/s/records?durable=d&exclusive=true")
+	repeat(f.caller)
+	f.want(200, post, "v")
+	tail.want("message")
+	tail.Close()
+	c := f.restarted()
+	repeat(c)
+	c.want(204, remove, "")
 }
 
 func sentNow() string { return fmt.Sprint(time.Now().UnixMilli()) }

@@ -172,8 +172,8 @@ func putValue[P putInput](ctx context.Context, c *call, in *P) error {
 	if err != nil {
 		return err
 	}
-	return writeValue(ctx, c, k, func(opts ...client.PutOption) (uint64, error) {
-		return k.Put(ctx, (*in).key(), c.body, slices.Concat(opts, life, once)...)
+	return writeValue(ctx, c, k, once, func(opts ...client.PutOption) (uint64, error) {
+		return k.Put(ctx, (*in).key(), c.body, slices.Concat(opts, life)...)
 	})
 }
 
@@ -182,18 +182,21 @@ func deleteValue[K writeInput](ctx context.Context, c *call, in *K) error {
 	if err != nil {
 		return err
 	}
-	return writeValue(ctx, c, k, func(opts ...client.DeleteOption) (uint64, error) {
-		return k.Delete(ctx, (*in).key(), slices.Concat(opts, once)...)
+	return writeValue(ctx, c, k, once, func(opts ...client.DeleteOption) (uint64, error) {
+		return k.Delete(ctx, (*in).key(), opts...)
 	})
 }
 
-// writeValue performs a put or a delete under the request's conditions, and responds.
-func writeValue[Option any](ctx context.Context, c *call, k *client.Cache, write func(...Option) (uint64, error)) error {
+// writeValue performs a put or a delete under the request's conditions, and responds. once is from
+// [onceOptions].
+func writeValue[Option any](
+	ctx context.Context, c *call, k *client.Cache, once []Option, write func(...Option) (uint64, error),
+) error {
 	cond, err := parseConditions(c.r.Header)
 	if err != nil {
 		return err
 	}
-	id, version, err := writeInOneCache(ctx, k, cond, write)
+	id, version, err := writeInOneCache(ctx, k, cond, once, write)
 	if version != 0 {
 		c.setVersion(id, version)
 	}
@@ -206,15 +209,20 @@ func writeValue[Option any](ctx context.Context, c *call, k *client.Cache, write
 // writeInOneCache returns the new or the offending version, and the cache that it belongs to. Each write
 // is bound to the cache for which the conditions were evaluated.
 func writeInOneCache[Option any](
-	ctx context.Context, k *client.Cache, cond conditions, write func(...Option) (uint64, error),
+	ctx context.Context, k *client.Cache, cond conditions, once []Option, write func(...Option) (uint64, error),
 ) (id batch.LogID, version uint64, err error) {
 	id, err = inOneCache(ctx, k, func(id batch.LogID) (repeatable bool, err error) {
 		bound := client.IfCacheID(id).(Option)
 		if cond.match == nil && cond.noneMatch == nil {
-			version, err = write(bound)
+			version, err = write(append([]Option{bound}, once...)...)
 		} else {
-			version, err = cond.in(id).apply(func(expected uint64) (uint64, error) {
-				return write(bound, client.IfVersion(expected).(Option))
+			unfenced, fenceCopies := withoutFenceCopies(once)
+			version, err = cond.in(id).apply(fenceCopies, func(expected uint64, final bool) (uint64, error) {
+				opts := []Option{bound, client.IfVersion(expected).(Option)}
+				if final {
+					return write(append(opts, once...)...)
+				}
+				return write(append(opts, unfenced...)...)
 			})
 		}
 		gone := errors.Is(err, code.Deleted) || errors.Is(err, code.NotFound)
