@@ -264,8 +264,8 @@ func (p *Publisher) checkOptions(rec *Record) error {
 		}
 	}
 	switch {
-	case (o.attempt != nil) != p.cfg.external || p.cfg.external && rec.DedupID != "":
-		return code.New(code.BadRequest, "publish record: exactly the writes of an External take an Attempt, and they take no dedup id")
+	case (o.attempt != nil) != p.cfg.external || p.cfg.external && rec.DedupID != o.dedupID:
+		return code.New(code.BadRequest, "publish record: exactly the writes of an External take an Attempt, and only those to a cache a dedup id")
 	case o.conditional && rec.Key == nil:
 		return code.New(code.BadRequest, "publish record: IfVersion requires a key")
 	case o.sequenced != (p.cfg.producer != 0):

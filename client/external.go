@@ -205,6 +205,9 @@ func (l *lane) checkLogs(recs []Record) error {
 // checkShards refuses a write that must not be placed among the attempt's number of shards.
 func (p *Publisher) checkShards(ctx context.Context, r *route, a *Attempt, recs []Record) error {
 	original, current := originalShards(r.info), len(r.lanes)
+	if original != current && recs[0].DedupID != "" { // only a publisher looks for the id in a key's earlier shards
+		return code.New(code.Unsupported, "write to %s: shards were added, so a write cannot have both a sequence and a dedup id", p.name)
+	}
 	switch shards := cmp.Or(a.Shards, original); {
 	case shards == current:
 		return nil
