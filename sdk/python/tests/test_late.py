@@ -12,15 +12,22 @@ from test_worker import create, running
 from margay import MargayError
 
 
-def test_refused_lock_is_not_taken_later(connect: Connect, proxy: Proxy, name: str) -> None:
+@pytest.mark.parametrize("key", [None, "own key"])
+def test_refused_lock_is_not_taken_later(
+    connect: Connect, proxy: Proxy, name: str, key: str | None
+) -> None:
     locks = connect(url=proxy.url).cache(name)
     locks.create(shards=1)
     locks.put("lock", "holder")
     proxy.hold = [b"PUT /"] * 2
-    assert locks.compare_and_set("lock", "late", version=0) is None
+    assert locks.compare_and_set("lock", "late", version=0, idempotency_key=key) is None
     locks.delete("lock")
     assert min(proxy.deliver(), proxy.deliver()) >= 400
     assert locks.get("lock") is None
+    taken = locks.compare_and_set("lock", "again", version=0, idempotency_key=key)
+    assert taken is not None
+    repeat = locks.compare_and_set("lock", "again", version=0, idempotency_key=key)
+    assert repeat == (taken if key else None)
 
 
 def test_repeat_with_the_errors_key_fences_too(connect: Connect, proxy: Proxy, name: str) -> None:
@@ -73,6 +80,20 @@ def test_repeated_command_has_its_first_result(connect: Connect, proxy: Proxy, n
         queue.cancel(ids[0])
     assert (raised.value.code, raised.value.may_have_happened) == ("not_found", False)
     assert (proxy.lose, queue.depth("g").ready) == ([], 2)
+
+
+def test_run_in_doubt_is_repeated_with_its_key(connect: Connect, proxy: Proxy, name: str) -> None:
+    queue = create(connect(), name)
+    queue.create_schedule("s", "tick", every=86400)
+    proxy.lose = [b"/run"]
+    with pytest.raises(MargayError, match="may have happened") as raised:
+        connect(url=proxy.url, retry_for=0).queue(name).run_schedule("s")
+    assert queue.run_schedule("s", idempotency_key=raised.value.idempotency_key) == "0/0"
+    assert queue.depth("g").ready == 1
+
+    proxy.hold = [b"/run"]  # it would push if the schedule were created in time
+    with pytest.raises(MargayError, match=r"^not_found.*may have happened"):
+        connect(url=proxy.url).queue(name).run_schedule("missing")
 
 
 def test_late_settings_undo_no_later_ones(connect: Connect, proxy: Proxy, name: str) -> None:

@@ -46,7 +46,7 @@ def test_surplus_response_is_not_returned(connect: Connect, serve: Serve) -> Non
             503, "shutting_down", "refused", "the gateway is shutting down", "Retry-After: 3600\r\n"
         ),
         problem(503, "unavailable", "refused", "no broker responds", "Retry-After: 3600\r\n"),
-        problem(404, "not_found", "fatal", "no such path"),
+        problem(404, "not_found", "fatal", "any text"),
         response("bad gateway", 502),
     ],
     ids=["stopping", "cut off", "control plane", "proxy"],
@@ -57,11 +57,12 @@ def test_client_leaves_an_address_that_cannot_serve(
     bad, asked = serve(lambda _: refusal)
     good, _ = serve(lambda _: response("v"))
     client = connect(url=f"{bad},{good}")
-    assert [text(client), text(client), len(asked)] == ["v", "v", 1]
+    assert [text(client), text(client)] == ["v", "v"]
+    assert sum(head.startswith("GET ") for head in asked) == 1
 
 
 def test_control_planes_alone_fail_at_once(connect: Connect, serve: Serve) -> None:
-    urls = [serve(lambda _: problem(404, "not_found", "fatal", "no such path"))[0] for _ in "ab"]
+    urls = [serve(lambda _: problem(404, "not_found", "fatal", "any text"))[0] for _ in "ab"]
     with pytest.raises(MargayError, match="control plane's"):
         text(connect(url=",".join(urls), retry_for=3600))
 

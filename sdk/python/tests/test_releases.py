@@ -106,10 +106,44 @@ def test_redrive_is_not_repeated_at_an_old_control_plane(connect: Connect, serve
 
 
 def test_missing_feature_sends_no_key_to_the_spare_port(serve: Serve) -> None:
-    url, _ = serve(lambda head: problem(404, "not_found", "fatal", "no such path", echo(head)))
+    url, _ = serve(lambda head: problem(404, "not_found", "fatal", "any text", echo(head)))
     other, seen = serve(lambda _: response("wrong"))
     spare = resolve({"url": other, "token": "t"}).addresses
     config = replace(resolve({"url": url, "token": "t"}), spare=spare)
     with Client(config) as client, pytest.raises(MargayError, match=r"^unsupported"):
         client.queue("q").purge()
     assert seen == []
+
+
+@pytest.mark.parametrize("route", [response("", 204), problem(405, "unsupported", "fatal", ""), ""])
+def test_missing_log_at_an_old_gateway_is_not_blamed_on_it(
+    connect: Connect, serve: Serve, route: str
+) -> None:
+    missing = problem(404, "not_found", "fatal", "no such path is the name of this log")
+    url, heads = serve(lambda head: (route or "broken\r\n\r\n") if "OPTIONS" in head else missing)
+    other, seen = serve(lambda _: response("wrong"))
+    client = connect(url=f"{url},{other}")
+    with pytest.raises(MargayError, match=r"this log$"):
+        client.cache("c").get("k")
+    with pytest.raises(MargayError, match=r"this log$"):
+        next(client.stream("s").subscribe())
+    assert ([head.split()[0] for head in heads], seen) == (["GET", "OPTIONS"] * 2, [])
+
+
+def test_own_key_falls_back_and_keeps_its_doubt(connect: Connect, serve: Serve) -> None:
+    def respond(head: str) -> str:
+        if len(heads) == 1:
+            return LOST
+        if "dedup_key=" in head:
+            errors = [{"path": "query.dedup_key", "message": "unknown query parameter"}]
+            return problem(422, "bad_request", "fatal", "", echo(head), errors=errors)
+        assert "Idempotency-Key: job" in head
+        return problem(412, "conflict", "fatal", "another version", echo(head))
+
+    url, heads = serve(respond)
+    locks = connect(url=url).cache("c")
+    with pytest.raises(MargayError, match=r"^conflict.*may have happened") as raised:
+        locks.compare_and_set("lock", "", version=0, idempotency_key="job")
+    assert raised.value.idempotency_key == "job"
+    assert locks.compare_and_set("lock", "", version=0, idempotency_key="job") is None
+    assert len(heads) == 4

@@ -71,6 +71,8 @@ export declare function isFenced(error: MargayError): boolean;
 export declare const refusesSequences: (error: MargayError) => boolean;
 /** Gives an error another code, and puts a reason before its message. */
 export declare function recode(error: MargayError, code: string, reason: string): MargayError;
+/** Marks the error of a server that does not serve the call's path. */
+export declare function blameRoute(error: MargayError): void;
 export declare function fromProblem(problem: Problem): MargayError;
 export declare function fromResponse(status: number, headers: Pick<Headers, "get">, body: string): MargayError;
 /** Returns a failure in the form of Node's fetch, for {@link fromNetwork}. */

@@ -87,13 +87,16 @@ export function recode(error, code, reason) {
     const recoded = new MargayError(code, `${reason} (${problems.get(error)?.detail})`);
     return Object.assign(error, { code, message: recoded.message, stack: recoded.stack });
 }
+/** Marks the error of a server that does not serve the call's path. */
+export function blameRoute(error) {
+    error.message += noGatewayHint;
+    blames.set(error, "no gateway");
+}
 export function fromProblem(problem) {
     const unknown = problem.class === "unknown";
     // A batch that was partly stored is unknown, even if the rest can never succeed.
     const transient = problem.status >= 500 || problem.status === 429;
-    // Only this text tells a released control plane from a gateway that lacks the log.
-    const noGateway = problem.detail.startsWith("no such path");
-    let hint = noGateway ? noGatewayHint : "";
+    let hint = "";
     if ((problem.status === 422 || problem.code === "already_exists") && problem.errors) {
         hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
     }
@@ -103,9 +106,7 @@ export function fromProblem(problem) {
     });
     problems.set(error, problem);
     error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
-    if (noGateway)
-        blames.set(error, "no gateway");
-    else if (problem.code === "shutting_down")
+    if (problem.code === "shutting_down")
         blames.set(error, "down");
     else if (problem.status >= 502)
         blames.set(error, "failing");

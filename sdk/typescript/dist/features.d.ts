@@ -13,8 +13,10 @@ declare const refusals: {
 export type Feature = keyof typeof refusals;
 /** Reports whether the gateway that sent a response has a feature. */
 export declare function supports({ headers }: Reply, feature: string): boolean;
-/** Returns a response's error. An old gateway's "not_found" would mean that a job is gone. */
-export declare function errorOf(reply: Reply, needs: Feature | undefined): MargayError;
+/** Reports whether a 404 may be from a control plane, or from a gateway that lists no features. */
+export declare const mayLackRoute: ({ status, headers }: Reply) => boolean;
+/** Corrects a response's error. An old gateway's "not_found" would mean that a job is gone. */
+export declare function orUnsupported(error: MargayError, reply: Reply, needs: Feature | undefined): MargayError;
 export declare class Features {
     #private;
     note(gateway: string, headers: Reply["headers"], arrived: number): void;

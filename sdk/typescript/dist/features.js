@@ -20,9 +20,11 @@ export function supports({ headers }, feature) {
     const listed = headers.get(featuresHeader)?.split(/,\s*/);
     return (listed ?? (headers.has(echoHeader) ? ofEchoingRelease : [])).includes(feature);
 }
-/** Returns a response's error. An old gateway's "not_found" would mean that a job is gone. */
-export function errorOf(reply, needs) {
-    const error = reply.error();
+/** Reports whether a 404 may be from a control plane, or from a gateway that lists no features. */
+export const mayLackRoute = ({ status, headers }) => status === 404 &&
+    ![featuresHeader, echoHeader, "Margay-Version"].some((name) => headers.has(name));
+/** Corrects a response's error. An old gateway's "not_found" would mean that a job is gone. */
+export function orUnsupported(error, reply, needs) {
     if (!needs || !problemOf(error) || !refusals[needs].includes(reply.status))
         return error;
     // A page cannot ask for an echo, so for it only a missing route tells the old releases apart.

@@ -4,7 +4,7 @@ export { ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
 export type { CancelOptions, DeadLetterSelection, Depth, MessageState, RescheduleOptions, } from "./jobs.js";
 export type { Selector, WriteOptions } from "./log.js";
 export type { BatchOptions, Queue } from "./queue.js";
-export type { Ack, Change, Data, DeadLetter, Entry, Message, MessageOptions, NewRecord, Pushed, PushedBatch, RecordOptions, StreamRecord, Value, } from "./records.js";
+export type { Ack, Change, Data, DeadLetter, Entry, Message, NewRecord, Pushed, PushedBatch, RecordOptions, StreamRecord, Value, } from "./records.js";
 export type { ListedSchedule, Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, LogSettings, Settings } from "./settings.js";

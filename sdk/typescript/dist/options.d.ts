@@ -14,13 +14,6 @@ type Known = Record<string, true>;
 export declare function checkOptions(what: string, options: object, known: Known, refused?: object): void;
 /** Refuses every unknown name. No release of the operations that use it has accepted any. */
 export declare const checkStrictly: (what: string, options: object, known: Known) => void;
-/**
- * Reports whether a write's options are an application's row, as in `push(row.value, row)`. Its `at`
- * and `signal` may be its own data, which release 6567854b ignored.
- */
-export declare const isRow: (options: object) => options is {
-    value: unknown;
-};
 /** Returns the signal of a write, unless that is a row's own data. */
 export declare const realSignal: ({ signal }: CallOptions) => AbortSignal | undefined;
 export declare function checkSignalOption(what: string, options: CallOptions): void;

@@ -74,17 +74,13 @@ export function checkOptions(what, options, known, refused) {
             throw unknownOption(what, name, Object.keys(known));
         }
     }
-    const writesRow = known.idempotencyKey && isRow(options);
-    if (known.signal && !writesRow)
+    // A write's options may be an application's row, whose `signal` is its own data.
+    const ownData = known.idempotencyKey && given.throwIfAborted === undefined;
+    if (known.signal && !ownData)
         checkSignalOption(what, options);
 }
 /** Refuses every unknown name. No release of the operations that use it has accepted any. */
 export const checkStrictly = (what, options, known) => checkOptions(what, options, known, options);
-/**
- * Reports whether a write's options are an application's row, as in `push(row.value, row)`. Its `at`
- * and `signal` may be its own data, which release 6567854b ignored.
- */
-export const isRow = (options) => "value" in options;
 /** Returns the signal of a write, unless that is a row's own data. */
 export const realSignal = ({ signal }) => signal?.addEventListener ? signal : undefined;
 export function checkSignalOption(what, options) {

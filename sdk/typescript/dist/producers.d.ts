@@ -23,6 +23,7 @@ export interface Identity {
 /** Returns the idempotency key that repeats a write. */
 export declare const keyOf: ({ secret, sequence, shards, since }: Identity) => string;
 export declare function randomHex(): string;
+export declare function checkKey(key: string): string;
 export declare const withKey: (call: Call, key: string) => Call;
 /** Sends a client's writes, so that each is stored once despite retries. */
 export declare class Producers {

@@ -24,6 +24,12 @@ export function randomHex() {
 }
 /** Reports whether the gateway or the brokers may be too old for sequences. */
 const lacksSequences = (error) => error.code === "unsupported" || refusesSequences(error);
+const isConditional = ({ headers = {} }) => "If-Match" in headers || "If-None-Match" in headers;
+export function checkKey(key) {
+    if (/^[!-~]([ -~]{0,253}[!-~])?$/.test(key))
+        return key;
+    throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
+}
 export const withKey = (call, key) => ({
     ...call,
     headers: { ...call.headers, "Idempotency-Key": key },
@@ -35,6 +41,7 @@ export class Producers {
     #free = []; // the most recently used is last
     #shards = new Map(); // of the logs that have grown, by path
     #fallbackUntil = 0;
+    #keysAloneUntil = 0; // a write with the user's key then gets no sequence
     constructor(session, deduplicate) {
         this.session = session;
         this.deduplicate = deduplicate;
@@ -121,13 +128,39 @@ export class Producers {
         return reply;
     }
     #writeWithKey(log, call, key) {
-        if (!/^[!-~]([ -~]{0,253}[!-~])?$/.test(key)) {
-            throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
+        const identity = identityOf(checkKey(key));
+        if (identity)
+            return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
+        const numbered = isConditional(call) && this.inUse && performance.now() >= this.#keysAloneUntil;
+        return numbered ? this.#writeWithBoth(log, call, key) : this.session.send(withKey(call, key));
+    }
+    /** Sends a write with the user's key and a sequence, without which its refusal would fence nothing. */
+    async #writeWithBoth(log, call, key) {
+        const deadline = performance.now() + this.session.retryForMs;
+        const producer = this.acquire();
+        const doubts = new Set();
+        const query = [...(call.query ?? []), ["dedup_key", key]];
+        try {
+            return await this.#send(log, { ...call, query, doubts }, this.identify(producer, 1));
         }
-        const identity = identityOf(key);
-        if (!identity)
-            return this.session.send(withKey(call, key));
-        return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
+        catch (error) {
+            if (!(error instanceof MargayError))
+                throw error;
+            error.idempotencyKey = key;
+            if (lacksSequences(error) || "query.dedup_key" in error.details) {
+                this.#keysAloneUntil = performance.now() + fallbackMs;
+            }
+            else if (error.code !== "out_of_order" && error.code !== "producers_full") {
+                throw error;
+            }
+        }
+        finally {
+            if (doubts.size === 0)
+                this.release(producer);
+        }
+        // The key makes the write safe to repeat in this form too.
+        const retryForMs = deadline - performance.now();
+        return this.session.send({ ...withKey(call, key), doubts, retryForMs });
     }
     async #send(log, call, identity) {
         const queryOf = (inDoubt) => [

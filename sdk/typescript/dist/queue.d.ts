@@ -1,11 +1,12 @@
 import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
 import { Log, type WriteOptions } from "./log.js";
-import { type Data, DeadLetter, type MessageOptions, type NewRecord, type Pushed, type PushedBatch, type Value } from "./records.js";
+import { type Data, DeadLetter, type NewRecord, type Pushed, type PushedBatch, type RecordOptions, type Value } from "./records.js";
 import { type Schedule, type ScheduleOptions } from "./schedules.js";
 import { type Session } from "./session.js";
 import { type GroupSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions;
 export interface BatchOptions<M> extends WriteOptions {
     /**
      * When groups receive the messages: one time for all, or a function that returns each one's. No
@@ -18,8 +19,13 @@ type BatchResult = PushedBatch & void;
 export declare class Queue extends Log {
     #private;
     constructor(session: Session, kind: string, name: string);
-    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
-    push(value: Value, options?: (MessageOptions | NewRecord<Value>) & WriteOptions): Promise<Pushed>;
+    /**
+     * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
+     * options may be a row, so their `at` is ignored: see {@link pushAt}.
+     */
+    push(value: Value, options?: PushOptions): Promise<Pushed>;
+    /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+    pushAt(at: Date, value: Value, options?: PushOptions): Promise<Pushed>;
     /** Like `Stream.publishBatch`, and returns the messages' ids. */
     pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<BatchResult>;
     pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M>): Promise<BatchResult>;
@@ -42,8 +48,11 @@ export declare class Queue extends Log {
     pauseSchedule(name: string, options?: CallOptions): Promise<Schedule>;
     /** Resumes a schedule, without the ticks of its pause. */
     resumeSchedule(name: string, options?: CallOptions): Promise<Schedule>;
-    /** Pushes a schedule's message now, once despite retries, and returns its id. */
-    runSchedule(name: string, options?: CallOptions): Promise<string>;
+    /**
+     * Pushes a schedule's message now, once despite retries, and returns its id. Calls with one
+     * `idempotencyKey` push once within the queue's dedup window. An error has a key.
+     */
+    runSchedule(name: string, options?: WriteOptions): Promise<string>;
     /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
     deleteSchedule(name: string, options?: CallOptions): Promise<void>;
     /**

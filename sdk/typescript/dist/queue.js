@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
-import { checkOptions, checkStrictly, isRow, signalOf } from "./options.js";
+import { checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import { DeadLetter, dueTime, encodeLine, } from "./records.js";
 import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { segment } from "./session.js";
@@ -9,8 +9,13 @@ import { encodeSettings, groupNames, } from "./settings.js";
 import { callNames } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
-const pushNames = { ...appendNames, at: true };
 const batchNames = { ...writeNames, at: true };
+const warnedOfAt = new WeakSet();
+/** Reports whether the options of a push look like a request for a later time, rather than a row. */
+const meansPushAt = (options) => "at" in options &&
+    options.at instanceof Date &&
+    +options.at > Date.now() &&
+    !("value" in options);
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
     #tracing;
@@ -22,10 +27,24 @@ export class Queue extends Log {
     #pushing(push) {
         return this.#tracing ? this.#tracing.pushing(push) : push();
     }
-    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
+    /**
+     * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
+     * options may be a row, so their `at` is ignored: see {@link pushAt}.
+     */
     async push(value, options = {}) {
-        checkOptions("push", options, pushNames);
-        const at = isRow(options) ? undefined : dueTime(options.at);
+        checkOptions("push", options, appendNames);
+        if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
+            warnedOfAt.add(this.session);
+            this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
+        }
+        return this.#push(value, options);
+    }
+    /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+    async pushAt(at, value, options = {}) {
+        checkOptions("pushAt", options, appendNames);
+        return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
+    }
+    async #push(value, options, at) {
         const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at));
         return { shard, offset, duplicate, id: `${shard}/${offset}` };
     }
@@ -85,9 +104,17 @@ export class Queue extends Log {
     async resumeSchedule(name, options) {
         return scheduleOf((await this.#schedule("POST", name, "/resume", options)).json());
     }
-    /** Pushes a schedule's message now, once despite retries, and returns its id. */
+    /**
+     * Pushes a schedule's message now, once despite retries, and returns its id. Calls with one
+     * `idempotencyKey` push once within the queue's dedup window. An error has a key.
+     */
     async runSchedule(name, options) {
-        return (await this.#schedule("POST", name, "/run", options)).json().id;
+        const given = typeof options === "object" && options ? options : {}; // `map` passes an index
+        checkOptions("runSchedule", given, writeNames);
+        checkSignalOption("runSchedule", given);
+        const path = `${schedulePath(this.path, name)}/run`;
+        const call = { method: "POST", path, needs: "schedules", signal: given.signal };
+        return (await this.session.keyed(call, given.idempotencyKey)).json().id;
     }
     /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
     async deleteSchedule(name, options) {

@@ -27,13 +27,6 @@ export interface RecordOptions {
 export interface NewRecord<V extends Value = Data> extends RecordOptions {
     value: V;
 }
-export interface MessageOptions extends RecordOptions {
-    /**
-     * When groups receive the message, instead of `delayMs`. A past time means now. An object that also
-     * has `value` is a row, whose `at` is ignored.
-     */
-    at?: Date;
-}
 /** Formats a message's `at` for the gateway. */
 export declare function dueTime(at: Date | null | undefined): string | undefined;
 export declare const recordNames: Names<RecordOptions>;

@@ -1,4 +1,5 @@
 import { Combiner } from "./combiner.js";
+import { MargayError } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
 import { type Feature, Features } from "./features.js";
 import { Gateways } from "./gateways.js";
@@ -97,8 +98,12 @@ export declare class Session {
     locate(kind: string, name: string): [collection: string, name: string];
     /** Sends a call, and repeats it as long as that is safe and its time lasts. */
     send(call: Call): Promise<Reply>;
+    /** Returns the error of a call's response. It may first ask whether the server has the route. */
+    errorOf(call: Call, reply: Reply): Promise<MargayError>;
     /** Sends a change of a group or a schedule. A repeat or a late copy returns the first result. */
     command(call: Call): Promise<Reply>;
+    /** Like {@link command}, for a call whose success alone is remembered. Its errors have the key. */
+    keyed(call: Call, key?: string): Promise<Reply>;
     /** Iterates over the pages of a list. */
     pages<Page>(call: Omit<Call, "method">): AsyncGenerator<Page, void>;
     /** Notes that a gateway has responded, and refuses a response to another request. */

@@ -4,12 +4,12 @@ import { Attempts } from "./attempts.js";
 import { inBrowser } from "./browser.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
-import { blameOf, ConfigError, fromNetwork, MargayError, networkFailure } from "./errors.js";
+import { blameOf, blameRoute, ConfigError, fromNetwork, MargayError, networkFailure, problemOf, } from "./errors.js";
 import { Exchange } from "./exchange.js";
-import { echoHeader, errorOf, Features, supports } from "./features.js";
+import { echoHeader, Features, mayLackRoute, orUnsupported, supports, } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions } from "./options.js";
-import { Producers, randomHex, withKey } from "./producers.js";
+import { checkKey, Producers, randomHex, withKey } from "./producers.js";
 import { toBytes } from "./records.js";
 import { checkSignal, sleep, unlessAborted } from "./signals.js";
 import { Slots } from "./slots.js";
@@ -150,7 +150,7 @@ export class Session {
                 this.checkResponse(request, reply.headers, reply.began);
                 if (reply.ok || call.accepts?.(reply, attempts.inDoubt))
                     return reply;
-                throw errorOf(reply, call.needs);
+                throw await this.errorOf(call, reply);
             }
             catch (failure) {
                 if (failure instanceof MargayError && failure.retryable && blameOf(failure))
@@ -165,10 +165,42 @@ export class Session {
             await sleep(pauseMs, call.signal);
         }
     }
+    /** Returns the error of a call's response. It may first ask whether the server has the route. */
+    async errorOf(call, reply) {
+        const error = reply.error();
+        if (problemOf(error) && mayLackRoute(reply) && (await this.#lacksRoute(call, reply)))
+            blameRoute(error);
+        return orUnsupported(error, reply, call.needs);
+    }
+    async #lacksRoute({ path, signal }, { gateway, headers }) {
+        if (headers.has("Margay-Gateways"))
+            return true; // only a control plane names them
+        const { timeoutMs } = this;
+        try {
+            // Every release refuses OPTIONS with 404 only if it does not serve the path at all.
+            const reply = await this.#transmit({
+                gateway,
+                target: path,
+                method: "OPTIONS",
+                headers: {},
+                signal,
+                timeoutMs,
+            });
+            return reply.status === 404 && problemOf(reply.error()) !== undefined;
+        }
+        catch {
+            return false; // the call's own error stands
+        }
+    }
     /** Sends a change of a group or a schedule. A repeat or a late copy returns the first result. */
     command(call) {
         const retryForMs = Math.min(this.retryForMs, maxCommandMs);
         return this.send({ ...withKey(call, randomHex()), command: true, retryForMs });
+    }
+    /** Like {@link command}, for a call whose success alone is remembered. Its errors have the key. */
+    keyed(call, key = randomHex()) {
+        const retryForMs = Math.min(this.retryForMs, maxCommandMs);
+        return this.send({ ...withKey(call, checkKey(key)), retryForMs });
     }
     /** Iterates over the pages of a list. */
     async *pages(call) {

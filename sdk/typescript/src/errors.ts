@@ -128,13 +128,17 @@ export function recode(error: MargayError, code: string, reason: string): Margay
   return Object.assign(error, { code, message: recoded.message, stack: recoded.stack });
 }
 
+/** Marks the error of a server that does not serve the call's path. */
+export function blameRoute(error: MargayError) {
+  error.message += noGatewayHint;
+  blames.set(error, "no gateway");
+}
+
 export function fromProblem(problem: Problem): MargayError {
   const unknown = problem.class === "unknown";
   // A batch that was partly stored is unknown, even if the rest can never succeed.
   const transient = problem.status >= 500 || problem.status === 429;
-  // Only this text tells a released control plane from a gateway that lacks the log.
-  const noGateway = problem.detail.startsWith("no such path");
-  let hint = noGateway ? noGatewayHint : "";
+  let hint = "";
   if ((problem.status === 422 || problem.code === "already_exists") && problem.errors) {
     hint = `: ${problem.errors.map((e) => `${e.path.split(".").pop()}: ${e.message}`).join("; ")}`;
   }
@@ -144,8 +148,7 @@ export function fromProblem(problem: Problem): MargayError {
   });
   problems.set(error, problem);
   error.details = Object.fromEntries(problem.errors?.map((e) => [e.path, e.message]) ?? []);
-  if (noGateway) blames.set(error, "no gateway");
-  else if (problem.code === "shutting_down") blames.set(error, "down");
+  if (problem.code === "shutting_down") blames.set(error, "down");
   else if (problem.status >= 502) blames.set(error, "failing");
   return error;
 }

@@ -29,9 +29,17 @@ export function supports({ headers }: Reply, feature: string): boolean {
   return (listed ?? (headers.has(echoHeader) ? ofEchoingRelease : [])).includes(feature);
 }
 
-/** Returns a response's error. An old gateway's "not_found" would mean that a job is gone. */
-export function errorOf(reply: Reply, needs: Feature | undefined): MargayError {
-  const error = reply.error();
+/** Reports whether a 404 may be from a control plane, or from a gateway that lists no features. */
+export const mayLackRoute = ({ status, headers }: Reply) =>
+  status === 404 &&
+  ![featuresHeader, echoHeader, "Margay-Version"].some((name) => headers.has(name));
+
+/** Corrects a response's error. An old gateway's "not_found" would mean that a job is gone. */
+export function orUnsupported(
+  error: MargayError,
+  reply: Reply,
+  needs: Feature | undefined,
+): MargayError {
   if (!needs || !problemOf(error) || !refusals[needs].includes(reply.status)) return error;
   // A page cannot ask for an echo, so for it only a missing route tells the old releases apart.
   const undecided = inBrowser && ofEchoingRelease.includes(needs) && !blameOf(error);

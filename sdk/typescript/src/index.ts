@@ -19,7 +19,6 @@ export type {
   DeadLetter,
   Entry,
   Message,
-  MessageOptions,
   NewRecord,
   Pushed,
   PushedBatch,

@@ -57,6 +57,14 @@ export function randomHex(): string {
 const lacksSequences = (error: MargayError) =>
   error.code === "unsupported" || refusesSequences(error);
 
+const isConditional = ({ headers = {} }: Call) =>
+  "If-Match" in headers || "If-None-Match" in headers;
+
+export function checkKey(key: string): string {
+  if (/^[!-~]([ -~]{0,253}[!-~])?$/.test(key)) return key;
+  throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
+}
+
 export const withKey = (call: Call, key: string): Call => ({
   ...call,
   headers: { ...call.headers, "Idempotency-Key": key },
@@ -67,6 +75,7 @@ export class Producers {
   readonly #free: Producer[] = []; // the most recently used is last
   readonly #shards = new Map<string, number>(); // of the logs that have grown, by path
   #fallbackUntil = 0;
+  #keysAloneUntil = 0; // a write with the user's key then gets no sequence
 
   constructor(
     private readonly session: Session,
@@ -153,12 +162,34 @@ export class Producers {
   }
 
   #writeWithKey(log: string, call: Call, key: string): Promise<Reply> {
-    if (!/^[!-~]([ -~]{0,253}[!-~])?$/.test(key)) {
-      throw new TypeError(`idempotency key "${key}": want 1 to 255 printable ASCII characters`);
+    const identity = identityOf(checkKey(key));
+    if (identity) return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
+    const numbered = isConditional(call) && this.inUse && performance.now() >= this.#keysAloneUntil;
+    return numbered ? this.#writeWithBoth(log, call, key) : this.session.send(withKey(call, key));
+  }
+
+  /** Sends a write with the user's key and a sequence, without which its refusal would fence nothing. */
+  async #writeWithBoth(log: string, call: Call, key: string): Promise<Reply> {
+    const deadline = performance.now() + this.session.retryForMs;
+    const producer = this.acquire();
+    const doubts = new Set<string>();
+    const query: Query = [...(call.query ?? []), ["dedup_key", key]];
+    try {
+      return await this.#send(log, { ...call, query, doubts }, this.identify(producer, 1));
+    } catch (error) {
+      if (!(error instanceof MargayError)) throw error;
+      error.idempotencyKey = key;
+      if (lacksSequences(error) || "query.dedup_key" in error.details) {
+        this.#keysAloneUntil = performance.now() + fallbackMs;
+      } else if (error.code !== "out_of_order" && error.code !== "producers_full") {
+        throw error;
+      }
+    } finally {
+      if (doubts.size === 0) this.release(producer);
     }
-    const identity = identityOf(key);
-    if (!identity) return this.session.send(withKey(call, key));
-    return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
+    // The key makes the write safe to repeat in this form too.
+    const retryForMs = deadline - performance.now();
+    return this.session.send({ ...withKey(call, key), doubts, retryForMs });
   }
 
   async #send(log: string, call: Call, identity: Identity): Promise<Reply> {

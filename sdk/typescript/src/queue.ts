@@ -12,16 +12,16 @@ import {
   rescheduleQuery,
 } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, type WriteOptions, writeNames } from "./log.js";
-import { checkOptions, checkStrictly, isRow, signalOf } from "./options.js";
+import { checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import {
   type Data,
   DeadLetter,
   dueTime,
   encodeLine,
-  type MessageOptions,
   type NewRecord,
   type Pushed,
   type PushedBatch,
+  type RecordOptions,
   type Value,
 } from "./records.js";
 import type { Reply } from "./reply.js";
@@ -45,8 +45,18 @@ import { type CallOptions, callNames } from "./signals.js";
 import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
-const pushNames = { ...appendNames, at: true } as const;
 const batchNames = { ...writeNames, at: true } as const;
+
+type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions;
+
+const warnedOfAt = new WeakSet<Session>();
+
+/** Reports whether the options of a push look like a request for a later time, rather than a row. */
+const meansPushAt = (options: object) =>
+  "at" in options &&
+  options.at instanceof Date &&
+  +options.at > Date.now() &&
+  !("value" in options);
 
 export interface BatchOptions<M> extends WriteOptions {
   /**
@@ -72,13 +82,26 @@ export class Queue extends Log {
     return this.#tracing ? this.#tracing.pushing(push) : push();
   }
 
-  /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
-  async push(
-    value: Value,
-    options: (MessageOptions | NewRecord<Value>) & WriteOptions = {},
-  ): Promise<Pushed> {
-    checkOptions("push", options, pushNames);
-    const at = isRow(options) ? undefined : dueTime(options.at);
+  /**
+   * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
+   * options may be a row, so their `at` is ignored: see {@link pushAt}.
+   */
+  async push(value: Value, options: PushOptions = {}): Promise<Pushed> {
+    checkOptions("push", options, appendNames);
+    if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
+      warnedOfAt.add(this.session);
+      this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
+    }
+    return this.#push(value, options);
+  }
+
+  /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+  async pushAt(at: Date, value: Value, options: PushOptions = {}): Promise<Pushed> {
+    checkOptions("pushAt", options, appendNames);
+    return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
+  }
+
+  async #push(value: Value, options: PushOptions, at?: string): Promise<Pushed> {
     const { shard, offset, duplicate } = await this.#pushing((inject) =>
       this.append("/messages", value, inject?.(options) ?? options, at),
     );
@@ -154,9 +177,17 @@ export class Queue extends Log {
     return scheduleOf((await this.#schedule("POST", name, "/resume", options)).json());
   }
 
-  /** Pushes a schedule's message now, once despite retries, and returns its id. */
-  async runSchedule(name: string, options?: CallOptions): Promise<string> {
-    return (await this.#schedule("POST", name, "/run", options)).json<{ id: string }>().id;
+  /**
+   * Pushes a schedule's message now, once despite retries, and returns its id. Calls with one
+   * `idempotencyKey` push once within the queue's dedup window. An error has a key.
+   */
+  async runSchedule(name: string, options?: WriteOptions): Promise<string> {
+    const given = typeof options === "object" && options ? options : {}; // `map` passes an index
+    checkOptions("runSchedule", given, writeNames);
+    checkSignalOption("runSchedule", given);
+    const path = `${schedulePath(this.path, name)}/run`;
+    const call: Call = { method: "POST", path, needs: "schedules", signal: given.signal };
+    return (await this.session.keyed(call, given.idempotencyKey)).json<{ id: string }>().id;
   }
 
   /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */

@@ -80,14 +80,6 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
   value: V;
 }
 
-export interface MessageOptions extends RecordOptions {
-  /**
-   * When groups receive the message, instead of `delayMs`. A past time means now. An object that also
-   * has `value` is a row, whose `at` is ignored.
-   */
-  at?: Date;
-}
-
 /** Formats a message's `at` for the gateway. */
 export function dueTime(at: Date | null | undefined): string | undefined {
   if (at === undefined || at === null) return undefined;

@@ -163,7 +163,10 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
     this.#exchange = exchange;
     const response = await exchange.open();
     this.#session.checkResponse(exchange.request, response.headers);
-    if (!response.ok) throw (await exchange.reply(response)).error();
+    if (!response.ok) {
+      const call = { ...this.#call, signal: this.#closed.signal };
+      throw await this.#session.errorOf(call, await exchange.reply(response));
+    }
     if (!response.body || !response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
       throw new MargayError("protocol", `${exchange.url} did not respond as a gateway`);
     }

@@ -253,16 +253,20 @@ test("rows and an application's settings may have further fields", async () => {
 });
 
 test("a row's own at and signal are no options", async () => {
-  const queue = await create(client.queue(newName()));
+  const warnings: string[] = [];
+  const warning = await server.connect({ onWarning: (message) => warnings.push(message) });
+  const queue = await create(warning.queue(newName()));
   await queue.createGroup("g");
   const tomorrow = new Date(Date.now() + 86_400_000);
   const rows = [tomorrow, 12, "home"].map((at) => ({ value: "v", at }));
   await queue.pushBatch(rows);
   for (const row of rows) await queue.push(row.value, row);
-  const reading: object = { value: "v", signal: -70 };
+  for (const { at } of rows) await queue.push("v", { at } as object);
+  const reading: object = { signal: -70 };
   await queue.push("v", reading);
   await (await create(client.cache(newName()))).put("k", "v", reading);
-  assert.equal((await queue.depth("g")).ready, 7);
+  assert.equal((await queue.depth("g")).ready, 10);
+  assert.match(warnings.join(), /use pushAt$/);
 
   await queue.pushBatch(["text", ...rows], { at: tomorrow });
   await queue.pushBatch([{ value: "v", sendAt: tomorrow }], { at: (row) => row.sendAt });

@@ -29,7 +29,7 @@ const problem =
       .writeHead(status, { "Retry-After": 3600 })
       .end(JSON.stringify({ status, code, class: kind, detail }));
 
-const noGateway = problem(404, "not_found", "fatal", "no such path");
+const noGateway = problem(404, "not_found", "fatal", "any text");
 const cacheAt = (...urls: string[]) => new Client({ url: urls.join(), token: "t" }).cache("c");
 
 test("the response to another request is not returned", async (t) => {
@@ -48,7 +48,13 @@ for (const [name, refuse] of Object.entries<Respond>({
 })) {
   test(`a client leaves an address that ${name}`, async (t) => {
     let asked = 0;
-    const cache = cacheAt(await serve(t, (r) => ++asked && refuse(r)), await serve(t, value("v")));
+    const cache = cacheAt(
+      await serve(t, (r) => {
+        if (r.req.method === "GET") asked++;
+        refuse(r);
+      }),
+      await serve(t, value("v")),
+    );
     const got = [await cache.get("k"), await cache.get("k")];
     assert.deepEqual([got[0]?.text, got[1]?.text, asked], ["v", "v", 1]);
   });
@@ -62,6 +68,37 @@ test("another server's page is not a key's value", async (t) => {
 test("control planes alone fail at once", async (t) => {
   const cache = cacheAt(await serve(t, noGateway), await serve(t, noGateway));
   await assert.rejects(cache.get("k"), { code: "not_found", retryable: false });
+});
+
+test("an old gateway that lacks the log is not left", async (t) => {
+  const missing = problem(404, "not_found", "fatal", "no such path is the name of this log");
+  const routes: Respond[] = [
+    (r) => r.writeHead(204).end(),
+    problem(405, "unsupported", "fatal", ""),
+    (r) => r.destroy(),
+  ];
+  for (const route of routes) {
+    const old = await serve(t, (r) => (r.req.method === "OPTIONS" ? route(r) : missing(r)));
+    const cache = cacheAt(old, await serve(t, value("wrong")));
+    await assert.rejects(cache.get("k"), /this log$/);
+    await assert.rejects(cache.watch(), /this log$/);
+  }
+});
+
+test("a write with its own key falls back, and keeps its doubt", async (t) => {
+  const keys: unknown[] = [];
+  const url = await serve(t, (r) => {
+    if (keys.push(r.req.headers["idempotency-key"]) === 1) return r.destroy();
+    if (!r.req.url?.includes("dedup_key=")) return problem(412, "conflict", "fatal", "")(r);
+    const errors = [{ path: "query.dedup_key", message: "" }];
+    const refusal = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
+    return r.writeHead(422).end(JSON.stringify(refusal));
+  });
+  const cache = cacheAt(url);
+  const lock = () => cache.compareAndSet("k", "v", { version: 0, idempotencyKey: "job" });
+  await assert.rejects(lock(), { code: "conflict", mayHaveHappened: true, idempotencyKey: "job" });
+  assert.equal(await lock(), undefined);
+  assert.deepEqual(keys.slice(2), ["job", "job"]);
 });
 
 test("every call takes a signal", async (t) => {

@@ -56,12 +56,35 @@ test("5,000 pushes during a restart share their retries", async (t) => {
 test("a late attempt does not take a lock that its caller was refused", async () => {
   const locks = client.cache(newName());
   await locks.create({ shards: 1 });
-  await locks.put("lock", "holder");
-  const late = await delaying();
-  const version = await late.client.cache(locks.name).compareAndSet("lock", "late", { version: 0 });
-  await locks.delete("lock");
-  await late.deliver();
-  assert.deepEqual([version, await locks.get("lock")], [undefined, undefined]);
+  const [plain, keyed] = [{ version: 0 }, { version: 0, idempotencyKey: "own key" }];
+  for (const options of [plain, keyed]) {
+    await locks.put("lock", "holder");
+    const late = await delaying();
+    const version = await late.client.cache(locks.name).compareAndSet("lock", "late", options);
+    await locks.delete("lock");
+    await late.deliver();
+    assert.deepEqual([version, await locks.get("lock")], [undefined, undefined]);
+  }
+  const taken = await locks.compareAndSet("lock", "again", keyed);
+  assert.ok(taken);
+  assert.equal(await locks.compareAndSet("lock", "again", keyed), taken);
+});
+
+test("an aborted run of a schedule is repeated with its error's key", async () => {
+  const queue = await newQueue();
+  await queue.createSchedule("s", "tick", { everyMs: 86_400_000 });
+  const controller = new AbortController();
+  const impatient = await server.connect({
+    fetch: async (url, init) => {
+      await fetch(url, init);
+      controller.abort();
+      throw reset();
+    },
+  });
+  const run = impatient.queue(queue.name).runSchedule("s", { signal: controller.signal });
+  const { code, mayHaveHappened, idempotencyKey } = await run.catch((error) => error);
+  assert.deepEqual([code, mayHaveHappened], ["cancelled", true]);
+  assert.equal(await queue.runSchedule("s", { idempotencyKey }), "0/0");
 });
 
 test("late settings undo no later ones", async () => {

@@ -388,8 +388,8 @@ describe("workers and jobs", { concurrency: 5 }, () => {
   test("pushes for a time, the ids of a batch, and a purge", async () => {
     const queue = await create(0);
     const at = new Date(Date.now() + 86_400_000);
-    await queue.push("shared", { at });
-    await queue.push("alone", { at, idempotencyKey: "k" });
+    await queue.pushAt(at, "shared");
+    await queue.pushAt(at, "alone", { idempotencyKey: "k" });
     const batch = queue.pushBatch(["later", "now", { value: "past" }], {
       at: (_, index) => [at, undefined, new Date(0)][index],
     });
@@ -400,8 +400,8 @@ describe("workers and jobs", { concurrency: 5 }, () => {
       assert.ok(late >= 0 && late < patienceMs, `${id} is due ${late} ms late`);
     }
     assert.equal((await queue.state("g", "0/4")).state, "ready");
-    await assert.rejects(queue.push("v", { at, delayMs: 1 }), { code: "bad_request" });
-    await assert.rejects(queue.push("v", { at: new Date("soon") }), /valid Date/);
+    await assert.rejects(queue.pushAt(at, "v", { delayMs: 1 }), { code: "bad_request" });
+    await assert.rejects(queue.pushAt(new Date("soon"), "v"), /valid Date/);
     await assert.rejects(queue.purge({ group: "g" } as never), /unknown option/);
     assert.equal(await queue.purge(), 5);
     await queue.push("after");

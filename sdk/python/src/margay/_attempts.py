@@ -8,7 +8,7 @@ from typing import Generic
 from urllib.parse import quote
 
 from ._config import named_gateways
-from ._errors import MargayError, from_network, from_response, is_outage
+from ._errors import MargayError, blame_route, from_network, from_response, is_outage
 from ._gateway import features_of
 from ._http import Address, NetworkError, Request, Response
 from ._session import Call, Session, T, check
@@ -17,12 +17,12 @@ FAILURES = (MargayError, NetworkError)
 """What an attempt may raise."""
 
 _MAX_TARGET = 96 << 10  # bytes; the largest valid key, shard key and headers take 72 KiB
-_COMMAND_MEMORY = 60.0  # seconds for which even a busy server recognizes a command's repeat
+COMMAND_MEMORY = 60.0  # seconds for which even a busy server recognizes a command's repeat
 _NOT_UNDERSTOOD = (400, 404, 405, 422)  # the statuses for an unknown route, parameter or field
 
 
-class _Asked(MargayError):
-    """Ends an attempt that has only asked what the gateway supports."""
+class Asked(MargayError):
+    """Ends an attempt before or after a question about what the gateway supports."""
 
 
 class Attempts(Generic[T]):
@@ -46,6 +46,8 @@ class Attempts(Generic[T]):
         # Whether each gateway recognizes a repeat. Only the list that a call has asked for takes
         # the control plane's release into account.
         self._confirmed: dict[str, bool] = {}
+        # A "not_found" that may concern the route. The next attempt only asks whether that exists.
+        self._unexplained: MargayError | None = None
         self._address = connected_to or session.address
         self._failed: set[Address] = set()
         self._misfits: set[Address] = set()
@@ -54,12 +56,14 @@ class Attempts(Generic[T]):
 
     @property
     def next_address(self) -> Address:
-        return self._pin or self._session.address
+        return self._address if self._unexplained else self._pin or self._session.address
 
     def request(self) -> Request:
         """Begins an attempt."""
         call, address = self._call, self.next_address
         self._address = address
+        if self._unexplained:
+            return Request(address, "OPTIONS", call.path, {}, b"")
         gateway = self._session.gateways[address.url]
         headers = {"Authorization": f"Bearer {call.token or self._session.token()}"}
         self._asking = call.command and not call.repeatable and address.url not in self._confirmed
@@ -80,17 +84,30 @@ class Attempts(Generic[T]):
 
     def read(self, response: Response) -> T:
         self._session.reached = True
+        if self._unexplained:
+            # Every release refuses OPTIONS with 404 only if it does not serve the path at all.
+            if response.status_code == 404 and features_of(response) is not None:
+                blame_route(self._unexplained)
+            raise self._unexplained
         gateway = self._session.gateways[response.address.url]
         gateway.learn(response)
         if self._asking:
             if response.status_code >= 500:
                 check(response)
             self._confirmed[response.address.url] = "commands" in (features_of(response) or ())
-            raise _Asked("", "")
+            raise Asked("", "")
         if not response.is_success:
             self._check_refusal(response)
         try:
             return self._call.read(response)
+        except MargayError as error:
+            if not _may_lack_route(response):
+                raise
+            if error._gateways:  # only a control plane names them
+                blame_route(error)
+                raise
+            self._unexplained = error
+            raise Asked("", "") from None
         except (KeyError, ValueError) as e:  # a missing header, or a body that is not JSON
             message = f"{response.address.url} did not respond as a gateway"
             raise MargayError("protocol", message, may_have_happened=True) from e
@@ -106,6 +123,8 @@ class Attempts(Generic[T]):
             error.code = "unsupported"
             error.message = f"the server lacks the feature {self._call.needs!r}: {error.message}"
             error._misfit = True  # another gateway may be newer
+            if _may_lack_route(response):
+                blame_route(error)
             raise error
 
     def _resolve_doubts(self, response: Response) -> None:
@@ -129,8 +148,10 @@ class Attempts(Generic[T]):
 
     def pause(self, failure: MargayError | NetworkError, now: float) -> float:
         """Returns the time to wait before the next attempt, or raises the call's error."""
-        if isinstance(failure, _Asked):
+        if isinstance(failure, Asked):
             return 0
+        # If the question about the route has failed, the call's own error stands.
+        failure, self._unexplained = self._unexplained or failure, None
         self._failures += 1
         error = self._error_of(failure)
         refused = not error.may_have_happened
@@ -166,10 +187,10 @@ class Attempts(Generic[T]):
         if error.may_have_happened and call.method != "GET" and not self._asking:
             self._doubts |= {self._address.url}
             if call.command:
-                self.end = min(self.end, self._began + _COMMAND_MEMORY)
+                self.end = min(self.end, self._began + COMMAND_MEMORY)
         error.may_have_happened = bool(self._doubts)
         error._doubts = self._doubts
-        if call.write:
+        if not call.command:
             error.idempotency_key = call.headers.get("Idempotency-Key")
 
     def _move_on(self, error: MargayError, unreachable: bool) -> bool:
@@ -202,6 +223,12 @@ class Attempts(Generic[T]):
             # A wrong address must not take a minute to show.
             return not self._failed.issuperset(session.addresses)
         return error.retryable
+
+
+def _may_lack_route(response: Response) -> bool:
+    """Reports whether a 404 is from a control plane, or from a gateway that lists no features."""
+    missing_key = "Margay-Version" in response.headers
+    return response.status_code == 404 and features_of(response) == frozenset() and not missing_key
 
 
 def _lacks(response: Response, feature: str) -> bool:

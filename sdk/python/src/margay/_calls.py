@@ -64,10 +64,14 @@ class Log:
         return f"{self.path}/groups/{segment(name)}"
 
     def write(self, call: Call[T], key: str | None, line: bytes = b"") -> Call[T]:
-        if key is not None and not re.fullmatch(r"[!-~]([ -~]{0,253}[!-~])?", key):
-            raise ValueError(f"idempotency key {key!r}: want 1 to 255 printable ASCII characters")
-        call.write = Write(self.path, key, line)
+        call.write = Write(self.path, check_key(key), line)
         return call
+
+
+def check_key(key: str | None) -> str | None:
+    if key is not None and not re.fullmatch(r"[!-~]([ -~]{0,253}[!-~])?", key):
+        raise ValueError(f"idempotency key {key!r}: want 1 to 255 printable ASCII characters")
+    return key
 
 
 @dataclass

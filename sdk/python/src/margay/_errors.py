@@ -114,15 +114,17 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
         unsaid = [(path, text) for path, text in error.details.items() if text not in error.message]
         if faults := "; ".join(f"{path.rpartition('.')[2]}: {text}" for path, text in unsaid):
             error.message += f": {faults}"
-    # Nothing else tells a control plane from a released gateway that lacks the log.
-    if error.message.startswith("no such path"):
-        error._misfit = True
-        error.message += (
-            "; the address may be a control plane's rather than a gateway's: pass a gateway"
-            " as url or MARGAY_ADDRESS, or start the control plane with --gateways"
-            "; or else the gateway is too old for this call"
-        )
     return error
+
+
+def blame_route(error: MargayError) -> None:
+    """Marks the error of a server that does not serve the call's path."""
+    error._misfit = True
+    error.message += (
+        "; the address may be a control plane's rather than a gateway's: pass a gateway"
+        " as url or MARGAY_ADDRESS, or start the control plane with --gateways"
+        "; or else the gateway is too old for this call"
+    )
 
 
 def from_response(response: Response) -> MargayError:

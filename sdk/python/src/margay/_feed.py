@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Generic
 
-from ._attempts import Attempts
+from ._attempts import Asked, Attempts
 from ._calls import Log, nothing, optional_bytes
 from ._errors import MargayError, from_problem
 from ._http import Address, NetworkError, Request, Response
@@ -166,7 +166,8 @@ class Feed(Generic[T]):
         except MargayError:
             self.closed = True
             raise
-        logger.warning("reconnecting to %s: %r", self._call.path, failure)
+        if not isinstance(failure, Asked):
+            logger.warning("reconnecting to %s: %r", self._call.path, failure)
         return pause
 
 

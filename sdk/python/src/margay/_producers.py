@@ -73,6 +73,7 @@ class Producers:
         self._free: list[Producer] = []  # the most recently used is last
         self._shards: dict[str, int] = {}  # of the logs that have grown, by path
         self._fallback_until = float("-inf")
+        self.keys_alone_until = float("-inf")  # a write with the user's key then gets no sequence
 
     @property
     def in_use(self) -> bool:
@@ -123,6 +124,7 @@ class Sending(Generic[T]):
         self._log = call.write.log
         self._producer: Producer | None = None
         self._identity: Identity | None = None
+        self._own_key: str | None = None  # the user's, if the write also has a sequence
         self._fell_back = False
         self.call: Call[T]
         key = call.write.key
@@ -133,10 +135,20 @@ class Sending(Generic[T]):
         elif key is None and producers.in_use:
             self._producer = producers.acquire()
             self._number(producers.identify(self._producer, self._log, 1))
+        elif key is not None and self._gains_by_sequence():
+            self._own_key = key
+            self._producer = producers.acquire()
+            self._number(producers.identify(self._producer, self._log, 1))
         elif key is None and not producers.deduplicate:
             self.call = replace(call, repeatable=False)
         else:
             self.call = self._with_key(key or secrets.token_hex(16))
+
+    def _gains_by_sequence(self) -> bool:
+        """Reports whether a write with the user's key is numbered too, to fence its refusal."""
+        conditional = "If-Match" in self._plain.headers or "If-None-Match" in self._plain.headers
+        producers = self._producers
+        return conditional and producers.in_use and time.monotonic() >= producers.keys_alone_until
 
     def _with_key(self, key: str) -> Call[T]:
         return replace(self._plain, headers={**self._plain.headers, "Idempotency-Key": key})
@@ -145,7 +157,12 @@ class Sending(Generic[T]):
         def prepare(in_doubt: bool) -> None:
             doubt = identity.next_doubt(in_doubt, self._producers.shards(self._log))
             numbers = [("sequence", identity.sequence), ("shards", identity.shards or None)]
-            self.call.query = [*self._plain.query, *numbers, ("doubt", doubt)]
+            self.call.query = [
+                *self._plain.query,
+                *numbers,
+                ("doubt", doubt),
+                ("dedup_key", self._own_key),
+            ]
 
         def read(response: Response) -> T:
             self._producers.learn(self._log, response)
@@ -168,6 +185,9 @@ class Sending(Generic[T]):
         """Raises the error, unless the write must be sent again without a sequence."""
         if self._identity is None:
             raise error
+        if self._own_key is not None:
+            self._drop_sequence(self._own_key, error)
+            return
         if error.may_have_happened:
             error.idempotency_key = self._identity.key()
             raise error
@@ -179,3 +199,17 @@ class Sending(Generic[T]):
             raise error
         self._fell_back = True  # the gateway or the brokers may be too old for sequences
         self.call = self._with_key(error.idempotency_key)
+
+    def _drop_sequence(self, key: str, error: MargayError) -> None:
+        """Like `failed`, for a write that the user's key makes safe to repeat in any form."""
+        if self._producer and not error.may_have_happened:
+            self._producers.release(self._producer)
+        self._producer = self._identity = None
+        error.idempotency_key = key
+        unknown_names = {"query.sequence", "query.dedup_key"} & error.details.keys()
+        if unknown_names or error.code == "unsupported":
+            self._producers.keys_alone_until = time.monotonic() + _FALLBACK
+        elif error.code not in ("out_of_order", "producers_full"):
+            raise error
+        self.call = self._with_key(key)
+        self.call.doubts = error._doubts

@@ -4,11 +4,13 @@
 from __future__ import annotations
 
 import json
+import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from ._calls import Log, Page, _span, namespace_path, nothing, pages, post_json
+from ._attempts import COMMAND_MEMORY
+from ._calls import Log, Page, _span, check_key, namespace_path, nothing, pages, post_json
 from ._errors import MargayError, Seconds
 from ._http import Response
 from ._session import Call, Session, check, command, segment
@@ -163,13 +165,20 @@ def resume_schedule(log: Log, /, name: str) -> Call[Schedule]:
     return command(Call("POST", _path(log, name) + "/resume", _reader(log)), "schedules")
 
 
-def run_schedule(log: Log, /, name: str) -> Call[str]:
-    """Pushes a schedule's message now, and returns its id."""
+def run_schedule(log: Log, /, name: str, *, idempotency_key: str | None = None) -> Call[str]:
+    """Pushes a schedule's message now, once despite retries, and returns its id.
+
+    Calls with one `idempotency_key` push once within the queue's dedup window. An error has a key.
+    """
 
     def read(response: Response) -> str:
         return str(check(response).json()["id"])
 
-    return command(Call("POST", _path(log, name) + "/run", read), "schedules", repeatable=False)
+    # It is no command, because a shard remembers only its success.
+    call = Call("POST", _path(log, name) + "/run", read, needs="schedules")
+    call.headers["Idempotency-Key"] = check_key(idempotency_key) or secrets.token_hex(16)
+    call.retry_for = min(log.session.config.retry_for, COMMAND_MEMORY)
+    return call
 
 
 def delete_schedule(log: Log, /, name: str) -> Call[None]:
