@@ -103,6 +103,13 @@ func gunzip(into *bytes.Buffer, from io.Reader) error {
 
 // charge waits for memory. The credential's share keeps its slow uploads from blocking other callers.
 func (c *call) charge(size int64) error {
+	if c.session.bodies.TryAcquire(size) { // usually nothing waits, which saves a timer
+		if c.g.bodies.TryAcquire(size) {
+			c.charged = size
+			return nil
+		}
+		c.session.bodies.Release(size)
+	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout/2)
 	defer cancel()
 	if err := c.session.bodies.Acquire(ctx, size); err != nil {

@@ -152,6 +152,9 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 			return badRequest("query parameter %s is empty: give it a value or leave it out", p.Name)
 		}
 	}
+	if isPlainQuery(u.RawQuery) {
+		return nil
+	}
 	// An unencoded + wildcard arrives as a space.
 	for i, pattern := range query["pattern"] {
 		levels := strings.Split(pattern, "/")
@@ -167,6 +170,17 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 	}
 	u.RawQuery = query.Encode()
 	return nil
+}
+
+// isPlainQuery reports whether a query has no space to correct, and needs no encoding. The library's parser
+// misreads what follows a parameter without "=".
+func isPlainQuery(query string) bool {
+	for parameter := range strings.SplitSeq(query, "&") {
+		if strings.Count(parameter, "=") != 1 || strings.ContainsAny(parameter, "%+") {
+			return false
+		}
+	}
+	return true
 }
 
 // needsValue reports whether treating an empty parameter as absent could misplace or lose a write,

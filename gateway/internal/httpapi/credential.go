@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net/url"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ func isAPIKey(s string) bool { return strings.HasPrefix(s, control.APIKeyPrefix)
 // credential returns the request's token or API key. Its errors never quote it.
 func (c *call) credential() (string, error) {
 	credential, _ := control.BearerToken(c.r.Header.Get("Authorization"))
-	if inURL := c.r.URL.Query().Get("access_token"); inURL != "" {
+	if inURL := tokenInURL(c.r.URL); inURL != "" {
 		if isAPIKey(inURL) || !c.live() {
 			return "", badRequest("access_token takes only a token, and only for SSE and WebSocket: " +
 				"use the Authorization header")
@@ -32,6 +33,15 @@ func (c *call) credential() (string, error) {
 			"the credential is missing or malformed: send a token or an API key as Authorization: Bearer CREDENTIAL")
 	}
 	return credential, nil
+}
+
+// tokenInURL returns the parameter access_token. Most queries cannot have it, and are not parsed.
+func tokenInURL(u *url.URL) string {
+	const name = "access_token"
+	if !strings.Contains(u.RawQuery, name) && !strings.Contains(u.RawQuery, "%") {
+		return ""
+	}
+	return u.Query().Get(name)
 }
 
 // connect returns a client once a broker has accepted the credential. If partial is set, the client's

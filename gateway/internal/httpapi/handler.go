@@ -46,7 +46,7 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			return
 		}
 		path := routePath(r.URL.EscapedPath())
-		if methods := g.methods(path); len(methods) > 0 {
+		if methods := g.methods(r.Method, path); len(methods) > 0 {
 			g.serve(w, r, path, methods)
 			return
 		}
@@ -85,9 +85,13 @@ func routePath(path string) string {
 	return strings.Join(parts, "/")
 }
 
-func (g *Gateway) methods(path string) []string {
+// methods returns the request's method if the path takes it, and otherwise all those that the path takes.
+func (g *Gateway) methods(requested, path string) []string {
 	all := []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete}
 	route := chi.NewRouteContext()
+	if slices.Contains(all, requested) && g.router.Match(route, requested, path) {
+		return []string{requested}
+	}
 	return slices.DeleteFunc(all, func(method string) bool {
 		route.Reset()
 		return !g.router.Match(route, method, path)
