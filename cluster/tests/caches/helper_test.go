@@ -51,13 +51,18 @@ func (c *clock) node() margaytest.Option {
 // create creates a cache.
 func create(t testing.TB, n *margaytest.Node, spec control.CacheSpec) {
 	t.Helper()
+	createLog(t, n, control.PresetCache, control.LogSpec(spec))
+}
+
+func createLog(t testing.TB, n *margaytest.Node, preset string, spec control.LogSpec) {
+	t.Helper()
 	cc := n.Context()
 	api, err := control.NewClient(cc.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	if _, err := api.Logs(control.PresetCache).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec(spec)); err != nil {
+	if _, err := api.Logs(preset).Create(within(t), cc.Tenant, cc.Namespace, spec); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +25,7 @@ const largeRequest = 1000
 // keeper is a TCP proxy. Once it is armed, it keeps one large request, and ends all of the client's
 // connections without the broker's knowledge.
 type keeper struct {
+	least    int // the size of the request to keep
 	armed    atomic.Bool
 	deliver  chan struct{} // closed to let the request go on
 	answered chan struct{} // closed once the broker has responded to it
@@ -31,8 +33,8 @@ type keeper struct {
 	wg       sync.WaitGroup
 }
 
-func startKeeper(t *testing.T, broker string) (k *keeper, address string) {
-	k = &keeper{deliver: make(chan struct{}), answered: make(chan struct{})}
+func startKeeper(t *testing.T, broker string, least int) (k *keeper, address string) {
+	k = &keeper{least: least, deliver: make(chan struct{}), answered: make(chan struct{})}
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +79,7 @@ func (k *keeper) relay(t *testing.T, front net.Conn, broker string) {
 			return
 		case err != nil:
 			return
-		case n >= largeRequest && k.armed.Swap(false):
+		case n >= k.least && k.armed.Swap(false):
 			kept = buf[:n]
 			k.era.Add(1)
 		default:
@@ -94,12 +96,76 @@ func (k *keeper) relay(t *testing.T, front net.Conn, broker string) {
 	}
 }
 
+// deliverLate lets the kept request go on, and waits for the broker's response.
+func (k *keeper) deliverLate(t *testing.T) {
+	t.Helper()
+	close(k.deliver)
+	select {
+	case <-k.answered:
+	case <-time.After(time.Minute):
+		t.Fatal("the broker did not respond to the late request")
+	}
+}
+
+// behindKeeper returns a node with the queue q, and a client whose proxy can keep a request that has name.
+func behindKeeper(t *testing.T) (node *margaytest.Node, proxy *keeper, c *client.Client, name string) {
+	t.Helper()
+	trio.Skip(t, "clients of a cluster bypass the proxy")
+	node, name = margaytest.Start(t), strings.Repeat("n", 63)
+	createLog(t, node, control.PresetQueue, control.LogSpec{Name: "q", Shards: new(1)})
+	proxy, address := startKeeper(t, node.Address(), 2*len(name))
+	c, err := client.Connect(within(t), "margay+tls://"+address, client.WithContext(node.Context()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return node, proxy, c, name
+}
+
+func TestLateDeletionSparesANewCursor(t *testing.T) {
+	t.Parallel()
+	node, proxy, c, name := behindKeeper(t)
+	ctx, direct := within(t), node.Connect()
+	open := func() {
+		s, err := direct.Subscribe(ctx, "q", client.Durable(name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Close()
+	}
+	open()
+	if _, err := c.Cursors(ctx, "q"); err != nil { // it opens the lane
+		t.Fatal(err)
+	}
+	proxy.armed.Store(true)
+	if err := c.DeleteCursor(ctx, "q", name); err != nil || proxy.armed.Load() {
+		t.Fatalf("want a deletion by a retry, got %v", err)
+	}
+	open()
+	proxy.deliverLate(t)
+	if list, err := direct.Cursors(ctx, "q"); len(list) != 1 {
+		t.Errorf("the cursors are %+v, %v", list, err)
+	}
+}
+
+func TestRefusedRetryOfARunLeavesItInDoubt(t *testing.T) {
+	t.Parallel()
+	_, proxy, c, name := behindKeeper(t)
+	for _, want := range []client.Class{client.Fatal, client.Unknown} {
+		proxy.armed.Store(want == client.Unknown)
+		_, err := c.Queue("q").Schedule(name).Run(within(t))
+		if !errors.Is(err, client.ErrNotFound) || client.AsError(err).Class != want {
+			t.Errorf("got %v, want class %v", err, want)
+		}
+	}
+}
+
 func TestLateWriteDoesNotTakeARefusedLock(t *testing.T) {
 	t.Parallel()
 	trio.Skip(t, "clients of a cluster bypass the proxy")
 	ctx, node := within(t), margaytest.Start(t)
 	create(t, node, control.CacheSpec{Name: "locks", Shards: new(1)})
-	proxy, address := startKeeper(t, node.Address())
+	proxy, address := startKeeper(t, node.Address(), largeRequest)
 	c, err := client.Connect(ctx, "margay+tls://"+address, client.WithContext(node.Context()))
 	if err != nil {
 		t.Fatal(err)
@@ -120,12 +186,7 @@ func TestLateWriteDoesNotTakeARefusedLock(t *testing.T) {
 	if _, err := holder.Delete(ctx, "lock"); err != nil {
 		t.Fatal(err)
 	}
-	close(proxy.deliver)
-	select {
-	case <-proxy.answered:
-	case <-time.After(time.Minute):
-		t.Fatal("the broker did not respond to the late request")
-	}
+	proxy.deliverLate(t)
 	if _, err := holder.Get(ctx, "lock"); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("the late request has taken the lock: %v", err)
 	}
