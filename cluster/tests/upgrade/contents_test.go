@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
+	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -120,7 +121,8 @@ func replicatedCursor(t *testing.T, c *cluster.Cluster, conn *client.Client, wan
 				}
 				entries, err := b.Entries()
 				for _, e := range entries {
-					if cursor, ok := e.(batch.Cursor); ok && cursor.Removed {
+					// A removal with an invalid name is a verdict.
+					if cursor, ok := e.(batch.Cursor); ok && cursor.Removed && wire.ValidName(cursor.Name) {
 						consumed += int(cursor.Offset)
 					}
 				}
