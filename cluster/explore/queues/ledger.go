@@ -173,7 +173,7 @@ func (l *ledger) entry(sequence uint64, e batch.Entry, commanded bool) {
 		case batch.DeadRedriven: // another entry gives its new state
 			m.logged.fate = passedOver
 		}
-	case batch.Command:
+	case batch.Command, batch.Verdict, batch.Cursor: // the model has no cursors, so each stands for a verdict
 		l.commands++
 	}
 }

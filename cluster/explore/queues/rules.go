@@ -100,7 +100,7 @@ func (w *World) entry(may *permits, l *ledger, e batch.Entry) error {
 		return w.attempt(may, l, e)
 	case batch.Dead:
 		return w.dead(may, l, e)
-	case batch.Group, batch.Command:
+	case batch.Group, batch.Command, batch.Verdict, batch.Cursor:
 		if may.command == 0 {
 			return errors.New("no command requested the entry")
 		}
