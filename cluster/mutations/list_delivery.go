@@ -132,8 +132,8 @@ func deliveryRules() []mutation {
 			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
 			file: "broker/internal/replicaloop/lone.go",
-			old:  "\tl.leader.FlushFailed(l.shard.Now(), err)\n",
-			new:  "\tl.leader.Commit(l.shard.Now(), l.log.state().Length, shard.Quorum{})\n\tl.leader.FlushFailed(l.shard.Now(), err)\n",
+			old:  "\tl.shard.FlushFailed(l.shard.Now(), err)\n",
+			new:  "\tl.shard.Commit(l.shard.Now(), l.log.state().Length, shard.Quorum{})\n\tl.shard.FlushFailed(l.shard.Now(), err)\n",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},
