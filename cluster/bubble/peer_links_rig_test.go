@@ -22,6 +22,8 @@ type linkedBrokers struct {
 	*brokers
 	paths map[cut]*netem.Path
 	dials atomic.Int64 // of peer connections
+	// The QUIC packets that have entered a link, and those that have left it.
+	packetsIn, packetsOut atomic.Int64
 }
 
 // onPeerLinks runs a scenario over each peer transport, with the given link between all brokers.
@@ -56,6 +58,16 @@ func (x *linkedBrokers) setLinks(n *Node, link netem.Link) {
 		if n == nil || ends.from == n.host() || ends.to == n.host() {
 			must(0, path.Set(link))(x.t)
 		}
+	}
+}
+
+// countDrops returns a function that returns the number of QUIC packets dropped since, give or take those in flight.
+func (x *linkedBrokers) countDrops() func() int64 {
+	missing := func() int64 { return x.packetsIn.Load() - x.packetsOut.Load() }
+	before := missing()
+	return func() int64 {
+		x.t.Logf("%d packets dropped", missing()-before)
+		return missing() - before
 	}
 }
 
@@ -102,8 +114,10 @@ func (d linkedDialer) DialQUIC(ctx context.Context, address string, t *tls.Confi
 		buf := make([]byte, 2048)
 		_, _ = path.Packets(d.life, netem.UDPHeaders, func() ([]byte, error) {
 			n, _, err := src.ReadFrom(buf)
+			d.cluster.packetsIn.Add(1)
 			return slices.Clone(buf[:n]), err
 		}, func(p []byte) error {
+			d.cluster.packetsOut.Add(1)
 			_, err := dst.WriteTo(p, to)
 			return err
 		})

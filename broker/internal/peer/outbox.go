@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	minPiece, maxPiece = 2 << 10, 512 << 10
+	// The smallest piece fits one QUIC packet.
+	minPiece, maxPiece = 1100, 512 << 10
 	piecesPerWindow    = 6
 	// maxWhole is the largest message that is sent in one frame, during which no receipt shows progress.
 	maxWhole = 2 << 20
@@ -90,7 +91,7 @@ func (o *outbox) send(m *replica.Message) bool {
 	case o.flows[key] != nil || size > maxWhole || w.inFlight() > maxInFlight:
 		return o.enqueue(now, key, m.Kind, f)
 	case len(m.Batches) == 0: // elections wait for no budget
-	case o.paused && size > minPiece:
+	case o.paused && size > minTimed:
 		return o.enqueue(now, key, m.Kind, f)
 	case len(o.order) == 0 && w.inFlight()+size <= limit:
 	case o.overtaken+size <= min(limit/2, peersession.SmallAppend): // without a budget, many would starve the flows
@@ -161,6 +162,11 @@ func (o *outbox) fill(now time.Duration) {
 	o.timeTrip(now)
 	limit := w.limit()
 	size := min(max(limit/piecesPerWindow, minPiece), maxPiece)
+	// The piece that exceeds the limit is what finds a higher rate. A thin link that is already queueing has
+	// no space for it. Two pieces may always be in flight, or the link would idle until each receipt.
+	if size == minPiece && w.congested {
+		limit = max(limit-size, 2*size)
+	}
 	for !o.paused && now < w.tripDue && (w.inFlight() < limit || len(w.awaited) == 0) {
 		o.overtaken = 0
 		switch {
@@ -240,6 +246,15 @@ func (o *outbox) Backlog(shard control.ShardRef) (waits, moving bool) {
 	// If the link has just become slow, the lane itself holds a backlog, which may be any shard's.
 	waits = o.flows[flowKey{shard: shard}] != nil || o.window.overdue(now) > time.Second
 	return waits, now-o.window.deliveredAt < progressTimeout
+}
+
+// carries reports whether the link makes progress, and may be what the shard waits for.
+func (o *outbox) carries(shard control.ShardRef) bool {
+	waits, moving := o.Backlog(shard)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	// While the outbox is this full, leaders wait for their grants with no flow in it.
+	return moving && (waits || o.held > lowWater)
 }
 
 func (o *outbox) DiscardAppends(shard control.ShardRef) {

@@ -8,15 +8,22 @@ const (
 	// queueing is how long bulk data may wait in queues, in addition to an eighth of the round trip. It
 	// also bridges the pauses of a busy process.
 	queueing = 25 * time.Millisecond
-	// minWindow is part of every window, so that a session with a small share of a link gains on the others.
-	minWindow = 4 << 10
+	// slack is part of every window, so that a session with a small share of a link gains on the others. It
+	// is cut to what the link sends in slackTime. A thin link may queue only two or three packets, and if
+	// those are always data, it drops the pings of both sessions.
+	slack     = 4 << 10
+	slackTime = 16 * time.Millisecond
 	maxWindow = 16 << 20
 	// maxIdleQueue bounds the bytes that may queue on the evidence of an old rate.
 	maxIdleQueue = 128 << 10
-	initialRate  = 250e3 // bytes per second
+	// initialRate is low because QUIC resends a lost flight as a burst, again and again. On a thin link that
+	// drops enough pings to end the session. A faster link costs a few round trips, once.
+	initialRate = 30e3 // bytes per second
 	// A link that has lately passed one write at fastRate has at least fastWindow, however light its load.
 	// Its late receipts come from a busy processor, to which small pieces would only add work.
 	fastRate, fastWindow = 4e6, 256 << 10
+	// minTimed is the smallest write from which that is inferred.
+	minTimed = 2 << 10
 
 	// The round trip is measured again after minTripAge, or after tripsPerDrain trips if that is longer. A busy
 	// lane must drain for that, which costs one trip.
@@ -44,6 +51,10 @@ type window struct {
 	tripDue time.Duration // when to measure it again
 	rate    float64       // highest since the link was last found full; it outlasts a pause
 	clear   int64         // bytes in flight with the last confirmed piece, if it met no queue
+
+	// congested is set by a piece that waits for twice queueing, and cleared by one that waits for less than
+	// queueing. Each measurement of the round trip thus clears it.
+	congested bool
 
 	drainTrips int   // round trips begun while pieces have waited for that measurement
 	drainEnd   int64 // the value of delivered at which the last of them ends
@@ -88,7 +99,7 @@ func (w *window) limit() int {
 		queued = max(queued, fastWindow)
 	}
 	// Until a queue forms, the limit doubles with each round trip.
-	return int(min(max(onTheWire+queued+minWindow, 2*float64(w.clear)), maxWindow))
+	return int(min(max(onTheWire+queued+min(slack, w.rate*slackTime.Seconds()), 2*float64(w.clear)), maxWindow))
 }
 
 // age forgets the periods that have passed.
@@ -132,7 +143,7 @@ func (w *window) drainExpired() bool { return w.drainTrips > maxDrainTrips }
 
 // await notes that the last frame was a piece, for which the peer will send a receipt.
 func (w *window) await(now time.Duration, empty bool) {
-	drained := w.sent-w.asked <= minWindow && len(w.awaited) == 0 || w.drainExpired()
+	drained := w.sent-w.asked <= slack && len(w.awaited) == 0 || w.drainExpired()
 	timesTrip := empty && drained && now >= w.tripDue
 	if timesTrip {
 		w.drainTrips = 0
@@ -160,7 +171,7 @@ func (w *window) confirm(now time.Duration) delivery {
 	w.deliveredAt = now
 
 	trip := now - piece.at
-	if piece.burst >= minPiece && float64(piece.burst) >= fastRate*trip.Seconds() {
+	if piece.burst >= minTimed && float64(piece.burst) >= fastRate*trip.Seconds() {
 		w.periods[0].fast = true
 	}
 	if piece.timesTrip && trip > 2*w.trip+queueing { // the rate was that of another path
@@ -170,6 +181,9 @@ func (w *window) confirm(now time.Duration) delivery {
 		w.trip = trip
 	}
 	w.rate = max(w.rate, d.rate)
+	if waited := trip - w.trip; waited > 2*queueing || waited < queueing {
+		w.congested = waited > queueing
+	}
 	w.clear = 0
 	switch waited := trip - w.trip; {
 	case waited < queueing/2:
