@@ -165,6 +165,7 @@ func New(cfg Config) (*Broker, error) {
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}
 		in.Peers.RelayToken = b.mesh.RelayToken
+		in.Peers.InTransit = b.mesh.InTransit
 	}
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)

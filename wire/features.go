@@ -63,6 +63,8 @@ const (
 	FeatureSchedules Features = 1 << 27
 	// FeatureLoss: FindLoss and AcceptLoss.
 	FeatureLoss Features = 1 << 28
+	// FeatureWaiting: the broker may send Waiting, and applies no publish's timeout in a replicated log.
+	FeatureWaiting Features = 1 << 30
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -48,6 +48,7 @@ const (
 	TypeOffsetsOk     Type = 13
 	TypePublish       Type = 20
 	TypePublished     Type = 21
+	TypeWaiting       Type = 22
 	TypeSubscribe     Type = 30
 	TypeSubscribed    Type = 31
 	TypeDeliver       Type = 32
@@ -140,7 +141,7 @@ var typeNames = [...]string{
 	TypeHello: "hello", TypeHelloOk: "hello_ok", TypeAuth: "auth", TypeAuthOk: "auth_ok", TypeError: "error",
 	TypePing: "ping", TypePong: "pong", TypeGoodbye: "goodbye",
 	TypeLookup: "lookup", TypeLogInfo: "log_info", TypeOffsets: "offsets", TypeOffsetsOk: "offsets_ok",
-	TypePublish: "publish", TypePublished: "published",
+	TypePublish: "publish", TypePublished: "published", TypeWaiting: "waiting",
 	TypeSubscribe: "subscribe", TypeSubscribed: "subscribed", TypeDeliver: "deliver", TypeGap: "gap",
 	TypeProgress: "progress", TypeEnd: "end", TypeUnsubscribe: "unsubscribe", TypeDeliverSlice: "deliver_slice",
 	TypeCommit: "commit", TypeCommitted: "committed", TypeCursorList: "cursor_list", TypeCursors: "cursors",

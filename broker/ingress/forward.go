@@ -172,14 +172,19 @@ func (r *relay) relayResponses(address string) {
 		if err != nil {
 			return
 		}
+		final := h.Type != wire.TypeWaiting
 		r.mu.Lock()
 		corr, ok := r.pending[h.Corr]
-		delete(r.pending, h.Corr)
+		if final {
+			delete(r.pending, h.Corr)
+		}
 		r.mu.Unlock()
 		if !ok {
 			return
 		}
-		<-r.permits
+		if final {
+			<-r.permits
+		}
 		h.Corr = corr
 		r.from.sendBytes(append(wire.AppendHeader(nil, h), body...))
 		// A broker that names the dialed address as the leader's is not the broker of that address.

@@ -37,9 +37,10 @@ type lane struct {
 	overQuota overQuota
 	lastShard uint32 // shard of the previous publish
 
-	mu  sync.Mutex
-	out []byte // responses collected until Flush
-	ok  wire.Published
+	mu      sync.Mutex
+	out     []byte // responses collected until Flush
+	ok      wire.Published
+	waiting waitList
 }
 
 // serve reads frames until the lane ends.
@@ -275,7 +276,8 @@ func badFrame(err error) error {
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
-	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss
+	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
+	wire.FeatureWaiting
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -121,7 +121,16 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
 	l.lastShard = f.Shard
+	if features.Has(wire.FeatureWaiting) {
+		info := logOf(m, f.Log)
+		replicated := info != nil && info.Replicas > 1
+		if replicated {
+			r.Publish.Deadline = 0 // it would end a slow transfer too, and the leader detects stalls itself
+		}
+		l.beginWait(r, host.Ref{Log: f.Log, Shard: f.Shard}, replicated)
+	}
 	if refused := s.Submit(r); refused != nil {
+		l.cancelWait(r)
 		return refused
 	}
 	return nil
@@ -167,6 +176,7 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 	l.account(r, ack, err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	delete(l.waiting.all, r)
 	first = len(l.out) == 0
 	if err != nil {
 		l.out = append(l.out, l.frameError(r.Correlation, err)...)

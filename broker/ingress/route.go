@@ -28,6 +28,8 @@ type Peers struct {
 	// RelayToken returns the token with which another broker accepts Scatter and Survey from this one.
 	// It is empty if that broker runs an earlier release. met is false if that is not known yet.
 	RelayToken func(node string) (token string, met bool)
+	// InTransit reports whether a shard's batches wait for a link that makes progress. It may be nil.
+	InTransit func(shard host.Ref) bool
 }
 
 func (s *Server) catalogCurrent() bool {

@@ -950,6 +950,7 @@ FRAMES = {
 SCHEDULE = [("name", "name"), ("paused", "bool"), ("next", "q"), ("last", "q"), ("ticks", "Q"), ("problem", "text")]
 SCHEDULE += [("withheld", "bool"), ("settings", "schedule_settings")]
 FRAMES |= {
+    22: ("waiting", [("replicating", "bool")]),
     110: ("schedule_command", [("id", "log"), ("log", "log"), ("shard", "I"), ("op", 7), ("name", "name"), SCHEDULE[-1]]),
     111: ("schedule_done", [("created", "bool"), ("changed", "bool"), ("offset", "Q"), ("schedule", "schedule")]),
     112: ("schedule_query", [("log", "log"), ("shard", "I"), ("name", "name_or_none"), ("after", "name_or_none"), ("limit", "I")]),

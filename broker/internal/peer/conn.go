@@ -100,6 +100,10 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 	s, err := m.handshake(ctx, conn, l, dialed)
 	timeout.Stop()
 	if err == nil {
+		if l.outbox != nil {
+			m.sending.Store(l.outbox, true)
+			defer m.sending.Delete(l.outbox)
+		}
 		ofControl, ofData := l.readers(s)
 		running.Go(func() { cancel(ofData.run(ctx)) })
 		err = ofControl.run(ctx)

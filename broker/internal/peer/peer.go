@@ -55,6 +55,18 @@ type Mesh struct {
 	dialing sync.Map // nodes with a connection or an attempt in progress
 	logged  sync.Map // node name, or "" for all refusals, to the time of its last log line
 	relays  sync.Map // node name to the Relay of its latest hello
+	sending sync.Map // the *outbox of each open session that has one
+}
+
+// InTransit reports whether a shard's batches may be waiting for a link that makes progress. It is safe for
+// concurrent use, and does not take the cluster's lock.
+func (m *Mesh) InTransit(shard control.ShardRef) bool {
+	for o := range m.sending.Range {
+		if o.(*outbox).carries(shard) {
+			return true
+		}
+	}
+	return false
 }
 
 // RelayToken returns the [Hello.Relay] of a peer, which is empty for an earlier release. met is false
