@@ -133,10 +133,17 @@ func (c *conn) awaitBudget(ctx context.Context, begun bool, acquire func(context
 	defer cancel()
 	watcher.Go(func() {
 		defer cancel()
+		var stalls stallCount
 		for start := time.Now(); !begun || time.Since(start) < budgetTimeout; {
 			reads := c.bodyProgress()
 			wait.Sleep(waitCtx, stallTimeout)
-			if waitCtx.Err() != nil || c.bodyReaders.Load() > 0 && c.bodyProgress() == reads {
+			if waitCtx.Err() != nil {
+				return
+			}
+			if c.bodyReaders.Load() == 0 {
+				continue
+			}
+			if stuck := stalls.observe(c.bodyProgress() != reads); stuck {
 				return
 			}
 		}
@@ -145,6 +152,24 @@ func (c *conn) awaitBudget(ctx context.Context, begun bool, acquire func(context
 		return cmp.Or(ctx.Err(), errBudgetExhausted)
 	}
 	return nil
+}
+
+// stallCount distinguishes bodies that are stuck from those that pause for lost packets. Bodies that have
+// been arriving for a long time are on a thin link, where such a pause can last for seconds, and where a
+// refused publish takes long to send again.
+type stallCount struct {
+	credit int // intervals without progress that are still tolerated
+}
+
+// observe takes an interval of stallTimeout, and reports whether the bodies are stuck.
+func (s *stallCount) observe(advanced bool) (stuck bool) {
+	const maxCredit = 10
+	if advanced {
+		s.credit = min(s.credit+1, maxCredit)
+		return false
+	}
+	s.credit--
+	return s.credit <= 0
 }
 
 // bodyProgress returns a count that rises while bodies arrive. A thin link takes longer than stallTimeout
