@@ -220,12 +220,28 @@ func (grp *getGroup) send(l *requestLane) {
 	}
 }
 
-// onProgress restarts the timeout, unless that has passed and the group is being finished. It also
-// restarts the callers' stall timeouts.
+// onProgress restarts the group's timeout and the callers' stall timeouts.
 func (grp *getGroup) onProgress() {
 	for _, ctx := range grp.callers {
 		wait.Progress(ctx)
 	}
+	grp.restartTimer()
+}
+
+// onQueueMoved restarts the timeouts of the group, and of those that wait for its place in the window. It
+// leaves the callers' stall timeouts alone, because they bound the retries of a failing get.
+func (grp *getGroup) onQueueMoved() {
+	g := grp.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	grp.restartTimer()
+	for _, queued := range g.queue {
+		queued.restartTimer()
+	}
+}
+
+// restartTimer does nothing if the timeout has passed and the group is being finished.
+func (grp *getGroup) restartTimer() {
 	if grp.timer.Stop() {
 		grp.timer.Reset(DefaultRequestTimeout)
 	}

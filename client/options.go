@@ -239,9 +239,9 @@ func WithDeliveryTimeout(d time.Duration) SharedOption {
 }
 
 // WithStallTimeout is like [WithDeliveryTimeout], but the time starts again whenever the shard stores an
-// earlier batch, or a slow link accepts more bytes. An import therefore takes as long as its link needs,
-// provided that a batch is stored at least once per [MaxDeliveryTimeout]. The default is
-// [DefaultDeliveryTimeout].
+// earlier batch, or a slow link passes more bytes to the leader or from it to its followers. An import
+// therefore takes as long as its links need, provided that a batch is stored at least once per
+// [MaxDeliveryTimeout]. The default is [DefaultDeliveryTimeout].
 func WithStallTimeout(d time.Duration) SharedOption {
 	return shared(func(p *publisherConfig) { p.deliveryTimeout, p.fixedTimeout = d, false })
 }

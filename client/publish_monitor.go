@@ -101,8 +101,9 @@ func (m *monitor) check(ctx context.Context) bool {
 	if idle || storing {
 		m.progress = time.Now()
 	}
-	if s := h.stream; s != nil && m.line.Outstanding() > 0 && s.conn.Silence() < silentPath && s.conn.Progress().After(m.progress) {
-		m.progress = s.conn.Progress() // the batch is still being sent
+	m.noteTransfer()
+	if s := h.stream; s != nil && m.line.Outstanding() > 0 && s.conn.Silence() < silentPath && m.line.Progress().After(m.progress) {
+		m.progress = m.line.Progress() // the batch is still being sent or replicated
 	}
 	stalled := time.Since(m.progress)
 	if stalled >= hungShard && m.line.Outstanding() > 0 {

@@ -222,7 +222,9 @@ func (t *sharedLane) read() error {
 		}
 		t.mu.Lock()
 		r, ok := t.pending[h.Corr]
-		delete(t.pending, h.Corr)
+		if h.Type != wire.TypeWaiting {
+			delete(t.pending, h.Corr)
+		}
 		known := h.Corr != 0 && h.Corr <= t.last
 		t.mu.Unlock()
 		if !known {

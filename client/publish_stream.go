@@ -142,6 +142,7 @@ func (s *publishStream) correlate(ticket uint64) uint64 {
 
 // send writes whole frames.
 func (s *publishStream) send(parts ...[]byte) error {
+	s.conn.Asked()
 	if s.shared != nil {
 		return s.shared.send(s, parts...)
 	}
@@ -212,6 +213,7 @@ func (s *publishStream) read() {
 
 // handle processes a response whose correlation id is a ticket. An error ends the stream.
 func (s *publishStream) handle(h wire.Header, body []byte) error {
+	s.conn.Heard()
 	switch {
 	case s.retiring.Load():
 		return errLaneEnded
@@ -221,6 +223,8 @@ func (s *publishStream) handle(h wire.Header, body []byte) error {
 		}
 		s.useful.Store(true)
 		return s.stored(h.Corr, &s.published)
+	case h.Type == wire.TypeWaiting:
+		return s.waiting(h.Corr, body)
 	case h.Type == wire.TypeError:
 		return s.parseError(h.Corr, body)
 	}
@@ -250,6 +254,23 @@ func (s *publishStream) checkOwed(ticket uint64) error {
 	if ticket > s.sent.Load() || !s.l.line.Owed(ticket) {
 		return code.New(code.Protocol, "publish lane: response to unknown request %d", ticket)
 	}
+	return nil
+}
+
+// waiting processes the report that a batch has reached its shard.
+func (s *publishStream) waiting(ticket uint64, body []byte) error {
+	var w wire.Waiting
+	if err := w.Parse(body); err != nil {
+		return err
+	}
+	l := s.l
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := s.checkOwed(ticket); err != nil {
+		return err
+	}
+	l.noteTransfer() // the upload until now still counts
+	l.line.Waiting(ticket, w.Replicating, time.Now())
 	return nil
 }
 

@@ -41,10 +41,16 @@ type caller struct {
 	lends bool
 
 	mu    sync.Mutex
-	lanes map[string]*laneEntry // by broker address
+	lanes map[laneKey]*laneEntry
 }
 
-// laneEntry holds the request lane to one broker.
+// laneKey identifies one of the two request lanes to a broker.
+type laneKey struct {
+	address string
+	bypass  bool // for small requests, while the other lane has large reads
+}
+
+// laneEntry holds a request lane.
 type laneEntry struct {
 	lane    atomic.Pointer[requestLane]
 	opening chan struct{} // held while a lane is opened
@@ -56,11 +62,23 @@ type requestLane struct {
 	lane  *session.Lane
 	lends bool
 
+	largeReads  atomic.Int32 // pending requests whose response may be large
+	inLargeBody atomic.Bool  // a large response is arriving, perhaps for an abandoned request
+
+	// Owned by the reader.
+	arrived    int       // bytes of responses that have not counted as progress yet
+	notifiedAt time.Time // when notifyQueued last ran
+
 	mu      sync.Mutex
 	next    uint64
 	checked uint64 // next at the last call of active
-	pending map[uint64]waiter
+	pending map[uint64]pendingRequest
 	err     error // why the lane is of no more use
+}
+
+type pendingRequest struct {
+	waiter
+	sent time.Time
 }
 
 // waiter receives a response on the lane's reading goroutine. It must not block.
@@ -68,17 +86,27 @@ type waiter interface {
 	onReply(l *requestLane, r reply)
 	// onProgress reports that a part of a large response has arrived.
 	onProgress()
+	// onQueueMoved reports the same of a response that may be ahead of the waiter's.
+	onQueueMoved()
 }
 
 // oneReply waits for one response.
 type oneReply struct {
 	ctx     context.Context //nolint:containedctx // of the waiting call
 	replies chan reply
+	isRetry bool
 }
 
 func (w *oneReply) onReply(_ *requestLane, r reply) { w.replies <- r }
 
 func (w *oneReply) onProgress() { wait.Progress(w.ctx) }
+
+// onQueueMoved ignores a retry, or the responses of other shards would keep a failing call alive.
+func (w *oneReply) onQueueMoved() {
+	if !w.isRetry {
+		wait.Progress(w.ctx)
+	}
+}
 
 // withTransferTimeout is [withDefaultTimeout] for a read of any size. The default restarts as data arrives.
 func withTransferTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -108,7 +136,7 @@ func putBody(b []byte) {
 	}
 }
 
-func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[string]*laneEntry{}} }
+func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[laneKey]*laneEntry{}} }
 
 func (c *caller) wait() { c.wg.Wait() }
 
@@ -147,7 +175,7 @@ func (c *caller) attempt(ctx context.Context, n int, request, response wire.Fram
 		target, _ := router.Resolve(ctx, log, shard)
 		ctx, cancel := target.Context(ctx)
 		defer cancel()
-		return target.Failed(orNil(c.exchange(ctx, target, request, response)))
+		return target.Failed(orNil(c.exchange(ctx, n, target, request, response)))
 	}
 	if router.Clustered() {
 		var cancel context.CancelFunc
@@ -155,7 +183,7 @@ func (c *caller) attempt(ctx context.Context, n int, request, response wire.Fram
 		defer cancel()
 	}
 	target := router.Any()
-	err := c.exchange(ctx, target, request, response)
+	err := c.exchange(ctx, n, target, request, response)
 	if info, ok := response.(*wire.LogInfo); ok && err == nil && router.Outdated(info) {
 		err = code.New(code.Unavailable, "look up %s: the broker does not know the added shards yet", info.Name)
 	}
@@ -208,12 +236,16 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 	return log, 0, false
 }
 
-func (c *caller) exchange(ctx context.Context, target *routing.Target, request, response wire.Frame) *Error {
-	l, err := c.open(ctx, target)
+func (c *caller) exchange(ctx context.Context, attempt int, target *routing.Target, request, response wire.Frame) *Error {
+	l, err := c.laneFor(ctx, target, request)
 	if err != nil {
 		return code.From(err)
 	}
-	r := l.ask(ctx, request)
+	if mayBeLarge(request) {
+		l.largeReads.Add(1)
+		defer l.largeReads.Add(-1)
+	}
+	r := l.ask(ctx, request, attempt > 1)
 	if r.err != nil {
 		return code.From(r.err)
 	}
@@ -232,11 +264,15 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 	if err != nil {
 		return nil, err
 	}
+	return c.openOn(ctx, conn, laneKey{address: target.Address})
+}
+
+func (c *caller) openOn(ctx context.Context, conn *link.Conn, key laneKey) (_ *requestLane, err error) {
 	c.mu.Lock()
-	cached := c.lanes[target.Address]
+	cached := c.lanes[key]
 	if cached == nil {
 		cached = &laneEntry{opening: make(chan struct{}, 1)}
-		c.lanes[target.Address] = cached
+		c.lanes[key] = cached
 	}
 	c.mu.Unlock()
 	if l := cached.lane.Load(); l.usable(conn) {
@@ -251,7 +287,7 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 	if l := cached.lane.Load(); l.usable(conn) {
 		return l, nil
 	}
-	l := &requestLane{conn: conn, pending: map[uint64]waiter{}, lends: c.lends}
+	l := &requestLane{conn: conn, pending: map[uint64]pendingRequest{}, lends: c.lends}
 	if l.lane, err = conn.OpenSharedLane(ctx, l.active); err != nil {
 		return nil, unavailable("open lane", err)
 	}
@@ -280,8 +316,8 @@ func (l *requestLane) working() bool {
 	return l.err == nil
 }
 
-func (l *requestLane) ask(ctx context.Context, request wire.Frame) reply {
-	w := &oneReply{ctx: ctx, replies: make(chan reply, 1)}
+func (l *requestLane) ask(ctx context.Context, request wire.Frame, isRetry bool) reply {
+	w := &oneReply{ctx: ctx, replies: make(chan reply, 1), isRetry: isRetry}
 	if err := l.post(request, w); err != nil {
 		return reply{err: err}
 	}
@@ -307,8 +343,9 @@ func (l *requestLane) post(request wire.Frame, w waiter) error {
 	}
 	l.next++
 	corr := l.next
-	l.pending[corr] = w
+	l.pending[corr] = pendingRequest{w, time.Now()}
 	l.mu.Unlock()
+	l.conn.Asked()
 	if err := l.lane.SendFrame(corr, request); err != nil && l.forget(w) {
 		return unavailable("send "+request.Type().String(), err)
 	}
@@ -320,7 +357,7 @@ func (l *requestLane) forget(w waiter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for corr, other := range l.pending {
-		if other == w {
+		if other.waiter == w {
 			delete(l.pending, corr)
 			return true
 		}
@@ -342,25 +379,18 @@ func (l *requestLane) read() {
 	l.lane.Reset(code.Cancelled)
 }
 
-func (l *requestLane) noteProgress(corr uint64) {
-	l.mu.Lock()
-	w := l.pending[corr]
-	l.mu.Unlock()
-	if w != nil {
-		w.onProgress()
-	}
-}
-
 func (l *requestLane) readAll() error {
 	for {
 		var buf []byte
 		if l.lends {
 			buf = getBody()
 		}
-		h, body, err := frames.ReadInSteps(l.lane, buf, l.noteProgress)
+		h, body, err := frames.ReadInSteps(l.lane, buf, l.onBodyStep)
 		if err != nil {
 			return err
 		}
+		l.conn.Heard()
+		l.onBody(h.Corr, len(body))
 		r := reply{head: h, body: body}
 		if h.Type == wire.TypeError {
 			var e wire.Error
@@ -373,10 +403,10 @@ func (l *requestLane) readAll() error {
 			r.err = e.Err()
 		}
 		l.mu.Lock()
-		w := l.pending[h.Corr]
+		w, awaited := l.pending[h.Corr]
 		delete(l.pending, h.Corr)
 		l.mu.Unlock()
-		if w != nil {
+		if awaited {
 			w.onReply(l, r)
 		}
 	}

@@ -165,8 +165,8 @@ func TestFarBulkTransferDelaysNoSmallPublishAndFinishes(t *testing.T) {
 					used := 8 * records * size / time.Since(start).Seconds() / rate
 					t.Logf("%s at %.0f%% of the link; small publishes: median %v, longest %v", what, 100*used, medianOf(waits), slices.Max(waits))
 					// One batch takes 40 s. The longest waits are for packets that the full queue has dropped.
-					if used < 0.7 || medianOf(waits) > 3*maxQueueing || slices.Max(waits) > 20*time.Second {
-						t.Error("want 70%, and about the wait in the link's queue")
+					if used < 0.8 || medianOf(waits) > 3*maxQueueing || slices.Max(waits) > 10*time.Second {
+						t.Error("want 80%, and about the wait in the link's queue")
 					}
 				}
 				ctx := timeout(t, 20*time.Minute)

@@ -160,14 +160,11 @@ func (x *linkedBrokers) followersOfS() (followers []*Node) {
 
 // The batch takes longer than a commit may, and longer than a repair's fetch may.
 func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
-	size, rate, transfer := 600_000, int64(256e3), 20*time.Second
-	// At the lower rate the link queues only two packets, and QUIC's losses occasionally end a session.
-	if testing.Short() {
-		size, rate, transfer = 1_000_000, 600e3, 14*time.Second
-	}
-	onPeerLinks(t, netem.Link{Rate: rate, Delay: 20 * time.Millisecond}, func(t *testing.T, x *linkedBrokers) {
+	const size, transfer = 600_000, 20 * time.Second
+	onPeerLinks(t, netem.Link{Rate: 256e3, Delay: 20 * time.Millisecond}, func(t *testing.T, x *linkedBrokers) {
 		x.create(control.PresetStream, control.LogSpec{SegmentBytes: new(int64(4 << 10))})
 		calm, p := x.wantCalm(), x.patient()
+		dropped := x.countDrops()
 		p.PublishAsync(t.Context(), noiseRecord(0, size))
 		time.Sleep(transfer / 2)
 		before := x.leader().diskBytes(x)
@@ -177,6 +174,10 @@ func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
 			t.Error("the leader refuses writes while a batch is in transit")
 		}
 		must(0, p.Flush(t.Context()))(t)
+		// The link queues only two packets. A few pings in a row that are dropped would end a session.
+		if n := dropped(); n > 200 {
+			t.Errorf("the links dropped %d packets", n)
+		}
 		must(p.Publish(t.Context(), noiseRecord(2, 5000)))(t)
 		x.awaitOnline()
 		calm()
@@ -195,6 +196,29 @@ func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
 			}
 			return x.isIntact(n)
 		})
+	})
+}
+
+// The stall timeout is that of `margay pub`, scaled down like the record. An anonymous publisher cannot resend.
+func TestPublishWaitsForItsReplicationOverAThinLink(t *testing.T) {
+	const stall = 2 * time.Second
+	onPeerLinks(t, netem.Link{Rate: 1e6, Delay: 20 * time.Millisecond}, func(t *testing.T, x *linkedBrokers) {
+		x.create(control.PresetStream, control.LogSpec{Shards: new(2)}) // so that the first batch takes a shared lane
+		p := x.Connect(client.WithStallTimeout(stall)).Publisher("s", client.WithoutIdempotence())
+		start := time.Now()
+		must(p.Publish(t.Context(), noiseRecord(0, 700_000)))(t)
+		if took := time.Since(start); took < 2*stall {
+			t.Errorf("the publish was to outlast its timeout, and took %v", took)
+		}
+
+		const untilStall = 3 * time.Second
+		time.AfterFunc(untilStall, func() { x.setLinks(nil, netem.Link{Delay: time.Minute}) })
+		start = time.Now()
+		_, err := p.Publish(t.Context(), noiseRecord(0, 700_000))
+		if late := time.Since(start) - untilStall; err == nil || late < 0 || late > 2*stall {
+			t.Errorf("the publish ended %v after the links had stalled: %v", late, err)
+		}
+		x.setLinks(nil, netem.Link{})
 	})
 }
 

@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/netem"
+	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -150,5 +153,85 @@ func TestRESTResponseTimesOutOnlyIfItStalls(t *testing.T) {
 		if err := list(10 * time.Second); !errors.Is(err, code.Timeout) {
 			t.Errorf("a trickle: %v", err)
 		}
+	})
+}
+
+// Each large response takes longer than client.DefaultRequestTimeout.
+func TestRequestsBehindALargeResponseDoNotTimeOut(t *testing.T) {
+	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 100_000}, func(t *testing.T, x *farNode) {
+		ctx := t.Context()
+		must(x.API().CreateCache(ctx, control.DefaultTenant, control.DefaultNamespace, control.CacheSpec{Name: "c", Shards: new(1)}))(t)
+		near := x.Connect().Cache("c")
+		must(near.Put(ctx, "large", noiseRecord(0, 500<<10).Value))(t)
+		must(near.Put(ctx, "small", []byte("v")))(t)
+		c := x.connect()
+		far := c.Cache("c")
+		var all sync.WaitGroup
+		defer all.Wait()
+		for name, get := range map[string]func(key string) error{
+			"get": func(key string) error {
+				_, err := far.Get(ctx, key)
+				return err
+			},
+			"get many": func(key string) error {
+				_, err := far.GetMany(ctx, key)
+				return err
+			},
+		} {
+			for _, key := range []string{"large", "small", "small"} { // the last get waits for the window
+				all.Go(func() {
+					if err := get(key); err != nil {
+						t.Errorf("%s of %s: %v", name, key, err)
+					}
+				})
+				time.Sleep(2 * time.Second)
+			}
+		}
+		if _, err := c.Offsets(timeout(t, 20*time.Second), "c"); err != nil {
+			t.Errorf("offsets: %v", err)
+		}
+	})
+}
+
+func TestLargeResponsesKeepNoStalledReadWaiting(t *testing.T) {
+	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 400_000}, func(t *testing.T, x *farNode) {
+		ctx := t.Context()
+		must(x.API().CreateCache(ctx, control.DefaultTenant, control.DefaultNamespace, control.CacheSpec{Name: "c", Shards: new(1)}))(t)
+		must(x.Connect().Cache("c").Put(ctx, "k", noiseRecord(0, 100<<10).Value))(t)
+		far, ended := x.connect().Cache("c"), make(chan error, 1)
+		go func() {
+			_, err := far.Get(ctx, "k", client.AtLeast(100))
+			ended <- err
+		}()
+		for start := time.Now(); len(ended) == 0; {
+			must(far.GetMany(ctx, "k"))(t)
+			if time.Since(start) > client.DefaultRequestTimeout+10*time.Second {
+				t.Fatal("the read of a future version still waits")
+			}
+		}
+		if err := <-ended; !errors.Is(err, client.ErrTimeout) {
+			t.Errorf("the read of a future version ended with %v", err)
+		}
+	})
+}
+
+func TestImportDoesNotDelayAnotherShardsStallTimeout(t *testing.T) {
+	const stall = 5 * time.Second
+	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 400_000}, func(t *testing.T, x *farNode) {
+		x.stream("bulk", 1)
+		x.stream("stuck", 1)
+		c := x.connect(client.WithStallTimeout(stall))
+		bulk, stuck := c.Publisher("bulk"), c.Publisher("stuck")
+		must(bulk.Publish(t.Context(), client.Record{}))(t)
+		must(stuck.Publish(t.Context(), client.Record{}))(t)
+		imported := bulk.PublishAsync(t.Context(), noiseRecord(0, 900<<10)) // 20 s
+		resume := x.hang(t, &faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}})
+		start := time.Now()
+		_, err := stuck.Publish(t.Context(), client.Record{})
+		if took := time.Since(start); !errors.Is(err, client.ErrTimeout) || took > 2*stall {
+			t.Errorf("the publish to the stalled shard ended after %v: %v", took, err)
+		}
+		resume()
+		must(imported.Wait(t.Context()))(t)
 	})
 }

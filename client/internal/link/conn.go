@@ -43,6 +43,7 @@ type Conn struct {
 	dialed       time.Time
 	pinged       atomic.Int64 // when the oldest unanswered ping was sent, counted from dialed; 0 for none
 	uses         uses
+	nudger       nudger
 	dropped      chan *code.Error // capacity 1; asks serve to close the connection
 
 	mu      sync.Mutex
@@ -318,4 +319,4 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 // offered is the set of features that the client supports.
 const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureScattered | wire.FeatureGrowth | wire.FeatureStagedTimes |
-	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss
+	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss | wire.FeatureWaiting

@@ -33,8 +33,9 @@ type Config struct {
 	AnswerWait, Margin time.Duration
 	// Stall, if set, postpones every deadline until that long after the line's last progress.
 	Stall time.Duration
-	// MaxTransfer is how long after a batch's first attempt [Line.Transferring] counts as progress. Together
-	// with Stall, it must not exceed the time for which a shard remembers a producer.
+	// MaxTransfer is how long a transfer counts as progress, from a batch's first attempt or its
+	// predecessor's acknowledgement. Together with Stall, it must not exceed the time for which a shard
+	// remembers a producer.
 	MaxTransfer time.Duration
 }
 
@@ -59,6 +60,8 @@ type Item[T any] struct {
 	unfenced *code.Error // the refusal that made the line ask for a fence, or nil
 
 	taken  time.Time   // when its first attempt began
+	holds  int         // attempts that are known to have reached the shard
+	held   bool        // the latest attempt is one of them
 	onWire bool        // written on this connection and awaiting a response
 	maybe  bool        // an earlier attempt may have stored it
 	last   *code.Error // why it was not stored the last time
@@ -88,6 +91,7 @@ type Line[T any] struct {
 	failures  int
 	notBefore time.Time
 	progress  time.Time   // when the oldest batch last advanced
+	acked     time.Time   // when the oldest batch was last acknowledged
 	broken    *code.Error // why a named producer's line has stopped
 
 	done []Done[T]
@@ -196,6 +200,7 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	}
 	l.ticket++
 	it.Ticket, it.onWire = l.ticket, true
+	it.held = false
 	l.cursor++
 	l.owed = append(l.owed, owed{ticket: it.Ticket, deadline: it.Deadline})
 	return it, true

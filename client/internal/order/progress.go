@@ -12,23 +12,48 @@ import "time"
 func (l *Line[T]) Acknowledged(ticket uint64, now time.Time) {
 	if l.owes(ticket) == 0 {
 		l.progress = now
+		l.acked = now
 	}
 }
 
 // Transferring counts it as progress that the connection was slowly sending bytes at the given time.
 func (l *Line[T]) Transferring(at time.Time) {
-	if !at.After(l.progress) || len(l.items) == 0 || !l.items[0].onWire {
+	if !at.After(l.progress) || len(l.items) == 0 {
 		return
 	}
-	// Resending a batch that the shard keeps refusing is no progress.
-	if l.failures > 1 {
-		return
+	switch oldest := l.items[0]; {
+	case !oldest.onWire:
+	case oldest.held: // the bytes are those of other batches, perhaps for other shards
+	case l.failures > 1, oldest.holds > 1: // resending to a shard that keeps refusing or stalling is no progress
+	default:
+		l.advance(at)
 	}
-	if limit := l.items[0].taken.Add(l.cfg.MaxTransfer); at.After(limit) {
+}
+
+// Waiting records that the batch with the ticket, and all before it, have reached the shard. If the shard
+// is replicating, that counts as progress.
+func (l *Line[T]) Waiting(ticket uint64, replicating bool, now time.Time) {
+	for _, it := range l.items[:l.cursor] {
+		if it.onWire && it.Ticket <= ticket && !it.held {
+			it.held = true
+			it.holds++
+		}
+	}
+	if replicating && len(l.items) > 0 {
+		l.advance(now)
+	}
+}
+
+// advance records progress of the oldest batch, within [Config.MaxTransfer].
+func (l *Line[T]) advance(at time.Time) {
+	if limit := later(l.items[0].taken, l.acked).Add(l.cfg.MaxTransfer); at.After(limit) {
 		at = limit
 	}
 	l.progress = later(l.progress, at)
 }
+
+// Progress returns when the oldest batch last advanced, or the zero time.
+func (l *Line[T]) Progress() time.Time { return l.progress }
 
 // Extended returns when a batch with the given deadline expires, unless there is further progress.
 func (l *Line[T]) Extended(deadline time.Time) time.Time {

@@ -43,3 +43,51 @@ func TestLaterResponseDoesNotHideAMissingOne(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatCountsAsProgressOnceTheShardHasABatch(t *testing.T) {
+	for name, tc := range map[string]struct {
+		replicating bool
+		want        time.Duration
+	}{
+		"other uploads do not":    {false, time.Minute},
+		"replication, for a time": {true, 5 * time.Minute},
+	} {
+		l, start := slowLine()
+		now := start
+		for l.Len() > 0 && now.Sub(start) < time.Hour {
+			now = now.Add(time.Second)
+			l.Waiting(2, tc.replicating, now)
+			l.Transferring(now)
+			l.Expire(now, "")
+		}
+		if took := now.Sub(start); took != tc.want {
+			t.Errorf("%s: the batches expired after %v, want %v", name, took, tc.want)
+		}
+	}
+}
+
+func TestResendsToAStalledShardAreNoProgress(t *testing.T) {
+	l, now := slowLine()
+	for attempt, counts := range []bool{true, true, false} { // the second may be for a new leader
+		now = now.Add(time.Second)
+		l.Transferring(now)
+		if got := l.Progress().Equal(now); got != counts {
+			t.Errorf("attempt %d: progress is %v", attempt+1, got)
+		}
+		l.Waiting(l.Items()[0].Ticket, false, now)
+		l.Lost()
+		l.Up()
+		l.Take(now)
+	}
+}
+
+func TestTransferHasItsFullTimeAfterItsPredecessor(t *testing.T) {
+	l, start := slowLine()
+	l.Acknowledged(1, start.Add(4*time.Minute))
+	l.Stored(1, false)
+	now := start.Add(7 * time.Minute)
+	l.Waiting(2, true, now)
+	if !l.Progress().Equal(now) {
+		t.Errorf("the last progress is %v old", now.Sub(l.Progress()))
+	}
+}
