@@ -234,6 +234,11 @@ func (r *run) importing(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer other.Close()
+	// A new stream's first writes wait for its shard to open. That belongs neither to the quiet median nor to
+	// the import.
+	if err := errors.Join(other.Write(ctx, small, "", nil), r.near.Write(ctx, r.log, "", nil)); err != nil {
+		return "", err
+	}
 	quiet, err := Steady(ctx, other, small, interval, time.After(2*time.Second))
 	if err != nil {
 		return "", err
@@ -249,5 +254,5 @@ func (r *run) importing(ctx context.Context) (string, error) {
 	})
 	busy, err := Steady(ctx, other, small, interval, imported)
 	err = errors.Join(err, g.Wait())
-	return fmt.Sprintf("%.1f times, %.0f%%", float64(busy)/float64(quiet), percentOf(ImportRate, records*size, took)), err
+	return fmt.Sprintf("%.1f times %d ms, %.0f%%", float64(busy)/float64(quiet), quiet.Milliseconds(), percentOf(ImportRate, records*size, took)), err
 }
