@@ -249,7 +249,7 @@ tasks:
       - go test -trimpath -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
 
   test-slow-link:
-    desc: run the scenarios and both SDKs' tests at 80 ms, 10 Mbit/s and 0.5% loss (`-- -only kafka/`); needs Linux, root and iproute2
+    desc: run the scenarios and both SDKs' tests at 80 ms, 10 Mbit/s and 0.5% loss (`-- -only kafka/`); needs Linux, root, iproute2 and what `test-sdk` needs
     deps: [build, sdk-tools]
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:

@@ -39,7 +39,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	fs.SetOutput(errOut)
 	fs.StringVar(&r.dir, "dir", "bin/slowlink", "directory of the compiled Go tests, which also receives the logs")
 	fs.StringVar(&r.python, "python", "python3", "an interpreter with pytest")
-	fs.IntVar(&r.parallel, "parallel", 16, "number of concurrent namespaces")
+	fs.IntVar(&r.parallel, "parallel", 16, "number of concurrent namespaces; one with a cluster counts as four")
 	fs.TextVar(r.only, "only", r.only, "run only the tests whose SUITE/NAME matches this expression")
 	if err := fs.Parse(args); err != nil {
 		return err

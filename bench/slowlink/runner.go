@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
 const jobTimeout = 13 * time.Minute
@@ -61,14 +62,21 @@ func (r *runner) run(ctx context.Context) (err error) {
 	suites := r.suites()
 	tallies := make([]tally, len(suites))
 	var jobs errgroup.Group
-	jobs.SetLimit(r.parallel)
+	places := semaphore.NewWeighted(int64(r.parallel))
 	for i, s := range suites {
 		tests, err := r.choose(ctx, s, &tallies[i])
 		if err != nil {
 			return errors.Join(err, jobs.Wait())
 		}
 		for some := range slices.Chunk(tests, s.perJob) {
-			jobs.Go(func() error { return r.runJob(ctx, s, some, &tallies[i]) })
+			weight := int64(min(max(s.weight, 1), r.parallel))
+			if err := places.Acquire(ctx, weight); err != nil {
+				return errors.Join(err, jobs.Wait())
+			}
+			jobs.Go(func() error {
+				defer places.Release(weight)
+				return r.runJob(ctx, s, some, &tallies[i])
+			})
 		}
 	}
 	err = jobs.Wait()
@@ -109,13 +117,15 @@ func (r *runner) choose(ctx context.Context, s suite, t *tally) ([]string, error
 		if !ours {
 			continue
 		}
-		name, _, _ := strings.Cut(entry, " ")
+		name, rest, _ := strings.Cut(entry, " ")
 		i := slices.Index(tests, name)
 		if i < 0 {
 			return nil, fmt.Errorf("omitted.txt: %s has no test %q", s.name, name)
 		}
-		tests = slices.Delete(tests, i, i+1)
 		t.omitted++
+		if !strings.HasPrefix(rest, `"`) { // otherwise the suite's command leaves out one test of the file
+			tests = slices.Delete(tests, i, i+1)
+		}
 	}
 	return slices.DeleteFunc(tests, func(name string) bool { return !r.only.MatchString(s.name + "/" + name) }), nil
 }

@@ -15,6 +15,7 @@ type suite struct {
 	list      []string       // the command that prints the tests
 	listed    *regexp.Regexp // a test's name in that output
 	perJob    int            // the number of tests that share a process and a namespace
+	weight    int            // how many of the -parallel places a job takes; zero means one
 	command   func(tests []string) []string
 	// Each match in the command's output is one result.
 	passed, skipped *regexp.Regexp
@@ -22,14 +23,16 @@ type suite struct {
 
 // suites returns the suites, with the longest jobs first.
 func (r *runner) suites() []suite {
+	clusters := r.goSuite("e2e", "join*_test.go peers*_test.go backup*_test.go restore*_test.go", "-test.short=false")
+	clusters.weight = 4 // each runs up to five servers, and polls them with new processes
 	return []suite{
 		typeScriptSuite(),
-		r.goSuite("e2e", "join*_test.go peers*_test.go backup*_test.go restore*_test.go", "-test.short=false"),
+		clusters,
 		r.pythonSuite(),
-		r.goSuite("kafka", "*_test.go", "-test.short"),
-		r.goSuite("queues", "*_test.go", "-test.short"),
 		r.goSuite("caches", "*_test.go", "-test.short"),
 		r.goSuite("streams", "*_test.go", "-test.short"),
+		r.goSuite("kafka", "*_test.go", "-test.short"),
+		r.goSuite("queues", "*_test.go", "-test.short"),
 	}
 }
 
@@ -74,9 +77,21 @@ func typeScriptSuite() suite {
 		listed: regexp.MustCompile(`(?m)^.*\.test\.ts$`),
 		perJob: 1,
 		command: func(files []string) []string {
-			return []string{"node", "--import=tsx", "--test-reporter=tap", "test/" + files[0]}
+			return []string{"node", "--import=tsx", "--test-reporter=tap", "--test-name-pattern=" + allButOmitted(files[0]), "test/" + files[0]}
 		},
 		passed:  regexp.MustCompile(`(?m)^ok [^#\n]*$`),
 		skipped: regexp.MustCompile(`(?m)^ok .*# SKIP`),
 	}
+}
+
+// allButOmitted returns a JavaScript expression for the names of a TypeScript file's tests that are to run.
+func allButOmitted(file string) string {
+	pattern := "^"
+	for line := range strings.Lines(omittedList) {
+		if entry, ours := strings.CutPrefix(line, "typescript/"+file+` "`); ours {
+			name, _, _ := strings.Cut(entry, `"`)
+			pattern += "(?!" + regexp.QuoteMeta(name) + "$)"
+		}
+	}
+	return pattern
 }

@@ -18,13 +18,13 @@ func TestLargeValuesTouchedAtOnce(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")
-	ctx := within(t)
 	const values = 20
 	for i := range values {
-		if _, err := k.Put(ctx, fmt.Sprint(i), bytes.Repeat([]byte{byte(i)}, 1<<20)); err != nil {
+		if _, err := k.Put(within(t), fmt.Sprint(i), bytes.Repeat([]byte{byte(i)}, 1<<20)); err != nil {
 			t.Fatal(err)
 		}
 	}
+	ctx := within(t)
 	var wg sync.WaitGroup
 	for i := range values {
 		wg.Go(func() {

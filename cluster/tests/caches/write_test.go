@@ -4,6 +4,7 @@ package caches_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -232,7 +233,8 @@ func TestLargestValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")
-	ctx := within(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // it moves 88 MiB, also on a slow link
+	defer cancel()
 	live, err := k.Watch(ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -39,7 +39,7 @@ func TestDedupWindow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var clk clock
 			n := margaytest.Start(t, clk.node())
-			create(t, n, control.StreamSpec{Name: "s", DedupWindow: new(control.Duration(10 * time.Second)), SegmentBytes: new(int64(4 << 10))})
+			create(t, n, control.StreamSpec{Name: "s", DedupWindow: new(control.Duration(100 * time.Second)), SegmentBytes: new(int64(4 << 10))})
 			ctx := within(t)
 			var first uint64
 			for i, again := range []bool{false, true, false, true} {
@@ -47,10 +47,10 @@ func TestDedupWindow(t *testing.T) {
 				// help.
 				a, err := n.Connect().Publisher("s").Publish(ctx, client.Record{DedupID: "x", Value: []byte("v")})
 				if err != nil || a.Duplicate != again {
-					t.Fatalf("after %d s: duplicate %v, %v; want %v", 6*i, a.Duplicate, err, again)
+					t.Fatalf("after %d s: duplicate %v, %v; want %v", 60*i, a.Duplicate, err, again)
 				}
 				if again && a.Offset != first {
-					t.Fatalf("after %d s: the duplicate's ack has offset %d, want %d", 6*i, a.Offset, first)
+					t.Fatalf("after %d s: the duplicate's ack has offset %d, want %d", 60*i, a.Offset, first)
 				}
 				first = a.Offset
 				c := n.Connect()
@@ -58,7 +58,7 @@ func TestDedupWindow(t *testing.T) {
 					fill(t, c, "s", 0, 200)
 				}
 				happens(t, n)
-				clk.advance(6 * time.Second)
+				clk.advance(60 * time.Second) // the rest of the window is for the real time that these steps take
 			}
 		})
 	}

@@ -109,7 +109,8 @@ func TestClientWaitsForCapacity(t *testing.T) {
 func TestAuthTimeout(t *testing.T) {
 	n := startLimited(t, broker.Limits{AuthTimeout: 50 * time.Millisecond})
 	r := dial(t, n)
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Client: "test"}, &wire.HelloOk{})
+	// On a slow link or machine, the timeout passes before the response, or even before this frame.
+	_ = r.ctl.SendFrame(1, &wire.Hello{VersionMin: 1, VersionMax: 1, Client: "test"})
 	select {
 	case <-r.conn.Done():
 	case <-within(t).Done():

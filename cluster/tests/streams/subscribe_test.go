@@ -91,9 +91,10 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 	c := n.Connect()
 	const before, total, subs = 2000, 6000, 60
 	fill(t, c, "s", 0, before)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // 1,333 round trips, also on a slow link
+	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ctx := within(t)
 		p := c.Publisher("s")
 		for i := before; i < total; i++ {
 			if i%3 == 0 {
@@ -111,14 +112,14 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 	})
 	for i := range subs {
 		wg.Go(func() {
-			offsets, err := c.Offsets(within(t), "s")
+			offsets, err := c.Offsets(ctx, "s")
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			latest := offsets[0].Latest
 			at := []uint64{uint64(i * 31), latest, latest - 1, latest + 1, 0}[i%5]
-			s, err := c.Subscribe(within(t), "s", client.FromOffset(0, at))
+			s, err := c.Subscribe(ctx, "s", client.FromOffset(0, at))
 			if errors.Is(err, code.OutOfRange) && at > latest {
 				return // the offset had not been assigned yet
 			}
@@ -128,7 +129,7 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 			}
 			defer s.Close()
 			next := at
-			for r, err := range s.Records(within(t)) {
+			for r, err := range s.Records(ctx) {
 				if err != nil {
 					t.Error(err)
 					return
