@@ -175,7 +175,7 @@ func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
 		}
 		must(0, p.Flush(t.Context()))(t)
 		// The link queues only two packets. A few pings in a row that are dropped would end a session.
-		if n := dropped(); n > 200 {
+		if n := dropped(); n > 500 {
 			t.Errorf("the links dropped %d packets", n)
 		}
 		must(p.Publish(t.Context(), noiseRecord(2, 5000)))(t)

@@ -63,7 +63,6 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 	s := subscribe(t, c, "presence")
 	other := dial(t, n).authenticate(n)
 	there := other.lane()
-	connections := metric(t, n, "margay_connections")
 
 	for i, end := range []struct {
 		value     string
@@ -82,6 +81,7 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 			_ = r.conn.Close(code.Internal, "crash")
 		}, false},
 	} {
+		connections := metric(t, n, "margay_connections") // each time, because the client opens and closes some
 		r := dial(t, n).authenticate(n)
 		l := r.lane()
 		r.want(l, setLast(t, id, uint64(101+i), time.Minute, "replaced"), &wire.Done{})

@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -73,15 +74,18 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	grant := token.FullGrant()
-	c, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken(n.Token("default", time.Second, grant)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	s, err := c.Subscribe(within(t), "default/default/s")
-	if err != nil {
-		t.Fatal(err)
-	}
+	var s *client.Subscription
+	life := time.Second / 2
+	await.Poll{}.NoError(t, "a subscription that begins before its token expires", func() error {
+		life *= 2 // for a slow link or machine
+		c, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken(n.Token("default", life, grant)))
+		if err != nil {
+			return err
+		}
+		t.Cleanup(func() { c.Close() })
+		s, err = c.Subscribe(within(t), "default/default/s")
+		return err
+	})
 	for _, err := range s.Records(within(t)) {
 		wantCode(t, err, code.Unauthenticated, code.ClassFatal)
 	}
