@@ -140,7 +140,7 @@ func TestCatchUpHoldsUpNoSmallWriteBetweenBrokers(t *testing.T) {
 		followers[0].Boot()
 		time.Sleep(3 * time.Second)
 		followers[1].Kill()                                                           // so that the small writes need the link of the copy
-		if median := write(elapsed(6 * time.Second)); median > 500*time.Millisecond { // the copy takes 9 s
+		if median := write(elapsed(6 * time.Second)); median > 400*time.Millisecond { // the copy takes 9 s
 			t.Error("the small writes waited for the copy")
 		}
 		followers[1].Boot()
@@ -175,7 +175,7 @@ func TestSlowTransferBetweenBrokersDoesNotTimeOut(t *testing.T) {
 		}
 		must(0, p.Flush(t.Context()))(t)
 		// The link queues only two packets. A few pings in a row that are dropped would end a session.
-		if n := dropped(); n > 500 {
+		if n := dropped(); n > 400 {
 			t.Errorf("the links dropped %d packets", n)
 		}
 		must(p.Publish(t.Context(), noiseRecord(2, 5000)))(t)

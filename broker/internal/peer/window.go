@@ -52,9 +52,9 @@ type window struct {
 	rate    float64       // highest since the link was last found full; it outlasts a pause
 	clear   int64         // bytes in flight with the last confirmed piece, if it met no queue
 
-	// congested is set by a piece that waits for twice queueing, and cleared by one that waits for less than
-	// queueing. Each measurement of the round trip thus clears it.
+	// congested is set by a piece that waits for twice queueing, and cleared by one that hardly waits.
 	congested bool
+	timedAt   int64 // the value of sent when the round trip was last timed
 
 	drainTrips int   // round trips begun while pieces have waited for that measurement
 	drainEnd   int64 // the value of delivered at which the last of them ends
@@ -147,6 +147,7 @@ func (w *window) await(now time.Duration, empty bool) {
 	timesTrip := empty && drained && now >= w.tripDue
 	if timesTrip {
 		w.drainTrips = 0
+		w.timedAt = w.sent
 		w.tripDue = now + max(minTripAge, tripsPerDrain*w.trip)
 	}
 	w.asked = w.sent
@@ -181,8 +182,12 @@ func (w *window) confirm(now time.Duration) delivery {
 		w.trip = trip
 	}
 	w.rate = max(w.rate, d.rate)
-	if waited := trip - w.trip; waited > 2*queueing || waited < queueing {
-		w.congested = waited > queueing
+	switch waited := trip - w.trip; {
+	case waited > 2*queueing:
+		w.congested = true
+	// The first pieces after a drain meet no queue on any link.
+	case waited < max(queueing, w.trip/3) && piece.delivered > w.timedAt:
+		w.congested = false
 	}
 	w.clear = 0
 	switch waited := trip - w.trip; {
