@@ -117,15 +117,13 @@ func (r *runner) choose(ctx context.Context, s suite, t *tally) ([]string, error
 		if !ours {
 			continue
 		}
-		name, rest, _ := strings.Cut(entry, " ")
+		name, _, _ := strings.Cut(entry, " ")
 		i := slices.Index(tests, name)
 		if i < 0 {
 			return nil, fmt.Errorf("omitted.txt: %s has no test %q", s.name, name)
 		}
+		tests = slices.Delete(tests, i, i+1)
 		t.omitted++
-		if !strings.HasPrefix(rest, `"`) { // otherwise the suite's command leaves out one test of the file
-			tests = slices.Delete(tests, i, i+1)
-		}
 	}
 	return slices.DeleteFunc(tests, func(name string) bool { return !r.only.MatchString(s.name + "/" + name) }), nil
 }

@@ -77,21 +77,9 @@ func typeScriptSuite() suite {
 		listed: regexp.MustCompile(`(?m)^.*\.test\.ts$`),
 		perJob: 1,
 		command: func(files []string) []string {
-			return []string{"node", "--import=tsx", "--test-reporter=tap", "--test-name-pattern=" + allButOmitted(files[0]), "test/" + files[0]}
+			return []string{"node", "--import=tsx", "--test-reporter=tap", "test/" + files[0]}
 		},
 		passed:  regexp.MustCompile(`(?m)^ok [^#\n]*$`),
 		skipped: regexp.MustCompile(`(?m)^ok .*# SKIP`),
 	}
-}
-
-// allButOmitted returns a JavaScript expression for the names of a TypeScript file's tests that are to run.
-func allButOmitted(file string) string {
-	pattern := "^"
-	for line := range strings.Lines(omittedList) {
-		if entry, ours := strings.CutPrefix(line, "typescript/"+file+` "`); ours {
-			name, _, _ := strings.Cut(entry, `"`)
-			pattern += "(?!" + regexp.QuoteMeta(name) + "$)"
-		}
-	}
-	return pattern
 }
