@@ -39,7 +39,9 @@ func TestAckWaitChangeReachesConsumers(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			return nil
 		})
-		for _, wait := range []time.Duration{time.Second, time.Hour, 200 * time.Millisecond} {
+		// An extension that the slow link loses takes several round trips to arrive.
+		shortest := 200*time.Millisecond + slack(600*time.Millisecond)
+		for _, wait := range []time.Duration{time.Second, time.Hour, shortest} {
 			w.pushN(6) // four running and two prefetched
 			time.Sleep(100 * time.Millisecond)
 			cfg.AckWait = wait
