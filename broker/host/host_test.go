@@ -169,7 +169,7 @@ func TestFailedFlush(t *testing.T) {
 // A publish that waits in the inbox while a flush fails was never written, so its outcome is known.
 func TestPublishQueuedDuringAFailedFlushIsRefused(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
-	l := hosttest.Log()
+	l := hosttest.Log(nil)
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
 	s, a := r.Shard(l.ID, 0), hosttest.NewAnswers()
 	submit := func(corr uint64) {
