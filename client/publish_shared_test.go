@@ -28,8 +28,13 @@ type sharded struct {
 func newSharded(t *testing.T, shards int, opts ...client.Option) *sharded {
 	t.Helper()
 	b := fakebroker.New(t)
+	return shardedOf(t, b, connect(t, b, opts...), shards)
+}
+
+func shardedOf(t *testing.T, b *fakebroker.Broker, c *client.Client, shards int) *sharded {
+	t.Helper()
 	s := &sharded{broker: b, log: b.AddLog(stream, shards), keys: make([][]byte, shards)}
-	s.Publisher = connect(t, b, opts...).Publisher("orders")
+	s.Publisher = c.Publisher("orders")
 	for i, left := 0, shards; left > 0; i++ {
 		key := fmt.Append(nil, i)
 		if shard := hash.Shard(key, shards); s.keys[shard] == nil {
@@ -117,7 +122,15 @@ func TestStalledShardsDoNotHoldUpTheOthers(t *testing.T) {
 
 func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 	sockets, option := countSockets(t)
-	s := newSharded(t, 2, option, client.WithoutIdempotence())
+	b := fakebroker.New(t)
+	c := connect(t, b, option, client.WithoutIdempotence())
+	// On a busy machine the broker seems distant. A client's first publisher then changes its connection
+	// after a large batch, which takes further sockets.
+	b.AddLog(stream+"-first", 1)
+	if _, err := c.Publisher("orders-first").Publish(within(t), client.Record{}); err != nil {
+		t.Fatal(err)
+	}
+	s := shardedOf(t, b, c, 2)
 	before, want := sockets.Load(), []string{"first"}
 	for round := range 2 {
 		for i := range 20 { // enough to fill the shared lane's queue
