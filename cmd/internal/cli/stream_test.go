@@ -61,10 +61,11 @@ func (p *planeStub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// beganWith reports whether a request was the first, apart from the read that precedes a deletion.
+// beganWith reports whether a request was the first, apart from the read that precedes an update or
+// a deletion.
 func (p *planeStub) beganWith(request string) bool {
 	i := 0
-	if strings.HasPrefix(request, http.MethodDelete) {
+	if strings.HasPrefix(request, http.MethodDelete) || strings.HasPrefix(request, http.MethodPatch) {
 		i = 1
 	}
 	return len(p.bodies) > i && p.bodies[i] == request
