@@ -16,6 +16,9 @@ GUIDE = Path(__file__).parents[3] / "docs/guide/clients.md"
 # It follows the guide's test, whose queue it must not see.
 ISOLATION = """
 def test_next_node_is_empty(margay_node):
+    import gc
+
+    gc.collect()  # warns if the guide has left a client open
     with margay.connect() as client:
         client.queue("emails").create(shards=2)
         assert client.queue("emails").push("first").offset == 0
