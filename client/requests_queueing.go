@@ -41,7 +41,7 @@ func (c *caller) laneFor(ctx context.Context, target *routing.Target, request wi
 	defer cancel()
 	bypass, err := c.openOn(session.OnLaneLimit(ctx, cancel), l.conn, laneKey{address: target.Address, bypass: true})
 	if err != nil {
-		return l, nil //nolint:nilerr // at the lane limit, waiting for the large response is better than failing
+		return l, nil // at the lane limit, waiting for the large response is better than failing
 	}
 	return bypass, nil
 }

@@ -38,6 +38,6 @@ func setCommandKey(ctx context.Context, h http.Header) {
 	if key, ok := ctx.Value(commandKey{}).(string); ok {
 		// With the canonical spelling, net/http would itself repeat the request after a lost response. A
 		// control plane of an earlier release ignores the key.
-		h["idempotency-key"] = []string{key} //nolint:staticcheck // see above
+		h["idempotency-key"] = []string{key}
 	}
 }

@@ -107,7 +107,7 @@ func (l *lone) mark() uint64 { return l.log.state().Flushed }
 
 func (l *lone) pause() time.Duration { return untilWoken }
 
-func (l *lone) failure() (failure error, damaged bool) { return l.failed, l.damaged }
+func (l *lone) failure() (damaged bool, failure error) { return l.damaged, l.failed }
 
 func (l *lone) quorum() (q shard.Quorum, established bool) {
 	state := l.log.state()

@@ -246,4 +246,4 @@ func (m *member) pause() time.Duration {
 	return d
 }
 
-func (m *member) failure() (failure error, damaged bool) { return nil, false }
+func (m *member) failure() (damaged bool, failure error) { return false, nil }

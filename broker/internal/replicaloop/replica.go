@@ -124,7 +124,7 @@ func (r *Replica) Done() <-chan struct{} { return r.task.Done() }
 
 // Result may be called once the last turn has ended.
 func (r *Replica) Result() Result {
-	failure, damaged := r.set.failure()
+	damaged, failure := r.set.failure()
 	return Result{Leftover: Leftover{Memory: r.log.stored, TruncateTo: r.log.truncateTo}, Failure: failure, Damaged: damaged}
 }
 

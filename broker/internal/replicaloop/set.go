@@ -36,7 +36,7 @@ type turnRules interface {
 	// pause returns how long the set may go without a turn.
 	pause() time.Duration
 	// failure returns why the replica has ended by itself, and whether the cause is damage.
-	failure() (failure error, damaged bool)
+	failure() (damaged bool, failure error)
 }
 
 // leaderRules are what a leader asks of its [replicaSet], in the order of lead.go.

@@ -62,7 +62,7 @@ func Run(ctx context.Context, cfg server.Config, m joined.Config) error {
 		postponed = foundErr != nil
 		switch {
 		case !attempted || ctx.Err() != nil:
-			return nil
+			return nil //nolint:nilerr // the node was asked to stop, and founds the cluster at its next start
 		case postponed && len(m.Peers) > 0: // its peers would wait, while it served alone
 			return fmt.Errorf("found the cluster: %w", foundErr)
 		case postponed:
