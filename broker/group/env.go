@@ -27,7 +27,7 @@ type env struct {
 
 	undo    undoLog
 	mark    uint64   // high-water mark: batches below this sequence are committed
-	awaited uint64   // the highest mark that a suspended group or joining consumer waits for
+	awaited uint64   // the highest mark that a suspended group, a joining consumer or a report of damage waits for
 	stalled uint64   // the mark at which delivery resumes after Stall
 	freeing []*Group // groups with keys to unlock at a commit
 }

@@ -36,6 +36,11 @@ func (d *dispatcher) reportDamage() {
 	if err == nil || len(d.consumers) == 0 || g.work.backlog.held > 0 || len(g.work.claims.byOffset)+len(g.work.backlog.suspects) > 0 {
 		return
 	}
+	// A consumer's end fails its pending settlements, so their responses must leave first.
+	if sequence, pending := g.env.undo.latest(g); pending {
+		g.env.awaited = max(g.env.awaited, sequence+1)
+		return
+	}
 	for _, c := range d.removeConsumers() {
 		c.Err = err
 		g.env.fx.Gone = append(g.env.fx.Gone, c)

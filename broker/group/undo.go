@@ -2,6 +2,8 @@
 
 package group
 
+import "slices"
+
 // undoLog records how to roll back uncommitted changes.
 type undoLog struct {
 	on       bool // false during replay
@@ -20,6 +22,16 @@ func (u *undoLog) note(g *Group, back func()) {
 	if u.on {
 		u.steps = append(u.steps, undoStep{sequence: u.sequence, group: g, back: back})
 	}
+}
+
+// latest returns the sequence of a group's newest uncommitted change, if it has one.
+func (u *undoLog) latest(g *Group) (sequence uint64, ok bool) {
+	for _, step := range slices.Backward(u.steps) {
+		if step.group == g {
+			return step.sequence, true
+		}
+	}
+	return 0, false
 }
 
 // commit discards the steps below mark.
