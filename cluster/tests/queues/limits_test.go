@@ -113,8 +113,8 @@ const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes sea
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
-	maxStopTime storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
-	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout lossWithin`
+	maxStopTime storeAtClose HeartbeatLife callTimeout queryTimeout
+	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace applyWait verifyTimeout lossWithin`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	known := strings.Fields(tuningRows + " " + timeoutRows)
