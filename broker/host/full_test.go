@@ -6,9 +6,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"margay.dev/broker/internal/hosttest"
+	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -74,4 +76,35 @@ func TestRepeatedFullDisk(t *testing.T) {
 		}
 	}
 	checkAcked(t, r.Shard(limited.ID, 0), kept)
+}
+
+// sharedDisk reports almost no free space once another program has filled it. Writes still succeed.
+type sharedDisk struct {
+	vfs.FS
+	filled  atomic.Bool
+	queries atomic.Int32 // calls of Free since the disk was filled
+}
+
+func (d *sharedDisk) Free(dir string) (uint64, error) {
+	if !d.filled.Load() {
+		return d.FS.Free(dir)
+	}
+	d.queries.Add(1)
+	return 1, nil
+}
+
+func TestSingleNodeNoticesADiskThatAnotherProgramHasFilled(t *testing.T) {
+	disk := &sharedDisk{FS: memfs.New(rand.New(rand.NewPCG(1, 1)))}
+	l := hosttest.Log(nil)
+	s := hosttest.Start(t, disk, hosttest.NewPlane(l)).Shard(l.ID, 0)
+	answers := hosttest.NewAnswers()
+	if err := putBatch(t, s, answers, 1, 1); err != nil {
+		t.Fatal(err)
+	}
+	disk.filled.Store(true)
+	// The second query shows that the result of the first has been applied.
+	hosttest.Eventually(t, "two measurements", func() bool { return disk.queries.Load() >= 2 })
+	if err := putBatch(t, s, answers, 2, 1); !errors.Is(err, code.StorageFull) {
+		t.Errorf("a publish into the reserve: got %v, want storage_full", err)
+	}
 }

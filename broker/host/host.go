@@ -189,14 +189,15 @@ func (h *Host) Run(ctx context.Context) error {
 		h.workers.Go(func() { recovery.Run(gctx) })
 	}
 	g.Go(func() error { return h.store.WriteBackJournal(gctx) })
+	g.Go(func() error {
+		// Other programs use the disk too. Peers and elections must also learn that a full one has space again.
+		for wait.Sleep(gctx, time.Second) {
+			h.space.Measure()
+		}
+		return nil
+	})
 	if h.cluster != nil {
 		g.Go(func() error { return h.replicas.PrunePendingCopies(gctx) })
-		g.Go(func() error { // peers and elections must learn that a full disk has space again
-			for wait.Sleep(gctx, time.Second) {
-				h.space.Measure()
-			}
-			return nil
-		})
 		g.Go(func() error {
 			h.cluster.KeepCounts(gctx)
 			return nil
