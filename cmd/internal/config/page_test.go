@@ -66,6 +66,7 @@ var groups = map[string]string{
 	"shutdown": "How it stops",
 	"limits":   "What clients may take of it",
 	"storage":  "What it takes of the machine for its data",
+	"tier":     "The store for tiered streams",
 	"tls":      "The certificate that clients see",
 	"gateway":  "The HTTP gateway of `margay serve`",
 	"kafka":    "The listener for Kafka clients",
