@@ -4,11 +4,11 @@ package streams_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"math/rand/v2"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,7 +31,7 @@ func numbered(i uint64, size int) []byte {
 // contiguous runs, and every hole is reported as a retention gap. No reader hangs or ends early,
 // and one that has caught up has zero lag.
 func TestRetentionUnderPacedReaders(t *testing.T) {
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(64 << 10)), MaxBytes: new(int64(1 << 20))})
 	readers, total, size := 6, uint64(6_000), 4<<10 // 24 MB
 	if !testing.Short() {
@@ -43,13 +43,17 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	var written atomic.Bool // set when everything is written, so that readers can speed up
+	written, endWriting := context.WithCancel(t.Context()) // readers speed up when everything is written
+	defer endWriting()
 	gaps := make([]int, readers)
 	for i := range readers {
 		s := subscribe(t, n.Connect(), "s", client.FromEarliest(), client.SkipLost(), client.ReceiveBuffer(64<<10), client.QueueLimits(16, 64<<10))
 		wg.Go(func() {
 			pace := time.NewTicker(2 * time.Millisecond)
 			defer pace.Stop()
+			if i == 0 { // retention overtakes this reader, however slow the writer is
+				pace.Stop()
+			}
 			next := uint64(0)
 			for r, err := range s.Records(t.Context()) {
 				switch {
@@ -71,8 +75,9 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 				if next = r.Offset + 1; next == total {
 					return
 				}
-				if !written.Load() {
-					<-pace.C
+				select {
+				case <-pace.C:
+				case <-written.Done():
 				}
 			}
 		})
@@ -89,7 +94,7 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 	if err := p.Flush(ctx); err != nil {
 		t.Fatal(err)
 	}
-	written.Store(true)
+	endWriting()
 	wg.Wait()
 	skipped := 0
 	for _, g := range gaps {
