@@ -179,7 +179,10 @@ func TestFullDisk(t *testing.T) {
 			return errors.Is(err, client.ErrStorageFull)
 		})
 		tr.publish(c.Publisher("s"), "waits", 50, 100*time.Millisecond) // retried until space is freed, within two minutes
-		tr.publish(c.Publisher("s", client.WithDeliveryTimeout(20*time.Second)), "gives up", 10, time.Millisecond)
+		// An attempt that is in flight at the deadline has an unknown outcome, and in virtual time a round
+		// deadline can coincide with a retry.
+		const betweenRetries = 20370 * time.Millisecond
+		tr.publish(c.Publisher("s", client.WithDeliveryTimeout(betweenRetries)), "gives up", 10, time.Millisecond)
 		time.Sleep(time.Minute)
 		n.Disk().SetCapacity(0)
 		got := tr.settle()
