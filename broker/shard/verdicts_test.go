@@ -13,20 +13,23 @@ import (
 )
 
 func TestLateWriteIsIgnoredAfterItsProducerIsForgotten(t *testing.T) {
-	l := externalLog(t, shard.Config{})
+	l := externalLog(t, shard.Config{DedupWindow: time.Minute})
 	l.external(7, 1, time.Second) // a proxy keeps the first attempt
 	l.external(8, 1, 0)
 	l.external(8, 1, 2*time.Second) // it keeps the second
 	for id := range uint64(300) {
-		l.external(100+id, 1, time.Second)
+		if a := l.external((1+id)<<8, 1, time.Second); a.Err != nil { // ids that differ only in their lowest byte can collide
+			t.Fatal(a.Err)
+		}
 	}
 	l.now += (125 * time.Second).Microseconds()
 	l.core.Roll(l.now, 0, &l.eff)
 	l.flush()
 	l.reopen()
 	stored := len(l.seen)
-	l.external(7, 1, 0)
-	l.external(8, 1, time.Second)
+	// A shard that still remembered the producers would report duplicates, and the fences would be untested.
+	wantCode(t, l.external(7, 1, 0).Err, code.OutOfOrder)
+	wantCode(t, l.external(8, 1, time.Second).Err, code.OutOfOrder)
 	if len(l.seen) != stored {
 		t.Errorf("%d writes are stored twice", len(l.seen)-stored)
 	}
