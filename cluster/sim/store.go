@@ -117,8 +117,11 @@ func (g storeGate) Put(ctx context.Context, name string, body io.Reader, size in
 	}
 	g.w.debugf("%s stores %s", g.p.node.name, name)
 	g.w.replication["uploads"]++
-	if _, ok := tier.ParsePart(name); ok {
+	if part, ok := tier.ParsePart(name); ok {
 		g.w.replication["parts"]++
+		g.w.noteUpload(name, part.Name)
+	} else if object, ok := tier.ParseName(name); ok {
+		g.w.noteUpload(name, object)
 	}
 	return g.leave("an upload")
 }

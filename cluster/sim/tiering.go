@@ -111,9 +111,25 @@ type archive struct {
 	local   uint64 // the highest sequence that a committed entry sets as the local start
 	started uint64 // the highest start sequence of any leader, up to a loss
 	deleted uint64 // the highest end of a deleted object
+	// late has the objects and parts that a deposed leader has stored. Its successor may have listed the
+	// store already, and then finds them only in its daily sweep, which no run reaches.
+	late map[string]bool
 
 	checked *shard.Manifest // the last one that was compared with the store
 	changes int             // of the store at that time
+}
+
+// noteUpload observes an object or a part, which is listed under a name and belongs to a segment.
+func (w *world) noteUpload(listed string, segment tier.Name) {
+	l := w.ledgerOf(host.Ref{Log: segment.Log})
+	if segment.Generation >= l.gen {
+		return
+	}
+	if l.archive.late == nil {
+		l.archive.late = map[string]bool{}
+	}
+	l.archive.late[listed] = true
+	w.replication["late uploads"]++
 }
 
 func (w *world) noteDeletion(object tier.Name) {
@@ -187,7 +203,8 @@ func (l *ledger) archiveSettled() bool {
 	objects, err := l.w.store.dir.List(context.Background(), tier.ShardPrefix(l.plan.ID, 0))
 	return err == nil && v.Tiered() && !backlog && l.partsSettled(v, objects) && !slices.ContainsFunc(objects, func(o tier.Object) bool {
 		name, ok := tier.ParseName(o.Name)
-		return ok && name.To <= v.Start.Sequence && v.Lineage().Covers(name.Generation, name.To)
+		passed := ok && name.To <= v.Start.Sequence && v.Lineage().Covers(name.Generation, name.To)
+		return passed && !l.archive.late[o.Name]
 	})
 }
 

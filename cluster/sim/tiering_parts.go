@@ -28,6 +28,9 @@ func (l *ledger) partsSettled(v shard.View, objects []tier.Object) bool {
 			continue
 		}
 		if _, replaced := v.Manifest.Row(p.Name.From); replaced {
+			if l.archive.late[o.Name] {
+				continue
+			}
 			return false
 		}
 		parts = append(parts, p)

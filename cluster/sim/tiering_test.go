@@ -29,3 +29,12 @@ func TestOpenSegmentsReachTheStoreInParts(t *testing.T) {
 	})
 	wantCounts(t, counts, "parts")
 }
+
+// In this seed, a stalled leader stores an object after its successor's last sweep.
+func TestLateUploadOfADeposedLeaderIsNoViolation(t *testing.T) {
+	r := Run(7814, Options{Cluster: true})
+	if len(r.Violations) > 0 {
+		t.Error(r.Violations)
+	}
+	wantCounts(t, r.Replication, "late uploads")
+}
