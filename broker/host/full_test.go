@@ -102,9 +102,13 @@ func TestSingleNodeNoticesADiskThatAnotherProgramHasFilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.filled.Store(true)
-	// The second query shows that the result of the first has been applied.
-	hosttest.Eventually(t, "two measurements", func() bool { return disk.queries.Load() >= 2 })
-	if err := putBatch(t, s, answers, 2, 1); !errors.Is(err, code.StorageFull) {
-		t.Errorf("a publish into the reserve: got %v, want storage_full", err)
+	// One small write is far from the amount that causes a measurement by itself.
+	if err := putBatch(t, s, answers, 2, 1); err == nil {
+		hosttest.Eventually(t, "a measurement", func() bool { return disk.queries.Load() >= 1 })
 	}
+	next := uint64(2)
+	hosttest.Eventually(t, "a publish into the reserve to be refused", func() bool {
+		next++
+		return errors.Is(putBatch(t, s, answers, next, 1), code.StorageFull)
+	})
 }

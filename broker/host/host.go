@@ -42,7 +42,6 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/wait"
 )
 
 // Ref names a shard.
@@ -190,10 +189,8 @@ func (h *Host) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return h.store.WriteBackJournal(gctx) })
 	g.Go(func() error {
-		// Other programs use the disk too. Peers and elections must also learn that a full one has space again.
-		for wait.Sleep(gctx, time.Second) {
-			h.space.Measure()
-		}
+		// Peers and elections must learn that a disk is full, or has space again, even if nothing is written.
+		h.space.Watch(gctx, h.cluster == nil)
 		return nil
 	})
 	if h.cluster != nil {

@@ -15,6 +15,7 @@
 package diskspace
 
 import (
+	"context"
 	"log/slog"
 	"math"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // Interval is how often a full disk is measured again.
@@ -56,13 +58,14 @@ type Space struct {
 	full     atomic.Bool
 	// keepAbove is the free space down to which an outage may keep records, or 0 outside an outage.
 	keepAbove atomic.Int64
+	used      chan struct{} // signaled by the first write after a measurement
 
 	mu   sync.Mutex
 	next time.Time // when a full disk is measured again
 }
 
 // New returns a Space. Call [Space.Measure] before relying on it.
-func New(cfg Config) *Space { return &Space{cfg: cfg} }
+func New(cfg Config) *Space { return &Space{cfg: cfg, used: make(chan struct{}, 1)} }
 
 // Reserve returns the free bytes below which records are refused.
 func (s *Space) Reserve() uint64 { return s.cfg.Reserve }
@@ -89,10 +92,35 @@ func (s *Space) Measure() {
 	}
 }
 
+// Watch measures the disk every second until ctx ends, because other programs use it too. If pauses is set,
+// it waits for up to a minute while nothing is written, so that an idle node rarely wakes.
+func (s *Space) Watch(ctx context.Context, pauses bool) {
+	for wait.Sleep(ctx, time.Second) {
+		if pauses {
+			s.awaitWrite(ctx)
+		}
+		s.Measure()
+	}
+}
+
+func (s *Space) awaitWrite(ctx context.Context) {
+	limit := time.NewTimer(time.Minute)
+	defer limit.Stop()
+	select {
+	case <-s.used:
+	case <-limit.C:
+	case <-ctx.Done():
+	}
+}
+
 // Wrote counts n bytes that were appended to a log.
 func (s *Space) Wrote(n int64) {
+	written := s.written.Add(n)
+	if written == n {
+		wait.Signal(s.used)
+	}
 	// Measuring after half of the reserve notices a full disk while the other half is left.
-	if s.written.Add(n) >= int64(s.cfg.Reserve/2) {
+	if written >= int64(s.cfg.Reserve/2) {
 		s.Measure()
 	}
 }
