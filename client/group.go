@@ -57,6 +57,12 @@ type GroupConfig struct {
 	MaxDeadLetters int
 	// From is where a new group starts. The default is the earliest message.
 	From Place
+	// Filter selects the group's messages by key. If it is nil, a new group gets every message, and an
+	// existing one keeps its filter. An empty one removes the filter.
+	//
+	// A changed filter applies after the last message that the group has claimed or settled. A seek applies
+	// it to all messages. A queue keeps the messages that no group selects.
+	Filter *KeyFilter
 }
 
 // Place is a position at which a group starts or resumes. The zero value means the default.
@@ -116,6 +122,7 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 		faults = append(faults, fmt.Sprintf("MaxDeadLetters of %d: want 1 to %d", n, batch.MaxDead))
 	}
 	s.OrderByKey, s.FairKeys, s.DeadExpired = c.OrderByKey, c.FairKeys, c.DeadLetterExpired
+	s.Filter = (*batch.KeyFilter)(c.Filter).Sorted()
 	const subject = "group settings: "
 	if err := s.Validate(); err != nil {
 		faults = append(faults, strings.TrimPrefix(err.Error(), subject))
@@ -131,6 +138,7 @@ func configOf(s *batch.GroupSettings) GroupConfig {
 	c := GroupConfig{
 		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
 		DeadLetterExpired: s.DeadExpired, PriorityAge: micros(s.PriorityAge), MaxDeadLetters: int(s.MaxDead),
+		Filter: (*KeyFilter)(s.Filter),
 	}
 	if s.MaxAttempts == 0 {
 		c.MaxAttempts = Unlimited
@@ -179,6 +187,9 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	if err != nil {
 		return err
 	}
+	if err := g.checkFilter(&settings); err != nil {
+		return err
+	}
 	cmd, err := g.begin(ctx, wire.GroupCreate, cfg.From.shards)
 	if err != nil {
 		return err
@@ -219,12 +230,15 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	})
 }
 
-// Update replaces all settings with those of cfg. Zero fields revert to their defaults, and From is
-// ignored. If concurrent updates all succeed, every shard ends with the settings of the same one.
-// That also holds for [Group.Pause] and [Group.Resume].
+// Update replaces all settings with those of cfg. Zero fields revert to their defaults, except
+// [GroupConfig.Filter], and From is ignored. If concurrent updates all succeed, every shard ends with the
+// settings of the same one. That also holds for [Group.Pause] and [Group.Resume].
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
+		return err
+	}
+	if err := g.checkFilter(&settings); err != nil {
 		return err
 	}
 	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings}))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 
 	"margay.dev/wire"
@@ -63,6 +64,10 @@ func (g *Group) correction(ctx context.Context, op wire.GroupOp) (_ *wire.GroupC
 			differ = append(differ, uint32(i))
 		}
 	}
+	filtered := slices.ContainsFunc(wants, func(want *wire.GroupCommand) bool { return want.Settings.Filter != nil })
+	if filtered && wants[0].Settings.Filter == nil {
+		wants[0].Settings.Filter = &batch.KeyFilter{} // without it, the others would keep their filters
+	}
 	return wants[0], differ, nil
 }
 
@@ -99,7 +104,8 @@ func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, g
 func (c *GroupConfig) differences(want GroupConfig, given *GroupConfig) (list []string) {
 	wanted, asked, zero := want.named(), given.named(), new(GroupConfig).named()
 	for i, have := range c.named() {
-		if asked[i] != zero[i] && have.value != wanted[i].value {
+		isGiven := asked[i] != zero[i] || have.name == "filter" && given.Filter != nil
+		if isGiven && have.value != wanted[i].value {
 			list = append(list, fmt.Sprintf("%s is %s, asked for %s", have.name, have.value, wanted[i].value))
 		}
 	}
@@ -129,5 +135,6 @@ func (c *GroupConfig) named() []namedSetting {
 		{"priority_age", control.Duration(c.PriorityAge).String()},
 		{"dead_letter_expired", strconv.FormatBool(c.DeadLetterExpired)},
 		{"max_dead_letters", strconv.Itoa(c.MaxDeadLetters)},
+		{"filter", c.Filter.String()},
 	}
 }

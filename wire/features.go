@@ -65,6 +65,8 @@ const (
 	FeatureLoss Features = 1 << 28
 	// FeatureWaiting: the broker may send Waiting, and applies no publish's timeout in a replicated log.
 	FeatureWaiting Features = 1 << 30
+	// FeatureGroupFilters: the filter in a group's settings.
+	FeatureGroupFilters Features = 1 << 31
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -3,6 +3,7 @@
 package group
 
 import (
+	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -38,6 +39,8 @@ type Command struct {
 	At       int64     // Reschedule: the new due time (us)
 	Messages []Message // Reschedule: the messages at Offsets
 	To       any
+	// Keys are the topic patterns to which the caller's grant is limited, or nil. Only Create observes them.
+	Keys []string
 }
 
 // Done is the result of a command.
@@ -101,6 +104,11 @@ func (c *commands) everywhere(x *Command) (*Done, *code.Error) {
 	if len(c.groups.byID) == 0 {
 		return nil, code.New(code.NotFound, "the log has no group: create one before cancelling or rescheduling messages")
 	}
+	for _, g := range c.groups.inOrder() { // a refusal below would be hidden by another group's success
+		if err := g.checkRouted(x); err != nil {
+			return nil, err
+		}
+	}
 	done := &Done{}
 	var refused *code.Error
 	for _, g := range c.groups.inOrder() {
@@ -159,6 +167,9 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 
 func (c *commands) create(x *Command) (*Done, *code.Error) {
 	if g := c.groups.byName[x.Name]; g != nil {
+		if err := g.checkPermits(x.Keys); err != nil {
+			return nil, err
+		}
 		return &Done{Group: g.id}, nil
 	}
 	if len(c.groups.byID) >= c.env.limits.Groups {
@@ -178,6 +189,13 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	}
 	if err := settings.Validate(); err != nil {
 		return nil, code.New(code.BadRequest, "group %q: %w", x.Name, err)
+	}
+	settings.Filter = settings.Filter.Sorted()
+	if settings.Filter.Len() == 0 {
+		settings.Filter = nil
+	}
+	if x.Keys != nil && !keyfilter.Within(settings.Filter, x.Keys) {
+		return nil, errTooWide(x.Name, x.Keys)
 	}
 	e := batch.Group{
 		ID: x.Group, Name: x.Name, Created: c.env.asOf, Updated: c.env.asOf, Settings: settings, Cursor: cursor,

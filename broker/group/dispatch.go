@@ -28,6 +28,8 @@ func (g *Group) held() Held {
 		return HeldParked
 	case g.passed.len() >= g.env.limits.Ranges:
 		return HeldRanges
+	case g.awaitsRouting() && g.scattered() && g.attended() && g.work.backlog.idle() && g.work.loader.scan >= g.routedEnd():
+		return HeldRanges
 	}
 	return HeldNot
 }

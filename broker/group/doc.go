@@ -21,7 +21,7 @@
 // A [Group] has durable state and, while it is active, four parts: a loader reads messages into a
 // backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
 // settled. A group knows its shard only through an env. In a tiered log, a survey stands in for reads of
-// the object store that no consumer needs.
+// the object store that no consumer needs. A router finds the messages of the groups that have a filter.
 package group
 
 import (
@@ -79,6 +79,9 @@ type Consumer struct {
 	Notify bool
 	// Offers is set if the consumer supports [Hand.Offer].
 	Offers bool
+	// Keys are the topic patterns to which the consumer's grant is limited, or nil. The consumer is
+	// refused or removed if the group can deliver another key.
+	Keys []string
 	// Err is why the consumer is listed in [Effects.Gone]. It is nil if the group was deleted.
 	Err *code.Error
 
@@ -192,8 +195,9 @@ type Effects struct {
 
 // Scan asks the caller to read committed batches from an offset and pass them to [Groups.Scanned].
 type Scan struct {
-	Group *Group // nil if only batches with TTLs or delays are needed
+	Group *Group // nil if only batches with TTLs or delays are needed, unless Keys is set
 	From  uint64
+	Keys  bool // every batch is needed for its keys
 	id    uint64
 }
 

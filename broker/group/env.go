@@ -16,6 +16,7 @@ type env struct {
 	limits     Limits
 	memory     *Budget
 	survey     *survey
+	router     *router
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]
@@ -57,6 +58,8 @@ func (v *env) record(e batch.Entry) {
 // sizeOf returns an upper bound on an entry's encoded size.
 func sizeOf(e batch.Entry) int {
 	switch e := e.(type) {
+	case batch.Group:
+		return 1<<10 + e.Settings.Filter.Size() + len(e.Earlier)*2*batch.MaxFilterBytes
 	case batch.Settled:
 		return 32 + 20*len(e.Ranges)
 	case batch.Attempt:

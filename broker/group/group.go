@@ -20,6 +20,7 @@ type Group struct {
 	ended      []ended // claims ended by the entry being appended
 	parkedOld  bool    // an ack from an earlier generation settled a parked message
 	work       *work   // nil while the group is inactive
+	routes     routes
 
 	recent     batch.GroupTotals // see [Info]
 	failedScan scanFailure
@@ -69,15 +70,41 @@ func (g *Group) add(e batch.Entry) {
 // applyChange applies a reset or new settings.
 func (g *Group) applyChange(e batch.Group) {
 	if e.Resets != g.resets {
+		g.unfollow()
 		was := g.state // begin replaces the maps, so a shallow copy is enough
-		g.undo.note(func() { g.state = was })
+		g.undo.note(func() {
+			g.state = was
+			g.env.router.changed(g)
+		})
 		g.begin(e)
 		g.suspend()
+		g.env.router.changed(g)
+		return
+	}
+	if !e.Settings.Filter.Equal(g.settings.Filter) {
+		g.applyFilter(e)
 		return
 	}
 	settings, totals, updated := g.settings, g.totals, g.updated
 	g.undo.note(func() { g.settings, g.totals, g.updated = settings, totals, updated })
 	g.describe(e)
+}
+
+// applyFilter applies new settings that include a new filter.
+func (g *Group) applyFilter(e batch.Group) {
+	g.reroute(e.FilterFrom)
+	was, stableAt := g.entry(), g.stableAt
+	g.undo.note(func() {
+		g.describe(was)
+		g.stableAt = stableAt
+		if !g.filtered() {
+			g.unrouted = span{}
+		}
+		g.env.router.changed(g)
+	})
+	g.describe(e)
+	g.suspend()
+	g.env.router.changed(g)
 }
 
 // suspend stops delivery until the entry being appended is committed.
@@ -122,7 +149,7 @@ func (g *Group) serve() {
 	g.charge(g.usage())
 	g.work.claims.pruneDeadlines()
 	if g.delivered.len() > maxDelivered {
-		g.delivered.add(0, g.passed.low)
+		g.delivered.add(0, g.cursor())
 	}
 }
 

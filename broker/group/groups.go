@@ -22,6 +22,8 @@ func New(generation uint64, relocated Carried) *Groups {
 	groups := &registry{env: e, byID: map[uint64]*Group{}, byName: map[string]*Group{}}
 	e.survey = &survey{env: e, groups: groups, runs: timedRuns{env: e}}
 	s := &Groups{env: e, groups: groups, sweep: &sweep{env: e, groups: groups}}
+	e.router = &router{env: e, groups: groups, sweep: s.sweep}
+	e.router.unmatched.forget()
 	s.commands = &commands{env: e, groups: groups, sweep: s.sweep, ids: newCommandIDs()}
 	s.SetLimits(Limits{}, nil)
 	return s
@@ -29,84 +31,6 @@ func New(generation uint64, relocated Carried) *Groups {
 
 // Len counts the groups.
 func (s *Groups) Len() int { return len(s.groups.byID) }
-
-// Live reports whether a message is outstanding or dead in any group, and so must be kept.
-func (s *Groups) Live(offset uint64) bool {
-	for _, g := range s.groups.byID {
-		if g.outstanding(offset) {
-			return true
-		}
-		if _, dead := g.dead[offset]; dead {
-			return true
-		}
-	}
-	return false
-}
-
-// LiveWithin estimates the number of live messages in [from, to). It returns 0 only if there are
-// none.
-func (s *Groups) LiveWithin(from, to uint64) (n uint64) {
-	for _, g := range s.groups.byID {
-		m := g.passed.missing(from, to)
-		for o := range g.parked {
-			if from <= o && o < to {
-				m++
-			}
-		}
-		for o := range g.dead {
-			if from <= o && o < to {
-				m++
-			}
-		}
-		if n = max(n, m); n >= to-from {
-			return to - from
-		}
-	}
-	return n
-}
-
-// Lowest returns the first live offset, or the end of the log.
-func (s *Groups) Lowest() uint64 {
-	low := s.env.log.end
-	for _, g := range s.groups.byID {
-		low = min(low, g.lowest(s.env.log.end))
-		for o := range g.dead {
-			low = min(low, o)
-		}
-	}
-	return low
-}
-
-// Span is the offset range [From, To).
-type Span struct{ From, To uint64 }
-
-// LiveSpans returns the live offsets in [from, to), in order. Without groups, all are live.
-func (s *Groups) LiveSpans(from, to uint64) []Span {
-	if len(s.groups.byID) == 0 {
-		return []Span{{from, to}}
-	}
-	var all ranges
-	for _, g := range s.groups.byID {
-		for gap := range g.passed.gaps(from, to) {
-			all.add(gap.from, gap.to)
-		}
-		for o := range g.parked {
-			if from <= o && o < to {
-				all.add(o, o+1)
-			}
-		}
-		for o := range g.dead {
-			if from <= o && o < to {
-				all.add(o, o+1)
-			}
-		}
-	}
-	var out []Span
-	for r := range all.all() {
-		out = append(out, Span{r.from, r.to})
-	}
-	return out
-}
 
 // Known reports that the locations of relocated messages have been loaded.
 func (s *Groups) Known() { s.env.log.damage, s.env.dirty = nil, true }

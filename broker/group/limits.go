@@ -120,9 +120,9 @@ func (l *loader) loadEnd() uint64 {
 	case l.parkedOnly:
 		return 0
 	case g.passed.len() >= g.env.limits.Ranges:
-		return g.passed.end() // settling the gaps merges the ranges
+		return min(g.passed.end(), g.routedEnd()) // settling the gaps merges the ranges
 	}
-	return math.MaxUint64
+	return g.routedEnd()
 }
 
 // limitParked restricts the group to its parked messages while it has too many. The restriction is lifted

@@ -72,12 +72,12 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 		return
 	}
 	l.scan = to
-	if !l.g.keyed() && !b.Scheduled() {
+	if !l.g.keyed() && !b.Scheduled() && !l.g.filtered() {
 		l.loadRange(from, to, b.AppendTime())
 		return
 	}
 	var m batch.Meta
-	for metas := b.Metas(); ; {
+	for metas, next := b.Metas(), l.g.passed.gap(from); next < to; {
 		if ok, err := metas.Next(&m); !ok || err != nil { // the batch was validated on arrival
 			return
 		}
@@ -89,10 +89,25 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 			l.scan = o
 			return
 		}
-		if o >= from && !l.g.passed.has(o) {
+		if o < next {
+			continue
+		}
+		if l.g.selects(o, m.Key) {
 			l.loadMessage(MessageOf(&m, o, b.AppendTime()))
 			quota--
+		} else { // the router could not read it, and it has been recovered since
+			l.g.passed.add(o, o+1)
 		}
+		next = l.g.passed.gap(o + 1)
+	}
+}
+
+// loadRouted loads a filtered group's messages from a batch that has just been routed, unless earlier ones
+// remain to be loaded.
+func (l *loader) loadRouted(b batch.Batch) {
+	l.g.env.dirty = true
+	if l.loaded && l.scan <= b.BaseOffset() && l.g.passed.gap(l.scan) >= b.BaseOffset() {
+		l.loadBatch(b, b.BaseOffset())
 	}
 }
 
@@ -134,9 +149,12 @@ func (l *loader) wantScan() {
 		return
 	}
 	if next := g.passed.gap(l.scan); next > l.scan { // skip passed offsets
-		if l.scan = min(next, g.env.log.end); l.scan == g.env.log.end {
+		if l.scan = min(next, g.env.log.end, max(l.scan, g.routedEnd())); l.scan == g.env.log.end {
 			return
 		}
+	}
+	if l.scan >= g.routedEnd() { // the router's progress causes a turn
+		return
 	}
 	if g.env.log.inStore(l.scan) && !l.mayDownload() {
 		if g.attended() { // a message far ahead may have a priority
@@ -167,18 +185,19 @@ func (l *loader) wantScan() {
 // messages that were relocated from the skipped part.
 func (l *loader) followStart() {
 	g := l.g
-	if l.scan >= g.env.log.start || l.parkedOnly {
+	start := min(g.env.log.start, g.routedEnd())
+	if l.scan >= start || l.parkedOnly {
 		return
 	}
 	if g.env.log.relocated != nil {
-		g.env.log.relocated.Below(g.env.log.start, func(m Message) bool {
+		g.env.log.relocated.Below(start, func(m Message) bool {
 			if m.Offset >= l.scan && !g.passed.has(m.Offset) {
 				l.loadMessage(m)
 			}
 			return true
 		})
 	}
-	l.scan = g.env.log.start
+	l.scan = start
 }
 
 // scanned loads the result of a scan.
@@ -211,7 +230,7 @@ func (l *loader) scanned(x *Scanned) {
 			}
 		}
 	}
-	l.scan = max(l.scan, next)
+	l.scan = max(l.scan, min(next, g.routedEnd()))
 	l.lastScanned = g.work.backlog.held - held
 	g.settleLost(x.Lost)
 }
@@ -245,7 +264,7 @@ func (l *loader) restart() {
 // load sets the scan position and loads the parked and relocated messages.
 func (l *loader) load() {
 	g := l.g
-	l.scan = max(g.passed.gap(0), g.env.log.start)
+	l.scan = min(max(g.cursor(), g.env.log.start), g.routedEnd())
 	if g.env.log.relocated != nil {
 		if !g.env.log.relocated.Ready() {
 			return

@@ -75,6 +75,18 @@ func (l *logView) placeOf(offset uint64) uint64 {
 	return l.relocated.Place(offset)
 }
 
+// holds reports whether a committed offset is in the log's segments, or that of a relocated message.
+func (l *logView) holds(offset uint64) bool { return offset >= l.start || l.placeOf(offset) != 0 }
+
+// KeyedCarried is a [Carried] that also knows the messages' keys. Groups with a filter need that.
+type KeyedCarried interface {
+	Carried
+	// KeysBelow calls f for the relocated messages below offset, in order. f must not keep the key.
+	KeysBelow(offset uint64, f func(m Message, key []byte))
+	// KeysReady reports whether the locations and the keys have been loaded.
+	KeysReady() bool
+}
+
 // Carried locates messages that compaction has relocated.
 type Carried interface {
 	// Place returns the sequence of the batch that a message was relocated to, or 0.

@@ -28,6 +28,13 @@ func (g *Group) update(x *Command) *code.Error {
 	}
 	e := g.entry()
 	e.Settings, e.Updated = settings, g.env.asOf
+	e.Settings.Filter = g.settings.Filter // a client that knows no filters must not remove one
+	refiltered := settings.Filter != nil && !settings.Filter.Equal(g.settings.Filter)
+	if refiltered {
+		if err := g.changeFilter(&e, settings.Filter.Sorted()); err != nil {
+			return err
+		}
+	}
 	if settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
 		g.revision++
 		g.undo.note(func() { g.revision++ })
@@ -37,6 +44,10 @@ func (g *Group) update(x *Command) *code.Error {
 	g.add(e)
 	if keyed != g.keyed() || ordered != g.settings.OrderByKey {
 		g.rekey()
+	}
+	if refiltered && g.work != nil {
+		g.reload()
+		g.work.dispatcher.dismissUnpermitted()
 	}
 	return nil
 }
@@ -57,6 +68,10 @@ func (g *Group) seek(cursor uint64) {
 	e.Resets++
 	g.revision++
 	e.Updated, e.Cursor = g.env.asOf, cursor
+	e.FilterFrom, e.Earlier = 0, nil // the present filter applies to all that is delivered again
+	if e.Settings.Filter.Len() == 0 {
+		e.Settings.Filter = nil
+	}
 	e.Totals = batch.GroupTotals{Base: g.env.log.base(cursor)}
 	g.add(e)
 	g.skip(cursor)
@@ -167,8 +182,19 @@ func (g *Group) cancel(x *Command) (uint64, *code.Error) {
 	return n, nil
 }
 
+// checkRouted refuses a command that would park a message which may be another group's.
+func (g *Group) checkRouted(x *Command) *code.Error {
+	if slices.ContainsFunc(x.Messages, func(m Message) bool { return g.undecided(m.Offset) }) {
+		return errRouting(g)
+	}
+	return nil
+}
+
 // reschedule parks messages until x.At, which may be earlier or later than they were due.
 func (g *Group) reschedule(x *Command) (uint64, *code.Error) {
+	if err := g.checkRouted(x); err != nil {
+		return 0, err
+	}
 	var refused *code.Error
 	n := uint64(0)
 	for i := range x.Messages {
@@ -200,7 +226,7 @@ func (g *Group) reschedule(x *Command) (uint64, *code.Error) {
 // skip marks the deleted offsets between cursor and the log's start as passed.
 func (g *Group) skip(cursor uint64) {
 	first := g.env.log.first()
-	if g.env.log.relocated == nil || cursor >= first {
+	if g.env.log.relocated == nil || cursor >= first || g.filtered() { // the router does it without an entry
 		return
 	}
 	var gone []batch.OffsetRange

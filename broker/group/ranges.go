@@ -20,6 +20,15 @@ type ranges struct {
 // span is the offset range [from, to).
 type span struct{ from, to uint64 }
 
+func (s span) empty() bool { return s.from >= s.to }
+
+func (s span) len() uint64 { return max(s.to, s.from) - s.from }
+
+func (s span) has(offset uint64) bool { return s.from <= offset && offset < s.to }
+
+// within returns the part of s that is also in other.
+func (s span) within(other span) span { return span{max(s.from, other.from), min(s.to, other.to)} }
+
 // len is how many ranges there are above the first.
 func (r *ranges) len() int { return r.above.Len() }
 
@@ -93,10 +102,27 @@ func (r *ranges) gaps(from, to uint64) iter.Seq[span] {
 
 // missing is how many offsets within [from, to) are not in the set.
 func (r *ranges) missing(from, to uint64) (n uint64) {
-	for g := range r.gaps(from, to) {
-		n += g.to - g.from
+	if last, end, _ := r.above.Max(); from <= r.low && r.low <= last && last <= to && r.above.Len() > 0 {
+		return max(to, end) - r.total() // the span includes every gap
 	}
+	r.eachGap(from, to, func(gap span) { n += gap.len() })
 	return n
+}
+
+// eachGap is like gaps, but walks the tree only once. f must not change the set.
+func (r *ranges) eachGap(from, to uint64, f func(span)) {
+	at := r.gap(from)
+	if at >= to {
+		return
+	}
+	r.above.Ascend(at, func(start, end uint64) bool {
+		f(span{at, min(start, to)})
+		at = end
+		return at < to
+	})
+	if at < to {
+		f(span{at, to})
+	}
 }
 
 // add puts [from, to) into the set.

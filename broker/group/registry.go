@@ -36,17 +36,24 @@ func (r *registry) applyGroup(e batch.Group) {
 
 func (r *registry) put(g *Group) {
 	r.byID[g.id], r.byName[g.name] = g, g
+	r.env.router.changed(g)
 	r.env.undo.note(g, func() {
 		g.charge(usage{})
 		delete(r.byID, g.id)
 		delete(r.byName, g.name)
+		r.env.router.changed(g)
 	})
 }
 
 func (r *registry) remove(g *Group) {
 	delete(r.byID, g.id)
 	delete(r.byName, g.name)
-	r.env.undo.note(g, func() { r.byID[g.id], r.byName[g.name] = g, g })
+	g.unfollow()
+	r.env.router.changed(g)
+	r.env.undo.note(g, func() {
+		r.byID[g.id], r.byName[g.name] = g, g
+		r.env.router.changed(g)
+	})
 }
 
 func (r *registry) delete(g *Group) {

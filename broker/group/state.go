@@ -27,12 +27,18 @@ type state struct {
 	passed ranges
 	parked map[uint64]batch.Attempt
 	dead   map[uint64]batch.Dead
+
+	filterFrom uint64               // see [batch.Group.FilterFrom]
+	earlier    []batch.FilterPeriod // shared with entries, so no element may change
+	position   uint64               // no entry has passed an offset from this one on
+	unrouted   span                 // offsets that are yet to be compared with the filter; see [router]
 }
 
 // describe copies the settings, totals and update time from an entry.
 func (s *state) describe(e batch.Group) {
 	settings := e.Settings
 	s.settings, s.totals, s.updated = &settings, e.Totals, e.Updated
+	s.filterFrom, s.earlier = e.FilterFrom, e.Earlier
 }
 
 // begin positions the group at the entry's cursor, with nothing outstanding below it.
@@ -40,6 +46,10 @@ func (s *state) begin(e batch.Group) {
 	s.describe(e)
 	s.resets = e.Resets
 	s.passed, s.parked = ranges{low: e.Cursor}, nil
+	s.position, s.unrouted = e.Cursor, span{}
+	if s.filtered() {
+		s.unrouted = span{e.Cursor, endless}
+	}
 	dead := maps.Clone(s.dead)
 	maps.DeleteFunc(dead, func(o uint64, _ batch.Dead) bool { return o >= e.Cursor })
 	s.dead = dead
@@ -47,6 +57,7 @@ func (s *state) begin(e batch.Group) {
 
 // pass adds [from, to) to the passed offsets and returns how many were new.
 func (s *state) pass(from, to uint64) (n uint64) {
+	s.position = max(s.position, to)
 	if !s.undo.on() {
 		n = s.passed.missing(from, to)
 		s.passed.add(from, to)
@@ -204,35 +215,39 @@ func (s *state) applyDead(e batch.Dead, checkpoint bool) {
 
 const maxRangesEntry = 8192 // ranges of one entry
 
-func (s *state) entries() []batch.Entry {
-	out := []batch.Entry{s.entry()}
+func (g *Group) entries() []batch.Entry {
+	out := []batch.Entry{g.entry()}
 	var some []batch.OffsetRange
-	for r := range s.passed.all() {
+	for r := range g.passed.all() {
 		if r.from == 0 && len(out) == 1 && len(some) == 0 { // covered by the first entry's cursor
 			continue
 		}
+		// What the router has passed beyond the position must stay open to a change of the filter.
+		if r = r.within(span{0, g.position}); r.empty() {
+			break
+		}
 		if some = append(some, batch.OffsetRange{From: r.from, To: r.to}); len(some) == maxRangesEntry {
-			out = append(out, batch.Settled{Group: s.id, Ranges: some})
+			out = append(out, batch.Settled{Group: g.id, Ranges: some})
 			some = nil
 		}
 	}
 	if len(some) > 0 {
-		out = append(out, batch.Settled{Group: s.id, Ranges: some})
+		out = append(out, batch.Settled{Group: g.id, Ranges: some})
 	}
-	for _, o := range sortedKeys(s.parked) {
-		out = append(out, s.parked[o])
+	for _, o := range sortedKeys(g.parked) {
+		out = append(out, g.parked[o])
 	}
-	for _, o := range sortedKeys(s.dead) {
-		out = append(out, s.dead[o])
+	for _, o := range sortedKeys(g.dead) {
+		out = append(out, g.dead[o])
 	}
 	return out
 }
 
 // entry describes the group as it is.
-func (s *state) entry() batch.Group {
+func (g *Group) entry() batch.Group {
 	return batch.Group{
-		ID: s.id, Name: s.name, Resets: s.resets, Created: s.created, Updated: s.updated, Settings: *s.settings,
-		Cursor: s.passed.low, Totals: s.totals,
+		ID: g.id, Name: g.name, Resets: g.resets, Created: g.created, Updated: g.updated, Settings: *g.settings,
+		Cursor: g.cursor(), Totals: g.totals, FilterFrom: g.filterFrom, Earlier: g.earlier,
 	}
 }
 

@@ -65,8 +65,9 @@ func (s *Groups) Command(x *Command) (*Done, *code.Error) {
 // Scanned accepts the result of a [Scan], within a step.
 func (s *Groups) Scanned(x *Scanned) {
 	if g := x.Scan.Group; g == nil {
-		s.sweep.scanned(x) // each ignores the scans of the other
+		s.sweep.scanned(x) // each ignores the scans of the others
 		s.env.survey.scanned(x)
+		s.env.router.scanned(x)
 	} else if g.work != nil {
 		g.work.loader.scanned(x)
 	}
@@ -97,6 +98,7 @@ func (s *Groups) Turn(mayAppend bool) {
 		}
 		s.sweep.settleExpired()
 	}
+	s.env.router.turn()
 	s.sweep.beginIfDue()
 	s.env.survey.turn()
 	s.groups.finishDeletions()
@@ -115,6 +117,9 @@ func (s *Groups) Turn(mayAppend bool) {
 		if s.groups.deactivate(g); g.work == nil {
 			i--
 		}
+	}
+	if s.Filtered() { // a loader may have reached the end of what is routed
+		s.env.router.requestScan()
 	}
 	s.env.dirty = false
 	s.wake = s.next()
@@ -137,8 +142,11 @@ func (s *Groups) next() int64 {
 			at = min(at, t)
 		}
 	}
-	soonest(s.sweep.at)
+	if !s.sweep.blocked() { // the end of what blocks it causes a turn
+		soonest(s.sweep.at)
+	}
 	soonest(s.env.survey.reviewAt)
+	soonest(s.env.router.retryAt)
 	if len(s.env.expired) > 0 {
 		soonest(1)
 	}
@@ -193,6 +201,9 @@ func (s *Groups) Cut(at uint64, deliveries []Hand) {
 				c.joinedAt = min(c.joinedAt, at)
 			}
 		}
+		if touched[g] && g.filtered() { // the router has ignored what the undone entries had passed
+			g.reroute(g.cursor())
+		}
 		if touched[g] {
 			g.reload()
 		}
@@ -222,6 +233,10 @@ func (s *Groups) recall(deliveries []Hand) {
 // Bounds sets the log's committed offset range to [start, end).
 func (s *Groups) Bounds(start, end uint64) {
 	s.env.log.start, s.env.log.end = start, max(s.env.log.end, end)
+	if s.Filtered() {
+		s.env.router.dropDeleted()
+		s.env.dirty = true // the start may have overtaken unrouted offsets
+	}
 }
 
 // Open starts leading the shard at the given shard time.
@@ -263,8 +278,9 @@ func (s *Groups) Committed(b batch.Batch) {
 	}
 	s.env.log.end = b.NextOffset()
 	s.env.survey.committed(b)
+	s.env.router.committed(b)
 	for _, g := range s.groups.active {
-		if g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {
+		if !g.filtered() && g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {
 			g.work.loader.loadBatch(b, b.BaseOffset())
 			s.env.dirty = true
 		}
@@ -275,6 +291,9 @@ func (s *Groups) Committed(b batch.Batch) {
 func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	g, err := s.groups.named(name)
 	if err != nil {
+		return nil, err
+	}
+	if err := g.checkPermits(c.Keys); err != nil {
 		return nil, err
 	}
 	if g.work != nil && len(g.work.dispatcher.consumers) >= s.env.limits.Consumers {

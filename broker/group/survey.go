@@ -128,7 +128,7 @@ func (s *survey) expire() {
 			continue
 		}
 		for _, g := range groups {
-			for gap := range g.passed.gaps(r.Offset, r.to) {
+			for gap := range g.passed.gaps(r.Offset, min(r.to, g.routedEnd())) {
 				it := itemOf(r.Message, g.keyed())
 				it.offset, it.to = gap.from, gap.to
 				s.env.expired = append(s.env.expired, expiredMessage{g, it})

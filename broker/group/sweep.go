@@ -2,7 +2,11 @@
 
 package group
 
-import "margay.dev/wire/batch"
+import (
+	"sort"
+
+	"margay.dev/wire/batch"
+)
 
 // sweep periodically scans the outstanding part of the log, once for all groups, for messages that
 // expired while waiting. It does not run while no message can have expired. It reads only files, and
@@ -34,9 +38,14 @@ func (s *sweep) scanFrom(offset uint64) {
 	s.env.fx.Scans = append(s.env.fx.Scans, Scan{From: offset, id: s.env.scans})
 }
 
+// blocked reports whether a pass must wait for a scan, or for the index of relocated messages.
+func (s *sweep) blocked() bool {
+	return s.running != 0 || s.env.log.relocated != nil && !s.env.log.relocated.Ready()
+}
+
 // beginIfDue begins a pass when it is time.
 func (s *sweep) beginIfDue() {
-	if s.at == 0 || s.env.asOf < s.at || s.running != 0 || s.env.log.relocated != nil && !s.env.log.relocated.Ready() {
+	if s.at == 0 || s.env.asOf < s.at || s.blocked() {
 		return
 	}
 	s.at, s.next = 0, 0
@@ -53,6 +62,7 @@ func (s *sweep) beginIfDue() {
 	for _, g := range s.groups.byID {
 		from = min(from, max(g.passed.gap(0), s.env.log.start))
 	}
+	from = min(from, s.env.router.unmatched.first(s.env.log.start))
 	s.scanFrom(from)
 }
 
@@ -61,20 +71,46 @@ func (s *sweep) checkRelocated() {
 	if s.env.log.relocated == nil {
 		return
 	}
+	var list []Message
 	s.env.log.relocated.Below(s.env.log.start, func(m Message) bool {
-		s.checkMessage(m)
+		if m.Expires != 0 {
+			list = append(list, m)
+		}
 		return true
 	})
+	s.checkMessages(list)
 }
 
-func (s *sweep) checkMessage(m Message) {
-	if m.Expires == 0 {
+// checkMessages checks messages that have a TTL, in the order of their offsets. A group costs only as
+// much as it has of them, because there may be thousands with one key each.
+func (s *sweep) checkMessages(list []Message) {
+	if len(list) == 0 {
 		return
 	}
 	for _, g := range s.groups.inOrder() {
-		if !g.passed.has(m.Offset) {
-			s.check(g, itemOf(m, g.keyed()))
+		end := min(list[len(list)-1].Offset+1, g.routedEnd()) // the router schedules a pass for the rest
+		g.passed.eachGap(list[0].Offset, end, func(gap span) {
+			i := sort.Search(len(list), func(i int) bool { return list[i].Offset >= gap.from })
+			for ; i < len(list) && list[i].Offset < gap.to; i++ {
+				s.check(g, itemOf(list[i], g.keyed()))
+			}
+		})
+	}
+	unmatched := &s.env.router.unmatched
+	for _, m := range list {
+		switch {
+		case !unmatched.has(m.Offset):
+		case m.Expires > s.env.asOf:
+			s.noteExpiry(m.Expires)
+		default:
+			unmatched.set(m.Offset, false)
 		}
+	}
+}
+
+func (s *sweep) noteExpiry(at int64) {
+	if s.next == 0 || at < s.next {
+		s.next = at
 	}
 }
 
@@ -83,9 +119,7 @@ func (s *sweep) check(g *Group, it item) {
 	switch {
 	case it.expires == 0:
 	case it.expires > s.env.asOf:
-		if s.next == 0 || it.expires < s.next {
-			s.next = it.expires
-		}
+		s.noteExpiry(it.expires)
 	case g.work != nil && g.claimed(it.offset): // check again in the next pass
 		s.next = s.env.asOf
 	default:
@@ -105,6 +139,7 @@ func (s *sweep) scanned(x *Scanned) {
 		s.schedule(s.env.asOf)
 		return
 	}
+	var list []Message
 	var m batch.Meta
 	for _, b := range x.Batches {
 		if !b.HasOffsets() || !b.Scheduled() {
@@ -116,10 +151,11 @@ func (s *sweep) scanned(x *Scanned) {
 			}
 			s.env.log.notePriority(m.Priority)
 			if m.TTL > 0 && metas.Offset() >= s.env.log.start {
-				s.checkMessage(MessageOf(&m, metas.Offset(), b.AppendTime()))
+				list = append(list, MessageOf(&m, metas.Offset(), b.AppendTime()))
 			}
 		}
 	}
+	s.checkMessages(list)
 	s.scanFrom(x.Next)
 }
 
@@ -162,6 +198,9 @@ func (s *sweep) settleExpired() {
 			continue
 		}
 		if s.groups.byID[g.id] != g || !g.outstanding(it.offset) || g.work != nil && g.claimed(it.offset) {
+			continue
+		}
+		if g.undecided(it.offset) { // its filter has changed since
 			continue
 		}
 		if it.parked { // it may still be in the delay heap

@@ -49,7 +49,7 @@ func (l *loader) mayDownload() bool {
 
 // expiredRanges returns the offsets of an expired item of the survey that may be settled.
 func (g *Group) expiredRanges(it *item) (list []batch.OffsetRange) {
-	for gap := range g.passed.gaps(it.offset, it.to) {
+	for gap := range g.passed.gaps(it.offset, min(it.to, g.routedEnd())) {
 		if g.work == nil || len(g.work.claims.byOffset) == 0 {
 			list = append(list, batch.OffsetRange{From: gap.from, To: gap.to})
 			continue

@@ -52,9 +52,14 @@ func (s *Groups) View() *View { return &View{s} }
 // Infos returns up to limit groups whose names sort after the given one, in order. If withConsumers
 // is true, it includes their consumers.
 func (v *View) Infos(after string, limit int, withConsumers bool) []Info {
+	return v.PermittedInfos(after, limit, withConsumers, nil)
+}
+
+// PermittedInfos is like [View.Infos], and omits the groups that [View.Permits] refuses.
+func (v *View) PermittedInfos(after string, limit int, withConsumers bool, patterns []string) []Info {
 	var all []*Group
 	for name, g := range v.s.groups.byName {
-		if name > after {
+		if name > after && g.permits(patterns) {
 			all = append(all, g)
 		}
 	}
@@ -82,13 +87,20 @@ func (g *Group) info(consumers bool) Info {
 		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
 	i.Recent = g.recent
+	if i.Settings.Filter.Len() == 0 {
+		i.Settings.Filter = nil
+	}
 	i.NextAppended = g.env.survey.runs.appendTime(i.Next)
 	outstanding := g.backlogSize()
 	if w := g.work; w != nil {
 		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded
-		i.Exact = w.loader.scan >= g.env.log.end && w.loader.unloaded == 0
-		if g.env.log.inStore(w.loader.scan) {
-			i.Delayed += g.env.survey.delayed(g, w.loader.scan)
+		scan := w.loader.scan
+		if g.filtered() { // the messages of other groups do not wake its loader
+			scan = g.passed.gap(scan)
+		}
+		i.Exact = scan >= g.env.log.end && w.loader.unloaded == 0
+		if g.env.log.inStore(scan) {
+			i.Delayed += g.env.survey.delayed(g, scan)
 			i.Exact = g.env.survey.to >= g.env.log.end && w.loader.unloaded == 0
 		}
 		if consumers {
@@ -107,6 +119,9 @@ func (g *Group) info(consumers bool) Info {
 			}
 		}
 		i.Exact = uint64(len(g.parked)) == outstanding
+	}
+	if g.filtered() {
+		i.Exact = i.Exact && g.passed.gap(g.routedEnd()) >= g.env.log.end
 	}
 	if taken := i.InFlight + i.Delayed; taken < outstanding {
 		i.Ready = outstanding - taken

@@ -28,11 +28,12 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	parts, err := l.consumed(&f)
+	patterns := l.consumeLimits(l.conn.claims.Load(), f.Log)
+	parts, err := l.consumed(&f, patterns)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.mayConsume(c, f.Log) })
+	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.mayConsumeKeys(c, f.Log, patterns) })
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
@@ -53,6 +54,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Stats:  &l.conn.srv.metrics.queues,
 		Quota:  l.conn.srv.account(f.Log),
 		Notify: wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupChanges),
+		Keys:   patterns,
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -143,8 +145,8 @@ func (x *consuming) refuse(ctx context.Context, corr uint64, err error) {
 }
 
 // consumed resolves a consumer's shards, and rejects duplicates.
-func (l *lane) consumed(f *wire.Consume) ([]queue.Part, error) {
-	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil {
+func (l *lane) consumed(f *wire.Consume, patterns []string) ([]queue.Part, error) {
+	if err := l.mayConsumeKeys(l.conn.claims.Load(), f.Log, patterns); err != nil {
 		return nil, err
 	}
 	m := l.conn.srv.cfg.Table.Load()

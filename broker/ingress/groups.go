@@ -44,20 +44,30 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	s, err := l.mayGroup(f.Log, f.Shard)
+	s, patterns, err := l.mayGroupOfKeys(f.Log, f.Shard)
+	if err == nil && patterns != nil && f.Op != wire.GroupCreate {
+		err = code.New(code.PermissionDenied, "the token grants only keys that match %q, so it can create and consume a group, but not change one", patterns)
+	}
 	if err == nil {
 		err = checkCommand(&f)
 	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule {
-		l.command(h.Corr, s, commandOf(&f))
+	needsFormat := l.needsFormat(&f)
+	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat {
+		l.command(h.Corr, s, commandOf(&f, patterns))
 		return nil
 	}
 	return l.async(h.Corr, func() {
+		if needsFormat {
+			if err := l.enableFilters(ctx, s, &f, patterns); err != nil {
+				l.sendError(h.Corr, code.From(err))
+				return
+			}
+		}
 		x, err := withReadPermit(ctx, l, func() (*shard.GroupCommand, error) {
-			x := commandOf(&f)
+			x := commandOf(&f, patterns)
 			return x, l.readFor(ctx, s, &f, x)
 		})
 		if ctx.Err() != nil {
@@ -88,11 +98,12 @@ func checkCommand(f *wire.GroupCommand) error {
 	return nil
 }
 
-// commandOf converts a frame to a shard event.
-func commandOf(f *wire.GroupCommand) *shard.GroupCommand {
+// commandOf converts a frame to a shard event. patterns are the keys to which the grant is limited, or nil.
+func commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCommand {
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
 		ID: f.ID, Op: group.CommandOp(f.Op), Name: f.Group, Group: f.GroupID, Offsets: f.Offsets, Rate: f.Rate, At: f.AtUs,
+		Keys: patterns,
 	}
 	if f.HasSettings {
 		x.Settings = &f.Settings
@@ -160,11 +171,17 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	s, err := l.mayGroup(f.Log, f.Shard)
+	s, patterns, err := l.mayGroupOfKeys(f.Log, f.Shard)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Infos(ctx, s, f)) })
+	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
+		out, err := queue.PermittedInfos(ctx, s, f, patterns)
+		if err == nil {
+			err = l.hideFilters(f, out)
+		}
+		return framed(out, err)
+	})
 }
 
 // browse returns messages. It runs asynchronously because it may need many disk reads.

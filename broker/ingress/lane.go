@@ -277,7 +277,7 @@ func badFrame(err error) error {
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
-	wire.FeatureWaiting
+	wire.FeatureWaiting | wire.FeatureGroupFilters
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
@@ -352,7 +352,7 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	if _, err := l.mayReadOf(claims, rl, found); err == nil {
 		return nil
 	}
-	if l.allowOrManage(rl, found, token.Consume) == nil {
+	if l.allowOrManage(rl, found, token.Consume) == nil || found && claims.ConsumeLimits(rl.Name) != nil {
 		return nil
 	}
 	return err

@@ -39,6 +39,9 @@ type browser struct {
 	out   *wire.Browsed
 
 	deadExpired bool // the group turns expired messages into dead letters
+	// selects tells the group's messages from others among those that it has not routed yet. It is nil if
+	// the group has no filter.
+	selects func(offset uint64, key []byte) bool
 
 	last    last
 	at      uint64 // sequence of the batch that records is reading, or 0
@@ -116,6 +119,7 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 			if found = v.Has(b.f.Group); found {
 				list, next, more = v.Standings(b.f.Group, from, states, browsePage)
 				b.deadExpired = v.DeadLettersExpired(b.f.Group)
+				b.selects = v.Selector(b.f.Group)
 			}
 		})
 		switch {
@@ -163,6 +167,9 @@ func gone(err error) bool {
 func (b *browser) message(x *host.Shared, st *group.Standing) (full bool, err error) {
 	if err := b.seek(x, st.Offset); err != nil {
 		return false, err
+	}
+	if st.State == group.StateReady && !st.Parked && b.selects != nil && !b.selects(st.Offset, b.rec.Key) {
+		return false, nil
 	}
 	m := b.record(st.Offset)
 	m.Attempts, m.Error, m.Consumer = st.Attempts, st.Error, st.Consumer

@@ -25,9 +25,15 @@ const (
 // Infos returns the state of a shard's groups. If f.Look is set, it waits up to 2 s for exact
 // counts.
 func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
+	return PermittedInfos(ctx, s, f, nil)
+}
+
+// PermittedInfos is like [Infos] for a grant that is limited to key patterns, unless they are nil. It lists
+// only the groups that the grant may consume, and refuses a query that names another.
+func PermittedInfos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) (*wire.GroupInfos, error) {
 	until := time.Now().Add(lookWithin)
 	for {
-		out, exact, err := infos(ctx, s, f)
+		out, exact, err := infos(ctx, s, f, patterns)
 		if err != nil || !f.Look || exact || time.Now().After(until) {
 			return out, err
 		}
@@ -39,11 +45,15 @@ func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, 
 
 // infos queries the shard once. It lists consumers only for a single group, since each may have
 // thousands. Unless exact is true, a later query may know more.
-func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (_ *wire.GroupInfos, exact bool, _ error) {
+func infos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) (_ *wire.GroupInfos, exact bool, _ error) {
 	out := &wire.GroupInfos{Shard: f.Shard, Generation: s.View().Generation}
 	var list []group.Info
+	var refused *code.Error
 	err := inspect(ctx, s, func(v *group.View) {
 		if f.Group != "" {
+			if refused = v.Permits(f.Group, patterns); refused != nil {
+				return
+			}
 			if f.Look {
 				v.Look(f.Group)
 			}
@@ -52,7 +62,7 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (_ *wire.GroupInfos
 			}
 			return
 		}
-		list = v.Infos(f.After, int(f.Limit)+1, false)
+		list = v.PermittedInfos(f.After, int(f.Limit)+1, false, patterns)
 		for i := range list[:min(len(list), int(f.Limit))] {
 			if f.Look {
 				v.Look(list[i].Name)
@@ -61,6 +71,9 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (_ *wire.GroupInfos
 	})
 	if err != nil {
 		return nil, false, err
+	}
+	if refused != nil {
+		return nil, false, refused
 	}
 	if f.Group != "" && len(list) == 0 {
 		return nil, false, code.New(code.NotFound, "the log has no group %q", f.Group)

@@ -68,6 +68,8 @@ type Config struct {
 	Notify bool
 	// Quota limits the rate of deliveries. The zero value sets no limit.
 	Quota quota.Account
+	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.
+	Keys []string
 }
 
 // Lane serves one consumer. One goroutine calls [Lane.Serve], while another calls the methods for
@@ -76,6 +78,7 @@ type Lane struct {
 	w        Writer
 	cfg      Config
 	group    string
+	groupID  uint64 // set by Open
 	members  []*member
 	byShard  map[uint32]*member
 	pool     *pool
@@ -122,6 +125,7 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 		l.depart(true)
 		return nil, nil, err
 	}
+	l.groupID = ok.GroupID
 	l.cfg.Stats.Lanes.Add(1)
 	return l, ok, nil
 }

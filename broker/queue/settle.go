@@ -70,6 +70,14 @@ func (l *Lane) shardOf(id uint32) (Shard, *code.Error) {
 	return m.shard, nil
 }
 
+// shardOfGroup is like shardOf for a frame that names a group, which need not be the lane's.
+func (l *Lane) shardOfGroup(n uint32, groupID uint64) (Shard, *code.Error) {
+	if l.cfg.Keys != nil && groupID != l.groupID {
+		return nil, code.New(code.PermissionDenied, "a token that is limited to keys can settle only the messages of group %q here", l.group)
+	}
+	return l.shardOf(n)
+}
+
 // Settle forwards a settlement, whose response is sent once it commits. It blocks while too many
 // requests are unanswered.
 func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
@@ -83,7 +91,7 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	l.mu.Lock()
 	l.cfg.Stats.settled(&l.samples, f.Shard, f.Runs)
 	l.mu.Unlock()
-	s, refused := l.shardOf(f.Shard)
+	s, refused := l.shardOfGroup(f.Shard, f.GroupID)
 	if refused == nil {
 		x := &settling{lane: l, corr: corr, messages: n}
 		x.of = group.Settlement{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, Tokens: l.tokens(f.Runs), To: x}
@@ -155,7 +163,7 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	for i, t := range f.Tokens {
 		x.Tokens[i] = group.Token{HandOut: t.HandOut, Offset: t.Offset}
 	}
-	s, refused := l.shardOf(f.Shard)
+	s, refused := l.shardOfGroup(f.Shard, f.GroupID)
 	if refused == nil {
 		refused = s.Post(&shard.ExtendClaims{Extension: x, To: to}, to)
 	}

@@ -26,3 +26,6 @@ func (c *Core) Repaired(deleted []group.Span) {
 func (c *Core) GroupInfos() []group.Info {
 	return c.queue.groups.View().Infos("", group.MaxGroups, true)
 }
+
+// Unmatched counts the messages that a queue keeps because the filter of no group selects them.
+func (c *Core) Unmatched() uint64 { return c.queue.groups.Unmatched() }

@@ -121,10 +121,15 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
 	}
+	var end uint64
+	for i := range ev.Records {
+		end = max(end, ev.Records[i].Offset+1)
+	}
+	needed := c.queue.neededTest(end)
 	live := ev.Records[:0]
 	for i := range ev.Records {
 		r := &ev.Records[i]
-		if c.isLive(now, r, ev.Sequence[i]) {
+		if c.isLive(now, r, ev.Sequence[i], needed) {
 			live = append(live, *r)
 		}
 	}
@@ -143,14 +148,15 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 	c.replies.respondAfterPending(a, eff)
 }
 
-// isLive reports whether the copy of r in the batch at sequence must be kept.
-func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
+// isLive reports whether the copy of r in the batch at sequence must be kept. needed decides for
+// the messages of a queue.
+func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed func(uint64) bool) bool {
 	if c.cfg.KeepUnsettled {
 		place := c.queue.places.Place(r.Offset)
 		if c.queue.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.log.at(now) {
 			return false
 		}
-		return c.queue.needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
+		return needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
 	}
 	n, known := c.keys.newest(r.Key)
 	if r.Value == nil { // any newer record of the key replaces its tombstone

@@ -32,8 +32,9 @@ func (l *LiveMessages) Has(offset, sequence uint64, relocated bool) bool {
 func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	l := &LiveMessages{places: map[uint64]uint64{}}
 	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
+	needed := c.queue.neededTest(c.queue.places.end())
 	c.queue.places.rows.Scan(func(o uint64, x place) bool {
-		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && c.queue.needed(o) {
+		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && needed(o) {
 			l.places[o] = x.sequence
 		}
 		return true

@@ -73,6 +73,8 @@ type Config struct {
 	Schedules func() bool
 	// Verdicts is like Fields for format version 7, which permits the entry [batch.Verdict].
 	Verdicts func() bool
+	// Filters is like Fields for format version 7, which permits a group with a filter.
+	Filters func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
 	Zone func(name string) (*time.Location, error)

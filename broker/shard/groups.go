@@ -210,7 +210,7 @@ func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
 }
 
 func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
-	a := Answer{To: ev.To, Err: q.check()}
+	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.checkFormat(ev))}
 	if v := q.verdicts.ofCommand(ev.ID); v != nil && a.Err == nil {
 		a.Err = v.err()
 	}
@@ -224,6 +224,15 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 		q.log.durable.strict = q.log.length
 	}
 	q.replies.respondAfterPending(a, eff)
+}
+
+// checkFormat refuses a filter while a replica may run a release that cannot read it. The broker raises
+// the format version before it passes such a command on, so this only waits for the news.
+func (q *groupDriver) checkFormat(ev *GroupCommand) *code.Error {
+	if ev.Settings == nil || ev.Settings.Filter.Len() == 0 || q.cfg.Filters != nil && q.cfg.Filters() {
+		return nil
+	}
+	return code.New(code.Unavailable, "a group's filter needs format version 7, which this broker has not reached").Retry(keysSoon)
 }
 
 // awaitsGroup reports whether a client may create the group and then send the same command again. Clients

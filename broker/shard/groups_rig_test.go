@@ -110,6 +110,11 @@ func (r *groupRig) perform() {
 		r.waiting = append(r.waiting, scans...)
 		return
 	}
+	r.scan(scans)
+}
+
+// scan carries out scans.
+func (r *groupRig) scan(scans []group.Scan) {
 	for _, x := range scans {
 		ev := &GroupsScanned{group.Scanned{Scan: x, Next: x.From}}
 		for _, b := range r.log {

@@ -55,6 +55,21 @@ func drawQueue(rng *rand.Rand, i int) logPlan {
 	return l
 }
 
+// drawFilters gives filters to most groups, in a third of the plans whose format version permits that.
+func (p *plan) drawFilters(rng *rand.Rand) {
+	if p.fieldsAt != 0 || rng.IntN(3) > 0 {
+		return
+	}
+	for _, l := range p.logs {
+		for i := range l.groups {
+			l.groups[i].settings.Filter = oneOf(rng, nil,
+				&batch.KeyFilter{Keys: []string{"a"}},
+				&batch.KeyFilter{Keys: []string{"b"}, Prefixes: []string{"a", "c"}},
+				&batch.KeyFilter{Patterns: []string{"+"}})
+		}
+	}
+}
+
 // declare adds the groups to the history.
 func (l *ledger) declare() {
 	for i := range l.plan.groups {
@@ -65,6 +80,9 @@ func (l *ledger) declare() {
 		}
 		for _, b := range g.settings.Backoff {
 			x.Backoff = append(x.Backoff, time.Duration(b)*time.Microsecond)
+		}
+		if filter := g.settings.Filter; filter != nil {
+			x.Selects = func(key string) bool { return key != "" && filter.Matches([]byte(key)) }
 		}
 		l.queue.Group(g.name, x)
 	}
@@ -186,7 +204,8 @@ func (l *ledger) stuck(x *groupState) []uint64 {
 func (l *ledger) checkGroup(g *groupPlan, x *groupState) {
 	i, t := &x.info, &x.info.Totals
 	ended := t.Acked + t.Expired + t.Cancelled + t.Lost + t.Discarded
-	if got, want := ended+uint64(len(x.open))+uint64(len(x.dead)), i.End-t.Base; got != want {
+	got, want := ended+uint64(len(x.open))+uint64(len(x.dead)), i.End-t.Base
+	if got > want || got < want && g.settings.Filter == nil { // with a filter, the history finds what is missing
 		l.w.violate("Q8 %s of %s: %d of %d messages are accounted for: %d outstanding, %d dead, %+v", g.name, l.plan.Name, got, want,
 			len(x.open), len(x.dead), *t)
 	}

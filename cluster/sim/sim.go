@@ -130,6 +130,7 @@ func newWorld(seed uint64, o Options) *world {
 	w.plan.drawStall(rand.New(rand.NewPCG(seed, 0x7374616c6c)))
 	w.plan.drawFormat(rand.New(rand.NewPCG(seed, 0x666f726d6174)))
 	w.plan.drawTiering(rand.New(rand.NewPCG(seed, 0x74696572)))
+	w.plan.drawFilters(rand.New(rand.NewPCG(seed, 0x66696c746572)))
 	if w.plan.tiering.on {
 		w.store = newStore(w)
 	}

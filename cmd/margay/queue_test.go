@@ -334,3 +334,35 @@ func TestShortJobsDoNotWaitBehindLongOne(t *testing.T) {
 		t.Errorf("the idle worker ran %q", got)
 	}
 }
+
+func TestGroupWithAFilter(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "orders")
+	if got := h.run("", "group", "create", "orders", "eu", "--pattern", "orders/#/eu"); got.code == 0 || !strings.Contains(got.err, "orders/#/eu") {
+		t.Errorf("a bad pattern: %+v", got)
+	}
+	h.ok("group", "create", "orders", "eu", "--pattern", "orders/eu/#", "--key", "vip")
+	h.ok("group", "update", "orders", "eu", "--max-attempts", "3")
+	for _, key := range []string{"orders/us/1", "orders/eu/1", "vip"} {
+		h.ok("push", "orders", key, "--key", key)
+	}
+	take := func() string {
+		return h.ok("consume", "orders", "--group", "eu", "--ack", "-o", "raw", "--count", "2")
+	}
+	if got := take(); got != "orders/eu/1\nvip\n" {
+		t.Errorf("consumed %q", got)
+	}
+	if got := h.ok("group", "info", "orders", "eu"); !strings.Contains(got, `key "vip" or pattern "orders/eu/#"`) {
+		t.Errorf("info: %s", got)
+	}
+	manifest := h.ok("export")
+	if got := h.run(manifest, "apply", "-f", "-"); got.code != 0 || !strings.Contains(manifest, "orders/eu/#") || strings.Contains(got.out, "filter") {
+		t.Errorf("apply: %+v\n%s", got, manifest)
+	}
+	h.ok("group", "update", "orders", "eu", "--no-filter")
+	h.ok("group", "reset", "orders", "eu")
+	if got := take(); got != "orders/us/1\norders/eu/1\n" {
+		t.Errorf("without the filter, consumed %q", got)
+	}
+}

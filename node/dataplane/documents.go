@@ -57,7 +57,7 @@ func groupSettings(c *client.GroupConfig) control.GroupSettings {
 	s := control.GroupSettings{
 		AckWait: control.Duration(c.AckWait), MaxAttempts: new(max(c.MaxAttempts, 0)), Backoff: []control.Duration{},
 		Order: "none", FairKeys: c.FairKeys, PriorityAge: control.Duration(c.PriorityAge),
-		DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters,
+		DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters, Filter: (*control.KeyFilter)(c.Filter),
 	}
 	if c.OrderByKey {
 		s.Order = orderByKey
@@ -72,6 +72,7 @@ func groupConfig(s control.GroupSettings) client.GroupConfig {
 	c := client.GroupConfig{
 		AckWait: time.Duration(s.AckWait), OrderByKey: s.Order == orderByKey, FairKeys: s.FairKeys,
 		PriorityAge: time.Duration(s.PriorityAge), DeadLetterExpired: s.DeadLetterExpired, MaxDeadLetters: s.MaxDeadLetters,
+		Filter: (*client.KeyFilter)(s.Filter),
 	}
 	if s.MaxAttempts != nil {
 		c.MaxAttempts = cmp.Or(*s.MaxAttempts, client.Unlimited)

@@ -30,7 +30,7 @@ var arrows = []arrow{
 	{"broker", []string{"wire", "router", "storage"}},
 	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group", "broker/internal/timetable"}},
 	{"broker/replica", []string{"wire/batch", "wire/control"}},
-	{"broker/group", []string{"wire/batch", "wire/code", "router"}},
+	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
 	{"controlplane", []string{"wire", "router"}},
 	{"kafka", []string{"wire", "router"}},
 	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/explore"}}, // tests of both sides' cores

@@ -28,6 +28,11 @@ type Group struct {
 	// forgets all attempts, and the dead letters at or above Cursor.
 	Cursor uint64
 	Totals GroupTotals
+	// FilterFrom is the offset from which the filter of the settings applies. Earlier lists the filters of
+	// lower offsets, oldest first. Offsets below the first period are selected by none. Both are stored
+	// only if the settings have a filter.
+	FilterFrom uint64
+	Earlier    []FilterPeriod
 }
 
 // Type returns TypeGroup.
@@ -43,14 +48,31 @@ func (e Group) AppendTo(dst []byte) []byte {
 	dst = appendVarint(dst, e.Updated)
 	dst = e.Settings.AppendTo(dst)
 	dst = appendUvarint(dst, e.Cursor)
-	return e.Totals.AppendTo(dst)
+	dst = e.Totals.AppendTo(dst)
+	if e.Settings.Filter == nil {
+		return dst
+	}
+	dst = appendUvarint(dst, e.FilterFrom)
+	dst = appendUvarint(dst, uint64(len(e.Earlier)))
+	for _, p := range e.Earlier {
+		dst = p.Filter.appendTo(appendUvarint(dst, p.From))
+	}
+	return dst
 }
 
 func parseGroup(c *cursor) Group {
-	return Group{
+	e := Group{
 		ID: c.u64(), Name: c.most(MaxGroupName), Removed: c.bool(), Resets: c.u32(), Created: c.varint(), Updated: c.varint(),
 		Settings: parseGroupSettings(c), Cursor: c.uvarint(), Totals: parseGroupTotals(c),
 	}
+	if e.Settings.Filter == nil {
+		return e
+	}
+	e.FilterFrom = c.uvarint()
+	for n := c.length(); n > 0 && c.err == nil; n-- {
+		e.Earlier = append(e.Earlier, FilterPeriod{From: c.uvarint(), Filter: parseKeyFilter(c)})
+	}
+	return e
 }
 
 // How is the way in which messages were settled.

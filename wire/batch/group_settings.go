@@ -31,6 +31,9 @@ type GroupSettings struct {
 	DeadExpired bool     // dead-letter expired messages instead of settling them
 	PriorityAge uint64   // wait after which a message overtakes higher priorities; 0 = never
 	MaxDead     uint32   // number of dead letters at which delivery stops
+	// Filter selects the group's messages, and needs format version 7. If it is nil in an update, the
+	// group keeps its filter.
+	Filter *KeyFilter
 }
 
 // DefaultGroupSettings returns the settings of a group that specifies none.
@@ -62,6 +65,9 @@ func (s GroupSettings) Validate() error {
 	if s.MaxDead < 1 || s.MaxDead > MaxDead {
 		faults = append(faults, fmt.Sprintf("the limit of %d dead letters must be between 1 and %d", s.MaxDead, MaxDead))
 	}
+	if err := s.Filter.Validate(); err != nil {
+		faults = append(faults, err.Error())
+	}
 	if len(faults) == 0 {
 		return nil
 	}
@@ -82,6 +88,7 @@ const (
 	settingFairKeys
 	settingPaused
 	settingDeadExpired
+	settingFilter
 	knownSettings = 1<<iota - 1
 )
 
@@ -93,6 +100,9 @@ func (s GroupSettings) flags() (flags byte) {
 		if x.set {
 			flags |= x.flag
 		}
+	}
+	if s.Filter != nil {
+		flags |= settingFilter
 	}
 	return flags
 }
@@ -109,14 +119,18 @@ func (s GroupSettings) AppendTo(dst []byte) []byte {
 	}
 	dst = append(dst, s.flags())
 	dst = appendUvarint(dst, s.PriorityAge)
-	return appendUvarint(dst, uint64(s.MaxDead))
+	dst = appendUvarint(dst, uint64(s.MaxDead))
+	if s.Filter != nil {
+		dst = s.Filter.appendTo(dst)
+	}
+	return dst
 }
 
 // Size returns the number of bytes that AppendTo appends.
 func (s GroupSettings) Size() int {
 	backoff := s.Backoff[:min(len(s.Backoff), MaxBackoffs)]
 	n := uvarintSize(s.AckWait) + uvarintSize(uint64(s.MaxAttempts)) + uvarintSize(uint64(len(backoff))) + 1 +
-		uvarintSize(s.PriorityAge) + uvarintSize(uint64(s.MaxDead))
+		uvarintSize(s.PriorityAge) + uvarintSize(uint64(s.MaxDead)) + s.Filter.Size()
 	for _, us := range backoff {
 		n += uvarintSize(us)
 	}
@@ -146,6 +160,9 @@ func parseGroupSettings(c *cursor) GroupSettings {
 	s.OrderByKey, s.FairKeys = flags&settingOrderByKey != 0, flags&settingFairKeys != 0
 	s.Paused, s.DeadExpired = flags&settingPaused != 0, flags&settingDeadExpired != 0
 	s.PriorityAge, s.MaxDead = c.uvarint(), c.u32()
+	if flags&settingFilter != 0 {
+		s.Filter = new(parseKeyFilter(c))
+	}
 	return s
 }
 

@@ -37,6 +37,8 @@ const (
 	// FormatVerdicts permits the entry of a verdict on a request. No request needs it, because shards store
 	// verdicts in an older form until then.
 	FormatVerdicts = FormatAwaitOpen
+	// FormatGroupFilters permits consumer groups that have a filter.
+	FormatGroupFilters = FormatAwaitOpen
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request

@@ -50,6 +50,14 @@ type GroupSettings struct {
 	PriorityAge       Duration   `json:"priority_age" required:"false" doc:"Longest wait for higher priorities: default 1m"`
 	DeadLetterExpired bool       `json:"dead_letter_expired" required:"false" doc:"Turn expired messages into dead letters"`
 	MaxDeadLetters    int        `json:"max_dead_letters,omitempty" doc:"Dead letters at which delivery stops: default 10,000"`
+	Filter            *KeyFilter `json:"filter,omitempty" doc:"Selects the group's messages by key. If it is omitted, a new group gets every message and an existing one keeps its filter; {} removes the filter"`
+}
+
+// KeyFilter selects the messages whose key matches any of its parts. Without parts, it selects all.
+type KeyFilter struct {
+	Keys     []string `json:"keys,omitempty" doc:"Whole keys"`
+	Prefixes []string `json:"prefixes,omitempty" doc:"Beginnings of keys"`
+	Patterns []string `json:"patterns,omitempty" doc:"Topic patterns, in which + matches one level and # the rest" example:"[\"orders/eu/#\"]"`
 }
 
 // GroupConsumer is a connected consumer of a group.
@@ -165,7 +173,7 @@ func (g Groups) Get(ctx context.Context, group string) (d GroupDocument, err err
 	return d, err
 }
 
-// Update replaces all of a group's settings.
+// Update replaces all of a group's settings, except a filter that is nil.
 func (g Groups) Update(ctx context.Context, group string, s GroupSettings) error {
 	return g.do(ctx, http.MethodPut, group, "/settings", s, nil)
 }

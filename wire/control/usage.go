@@ -38,6 +38,7 @@ type LogUsage struct {
 	Records   *int64    `json:"records,omitempty" doc:"Retained records. In a cache or queue, an estimate that includes those awaiting compaction"`
 	Keys      *int64    `json:"keys,omitempty" doc:"Keys of a cache"`
 	Depth     *int64    `json:"depth,omitempty" doc:"Messages of a queue that are outstanding in at least one group, without dead letters. Without groups, all messages"`
+	Unmatched int64     `json:"unmatched,omitempty" doc:"Messages that a queue keeps because the filter of no group selects them. They are not part of depth"`
 	Dead      *int64    `json:"dead,omitempty" doc:"Dead letters of all groups of a queue"`
 	Rates     *LogRates `json:"rates,omitempty" doc:"Summed over the brokers that reported"`
 	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.

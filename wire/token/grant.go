@@ -40,11 +40,11 @@ const SystemTenant = "_system"
 // grant from a later release is never widened by being misread.
 //
 // If Keys is not empty, the grant covers only records whose key matches one of those topic
-// patterns. Such a grant allows only [Publish] and [Subscribe].
+// patterns. Such a grant allows only [Publish], [Subscribe] and [Consume]; see [Claims.ConsumeLimits].
 type Grant struct {
 	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics or *" example:"[\"publish\"]"`
 	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *, and the name may be a prefix such as shop-*. A lone * is the whole tenant" example:"prod/orders"`
-	Keys     []string `json:"keys,omitempty" doc:"Topic patterns that limit publish and subscribe; {id} is the caller's name"`
+	Keys     []string `json:"keys,omitempty" doc:"Topic patterns that limit publish, subscribe and consume; {id} is the caller's name"`
 	// Except excludes topic patterns from Keys. It is valid only in a grant of [Publish].
 	Except []string `json:"except,omitempty" doc:"Topic patterns excluded from keys; only for publish"`
 	// KafkaName is only for display. It is the real name of the Kafka topic that Resource names.
@@ -67,8 +67,8 @@ func (g *Grant) has(a Action) bool {
 	return false
 }
 
-// supportsKeys reports whether an action can be limited by key. Other actions would silently ignore
-// the limit.
+// supportsKeys reports whether every check of an action observes a limit by key. [Consume] must stay out:
+// most of its uses, such as reading dead letters, would ignore the limit.
 func supportsKeys(a Action) bool { return a == Publish || a == Subscribe }
 
 // matchesKey reports whether the grant covers records with the key. A nil key means no key.
@@ -149,8 +149,8 @@ func (g *Grant) checkKeys() error {
 		return nil
 	}
 	for _, a := range g.Actions {
-		if !supportsKeys(a) {
-			return fmt.Errorf("grant on %q: key restrictions apply only to %q and %q, not to %q", g.Resource, Publish, Subscribe, a)
+		if !supportsKeys(a) && a != Consume {
+			return fmt.Errorf("grant on %q: key restrictions apply only to %q, %q and %q, not to %q", g.Resource, Publish, Subscribe, Consume, a)
 		}
 	}
 	return nil

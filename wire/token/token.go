@@ -116,6 +116,19 @@ func (c *Claims) KeyLimits(a Action, resource string) (patterns []string, limite
 	return patterns, true
 }
 
+// ConsumeLimits returns the key patterns of the grants that allow [Consume] on a resource only for some
+// keys. Their holder may create and consume a group whose filter is within the patterns, and do nothing
+// else. [Claims.Allows] therefore ignores these grants.
+func (c *Claims) ConsumeLimits(resource string) (patterns []string) {
+	for i := range c.Grants {
+		g := &c.Grants[i]
+		if slices.Contains(g.Actions, Consume) && len(g.Except) == 0 && matches(g.Resource, resource, c.names) {
+			patterns = append(patterns, g.Keys...)
+		}
+	}
+	return patterns
+}
+
 // AllowsSome reports whether a grant covers the action on at least one name in a namespace. A
 // holder without such a grant must learn nothing about the namespace.
 func (c *Claims) AllowsSome(a Action, tenant, namespace string) bool {

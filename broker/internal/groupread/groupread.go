@@ -52,7 +52,7 @@ func (g *Reader) Scan(x group.Scan, mark uint64) {
 // readBatches reads committed batches, starting at the scan's offset.
 func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	into.Next = into.Scan.From
-	if into.Scan.Group == nil { // the manifest tells which objects need no download
+	if into.Scan.Group == nil && !into.Scan.Keys { // the manifest tells which objects need no download
 		into.Next = g.Log.SkipUnscheduled(into.Next)
 		if into.Next > into.Scan.From {
 			return nil

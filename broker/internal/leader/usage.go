@@ -39,7 +39,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	err = s.Ask(ctx, func(c *shard.Core) {
 		u.Consumers = consumersOf(c)
 		if s.cfg.KeepUnsettled {
-			u.Depth = int64(c.Depth())
+			u.Depth, u.Unmatched = int64(c.Depth()), int64(c.Unmatched())
 			for _, x := range u.Consumers {
 				u.Dead += x.Dead
 			}

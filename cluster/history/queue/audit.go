@@ -35,8 +35,14 @@ func (c *checker) checkAudit(a *Audit) {
 	}
 	slices.SortFunc(all, func(x, y Message) int { return cmp.Compare(x.Offset, y.Offset) })
 	for _, m := range all {
-		e := c.endsOf(a, m)
 		d, isDead := dead[m]
+		if key := c.wrote[m].Key; !g.selects(key) {
+			if isDead || open[m] {
+				c.report(Misrouted, a.Group, m, "is unsettled or a dead letter, but it has key %q", key)
+			}
+			continue
+		}
+		e := c.endsOf(a, m)
 		e.judge(c, a, isDead, open[m])
 		if isDead {
 			c.checkDead(g, e, a, d)

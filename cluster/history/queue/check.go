@@ -106,6 +106,9 @@ func (c *checker) gatherClaims() {
 			c.order = append(c.order, at)
 		}
 		l.claims = append(l.claims, x)
+		if known := x.Body != "" || l.push != nil; known && !l.selects(x.Key) {
+			c.report(Misrouted, x.Group, x.Message, "%s, but it has key %q", x, x.Key)
+		}
 	}
 	for i := range c.settles {
 		s := &c.settles[i]

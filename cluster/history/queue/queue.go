@@ -62,7 +62,11 @@ type Group struct {
 	// Loses means that the log may delete unsettled messages, even those in flight. An [Audit]
 	// gives the offset from which none were deleted.
 	Loses bool
+	// Selects reports whether the group's filter selects a key, which is empty for none. Nil means all.
+	Selects func(key string) bool
 }
+
+func (g *Group) selects(key string) bool { return g.Selects == nil || g.Selects(key) }
 
 // Claim is one delivery of a message to a consumer.
 type Claim struct {

@@ -58,6 +58,8 @@ const (
 	Clash
 	// Unusable: the history itself cannot be judged.
 	Unusable
+	// Misrouted: a group delivered or holds a message that its filter does not select.
+	Misrouted
 )
 
 // rules holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
@@ -84,6 +86,7 @@ var rules = rule.Table{
 	Twice:      {Name: "twice", Guarantee: "S7"},
 	Clash:      {Name: "clash", Guarantee: "S3"},
 	Unusable:   {Name: "unusable history"},
+	Misrouted:  {Name: "misrouted", Guarantee: "Q12"},
 }
 
 func (k Kind) String() string { return rules.Of(uint8(k)).Name }

@@ -92,6 +92,9 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 				if entry.Action, entry.Fields = "update", changedSettings(r.groups[at].Settings, g.Effective()); len(entry.Fields) == 0 {
 					continue
 				}
+				if g.Filter == nil && r.groups[at].Settings.Filter != nil {
+					g.Filter = &control.KeyFilter{} // an update without one would keep it
+				}
 			}
 			changes = append(changes, groupChange{entry, l, g})
 		}

@@ -25,8 +25,9 @@ func (a *app) groupCommand() *cobra.Command {
 		Use:   "group",
 		Short: "Manage the consumer groups of a queue",
 		Long: `A consumer group tracks which messages of a queue its consumers have processed. Every group receives
-every message. Within a group, each message goes to one consumer. A queue keeps a message until
-every group has settled it, usually by acknowledging it.
+every message, unless its filter selects some by key. Within a group, each message goes to one
+consumer. A queue keeps a message until every group that selects it has settled it, usually by
+acknowledging it. If no group selects a message, it is kept for a later one.
 
 Streams that are stored on disk can have groups too.`,
 		Example: `  margay group create emails mailers --max-attempts 5
@@ -80,8 +81,12 @@ func (a *app) groupCreateCommand() *cobra.Command {
 		Short:   "Create a group, unless it exists with the given settings",
 		Long: `Create a consumer group. By default it starts at the earliest retained message. --from accepts
 earliest, latest, an offset (if the queue has one shard), a time such as '2026-01-31 12:00', or a
-time relative to now such as -15m.`,
+time relative to now such as -15m.
+
+With --key, --prefix or --pattern, the group gets only the messages that match any of them. The first
+filter permanently raises the format version to 7.`,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
+  margay group create orders eu --pattern 'orders/eu/#'
   margay group create orders billing --order key --from latest`,
 		Args:              cobra.ExactArgs(2),
 		Annotations:       command.Writes(),
@@ -212,6 +217,9 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update QUEUE GROUP",
 		Short: "Change a group's settings; others keep their values",
+		Long: `Change a group's settings; others keep their values. --key, --prefix and --pattern together replace the
+filter. The new one applies after the last message that the group has claimed or settled. To apply it
+to earlier messages too, run 'margay group seek'.`,
 		Example: `  margay group update emails mailers --max-attempts 20
   margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m`,
 		Args:              cobra.ExactArgs(2),

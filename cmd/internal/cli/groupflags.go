@@ -34,9 +34,14 @@ type groupFlags struct {
 	priorityAge command.Duration
 	deadExpired bool
 	maxDead     int
+	filter      client.KeyFilter
+	noFilter    bool
 }
 
-var groupSettings = []string{"ack-wait", "max-attempts", "backoff", "order", "fair-keys", "priority-age", "dead-letter-expired", "max-dead-letters"}
+var groupSettings = []string{
+	"ack-wait", "max-attempts", "backoff", "order", "fair-keys", "priority-age", "dead-letter-expired", "max-dead-letters",
+	"key", "prefix", "pattern", "no-filter",
+}
 
 func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	if create {
@@ -56,6 +61,12 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	flags.Var(&f.priorityAge, "priority-age", "longest time that higher-priority messages can hold a message back")
 	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
 	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
+	flags.StringArrayVar(&f.filter.Keys, "key", nil, "only messages with this key; may be repeated")
+	flags.StringArrayVar(&f.filter.Prefixes, "prefix", nil, "only messages whose key begins with this; may be repeated")
+	flags.StringArrayVar(&f.filter.Patterns, "pattern", nil, "only messages whose key matches this topic pattern; may be repeated")
+	if !create {
+		flags.BoolVar(&f.noFilter, "no-filter", false, "remove the filter that --key, --prefix and --pattern have set")
+	}
 	command.Complete(cmd, "order", orderKey, orderNone)
 }
 
@@ -98,6 +109,13 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	}
 	if given("max-dead-letters") {
 		c.MaxDeadLetters = f.maxDead
+	}
+	filters := given("key") || given("prefix") || given("pattern")
+	if filters && f.noFilter {
+		return exit.Misuse("--no-filter cannot be combined with --key, --prefix or --pattern")
+	}
+	if filters || f.noFilter {
+		c.Filter = &f.filter
 	}
 	return nil
 }
@@ -169,6 +187,7 @@ func settingsDiffer(have, want *client.GroupConfig) []string {
 	diff("priority-age", control.Duration(have.PriorityAge), control.Duration(want.PriorityAge))
 	diff("dead-letter-expired", have.DeadLetterExpired, want.DeadLetterExpired)
 	diff("max-dead-letters", have.MaxDeadLetters, want.MaxDeadLetters)
+	diff("the filter", have.Filter, want.Filter)
 	return differ
 }
 

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -82,6 +83,9 @@ func groupSummary(g *client.GroupInfo) string {
 	if c.OrderByKey {
 		words = append(words, "ordered by key")
 	}
+	if c.Filter != nil {
+		words = append(words, "only "+c.Filter.String())
+	}
 	if g.Paused {
 		words = append(words, "paused")
 	}
@@ -121,6 +125,9 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %d lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
 			t.Acked, t.Expired, t.Cancelled, t.Lost, t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
 		{"created", g.Created.Local().Format(time.RFC3339)},
+	}
+	if c.Filter != nil {
+		rows = slices.Insert(rows, 2, []string{"filter", c.Filter.String()})
 	}
 	for _, s := range g.Shards {
 		rows = append(rows, []string{

@@ -57,6 +57,7 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 			a.Note("no logs match")
 			return nil
 		}
+		defer a.noteUnmatched(logs)
 		const columns = "LOG KIND SIZE RECORDS KEYS DEPTH IN/S BYTES-IN/S OUT/S BYTES-OUT/S STATE"
 		// Raw output keeps its columns, because scripts count them.
 		tiered := slices.ContainsFunc(logs, func(l control.LogSummary) bool { return l.Usage.RemoteBytes != nil })
@@ -68,6 +69,15 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 	cmd.Flags().StringVar(&order, "sort", orders[0], "order of the logs: "+strings.Join(orders, ", ")+"; rate is records in")
 	command.Complete(cmd, "sort", orders...)
 	return cmd
+}
+
+// noteUnmatched reports the messages that only a new group would receive. They are not part of DEPTH.
+func (a *app) noteUnmatched(logs []control.LogSummary) {
+	for _, l := range logs {
+		if n := l.Usage.Unmatched; n > 0 && a.Format() == output.Text {
+			a.Note("%s keeps %s that no group's filter selects", a.Shown(l.Log), command.Count(int(n), "message"))
+		}
+	}
 }
 
 func (a *app) usageRow(l control.LogSummary) []any {

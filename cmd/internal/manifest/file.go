@@ -133,6 +133,7 @@ func (g Group) check() error {
 	for _, d := range s.Backoff {
 		stored.Backoff = append(stored.Backoff, micros(d))
 	}
+	stored.Filter = (*batch.KeyFilter)(g.Filter)
 	return stored.Validate()
 }
 
@@ -147,5 +148,10 @@ func (g Group) Effective() control.GroupSettings {
 			s.Backoff = append(s.Backoff, duration(us))
 		}
 	}
+	filter := (*batch.KeyFilter)(g.Filter).Sorted()
+	if filter.Len() == 0 {
+		filter = nil
+	}
+	s.Filter = (*control.KeyFilter)(filter)
 	return s
 }

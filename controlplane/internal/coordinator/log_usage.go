@@ -28,6 +28,7 @@ type usageSurvey struct {
 type usageSum struct {
 	shards, measured, current, withKeys          int
 	bytes, liveBytes, records, keys, depth, dead int64
+	unmatched                                    int64
 	rates                                        [4]float64
 	scattered, tiered                            bool
 	remoteBytes, backlogBytes                    int64
@@ -53,6 +54,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		}
 		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
+		t.unmatched += u.Unmatched
 		t.scattered = t.scattered || u.Scattered
 		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
 		if u.Keys != nil {
@@ -117,6 +119,7 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	}
 	if preset == control.PresetQueue {
 		u.Depth, u.Dead = new(t.depth), new(t.dead)
+		u.Unmatched = t.unmatched
 	}
 	if t.current > 0 || t.shards == 0 {
 		u.Rates = &control.LogRates{BytesIn: t.rates[0], RecordsIn: t.rates[1], BytesOut: t.rates[2], RecordsOut: t.rates[3]}

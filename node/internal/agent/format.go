@@ -3,6 +3,8 @@
 package agent
 
 import (
+	"context"
+
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -46,4 +48,14 @@ func (a *Agent) CheckFormat(needed control.Format) error {
 		}
 	}
 	return nil
+}
+
+// EnableGroupFilters asks the control plane for the format version that permits groups with a filter.
+func (a *Agent) EnableGroupFilters(ctx context.Context) error {
+	if err := a.CheckFormat(control.FormatGroupFilters); err != nil { // an earlier release lacks the route
+		return code.New(code.From(err).Code, "a group's filter needs format version %d, but %s", control.FormatGroupFilters, code.From(err).Message)
+	}
+	return a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.GroupFiltersPath, a.catalog.position(), struct{}{}, nil)
+	})
 }

@@ -194,6 +194,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		return err
 	}
 	cfg.Listeners = n.serving
+	cfg.EnableGroupFilters = n.Role.ControlPlane().EnableGroupFilters
 	n.Broker, err = broker.New(cfg)
 	return err
 }

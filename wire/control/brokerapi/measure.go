@@ -36,6 +36,7 @@ type ShardUsage struct {
 	Keys      *int64           `json:"keys,omitempty"` // nil unless a cache's index is ready
 	Scattered bool             `json:"scattered,omitempty"`
 	Depth     int64            `json:"depth,omitempty"`
+	Unmatched int64            `json:"unmatched,omitempty"`
 	Dead      int64            `json:"dead,omitempty"`
 	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
 	// Truncated is set if Consumers was left out to bound the report.
@@ -47,7 +48,7 @@ type ShardUsage struct {
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
 func (u *ShardUsage) Records() int64 {
-	n := max(int64(u.Latest-u.Earliest), u.Depth)
+	n := max(int64(u.Latest-u.Earliest), u.Depth+u.Unmatched)
 	if u.Keys != nil {
 		return max(n, *u.Keys)
 	}

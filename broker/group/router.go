@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"slices"
+
+	"margay.dev/broker/internal/keyfilter"
+	"margay.dev/wire/batch"
+)
+
+// router finds the messages of the groups that have a filter. It records the result in each group's
+// passed offsets, so that the rest of the package treats a message of another group as a settled one.
+// It appends no entry.
+//
+//  1. A group that is created, moved or given a filter, or whose shard opens, has all offsets unrouted.
+//  2. Once that change is committed, its filters enter the index, and it follows the log: it passes all
+//     future offsets, and the router takes back each one that it selects as the message commits.
+//  3. One scan at a time routes the earlier offsets, for all groups that need them. Relocated messages
+//     are routed from their index.
+//  4. A group whose messages form too many ranges stops following until it has settled some.
+//
+// Invariants:
+//
+//   - An unrouted offset counts as outstanding, so it is not deleted, but it is never delivered or expired.
+//   - Only committed filters and messages make a group pass an offset, so no rollback must undo that.
+type router struct {
+	env    *env
+	groups *registry
+	sweep  *sweep
+
+	index      *keyfilter.Index[*rule] // nil until a group has a filter
+	everything []*rule                 // rules without parts, which the index cannot hold
+	filtered   int                     // groups that have a filter
+	waiting    []*Group                // filtered groups that await routing
+	touched    []*Group                // groups with a message in the latest committed batch
+	unmatched  unmatched
+
+	running uint64 // ID of the scan in flight, or 0
+	resume  uint64 // offset at which the latest scan ended
+	retryAt int64  // earliest time of the next scan after a failure (us), or 0
+	delay   int64  // the latest delay after a failure (us)
+}
+
+// rule is one filter of a group, and the offsets to which it applies.
+type rule struct {
+	group   *Group
+	offsets span
+	filter  *batch.KeyFilter
+}
+
+// changed must be called after a group is created, deleted, moved or given a filter, and after a rollback
+// of that. The group must not be following the log.
+func (r *router) changed(g *Group) {
+	filtered := r.groups.byID[g.id] == g && g.filtered()
+	switch {
+	case filtered && !g.routes.counted:
+		r.filtered++
+	case !filtered && g.routes.counted:
+		r.filtered--
+	}
+	g.routes.counted = filtered
+	if len(g.routes.rules) > 0 || !r.keepsUnmatched() {
+		r.unmatched.forget()
+	}
+	r.removeRules(g)
+	r.enqueue(g)
+	r.env.dirty = r.env.dirty || r.filtered > 0
+}
+
+func (r *router) enqueue(g *Group) {
+	if g.routes.counted && !g.routes.queued {
+		g.routes.queued = true
+		r.waiting = append(r.waiting, g)
+		r.env.dirty = true
+	}
+}
+
+func (r *router) addRules(g *Group) {
+	if r.index == nil {
+		r.index = keyfilter.NewIndex[*rule]()
+	}
+	for offsets, filter := range g.periods() {
+		x := &rule{group: g, offsets: offsets, filter: filter}
+		g.routes.rules = append(g.routes.rules, x)
+		if filter.Len() == 0 {
+			r.everything = append(r.everything, x)
+		} else {
+			r.index.Add(x, keyfilter.List(filter))
+		}
+	}
+	// The group's own scan corrects the later offsets.
+	if r.unmatched.first(0) < g.unrouted.from {
+		r.unmatched.forget()
+	}
+}
+
+func (r *router) removeRules(g *Group) {
+	for _, x := range g.routes.rules {
+		if x.filter.Len() == 0 {
+			r.everything = slices.DeleteFunc(r.everything, func(y *rule) bool { return y == x })
+		} else {
+			r.index.Remove(x, keyfilter.List(x.filter))
+		}
+	}
+	g.routes.rules = nil
+}
+
+// route calls selected, perhaps repeatedly, for each group that selects a message. It notes the message as
+// unmatched if there is none.
+func (r *router) route(offset uint64, key []byte, expires int64, selected func(*Group)) {
+	matched := false
+	hit := func(x *rule) {
+		if x.offsets.has(offset) {
+			matched = true
+			selected(x.group)
+		}
+	}
+	for _, x := range r.everything {
+		hit(x)
+	}
+	if key != nil && r.index != nil {
+		r.index.Match(key, hit)
+	}
+	if r.keepsUnmatched() {
+		expired := expires != 0 && expires <= r.env.asOf
+		r.unmatched.set(offset, !matched && !expired && r.env.log.holds(offset))
+	}
+}
+
+// routeBatch routes the messages of a batch. selected also receives the offset.
+func (r *router) routeBatch(b batch.Batch, selected func(g *Group, offset uint64)) {
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		if ok, err := metas.Next(&m); !ok || err != nil { // the batch was validated on arrival
+			return
+		}
+		offset := metas.Offset()
+		var expires int64
+		if m.TTL > 0 {
+			expires = b.AppendTime() + m.TTL.Microseconds()
+		}
+		r.route(offset, m.Key, expires, func(g *Group) { selected(g, offset) })
+	}
+}
+
+// committed gives the messages of a new batch to the groups that follow the log. The log's end must
+// already include it.
+func (r *router) committed(b batch.Batch) {
+	if r.filtered == 0 {
+		return
+	}
+	r.routeBatch(b, r.add)
+	for _, g := range r.touched {
+		g.passed.remove(g.routes.selected.from, g.routes.selected.to)
+		g.routes.selected = span{}
+		if g.work != nil {
+			g.work.loader.loadRouted(b)
+		}
+		if g.scattered() {
+			g.unfollow()
+		}
+		g.charge(g.usage())
+	}
+	clear(r.touched)
+	r.touched = r.touched[:0]
+}
+
+// add makes a new message outstanding in a group. It collects consecutive ones, because each change of
+// the passed offsets costs several searches.
+func (r *router) add(g *Group, offset uint64) {
+	run := &g.routes.selected
+	switch {
+	case !g.follows():
+		return
+	case run.empty():
+		r.touched = append(r.touched, g)
+		run.from = offset
+	case offset > run.to:
+		g.passed.remove(run.from, run.to)
+		run.from = offset
+	}
+	run.to = offset + 1
+}
+
+// turn lets groups begin to follow the log, and routes what needs no scan.
+func (r *router) turn() {
+	if r.retryAt <= r.env.asOf {
+		r.retryAt = 0
+	}
+	r.admitWaiting()
+	if r.keepsUnmatched() {
+		r.unmatched.unknown.to = min(r.unmatched.unknown.to, r.env.log.end)
+	}
+	if advanced := r.routeRelocated(); advanced {
+		r.admitWaiting()
+	}
+}
+
+func (r *router) admitWaiting() {
+	r.waiting = slices.DeleteFunc(r.waiting, func(g *Group) bool {
+		if g.routes.counted {
+			r.admit(g)
+		}
+		g.routes.queued = g.routes.counted && g.awaitsRouting()
+		return !g.routes.queued
+	})
+}
+
+// admit indexes a waiting group's filters once they are committed, and decides whether it follows the log.
+func (r *router) admit(g *Group) {
+	if g.env.mark < g.stableAt {
+		return
+	}
+	end := r.env.log.end
+	g.unrouted.from = max(g.unrouted.from, min(g.passed.gap(g.unrouted.from), g.unrouted.to, end))
+	if len(g.routes.rules) == 0 {
+		r.addRules(g)
+	}
+	switch {
+	case g.scattered() && g.awaitsRouting():
+		// The ranges of new messages cannot be settled before the unrouted ones, so they must go.
+		g.unfollow()
+	case !g.follows() && (g.unrouted.from >= end || g.passed.len() < r.env.limits.Ranges/4):
+		g.follow()
+	}
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"slices"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/internal/keyfilter"
+	"margay.dev/broker/queue"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+	"margay.dev/wire/topic"
+)
+
+// This file has what the filters of groups add to their requests: grants that are limited to keys, the
+// format version, and clients that know no filters.
+
+// consumeLimits returns the key patterns to which claims may consume a log. It returns nil if they may
+// consume all of it, or none.
+func (l *lane) consumeLimits(claims *token.Claims, id batch.LogID) []string {
+	rl, found := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
+	if !found || claims.Allows(token.Consume, rl.Name) {
+		return nil
+	}
+	return claims.ConsumeLimits(rl.Name)
+}
+
+// mayConsumeKeys is like mayConsume for a consumer that is limited to key patterns, unless they are nil.
+// The shard checks its group against those patterns, so a later token must cover them all.
+func (l *lane) mayConsumeKeys(claims *token.Claims, id batch.LogID, patterns []string) error {
+	err := l.mayConsume(claims, id)
+	if err == nil || patterns == nil {
+		return err
+	}
+	granted := l.consumeLimits(claims, id)
+	for _, p := range patterns {
+		if !slices.ContainsFunc(granted, func(g string) bool { return topic.Contains(g, p) }) {
+			return err
+		}
+	}
+	rl, _ := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
+	if info := infoOf(rl); info != nil {
+		return checkGroupStorage(info)
+	}
+	return err // the log has just been deleted
+}
+
+// mayGroupOfKeys is like mayGroup, and also accepts a grant that is limited to keys. It returns that grant's
+// patterns, which the caller must apply, or nil.
+func (l *lane) mayGroupOfKeys(id batch.LogID, n uint32) (_ *host.Shard, patterns []string, _ error) {
+	s, err := l.mayGroup(id, n)
+	if err == nil || code.From(err).Code != code.PermissionDenied {
+		return s, nil, err
+	}
+	claims := l.conn.claims.Load()
+	patterns = l.consumeLimits(claims, id)
+	if err := l.mayConsumeKeys(claims, id, patterns); err != nil {
+		return nil, nil, err
+	}
+	s, refused := l.led(l.conn.srv.cfg.Table.Load(), id, n)
+	if refused != nil {
+		return nil, nil, refused
+	}
+	return s, patterns, nil
+}
+
+// needsFormat reports whether a command stores a filter, and the format version does not permit that yet.
+func (l *lane) needsFormat(f *wire.GroupCommand) bool {
+	sets := f.HasSettings && (f.Op == wire.GroupCreate || f.Op == wire.GroupUpdate)
+	return sets && f.Settings.Filter.Len() > 0 && l.conn.srv.cfg.Host.Format() < control.FormatGroupFilters
+}
+
+// enableFilters raises the format version for a command. The rise is permanent, so a command that the shard
+// would refuse must not cause it.
+func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCommand, patterns []string) error {
+	if err := f.Settings.Validate(); err != nil {
+		return code.New(code.BadRequest, "group %q: %w", f.Group, err)
+	}
+	if patterns != nil && !keyfilter.Within(f.Settings.Filter, patterns) {
+		return code.New(code.PermissionDenied, "the filter of group %q is too wide: the token grants only keys that match %q", f.Group, patterns)
+	}
+	if f.Op == wire.GroupUpdate {
+		if _, err := queue.Infos(ctx, s, &wire.GroupQuery{Group: f.Group, Limit: 1}); err != nil {
+			return err
+		}
+	}
+	enable := l.conn.srv.cfg.EnableGroupFilters
+	if enable == nil {
+		return code.New(code.Unsupported, "a group's filter needs format version %d: run `margay format raise %[1]d`", control.FormatGroupFilters)
+	}
+	return enable(ctx)
+}
+
+// hideFilters removes the filters from a response, if the client cannot parse them.
+func (l *lane) hideFilters(f *wire.GroupQuery, out *wire.GroupInfos) error {
+	if wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupFilters) {
+		return nil
+	}
+	rl, _ := l.conn.srv.cfg.Table.Load().ByID(router.LogID(f.Log))
+	info := infoOf(rl)
+	// With this query, a client copies a group to added shards. The copies would get every message.
+	copies := f.Group != "" && f.Shard == 0 && info != nil && info.Grown()
+	for i := range out.Infos {
+		settings := &out.Infos[i].Settings
+		if copies && settings.Filter != nil {
+			return code.New(code.Unsupported, "group %q has a filter, and its stream has added shards: upgrade the client", f.Group)
+		}
+		settings.Filter = nil
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// KeyFilter selects the messages of a group: those whose key matches any of its parts. A message without a
+// key matches no part. A filter without parts selects every message.
+//
+// A filter has at most 64 parts, with 4 KiB of UTF-8 text in all. No part may be empty.
+type KeyFilter struct {
+	Keys     []string // whole keys
+	Prefixes []string // beginnings of keys
+	Patterns []string // topic patterns, such as "orders/eu/#"; see [Keys] for the syntax
+}
+
+// MatchKeys returns the filter of some topic patterns, for [GroupConfig.Filter].
+func MatchKeys(pattern string, more ...string) *KeyFilter {
+	return &KeyFilter{Patterns: append([]string{pattern}, more...)}
+}
+
+// String lists the filter's parts in a fixed order. The receiver may be nil.
+func (f *KeyFilter) String() string { return (*batch.KeyFilter)(f).String() }
+
+// checkFilter refuses a filter unless the broker supports filters. Such a broker has none to remove, so an
+// empty one is dropped.
+func (g *Group) checkFilter(s *batch.GroupSettings) *Error {
+	if s.Filter == nil || g.q.c.router.Hello().Features.Has(wire.FeatureGroupFilters) {
+		return nil
+	}
+	if s.Filter.Len() == 0 {
+		s.Filter = nil
+		return nil
+	}
+	return code.New(code.Unsupported, "group %s of %s: the broker does not support filters: upgrade it", g.name, g.q.name)
+}

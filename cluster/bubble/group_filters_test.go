@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/control"
+)
+
+// drainKeys acks a group's messages until none has arrived for a while, and returns their sorted keys.
+func drainKeys(t *testing.T, q *client.Queue, group string) (keys []string) {
+	t.Helper()
+	g := must(q.Consume(t.Context(), group))(t)
+	defer g.Close()
+	for {
+		m, _ := nextMessage(timeout(t, 20*time.Second), g)
+		if m == nil {
+			return slices.Sorted(slices.Values(keys))
+		}
+		keys = append(keys, string(m.Key))
+		must(0, m.Ack(t.Context()))(t)
+	}
+}
+
+func TestFilteredGroupsSurviveAFailover(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		x.create(control.PresetQueue, control.LogSpec{Replicas: new(3)})
+		q := x.Connect().Queue("s")
+		must(0, q.Group("eu").Ensure(soon(t), client.GroupConfig{Filter: client.MatchKeys("eu/#")}))(t)
+		for _, key := range []string{"eu/1", "us/1", "eu/2"} {
+			must(q.Push(t.Context(), client.Record{Key: []byte(key)}))(t)
+		}
+		generation := x.shard().Generation
+		x.leader().Kill()
+		x.awaitLeaderAfter(generation)
+		must(0, q.Group("us").Ensure(t.Context(), client.GroupConfig{Filter: client.MatchKeys("us/#")}))(t)
+		for group, want := range map[string][]string{"eu": {"eu/1", "eu/2"}, "us": {"us/1"}} {
+			if got := drainKeys(t, q, group); !slices.Equal(got, want) {
+				t.Errorf("%s got %q, want %q", group, got, want)
+			}
+		}
+	})
+}
+
+func TestFilteredGroupExtendsToAddedShards(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		x.create(control.PresetStream, control.LogSpec{Replicas: new(1)})
+		must(0, x.Connect().Queue("s").Group("g").Ensure(soon(t), client.GroupConfig{Filter: client.MatchKeys("+/a")}))(t)
+		must(x.api.Logs(control.PresetStream).Update(t.Context(), "default", "default", "s", 0, control.LogPatch{Shards: new(4), MoveKeys: true}))(t)
+		x.awaitOnline()
+		c := x.Connect()
+		var want []string
+		for i := range 10 {
+			publish(t, c.Publisher("s"), keyRecord(fmt.Sprint(i, "/a"), ""))
+			publish(t, c.Publisher("s"), keyRecord(fmt.Sprint(i, "/b"), ""))
+			want = append(want, fmt.Sprint(i, "/a"))
+		}
+		if got := drainKeys(t, c.Queue("s"), "g"); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestFilteredGroupDownloadsAColdBacklogOnlyToDeliverIt(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBilled(t, b, control.LogSpec{})
+		x.fill(300, func(i int, r *client.Record) { r.Key = fmt.Append(nil, i%10, "/", i) })
+		g := x.group(client.GroupConfig{Filter: client.MatchKeys("3/#")})
+		time.Sleep(5 * time.Minute)
+		info := must(g.Info(t.Context(), client.Counted()))(t)
+		if got := x.takeBill(); info.Exact || got.downloaded > billedSegment {
+			t.Errorf("an idle group has cost %+v, and reports %+v", got, info)
+		}
+		keys := drainKeys(t, x.client.Queue("s"), "g")
+		if got := x.takeBill(); len(keys) != 30 || keys[0][0] != '3' || keys[29][0] != '3' || got.downloaded > x.stored*3/2 {
+			t.Errorf("got %q for %+v of %d bytes", keys, got, x.stored)
+		}
+	})
+}

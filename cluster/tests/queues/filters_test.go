@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package queues_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
+	"margay.dev/node"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// pushKeys stores messages whose bodies are their keys.
+func (w *world) pushKeys(keys ...string) {
+	w.t.Helper()
+	for _, key := range keys {
+		w.pushRecord(client.Record{Key: []byte(key), Value: []byte(key)})
+	}
+}
+
+func TestFilteredGroupCountsShowsAndDeliversOnlyItsMessages(t *testing.T) {
+	run(t, &control.QueueSpec{Shards: new(3)}, client.GroupConfig{Filter: client.MatchKeys("eu/#")}, func(t *testing.T, w *world) {
+		w.pushKeys("eu/1", "us/1", "eu/2", "us/2", "eu/3")
+		w.push("no key")
+		w.kill()
+		if i := w.info(); i.Ready != 3 || !i.Exact {
+			t.Errorf("got %+v", i)
+		}
+		var peeked []string
+		for m, err := range w.q.Find(t.Context(), client.OfGroup("g")) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			peeked = append(peeked, string(m.Value))
+		}
+		w.are(peeked, "eu/1", "eu/2", "eu/3")
+		k := w.consume("k")
+		w.are(k.rest(soon+slack(5*time.Second)), "eu/1", "eu/2", "eu/3")
+
+		if err := w.g.Update(t.Context(), client.GroupConfig{MaxAttempts: 3}); err != nil {
+			t.Fatal(err)
+		}
+		w.pushKeys("us/3", "eu/4")
+		w.are(k.rest(soon+slack(5*time.Second)), "eu/4")
+		if err := w.g.Update(t.Context(), client.GroupConfig{Filter: &client.KeyFilter{}}); err != nil || w.info().Config.Filter != nil {
+			t.Fatalf("remove the filter: %+v, %v", w.info().Config, err)
+		}
+		w.pushKeys("us/4")
+		w.are(k.rest(soon+slack(5*time.Second)), "us/4")
+	})
+}
+
+func TestDeclaringAGroupComparesItsFilter(t *testing.T) {
+	run(t, nil, client.GroupConfig{Filter: client.MatchKeys("a", "b")}, func(t *testing.T, w *world) {
+		for _, same := range []*client.KeyFilter{nil, client.MatchKeys("b", "a", "b")} {
+			if err := w.g.Ensure(t.Context(), client.GroupConfig{Filter: same}); err != nil {
+				t.Errorf("%v: %v", same, err)
+			}
+		}
+		for _, other := range []*client.KeyFilter{{}, client.MatchKeys("a")} {
+			if err := w.g.Ensure(t.Context(), client.GroupConfig{Filter: other}); !errors.Is(err, client.ErrConflict) {
+				t.Errorf("%v: got %v, want a conflict", other, err)
+			}
+		}
+		err := w.q.Group("bad").Ensure(t.Context(), client.GroupConfig{Filter: client.MatchKeys("a/#/b")})
+		if !errors.Is(err, code.BadRequest) || !strings.Contains(err.Error(), "a/#/b") {
+			t.Errorf("a bad pattern: %v", err)
+		}
+	})
+}
+
+func TestFilterIsRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
+	trio.Skip(t, "the setting is a single node's")
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		err := w.g.Update(t.Context(), client.GroupConfig{Filter: client.MatchKeys("a")})
+		if !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") || w.info().Config.Filter != nil {
+			t.Errorf("got %v", err)
+		}
+	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatTiering })
+}
