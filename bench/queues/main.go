@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command queues starts a node and measures the cost of a million delayed messages, 10,000 idle
-// groups and 100,000 settled ranges. An early, duplicate or missing message fails the run.
+// groups with and without filters, and 100,000 settled ranges. An early, duplicate or missing
+// message fails the run.
 package main
 
 import (
@@ -114,6 +115,10 @@ type Result struct {
 	RangesRate  float64 `json:"ranges_rate"`
 	RangesRatio float64 `json:"ranges_ratio"`
 	RangesOpen  float64 `json:"ranges_again_seconds"`
+	// FilteredBytes is the memory of an idle group with a filter. FilteredRatio is the rate of pushes to a
+	// queue with such a group for each device, compared with a queue that has one group.
+	FilteredBytes float64 `json:"filtered_group_bytes"`
+	FilteredRatio float64 `json:"filtered_push_ratio"`
 }
 
 func (r *Result) print(w io.Writer) error {
@@ -124,9 +129,11 @@ func (r *Result) print(w io.Writer) error {
   due         %s messages, from due to handed out: p50 %s   p99 %s   max %s   none early
   groups      %s that do nothing: %.0f B of memory each, %.2f %% of a core
   ranges      %s: %s messages/s worked off behind them, %s before (%.2fx); what was not settled came again within %.2f s of a kill
+  filters     a group for each of %s devices: %.0f B of memory each, pushes at %.2fx of the rate with one group
 `,
 		r.System, n(r.Messages), r.Size, n(int(r.FillRate)), r.DelayedBytes, r.DelayedReopened, r.DelayedCPU, r.EmptyCPU, r.Open, r.OpenStopped,
 		n(r.Due), load.Span(r.Late.P50), load.Span(r.Late.P99), load.Span(r.Late.Max),
-		n(r.Groups), r.GroupBytes, r.GroupsCPU, n(r.Ranges), n(int(r.RangesRate)), n(int(r.WorkRate)), r.RangesRatio, r.RangesOpen)
+		n(r.Groups), r.GroupBytes, r.GroupsCPU, n(r.Ranges), n(int(r.RangesRate)), n(int(r.WorkRate)), r.RangesRatio, r.RangesOpen,
+		n(r.Groups), r.FilteredBytes, r.FilteredRatio)
 	return err
 }

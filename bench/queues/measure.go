@@ -62,6 +62,8 @@ func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, er
 		{What: "settling every second message", Do: m.everySecond},
 		{What: "consuming after the ranges", Do: m.behind},
 		{What: "opening after a kill", Do: m.again},
+		{What: "creating a group for each device", Do: m.makeFiltered},
+		{What: "pushing to the devices", Do: m.pushToDevices},
 	})
 	if err != nil {
 		return nil, err
@@ -83,8 +85,13 @@ func (m *measurer) group(ctx context.Context, queue, name string) error {
 	return m.queue(queue).Group(name).Ensure(ctx, client.GroupConfig{AckWait: ackWait})
 }
 
-// push pushes n messages numbered from first, with a window of pushes in flight.
+// push pushes n messages numbered from first.
 func (m *measurer) push(ctx context.Context, queue string, first, n int, delay time.Duration) error {
+	return m.pushEach(ctx, queue, n, func(i int) client.Record { return client.Record{Value: m.message(first + i), Delay: delay} })
+}
+
+// pushEach pushes n records, with a window of pushes in flight.
+func (m *measurer) pushEach(ctx context.Context, queue string, n int, record func(i int) client.Record) error {
 	q := m.queue(queue)
 	under := make([]client.Future, 0, window)
 	for i := range n {
@@ -94,7 +101,7 @@ func (m *measurer) push(ctx context.Context, queue string, first, n int, delay t
 			}
 			under = under[:copy(under, under[window/2:])]
 		}
-		under = append(under, q.PushAsync(ctx, client.Record{Value: m.message(first + i), Delay: delay}))
+		under = append(under, q.PushAsync(ctx, record(i)))
 	}
 	return awaitAll(ctx, under)
 }

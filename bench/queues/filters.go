@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/client"
+)
+
+const (
+	oneGroup, perDevice = "one-group", "per-device"
+	// filterRounds is the number of times that the two queues are measured in turn.
+	filterRounds = 5
+)
+
+// makeFiltered creates a queue with one unfiltered group, and one with a group for each device.
+func (m *measurer) makeFiltered(ctx context.Context) error {
+	if err := m.make(ctx, oneGroup); err != nil {
+		return err
+	}
+	if err := m.node.Queue(ctx, perDevice); err != nil {
+		return err
+	}
+	before, err := m.node.Held(ctx)
+	if err != nil {
+		return err
+	}
+	var making errgroup.Group
+	making.SetLimit(makers)
+	for i := range m.groups {
+		making.Go(func() error {
+			cfg := client.GroupConfig{Filter: client.MatchKeys(fmt.Sprintf("device/%d/#", i))}
+			return m.queue(perDevice).Group(fmt.Sprint("device-", i)).Ensure(ctx, cfg)
+		})
+	}
+	if err := making.Wait(); err != nil {
+		return err
+	}
+	after, err := m.node.Held(ctx)
+	m.r.FilteredBytes = float64(after-before) / float64(m.groups)
+	return err
+}
+
+// pushToDevices compares the two queues, and checks that a device's group has exactly its messages.
+func (m *measurer) pushToDevices(ctx context.Context) error {
+	keys := make([][]byte, m.groups)
+	for i := range keys {
+		keys[i] = fmt.Appendf(nil, "device/%d/command", i)
+	}
+	var ratios []float64
+	for range filterRounds {
+		var took [2]time.Duration
+		for i, queue := range []string{oneGroup, perDevice} {
+			begin := time.Now()
+			err := m.pushEach(ctx, queue, m.backlog, func(n int) client.Record {
+				return client.Record{Key: keys[n%len(keys)], Value: m.message(n)}
+			})
+			if err != nil {
+				return err
+			}
+			took[i] = time.Since(begin)
+		}
+		ratios = append(ratios, float64(took[0])/float64(took[1]))
+	}
+	slices.Sort(ratios)
+	m.r.FilteredRatio = ratios[len(ratios)/2]
+	info, err := m.queue(perDevice).Group("device-0").Info(ctx, client.Counted())
+	if want := uint64(filterRounds * ((m.backlog + m.groups - 1) / m.groups)); err == nil && info.Ready != want {
+		err = fmt.Errorf("the first device has %d messages, want %d", info.Ready, want)
+	}
+	return err
+}
