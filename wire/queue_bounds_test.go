@@ -35,6 +35,10 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 	seek := func(n int) *GroupCommand {
 		return &GroupCommand{Op: GroupDiscard, Group: "w", Offsets: make([]uint64, n)}
 	}
+	filter := func(size int) *GroupCommand {
+		settings := batch.GroupSettings{Filter: &batch.KeyFilter{Keys: []string{string(long[:size])}}}
+		return &GroupCommand{Op: GroupUpdate, Group: "w", HasSettings: true, Settings: settings}
+	}
 	for _, c := range []struct {
 		name       string
 		most, over Frame
@@ -48,6 +52,7 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 		{"tokens", &Extend{GroupID: 1, Tokens: tokens[:MaxSettleTokens]}, &Extend{GroupID: 1, Tokens: tokens}},
 		{"unextended", &Extended{Failed: late[:MaxSettleTokens]}, &Extended{Failed: late}},
 		{"offsets", seek(MaxCommandOffsets), seek(MaxCommandOffsets + 1)},
+		{"part of a filter", filter(batch.MaxKey), filter(batch.MaxKey + 1)},
 		{"groups", &GroupInfos{Infos: infos[:MaxGroupInfos]}, &GroupInfos{Infos: infos}},
 		{"messages", &Browsed{Messages: messages[:MaxBrowse]}, &Browsed{Messages: messages}},
 		{"header", browse(batch.MaxHeaderBytes, 0), browse(batch.MaxHeaderBytes+1, 0)},

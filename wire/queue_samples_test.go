@@ -15,6 +15,9 @@ const sampleTime = 1_700_000_000_000_000
 func queueSamples(log batch.LogID) []sample {
 	settings := batch.DefaultGroupSettings()
 	settings.OrderByKey, settings.DeadExpired = true, true
+	filtered, unfiltered := settings, settings
+	filtered.Filter = &batch.KeyFilter{Keys: []string{"kéy", "vip"}, Prefixes: []string{"uk-"}, Patterns: []string{"orders/eu/#"}}
+	unfiltered.Filter = &batch.KeyFilter{}
 	totals := batch.GroupTotals{
 		Acked: 400, Expired: 3, Cancelled: 2, Lost: 1, Discarded: 4, Dead: 5, Redriven: 6, Attempts: 1 << 40, Base: 100,
 	}
@@ -56,6 +59,10 @@ func queueSamples(log batch.LogID) []sample {
 			ID: id, Log: log, Shard: 1, Op: GroupCreate, Group: "workers", GroupID: 1 << 63, Position: Position{Kind: PositionTime, Time: sampleTime},
 			HasSettings: true, Settings: settings,
 		}},
+		{"group_command_filter", 27, &GroupCommand{
+			ID: id, Log: log, Op: GroupCreate, Group: "eu", GroupID: 1 << 63, HasSettings: true, Settings: filtered,
+		}},
+		{"group_command_remove_filter", 27, &GroupCommand{ID: id, Log: log, Op: GroupUpdate, Group: "eu", HasSettings: true, Settings: unfiltered}},
 		{"group_command_seek", 27, &GroupCommand{ID: id, Log: log, Op: GroupSeek, Group: "workers", Position: Position{Kind: PositionOffset, Offset: 500}}},
 		{"group_command_redrive", 27, &GroupCommand{
 			ID: id, Log: log, Op: GroupRedrive, Group: "workers", GroupID: 1 << 63, Offsets: []uint64{500, 1 << 40}, Rate: 100,
@@ -72,6 +79,10 @@ func queueSamples(log batch.LogID) []sample {
 				Consumers: []ConsumerInfo{{"w-1", 60, 4}, {"", 4, 0}},
 			},
 			{ID: 1, Name: "z", Created: -1, Held: HeldOpening},
+		}}},
+		{"group_infos_filter", 28, &GroupInfos{Shard: 1, Generation: 7, Infos: []GroupInfo{
+			{ID: 1 << 63, Name: "eu", Settings: filtered, Totals: totals, Created: sampleTime},
+			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},
 		}}},
 		{"group_infos_none", 28, &GroupInfos{Shard: 1, Generation: 7}},
 		{"browse", 29, &Browse{

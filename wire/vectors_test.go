@@ -417,12 +417,17 @@ func plain(v reflect.Value) any {
 	case reflect.Struct:
 		m := map[string]any{}
 		for i := range v.NumField() {
+			if f := v.Field(i); f.Kind() == reflect.Pointer && f.IsNil() {
+				continue // an optional field that is not encoded
+			}
 			m[snake(v.Type().Field(i).Name)] = plain(v.Field(i))
 			if f := v.Field(i); v.Type() == reflect.TypeFor[BrowsedMessage]() && f.Kind() == reflect.Slice && f.IsNil() && v.Type().Field(i).Name != "Headers" {
 				m[snake(v.Type().Field(i).Name)] = nil // none is not the same as empty
 			}
 		}
 		return m
+	case reflect.Pointer:
+		return plain(v.Elem())
 	case reflect.Slice:
 		list := make([]any, v.Len())
 		for i := range list {

@@ -483,9 +483,14 @@ def read_settings(c):
     n = c.length()
     need(n <= 16, "entry")
     out["backoff"] = [c.uvarint() for _ in range(n)]
-    flags = read_up_to(c, 15)
+    flags = read_up_to(c, 31)
     out |= {name: flags >> bit & 1 == 1 for bit, name in enumerate(SETTINGS)}
-    return out | {"priority_age": c.uvarint(), "max_dead": c.u32()}
+    out |= {"priority_age": c.uvarint(), "max_dead": c.u32()}
+    return out | ({"filter": read_key_filter(c)} if flags & 16 else {})
+
+
+def read_key_filter(c):
+    return {name: [read_most(c, 4 << 10) for _ in range(c.length())] for name in ("keys", "prefixes", "patterns")}
 
 
 def read_totals(c):
@@ -507,7 +512,11 @@ def read_most(c, most):
 def read_group(c):
     entry = {"type": "group", "id": c.fixed("Q"), "name": read_most(c, 64), "removed": read_bool(c), "resets": c.u32()}
     entry |= {"created": c.varint(), "updated": c.varint(), "settings": read_settings(c), "cursor": c.uvarint()}
-    return entry | {"totals": read_totals(c)}
+    entry["totals"] = read_totals(c)
+    if "filter" in entry["settings"]:
+        entry["filter_from"] = c.uvarint()
+        entry["earlier"] = [{"from": c.uvarint(), "filter": read_key_filter(c)} for _ in range(c.length())]
+    return entry
 
 
 def read_settled(c):

@@ -5,6 +5,7 @@ package batch_test
 import (
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -19,11 +20,18 @@ func drawGroupEntry(t *rapid.T, kind int) batch.Entry {
 	u32, priority := rapid.Uint32(), rapid.Uint8Max(batch.MaxPriority)
 	switch kind {
 	case 7:
-		return batch.Group{
+		e := batch.Group{
 			ID: u.Draw(t, "id"), Name: text.Draw(t, "name"), Removed: rapid.Bool().Draw(t, "removed"), Resets: u32.Draw(t, "resets"),
 			Created: i.Draw(t, "created"), Updated: i.Draw(t, "updated"), Settings: drawSettings(t), Cursor: u.Draw(t, "cursor"),
 			Totals: batch.GroupTotals{Acked: u.Draw(t, "acked"), Lost: u.Draw(t, "lost"), Attempts: u.Draw(t, "attempts"), Base: u.Draw(t, "base")},
 		}
+		if e.Settings.Filter != nil {
+			e.FilterFrom = u.Draw(t, "filter from")
+			for range rapid.IntRange(0, batch.MaxEarlierFilters).Draw(t, "earlier filters") {
+				e.Earlier = append(e.Earlier, batch.FilterPeriod{From: u.Draw(t, "from"), Filter: drawKeyFilter(t)})
+			}
+		}
+		return e
 	case 8:
 		return batch.Settled{Group: u.Draw(t, "id"), How: batch.How(rapid.Uint8Max(4).Draw(t, "how")), Ranges: drawRanges(t)}
 	case 9:
@@ -52,7 +60,20 @@ func drawSettings(t *rapid.T) batch.GroupSettings {
 	for range rapid.IntRange(0, batch.MaxBackoffs).Draw(t, "backoffs") {
 		s.Backoff = append(s.Backoff, u.Draw(t, "backoff"))
 	}
+	if b.Draw(t, "filtered") {
+		s.Filter = new(drawKeyFilter(t))
+	}
 	return s
+}
+
+func drawKeyFilter(t *rapid.T) batch.KeyFilter {
+	list := func(label string) (parts []string) {
+		for range rapid.IntRange(0, 3).Draw(t, label) {
+			parts = append(parts, rapid.StringN(0, 100, 300).Draw(t, "part"))
+		}
+		return parts
+	}
+	return batch.KeyFilter{Keys: list("keys"), Prefixes: list("prefixes"), Patterns: list("patterns")}
 }
 
 func drawRanges(t *rapid.T) (out []batch.OffsetRange) {
@@ -74,6 +95,48 @@ func TestGroupSettingsRoundTrip(t *testing.T) {
 			t.Fatalf("%+v came back as %+v of %d bytes, %v", s, back, n, err)
 		}
 	})
+}
+
+func TestGroupEntryRoundTrips(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		e := drawGroupEntry(t, 7)
+		if back, err := batch.BuildControl(e).Entries(); err != nil || !reflect.DeepEqual(back, []batch.Entry{e}) {
+			t.Fatalf("%+v came back as %+v, %v", e, back, err)
+		}
+	})
+}
+
+// A valid filter must be readable, or its entry would make the log unreadable.
+func TestKeyFilterBounds(t *testing.T) {
+	long := strings.Repeat("k", batch.MaxFilterBytes)
+	many := slices.Repeat([]string{"k"}, batch.MaxFilterParts)
+	for name, c := range map[string]struct {
+		filter batch.KeyFilter
+		fault  string // empty if the filter is valid
+	}{
+		"no parts":        {},
+		"most parts":      {filter: batch.KeyFilter{Keys: many}},
+		"longest part":    {filter: batch.KeyFilter{Prefixes: []string{long}}},
+		"too many parts":  {batch.KeyFilter{Keys: many, Patterns: []string{"#"}}, "at most 64"},
+		"too much text":   {batch.KeyFilter{Keys: []string{"k"}, Prefixes: []string{long}}, "4097 bytes"},
+		"empty part":      {batch.KeyFilter{Prefixes: []string{""}}, `prefix ""`},
+		"not UTF-8":       {batch.KeyFilter{Keys: []string{"\xff"}}, "UTF-8"},
+		"invalid pattern": {batch.KeyFilter{Patterns: []string{"a/#/b"}}, "a/#/b"},
+	} {
+		s := batch.DefaultGroupSettings()
+		s.Filter = &c.filter
+		err := s.Validate()
+		if c.fault != "" {
+			if err == nil || !strings.Contains(err.Error(), c.fault) {
+				t.Errorf("%s: got %v, want an error with %q", name, err, c.fault)
+			}
+			continue
+		}
+		back, _, readErr := batch.ReadGroupSettings(s.AppendTo(nil))
+		if err != nil || readErr != nil || !reflect.DeepEqual(back, s) {
+			t.Errorf("%s: Validate returned %v, and it came back as %+v, %v", name, err, back, readErr)
+		}
+	}
 }
 
 func TestInvalidGroupSettingsAreNamed(t *testing.T) {

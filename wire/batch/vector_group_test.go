@@ -20,6 +20,21 @@ func workers() batch.Group {
 	}
 }
 
+// filteredGroups are a group with its first filter, one whose filter has changed twice, and one whose
+// filter was removed.
+func filteredGroups() []batch.Entry {
+	europe := batch.KeyFilter{Patterns: []string{"orders/eu/#"}}
+	first, changed, removed := workers(), workers(), workers()
+	first.Settings.Filter = &europe
+	changed.ID, changed.Name = 1, "changed"
+	changed.Settings.Filter = &batch.KeyFilter{Keys: []string{"kéy", "vip"}, Prefixes: []string{"uk-"}, Patterns: []string{"orders/+/paid"}}
+	changed.FilterFrom, changed.Earlier = 1<<40, []batch.FilterPeriod{{From: 0}, {From: 510, Filter: europe}}
+	removed.ID, removed.Name = 2, "unfiltered"
+	removed.Settings.Filter = &batch.KeyFilter{}
+	removed.FilterFrom, removed.Earlier = 510, []batch.FilterPeriod{{From: 100, Filter: europe}}
+	return []batch.Entry{first, changed, removed}
+}
+
 // groupCases are the log entries of groups.
 func groupCases() []vectorCase {
 	control := func(name, about string, entries ...batch.Entry) vectorCase {
@@ -39,6 +54,7 @@ func groupCases() []vectorCase {
 		control("control_group", "a group; one with the longest name and every other setting; one that was removed", workers(),
 			batch.Group{ID: 1, Name: strings.Repeat("n", batch.MaxGroupName), Settings: odd},
 			batch.Group{ID: 2, Name: "gone", Removed: true, Updated: -1}),
+		control("control_group_filter", "a group with a filter; one whose filter changed twice; one whose filter was removed", filteredGroups()...),
 		control("control_settled", "messages were settled in each way", batch.Settled{Group: groupID, How: batch.SettledAcked, Ranges: []batch.OffsetRange{
 			{From: 500, To: 510}, {From: 510, To: 511}, {From: 1 << 40, To: math.MaxUint64},
 		}},
@@ -67,14 +83,24 @@ func refusedGroupCases() []vectorCase {
 	}
 	small := batch.Group{ID: 1, Name: "w", Settings: batch.GroupSettings{Backoff: []uint64{1}}}
 	settled := batch.Settled{Group: 1, Ranges: []batch.OffsetRange{{From: 5, To: 6}, {From: 7, To: 9}}}
+	filtered := small
+	filtered.Settings.Filter = &batch.KeyFilter{Keys: []string{"k"}}
+	whole := filtered.AppendTo(nil) // it ends with the two bytes of its periods
+	long := small
+	long.Settings.Filter = &batch.KeyFilter{Prefixes: []string{strings.Repeat("p", batch.MaxKey+1)}}
 	nothing := func([]byte) {}
 	set := func(pos int, v byte) func([]byte) { return func(b []byte) { b[at+pos] = v } }
 	return []vectorCase{
 		control("group_name", "a name of 65 bytes", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 65), make([]byte, 65+20)...)}),
 		control("group_removed", "neither removed nor not", set(10, 2), small),
 		control("group_backoffs", "17 waits of backoff", nothing, rawEntry{batch.TypeGroup, append(append(append(make([]byte, 8), 1, 'w', 0, 0, 0, 0, 0, 0), 17), make([]byte, 17+13)...)}),
-		control("group_setting", "a setting without a meaning", set(18, 16), small),
+		control("group_setting", "a setting without a meaning", set(18, 32), small),
 		control("group_short", "a group without its totals", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 1, 'w'), make([]byte, 12)...)}),
+		control("group_filter_count", "a filter with more keys than there are bytes", set(21, 100), filtered),
+		control("group_filter_part", "a prefix of 4097 bytes", nothing, long),
+		control("group_filter_periods", "a filter without its periods", nothing, rawEntry{batch.TypeGroup, whole[:len(whole)-2]}),
+		control("group_filter_earlier", "more earlier filters than there are bytes", set(len(whole)-1, 1), filtered),
+		control("group_filter_flag", "periods without a filter", nothing, rawEntry{batch.TypeGroup, append(small.AppendTo(nil), 0, 0)}),
 		control("settled_how", "settled in a way without a meaning", set(8, 5), settled),
 		control("settled_empty", "a range without an offset", set(11, 0), settled),
 		control("settled_count", "more ranges than there are bytes", set(9, 3), settled),

@@ -171,20 +171,7 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 	t.Helper()
 	switch e := e.(type) {
 	case batch.Group:
-		s, all := e.Settings, e.Totals
-		backoff := append([]uint64{}, s.Backoff...)
-		return map[string]any{
-			"type": "group", "id": e.ID, "name": e.Name, "removed": e.Removed, "resets": e.Resets, "created": e.Created, "updated": e.Updated,
-			"settings": map[string]any{
-				"ack_wait": s.AckWait, "max_attempts": s.MaxAttempts, "backoff": backoff, "order_by_key": s.OrderByKey, "fair_keys": s.FairKeys,
-				"paused": s.Paused, "dead_expired": s.DeadExpired, "priority_age": s.PriorityAge, "max_dead": s.MaxDead,
-			},
-			"cursor": e.Cursor,
-			"totals": map[string]any{
-				"acked": all.Acked, "expired": all.Expired, "cancelled": all.Cancelled, "lost": all.Lost, "discarded": all.Discarded,
-				"dead": all.Dead, "redriven": all.Redriven, "attempts": all.Attempts, "base": all.Base,
-			},
-		}
+		return groupEntryMeaning(e)
 	case batch.Settled:
 		ranges := [][2]uint64{}
 		for _, r := range e.Ranges {
@@ -206,4 +193,35 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 	}
 	t.Fatalf("no JSON form for %T", e)
 	return nil
+}
+
+func groupEntryMeaning(e batch.Group) map[string]any {
+	s, all := e.Settings, e.Totals
+	settings := map[string]any{
+		"ack_wait": s.AckWait, "max_attempts": s.MaxAttempts, "backoff": append([]uint64{}, s.Backoff...), "order_by_key": s.OrderByKey,
+		"fair_keys": s.FairKeys, "paused": s.Paused, "dead_expired": s.DeadExpired, "priority_age": s.PriorityAge, "max_dead": s.MaxDead,
+	}
+	out := map[string]any{
+		"type": "group", "id": e.ID, "name": e.Name, "removed": e.Removed, "resets": e.Resets, "created": e.Created, "updated": e.Updated,
+		"settings": settings, "cursor": e.Cursor,
+		"totals": map[string]any{
+			"acked": all.Acked, "expired": all.Expired, "cancelled": all.Cancelled, "lost": all.Lost, "discarded": all.Discarded,
+			"dead": all.Dead, "redriven": all.Redriven, "attempts": all.Attempts, "base": all.Base,
+		},
+	}
+	if s.Filter == nil {
+		return out
+	}
+	earlier := []map[string]any{}
+	for _, p := range e.Earlier {
+		earlier = append(earlier, map[string]any{"from": p.From, "filter": filterMeaning(p.Filter)})
+	}
+	settings["filter"] = filterMeaning(*s.Filter)
+	out["filter_from"], out["earlier"] = e.FilterFrom, earlier
+	return out
+}
+
+func filterMeaning(f batch.KeyFilter) map[string]any {
+	list := func(parts []string) []string { return append([]string{}, parts...) } // JSON has [], not null
+	return map[string]any{"keys": list(f.Keys), "prefixes": list(f.Prefixes), "patterns": list(f.Patterns)}
 }
