@@ -57,7 +57,8 @@ export declare class Queue extends Log {
     deleteSchedule(name: string, options?: CallOptions): Promise<void>;
     /**
      * Makes sure that a group exists. Without `update`, a given setting that an existing group does not
-     * have is a "conflict". A queue keeps each message until every group has settled it.
+     * have is a "conflict". A queue keeps each message until every group whose filter selects it has
+     * settled it. It also keeps the messages that no group selects.
      */
     createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
     createGroup(group: string, options?: GroupSettings | (GroupSettings & RestSpelling & {

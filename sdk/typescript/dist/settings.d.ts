@@ -38,12 +38,26 @@ export interface LogSettings extends CallOptions {
     localMaxAgeMs?: number;
     localMaxBytes?: number;
 }
+/**
+ * Selects the messages whose key matches any part. `{}` selects every message.
+ *
+ * A filter has at most 64 parts, with 4 KiB of text in all. No part may be empty. A message without a
+ * key matches no part.
+ */
+export interface KeyFilter {
+    /** Whole keys. */
+    keys?: readonly string[];
+    /** Beginnings of keys. */
+    prefixes?: readonly string[];
+    /** Topic patterns such as "orders/eu/#", in which + is one level and # the rest. */
+    patterns?: readonly string[];
+}
 export interface GroupSettings extends CallOptions {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */
     start?: string;
     /**
      * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
-     * group keeps its position, and stays paused if it is.
+     * group keeps its position, and stays paused if it is. It also keeps its filter, unless one is given.
      */
     update?: boolean;
     /** The time to settle a message or extend its claim. The default is 30 s. */
@@ -62,6 +76,12 @@ export interface GroupSettings extends CallOptions {
     deadLetterExpired?: boolean;
     /** The dead letters at which a shard stops delivering. The default is 10,000. */
     maxDeadLetters?: number;
+    /**
+     * Selects the group's messages by key. If it is omitted, a new group gets every message, and an
+     * existing one keeps its filter. With `update`, `{}` removes the filter. A change applies from the
+     * group's position on.
+     */
+    filter?: KeyFilter;
 }
 /** Editors offer the listed values. A variable of type string is accepted too. */
 type OneOf<T> = T | (string & {});
@@ -71,6 +91,8 @@ export type RestSpelling = {
 };
 export declare const logNames: Names<LogSettings>;
 export declare const groupNames: Names<GroupSettings>;
+/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
+export declare const resemblesFilter: (value: unknown) => boolean;
 export declare const restName: (name: string) => string;
 /** Returns settings of either spelling as the REST API wants them. */
 export declare function encodeSettings(what: string, settings: object, names: Record<string, true>): Settings & CallOptions;

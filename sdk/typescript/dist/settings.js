@@ -43,7 +43,32 @@ export const groupNames = {
     priorityAgeMs: true,
     deadLetterExpired: true,
     maxDeadLetters: true,
+    filter: true,
 };
+const filterLists = ["keys", "prefixes", "patterns"];
+// JSON would turn a Set, a Map or a RegExp into {}, which selects every message.
+const isRecord = (value) => Object.prototype.toString.call(value) === "[object Object]";
+/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
+export const resemblesFilter = (value) => isRecord(value) && filterLists.some((name) => name in value);
+function checkFilter(filter) {
+    if (!isRecord(filter)) {
+        throw new TypeError('filter: want an object such as { patterns: ["eu/#"] }');
+    }
+    const lists = Object.entries(filter);
+    for (const [name, parts] of lists) {
+        if (!filterLists.includes(name))
+            throw unknownOption("filter", name, filterLists);
+        if (parts === undefined)
+            continue;
+        if (!Array.isArray(parts) || parts.some((part) => typeof part !== "string")) {
+            throw new TypeError(`filter: ${name}: want an array of strings`);
+        }
+    }
+    // The server takes empty lists for no filter, but a caller who computed them expects no message.
+    if (lists.length > 0 && lists.every(([, parts]) => !parts?.length)) {
+        throw new RangeError("filter: its lists are empty: to select every message, pass {}");
+    }
+}
 export const restName = (name) => name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 /** Returns settings of either spelling as the REST API wants them. */
 export function encodeSettings(what, settings, names) {
@@ -59,6 +84,8 @@ export function encodeSettings(what, settings, names) {
         if (Object.hasOwn(encoded, rest))
             throw new TypeError(`${what}: "${typed}" is given twice`);
         if (name === typed) {
+            if (name === "filter")
+                checkFilter(value);
             encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
             continue;
         }

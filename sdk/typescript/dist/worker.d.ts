@@ -5,7 +5,10 @@ export type Handler = (message: Message) => unknown;
 export interface WorkerOptions {
     /** The number of handlers that run at once. The default is 1. */
     concurrency?: number;
-    /** Creates a missing group. By default that is an error, because the name may be misspelt. */
+    /**
+     * Creates a missing group. By default that is an error, because the name may be misspelt. The new
+     * group has no filter; for one with a filter, first call `Queue.createGroup`.
+     */
     createGroup?: boolean;
     /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
     rate?: number;

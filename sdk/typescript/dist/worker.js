@@ -5,6 +5,7 @@ import { checkMs, checkOptions, signalOf } from "./options.js";
 import { failedItems, isDeliberate, isPostponement, outcomeOf, shareRequest, } from "./outcomes.js";
 import { Rate } from "./rate.js";
 import { Message, toBytes } from "./records.js";
+import { resemblesFilter } from "./settings.js";
 import { after, onAbort, sleep } from "./signals.js";
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
@@ -70,6 +71,10 @@ export class Worker {
     #wake = () => { };
     constructor(session, path, handler, options, span) {
         checkOptions("worker", options, workerNames);
+        // Other unknown options are ignored, but without this one the handler would get every message.
+        if ("filter" in options && resemblesFilter(options.filter)) {
+            throw new TypeError('worker: "filter" is a setting of the group: pass it to createGroup');
+        }
         this.#session = session;
         this.#path = path;
         this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;

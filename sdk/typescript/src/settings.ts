@@ -45,12 +45,27 @@ export interface LogSettings extends CallOptions {
   localMaxBytes?: number;
 }
 
+/**
+ * Selects the messages whose key matches any part. `{}` selects every message.
+ *
+ * A filter has at most 64 parts, with 4 KiB of text in all. No part may be empty. A message without a
+ * key matches no part.
+ */
+export interface KeyFilter {
+  /** Whole keys. */
+  keys?: readonly string[];
+  /** Beginnings of keys. */
+  prefixes?: readonly string[];
+  /** Topic patterns such as "orders/eu/#", in which + is one level and # the rest. */
+  patterns?: readonly string[];
+}
+
 export interface GroupSettings extends CallOptions {
   /** "earliest" (the default), "latest" or an RFC 3339 time. */
   start?: string;
   /**
    * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
-   * group keeps its position, and stays paused if it is.
+   * group keeps its position, and stays paused if it is. It also keeps its filter, unless one is given.
    */
   update?: boolean;
   /** The time to settle a message or extend its claim. The default is 30 s. */
@@ -69,6 +84,12 @@ export interface GroupSettings extends CallOptions {
   deadLetterExpired?: boolean;
   /** The dead letters at which a shard stops delivering. The default is 10,000. */
   maxDeadLetters?: number;
+  /**
+   * Selects the group's messages by key. If it is omitted, a new group gets every message, and an
+   * existing one keeps its filter. With `update`, `{}` removes the filter. A change applies from the
+   * group's position on.
+   */
+  filter?: KeyFilter;
 }
 
 /** Editors offer the listed values. A variable of type string is accepted too. */
@@ -120,7 +141,36 @@ export const groupNames: Names<GroupSettings> = {
   priorityAgeMs: true,
   deadLetterExpired: true,
   maxDeadLetters: true,
+  filter: true,
 };
+
+const filterLists: string[] = ["keys", "prefixes", "patterns"] satisfies (keyof KeyFilter)[];
+
+// JSON would turn a Set, a Map or a RegExp into {}, which selects every message.
+const isRecord = (value: unknown): value is object =>
+  Object.prototype.toString.call(value) === "[object Object]";
+
+/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
+export const resemblesFilter = (value: unknown) =>
+  isRecord(value) && filterLists.some((name) => name in value);
+
+function checkFilter(filter: unknown) {
+  if (!isRecord(filter)) {
+    throw new TypeError('filter: want an object such as { patterns: ["eu/#"] }');
+  }
+  const lists = Object.entries(filter);
+  for (const [name, parts] of lists) {
+    if (!filterLists.includes(name)) throw unknownOption("filter", name, filterLists);
+    if (parts === undefined) continue;
+    if (!Array.isArray(parts) || parts.some((part) => typeof part !== "string")) {
+      throw new TypeError(`filter: ${name}: want an array of strings`);
+    }
+  }
+  // The server takes empty lists for no filter, but a caller who computed them expects no message.
+  if (lists.length > 0 && lists.every(([, parts]) => !parts?.length)) {
+    throw new RangeError("filter: its lists are empty: to select every message, pass {}");
+  }
+}
 
 export const restName = (name: string) =>
   name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
@@ -137,6 +187,7 @@ export function encodeSettings(what: string, settings: object, names: Record<str
     const typed = known.find((right) => restName(right) === rest);
     if (Object.hasOwn(encoded, rest)) throw new TypeError(`${what}: "${typed}" is given twice`);
     if (name === typed) {
+      if (name === "filter") checkFilter(value);
       encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
       continue;
     }

@@ -17,6 +17,7 @@ import { Rate } from "./rate.js";
 import { Message, type StoredMessage, toBytes } from "./records.js";
 import type { Reply } from "./reply.js";
 import type { Query, Session } from "./session.js";
+import { resemblesFilter } from "./settings.js";
 import { after, type CallOptions, onAbort, sleep } from "./signals.js";
 
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
@@ -41,7 +42,10 @@ export type Handler = (message: Message) => unknown;
 export interface WorkerOptions {
   /** The number of handlers that run at once. The default is 1. */
   concurrency?: number;
-  /** Creates a missing group. By default that is an error, because the name may be misspelt. */
+  /**
+   * Creates a missing group. By default that is an error, because the name may be misspelt. The new
+   * group has no filter; for one with a filter, first call `Queue.createGroup`.
+   */
   createGroup?: boolean;
   /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
   rate?: number;
@@ -135,6 +139,10 @@ export class Worker {
     span?: Span,
   ) {
     checkOptions("worker", options, workerNames);
+    // Other unknown options are ignored, but without this one the handler would get every message.
+    if ("filter" in options && resemblesFilter(options.filter)) {
+      throw new TypeError('worker: "filter" is a setting of the group: pass it to createGroup');
+    }
     this.#session = session;
     this.#path = path;
     this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;

@@ -8,7 +8,7 @@ from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
 from ._errors import ConfigError, MargayError, Postpone, Reject, Retry
-from ._options import GroupSettings, LogSettings
+from ._options import GroupSettings, KeyFilter, LogSettings
 from ._schedules import Schedule
 from ._types import (
     Ack,
@@ -34,6 +34,7 @@ __all__ = [
     "Depth",
     "Entry",
     "GroupSettings",
+    "KeyFilter",
     "LogSettings",
     "MargayError",
     "Message",

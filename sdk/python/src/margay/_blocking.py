@@ -379,7 +379,8 @@ class Queue(_Handle):
         If the handler returns, the message is acked. If it raises, the message is redelivered
         after the group's backoff; see also `Retry`, `Postpone` and `Reject`. Claims are extended
         meanwhile. Delivery is at least once. A missing group is an error, unless `create_group` is
-        true.
+        true. That creates a group without a filter; for one with a filter, first call the method
+        `create_group`.
         With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
         `name` identifies it in the group's listings. The default is HOST/PID.
 

@@ -31,10 +31,11 @@ def create_group(
 
     If it exists and a given setting differs, the error is "conflict". With `update`, the given
     settings replace the group's instead, and omitted ones return to their defaults.
-    The group keeps its position, and stays paused if it is.
+    The group keeps its position, and stays paused if it is. It also keeps its filter, unless one
+    is given: `filter={}` removes it.
 
     `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
-    group has settled it.
+    group whose filter selects it has settled it. It also keeps the messages that no group selects.
     """
     encoded = encode_settings("create_group", settings, GroupSettings)
     spec = {"name": group, "from": start, "settings": encoded}

@@ -51,6 +51,24 @@ class LogSettings(TypedDict, total=False):
     local_max_bytes: int
 
 
+class KeyFilter(TypedDict, total=False):
+    """Selects the messages whose key matches any part. `{}` selects every message.
+
+    A filter has at most 64 parts, with 4 KiB of text in all. No part may be empty. A message
+    without a key matches no part.
+
+    Attributes:
+        keys: Whole keys.
+        prefixes: Beginnings of keys.
+        patterns: Topic patterns such as "orders/eu/#", in which + is one level and # the rest.
+    """
+
+    # A Sequence[str] would admit a bare string.
+    keys: list[str] | tuple[str, ...]
+    prefixes: list[str] | tuple[str, ...]
+    patterns: list[str] | tuple[str, ...]
+
+
 class GroupSettings(TypedDict, total=False):
     """The arguments of `create_group`.
 
@@ -63,6 +81,9 @@ class GroupSettings(TypedDict, total=False):
         priority_age: The longest wait for higher priorities. The default is a minute.
         dead_letter_expired: Turns expired messages into dead letters.
         max_dead_letters: The dead letters at which a shard stops delivering. The default is 10,000.
+        filter: Selects the group's messages by key. If it is omitted, a new group gets every
+            message, and an existing one keeps its filter. In an update, `{}` removes the filter.
+            A change applies from the group's position on.
     """
 
     ack_wait: Span
@@ -73,6 +94,7 @@ class GroupSettings(TypedDict, total=False):
     priority_age: Span
     dead_letter_expired: bool
     max_dead_letters: int
+    filter: KeyFilter
 
 
 _TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_retention")
@@ -105,10 +127,31 @@ def encode_settings(what: str, settings: Mapping[str, Any], kind: type) -> dict[
         if name == "backoff":
             many = isinstance(value, Iterable) and not isinstance(value, str)
             value = [_span(name, delay) for delay in (value if many else [value])]
+        elif name == "filter":
+            value = _key_filter(value)
         elif name.endswith(_TIMED):
             value = _span(name, value)
         encoded[name] = value
     return encoded
+
+
+def _key_filter(given: object) -> dict[str, list[str]]:
+    if not isinstance(given, Mapping):
+        raise TypeError(f'filter: want a dict such as {{"patterns": ["eu/#"]}}, not {given!r}')
+    refuse_unknown("filter", given, KeyFilter.__annotations__)
+    encoded = {name: _parts(name, parts) for name, parts in given.items() if parts is not None}
+    # The server takes empty lists for no filter, but a caller who computed them expects no message.
+    if given and not any(encoded.values()):
+        raise ValueError("filter: its lists are empty: to select every message, pass {}")
+    return encoded
+
+
+def _parts(name: str, given: object) -> list[str]:
+    if isinstance(given, Iterable) and not isinstance(given, str | bytes | Mapping):
+        parts = list(given)
+        if all(isinstance(part, str) for part in parts):
+            return parts
+    raise TypeError(f"filter: {name}: want a list of strings, not {given!r}")
 
 
 def _span(name: str, value: object) -> str:

@@ -10,7 +10,7 @@ import math
 import os
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -112,6 +112,9 @@ class Work:
             raise ValueError(f"concurrency {concurrency!r}: want at least 1")
         if name is not None and not (isinstance(name, str) and 0 < len(name.encode()) <= _MAX_NAME):
             raise ValueError(f"name {name!r}: want a text of 1 to {_MAX_NAME} bytes")
+        # Settings would count as true, and the group would get every message despite their filter.
+        if isinstance(create_group, Mapping):
+            raise TypeError("create_group: want True or False: pass settings to Queue.create_group")
         self.concurrency = concurrency
         self.span = functools.partial(_trace.processing, log.given_name, group)
         self._name = name
