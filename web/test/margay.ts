@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
-const binary = join(import.meta.dirname, "../../bin/margay");
+const binary = process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../bin/margay");
 
 /** Runs the binary in a home directory of its own. Commands are split at spaces; args are not. */
 export class Margay {

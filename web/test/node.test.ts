@@ -86,6 +86,51 @@ test("manages a queue's schedules", async () => {
   ui.expectClean(/status of 40[14]/);
 });
 
+test("shows, keeps, changes and removes a group's filter", async () => {
+  const groups = `${prod}/logs/parcels/groups`;
+  const settings = async () => JSON.parse(String(await margay.api("GET", `${groups}/eu`))).settings;
+  const keys = [markup, "two\nlines"];
+  await margay.run("queue create acme/prod/parcels");
+  await margay.api("POST", groups, JSON.stringify({ name: "eu", settings: { filter: { keys } } }));
+  await margay.api("POST", `${prod}/queues/parcels/messages?key=us/1`, "stray");
+  await signInAsOperator();
+  await ui.go("queues/acme/prod/parcels/groups");
+  const card = ui.page.locator('section[aria-label="Filter"]');
+  const unmatched = ui.page.locator(".strip > div").filter({ hasText: "Unmatched" });
+  await ui.cell(ui.rows("Consumer groups"), "filtered");
+  await card.getByText(markup).waitFor();
+  assert.equal(await card.locator("img").count(), 0);
+  await unmatched.getByText("1", { exact: true }).waitFor();
+  await ui.audit("group-filter");
+
+  // The dialog still shows the filter without the prefix, which it must not write back.
+  await ui.button("Edit").click();
+  await ui.audit("edit-group-filter");
+  const filter = { keys, prefixes: ["uk/"] };
+  await margay.api("PUT", `${groups}/eu/settings`, JSON.stringify({ filter }));
+  await ui.submit({ "Ack wait": "2m" });
+  await ui.page.locator("dialog").waitFor({ state: "detached" });
+  const kept = await settings();
+  assert.deepEqual([kept.ack_wait, kept.filter], ["2m", filter]);
+
+  await card.getByText("uk/").waitFor();
+  await ui.button("Edit").click();
+  await ui.submit({ Patterns: "eu/#\nch/+" });
+  await ui.confirm("will skip all other messages");
+  assert.deepEqual((await settings()).filter, { ...filter, patterns: ["ch/+", "eu/#"] });
+
+  await card.getByText("eu/#").waitFor();
+  await ui.button("Edit").click();
+  await ui.submit({ Keys: "", Prefixes: "", Patterns: "" });
+  await ui.confirm("every message");
+  await card.waitFor({ state: "detached" });
+  await margay.api("POST", `${groups}/eu/seek`, '{"to":"earliest"}');
+  await unmatched.waitFor({ state: "detached" });
+  await ui.button("Sign out").click();
+  await margay.run("queue delete acme/prod/parcels");
+  ui.expectClean();
+});
+
 test("lists the schedules of all queues, and names those that are missing", async () => {
   const queues = ["acme/prod/mails", "default/default/bills"];
   for (const queue of queues) {

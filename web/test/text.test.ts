@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { indentJSON } from "../src/text/bytes";
+import { formatParts, hasParts, parseParts } from "../src/text/filters";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
 import { exactBytes, parseBytes, parseCount, parseTime, seconds } from "../src/text/units";
@@ -18,6 +19,16 @@ test("grants round-trip, and incomplete ones are not widened", () => {
   assert.equal(formatGrant(parseGrant("admin")), "admin:*");
   for (const text of ["publish", "publish: ", "publish:prod/t:"])
     assert.throws(() => parseGrant(text), /want ACTIONS/);
+});
+
+test("the parts of a filter round-trip, one per line", () => {
+  const parts = ["eu/#", "a, b", " padded ", "two\nlines", '"quoted"', "back\\n", "\u202eflipped"];
+  assert.equal(formatParts(parts).split("\n").length, parts.length);
+  assert.doesNotMatch(formatParts(parts), /\u202e/);
+  assert.deepEqual(parseParts(formatParts(parts)), parts);
+  assert.deepEqual(parseParts(" a \r\n\r\nb"), ["a", "b"]);
+  assert.throws(() => parseParts('"open'), /JSON string/);
+  assert.deepEqual([undefined, { keys: [] }, { keys: ["k"] }].map(hasParts), [false, false, true]);
 });
 
 test("figures round into the next unit", () => {

@@ -84,6 +84,8 @@ export interface Usage extends Measured {
   records?: number;
   keys?: number;
   depth?: number;
+  /** Messages that a queue keeps because no group selects them. Absent if 0. */
+  unmatched?: number;
   dead?: number;
   rates?: Record<"records_in" | "bytes_in" | "records_out" | "bytes_out", number>;
 }
@@ -286,6 +288,9 @@ export interface Cursor {
   updated: string;
 }
 
+/** Selects the messages whose key matches any part. Without parts, it selects all. */
+export type KeyFilter = Partial<Record<"keys" | "prefixes" | "patterns", string[]>>;
+
 export interface Group {
   name: string;
   paused: boolean;
@@ -296,7 +301,7 @@ export interface Group {
   oldest?: string;
   totals: { acked: number; failed_attempts: number };
   consumers: { name: string; in_flight: number; room: boolean }[] | null;
-  settings: { ack_wait?: string; max_attempts?: number; backoff?: string[] };
+  settings: { ack_wait?: string; max_attempts?: number; backoff?: string[]; filter?: KeyFilter };
   shards: { shard: number; earliest: number; next: number; latest: number }[];
 }
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { get, logPath, send } from "../../api/client";
-import type { Group } from "../../api/types";
+import type { Group, KeyFilter } from "../../api/types";
 import { realName } from "../../hooks/names";
+import { hasParts } from "../../text/filters";
 import { count, plural } from "../../text/format";
 import { splitList } from "../../text/grants";
 import { parseCount } from "../../text/units";
@@ -16,6 +17,7 @@ import {
   PositionFields,
   positionOf,
 } from "../../ui/position";
+import { editedLists, FilterFacts, FilterFields } from "./filter";
 
 /** Names a group or subscription, and its log in full. */
 interface Target {
@@ -101,7 +103,7 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
     attempts: String(settings.max_attempts ?? 0),
     backoff: settings.backoff?.join(", ") ?? "",
   };
-  const run = async (fields: Fields) => {
+  const save = async (fields: Fields, filter?: KeyFilter) => {
     const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
     // The request replaces all settings, so those that were not edited get their current values.
     await send("PUT", `${path}/settings`, {
@@ -109,8 +111,30 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
       ...(edited("wait") && { ack_wait: fields("wait").trim() }),
       ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
       ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),
+      filter, // the exception: if it is omitted, the group keeps its own
     });
     return `Saved the settings of ${name}`;
+  };
+  const run = async (fields: Fields): Promise<string | Review> => {
+    const lists = editedLists(fields, settings.filter);
+    if (Object.keys(lists).length === 0) return save(fields);
+    const filter = { ...(await get<Group>(path)).settings.filter, ...lists };
+    const selects = hasParts(filter);
+    return {
+      summary: (
+        <>
+          <p>
+            From its current position on, {name} will receive{" "}
+            {selects ? "only the messages whose key matches this filter." : "every message."} To
+            apply the change to earlier messages, seek afterwards.
+          </p>
+          {selects && <FilterFacts filter={filter} />}
+        </>
+      ),
+      warnings: [selects && "The group will skip all other messages, including waiting ones."],
+      confirm: selects ? "Change filter" : "Remove filter",
+      run: () => save(fields, filter),
+    };
   };
   return (
     <Action label="Edit" title={`Edit group ${name}`} confirm="Save" run={run}>
@@ -136,6 +160,7 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
         initial={initial.backoff}
         hint="Delays before each redelivery; the last one repeats. Empty restores the default"
       />
+      <FilterFields initial={settings.filter} />
     </Action>
   );
 }

@@ -19,6 +19,8 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
   return (
     <dl class="card strip">
       {preset === "queue" && item("Depth", usage.depth, count)}
+      {Boolean(usage.unmatched) &&
+        item("Unmatched", usage.unmatched, count, "kept, because no group selects them")}
       {preset === "cache" && item("Keys", usage.keys, count)}
       {item(tiered ? "On disk" : "Size", usage.bytes, bytes)}
       {tiered && item("In the store", usage.remote_bytes, bytes)}

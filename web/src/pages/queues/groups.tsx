@@ -6,6 +6,7 @@ import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { type Query, usePages, useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
+import { hasParts } from "../../text/filters";
 import { count, rate } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Ago, Badge, Empty } from "../../ui/feedback";
@@ -22,6 +23,7 @@ import {
   PauseGroup,
   SeekGroup,
 } from "../consumers/actions";
+import { FilterFacts } from "../consumers/filter";
 import { KafkaGroups } from "../consumers/lag";
 
 export function NoGroups({ log }: { log: Log }) {
@@ -35,7 +37,7 @@ export function NoGroups({ log }: { log: Log }) {
   );
 }
 
-/** Each group receives every message, so figures of several groups must not be added. */
+/** Groups may receive the same message, so their figures must not be added. */
 function Plots({ group }: { group: Group }) {
   const { times, values, rates } = useSamples(group);
   return (
@@ -113,6 +115,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
   const groups = query.data?.items ?? [];
   const chosen = useParams()("group");
   const group = groups.find((g) => g.name === chosen) ?? groups[0];
+  const filter = group?.settings.filter;
   return (
     <>
       <Card title="Consumer groups">
@@ -130,6 +133,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                     {g.name}
                   </strong>{" "}
                   {g.paused && <Badge state="paused" />}
+                  {hasParts(g.settings.filter) && <Badge state="filtered" />}
                 </div>
               ),
             },
@@ -175,6 +179,11 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
               onChange={(group) => setParams({ group })}
             />
           </div>
+          {filter && hasParts(filter) && (
+            <Card title="Filter">
+              <FilterFacts filter={filter} />
+            </Card>
+          )}
           <Plots key={group.name} group={group} />
           <Consumers log={log} name={group.name} />
         </>
