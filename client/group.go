@@ -60,8 +60,9 @@ type GroupConfig struct {
 	// Filter selects the group's messages by key. If it is nil, a new group gets every message, and an
 	// existing one keeps its filter. An empty one removes the filter.
 	//
-	// A changed filter applies after the last message that the group has claimed or settled. A seek applies
-	// it to all messages. A queue keeps the messages that no group selects.
+	// A changed filter applies from the group's position: its first waiting message, or the end of the log,
+	// but after all that it has claimed or settled. A seek applies it to earlier messages too. A queue
+	// keeps the messages that no group selects.
 	Filter *KeyFilter
 }
 

@@ -155,6 +155,7 @@ func (d dataRoutes) logState(ctx context.Context, name catalog.Name) (string, er
 
 // registerOnLog registers an operation on the readers of the log in its path.
 func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
+	someKeys := permissionOf(&op).someKeys
 	huma.Register(d.huma, d.operation(withIdempotencyKey(op)), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
 		state, err := d.logState(ctx, name)
@@ -163,6 +164,12 @@ func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation,
 		}
 		log := control.FullName(name.Tenant, name.Namespace, name.Name)
 		grant := token.Grant{Actions: []token.Action{token.Manage, token.Consume}, Resource: log}
+		if claims := claimsOf(ctx); !claims.Allows(token.Manage, log) && !claims.Allows(token.Consume, log) {
+			if keys := claims.ConsumeLimits(log); someKeys && keys != nil {
+				grant = token.Grant{Actions: []token.Action{token.Consume}, Resource: log, Keys: keys}
+				state = "" // requests with the same state share a connection, and so its token
+			}
+		}
 		err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
 			b.LogState = state
 			readers, err := d.cfg.DataPlane.OpenLog(ctx, b, log)

@@ -23,6 +23,9 @@ type permission struct {
 	anyone  bool
 	admin   bool
 	actions []token.Action
+	// someKeys also admits a grant of consume that is limited to keys. The brokers must apply that limit,
+	// so it is only for the operations of [registerOnLog].
+	someKeys bool
 }
 
 // onLog returns the metadata of an operation that needs any one of the actions on the log at
@@ -30,6 +33,11 @@ type permission struct {
 // enough, and the handler must check each log.
 func onLog(actions ...token.Action) map[string]any {
 	return map[string]any{permissionKey: permission{actions: actions}}
+}
+
+// onOwnGroups returns the metadata of an operation on groups that a consumer of some keys may use too.
+func onOwnGroups() map[string]any {
+	return map[string]any{permissionKey: permission{actions: []token.Action{token.Consume, token.Manage}, someKeys: true}}
 }
 
 // onTenant returns the metadata of an operation for operators and the administrators of {tenant}.
@@ -95,6 +103,7 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 	default:
 		// A grant that is limited to some keys does not cover the log as a whole.
 		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsKey(a, resource, nil) })
+		allowed = allowed || p.someKeys && claims.ConsumeLimits(resource) != nil
 	}
 	if !allowed {
 		return code.New(code.PermissionDenied, "the token does not grant %s on %.200q", p, resource)

@@ -52,7 +52,7 @@ func (d dataRoutes) registerGroups() {
 			return items(all), err
 		})
 	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless it exists with the settings in the body")
-	create.DefaultStatus = http.StatusCreated
+	create.DefaultStatus, create.Metadata = http.StatusCreated, onOwnGroups()
 	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*payload[control.GroupDocument], error) {
 		if err := r.CreateGroup(ctx, in.Body.GroupSpec); err != nil {
 			return nil, err
@@ -67,7 +67,7 @@ func (d dataRoutes) registerGroups() {
 		func(ctx context.Context, r LogReaders, in *GroupInput) (*payload[control.GroupDocument], error) {
 			return brokerResult(r.Group(ctx, in.Group))
 		})
-	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults"),
+	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except the filter"),
 		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*struct{}, error) {
 			return nil, r.UpdateGroup(ctx, in.Group, in.Body)
 		})

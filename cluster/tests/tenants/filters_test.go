@@ -32,16 +32,23 @@ func TestConsumerOfSomeKeysHasOnlyItsInbox(t *testing.T) {
 
 	rest, err := s.rest(s.keyOf(control.APIKeySpec{Name: "rest", Grants: grants})).Groups("jobs")
 	s.must(err)
+	declare := func(name string, patterns ...string) error {
+		return errOf(rest.Create(ctx, control.GroupSpec{Name: name, Settings: control.GroupSettings{Filter: &control.KeyFilter{Patterns: patterns}}}))
+	}
+	s.do(func() error { return declare("mine", "device/a/#") })
 	refused := map[string]error{
-		"a wide filter":          q.Group("wide").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("device/+/1")}),
-		"no filter":              errOf(q.Consume(ctx, "new")),
-		"another's name":         q.Group("theirs").Ensure(ctx, mine),
-		"another's group":        errOf(q.Consume(ctx, "theirs")),
-		"another group's counts": errOf(q.Group("theirs").Info(ctx)),
-		"a change":               q.Group("mine").Update(ctx, client.GroupConfig{Filter: &client.KeyFilter{}}),
-		"a cancellation":         errOf(q.Cancel(ctx, client.MessageID{})),
-		"a deletion":             q.Group("theirs").Delete(ctx),
-		"the REST API":           errOf(rest.DeadLetters(ctx, "theirs", "")),
+		"a wide filter over REST":  declare("wide", "#"),
+		"no filter over REST":      declare("wide"),
+		"another's name over REST": declare("theirs", "device/a/#"),
+		"a wide filter":            q.Group("wide").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("device/+/1")}),
+		"no filter":                errOf(q.Consume(ctx, "new")),
+		"another's name":           q.Group("theirs").Ensure(ctx, mine),
+		"another's group":          errOf(q.Consume(ctx, "theirs")),
+		"another group's counts":   errOf(q.Group("theirs").Info(ctx)),
+		"a change":                 q.Group("mine").Update(ctx, client.GroupConfig{Filter: &client.KeyFilter{}}),
+		"a cancellation":           errOf(q.Cancel(ctx, client.MessageID{})),
+		"a deletion":               q.Group("theirs").Delete(ctx),
+		"the REST API":             errOf(rest.DeadLetters(ctx, "theirs", "")),
 	}
 	for _, err := range q.Find(ctx) {
 		refused["a search"] = err

@@ -218,8 +218,8 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Use:   "update QUEUE GROUP",
 		Short: "Change a group's settings; others keep their values",
 		Long: `Change a group's settings; others keep their values. --key, --prefix and --pattern together replace the
-filter. The new one applies after the last message that the group has claimed or settled. To apply it
-to earlier messages too, run 'margay group seek'.`,
+filter. The new one applies from the group's position on, so a group without a backlog applies it only to
+new messages. To apply it to earlier ones too, run 'margay group seek'.`,
 		Example: `  margay group update emails mailers --max-attempts 20
   margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m`,
 		Args:              cobra.ExactArgs(2),
