@@ -36,5 +36,5 @@ func (g *Group) checkFilter(s *batch.GroupSettings) *Error {
 		s.Filter = nil
 		return nil
 	}
-	return code.New(code.Unsupported, "group %s of %s: the broker does not support filters: upgrade it", g.name, g.q.name)
+	return code.New(code.Unsupported, "group %s of %s: broker %s does not support filters: upgrade it", g.name, g.q.name, g.q.c.router.Hello().Node)
 }

@@ -2,14 +2,21 @@
 
 package client
 
-import "context"
+import (
+	"context"
+	"slices"
+
+	"margay.dev/wire"
+)
 
 // Purge permanently deletes every message that was pushed before the call, whether it is ready, delayed, in
 // flight or a dead letter. Groups and schedules stay, and the groups count the messages in
 // [GroupTotals.Lost]. It requires the manage grant.
 //
 // It returns the number of messages that the group with the largest backlog had just before, or without a
-// group, that the queue had. After an error, some shards may be purged.
+// group, that the queue had. If all groups have a filter, it adds up the backlogs of different filters and
+// the messages that none selects, so overlapping filters make it too high. After an error, some shards may
+// be purged.
 func (q *Queue) Purge(ctx context.Context) (uint64, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -41,7 +48,39 @@ func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err 
 	if err != nil {
 		return nil, 0, err
 	}
-	return shards, largestBacklog(groups, shards), nil
+	if len(groups) == 0 || slices.ContainsFunc(groups, func(g *GroupInfo) bool { return g.Config.Filter == nil }) {
+		return shards, largestBacklog(groups, shards), nil
+	}
+	if n, err = q.unmatched(ctx); err != nil {
+		return nil, 0, err
+	}
+	byFilter := map[string][]*GroupInfo{}
+	for _, g := range groups {
+		filter := g.Config.Filter.String()
+		byFilter[filter] = append(byFilter[filter], g)
+	}
+	for _, alike := range byFilter {
+		n += largestBacklog(alike, shards)
+	}
+	return shards, n, nil
+}
+
+// unmatched counts the messages that the queue keeps because no group selects them.
+func (q *Queue) unmatched(ctx context.Context) (uint64, error) {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	r, err := q.resolve(ctx)
+	if err != nil {
+		return 0, err
+	}
+	counts := make([]uint64, len(r.lanes))
+	err = together(len(counts), func(i int) *Error {
+		var page wire.GroupInfos
+		err := q.c.caller.call(ctx, &wire.GroupQuery{Log: r.info.Log, Shard: uint32(i), Limit: 1}, &page)
+		counts[i] = page.Unmatched
+		return err
+	})
+	return sum(counts), orNil(err)
 }
 
 func largestBacklog(groups []*GroupInfo, shards []Offsets) (n uint64) {

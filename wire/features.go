@@ -65,7 +65,7 @@ const (
 	FeatureLoss Features = 1 << 28
 	// FeatureWaiting: the broker may send Waiting, and applies no publish's timeout in a replicated log.
 	FeatureWaiting Features = 1 << 30
-	// FeatureGroupFilters: the filter in a group's settings.
+	// FeatureGroupFilters: the filter in a group's settings, and FlagUnmatched of GroupInfos.
 	FeatureGroupFilters Features = 1 << 31
 )
 

@@ -53,6 +53,8 @@ const (
 	FlagOffer uint8 = 1 << 2
 	// FlagSettings of GroupCommand: settings follow the fixed part.
 	FlagSettings uint8 = 1 << 0
+	// FlagUnmatched of GroupInfos: the number of messages that no group selects ends the body.
+	FlagUnmatched uint8 = 1 << 0
 	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
 	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
@@ -82,6 +84,8 @@ func (t Type) flags() uint8 {
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:
 		return FlagSettings
+	case TypeGroupInfos:
+		return FlagUnmatched
 	case TypeBrowse:
 		return FlagHeader
 	case TypeCursorList:

@@ -57,6 +57,9 @@ type GroupInfos struct {
 	// More reports that further groups follow the last one.
 	More  bool
 	Infos []GroupInfo // at most MaxGroupInfos
+	// Unmatched counts the messages that the shard keeps because no group selects them. Flag FlagUnmatched,
+	// unless it is zero.
+	Unmatched uint64
 }
 
 // Held is the reason why a group is not delivering.
@@ -190,9 +193,20 @@ func (c *cursor) read(n int, err error) {
 // Type returns TypeGroupInfos.
 func (*GroupInfos) Type() Type { return TypeGroupInfos }
 
+// Flags returns FlagUnmatched if Unmatched is not zero.
+func (f *GroupInfos) Flags() uint8 {
+	if f.Unmatched != 0 {
+		return FlagUnmatched
+	}
+	return 0
+}
+
 // Size returns the size of the body.
 func (f *GroupInfos) Size() int {
 	n := 4 + 8 + 1 + 4
+	if f.Unmatched != 0 {
+		n += 8
+	}
 	for i := range f.Infos {
 		n += f.Infos[i].Size()
 	}
@@ -206,12 +220,19 @@ func (f *GroupInfos) Append(dst []byte) []byte {
 	for i := range f.Infos {
 		dst = f.Infos[i].append(dst)
 	}
+	if f.Unmatched != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Unmatched)
+	}
 	return dst
 }
 
-// Parse reads the body.
-func (f *GroupInfos) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *GroupInfos) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *GroupInfos) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeGroupInfos}
+	c.flags(flags)
 	f.Shard = c.u32()
 	f.Generation = c.u64()
 	f.More = c.bool()
@@ -222,6 +243,10 @@ func (f *GroupInfos) Parse(body []byte) error {
 	}
 	for ; n > 0 && c.err == nil; n-- {
 		f.Infos = append(f.Infos, c.groupInfo())
+	}
+	f.Unmatched = 0
+	if flags&FlagUnmatched != 0 {
+		f.Unmatched = c.id() // which is never zero either
 	}
 	return c.done()
 }

@@ -84,6 +84,7 @@ func queueSamples(log batch.LogID) []sample {
 			{ID: 1 << 63, Name: "eu", Settings: filtered, Totals: totals, Created: sampleTime},
 			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},
 		}}},
+		{"group_infos_unmatched", 28, &GroupInfos{Shard: 1, Generation: 7, Unmatched: 20}},
 		{"group_infos_none", 28, &GroupInfos{Shard: 1, Generation: 7}},
 		{"browse", 29, &Browse{
 			Log: log, Shard: 1, Group: "workers", States: MessageReady | MessageDead, HasAfter: true, After: 500, Limit: MaxBrowse,

@@ -358,6 +358,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypePublish, FlagProbe, "probe"},
 		{TypePublish, FlagAttempt, "attempt"},
 		{TypeGroupCommand, FlagSettings, "settings"},
+		{TypeGroupInfos, FlagUnmatched, "unmatched"},
 		{TypeCursorList, FlagShard, "shard"},
 		{TypeCursorDelete, FlagShard, "shard"},
 		{TypeCursorDelete, FlagCommand, "id"},

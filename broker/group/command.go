@@ -195,11 +195,14 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 		settings.Filter = nil
 	}
 	if x.Keys != nil && !keyfilter.Within(settings.Filter, x.Keys) {
-		return nil, errTooWide(x.Name, x.Keys)
+		return nil, code.New(code.PermissionDenied, "group %q does not exist, and the token can create it only with a filter within the keys %q", x.Name, x.Keys)
 	}
 	e := batch.Group{
 		ID: x.Group, Name: x.Name, Created: c.env.asOf, Updated: c.env.asOf, Settings: settings, Cursor: cursor,
 		Totals: batch.GroupTotals{Base: c.env.log.base(cursor)},
+	}
+	if settings.Filter != nil {
+		e.FilterFrom = cursor // earlier messages that no other group selects stay unmatched, and are kept
 	}
 	c.env.record(e)
 	c.groups.applyGroup(e)

@@ -84,11 +84,25 @@ func (g *Group) changeFilter(e *batch.Group, filter *batch.KeyFilter) *code.Erro
 	}
 	// The router passes the offsets that no period covers, so a period with messages must not be dropped.
 	if g.oldestKept() < e.Earlier[1].From {
-		return code.New(code.Conflict, "group %q still has messages from %d changes of its filter ago: settle or discard them, or seek",
+		return code.New(code.Conflict, "group %q still has messages from %d changes of its filter ago: settle them, and discard their dead letters",
 			g.name, batch.MaxEarlierFilters)
 	}
 	e.Earlier = e.Earlier[1:]
 	return nil
+}
+
+// rewindFilter makes the present filter apply to all that a seek delivers again. The offsets below the cursor
+// keep their filters, which still decide who may get their dead letters, and whether they are unmatched.
+func (g *Group) rewindFilter(e *batch.Group) {
+	from := e.Cursor
+	if first, err := g.env.log.cursorAt(0); err == nil && from <= first {
+		from = 0
+	}
+	e.FilterFrom = min(e.FilterFrom, from)
+	e.Earlier = slices.DeleteFunc(slices.Clone(e.Earlier), func(p batch.FilterPeriod) bool { return p.From >= from })
+	if e.Settings.Filter.Len() == 0 && e.FilterFrom == 0 {
+		e.Settings.Filter = nil
+	}
 }
 
 // permits reports whether a grant covers every message that the group can deliver. patterns are the keys
@@ -113,10 +127,13 @@ func (g *Group) checkPermits(patterns []string) *code.Error {
 	switch {
 	case g.permits(patterns):
 		return nil
-	case keyfilter.Within(g.settings.Filter, patterns) && g.routedEnd() < g.filterFrom && !g.env.log.inStore(g.routedEnd()):
+	case !keyfilter.Within(g.settings.Filter, patterns):
+		return errTooWide(g.name, patterns)
+	case g.routedEnd() < g.filterFrom && !g.env.log.inStore(g.routedEnd()):
 		return errRouting(g) // an earlier filter may turn out to have no messages
 	}
-	return errTooWide(g.name, patterns)
+	return code.New(code.PermissionDenied, "the token grants only keys that match %q, and group %q still has messages of an earlier, "+
+		"wider filter: an operator must settle them, and discard their dead letters", patterns, g.name)
 }
 
 func errTooWide(group string, patterns []string) *code.Error {

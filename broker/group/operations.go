@@ -68,10 +68,7 @@ func (g *Group) seek(cursor uint64) {
 	e.Resets++
 	g.revision++
 	e.Updated, e.Cursor = g.env.asOf, cursor
-	e.FilterFrom, e.Earlier = 0, nil // the present filter applies to all that is delivered again
-	if e.Settings.Filter.Len() == 0 {
-		e.Settings.Filter = nil
-	}
+	g.rewindFilter(&e)
 	e.Totals = batch.GroupTotals{Base: g.env.log.base(cursor)}
 	g.add(e)
 	g.skip(cursor)
@@ -137,6 +134,10 @@ func (g *Group) checkWaiting(offset uint64) *code.Error {
 		return code.New(code.NotFound, "there is no message %d", offset)
 	case g.work != nil && g.claimed(offset):
 		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)
+	case !g.outstanding(offset) && g.env.router.unmatched.has(offset):
+		return code.New(code.Conflict, "no group selects message %d, so it is kept unchanged: create a group for its key, or trim the queue", offset)
+	case !g.outstanding(offset) && g.filtered():
+		return code.New(code.NotFound, "message %d is not outstanding in group %q: it is settled or dead-lettered, or the filter does not select it", offset, g.name)
 	case !g.outstanding(offset):
 		return code.New(code.NotFound, "message %d is not outstanding in group %q: it is settled or dead-lettered", offset, g.name)
 	}

@@ -136,5 +136,8 @@ func (s *Groups) MayBeUnmatched(offset uint64) bool {
 // Unmatched counts the messages that are known to match no group.
 func (s *Groups) Unmatched() uint64 { return s.env.router.unmatched.count }
 
+// Unmatched is [Groups.Unmatched].
+func (v *View) Unmatched() uint64 { return v.s.Unmatched() }
+
 // Filtered reports whether any group has a filter.
 func (s *Groups) Filtered() bool { return s.env.router.filtered > 0 }

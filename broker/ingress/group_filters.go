@@ -102,6 +102,7 @@ func (l *lane) hideFilters(f *wire.GroupQuery, out *wire.GroupInfos) error {
 	if wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupFilters) {
 		return nil
 	}
+	out.Unmatched = 0
 	rl, _ := l.conn.srv.cfg.Table.Load().ByID(router.LogID(f.Log))
 	info := infoOf(rl)
 	// With this query, a client copies a group to added shards. The copies would get every message.

@@ -330,6 +330,9 @@ func (l *lane) allowed(claims *token.Claims, rl *router.Log, found bool, action 
 	if !found || info == nil || info.Tenant != claims.Tenant {
 		return l.conn.unknownLog(m)
 	}
+	if action == token.Consume && claims.ConsumeLimits(rl.Name) != nil {
+		return code.New(code.PermissionDenied, "the token grants consume on %s only for some keys, and this request needs it for all", rl.Name)
+	}
 	return code.New(code.PermissionDenied, "the token does not grant %s on %s", action, rl.Name)
 }
 

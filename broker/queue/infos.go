@@ -50,6 +50,9 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) 
 	var list []group.Info
 	var refused *code.Error
 	err := inspect(ctx, s, func(v *group.View) {
+		if patterns == nil {
+			out.Unmatched = v.Unmatched()
+		}
 		if f.Group != "" {
 			if refused = v.Permits(f.Group, patterns); refused != nil {
 				return

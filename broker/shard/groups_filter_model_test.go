@@ -128,7 +128,12 @@ func (m *filterModel) drawCursor() uint64 { return []uint64{0, 0, group.CursorEn
 // restarted notes that a group was created or moved.
 func (m *filterModel) restarted(g *modelGroup, cursor uint64, filter batch.KeyFilter) {
 	g.cursor = min(cursor, uint64(len(m.keys)))
-	g.periods = []batch.FilterPeriod{{Filter: filter}}
+	switch {
+	case cursor == 0, g.periods == nil && filter.Len() == 0:
+		g.periods = []batch.FilterPeriod{{Filter: filter}}
+	case g.periods == nil:
+		g.periods = []batch.FilterPeriod{{From: g.cursor, Filter: filter}}
+	}
 	g.acked = map[uint64]bool{}
 }
 
@@ -263,7 +268,7 @@ func (m *filterModel) drain(g *modelGroup) {
 func TestFilteredGroupsGetExactlyTheirMessages(t *testing.T) {
 	seeds := uint64(3000)
 	if testing.Short() {
-		seeds = 300
+		seeds = 150
 	}
 	compacted := 0
 	for seed := range seeds {

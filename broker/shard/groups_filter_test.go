@@ -277,3 +277,29 @@ func TestKeyLimitedConsumerGetsOnlyItsKeys(t *testing.T) {
 		t.Errorf("after it is settled: %v", err)
 	}
 }
+
+// Q15
+func TestSeekDoesNotExposeDeadLettersOfAWiderFilter(t *testing.T) {
+	r := newFilterRig(t, Config{})
+	r.create(nil)
+	r.push(keyed("theirs"))
+	r.settle(group.Reject, r.wantOffsets(r.join(), 0)[0])
+	r.refilter("mine")
+	r.command(group.Command{Op: group.Seek, Name: "g", Cursor: group.CursorEnd})
+	c := &group.Consumer{Credit: &unlimited{}, Keys: []string{"mine"}}
+	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
+	if err := r.got[c].Err; err == nil || err.Code != code.PermissionDenied {
+		t.Errorf("got %v, want PermissionDenied", err)
+	}
+}
+
+// Q13
+func TestGroupThatStartsAtTheEndLeavesEarlierMessagesUnmatched(t *testing.T) {
+	r := newFilterRig(t, Config{KeepUnsettled: true})
+	r.push(keyed("a"))
+	r.command(group.Command{Op: group.Create, Name: "g", Group: 7, Cursor: group.CursorEnd, Settings: settingsOf(matching("a"))})
+	r.step(&GroupCommand{group.Command{ID: [16]byte{1, 1}, Op: group.Cancel, Offsets: []uint64{0}, To: "cancel"}})
+	if err := r.got["cancel"].Err; r.c.Unmatched() != 1 || err == nil || err.Code != code.Conflict {
+		t.Errorf("%d unmatched messages; cancelling one returned %v", r.c.Unmatched(), err)
+	}
+}

@@ -31,6 +31,9 @@ func TestFilteredGroupCountsShowsAndDeliversOnlyItsMessages(t *testing.T) {
 		if i := w.info(); i.Ready != 3 || !i.Exact {
 			t.Errorf("got %+v", i)
 		}
+		if _, n, err := w.q.PlanPurge(t.Context()); n != 6 || err != nil {
+			t.Errorf("a purge would count %d messages, %v; want 6", n, err)
+		}
 		var peeked []string
 		for m, err := range w.q.Find(t.Context(), client.OfGroup("g")) {
 			if err != nil {

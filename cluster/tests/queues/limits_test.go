@@ -77,6 +77,7 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
+	"wire/batch TestKeyFilterBounds":                                 "MaxFilterParts MaxFilterBytes",
 	"gateway/internal/httpapi TestGzipBodies":                        "maxBody",
 	"gateway/internal/httpapi TestMalformedSettlementSettlesNothing": "maxSettlements",
 	"gateway/internal/httpapi TestPoolIsSharedAndBounded":            "DefaultMaxClients",

@@ -19,8 +19,8 @@ const grantHelp = `A grant is ACTIONS:RESOURCE[:PATTERNS], with commas between a
   RESOURCE  NAMESPACE/LOG, where either may be *; a lone * is the whole tenant. LOG may be a prefix
             such as shop-*, or a Kafka topic's name. Only the default tenant's grants may name another
             tenant: */*/* is the whole cluster
-  PATTERNS  the record keys that publish or subscribe is limited to. {id} is the caller's name.
-            For publish, a leading ! excludes a pattern`
+  PATTERNS  the record keys that publish, subscribe or consume is limited to. {id} is the caller's
+            name. For publish, a leading ! excludes a pattern`
 
 // grantList is a repeatable flag.
 type grantList []token.Grant
