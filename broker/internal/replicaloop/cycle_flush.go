@@ -22,11 +22,12 @@ type cycleFlush struct {
 type flushRequest struct {
 	log  storage.Log
 	done func(error) // receives the result; a failure poisons the log
+	lone bool        // the log is a shard's only copy
 }
 
-func (f *cycleFlush) add(log storage.Log, done func(error)) {
+func (f *cycleFlush) add(r flushRequest) {
 	f.mu.Lock()
-	f.requests = append(f.requests, flushRequest{log, done})
+	f.requests = append(f.requests, r)
 	first := len(f.requests) == 1
 	f.mu.Unlock()
 	switch runner := f.store.Runner; {
@@ -55,13 +56,24 @@ func (f *cycleFlush) run() {
 	switch len(onDisk) {
 	case 0:
 	case 1: // it may still share a frame with another cycle
-		f.flushAlone(onDisk[0])
+		f.flushLast(onDisk[0])
 	default:
 		f.flushTogether(onDisk)
 	}
 }
 
 func (f *cycleFlush) flushAlone(r flushRequest) { r.done(f.store.Flush(r.log)) }
+
+// flushLast is like flushAlone, and lets the caller's goroutine run a lone copy's next turn at once. That is
+// all its writer waits for. A member's turn waits for the scheduler, so that its peers' messages can join it.
+func (f *cycleFlush) flushLast(r flushRequest) {
+	err := f.store.Flush(r.log)
+	if !r.lone || f.store.Runner.Simulated() {
+		r.done(err)
+		return
+	}
+	f.scheduler.Finish(func() { r.done(err) })
+}
 
 func (f *cycleFlush) flushTogether(requests []flushRequest) {
 	disks := make([]*storage.Disk, len(requests))

@@ -21,6 +21,7 @@ type localLog struct {
 	opts   storage.Options
 	watch  *diskhealth.Watch
 	memory bool
+	lone   bool // the shard has no other copy
 
 	stored      storage.Log                          // the open log; nil while the log is closed, or has never been written
 	truncateTo  *uint64                              // after a failed flush, the length known to be durable
@@ -117,12 +118,12 @@ func (l *localLog) countAppended(batches []batch.Batch) (bytes int64) {
 func (l *localLog) startFlush(done func()) {
 	l.flushing.Store(true)
 	l.watch.BeginFlush()
-	l.cycle.add(l.stored, func(err error) {
+	l.cycle.add(flushRequest{log: l.stored, lone: l.lone, done: func(err error) {
 		l.flushErr = err
 		l.watch.EndFlush()
 		l.flushing.Store(false)
 		done()
-	})
+	}})
 }
 
 // markMade records in the data directory that the copy holds flushed batches, so that missing files are

@@ -82,6 +82,7 @@ func (p *Pool) StartMember(spec Spec, registered bool) *Replica {
 func (p *Pool) StartLone(spec Spec) *Replica {
 	r := p.newReplica(spec)
 	r.set = &lone{Replica: r, granted: spec.Assignment.Generation}
+	r.log.lone = true
 	p.start(r)
 	return r
 }

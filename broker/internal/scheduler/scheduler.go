@@ -37,15 +37,16 @@ type Scheduler struct {
 	resume   chan struct{} // wakes the idle goroutines; it has capacity for all of them
 	running  sync.WaitGroup
 
-	mu       sync.Mutex
-	first    *Task   // head of the queue, which holds each task at most once
-	last     *Task   // tail of the queue
-	cycle    uint64  // number of the current cycle
-	workers  int     // goroutines in the pool
-	stepping []*Task // tasks that the workers are stepping
-	extra    int     // by how many the pool may exceed its size, because steps have blocked without notice
-	idle     int     // goroutines that wait for resume
-	closed   bool
+	mu        sync.Mutex
+	first     *Task   // head of the queue, which holds each task at most once
+	last      *Task   // tail of the queue
+	cycle     uint64  // number of the current cycle
+	workers   int     // goroutines in the pool
+	stepping  []*Task // tasks that the workers are stepping
+	extra     int     // by how many the pool may exceed its size, because steps have blocked without notice
+	idle      int     // goroutines that wait for resume
+	returning int     // goroutines that are about to take a task without being woken; see [Scheduler.Finish]
+	closed    bool
 
 	watchdog    *time.Timer
 	watching    bool   // the watchdog is armed
@@ -81,6 +82,30 @@ func (s *Scheduler) EnsureCycle() {
 	if s.workers == 0 {
 		s.addWorker()
 	}
+}
+
+// Finish calls f as the last action of the function that ends a cycle. If f wakes a single task, the calling
+// goroutine steps it afterwards. Waking another for that would add a tenth to the time of a lone durable
+// write. f must not block.
+func (s *Scheduler) Finish(f func()) {
+	s.mu.Lock()
+	s.returning++
+	s.mu.Unlock()
+	f()
+	s.mu.Lock()
+	s.returning--
+	s.mu.Unlock()
+}
+
+// rejoin adds the goroutine that has ended a cycle to the pool, if a task waits and no worker would take it.
+func (s *Scheduler) rejoin() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.first == nil || s.workers > 0 {
+		return false
+	}
+	s.workers++
+	return true
 }
 
 // enqueue adds a task to the queue. The caller holds mu.
@@ -125,8 +150,11 @@ func (s *Scheduler) addWorker() {
 func (s *Scheduler) run() {
 	for {
 		runtime.Gosched() // let runnable senders join this cycle
-		if s.work() {
+		for s.work() {
 			s.endCycle()
+			if !s.rejoin() {
+				break
+			}
 		}
 		if !s.awaitWork() {
 			return

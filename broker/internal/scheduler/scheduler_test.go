@@ -207,3 +207,37 @@ func TestNoWakeUpIsLostAndStepsNeverOverlap(t *testing.T) {
 		}
 	})
 }
+
+// The end of each cycle wakes some tasks in Finish. Each must be stepped, without help from a timer.
+func TestTasksThatAreWokenInFinishAreStepped(t *testing.T) {
+	for woken := 1; woken <= 3; woken++ {
+		synctest.Test(t, func(t *testing.T) {
+			const stepsEach = 50
+			var s *scheduler.Scheduler
+			var tasks []*scheduler.Task
+			s = scheduler.New(2, func() {
+				s.Finish(func() {
+					for _, task := range tasks {
+						task.Wake()
+					}
+				})
+			})
+			for range woken {
+				steps := 0
+				tasks = append(tasks, s.Add(func() (time.Duration, bool) {
+					steps++
+					return time.Hour, steps == stepsEach
+				}))
+			}
+			began := time.Now()
+			tasks[0].Wake()
+			for _, task := range tasks {
+				<-task.Done()
+			}
+			if took := time.Since(began); took > 0 {
+				t.Errorf("%d tasks took %v", woken, took)
+			}
+			s.Close()
+		})
+	}
+}

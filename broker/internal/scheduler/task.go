@@ -55,7 +55,10 @@ func (t *Task) Wake() {
 	switch t.state {
 	case waiting:
 		s.enqueue(t)
-		s.addWorker()
+		// The condition must imply that of rejoin, or else that another worker has been added.
+		if taken := s.returning > 0 && s.workers == 0 && s.first == t; !taken {
+			s.addWorker()
+		}
 	case stepping:
 		t.state = wokenAgain
 	case queued, wokenAgain, over:
