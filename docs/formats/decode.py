@@ -945,7 +945,7 @@ FRAMES = {
         "group_query",
         [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("after", "name_or_none"), ("limit", "I"), ("look", "bool")],
     ),
-    75: ("group_infos", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("infos", GROUP_INFO)]),
+    75: ("group_infos", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("infos", GROUP_INFO), ("unmatched", "id", 1)]),
     76: (
         "browse",
         [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("states", 31), ("has_after", "bool")]
