@@ -78,6 +78,9 @@ type Agent struct {
 	catalog *catalog
 	keys    *keyDirectory
 	sample  atomic.Pointer[sample]
+	// reports numbers the heartbeats to all instances together. An instance ignores a number below one that
+	// it has seen, and its address can leave the list and return, or pass to another instance.
+	reports atomic.Uint64
 	broker  Broker // the source of the reports; nil before Run
 
 	known        atomic.Pointer[[]*instance]

@@ -90,7 +90,8 @@ func (a *Agent) relayChanges(ctx context.Context) error {
 func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 	interval, degraded := brokerapi.HeartbeatInterval, 0
 	var jobs []brokerapi.StoreJob // the jobs in the last receipt
-	for sequence := uint64(1); ; sequence++ {
+	for {
+		sequence := a.reports.Add(1)
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,

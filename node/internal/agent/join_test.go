@@ -7,6 +7,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"margay.dev/wire/await"
 )
 
 func TestOneBadInstanceDoesNotStopABroker(t *testing.T) {
@@ -42,5 +44,27 @@ func TestOneBadInstanceDoesNotStopABroker(t *testing.T) {
 		if _, err := Start(ctx, cfg); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want to wait for the other instance", err)
 		}
+	})
+}
+
+// An instance's address leaves the list for a moment if joined nodes exchange their addresses.
+func TestInstanceAcceptsHeartbeatsAfterItsAddressReturns(t *testing.T) {
+	l := newLab(t, "")
+	b := l.start(l.config("b1"))
+	in := b.instances()[0]
+	// A counter that began again would take minutes to pass this many heartbeats.
+	for ctx, sent := await.Within(t), 0; sent < 1000; sent++ {
+		for last := in.contact.Load(); in.contact.Load() == last; time.Sleep(100 * time.Microsecond) {
+			must(0, ctx.Err())
+			b.wakeHeartbeats()
+		}
+	}
+	must(0, b.SetInstances([]string{newLab(t, "").urls[0]}))
+	must(0, b.SetInstances(l.urls))
+	l.await("a heartbeat to the returned address", b.InContact)
+	l.isolate("b2")
+	l.await("the instance to use a new heartbeat", func() bool {
+		nodes, err := l.api.Nodes(t.Context())
+		return err == nil && len(nodes) == 1 && len(nodes[0].Unreachable) == 1
 	})
 }
