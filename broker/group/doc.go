@@ -79,9 +79,10 @@ type Consumer struct {
 	Notify bool
 	// Offers is set if the consumer supports [Hand.Offer].
 	Offers bool
-	// Keys are the topic patterns to which the consumer's grant is limited, or nil. The consumer is
-	// refused or removed if the group can deliver another key.
-	Keys []string
+	// Keys points to the topic patterns to which the consumer's grant is limited, unless either is nil. The
+	// consumer is refused or removed if the group can deliver another key. A slice would make the type
+	// incomparable.
+	Keys *[]string
 	// Err is why the consumer is listed in [Effects.Gone]. It is nil if the group was deleted.
 	Err *code.Error
 

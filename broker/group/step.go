@@ -293,7 +293,7 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.checkPermits(c.Keys); err != nil {
+	if err := g.checkPermits(c.patterns()); err != nil {
 		return nil, err
 	}
 	if g.work != nil && len(g.work.dispatcher.consumers) >= s.env.limits.Consumers {

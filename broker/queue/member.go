@@ -59,7 +59,7 @@ func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
-		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Keys: l.cfg.Keys,
+		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Keys: &l.cfg.Keys,
 	}
 	return m
 }
