@@ -55,11 +55,14 @@ func (l *lane) mayConsumeKeys(claims *token.Claims, id batch.LogID, patterns []s
 // patterns, which the caller must apply, or nil.
 func (l *lane) mayGroupOfKeys(id batch.LogID, n uint32) (_ *host.Shard, patterns []string, _ error) {
 	s, err := l.mayGroup(id, n)
-	if err == nil || code.From(err).Code != code.PermissionDenied {
-		return s, nil, err
+	if err == nil {
+		return s, nil, nil
 	}
 	claims := l.conn.claims.Load()
 	patterns = l.consumeLimits(claims, id)
+	if patterns == nil {
+		return nil, nil, err
+	}
 	if err := l.mayConsumeKeys(claims, id, patterns); err != nil {
 		return nil, nil, err
 	}
