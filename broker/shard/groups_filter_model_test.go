@@ -61,7 +61,11 @@ func (m *filterModel) release() {
 
 func (m *filterModel) drawFilter() *batch.KeyFilter {
 	filters := []*batch.KeyFilter{
-		{}, {Keys: []string{"a/1"}}, {Keys: []string{"b/1", "c"}}, {Prefixes: []string{"a"}}, {Patterns: []string{"+/1"}},
+		{},
+		{Keys: []string{"a/1"}},
+		{Keys: []string{"b/1", "c"}},
+		{Prefixes: []string{"a"}},
+		{Patterns: []string{"+/1"}},
 		{Patterns: []string{"b/#", "b/1"}},
 	}
 	return filters[m.rng.IntN(len(filters))]

@@ -303,3 +303,26 @@ func TestGroupThatStartsAtTheEndLeavesEarlierMessagesUnmatched(t *testing.T) {
 		t.Errorf("%d unmatched messages; cancelling one returned %v", r.c.Unmatched(), err)
 	}
 }
+
+// Q12: the group has no backlog, and a message commits while a command that then fails is pending.
+func TestUndoneCommandLosesNoMessageOfAFilteredGroup(t *testing.T) {
+	for _, op := range []group.CommandOp{group.Reset, group.Delete} {
+		r := newFilterRig(t, Config{})
+		r.create(matching("a"))
+		builder := batch.NewBuilder(batch.Limits{})
+		if err := builder.Add(batch.Record{Key: []byte("a"), Value: []byte("v")}); err != nil {
+			t.Fatal(err)
+		}
+		b, err := builder.Build(0, 0, batch.None)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.c.Step(r.now, &Publish{Batch: b}, &r.eff)
+		r.written()
+		length := r.c.log.length
+		r.c.Step(r.now, &GroupCommand{group.Command{ID: [16]byte{1, 1}, Op: op, Name: "g"}}, &r.eff)
+		r.c.Step(r.now, Flushed{Length: length}, &r.eff)
+		r.fail()
+		r.wantOffsets(r.join(), 0)
+	}
+}

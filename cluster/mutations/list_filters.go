@@ -12,7 +12,7 @@ func filterRules() []mutation {
 			old:  "\t\tg.unfollow()\n\t\twas := g.state",
 			new:  "\t\twas := g.state",
 
-			caught: by("broker/shard", "TestFilteredGroupsGetExactlyTheirMessages"),
+			caught: by("broker/shard", "TestUndoneCommandLosesNoMessageOfAFilteredGroup"),
 		},
 		{
 			name: "filter-keep-following-through-a-deletion",
@@ -21,7 +21,7 @@ func filterRules() []mutation {
 			old:  "\tg.unfollow()\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestFilteredGroupsGetExactlyTheirMessages"),
+			caught: by("broker/shard", "TestUndoneCommandLosesNoMessageOfAFilteredGroup"),
 		},
 		{
 			name: "filter-route-by-an-uncommitted-filter",
