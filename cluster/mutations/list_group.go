@@ -188,8 +188,8 @@ func groupRules() []mutation {
 			name: "leave-dead-letters-out-of-checkpoints",
 			why:  "S8: a restart would lose them.",
 			file: applied,
-			old:  "		out = append(out, s.dead[o])\n",
-			new:  "		_ = s.dead[o]\n",
+			old:  "		out = append(out, g.dead[o])\n",
+			new:  "		_ = g.dead[o]\n",
 
 			caught: by(groups, "TestCheckpointsKeepMessageOutcomes"),
 		},
@@ -197,8 +197,8 @@ func groupRules() []mutation {
 			name: "leave-ended-attempts-out-of-checkpoints",
 			why:  "A restart would lose the messages that wait for a retry.",
 			file: applied,
-			old:  "		out = append(out, s.parked[o])\n",
-			new:  "		_ = s.parked[o]\n",
+			old:  "		out = append(out, g.parked[o])\n",
+			new:  "		_ = g.parked[o]\n",
 
 			caught: by(groups, walks),
 		},

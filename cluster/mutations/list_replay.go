@@ -90,8 +90,8 @@ func replayRules() []mutation {
 			name: "keep-relocated-messages-after-a-trim",
 			why:  "R19: trimmed messages would still be delivered.",
 			file: "broker/shard/relocated.go",
-			old:  "return offset >= q.log.horizon.offset",
-			new:  "return true",
+			old:  "return unmatched && offset >= q.log.horizon.offset ||",
+			new:  "return unmatched ||",
 
 			caught: by("cluster/tests/queues", "TestTrimDeletesRelocatedMessages"),
 		},
