@@ -54,7 +54,8 @@ func runIn(t *testing.T, dir, name string, args ...string) {
 	t.Logf("%s", out)
 }
 
-// The release's own tests stand for the programs that were written against its client.
+// The release's own tests stand for the programs that were written against its client. In both
+// languages, one test is left out: it requires the server to have no setting that the client lacks.
 func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 	python := os.Getenv("MARGAY_TEST_PYTHON")
 	dir := releasedSDK(t, "python", cmp.Or(python, "micromamba"))
@@ -62,7 +63,7 @@ func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 	python = cmp.Or(python, filepath.Join(*releasedSource, "bin", "python", "bin", "python"))
 	// The asyncio client sends the same requests as the blocking one. The example's test races with its
 	// own signal.
-	runIn(t, dir, python, "-m", "pytest", "-q", "--exitfirst", "-k", "not asyncio and not test_example")
+	runIn(t, dir, python, "-m", "pytest", "-q", "--exitfirst", "-k", "not asyncio and not test_example and not test_every_setting_is_typed")
 }
 
 // It leaves out the file that needs a browser.
@@ -72,5 +73,6 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "node_modules", ".package-lock.json")); err != nil {
 		runIn(t, dir, "npm", "ci")
 	}
-	runIn(t, dir, "node_modules/.bin/tsx", "--test", "--test-reporter=spec", "--test-concurrency=2", "test/client.test.ts", "test/worker.test.ts")
+	runIn(t, dir, "node_modules/.bin/tsx", "--test", "--test-reporter=spec", "--test-concurrency=2",
+		"--test-name-pattern=^(?!settings have a typed and a REST spelling)", "test/client.test.ts", "test/worker.test.ts")
 }
