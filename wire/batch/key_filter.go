@@ -50,10 +50,8 @@ func (f *KeyFilter) Matches(key []byte) bool {
 	if key == nil {
 		return false
 	}
-	for _, k := range f.Keys {
-		if k == string(key) {
-			return true
-		}
+	if slices.ContainsFunc(f.Keys, func(k string) bool { return k == string(key) }) { // a conversion here needs no copy
+		return true
 	}
 	for _, p := range f.Prefixes {
 		if len(key) >= len(p) && string(key[:len(p)]) == p {

@@ -74,5 +74,6 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 		runIn(t, dir, "npm", "ci")
 	}
 	runIn(t, dir, "node_modules/.bin/tsx", "--test", "--test-reporter=spec", "--test-concurrency=2",
-		"--test-name-pattern=^(?!settings have a typed and a REST spelling)", "test/client.test.ts", "test/worker.test.ts")
+		"--test-name-pattern=^(?!<root>|settings have a typed and a REST spelling)", // a match of the root would select all
+		"test/client.test.ts", "test/worker.test.ts")
 }
