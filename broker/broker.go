@@ -83,8 +83,8 @@ type Config struct {
 	// unfinished. The write is a Kafka producer's commit, or a publish to a cache if producer is -1.
 	// It can be called before the broker is ready, because each shard serves as soon as it is open.
 	GuardWrites func(ctx context.Context, shard control.ShardRef, producer int64) error
-	// EnableGroupFilters is [ingress.Config.EnableGroupFilters].
-	EnableGroupFilters func(context.Context) error
+	// EnableRouting is [ingress.Config.EnableRouting].
+	EnableRouting func(context.Context) error
 }
 
 // Validate reports every fault of the configuration.
@@ -162,7 +162,7 @@ func New(cfg Config) (*Broker, error) {
 		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
-		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableGroupFilters: cfg.EnableGroupFilters,
+		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableRouting: cfg.EnableRouting,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}

@@ -57,10 +57,10 @@ type Client struct {
 	// retryCap is the longest pause between two attempts of an operation.
 	retryCap time.Duration
 
-	caller, gets *caller
-	budget       publishBuffer
-	sweeper      sweeper
-	hasGuest     atomic.Bool // a publisher has been admitted by [Client.admitGuest]
+	caller, gets, awaits *caller
+	budget               publishBuffer
+	sweeper              sweeper
+	hasGuest             atomic.Bool // a publisher has been admitted by [Client.admitGuest]
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the client, ended by Close
 	cancel context.CancelFunc
@@ -118,7 +118,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 		c.retryCap = clusterRetryCap
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.caller, c.gets = newCaller(c), newCaller(c)
+	c.caller, c.gets, c.awaits = newCaller(c), newCaller(c), newCaller(c)
 	c.gets.lends = true
 	return c, nil
 }
@@ -246,6 +246,7 @@ func (c *Client) Close() {
 	c.router.Close()
 	c.caller.wait()
 	c.gets.wait()
+	c.awaits.wait()
 	if c.http != nil {
 		c.http.Close()
 	}

@@ -29,6 +29,9 @@ type recordOptions struct {
 	awaited     bool          // the caller waits for the record's outcome
 	attempt     *Attempt      // set for a write of an external producer
 	probe       bool          // the write only asks whether the record is a duplicate
+
+	call wire.CallSettings // zero unless the record is a call
+
 	// Values that With copies into the record, if set.
 	givenDelay, givenTTL *time.Duration
 	givenPriority        *uint8
@@ -258,6 +261,11 @@ func (c *Client) requireFeature(feature wire.Features, what string) error {
 // checkOptions rejects invalid combinations of options before anything is sent.
 func (p *Publisher) checkOptions(rec *Record) error {
 	o := &rec.options
+	if o.isCall() {
+		if err := p.c.requireFeature(wire.FeatureCalls, "call "+p.name); err != nil {
+			return err
+		}
+	}
 	if rec.Priority > 0 {
 		if err := p.c.requireFeature(wire.FeatureQueues, "publish record with a priority"); err != nil {
 			return err

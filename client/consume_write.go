@@ -91,7 +91,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 // appendSettle appends the frame of f. The caller holds mu.
 func (l *consumeLane) appendSettle(buf []byte, f *settle.Flight) []byte {
 	return wire.AppendFrame(buf, f.Ticket, &wire.Settle{
-		GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: l.sendable(f.Runs()),
+		GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: l.withoutReplies(l.sendable(f.Runs())),
 	})
 }
 

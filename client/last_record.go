@@ -61,6 +61,9 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if rec.DedupID != "" || rec.alone() {
 		return nil, code.New(code.BadRequest, "a last will cannot have a dedup id, conditions or a sequence")
 	}
+	if rec.options.isCall() {
+		return nil, code.New(code.BadRequest, "a last will cannot be a call")
+	}
 	info, e := c.lookup(ctx, stream)
 	if e != nil {
 		return nil, e

@@ -171,11 +171,16 @@ func (m *Message) Settled() bool {
 }
 
 func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlement {
-	g := m.g
+	return m.settleWith(settle.Token{Op: op, After: after, Reason: keptReason(reason)})
+}
+
+// settleWith completes t with the message's claim, and queues it.
+func (m *Message) settleWith(t settle.Token) *Settlement {
+	g, op := m.g, t.Op
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case m.op == op:
+	case m.op == op, m.op == wire.SettleReply && op == wire.SettleAck:
 		return &m.settlement
 	case m.op == opPublished && op == wire.SettleAck:
 		return &Settlement{m: m} // it is done
@@ -185,10 +190,9 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 		return &Settlement{m: m, err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message)}
 	}
 	m.op = op
+	t.HandOut, t.Offset = m.deliveryID, m.Offset
 	m.settlement.m = m
-	m.settlement.f, m.settlement.index = g.book.Add(m.from.claims, settle.Token{
-		HandOut: m.deliveryID, Offset: m.Offset, Op: op, After: after, Reason: keptReason(reason),
-	})
+	m.settlement.f, m.settlement.index = g.book.Add(m.from.claims, t)
 	g.returned(m)
 	if l := m.from.shard.lane; l != nil {
 		l.settled()

@@ -45,6 +45,7 @@ type flight struct {
 	bound, shardKeyed bool
 	moved             []Future
 
+	call     wire.CallSettings // zero unless its records are calls
 	external externalBatch
 	probe    uint32 // the log's number of shards if the batch is only a probe, or 0
 

@@ -132,7 +132,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	if l.ended {
 		return Future{}, errLaneEnded
 	}
-	if l.open != nil && (l.open.count >= batchRecords || int64(l.open.builder.Size())+size > l.maxBatchBytes) {
+	if l.open != nil && (l.open.call != rec.options.call || l.open.count >= batchRecords || int64(l.open.builder.Size())+size > l.maxBatchBytes) {
 		l.seal()
 	}
 	if l.open == nil {
@@ -154,6 +154,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	f := Future{f: l.open, index: uint32(l.open.count)}
 	l.open.derived(rec, l.open.count)
 	l.open.count++
+	l.open.call = rec.options.call
 	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
 	l.open.bound = l.open.bound || rec.options.log != nil
 	l.open.charged += size
@@ -165,9 +166,13 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 
 // addBatch queues the picked records as one atomic batch, together with an optional settlement.
 func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Settlement) (*flight, error) {
+	call := recs[pick[0]].options.call
+	if slices.ContainsFunc(pick, func(i int) bool { return recs[i].options.call != call }) {
+		return nil, code.New(code.BadRequest, "publish batch: the records of shard %d must have the same KeepReply and ReplyFrom", l.shard)
+	}
 	now := time.Now()
 	f := l.begin(now)
-	f.alone = true
+	f.alone, f.call = true, call
 	if settles != nil {
 		if err := f.builder.SetSettlement(*settles); err != nil {
 			l.r.builders.put(f.builder)

@@ -172,7 +172,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker
 		}
-		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
+		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))
 		if len(head.Batch) <= joinBelow {
 			s.buf = append(s.buf, head.Batch...)
@@ -188,6 +188,15 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		return nil
 	}
 	return s.send(s.buf)
+}
+
+// appendHead appends the flight's frame up to its batch.
+func (f *flight) appendHead(dst []byte, head *wire.Publish, corr uint64) []byte {
+	if f.call.KeepMs == 0 {
+		return head.AppendHead(dst, corr)
+	}
+	call := wire.Call{CallSettings: f.call, Publish: *head}
+	return call.AppendHead(dst, corr)
 }
 
 func responseWait(left time.Duration) uint32 {

@@ -224,6 +224,8 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 		return f.Log, f.Shard, true
 	case *wire.Browse:
 		return f.Log, f.Shard, true
+	case *wire.AwaitCall:
+		return f.Log, f.Shard, true
 	case *wire.ScheduleCommand:
 		return f.Log, f.Shard, true
 	case *wire.ScheduleQuery:
@@ -318,7 +320,8 @@ func (l *requestLane) working() bool {
 
 func (l *requestLane) ask(ctx context.Context, request wire.Frame, isRetry bool) reply {
 	w := &oneReply{ctx: ctx, replies: make(chan reply, 1), isRetry: isRetry}
-	if err := l.post(request, w); err != nil {
+	corr, err := l.send(request, w)
+	if err != nil {
 		return reply{err: err}
 	}
 	select {
@@ -328,7 +331,7 @@ func (l *requestLane) ask(ctx context.Context, request wire.Frame, isRetry bool)
 		}
 		return r
 	case <-ctx.Done():
-		l.forget(w)
+		l.forgetNumber(corr)
 		return reply{err: ended(ctx, Refused, "%s", request.Type())}
 	}
 }
@@ -336,20 +339,35 @@ func (l *requestLane) ask(ctx context.Context, request wire.Frame, isRetry bool)
 // post sends a request without blocking. Its response goes to w exactly once, unless post fails or
 // the request is forgotten.
 func (l *requestLane) post(request wire.Frame, w waiter) error {
+	_, err := l.send(request, w)
+	return err
+}
+
+// send is post, and also returns the request's correlation id.
+func (l *requestLane) send(request wire.Frame, w waiter) (uint64, error) {
 	l.mu.Lock()
 	if l.err != nil {
 		l.mu.Unlock()
-		return l.err
+		return 0, l.err
 	}
 	l.next++
 	corr := l.next
 	l.pending[corr] = pendingRequest{w, time.Now()}
 	l.mu.Unlock()
 	l.conn.Asked()
-	if err := l.lane.SendFrame(corr, request); err != nil && l.forget(w) {
-		return unavailable("send "+request.Type().String(), err)
+	if err := l.lane.SendFrame(corr, request); err != nil && l.forgetNumber(corr) {
+		return 0, unavailable("send "+request.Type().String(), err)
 	}
-	return nil
+	return corr, nil
+}
+
+// forgetNumber is like forget, and does not search the pending requests.
+func (l *requestLane) forgetNumber(corr uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, pending := l.pending[corr]
+	delete(l.pending, corr)
+	return pending
 }
 
 // forget stops waiting for a response. It returns false if the response has already arrived.

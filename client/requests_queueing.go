@@ -25,7 +25,7 @@ const reorderWindow = time.Second
 // mayBeLarge reports whether the response to a request can take long to arrive.
 func mayBeLarge(request wire.Frame) bool {
 	switch request.(type) {
-	case *wire.Get, *wire.List, *wire.GetNewest, *wire.ListNewest, *wire.Browse, *wire.GroupQuery, *wire.CursorList:
+	case *wire.Get, *wire.List, *wire.GetNewest, *wire.ListNewest, *wire.Browse, *wire.GroupQuery, *wire.CursorList, *wire.AwaitCall:
 		return true
 	}
 	return false

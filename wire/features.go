@@ -67,6 +67,8 @@ const (
 	FeatureWaiting Features = 1 << 30
 	// FeatureGroupFilters: the filter in a group's settings, and FlagUnmatched of GroupInfos.
 	FeatureGroupFilters Features = 1 << 31
+	// FeatureCalls: Call, AwaitCall and SettleReply.
+	FeatureCalls Features = 1 << 32
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

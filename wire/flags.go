@@ -70,7 +70,7 @@ func (t Type) flags() uint8 {
 		return FlagFilters | FlagDurable | FlagHolder
 	case TypeSubscribed:
 		return FlagDurable
-	case TypePublish:
+	case TypePublish, TypeCall:
 		return FlagConditions | FlagDerive | FlagGenerations | FlagEpoch | FlagStaged | FlagExternal | FlagProbe | FlagAttempt
 	case TypeWatched:
 		return FlagState

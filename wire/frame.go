@@ -134,6 +134,10 @@ const (
 	TypeFindLoss   Type = 120
 	TypeLoss       Type = 121
 	TypeAcceptLoss Type = 122
+
+	TypeCall        Type = 130
+	TypeAwaitCall   Type = 131
+	TypeCallOutcome Type = 132
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -169,6 +173,8 @@ var typeNames = [...]string{
 	TypeScheduleQuery: "schedule_query", TypeSchedules: "schedules",
 
 	TypeFindLoss: "find_loss", TypeLoss: "loss", TypeAcceptLoss: "accept_loss",
+
+	TypeCall: "call", TypeAwaitCall: "await_call", TypeCallOutcome: "call_outcome",
 }
 
 // Known reports whether this build knows the type.

@@ -188,6 +188,10 @@ func (f *Publish) Parse(body []byte) error { return f.ParseFlags(0, body) }
 // ParseFlags reads the body; Batch aliases it.
 func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypePublish}
+	return f.parseFrom(&c, flags)
+}
+
+func (f *Publish) parseFrom(c *cursor, flags uint8) error {
 	c.flags(flags)
 	f.Log = c.logID()
 	f.Shard = c.u32()

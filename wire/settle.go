@@ -31,6 +31,8 @@ const (
 	SettleRelease SettleOp = 4 // it was not started: it is redelivered, and no attempt counts
 	// SettlePostpone: it is redelivered after a delay, and no attempt counts. It requires [FeaturePostpone].
 	SettlePostpone SettleOp = 5
+	// SettleReply is SettleAck of one message with a reply. It requires [FeatureCalls].
+	SettleReply SettleOp = 6
 )
 
 func (op SettleOp) hasDelay() bool { return op == SettleNack || op == SettlePostpone }
@@ -45,6 +47,8 @@ type SettleRun struct {
 	AfterUs uint64
 	// Reason, of SettleNack and SettleReject: why; at most MaxReason bytes.
 	Reason string
+	// Reply, of SettleReply: any bytes, at most [batch.MaxReply].
+	Reply string
 }
 
 const minSettleRun = 1 + 8 + 8 + 4
@@ -56,6 +60,9 @@ func (r *SettleRun) size() int {
 	}
 	if r.Op == SettleNack || r.Op == SettleReject {
 		n += stringSize(r.Reason)
+	}
+	if r.Op == SettleReply {
+		n += stringSize(r.Reply)
 	}
 	return n
 }
@@ -70,11 +77,14 @@ func (r *SettleRun) append(dst []byte) []byte {
 	if r.Op == SettleNack || r.Op == SettleReject {
 		dst = appendString(dst, r.Reason)
 	}
+	if r.Op == SettleReply {
+		dst = appendString(dst, r.Reply)
+	}
 	return dst
 }
 
 func (c *cursor) settleRun() SettleRun {
-	r := SettleRun{Op: SettleOp(c.enum(uint8(SettlePostpone))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
+	r := SettleRun{Op: SettleOp(c.enum(uint8(SettleReply))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
 	if last := uint64(r.Count) - 1; r.Op == 0 || r.Count == 0 || r.HandOut > math.MaxUint64-last || r.Offset > math.MaxUint64-last {
 		c.fail(ErrValue)
 	}
@@ -83,6 +93,12 @@ func (c *cursor) settleRun() SettleRun {
 	}
 	if r.Op == SettleNack || r.Op == SettleReject {
 		r.Reason = c.text(MaxReason)
+	}
+	if r.Op == SettleReply {
+		r.Reply = c.string()
+		if r.Count != 1 || len(r.Reply) > batch.MaxReply {
+			c.fail(ErrValue)
+		}
 	}
 	return r
 }

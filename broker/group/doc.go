@@ -21,7 +21,8 @@
 // A [Group] has durable state and, while it is active, four parts: a loader reads messages into a
 // backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
 // settled. A group knows its shard only through an env. In a tiered log, a survey stands in for reads of
-// the object store that no consumer needs. A router finds the messages of the groups that have a filter.
+// the object store that no consumer needs. A router finds the messages of the groups that have a filter,
+// and a table of calls keeps outcomes for their publishers.
 package group
 
 import (
@@ -140,6 +141,8 @@ type Token struct {
 	After   int64  // Nack, Postpone: delay before the redelivery (us); for Nack, 0 means the backoff
 	Reason  string
 	Missing bool // Release: the broker did not find the message in the log
+	Replies bool // Ack: Reply ends the message's call
+	Reply   string
 }
 
 // Settlement is a request to settle.
@@ -149,6 +152,8 @@ type Settlement struct {
 	Generation uint64
 	Tokens     []Token
 	To         any
+	// NoSpace is set if the disk or a quota is full. A call with a large reply is then rejected.
+	NoSpace bool
 }
 
 // Extension is a request to extend claims.

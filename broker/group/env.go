@@ -17,6 +17,7 @@ type env struct {
 	memory     *Budget
 	survey     *survey
 	router     *router
+	calls      *calls
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]
@@ -66,6 +67,8 @@ func sizeOf(e batch.Entry) int {
 		return 96 + len(e.Error)
 	case batch.Dead:
 		return 96 + len(e.Error)
+	case batch.Reply:
+		return 32 + len(e.Value)
 	}
 	return 1 << 10
 }

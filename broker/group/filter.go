@@ -61,9 +61,9 @@ func (g *Group) oldestKept() uint64 {
 }
 
 // changeFilter gives an entry of the group a new filter. It applies from the group's position on, which
-// is after each message that was claimed, parked or settled, so those stay with the group.
+// is after each message that was claimed, parked or settled and each pending call, so those stay with it.
 func (g *Group) changeFilter(e *batch.Group, filter *batch.KeyFilter) *code.Error {
-	from := max(g.position, g.cursor(), g.filterFrom)
+	from := max(g.position, g.cursor(), g.filterFrom, g.env.calls.after(g))
 	if g.work != nil {
 		for o := range g.work.claims.byOffset {
 			from = max(from, o+1)

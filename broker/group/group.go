@@ -54,10 +54,16 @@ func (g *Group) apply(e batch.Entry, checkpoint bool) {
 		g.applyChange(e)
 	case batch.Settled:
 		g.applySettled(e, checkpoint)
+		if !checkpoint {
+			g.env.calls.settled(g, e)
+		}
 	case batch.Attempt:
 		g.applyAttempt(e, checkpoint)
 	case batch.Dead:
 		g.applyDead(e, checkpoint)
+		if !checkpoint {
+			g.env.calls.died(g, e)
+		}
 	}
 }
 
@@ -70,6 +76,7 @@ func (g *Group) add(e batch.Entry) {
 // applyChange applies a reset or new settings.
 func (g *Group) applyChange(e batch.Group) {
 	if e.Resets != g.resets {
+		g.env.calls.moved(g, e)
 		g.unfollow()
 		was := g.state // begin replaces the maps, so a shallow copy is enough
 		g.undo.note(func() {
@@ -92,7 +99,11 @@ func (g *Group) applyChange(e batch.Group) {
 
 // applyFilter applies new settings that include a new filter.
 func (g *Group) applyFilter(e batch.Group) {
-	g.reroute(e.FilterFrom)
+	from := e.FilterFrom
+	if g.undo.on() { // it may follow uncommitted calls, which the router ignores until this entry commits
+		from = min(from, g.env.log.end)
+	}
+	g.reroute(from)
 	was, stableAt := g.entry(), g.stableAt
 	g.undo.note(func() {
 		g.describe(was)

@@ -24,6 +24,7 @@ func New(generation uint64, relocated Carried) *Groups {
 	s := &Groups{env: e, groups: groups, sweep: &sweep{env: e, groups: groups}}
 	e.router = &router{env: e, groups: groups, sweep: s.sweep}
 	e.router.unmatched.forget()
+	e.calls = &calls{env: e}
 	s.commands = &commands{env: e, groups: groups, sweep: s.sweep, ids: newCommandIDs()}
 	s.SetLimits(Limits{}, nil)
 	return s
@@ -39,7 +40,7 @@ func (s *Groups) Known() { s.env.log.damage, s.env.dirty = nil, true }
 // are removed with err.
 func (s *Groups) Unreadable(err *code.Error) { s.env.log.damage, s.env.dirty = damageOf(err), true }
 
-// Replay applies an entry read from the log.
+// Replay applies an entry read from the log. The entries of calls need [Groups.At] first.
 func (s *Groups) Replay(e batch.Entry, checkpoint bool) {
 	var g *Group
 	switch e := e.(type) {
@@ -47,6 +48,14 @@ func (s *Groups) Replay(e batch.Entry, checkpoint bool) {
 		s.groups.applyGroup(e)
 	case batch.Command:
 		s.commands.ids.put(&s.env.undo, e)
+	case batch.Calls:
+		for _, c := range e.Rows {
+			s.env.calls.begin(c)
+		}
+	case batch.Reply:
+		s.env.calls.applyReply(e)
+	case batch.Outcomes:
+		s.env.calls.load(e)
 	case batch.Settled:
 		g = s.groups.byID[e.Group]
 	case batch.Attempt:
@@ -65,5 +74,6 @@ func (s *Groups) Entries() []batch.Entry {
 	for _, g := range s.groups.inOrder() {
 		out = append(out, g.entries()...)
 	}
+	out = append(out, s.env.calls.entries()...)
 	return append(out, s.commands.ids.entries()...)
 }

@@ -36,6 +36,7 @@ type Budget struct {
 	limit  int64
 	used   atomic.Int64
 	parked atomic.Int64 // the part of used that parked messages take
+	calls  atomic.Int64 // the part that calls take
 }
 
 // NewBudget returns a budget of the given number of bytes.
@@ -90,6 +91,7 @@ func (g *Group) charge(u usage) {
 // Close returns the groups' memory to the budget. They must not be stepped afterwards.
 func (s *Groups) Close() {
 	s.env.survey.reset()
+	s.env.calls.charge(0)
 	for _, g := range slices.Concat(s.groups.inOrder(), s.groups.active, s.groups.deleting) {
 		g.charge(usage{})
 	}

@@ -48,6 +48,7 @@ func (r *registry) put(g *Group) {
 func (r *registry) remove(g *Group) {
 	delete(r.byID, g.id)
 	delete(r.byName, g.name)
+	r.env.calls.removed(g)
 	g.unfollow()
 	r.env.router.changed(g)
 	r.env.undo.note(g, func() {

@@ -17,6 +17,8 @@ type routes struct {
 	queued   bool    // it is in router.waiting
 	scanned  bool    // the scan that is being applied advances it
 	selected span    // its latest run of messages in the batch that is being committed
+
+	unfiltered bool // it is in router.unfiltered
 }
 
 // follows reports whether the router adds new messages to the group as they commit.

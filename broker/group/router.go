@@ -31,6 +31,7 @@ type router struct {
 
 	index      *keyfilter.Index[*rule] // nil until a group has a filter
 	everything []*rule                 // rules without parts, which the index cannot hold
+	unfiltered []*Group                // the groups without a filter
 	filtered   int                     // groups that have a filter
 	waiting    []*Group                // filtered groups that await routing
 	touched    []*Group                // groups with a message in the latest committed batch
@@ -60,12 +61,42 @@ func (r *router) changed(g *Group) {
 		r.filtered--
 	}
 	g.routes.counted = filtered
+	r.listUnfiltered(g, r.groups.byID[g.id] == g && !filtered)
 	if len(g.routes.rules) > 0 || !r.keepsUnmatched() {
 		r.unmatched.forget()
 	}
 	r.removeRules(g)
 	r.enqueue(g)
 	r.env.dirty = r.env.dirty || r.filtered > 0
+}
+
+func (r *router) listUnfiltered(g *Group, listed bool) {
+	switch {
+	case listed && !g.routes.unfiltered:
+		r.unfiltered = append(r.unfiltered, g)
+	case !listed && g.routes.unfiltered:
+		r.unfiltered = slices.DeleteFunc(r.unfiltered, func(x *Group) bool { return x == g })
+	}
+	g.routes.unfiltered = listed
+}
+
+// selecting returns a group that would receive a new message, or nil, and whether there are more. Unlike
+// route, it includes uncommitted filters.
+func (r *router) selecting(offset uint64, key []byte) (first *Group, several bool) {
+	found := func(g *Group) {
+		several = several || first != nil && first != g
+		first = g
+	}
+	for _, g := range r.unfiltered[:min(len(r.unfiltered), 2)] {
+		found(g)
+	}
+	r.match(offset, key, found)
+	for _, g := range r.waiting {
+		if g.routes.counted && len(g.routes.rules) == 0 && g.selects(offset, key) {
+			found(g)
+		}
+	}
+	return first, several
 }
 
 func (r *router) enqueue(g *Group) {
@@ -106,10 +137,9 @@ func (r *router) removeRules(g *Group) {
 	g.routes.rules = nil
 }
 
-// route calls selected, perhaps repeatedly, for each group that selects a message. It notes the message as
-// unmatched if there is none.
-func (r *router) route(offset uint64, key []byte, expires int64, selected func(*Group)) {
-	matched := false
+// match calls selected, perhaps repeatedly, for each group whose committed filters select a message. It
+// reports whether there is one.
+func (r *router) match(offset uint64, key []byte, selected func(*Group)) (matched bool) {
 	hit := func(x *rule) {
 		if x.offsets.has(offset) {
 			matched = true
@@ -122,6 +152,12 @@ func (r *router) route(offset uint64, key []byte, expires int64, selected func(*
 	if key != nil && r.index != nil {
 		r.index.Match(key, hit)
 	}
+	return matched
+}
+
+// route is like match, and notes a message that no group selects as unmatched.
+func (r *router) route(offset uint64, key []byte, expires int64, selected func(*Group)) {
+	matched := r.match(offset, key, selected)
 	if r.keepsUnmatched() {
 		expired := expires != 0 && expires <= r.env.asOf
 		r.unmatched.set(offset, !matched && !expired && r.env.log.holds(offset))

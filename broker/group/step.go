@@ -99,6 +99,7 @@ func (s *Groups) Turn(mayAppend bool) {
 		s.sweep.settleExpired()
 	}
 	s.env.router.turn()
+	s.env.calls.turn(s.groups)
 	s.sweep.beginIfDue()
 	s.env.survey.turn()
 	s.groups.finishDeletions()
@@ -147,6 +148,7 @@ func (s *Groups) next() int64 {
 	}
 	soonest(s.env.survey.reviewAt)
 	soonest(s.env.router.retryAt)
+	soonest(s.env.calls.next())
 	if len(s.env.expired) > 0 {
 		soonest(1)
 	}

@@ -54,6 +54,7 @@ type conn struct {
 	features      atomic.Uint64 // negotiated in the handshake
 	subs          atomic.Int64
 	async         atomic.Int64  // requests being served on their own goroutines
+	awaited       atomic.Int32  // requests for the outcomes of calls that have no response yet
 	watches       atomic.Int64  // number of watches on all of the connection's lanes
 	followed      atomic.Int64  // logs whose routes it follows
 	published     atomic.Uint64 // bytes that the connection has published

@@ -93,11 +93,15 @@ func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCo
 			return err
 		}
 	}
-	enable := l.conn.srv.cfg.EnableGroupFilters
-	if enable == nil {
-		return code.New(code.Unsupported, "a group's filter needs format version %d: run `margay format raise %[1]d`", control.FormatGroupFilters)
+	return l.conn.srv.enableRouting(ctx)
+}
+
+// enableRouting raises the format version to the one that permits filters and calls.
+func (s *Server) enableRouting(ctx context.Context) error {
+	if s.cfg.EnableRouting == nil {
+		return code.New(code.Unsupported, "a group's filter or a call needs format version %d: run `margay format raise %[1]d`", control.FormatGroupFilters)
 	}
-	return enable(ctx)
+	return s.cfg.EnableRouting(ctx)
 }
 
 // hideFilters removes the filters from a response, if the client cannot parse them.

@@ -77,9 +77,9 @@ type Config struct {
 	KafkaEnabled bool
 	// GuardWrites, if set, checks the writes to shards in which other transactions are unfinished.
 	GuardWrites WriteGuard
-	// EnableGroupFilters raises the format version to [control.FormatGroupFilters], or returns why it cannot.
-	// If it is nil, filters are refused below that version.
-	EnableGroupFilters func(context.Context) error
+	// EnableRouting raises the format version to [control.FormatGroupFilters], or returns why it cannot.
+	// If it is nil, filters and calls are refused below that version.
+	EnableRouting func(context.Context) error
 }
 
 // Server serves listeners.

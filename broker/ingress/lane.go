@@ -33,6 +33,7 @@ type lane struct {
 
 	// Owned by serve.
 	routes    *routeFeed
+	outcomes  *outcomeFeed
 	relays    map[host.Ref]*relay
 	overQuota overQuota
 	lastShard uint32 // shard of the previous publish
@@ -92,14 +93,15 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
 		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
-		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss:
+		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
+		wire.TypeCall, wire.TypeAwaitCall:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
 	default:
 		return l.skip(h, code.New(code.Unsupported, "frame %s is not a request", h.Type))
 	}
-	if h.Type == wire.TypePublish {
+	if h.Type == wire.TypePublish || h.Type == wire.TypeCall {
 		return l.publish(ctx, h)
 	}
 	if limit := maxBody(h.Type); h.Size > limit {
@@ -191,6 +193,8 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return l.groupQuery(ctx, h, body)
 	case wire.TypeBrowse:
 		return l.browse(ctx, h, body)
+	case wire.TypeAwaitCall:
+		return l.awaitCall(ctx, h, body)
 	default:
 		return l.subscribe(ctx, h, body)
 	}
@@ -277,7 +281,7 @@ func badFrame(err error) error {
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
-	wire.FeatureWaiting | wire.FeatureGroupFilters
+	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/group"
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
@@ -47,10 +48,11 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 
 // submit validates a publish and passes it to its shard, which sends the response.
 func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
-	var f wire.Publish
-	if err := wire.ParseFrame(h, &f, buf); err != nil {
+	var call wire.Call
+	if err := parsePublish(h, buf, &call); err != nil {
 		return badFrame(err)
 	}
+	f := call.Publish
 	m := l.conn.srv.cfg.Table.Load()
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return err
@@ -100,12 +102,18 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
 	}
+	var calls *group.CallSettings
+	if h.Type == wire.TypeCall {
+		if calls, err = l.admitCalls(ctx, s, &call, b); err != nil {
+			return err
+		}
+	}
 	overQuota := l.chargePublish(ctx, s, b, f.Previous)
 	if overQuota != nil && !needsFence(&f, overQuota) {
 		return overQuota
 	}
 	r := &host.Request{
-		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
+		Buffer: buf, Head: len(buf) - len(f.Batch), Correlation: h.Corr, Lane: l, Began: time.Now(),
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To, r.Publish.KeysMoved = r, moved
@@ -113,6 +121,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	// them. A native client that claims the feature affects nothing but the records that it writes.
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers) && len(f.Conditions) == 0
 	r.Publish.Refusal = overQuota
+	r.Publish.Call = calls
 	r.Publish.KeysChecked = checksKeys
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	r.Publish.Connection = f.Connection

@@ -18,9 +18,10 @@ import (
 const (
 	// maxAsked limits the total weight of a lane's unanswered requests. At the limit the lane is
 	// not read. A request weighs requestWeight plus one per message, since each can fail
-	// separately.
-	maxAsked      = 160 << 10
-	requestWeight = 256
+	// separately, and one per bytesPerWeight of its replies.
+	maxAsked       = 160 << 10
+	requestWeight  = 256
+	bytesPerWeight = 64
 )
 
 func weight(messages int) int64 { return min(int64(messages)+requestWeight, maxAsked) }
@@ -81,11 +82,21 @@ func (l *Lane) shardOfGroup(n uint32, groupID uint64) (Shard, *code.Error) {
 // Settle forwards a settlement, whose response is sent once it commits. It blocks while too many
 // requests are unanswered.
 func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
-	n := 0
+	var n, replies, replyBytes int
 	for i := range f.Runs {
 		n += int(f.Runs[i].Count)
+		if f.Runs[i].Op == wire.SettleReply {
+			replies++
+			replyBytes += len(f.Runs[i].Reply)
+		}
 	}
+	n += replyBytes / bytesPerWeight
 	if !l.take(ctx, n) {
+		return
+	}
+	noSpace, overQuota := l.chargeReplies(ctx, replies, replyBytes)
+	if overQuota != nil {
+		l.respond(corr, n, wire.NewError(overQuota))
 		return
 	}
 	l.mu.Lock()
@@ -94,7 +105,7 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	s, refused := l.shardOfGroup(f.Shard, f.GroupID)
 	if refused == nil {
 		x := &settling{lane: l, corr: corr, messages: n}
-		x.of = group.Settlement{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, Tokens: l.tokens(f.Runs), To: x}
+		x.of = group.Settlement{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, Tokens: l.tokens(f.Runs), To: x, NoSpace: noSpace}
 		if refused = s.Post(&shard.Settle{List: []*group.Settlement{&x.of}}, x); refused == nil {
 			return
 		}
@@ -102,9 +113,24 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	l.respond(corr, n, wire.NewError(refused))
 }
 
+// chargeReplies applies the log's inbound quotas, and waits if they ask for a short delay.
+func (l *Lane) chargeReplies(ctx context.Context, replies, bytes int) (noSpace bool, _ *code.Error) {
+	if replies == 0 {
+		return false, nil
+	}
+	delay, refused := l.cfg.Quota.Publish(replies, bytes, func() bool { return false })
+	if refused != nil && refused.Code == code.StorageFull { // the acks must still free space
+		return true, nil
+	}
+	if delay > 0 {
+		wait.Sleep(ctx, delay)
+	}
+	return false, refused
+}
+
 var opOf = [...]group.Op{
 	wire.SettleAck: group.Ack, wire.SettleNack: group.Nack, wire.SettleReject: group.Reject, wire.SettleRelease: group.Release,
-	wire.SettlePostpone: group.Postpone,
+	wire.SettlePostpone: group.Postpone, wire.SettleReply: group.Ack,
 }
 
 func (l *Lane) tokens(runs []wire.SettleRun) []group.Token {
@@ -114,6 +140,7 @@ func (l *Lane) tokens(runs []wire.SettleRun) []group.Token {
 		l.cfg.Stats.Requested(r.Op).Add(uint64(r.Count))
 		out[i] = group.Token{
 			Op: opOf[r.Op], HandOut: r.HandOut, Offset: r.Offset, Count: r.Count, After: int64(r.AfterUs), Reason: truncateReason(r.Reason),
+			Replies: r.Op == wire.SettleReply, Reply: r.Reply,
 		}
 	}
 	return out

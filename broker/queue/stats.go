@@ -33,6 +33,9 @@ func (s *Stats) Requested(op wire.SettleOp) *atomic.Uint64 {
 	if op == wire.SettlePostpone {
 		return &s.Postponed
 	}
+	if op == wire.SettleReply {
+		op = wire.SettleAck
+	}
 	return &s.Asked[op]
 }
 

@@ -48,6 +48,8 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 // Replay applies one stored batch. The caller passes the batches in order, starting at a
 // checkpoint. The core treats them as committed; for replicated shards see [Core.Open].
 func (c *Core) Replay(b batch.Batch) error {
+	c.queue.groups.At(b.Sequence(), b.AppendTime())
+	c.queue.replayCalls(b)
 	if b.HasOffsets() {
 		external := c.externals.remember(b, b.BaseOffset())
 		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
@@ -139,7 +141,13 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.dedups.load(e)
 		case batch.Verdict:
 			c.verdicts.put(b.Sequence(), e)
-		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command:
+		case batch.Calls:
+			if b.IsCheckpoint() {
+				c.queue.groups.Replay(e, true)
+			} else {
+				c.queue.announced = e
+			}
+		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command, batch.Reply, batch.Outcomes:
 			c.queue.groups.Replay(e, b.IsCheckpoint())
 		default:
 			return fmt.Errorf("control entry %T: %w", e, batch.ErrUnknownEntry)

@@ -61,6 +61,8 @@ type Carry struct {
 	// StatesOrigin is set if a field held the origin of any record. The cluster has then reached format
 	// version 4, even if this broker has not heard yet, and marks would lose that origin.
 	StatesOrigin bool
+	// Replies lists replies to calls, which a queue relocates like its messages.
+	Replies []CarriedReply
 }
 
 // Carried ends a compaction. If Err is nil, all live records have been relocated and committed, and
@@ -144,6 +146,7 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 		c.log.append(now, entry{batch: b}, eff)
 		c.keys.appended(now, b)
 	}
+	c.queue.relocateReplies(now, ev.Replies, eff)
 	a := Answer{To: ev.To, Ack: Ack{Count: uint32(len(live)), Generation: c.cfg.Generation}}
 	c.replies.respondAfterPending(a, eff)
 }
@@ -226,7 +229,7 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 func (c *compactor) liveBytes() int64 {
 	switch {
 	case c.cfg.KeepUnsettled:
-		return c.queue.places.bytes
+		return c.queue.places.bytes + c.queue.groups.ReplyBytes()
 	case c.keys.ready() && c.cfg.TombstoneRetention > 0:
 		return c.keys.index.LiveBytes() + c.keys.index.TombstoneBytes()
 	case c.keys.ready():

@@ -2,13 +2,34 @@
 
 package shard
 
-import "margay.dev/broker/group"
+import (
+	"math"
+
+	"margay.dev/broker/group"
+	"margay.dev/wire/batch"
+)
 
 // LiveMessages is a snapshot of the messages that a segment's compaction must keep. The core checks
 // each again when it is relocated.
 type LiveMessages struct {
 	spans  []group.Span // offsets, ascending
 	places map[uint64]uint64
+
+	replies map[uint64]bool // sequences of the batches that hold a kept reply
+}
+
+// Replies returns the replies of a control batch, if any of them is needed. They alias b.
+func (l *LiveMessages) Replies(b batch.Batch) (replies []CarriedReply, _ error) {
+	if !l.replies[b.Sequence()] {
+		return nil, nil
+	}
+	entries, err := b.Entries()
+	for _, e := range entries {
+		if r, ok := e.(batch.Reply); ok {
+			replies = append(replies, CarriedReply{Reply: r, Sequence: b.Sequence()})
+		}
+	}
+	return replies, err
 }
 
 // Has reports whether the copy of a record in the batch at sequence is needed.
@@ -30,7 +51,12 @@ func (l *LiveMessages) Has(offset, sequence uint64, relocated bool) bool {
 
 // LiveMessages returns the needed messages of the segment being compacted.
 func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
-	l := &LiveMessages{places: map[uint64]uint64{}}
+	l := &LiveMessages{places: map[uint64]uint64{}, replies: map[uint64]bool{}}
+	c.queue.groups.Replies(func(_, sequence uint64) {
+		if sequence >= head.From.Sequence && sequence < head.To.Sequence {
+			l.replies[sequence] = true
+		}
+	})
 	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
 	needed := c.queue.neededTest(c.queue.places.end())
 	c.queue.places.rows.Scan(func(o uint64, x place) bool {
@@ -54,10 +80,11 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	}
 	c.queue.forgetPlaces()
 	to := c.log.start
+	oldestReply := c.oldestReply()
 	n := 0
 	for ; n+1 < len(segments); n++ {
 		next := segments[n+1]
-		if !c.mayDeleteBelow(next.BaseSequence) || c.headNeeded(segments[n], next) {
+		if !c.mayDeleteBelow(next.BaseSequence) || oldestReply < next.BaseSequence || c.headNeeded(segments[n], next) {
 			break
 		}
 		if next.BaseSequence > to.Sequence {
@@ -86,6 +113,17 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
+// oldestReply returns the first sequence at which the log holds a kept reply, or the largest sequence.
+func (c *compactor) oldestReply() uint64 {
+	oldest := uint64(math.MaxUint64)
+	c.queue.groups.Replies(func(_, sequence uint64) {
+		if sequence >= c.log.start.Sequence { // else a limit has deleted it
+			oldest = min(oldest, sequence)
+		}
+	})
+	return oldest
+}
+
 // UnsettledBytes estimates the size of the messages that a queue's groups still need.
 func (c *Core) UnsettledBytes(segments []Segment) int64 { return c.compactor.unsettledBytes(segments) }
 
@@ -100,7 +138,7 @@ func (c *compactor) unsettledBytes(segments []Segment) int64 {
 			spans, sizes = append(spans, group.Span{From: s.BaseOffset, To: end}), append(sizes, s.Bytes)
 		}
 	}
-	live := c.queue.places.bytes
+	live := c.queue.places.bytes + c.queue.groups.ReplyBytes()
 	for i, n := range c.queue.groups.LiveWithinEach(spans) {
 		live += int64(float64(sizes[i]) * float64(n) / float64(spans[i].To-spans[i].From))
 	}

@@ -73,7 +73,7 @@ type Config struct {
 	Schedules func() bool
 	// Verdicts is like Fields for format version 7, which permits the entry [batch.Verdict].
 	Verdicts func() bool
-	// Filters is like Fields for format version 7, which permits a group with a filter.
+	// Filters is like Fields for format version 7, which permits a group with a filter, and calls.
 	Filters func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
@@ -85,6 +85,9 @@ type Config struct {
 
 // writesFields reports whether the shard may store what only format version 4 can read.
 func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields() }
+
+// routes reports whether the shard may store filters and calls.
+func (cfg *Config) routes() bool { return cfg.Filters != nil && cfg.Filters() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 

@@ -32,6 +32,16 @@ type LeaveGroup struct {
 // lists the refused tokens.
 type Settle struct{ List []*group.Settlement }
 
+// ReplyBytes returns the size of the settlements' replies.
+func (ev *Settle) ReplyBytes() (n int) {
+	for _, x := range ev.List {
+		for i := range x.Tokens {
+			n += len(x.Tokens[i].Reply)
+		}
+	}
+	return n
+}
+
 // ExtendClaims extends claims. The response is immediate and lists the refused tokens.
 type ExtendClaims struct {
 	group.Extension
@@ -70,6 +80,9 @@ type groupDriver struct {
 	groups *group.Groups
 	opened bool // groups.Open was called
 	places places
+
+	callers   callers
+	announced batch.Calls // by the latest batch of a replay
 }
 
 // newGroups returns the groups of an empty log.
@@ -107,6 +120,8 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 	case *Inspect:
 		q.step(now, eff, func() { ev.Look(q.groups.View()) })
 		q.replies.respondAfterPending(Answer{To: ev.To, Err: q.log.lost}, eff)
+	case *AwaitCall:
+		q.awaitCall(now, ev, eff)
 	case *GroupsScanned:
 		step := q.step
 		if len(ev.Lost) > 0 {
@@ -173,11 +188,12 @@ func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
 		return
 	}
 	if q.groups.Len() > 0 {
-		q.log.beginControl(now, entrySize*int64(len(ev.List)), eff)
+		q.log.beginControl(now, entrySize*int64(len(ev.List))+int64(ev.ReplyBytes()), eff)
 	}
 	responses := make([]Answer, len(ev.List))
 	q.step(now, eff, func() {
 		for i, x := range ev.List {
+			x.NoSpace = x.NoSpace || q.log.full
 			responses[i].To = x.To
 			responses[i].Failed, responses[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
 		}
@@ -229,7 +245,7 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 // checkFormat refuses a filter while a replica may run a release that cannot read it. The broker raises
 // the format version before it passes such a command on, so this only waits for the news.
 func (q *groupDriver) checkFormat(ev *GroupCommand) *code.Error {
-	if ev.Settings == nil || ev.Settings.Filter.Len() == 0 || q.cfg.Filters != nil && q.cfg.Filters() {
+	if ev.Settings == nil || ev.Settings.Filter.Len() == 0 || q.cfg.routes() {
 		return nil
 	}
 	return code.New(code.Unavailable, "a group's filter needs format version 7, which this broker has not reached").Retry(keysSoon)

@@ -21,7 +21,7 @@ const maxHeldSegment = 4 << 30
 //  2. Age limits go by a segment's last batch. A log that has one starts no segment during the hold,
 //     and [Core.ConfirmTime] appends a batch with the confirmed time to that segment.
 //  3. ConfirmTime moves the dedup windows, grace periods, claims and backoffs that began during the
-//     hold forward with the jump.
+//     hold forward with the jump, and the outcomes of calls.
 //
 // The log does not show that it was written during a hold. The caller remembers that until the batches
 // of ConfirmTime are flushed, and resumes the hold if the shard opens again before then.
@@ -63,8 +63,13 @@ func (c *Core) ConfirmTime(held, now int64, eff *Effects) {
 	}
 	c.lasts.postpone(now - held)
 	c.queue.step(now, eff, func() { c.queue.groups.ConfirmTime(held, stamped) })
-	if stamped && c.dedups.postpone(h.offset, now-held) {
-		c.log.checkpoint(now, eff) // or a replay would take the windows from the records' append times
+	if !stamped {
+		return
+	}
+	windows := c.dedups.postpone(h.offset, now-held)
+	outcomes := c.queue.groups.PostponeOutcomes(now - held)
+	if windows || outcomes {
+		c.log.checkpoint(now, eff) // or a replay would take their times from the batches' append times
 	}
 }
 

@@ -80,7 +80,7 @@ type lasts struct {
 
 // appender appends records without admitting them first.
 type appender interface {
-	appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects)
+	appendRecords(now int64, p *Publish, x accepted, eff *Effects)
 }
 
 func newLasts(e env, records appender) lasts {
@@ -181,7 +181,7 @@ func (t *lasts) publish(now int64, id uint64, eff *Effects) {
 	}
 	t.alive(id)
 	// Appending modifies the batch, and a rollback needs the original.
-	t.records.appendRecords(now, &Publish{Batch: bytes.Clone(is.value.batch)}, nil, nil, eff)
+	t.records.appendRecords(now, &Publish{Batch: bytes.Clone(is.value.batch)}, accepted{}, eff)
 	eff.LastsPublished++
 }
 

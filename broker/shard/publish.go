@@ -74,6 +74,11 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
 		return
 	}
+	calls, err := c.queue.planCalls(now, p)
+	if err != nil {
+		c.refuseCalls(now, p, err, eff)
+		return
+	}
 	sums, counters, ok := c.keys.derive(now, p, eff)
 	if !ok {
 		return
@@ -96,7 +101,24 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		return
 	}
 	c.keys.sums.note(counters)
-	c.appendRecords(now, p, sums, settled, eff)
+	c.appendRecords(now, p, accepted{sums, settled, calls}, eff)
+}
+
+// refuseCalls responds once the groups that the refusal depends on are committed.
+func (c *Core) refuseCalls(now int64, p *Publish, err *code.Error, eff *Effects) {
+	c.verdicts.fenceCopies(now, p, err, eff) // a group may be created later
+	if p.fenced {
+		c.replies.refuseFenced(p, err, eff)
+		return
+	}
+	c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
+}
+
+// accepted is what the checks of a publish have found.
+type accepted struct {
+	sums    []int64
+	settled *batch.Settlement
+	calls   []batch.Call
 }
 
 // admit validates a publish against the log's settings.
@@ -124,19 +146,24 @@ func (c *Core) admit(p *Publish) *code.Error {
 }
 
 // appendRecords appends an accepted batch: step 2 of the commit path.
-func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects) {
+func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
 	c.log.rollFor(now, int64(p.Batch.Size()), eff)
 	c.log.open(now, eff)
 	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
 	c.externals.announce(now, p, eff)
-	if settled != nil {
-		c.queue.groups.Settle(c.log.length, settled)
+	c.queue.announceCalls(now, p.Batch, x.calls, eff)
+	if x.settled != nil || len(x.calls) > 0 {
+		c.queue.groups.At(c.log.length, c.log.at(now))
+		c.queue.groups.BeginCalls(x.calls)
+	}
+	if x.settled != nil {
+		c.queue.groups.Settle(c.log.length, x.settled)
 	}
 	level := p.Level
 	if level == AckDefault {
 		level = c.cfg.Rule
 	}
-	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}
+	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: x.sums, waiting: true}
 	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
 	external := c.externals.remember(p.Batch, c.log.ceiling)

@@ -110,7 +110,7 @@ func (t *schedules) push(now int64, s *schedule, eff *Effects) {
 		t.retryAt = at + max(t.refusal.RetryAfter, time.Millisecond).Microseconds()
 		return
 	}
-	t.records.appendRecords(now, &Publish{Batch: b}, nil, nil, eff)
+	t.records.appendRecords(now, &Publish{Batch: b}, accepted{}, eff)
 	// With weaker acks, a consumer could get a tick that the next leader lacks and pushes again.
 	t.log.durable.strict = t.log.length
 	eff.Ticks++

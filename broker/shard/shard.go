@@ -91,8 +91,10 @@ type Publish struct {
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The
 	// core then replaces Batch, keeping its producer ID and sequence, and sets Derived.
-	Derives  []Derive
-	Derived  bool
+	Derives []Derive
+	Derived bool
+	// Call, unless nil, makes the records calls.
+	Call     *group.CallSettings
 	Level    AckLevel
 	Deadline int64 // us; 0 for none
 	To       any   // opaque; copied to Answer.To
@@ -122,6 +124,8 @@ type Answer struct {
 	Failed []group.Failed // of a Settlement or ExtendClaims: the tokens that were refused
 	Done   *group.Done    // of a GroupCommand
 	Err    *code.Error
+
+	Outcome *batch.Outcome // of an AwaitCall
 }
 
 // Effects lists what the caller must do after a step, in this order: write, flush, respond, fan out,
@@ -342,10 +346,12 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		return c.replies.nextDeadline
 	case WriteFailed:
 		c.cut(c.log.durable.written, ev.Err, eff)
+		c.queue.dismissCallers(ev.Err, eff)
 	case Lost:
 		c.log.lost = ev.Err
 		c.cut(c.log.mark, ev.Err, eff)
 		c.slots.failWaiters(ev.Err, eff)
+		c.queue.dismissCallers(ev.Err, eff)
 	case Space:
 		c.log.full = ev.Full
 	case Tick:
@@ -417,6 +423,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	c.slots.readNext(now, eff)
 	c.queue.learnPlaces(now, eff)
 	c.queue.turn(now, mayAppend(ev), eff)
+	c.queue.respondToCallers(now, eff)
 	c.replies.expire(now, eff)
 	return c.replies.nextDeadline
 }
@@ -443,7 +450,7 @@ func (c *Core) Next() int64 {
 	next := c.lasts.next
 	for _, at := range [...]int64{
 		c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline,
-		c.slots.releases.retryAt, c.schedules.nextAt(),
+		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt,
 	} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at

@@ -218,7 +218,7 @@ func (t *slots) release(now int64, ev *Release, eff *Effects) {
 		case staged.Batch == nil:
 			t.store(now, withoutLost(s, ev.Batches[i:]), eff)
 		default:
-			t.records.appendRecords(now, &Publish{Batch: staged.Batch, FromKafka: true}, nil, nil, eff)
+			t.records.appendRecords(now, &Publish{Batch: staged.Batch, FromKafka: true}, accepted{}, eff)
 		}
 		t.respondIfReleased(staged.Producer, eff)
 	}

@@ -43,13 +43,18 @@ const (
 	TypeLocalStart EntryType = 22
 )
 
-// TypeVerdict is the entry type that a cluster may store from its format version 7 on.
-const TypeVerdict EntryType = 23
+// The entry types that a cluster may store from its format version 7 on.
+const (
+	TypeVerdict  EntryType = 23
+	TypeCalls    EntryType = 24
+	TypeReply    EntryType = 25
+	TypeOutcomes EntryType = 26
+)
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
-// [LocalStart] or [Verdict].
+// [LocalStart], [Verdict], [Calls], [Reply] or [Outcomes].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -202,6 +207,12 @@ func parseEntry(c *cursor) Entry {
 		e = LocalStart(parseLogStart(&in))
 	case TypeVerdict:
 		e = parseVerdict(&in)
+	case TypeCalls:
+		e = parseCalls(&in)
+	case TypeReply:
+		e = parseReply(&in)
+	case TypeOutcomes:
+		e = parseOutcomes(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

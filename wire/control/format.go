@@ -39,6 +39,8 @@ const (
 	FormatVerdicts = FormatAwaitOpen
 	// FormatGroupFilters permits consumer groups that have a filter.
 	FormatGroupFilters = FormatAwaitOpen
+	// FormatCalls permits calls and their replies.
+	FormatCalls = FormatAwaitOpen
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request

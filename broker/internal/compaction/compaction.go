@@ -5,6 +5,7 @@
 package compaction
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -88,7 +89,7 @@ func (c *compaction) next() {
 		c.Logger.Error("compacting the oldest segment failed", "sequence", c.batches.Sequence(), "error", err)
 		c.end(err)
 		return
-	case len(ev.Records) == 0:
+	case len(ev.Records)+len(ev.Replies) == 0:
 		c.end(nil)
 		return
 	}
@@ -122,6 +123,7 @@ func (c *compaction) collect() (*shard.Carry, error) {
 	defer c.job.End()
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
+	ev.Replies = nil
 	var size int64
 	for size < relocateBytes && c.batches.Fill() {
 		for b := range c.batches.Chunk() {
@@ -191,6 +193,9 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 		for i := range ev.Records {
 			n += int64(ev.Records[i].PayloadSize() + 64)
 		}
+		for _, r := range ev.Replies {
+			n += int64(len(r.Value))
+		}
 		return n
 	}
 	keys := c.View.Load().Keys
@@ -226,7 +231,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	case b.IsControl() && c.needed == nil:
 		return true, c.producers.Add(b)
 	case b.IsControl():
-		return true, nil
+		return true, c.pickReplies(b, ev, size)
 	}
 	keys := c.View.Load().Keys
 	if keys == nil && c.needed == nil { // without either, every record would look dead
@@ -281,6 +286,17 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		ev.Sequence = append(ev.Sequence, b.Sequence())
 		ev.StatesOrigin = ev.StatesOrigin || b.StatesOrigin()
 	}
+}
+
+// pickReplies collects the replies of a queue's control batch.
+func (c *compaction) pickReplies(b batch.Batch, ev *shard.Carry, size *int64) error {
+	replies, err := c.needed.Replies(b)
+	for _, r := range replies {
+		r.Value = bytes.Clone(r.Value)
+		*size += int64(len(r.Value) + 64)
+		ev.Replies = append(ev.Replies, r)
+	}
+	return err
 }
 
 // refine adds what the segment's control batches prove to the origin of a record of b. Relocation loses

@@ -42,6 +42,8 @@ func sizeOfEvent(e shard.Event) int {
 		return len(e.Batch)
 	case *shard.ChangeSchedule:
 		return e.Settings.Size()
+	case *shard.Settle:
+		return e.ReplyBytes()
 	}
 	return 0
 }
@@ -93,7 +95,7 @@ func fromClient(e shard.Event) bool {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
 		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd, *shard.ChangeSchedule, *shard.ListSchedules,
-		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut:
+		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall:
 		return true
 	}
 	return false

@@ -49,7 +49,7 @@ func (b *Book) line(shard uint32) *line {
 // Add queues a token, and returns the flight and index that will hold its result.
 func (b *Book) Add(c Claims, t Token) (*Flight, uint32) {
 	l := b.line(c.Shard)
-	if f := l.open; f != nil && (f.Claims != c || len(f.tokens) >= wire.MaxSettleTokens || f.runs >= wire.MaxSettleRuns) {
+	if f := l.open; f != nil && (f.Claims != c || f.full()) {
 		l.waiting, l.open = append(l.waiting, f), nil
 	}
 	if l.open == nil {

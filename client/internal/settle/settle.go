@@ -29,6 +29,7 @@ type Token struct {
 	Op              wire.SettleOp
 	After           uint64 // of a Nack or Postpone, in microseconds; 0 makes a Nack use the backoff
 	Reason          string
+	Reply           string // of a SettleReply
 }
 
 // Flight is one frame, from its first token until its response.
@@ -41,6 +42,7 @@ type Flight struct {
 
 	tokens []indexed
 	runs   int // an upper bound on the number of runs after sorting
+	bytes  int // size of its replies
 	rising bool
 	maybe  bool // an earlier attempt may have been applied
 	old    bool // predates the shard's current lane
@@ -62,14 +64,23 @@ type fault struct {
 // Len is the number of its tokens.
 func (f *Flight) Len() int { return len(f.tokens) }
 
+// frameReplies is the size of replies at which a frame takes no more tokens. On a slow link, a larger frame
+// would delay the confirmation of its first ones.
+const frameReplies = 256 << 10
+
+func (f *Flight) full() bool {
+	return len(f.tokens) >= wire.MaxSettleTokens || f.runs >= wire.MaxSettleRuns || f.bytes >= frameReplies
+}
+
 // add takes a token and returns its index.
 func (f *Flight) add(t Token) uint32 {
 	i := uint32(len(f.tokens))
+	f.bytes += len(t.Reply)
 	if i == 0 {
 		f.runs, f.rising = 1, true
 	} else {
 		last := &f.tokens[i-1].Token
-		if t.Op != last.Op || t.HandOut != last.HandOut+1 || t.Offset != last.Offset+1 || t.After != last.After || t.Reason != last.Reason {
+		if t.Op != last.Op || t.Op == wire.SettleReply || t.HandOut != last.HandOut+1 || t.Offset != last.Offset+1 || t.After != last.After || t.Reason != last.Reason {
 			f.runs++
 		}
 		f.rising = f.rising && t.HandOut > last.HandOut
@@ -80,7 +91,7 @@ func (f *Flight) add(t Token) uint32 {
 
 // goesOn reports whether t continues the run r.
 func goesOn(r *wire.SettleRun, t *Token) bool {
-	return t.Op == r.Op && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
+	return t.Op == r.Op && t.Op != wire.SettleReply && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
 }
 
 // Runs returns the tokens as runs of consecutive deliveries and offsets with the same settlement.
@@ -99,7 +110,7 @@ func (f *Flight) Runs() []wire.SettleRun {
 			f.cut[n-1].Count++
 			continue
 		}
-		f.cut = append(f.cut, wire.SettleRun{Op: t.Op, HandOut: t.HandOut, Offset: t.Offset, Count: 1, AfterUs: t.After, Reason: t.Reason})
+		f.cut = append(f.cut, wire.SettleRun{Op: t.Op, HandOut: t.HandOut, Offset: t.Offset, Count: 1, AfterUs: t.After, Reason: t.Reason, Reply: t.Reply})
 	}
 	return f.cut
 }

@@ -25,7 +25,7 @@ var helpGroups = []struct{ title, commands string }{
 // synonyms lists, by command name, the words that other systems use for it.
 var synonyms = map[string]string{
 	"pub": "publish produce send", "sub": "subscribe tail read", "put": "set", "del": "delete rm remove",
-	"incr": "increment decr", "touch": "expire", "push": "enqueue", "consume": "pop pull dequeue receive",
+	"incr": "increment decr", "touch": "expire", "push": "enqueue", "call": "request rpc", "reply": "result", "consume": "pop pull dequeue receive",
 	"stream": "topic topics", "cache": "kv bucket", "group": "consumers", "deadletter": "dlq", "schedule": "cron",
 	"serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate", "usage": "du size",
 	"create": "new", "info": "describe show get", "update": "edit alter set", "delete": "remove drop",

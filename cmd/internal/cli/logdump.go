@@ -271,6 +271,12 @@ func entryName(e batch.Entry) string {
 		return "local_start"
 	case batch.Verdict:
 		return "verdict"
+	case batch.Calls:
+		return "calls"
+	case batch.Reply:
+		return "reply"
+	case batch.Outcomes:
+		return "outcomes"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

@@ -18,10 +18,50 @@ import (
 	"margay.dev/wire/control"
 )
 
+// messageFlags describe the message of `push` or `call`.
+type messageFlags struct {
+	pubFlags
+	priority uint8
+	at       string
+	reply    replyFlags
+}
+
+func (f *messageFlags) define(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.key, "key", "", "message key; selects the shard, and orders delivery in groups with --order key")
+	flags.StringArrayVar(&f.headers, "header", nil, "header of the message as NAME=VALUE; may be repeated")
+	flags.StringVar(&f.keyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
+	flags.Var(&f.delay, "delay", "delay before the message is delivered, such as 5m")
+	flags.StringVar(&f.at, "at", "", "deliver the message at this time, such as 2026-12-24T18:00:00Z; a past time means now")
+	flags.Var(&f.ttl, "ttl", "time to live, including the delay; 0s means no expiry")
+	flags.Uint8Var(&f.priority, "priority", 0, "0 to 9; higher priorities are delivered first")
+	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
+	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the queue's dedup window are stored only once")
+}
+
+// messageRecipe checks the flags, and returns the recipe and the options of each message.
+func (a *app) messageRecipe(cmd *cobra.Command, f *messageFlags) (*recipe, []client.RecordOption, error) {
+	if f.priority > batch.MaxPriority {
+		return nil, nil, exit.Misuse("--priority %d: want 0 to %d", f.priority, batch.MaxPriority)
+	}
+	due, err := a.dueAt(cmd, f.at, &f.pubFlags)
+	if err != nil {
+		return nil, nil, err
+	}
+	call, err := f.reply.options(cmd)
+	if err != nil {
+		return nil, nil, err
+	}
+	recipe, err := f.recipe(cmd.Flags().Changed)
+	if err != nil {
+		return nil, nil, err
+	}
+	recipe.priority = f.priority
+	return recipe, append(due, call...), nil
+}
+
 func (a *app) pushCommand() *cobra.Command {
-	var f pubFlags
-	var priority uint8
-	var at string
+	var f messageFlags
 	cmd := &cobra.Command{
 		Use:   "push QUEUE [VALUE]",
 		Short: "Push a message onto a queue, or a message for each line of standard input",
@@ -41,27 +81,12 @@ which lines were stored, which were not, and which are unknown.`,
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if priority > batch.MaxPriority {
-				return exit.Misuse("--priority %d: want 0 to %d", priority, batch.MaxPriority)
-			}
-			due, err := a.dueAt(cmd, at, &f)
-			if err != nil {
-				return err
-			}
-			return a.push(cmd, args, &f, priority, due)
+			return a.push(cmd, args, &f)
 		},
 	}
-	flags := cmd.Flags()
-	flags.StringVar(&f.key, "key", "", "message key; selects the shard, and orders delivery in groups with --order key")
-	flags.StringArrayVar(&f.headers, "header", nil, "header of the message as NAME=VALUE; may be repeated")
-	flags.BoolVar(&f.lines, "lines", false, "push each line of standard input")
-	flags.StringVar(&f.keyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
-	flags.Var(&f.delay, "delay", "delay before the message is delivered, such as 5m")
-	flags.StringVar(&at, "at", "", "deliver the message at this time, such as 2026-12-24T18:00:00Z; a past time means now")
-	flags.Var(&f.ttl, "ttl", "time to live, including the delay; 0s means no expiry")
-	flags.Uint8Var(&priority, "priority", 0, "0 to 9; higher priorities are delivered first")
-	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
-	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the queue's dedup window are stored only once")
+	f.define(cmd)
+	f.reply.define(cmd, "make the message a call, and keep its outcome this long for 'margay reply'")
+	cmd.Flags().BoolVar(&f.lines, "lines", false, "push each line of standard input")
 	f.input.defineForRecords(cmd)
 	return cmd
 }
@@ -85,12 +110,11 @@ func (a *app) dueAt(cmd *cobra.Command, at string, f *pubFlags) ([]client.Record
 	return []client.RecordOption{client.At(t)}, nil
 }
 
-func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint8, at []client.RecordOption) error {
-	recipe, err := f.recipe(cmd.Flags().Changed)
+func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
+	recipe, options, err := a.messageRecipe(cmd, f)
 	if err != nil {
 		return err
 	}
-	recipe.priority = priority
 	if err := f.oneSource(args, a.Streams.InTerminal); err != nil {
 		return err
 	}
@@ -100,10 +124,10 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 	}
 	defer q.c.Close()
 	if f.lines {
-		return a.pubLines(cmd.Context(), f, recipe, &lineWriter{
+		return a.pubLines(cmd.Context(), &f.pubFlags, recipe, &lineWriter{
 			preset: control.PresetQueue, name: q.name, things: "messages", acked: a.printPushed,
 			send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
-				return q.PushAsync(ctx, rec, at...).Wait
+				return q.PushAsync(ctx, rec, options...).Wait
 			},
 		})
 	}
@@ -115,10 +139,10 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 	if err != nil {
 		return err
 	}
-	rec = rec.With(at...)
+	rec = rec.With(options...)
 	ack, err := q.Push(cmd.Context(), rec)
 	if err != nil {
-		return q.about(err)
+		return q.aboutCall(err)
 	}
 	if a.Format() != output.Text {
 		return a.printPushed(0, ack)

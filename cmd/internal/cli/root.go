@@ -126,6 +126,8 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.touchCommand(),
 		a.watchCommand(),
 		a.pushCommand(),
+		a.callCommand(),
+		a.replyCommand(),
 		a.consumeCommand(),
 		a.workCommand(),
 		a.groupCommand(),

@@ -37,6 +37,7 @@ type workFlags struct {
 	within      command.Duration
 	drain       command.Duration
 	postpone    command.Duration
+	reply       bool
 }
 
 func (a *app) workCommand() *cobra.Command {
@@ -53,6 +54,9 @@ exit status settles the message:
                  after the group's backoff, or becomes a dead letter if no attempts remain
 
 With --postpone, exit 75 instead has the message redelivered after that delay, and no attempt counts.
+
+With --reply, the standard output of a command that exits with 0 is the reply to 'margay call'. More
+than 1 MiB rejects the message.
 
 The recorded reason is the exit status and the last line of the command's standard error.
 
@@ -112,6 +116,7 @@ result object per message instead, and the command's output goes to standard err
 	flags.Var(&f.within, "run-timeout", "terminate a command that runs longer than this, and count the attempt as failed")
 	flags.Var(&f.drain, "drain", "time allowed for running commands to finish after an interrupt")
 	flags.Var(&f.postpone, "postpone", "if the command exits with 75, redeliver its message after this delay without counting an attempt")
+	flags.BoolVar(&f.reply, "reply", false, "reply to the caller with the command's standard output instead of printing it")
 	return cmd
 }
 
@@ -122,6 +127,9 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	}
 	if a.Format() == output.JSON {
 		c.Stdout = c.Stderr
+	}
+	if f.reply {
+		c.Capture = client.MaxReply
 	}
 	if err := c.Check(); err != nil {
 		return exit.Misuse("no message was consumed: %w", err)

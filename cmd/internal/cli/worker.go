@@ -133,7 +133,7 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	outcome := "given_back"
 	switch r.Outcome {
 	case work.Done:
-		outcome, s = "done", m.AckAsync()
+		outcome, s = "done", w.finish(m, r)
 	case work.Rejected:
 		outcome, s = "rejected", m.RejectAsync(r.Reason)
 	case work.Retry:
@@ -164,6 +164,13 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 		return client.PostponeMessage(time.Duration(w.f.postpone))
 	}
 	return told
+}
+
+func (w *worker) finish(m *client.Message, r *work.Result) *client.Settlement {
+	if w.f.reply {
+		return m.ReplyAsync(r.Output)
+	}
+	return m.AckAsync()
 }
 
 // workedView is a message's outcome in JSON.

@@ -60,6 +60,9 @@ type Command struct {
 	Reaper *Reaper       // optional
 	// Postpones enables [PostponeStatus]. Without it, that status is a failure like any other.
 	Postpones bool
+	// Capture, unless 0, puts the standard output in the result instead of Stdout. A command that succeeds
+	// with more than this many bytes is rejected.
+	Capture int
 }
 
 // Result describes how a command ended.
@@ -68,6 +71,7 @@ type Result struct {
 	Status  int    // exit status, or -1 if the command did not exit normally
 	Reason  string // for people: how it ended, and the last line of its standard error
 	Ran     time.Duration
+	Output  []byte // with [Command.Capture]
 }
 
 // Check returns an error if the program does not exist, so that a misspelled name does not use up
@@ -93,6 +97,10 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	stderr := &tail{}
 	cmd.Env = append(append([]string{}, c.Env...), env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(c.Stderr, stderr), attributes()
+	output := &head{limit: c.Capture}
+	if c.Capture > 0 {
+		cmd.Stdout = output
+	}
 	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
 	if cmd.WaitDelay = c.Grace; cmd.WaitDelay <= 0 {
 		cmd.WaitDelay = DefaultGrace
@@ -109,8 +117,11 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	if run.Err() != nil {
 		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
 	}
-	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began)}
+	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began), Output: output.b}
 	switch {
+	case r.Status == 0 && output.size > c.Capture:
+		r.Outcome, r.Reason = Rejected, fmt.Sprintf("the reply of %d bytes exceeds the limit of %d", output.size, c.Capture)
+		return r, nil
 	case r.Status == 0:
 		return r, nil // even if it was interrupted, it has finished its work
 	case ctx.Err() != nil:
@@ -135,6 +146,18 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 // executable. Every later message would then fail too.
 func Found(err error) bool {
 	return !errors.Is(err, exec.ErrNotFound) && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EACCES)
+}
+
+// head keeps the first bytes written to it, and counts all.
+type head struct {
+	b           []byte
+	limit, size int
+}
+
+func (h *head) Write(p []byte) (int, error) {
+	h.b = append(h.b, p[:min(len(p), h.limit-len(h.b))]...)
+	h.size += len(p)
+	return len(p), nil
 }
 
 // tail keeps the last bytes written to it.

@@ -82,7 +82,7 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	mux.Handle("POST "+brokerapi.MeasurePath, handle(cluster, c.measurePoll))
 	mux.Handle("POST "+brokerapi.KafkaGroupsPath, handle(cluster, c.createKafkaGroups))
 	mux.Handle("POST "+brokerapi.KafkaTransactionsPath, handle(cluster, c.enableTransactions))
-	mux.Handle("POST "+brokerapi.GroupFiltersPath, handle(cluster, c.enableGroupFilters))
+	mux.Handle("POST "+brokerapi.RoutingPath, handle(cluster, c.enableRouting))
 	mux.Handle("POST "+brokerapi.KeysPath, handle(cluster, c.keys))
 	return mux
 }

@@ -50,12 +50,12 @@ func (a *Agent) CheckFormat(needed control.Format) error {
 	return nil
 }
 
-// EnableGroupFilters asks the control plane for the format version that permits groups with a filter.
-func (a *Agent) EnableGroupFilters(ctx context.Context) error {
+// EnableRouting asks the control plane for the format version that permits calls and groups with a filter.
+func (a *Agent) EnableRouting(ctx context.Context) error {
 	if err := a.CheckFormat(control.FormatGroupFilters); err != nil { // an earlier release lacks the route
-		return code.New(code.From(err).Code, "a group's filter needs format version %d, but %s", control.FormatGroupFilters, code.From(err).Message)
+		return code.New(code.From(err).Code, "a group's filter or a call needs format version %d, but %s", control.FormatGroupFilters, code.From(err).Message)
 	}
 	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.GroupFiltersPath, a.catalog.position(), struct{}{}, nil)
+		return a.call(ctx, in, brokerapi.RoutingPath, a.catalog.position(), struct{}{}, nil)
 	})
 }

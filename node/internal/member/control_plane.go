@@ -20,7 +20,7 @@ func (m *Role) ControlPlane() server.ControlPlane {
 	if m.Dialer != nil {
 		rest.Dial = m.Dialer.DialContext
 	}
-	return server.ControlPlane{Client: rest, Kafka: m.cluster.Agent, EnableGroupFilters: m.cluster.Agent.EnableGroupFilters}
+	return server.ControlPlane{Client: rest, Kafka: m.cluster.Agent, EnableRouting: m.cluster.Agent.EnableRouting}
 }
 
 // AdminKey derives the key from the control plane's secret, which only a local cluster has in Certs.

@@ -194,7 +194,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		return err
 	}
 	cfg.Listeners = n.serving
-	cfg.EnableGroupFilters = n.Role.ControlPlane().EnableGroupFilters
+	cfg.EnableRouting = n.Role.ControlPlane().EnableRouting
 	n.Broker, err = broker.New(cfg)
 	return err
 }

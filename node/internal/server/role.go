@@ -72,8 +72,8 @@ type ControlPlane struct {
 		CreateKafkaGroups(context.Context) error
 		EnableKafkaTransactions(context.Context) error
 	}
-	// EnableGroupFilters is [broker.Config.EnableGroupFilters].
-	EnableGroupFilters func(context.Context) error
+	// EnableRouting is [broker.Config.EnableRouting].
+	EnableRouting func(context.Context) error
 }
 
 // FrontendRole is a [Role] that serves [Config.Frontend]. Other roles ignore that setting.

@@ -2,6 +2,6 @@
 
 package brokerapi
 
-// GroupFiltersPath permanently enables the filters of consumer groups, if every process can store them.
+// RoutingPath permanently enables calls and the filters of consumer groups, if every process can store them.
 // Both bodies are empty. Earlier releases respond with 404.
-const GroupFiltersPath = Prefix + "group-filters"
+const RoutingPath = Prefix + "routing"

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// This file has what a shard asks of its [calls]: their admission, their outcomes and the replies that
+// compaction must keep.
+
+const (
+	// Estimated heap bytes of a row, with its timers. A pending call includes the reason that it may get.
+	pendingCallBytes = 176 + batch.MaxGroupReason
+	outcomeBytes     = 112
+
+	// maxCallBytes limits a shard's calls whatever the budget is, because each checkpoint lists them.
+	maxCallBytes = 256 << 20
+	// minCallBytes is what a shard may use even if the budget is used up, so that no log can stop another.
+	minCallBytes = minLookAhead * pendingCallBytes
+)
+
+func (t *calls) bytes() int64 {
+	return int64(t.pending.Len())*pendingCallBytes + int64(t.outcomes.Len())*outcomeBytes + t.reasonBytes
+}
+
+func (t *calls) charge(bytes int64) {
+	if bytes != t.charged {
+		t.env.memory.used.Add(bytes - t.charged)
+		t.env.memory.calls.Add(bytes - t.charged)
+		t.charged = bytes
+	}
+}
+
+// checkMemory returns an error unless n more calls fit. The calls of all shards may take half of the
+// budget, and those of one shard four fifths of what the others leave.
+func (t *calls) checkMemory(n int) *code.Error {
+	t.charge(t.bytes())
+	others := t.env.memory.calls.Load() - t.charged
+	limit := min(max((t.env.memory.limit/2-others)/5*4, minCallBytes), maxCallBytes)
+	if t.charged == 0 || t.charged+int64(n)*pendingCallBytes <= limit {
+		return nil
+	}
+	return code.New(code.TooMany, "the shard has no memory for more calls: %d are pending and %d outcomes are kept; "+
+		"keep replies for a shorter time, or raise storage.group_memory", t.pending.Len(), t.outcomes.Len()).
+		With(code.DetailLimit, uint64(limit))
+}
+
+// CallSettings make the records of a batch calls.
+type CallSettings struct {
+	Owner uint64 // identifies the publisher's credential
+	Keep  int64  // how long an outcome is kept (us)
+	Group string // the group that replies; if empty, exactly one must select each record
+}
+
+// PlanCalls returns the calls of a batch that is about to be appended at an offset and a time (us). If it
+// refuses a record, the error has that record's index. If it refuses all, the index is their number.
+func (s *Groups) PlanCalls(b batch.Batch, x *CallSettings, offset uint64, at int64) ([]batch.Call, *code.Error) {
+	rows := make([]batch.Call, 0, b.Count())
+	var refused *code.Error
+	var first uint64 // the index of the first refused record
+	var meta batch.Meta
+	for metas, i := b.Metas(), uint64(0); ; i++ {
+		if ok, err := metas.Next(&meta); !ok || err != nil { // the batch was validated on arrival
+			break
+		}
+		g, err := s.replier(x.Group, offset+i, meta.Key)
+		if err != nil && refused == nil {
+			refused, first = err, i
+		}
+		if err != nil && err.Code == refused.Code {
+			continue
+		}
+		if refused != nil { // the others do not all share its fate
+			return nil, refused.With(code.DetailIndex, first)
+		}
+		m := MessageOf(&meta, offset+i, at)
+		rows = append(rows, batch.Call{
+			Offset: m.Offset, Owner: x.Owner, Group: g.id, Keep: x.Keep, AppendTime: at, Expires: m.Expires, Key: m.Key, Priority: m.Priority,
+		})
+	}
+	switch {
+	case refused != nil && first == 0:
+		return nil, refused.With(code.DetailIndex, uint64(b.Count()))
+	case refused != nil:
+		return nil, refused.With(code.DetailIndex, first)
+	}
+	return rows, s.env.calls.checkMemory(len(rows))
+}
+
+// replier returns the group that must reply to a new message.
+func (s *Groups) replier(name string, offset uint64, key []byte) (*Group, *code.Error) {
+	if name != "" {
+		g, err := s.groups.named(name)
+		if err == nil && g.filtered() && !g.selects(offset, key) {
+			err = code.New(code.NotFound, "call refused: the filter of group %q does not select its key", name)
+		}
+		return g, err
+	}
+	first, several := s.env.router.selecting(offset, key)
+	switch {
+	case several:
+		return nil, code.New(code.BadRequest, "call refused: several groups would receive it: name the one that replies")
+	case first != nil:
+		return first, nil
+	case s.Len() == 0:
+		return nil, code.New(code.NotFound, "call refused: the log has no group to receive it: create one, or start a worker")
+	}
+	return nil, code.New(code.NotFound, "call refused: no group's filter selects its key")
+}
+
+// At tells the groups the sequence and the append time (us) of the batch that they are given next outside
+// a step.
+func (s *Groups) At(sequence uint64, at int64) {
+	s.env.undo.sequence = sequence
+	s.env.asOf = max(s.env.asOf, at)
+}
+
+// BeginCalls applies the result of [Groups.PlanCalls] for the batch that [Groups.At] has named.
+func (s *Groups) BeginCalls(rows []batch.Call) {
+	s.env.undo.on = true
+	for _, c := range rows {
+		s.env.calls.begin(c)
+	}
+	s.env.undo.on = false
+}
+
+// Outcome returns the state of a call, including uncommitted changes. It returns false if the message is
+// no call, or its outcome has been forgotten.
+func (s *Groups) Outcome(offset uint64) (batch.Outcome, bool) {
+	t := s.env.calls
+	if c, ok := t.pending.Get(offset); ok {
+		return batch.Outcome{Offset: offset, Owner: c.Owner, State: batch.CallPending}, true
+	}
+	o, ok := t.outcomes.Get(offset)
+	return t.row(offset, o), ok
+}
+
+// TakeEndedCalls returns the offsets of the calls that have ended since it was last called. The result is
+// valid until the next step.
+func (s *Groups) TakeEndedCalls() []uint64 {
+	t := s.env.calls
+	ended := t.ended
+	t.ended = t.ended[:0]
+	return ended
+}
+
+// PostponeOutcomes keeps all outcomes for longer, because the shard's time has jumped forward (us). It
+// reports whether there are any.
+func (s *Groups) PostponeOutcomes(jump int64) bool {
+	t := s.env.calls
+	for _, offset := range t.outcomes.Keys() {
+		o, _ := t.outcomes.Get(offset)
+		o.until += jump
+		t.outcomes.Set(offset, o)
+	}
+	t.resetTimers()
+	return t.outcomes.Len() > 0
+}
+
+// ReplyBytes returns the size of the replies that the log must keep.
+func (s *Groups) ReplyBytes() int64 { return s.env.calls.replyBytes }
+
+// Replies calls f with the offset of each kept reply, and the sequence of the batch that holds it.
+func (s *Groups) Replies(f func(offset, sequence uint64)) {
+	s.env.calls.outcomes.Scan(func(offset uint64, o outcome) bool {
+		if o.state == batch.CallReplied {
+			f(offset, o.sequence)
+		}
+		return true
+	})
+}
+
+// RelocateReply appends a reply again, within a step, if the batch at sequence has the copy that is kept.
+func (s *Groups) RelocateReply(e batch.Reply, sequence uint64) {
+	if o, ok := s.env.calls.outcomes.Get(e.Offset); ok && o.state == batch.CallReplied && o.sequence == sequence {
+		s.env.calls.addReply(e)
+	}
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// DefaultKeepReply is how long the outcome of a call is kept without [KeepReply].
+const DefaultKeepReply = time.Minute
+
+// MaxReply is the largest reply, in bytes.
+const MaxReply = batch.MaxReply
+
+// KeepReply makes a record a call, whose outcome is kept for d after the call ends: from 1 second to 30
+// days. With [Queue.Push], it lets [Queue.Reply] get the outcome later. The log's own age and size limits,
+// and a trim, also delete replies.
+func KeepReply(d time.Duration) RecordOption {
+	return recordOption(func(o *recordOptions) {
+		if d < batch.MinKeepReply || d > batch.MaxKeepReply {
+			o.problem = code.New(code.BadRequest, "call: keep the reply for %v: want 1s to 30 days", d)
+			return
+		}
+		o.call.KeepMs = uint32((d + time.Millisecond - 1) / time.Millisecond)
+	})
+}
+
+// ReplyFrom makes a record a call, and names the group that replies. It is required if several groups
+// would receive the record. The others still do, and their replies are discarded.
+func ReplyFrom(group string) RecordOption {
+	return recordOption(func(o *recordOptions) {
+		if err := checkGroup("the call's queue", group); err != nil {
+			o.problem = err
+			return
+		}
+		o.call.Group = group
+		o.makeCall()
+	})
+}
+
+func (o *recordOptions) isCall() bool { return o.call.KeepMs != 0 }
+
+func (o *recordOptions) makeCall() {
+	o.call.KeepMs = cmp.Or(o.call.KeepMs, uint32(DefaultKeepReply/time.Millisecond))
+}
+
+// Reply is the result of a call that a worker has acked.
+type Reply struct {
+	ID MessageID
+	// Value is nil if the worker acked the message without a reply, which differs from an empty one.
+	Value []byte
+}
+
+// CallState says why a call has no reply.
+type CallState string
+
+// The states. All but CallPending are final.
+const (
+	CallPending   CallState = "pending"   // the wait ended first; [Queue.Reply] can resume it
+	CallRejected  CallState = "rejected"  // the message is a dead letter
+	CallFailed    CallState = "failed"    // it is a dead letter after its last attempt
+	CallExpired   CallState = "expired"   // its TTL has passed
+	CallCancelled CallState = "cancelled" // it was cancelled, or its group was moved or deleted
+	CallLost      CallState = "lost"      // a limit, a trim or a failure has deleted it
+)
+
+var callStates = [...]CallState{
+	batch.CallPending: CallPending, batch.CallRejected: CallRejected, batch.CallFailed: CallFailed,
+	batch.CallExpired: CallExpired, batch.CallCancelled: CallCancelled, batch.CallLost: CallLost,
+}
+
+// CallError reports that a call was stored and has no reply. It wraps an [*Error]: that of the wait with
+// [CallPending], [ErrTimeout] with [CallExpired], and otherwise [ErrConflict].
+type CallError struct {
+	ID     MessageID
+	State  CallState
+	Reason string // such as the worker's last error; may be empty
+
+	err *Error
+}
+
+func (e *CallError) Error() string { return e.err.Error() }
+
+// Unwrap returns the [*Error].
+func (e *CallError) Unwrap() error { return e.err }
+
+// Call pushes a message and waits for its worker's reply until ctx ends. It needs only the grant to
+// publish. Workers reply with [Consumer.HandleCalls] or [Message.Reply].
+//
+// If the record has no TTL, the deadline of ctx sets it, so that no worker starts after the caller has
+// left. If no group would receive the message, the error is [ErrNotFound]. If several would, see
+// [ReplyFrom]. Once the message is stored, a failure is a [*CallError]. The outcome is also kept for
+// [Queue.Reply]; see [KeepReply].
+//
+// A message may run twice, but only the first reply is stored. Any number of calls share one lane per
+// broker to wait on.
+func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Reply, error) {
+	rec = rec.With(opts...)
+	rec.options.makeCall()
+	if deadline, ok := ctx.Deadline(); ok && rec.TTL == 0 && rec.options.givenTTL == nil {
+		rec.TTL = max(time.Until(deadline), time.Microsecond)
+		if rec.Delay > 0 && rec.TTL <= rec.Delay {
+			return Reply{}, code.New(code.BadRequest, "call %s: the deadline ends before the delay %v", q.name, rec.Delay)
+		}
+	}
+	var log batch.LogID
+	ack, err := writeByName(ctx, q.pub, &rec.options, func() (Ack, error) {
+		r, err := q.resolve(ctx)
+		if err != nil {
+			return Ack{}, err
+		}
+		log = r.info.Log
+		rec.options.log = &log // or the wait could reach another message, in a log that has replaced this one
+		return q.pub.Publish(ctx, rec)
+	})
+	if err != nil {
+		return Reply{}, err
+	}
+	reply, refused := q.awaitCall(ctx, &wire.AwaitCall{Log: log, Shard: ack.Shard, Offset: ack.Offset, Generation: ack.Generation, Wait: true})
+	if failure, ok := refused.(*Error); ok { //nolint:errorlint // a CallError wraps one too
+		return reply, unfinished(q.name, reply.ID, failure)
+	}
+	return reply, refused
+}
+
+// Reply waits until ctx ends for the outcome of a call, and returns it like [Queue.Call]. The message must
+// have been pushed by Call, or with [KeepReply] or [ReplyFrom].
+//
+// A credential with the grant to publish gets the outcomes of its own calls, and one that may consume
+// the whole queue gets all. The error is [ErrNotFound] for any other message, and once the outcome is no
+// longer kept.
+func (q *Queue) Reply(ctx context.Context, id MessageID) (Reply, error) {
+	return q.reply(ctx, id, true)
+}
+
+// PollReply is like [Queue.Reply], but does not wait. If the call has not ended, the error is a
+// [*CallError] with [CallPending].
+func (q *Queue) PollReply(ctx context.Context, id MessageID) (Reply, error) {
+	ctx, cancel := withTransferTimeout(ctx)
+	defer cancel()
+	return q.reply(ctx, id, false)
+}
+
+func (q *Queue) reply(ctx context.Context, id MessageID, waits bool) (Reply, error) {
+	return byName(ctx, q.pub, func() (Reply, error) {
+		r, err := q.resolve(ctx)
+		if err != nil {
+			return Reply{ID: id}, err
+		}
+		if err := q.c.requireFeature(wire.FeatureCalls, "replies of "+q.name); err != nil {
+			return Reply{ID: id}, err
+		}
+		reply, refused := q.awaitCall(ctx, &wire.AwaitCall{Log: r.info.Log, Shard: id.Shard, Offset: id.Offset, Wait: waits})
+		if e := AsError(refused); e != nil && !e.Details.Set.Has(code.DetailIndex) {
+			q.gone(r, e)
+		}
+		return reply, refused
+	})
+}
+
+// awaitCall returns a call's outcome. Its error is a [*CallError] if the shard has the call or ctx has ended
+// the wait, and otherwise an [*Error].
+func (q *Queue) awaitCall(ctx context.Context, ask *wire.AwaitCall) (Reply, error) {
+	id := MessageID{Shard: ask.Shard, Offset: ask.Offset}
+	for {
+		var got wire.CallOutcome
+		err := q.c.awaits.call(ctx, ask, &got)
+		switch {
+		case err != nil && ask.Wait && ctx.Err() != nil:
+			return Reply{ID: id}, unfinished(q.name, id, err)
+		case err != nil:
+			failure := *err
+			failure.Message = "call " + id.String() + " of " + q.name + ": " + err.Message
+			return Reply{ID: id}, &failure
+		case got.State == batch.CallReplied:
+			return Reply{ID: id, Value: append([]byte{}, got.Value...)}, nil
+		case got.State == batch.CallAcked:
+			return Reply{ID: id}, nil
+		case got.State != batch.CallPending || !ask.Wait:
+			return Reply{ID: id}, failedCall(q.name, id, callStates[got.State], string(got.Value))
+		}
+	}
+}
+
+// unfinished returns the error of a stored call whose outcome the caller has not learned.
+func unfinished(queue string, id MessageID, cause *Error) *CallError {
+	err := code.New(cause.Code, "call %s of %s has no reply yet, and may still run: %w", id, queue, cause)
+	return &CallError{ID: id, State: CallPending, err: err.WithClass(Unknown)}
+}
+
+func failedCall(queue string, id MessageID, state CallState, reason string) *CallError {
+	c, class := code.Conflict, Fatal
+	what := "was " + string(state)
+	switch state {
+	case CallPending:
+		c, class, what = code.Timeout, Unknown, "has no reply yet"
+	case CallExpired:
+		c, what = code.Timeout, "expired"
+	case CallFailed:
+		what = "failed in its last attempt"
+	case CallRejected, CallCancelled, CallLost:
+	}
+	if reason != "" {
+		what += ": " + reason
+	}
+	return &CallError{ID: id, State: state, Reason: reason, err: code.New(c, "call %s of %s %s", id, queue, what).WithClass(class)}
+}

@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const defaultCallWait = command.Duration(30 * time.Second)
+
+// replyFlags make a message a call.
+type replyFlags struct {
+	keep command.Duration
+	from string
+}
+
+func (f *replyFlags) define(cmd *cobra.Command, keepHelp string) {
+	cmd.Flags().Var(&f.keep, "keep-reply", keepHelp)
+	cmd.Flags().StringVar(&f.from, "reply-from", "", "the group that replies, if several would receive the message")
+}
+
+func (f *replyFlags) options(cmd *cobra.Command) (options []client.RecordOption, _ error) {
+	if keep := time.Duration(f.keep); cmd.Flags().Changed("keep-reply") {
+		if keep < batch.MinKeepReply || keep > batch.MaxKeepReply {
+			return nil, exit.Misuse("--keep-reply %v: want 1s to 30d", &f.keep)
+		}
+		options = append(options, client.KeepReply(keep))
+	}
+	if cmd.Flags().Changed("reply-from") {
+		if err := checkGroupName(f.from); err != nil {
+			return nil, err
+		}
+		options = append(options, client.ReplyFrom(f.from))
+	}
+	return options, nil
+}
+
+const replyOutputHelp = `Text output is the reply, with control characters escaped, and raw output is its exact bytes. If the
+message is rejected, runs out of attempts, expires or is cancelled, the exit code is 4 and the error has
+the reason. If the wait ends first, the exit code is 1.`
+
+func (a *app) callCommand() *cobra.Command {
+	var f messageFlags
+	wait := defaultCallWait
+	cmd := &cobra.Command{
+		Use:   "call QUEUE [VALUE]",
+		Short: "Push a message and print its worker's reply",
+		Long: `Push VALUE, or all of standard input, as one message, and wait for the reply of a worker such as
+'margay work --reply'. Without --ttl, the message expires when the wait ends.
+
+The call is refused if no group would receive it, or if several would and --reply-from names none.
+
+` + replyOutputHelp,
+		Example: `  margay call sums '1 2 3'
+  margay call thumbnails --wait 2m -o raw < photo.jpg > small.jpg`,
+		Args:              cobra.RangeArgs(1, 2),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.call(cmd, args, &f, time.Duration(wait))
+		},
+	}
+	f.define(cmd)
+	f.reply.define(cmd, "how long 'margay reply' can get the outcome too (default 1m)")
+	cmd.Flags().Var(&wait, "wait", "how long to wait for the reply; 0s means no limit")
+	return cmd
+}
+
+func (a *app) call(cmd *cobra.Command, args []string, f *messageFlags, wait time.Duration) error {
+	recipe, options, err := a.messageRecipe(cmd, f)
+	if err != nil {
+		return err
+	}
+	if len(args) == 1 && a.Streams.InTerminal {
+		return exit.Misuse("no value: give VALUE, or pipe one in")
+	}
+	if cmd.Flags().Changed("ttl") { // 0s too
+		options = append(options, client.TTL(time.Duration(f.ttl)))
+	}
+	q, err := a.openQueue(cmd.Context(), args[0], a.deliveryOptions(cmd, false)...)
+	if err != nil {
+		return err
+	}
+	defer q.c.Close()
+	value, err := a.oneValue(args)
+	if err != nil {
+		return err
+	}
+	rec, err := recipe.record(value)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := waitUpTo(cmd.Context(), wait)
+	defer cancel()
+	reply, err := q.Call(ctx, rec, options...)
+	if err != nil {
+		return q.aboutCall(err)
+	}
+	return a.printReply(reply)
+}
+
+func waitUpTo(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if limit == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+func (a *app) replyCommand() *cobra.Command {
+	wait := defaultCallWait
+	var poll bool
+	cmd := &cobra.Command{
+		Use:   "reply QUEUE ID",
+		Short: "Print the reply to an earlier call",
+		Long: `Print the reply to a message of 'margay call' or 'margay push --keep-reply', and wait for it if
+necessary. A key that may only publish gets the replies to its own calls.
+
+` + replyOutputHelp,
+		Example:           `  margay reply reports "$(margay push reports 2026-12 --keep-reply 1h -o raw)" --wait 10m`,
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if poll && cmd.Flags().Changed("wait") {
+				return exit.Misuse("--wait and --no-wait cannot be used together")
+			}
+			return a.reply(cmd.Context(), args, time.Duration(wait), poll)
+		},
+	}
+	cmd.Flags().Var(&wait, "wait", "how long to wait for the reply; 0s means no limit")
+	cmd.Flags().BoolVar(&poll, "no-wait", false, "report a pending call at once")
+	return cmd
+}
+
+func (a *app) reply(ctx context.Context, args []string, wait time.Duration, poll bool) error {
+	q, err := a.openQueue(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	defer q.c.Close()
+	get := q.Reply
+	if poll {
+		get, wait = q.PollReply, a.Global.Timeout
+	}
+	ctx, cancel := waitUpTo(ctx, wait)
+	defer cancel()
+	ids, err := q.messageIDs(ctx, args[1:])
+	if err != nil {
+		return err
+	}
+	reply, err := get(ctx, ids[0])
+	if err != nil {
+		return q.aboutCall(err)
+	}
+	return a.printReply(reply)
+}
+
+// callDetails describes a call without a reply in JSON.
+type callDetails struct {
+	ID     string           `json:"id"`
+	State  client.CallState `json:"state"`
+	Reason string           `json:"reason,omitempty"`
+}
+
+// aboutCall is like [queued.about] for an error that may concern the call instead of the queue.
+func (q *queued) aboutCall(err error) error {
+	failed, stored := errors.AsType[*client.CallError](err)
+	if !stored {
+		f := command.AboutPreset(control.PresetQueue, err, q.name)
+		if e := client.AsError(err); e != nil && e.Code == code.NotFound && e.Details.Set.Has(code.DetailIndex) {
+			f.Do = "see `margay call --help`" // the queue exists
+		}
+		return f
+	}
+	f := &exit.Error{
+		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.State, failed.Reason},
+		Data: "the message was stored, and will get no reply", Do: "see `margay group list " + q.name + "`, and call again",
+	}
+	switch failed.State {
+	case client.CallPending:
+		f.Code, f.Data = exit.Unknown, "the message is stored, and a worker may still reply unless its TTL has ended"
+		f.Do = fmt.Sprintf("check that a worker runs, and wait again with `margay reply %s %s`", q.name, failed.ID)
+	case client.CallRejected, client.CallFailed:
+		f.Data, f.Do = "the message is a dead letter", "see `margay deadletter list "+q.name+" GROUP`"
+	case client.CallExpired:
+		f.Do = "check that a worker runs, or allow more time with --wait or --ttl"
+	case client.CallCancelled, client.CallLost:
+	}
+	return f
+}
+
+// replyView is a reply in JSON.
+type replyView struct {
+	ID       string  `json:"id"`
+	Value    *string `json:"value"` // null if the worker acked without a reply
+	Encoding string  `json:"value_encoding,omitempty"`
+}
+
+func (a *app) printReply(r client.Reply) error {
+	if a.Format() == output.JSON {
+		v := replyView{ID: r.ID.String()}
+		if r.Value != nil {
+			text, encoding := output.Encode(r.Value)
+			v.Value, v.Encoding = &text, encoding
+		}
+		return a.JSON(v)
+	}
+	if r.Value == nil {
+		a.Warn("message %s was acknowledged without a reply", r.ID)
+		return nil
+	}
+	if a.Format() == output.Raw {
+		_, err := a.Streams.Out.Write(r.Value)
+		return err
+	}
+	for line := range bytes.Lines(r.Value) {
+		if err := a.Line("%s", output.Show(bytes.TrimSuffix(line, []byte("\n")))); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+func (c *Coordinator) enableRouting(ctx context.Context, from caller, _ struct{}) (struct{}, error) {
+	err := c.admit(ctx, from, func(*store.State) {})
+	if err == nil {
+		err = c.EnableRouting(ctx)
+	}
+	return struct{}{}, err
+}
+
+// EnableRouting is [Coordinator.NeedFormat] for the first call, or consumer group with a filter.
+func (c *Coordinator) EnableRouting(ctx context.Context) error {
+	return c.NeedFormat(ctx, control.FormatGroupFilters, "a group's filter or a call")
+}

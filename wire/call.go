@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"encoding/binary"
+	"time"
+
+	"margay.dev/wire/batch"
+)
+
+// CallSettings make the records of a batch calls.
+type CallSettings struct {
+	KeepMs uint32 // how long an outcome is kept; within [batch.MinKeepReply] and [batch.MaxKeepReply]
+	Group  string // the group that replies; if empty, exactly one must select each record
+}
+
+// Call is a [Publish] of calls, with its flags and responses. It requires [FeatureCalls].
+type Call struct {
+	CallSettings
+	Publish Publish
+}
+
+// Type returns TypeCall.
+func (*Call) Type() Type { return TypeCall }
+
+// Flags returns those of the publish.
+func (f *Call) Flags() uint8 { return f.Publish.Flags() }
+
+// Head is the size of the body before the batch.
+func (f *Call) Head() int { return 4 + stringSize(f.Group) + f.Publish.Head() }
+
+// Size returns the size of the body.
+func (f *Call) Size() int { return f.Head() + len(f.Publish.Batch) }
+
+// Append appends the body.
+func (f *Call) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Publish.Batch...) }
+
+// AppendHead is like [Publish.AppendHead].
+func (f *Call) AppendHead(dst []byte, corr uint64) []byte {
+	return f.appendFields(AppendHeader(dst, Header{Type: TypeCall, Flags: f.Flags(), Size: uint32(f.Size()), Corr: corr}))
+}
+
+func (f *Call) appendFields(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, f.KeepMs)
+	dst = appendString(dst, f.Group)
+	return f.Publish.appendFields(dst)
+}
+
+// Parse reads a body without flags. The batch aliases it.
+func (f *Call) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body. The batch aliases it.
+func (f *Call) ParseFlags(flags uint8, body []byte) error {
+	const least, most = uint64(batch.MinKeepReply / time.Millisecond), uint64(batch.MaxKeepReply / time.Millisecond)
+	c := cursor{body: body, typ: TypeCall}
+	f.KeepMs = uint32(c.within(uint64(c.u32()), least, most))
+	f.Group = c.nameOrNone()
+	return f.Publish.parseFrom(&c, flags)
+}
+
+// AwaitCall asks for the outcome of a call. The response is [CallOutcome]. It requires [FeatureCalls].
+type AwaitCall struct {
+	Log    batch.LogID
+	Shard  uint32
+	Offset uint64
+	// Generation, unless 0, is that of the call's acknowledgement. It distinguishes a lost message from
+	// a later one at the same offset.
+	Generation uint64
+	// Wait delays the response while the call is pending, for as long as the broker chooses.
+	Wait bool
+}
+
+// Type returns TypeAwaitCall.
+func (*AwaitCall) Type() Type { return TypeAwaitCall }
+
+// Size returns the size of the body.
+func (*AwaitCall) Size() int { return 16 + 4 + 8 + 8 + 1 }
+
+// Append appends the body.
+func (f *AwaitCall) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
+	dst = binary.LittleEndian.AppendUint64(dst, f.Offset)
+	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
+	return appendBool(dst, f.Wait)
+}
+
+// Parse reads the body.
+func (f *AwaitCall) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeAwaitCall}
+	*f = AwaitCall{Log: c.logID(), Shard: c.u32(), Offset: c.u64(), Generation: c.u64(), Wait: c.bool()}
+	return c.done()
+}
+
+// CallOutcome is the response to [AwaitCall].
+type CallOutcome struct {
+	State batch.CallState
+	// Value is the reply with [batch.CallReplied], and otherwise the reason, which may be empty.
+	Value []byte
+}
+
+// Type returns TypeCallOutcome.
+func (*CallOutcome) Type() Type { return TypeCallOutcome }
+
+// Size returns the size of the body.
+func (f *CallOutcome) Size() int { return 1 + blobSize(f.Value) }
+
+// Append appends the body.
+func (f *CallOutcome) Append(dst []byte) []byte {
+	return appendBlob(append(dst, byte(f.State)), f.Value)
+}
+
+// Parse reads the body. Value aliases it.
+func (f *CallOutcome) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeCallOutcome}
+	*f = CallOutcome{State: batch.CallState(c.enum(uint8(batch.CallLost))), Value: c.blob()}
+	return c.done()
+}
