@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // DefaultKeepReply is how long the outcome of a call is kept without [KeepReply].
@@ -117,7 +118,7 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 		}
 		log = r.info.Log
 		rec.options.log = &log // or the wait could reach another message, in a log that has replaced this one
-		return q.pub.Publish(ctx, rec)
+		return q.publish(ctx, rec)
 	})
 	if err != nil {
 		return Reply{}, err
@@ -127,6 +128,31 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 		return reply, unfinished(q.name, reply.ID, failure)
 	}
 	return reply, refused
+}
+
+// publish is [Publisher.Publish], and repeats a call that an added shard may have refused only because it
+// has yet to get its groups.
+func (q *Queue) publish(ctx context.Context, rec Record) (Ack, error) {
+	const attempts, pause = 5, 200 * time.Millisecond
+	for attempt := 1; ; attempt++ {
+		ack, err := q.pub.Publish(ctx, rec)
+		if err == nil || attempt == attempts || !q.mayLackGroups(&rec, AsError(err)) {
+			return ack, err
+		}
+		// A caller may lack the grant for this. A running worker then does it.
+		if q.extendGroups(ctx, "") == nil {
+			return q.pub.Publish(ctx, rec)
+		}
+		if !wait.Sleep(ctx, pause) {
+			return ack, err
+		}
+	}
+}
+
+func (q *Queue) mayLackGroups(rec *Record, err *Error) bool {
+	r := q.pub.route.Load()
+	noGroup := rec.options.isCall() && err.Code == code.NotFound && err.Details.Set.Has(code.DetailIndex)
+	return noGroup && r != nil && r.info.FirstShards != 0
 }
 
 // Reply waits until ctx ends for the outcome of a call, and returns it like [Queue.Call]. The message must
@@ -173,6 +199,9 @@ func (q *Queue) awaitCall(ctx context.Context, ask *wire.AwaitCall) (Reply, erro
 		err := q.c.awaits.call(ctx, ask, &got)
 		switch {
 		case err != nil && ask.Wait && ctx.Err() != nil:
+			if err.Code == code.Timeout || err.Code == code.Cancelled { // else it says why the broker was out of reach
+				err = ended(ctx, Unknown, "the wait has ended")
+			}
 			return Reply{ID: id}, unfinished(q.name, id, err)
 		case err != nil:
 			failure := *err

@@ -61,7 +61,7 @@ func (q *Queue) Push(ctx context.Context, rec Record, opts ...RecordOption) (Ack
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
 	}
-	return writeByName(ctx, q.pub, &rec.options, func() (Ack, error) { return q.pub.Publish(ctx, rec) })
+	return writeByName(ctx, q.pub, &rec.options, func() (Ack, error) { return q.publish(ctx, rec) })
 }
 
 // PushAsync is like [Queue.Push] but does not wait. See [Publisher.PublishAsync].

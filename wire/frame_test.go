@@ -38,6 +38,8 @@ func TestRoundTrip(t *testing.T) {
 // restOf returns the size of a frame's trailing field, which may have any length except zero.
 func restOf(f Frame) int {
 	switch f := f.(type) {
+	case *Call:
+		return len(f.Publish.Batch)
 	case *Publish:
 		return len(f.Batch)
 	case *Deliver:

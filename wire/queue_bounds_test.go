@@ -5,6 +5,7 @@ package wire
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -35,6 +36,12 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 	seek := func(n int) *GroupCommand {
 		return &GroupCommand{Op: GroupDiscard, Group: "w", Offsets: make([]uint64, n)}
 	}
+	reply := func(size int) *Settle {
+		return &Settle{GroupID: 1, Runs: []SettleRun{{Op: SettleReply, Count: 1, Reply: string(make([]byte, size))}}}
+	}
+	keep := func(d time.Duration) *Call {
+		return &Call{CallSettings{KeepMs: uint32(d / time.Millisecond)}, Publish{Batch: batch.Batch("b")}}
+	}
 	filter := func(size int) *GroupCommand {
 		settings := batch.GroupSettings{Filter: &batch.KeyFilter{Keys: []string{string(long[:size])}}}
 		return &GroupCommand{Op: GroupUpdate, Group: "w", HasSettings: true, Settings: settings}
@@ -51,6 +58,8 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 		{"unsettled", &Settled{Failed: failed[:MaxSettleTokens]}, &Settled{Failed: failed}},
 		{"tokens", &Extend{GroupID: 1, Tokens: tokens[:MaxSettleTokens]}, &Extend{GroupID: 1, Tokens: tokens}},
 		{"unextended", &Extended{Failed: late[:MaxSettleTokens]}, &Extended{Failed: late}},
+		{"reply", reply(batch.MaxReply), reply(batch.MaxReply + 1)},
+		{"time to keep a reply", keep(batch.MaxKeepReply), keep(batch.MaxKeepReply + time.Millisecond)},
 		{"offsets", seek(MaxCommandOffsets), seek(MaxCommandOffsets + 1)},
 		{"part of a filter", filter(batch.MaxKey), filter(batch.MaxKey + 1)},
 		{"groups", &GroupInfos{Infos: infos[:MaxGroupInfos]}, &GroupInfos{Infos: infos}},

@@ -63,6 +63,12 @@ func queueSamples(log batch.LogID) []sample {
 			ID: id, Log: log, Op: GroupCreate, Group: "eu", GroupID: 1 << 63, HasSettings: true, Settings: filtered,
 		}},
 		{"group_command_remove_filter", 27, &GroupCommand{ID: id, Log: log, Op: GroupUpdate, Group: "eu", HasSettings: true, Settings: unfiltered}},
+		{"settle_reply", 25, &Settle{GroupID: 1 << 63, Shard: 1, Generation: 7, Runs: []SettleRun{
+			{Op: SettleReply, HandOut: 1, Offset: 500, Count: 1, Reply: "42"}, {Op: SettleReply, HandOut: 2, Offset: 501, Count: 1},
+		}}},
+		{"call", 33, &Call{CallSettings{KeepMs: 60_000, Group: "workers"}, Publish{Log: log, Shard: 1, Previous: 3, Batch: batch.Batch("batch")}}},
+		{"await_call", 34, &AwaitCall{Log: log, Shard: 1, Offset: 500, Generation: 7, Wait: true}},
+		{"call_outcome", 34, &CallOutcome{State: batch.CallReplied, Value: []byte("42")}},
 		{"group_command_seek", 27, &GroupCommand{ID: id, Log: log, Op: GroupSeek, Group: "workers", Position: Position{Kind: PositionOffset, Offset: 500}}},
 		{"group_command_redrive", 27, &GroupCommand{
 			ID: id, Log: log, Op: GroupRedrive, Group: "workers", GroupID: 1 << 63, Offsets: []uint64{500, 1 << 40}, Rate: 100,

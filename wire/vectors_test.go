@@ -377,6 +377,9 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(x.(map[string]any), "generation")
 		}
 	}
+	if publish, ok := body["publish"].(map[string]any); ok {
+		dropUnflagged(publish, TypePublish, flags)
+	}
 	if t == TypePublished && flags&FlagEarliest == 0 {
 		delete(body, "earliest")
 	}
@@ -420,6 +423,9 @@ func plain(v reflect.Value) any {
 		for i := range v.NumField() {
 			if f := v.Field(i); f.Kind() == reflect.Pointer && f.IsNil() {
 				continue // an optional field that is not encoded
+			}
+			if run, ok := v.Interface().(SettleRun); ok && run.Op != SettleReply && v.Type().Field(i).Name == "Reply" {
+				continue
 			}
 			m[snake(v.Type().Field(i).Name)] = plain(v.Field(i))
 			if f := v.Field(i); v.Type() == reflect.TypeFor[BrowsedMessage]() && f.Kind() == reflect.Slice && f.IsNil() && v.Type().Field(i).Name != "Headers" {

@@ -145,6 +145,9 @@ func (g *Group) checkWaiting(offset uint64) *code.Error {
 }
 
 func (g *Group) cancel(x *Command) (uint64, *code.Error) {
+	if err := g.checkRouted(x); err != nil {
+		return 0, err
+	}
 	var refused *code.Error
 	var gone []batch.OffsetRange
 	for _, o := range x.Offsets {
@@ -183,9 +186,12 @@ func (g *Group) cancel(x *Command) (uint64, *code.Error) {
 	return n, nil
 }
 
-// checkRouted refuses a command that would park a message which may be another group's.
+// checkRouted refuses a command that would park or count a message which may be another group's.
 func (g *Group) checkRouted(x *Command) *code.Error {
-	if slices.ContainsFunc(x.Messages, func(m Message) bool { return g.undecided(m.Offset) }) {
+	parks := slices.ContainsFunc(x.Messages, func(m Message) bool { return g.undecided(m.Offset) })
+	// Cancelling is harmless, so it does not wait for a scan that only a consumer would resume.
+	scanning := !g.scattered() && !g.env.log.inStore(g.unrouted.from)
+	if parks || x.Op == Cancel && scanning && slices.ContainsFunc(x.Offsets, g.undecided) {
 		return errRouting(g)
 	}
 	return nil

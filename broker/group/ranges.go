@@ -178,6 +178,13 @@ func (r *ranges) remove(from, to uint64) {
 	if from >= to {
 		return
 	}
+	if f, t, ok := r.above.Max(); ok && f < from && to < t { // the router's case, which needs no search
+		r.above.PopMax()
+		r.above.Load(f, from)
+		r.above.Load(to, t)
+		r.count -= to - from
+		return
+	}
 	if from < r.low {
 		end := r.low
 		r.low = from

@@ -207,7 +207,7 @@ func (r *router) committed(b batch.Batch) {
 func (r *router) add(g *Group, offset uint64) {
 	run := &g.routes.selected
 	switch {
-	case !g.follows():
+	case g.unrouted.to == endless: // it does not follow the log; follows would also read its settings
 		return
 	case run.empty():
 		r.touched = append(r.touched, g)

@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"fmt"
 	"testing"
 
 	"margay.dev/broker/group"
@@ -72,4 +73,39 @@ func BenchmarkWorkOff(b *testing.B) {
 			b.Fatalf("%+v", i)
 		}
 	}})
+}
+
+// BenchmarkPushBesideFilteredGroups measures the core's cost per record with a group for each device.
+func BenchmarkPushBesideFilteredGroups(b *testing.B) {
+	const devices, perBatch = 10_000, 1000
+	c := New(Config{Node: "n", Generation: 1, KeepUnsettled: true, Filters: func() bool { return true }})
+	var eff Effects
+	step := func(ev Event) {
+		c.Step(1, ev, &eff)
+		c.Step(1, Flushed{Length: c.log.length}, &eff)
+		eff.Reset()
+	}
+	var batches []batch.Batch
+	builder := batch.NewBuilder(batch.Limits{})
+	for i := range devices {
+		step(&GroupCommand{group.Command{
+			ID: [16]byte{1, byte(i), byte(i >> 8)}, Op: group.Create, Name: fmt.Sprint("g", i), Group: uint64(i + 1),
+			Settings: settingsOf(matching(fmt.Sprintf("device/%d/#", i))),
+		}})
+		if err := builder.Add(keyed(fmt.Sprintf("device/%d/command", i))); err != nil {
+			b.Fatal(err)
+		}
+		if (i+1)%perBatch == 0 {
+			built, err := builder.Build(0, 0, batch.None)
+			if err != nil {
+				b.Fatal(err)
+			}
+			batches = append(batches, built)
+			builder.Reset()
+		}
+	}
+	b.ResetTimer()
+	for i := 0; i < b.N; i += perBatch {
+		step(&Publish{Batch: batches[i/perBatch%len(batches)]})
+	}
 }

@@ -326,3 +326,21 @@ func TestUndoneCommandLosesNoMessageOfAFilteredGroup(t *testing.T) {
 		r.wantOffsets(r.join(), 0)
 	}
 }
+
+func TestCancellingAnUnroutedMessageWaitsForTheScan(t *testing.T) {
+	r := newFilterRig(t, Config{})
+	r.push(keyed("other"))
+	r.slow = true
+	r.create(matching("mine"))
+	cancel := func(id byte) *code.Error {
+		r.step(&GroupCommand{group.Command{ID: [16]byte{9, id}, Op: group.Cancel, Name: "g", Offsets: []uint64{0}, To: "cancel"}})
+		return r.got["cancel"].Err
+	}
+	if err := cancel(1); err == nil || err.Code != code.Opening {
+		t.Fatalf("before the scan: %v", err)
+	}
+	r.scan(r.waiting)
+	if err := cancel(2); err == nil || err.Code != code.NotFound || r.info().Totals.Cancelled != 0 {
+		t.Errorf("after the scan: %v", err)
+	}
+}

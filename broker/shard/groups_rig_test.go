@@ -136,7 +136,15 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 	live := r.c.LiveMessages(*head)
 	ev := &Carry{To: "carry"}
 	for _, b := range r.log {
-		if b.Sequence() >= head.To.Sequence || b.IsControl() {
+		if b.Sequence() >= head.To.Sequence {
+			continue
+		}
+		if b.IsControl() {
+			replies, err := live.Replies(b)
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			ev.Replies = append(ev.Replies, replies...)
 			continue
 		}
 		for records := b.Records(); ; {
@@ -165,6 +173,14 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 
 func (r *groupRig) push(records ...batch.Record) {
 	r.t.Helper()
+	r.step(&Publish{Batch: r.build(records...), To: "push"})
+	if a := r.got["push"]; a.Err != nil {
+		r.t.Fatal(a.Err)
+	}
+}
+
+func (r *groupRig) build(records ...batch.Record) batch.Batch {
+	r.t.Helper()
 	b := batch.NewBuilder(batch.Limits{})
 	for _, rec := range records {
 		if rec.Value == nil {
@@ -178,10 +194,7 @@ func (r *groupRig) push(records ...batch.Record) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.step(&Publish{Batch: built, To: "push"})
-	if a := r.got["push"]; a.Err != nil {
-		r.t.Fatal(a.Err)
-	}
+	return built
 }
 
 func (r *groupRig) command(x group.Command) *group.Done {

@@ -120,21 +120,18 @@ func TestIdleProducersResume(t *testing.T) {
 	})
 }
 
-// The node renews its certificate before it expires, without a restart, so clients can still verify
-// it years later.
-func TestCertificatesOverYears(t *testing.T) {
+// The node renews its certificate before it expires, without a restart.
+func TestCertificateIsRenewedWhileTheNodeRuns(t *testing.T) {
 	if testing.Short() {
-		t.Skip("even an idle node has timers, so virtual years are not free")
+		t.Skip("even an idle node has timers, so a virtual month is not free")
 	}
-	const lifetimes = 8
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})
-		for range lifetimes {
-			time.Sleep(90 * day)
-			c := n.Connect()
-			publish(t, c.Publisher("s"), client.Record{Value: []byte("v")})
-			c.Close()
-		}
+		n.Stop()
+		time.Sleep(59 * day) // a start renews the certificate from day 60 on, and it expires on day 90
+		n.Boot()
+		time.Sleep(32 * day)
+		publish(t, n.Connect().Publisher("s"), client.Record{Value: []byte("v")})
 	})
 }

@@ -194,7 +194,7 @@ func deliveryRules() []mutation {
 			old:  "		if renewed, err := s.certs.Renew(); err != nil {\n",
 			new:  "		if renewed, err := false, error(nil); err != nil {\n",
 
-			caught: byLong("cluster/bubble", "TestCertificatesOverYears"),
+			caught: byLong("cluster/bubble", "TestCertificateIsRenewedWhileTheNodeRuns"),
 		},
 	}
 }

@@ -248,6 +248,12 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 		return uploadedMeaning(e)
 	case batch.Verdict:
 		return map[string]any{"type": "verdict", "request": hex.EncodeToString(e.Request[:]), "outcome": e.Outcome, "at": e.At}
+	case batch.Calls:
+		return map[string]any{"type": "calls", "checksum": e.Checksum, "rows": e.Rows}
+	case batch.Reply:
+		return map[string]any{"type": "reply", "offset": e.Offset, "value": hex.EncodeToString(e.Value)}
+	case batch.Outcomes:
+		return map[string]any{"type": "outcomes", "rows": e.Rows}
 	case batch.LocalStart:
 		return map[string]any{"type": "local_start", "sequence": e.Sequence, "offset": e.Offset}
 	case batch.ExternalProducer:

@@ -55,6 +55,16 @@ func groupCases() []vectorCase {
 			batch.Group{ID: 1, Name: strings.Repeat("n", batch.MaxGroupName), Settings: odd},
 			batch.Group{ID: 2, Name: "gone", Removed: true, Updated: -1}),
 		control("control_group_filter", "a group with a filter; one whose filter changed twice; one whose filter was removed", filteredGroups()...),
+		control("control_calls", "two calls are announced; one gets a reply; a checkpoint has two outcomes",
+			batch.Calls{Checksum: 1 << 31, Rows: []batch.Call{
+				{Offset: 500, Owner: 1 << 63, Group: groupID, Keep: 60_000_000, AppendTime: 1 << 50, Expires: 1 << 51, Key: 7, Priority: 9},
+				{Offset: 501, Owner: 1 << 63, Group: 1, Keep: 1_000_000, AppendTime: 1 << 50},
+			}},
+			batch.Reply{Offset: 500, Value: []byte("42")},
+			batch.Outcomes{Rows: []batch.Outcome{
+				{Offset: 500, Owner: 1 << 63, Until: 1 << 51, Sequence: 90, Size: 2, State: batch.CallReplied},
+				{Offset: 501, Owner: 3, Until: 1 << 50, State: batch.CallRejected, Reason: "no"},
+			}}),
 		control("control_settled", "messages were settled in each way", batch.Settled{Group: groupID, How: batch.SettledAcked, Ranges: []batch.OffsetRange{
 			{From: 500, To: 510}, {From: 510, To: 511}, {From: 1 << 40, To: math.MaxUint64},
 		}},
@@ -101,6 +111,7 @@ func refusedGroupCases() []vectorCase {
 		control("group_filter_periods", "a filter without its periods", nothing, rawEntry{batch.TypeGroup, whole[:len(whole)-2]}),
 		control("group_filter_earlier", "more earlier filters than there are bytes", set(len(whole)-1, 1), filtered),
 		control("group_filter_flag", "periods without a filter", nothing, rawEntry{batch.TypeGroup, append(small.AppendTo(nil), 0, 0)}),
+		control("outcome_state", "an outcome that is pending", nothing, batch.Outcomes{Rows: []batch.Outcome{{}}}),
 		control("settled_how", "settled in a way without a meaning", set(8, 5), settled),
 		control("settled_empty", "a range without an offset", set(11, 0), settled),
 		control("settled_count", "more ranges than there are bytes", set(9, 3), settled),

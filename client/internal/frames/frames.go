@@ -37,12 +37,12 @@ func ReadInSteps(lane *session.Lane, buf []byte, progress func(corr uint64)) (wi
 // which may be as large as a batch. The margin covers missing keys and framing.
 const MaxEntries = batch.MaxBatch + 1<<20
 
-// limitOf is MaxSmall for all but lists, which may be long.
+// limitOf is MaxSmall for all but lists and replies, which may be long.
 func limitOf(t wire.Type) uint32 {
 	switch t {
 	case wire.TypeCursors:
 		return wire.MaxFrame
-	case wire.TypeGot, wire.TypeListed, wire.TypeNewest, wire.TypeWatchEntries, wire.TypeBrowsed, wire.TypeGroupInfos:
+	case wire.TypeGot, wire.TypeListed, wire.TypeNewest, wire.TypeWatchEntries, wire.TypeBrowsed, wire.TypeGroupInfos, wire.TypeCallOutcome:
 		return MaxEntries
 	default:
 		return MaxSmall

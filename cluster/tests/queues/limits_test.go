@@ -77,6 +77,7 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
+	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":     "MaxReply MaxKeepReply",
 	"wire/batch TestKeyFilterBounds":                                 "MaxFilterParts MaxFilterBytes",
 	"gateway/internal/httpapi TestGzipBodies":                        "maxBody",
 	"gateway/internal/httpapi TestMalformedSettlementSettlesNothing": "maxSettlements",
