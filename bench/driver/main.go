@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command driver measures the memory of an idle node, connection, subscription and watch, the
-// time of a routing lookup, the rate of GetMany, the cost of List, and the latency of live traffic
-// during replays. It prints JSON.
+// time of a routing lookup, the rate of GetMany, the cost of List, the latency of live traffic
+// during replays, and the rates of filtered groups and of calls. It prints JSON.
 package main
 
 import (
@@ -21,12 +21,15 @@ import (
 	"margay.dev/bench/internal/proc"
 	"margay.dev/bench/internal/program"
 	"margay.dev/client"
+	"margay.dev/cluster/load"
 	"margay.dev/router"
 )
 
 // settled is how long a node idles before its resident memory is read, so that it releases its
 // start-up memory.
 const settled = 2 * time.Second
+
+const measures = "process, connections, lanes, watches, routing, getmany, list, replays, filtered or calls"
 
 // Memory is the result of a memory measurement. Bytes are live heap and stacks after a collection;
 // RSS is resident memory.
@@ -54,11 +57,14 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	fs := flag.NewFlagSet("driver", flag.ContinueOnError)
-	measure := fs.String("measure", "process", "process, connections, lanes, watches, routing, getmany, list or replays")
+	measure := fs.String("measure", "process", measures)
 	file := fs.String("context", "", "context file of the node")
 	pid := fs.Int("pid", 0, "process of the node")
 	n := fs.Int("n", 100, "connections, lanes, watches, keys or records")
-	duration := fs.Duration("duration", time.Second, "how long to measure getmany, or each phase of replays")
+	duration := fs.Duration("duration", time.Second, "how long to measure getmany, calls, or each phase of replays")
+	warmup := fs.Duration("warmup", time.Second, "calls: time to run the load before measuring")
+	inFlight := fs.Int("in-flight", 1, "calls in flight; filtered: unsettled messages per group")
+	groups := fs.Int("groups", 10, "filtered: groups that divide the records")
 	random := fs.Bool("random", false, "list: write the keys in random order")
 	transport := fs.String("transport", "quic", "quic or tls")
 	if err := fs.Parse(args); err != nil {
@@ -72,6 +78,23 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer nd.Close()
+	if *measure == "filtered" || *measure == "calls" {
+		if *n < 1 || *inFlight < 1 || *groups < 1 || *duration <= 0 {
+			return errors.New("-n, -in-flight, -groups and -duration must be above 0")
+		}
+		var result *load.Result
+		o := load.Options{ServerPID: *pid}
+		if *measure == "calls" {
+			result, err = measureCalls(ctx, nd, *transport, load.Spec{InFlight: *inFlight, Duration: *duration, Warmup: *warmup}, o, echo)
+		} else {
+			result, err = consumeFiltered(ctx, nd, *transport, load.Spec{Messages: int64(*n), Consumers: *groups, MaxInFlight: *inFlight}, o)
+		}
+		if err != nil {
+			return err
+		}
+		result.System = "margay"
+		return json.NewEncoder(out).Encode(result)
+	}
 	reads := map[string]func(*reader, context.Context) (any, error){
 		"getmany": (*reader).getMany, "list": (*reader).list, "replays": (*reader).replays,
 	}
@@ -111,7 +134,7 @@ func each(ctx context.Context, nd *node.Node, what, transport string, n int) (in
 	first := 1
 	open := map[string]func(context.Context, int) error{"connections": all.connections, "lanes": all.lanes, "watches": all.watches}[what]
 	if open == nil {
-		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches, routing, getmany, list or replays", what)
+		return 0, fmt.Errorf("-measure %q: want %s", what, measures)
 	}
 	if what == "watches" { // each connection also opens the lane that its watches share
 		first = (n + watchesEach - 1) / watchesEach

@@ -4,12 +4,16 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"encoding/binary"
 	"encoding/json"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/bench/internal/node"
+	"margay.dev/client"
 	"margay.dev/cluster/load"
 	"margay.dev/cluster/margaytest"
 )
@@ -89,5 +93,48 @@ func TestCacheReads(t *testing.T) {
 	}
 	if err := listAll(t.Context(), c.Cache("keys-100"), 101); err == nil {
 		t.Error("listAll succeeded with a key missing, want an error")
+	}
+}
+
+func TestFilteredGroups(t *testing.T) {
+	n, err := node.New(margaytest.Start(t).Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	spec := load.Spec{Messages: 503, Consumers: 10, MaxInFlight: 20}
+	if r, err := consumeFiltered(t.Context(), n, "quic", spec, load.Options{}); err != nil || r.Messages != spec.Messages {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+func TestShareRefusesForeignAndRepeatedMessages(t *testing.T) {
+	s := share{group: 3, groups: 10, seen: make([]bool, 100)}
+	for _, c := range []struct {
+		number uint64
+		ok     bool
+	}{{13, true}, {3, true}, {13, false}, {14, false}, {103, false}} {
+		if err := s.check(binary.LittleEndian.AppendUint64(nil, c.number)); (err == nil) != c.ok {
+			t.Errorf("message %d: %v", c.number, err)
+		}
+	}
+}
+
+func TestCallsCheckTheirReplies(t *testing.T) {
+	n, err := node.New(margaytest.Start(t).Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	for _, inFlight := range []int{1, 64} {
+		spec := load.Spec{InFlight: inFlight, Messages: 100}
+		if r, err := measureCalls(t.Context(), n, "quic", spec, load.Options{}, echo); err != nil || r.Messages != 100 || r.Errors != 0 {
+			t.Errorf("%d in flight: %+v, %v", inFlight, r, err)
+		}
+	}
+	truncate := func(_ context.Context, m *client.Message) ([]byte, error) { return m.Value[1:], nil }
+	r, err := measureCalls(t.Context(), n, "quic", load.Spec{InFlight: 1, Messages: 3}, load.Options{}, truncate)
+	if err != nil || r.Errors != 3 || !strings.Contains(r.FirstError, "differs") {
+		t.Errorf("wrong replies: %+v, %v", r, err)
 	}
 }
