@@ -36,6 +36,13 @@ func TestKeys(t *testing.T) {
 
 func TestQueues(t *testing.T) { peertest.SmokeQueue(t) }
 
+func TestFilteredConsumers(t *testing.T) {
+	r := peertest.Drive(t, peertest.Serve(t), strings.Fields("-workload work -filtered -consumers 10 -max-in-flight 20 -messages 503")...)
+	if r.Messages != 503 {
+		t.Errorf("%d messages, want 503", r.Messages)
+	}
+}
+
 // The alternative ways to publish and replay.
 func TestAlternativePublishAndReplayModes(t *testing.T) {
 	s := peertest.Serve(t)

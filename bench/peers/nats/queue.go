@@ -25,7 +25,7 @@ type queue struct {
 // ackWait is longer than any run, so that nothing is redelivered.
 const ackWait = 30 * time.Minute
 
-func (s *system) openQueue(ctx context.Context, retention string) (load.System, error) {
+func (s *system) openQueue(ctx context.Context, retention string, filter bool) (load.System, error) {
 	policy, ok := map[string]jetstream.RetentionPolicy{"limits": jetstream.LimitsPolicy, "workqueue": jetstream.WorkQueuePolicy}[retention]
 	switch {
 	case !ok:
@@ -36,6 +36,9 @@ func (s *system) openQueue(ctx context.Context, retention string) (load.System, 
 		return nil, fmt.Errorf("-via %q: want sync or async to push", s.via)
 	}
 	s.retention = policy
+	if filter {
+		return s.openFiltered(ctx)
+	}
 	if err := s.open(ctx); err != nil {
 		return nil, err
 	}
@@ -83,7 +86,7 @@ func (q *queue) Consume(ctx context.Context, c load.Consumer) (io.Closer, error)
 	if err != nil {
 		return nil, fmt.Errorf("jetstream: %w", err)
 	}
-	consumer, err := js.Consumer(ctx, q.place, "workers")
+	consumer, err := js.Consumer(ctx, q.place, q.consumer.CachedInfo().Name)
 	if err != nil {
 		return nil, fmt.Errorf("consumer: %w", err)
 	}

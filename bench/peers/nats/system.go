@@ -50,6 +50,7 @@ type system struct {
 	// retention is the stream's retention policy. Only a queue changes the default, which ignores
 	// acks.
 	retention jetstream.RetentionPolicy
+	subjects  []string // the stream's subjects; nil for place alone
 	nc        *nats.Conn
 	js        jetstream.JetStream
 	server    string // its version
@@ -64,6 +65,7 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 	consume := fs.String("consume", consumeOrdered, "how to replay: ordered (the jetstream package's consumer) or push")
 	pull := fs.Int("pull", 2000, "messages that a consumer asks for at a time")
 	retention := fs.String("retention", "limits", "with work and handle: whether messages stay (limits) or go when they are acknowledged (workqueue)")
+	filter := fs.Bool("filtered", false, "with work: give each consumer its own durable consumer, which filters one subject")
 	share := fs.Int("share", 0, "connections shared by all clients with -via calls (default: each has its own)")
 	history := fs.Int("history", 64, "values that a bucket keeps of each key, 1 to 64")
 	return func(ctx context.Context, addr string, spec load.Spec) (load.System, error) {
@@ -81,6 +83,9 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 		if *consume != consumeOrdered && *consume != consumePush {
 			return nil, fmt.Errorf("-consume %q: want ordered or push", *consume)
 		}
+		if *filter && spec.Workload != load.Work {
+			return nil, errors.New("-filtered requires -workload work")
+		}
 		if spec.Workload.HasKeys() {
 			return s.keyed(ctx, *via, *history, *share)
 		}
@@ -94,7 +99,7 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 			return nil, err
 		}
 		if spec.Workload.HasQueue() {
-			sys, err := s.openQueue(ctx, *retention)
+			sys, err := s.openQueue(ctx, *retention, *filter)
 			if err != nil {
 				return nil, errors.Join(err, s.Close())
 			}
@@ -166,6 +171,9 @@ func (s *system) open(ctx context.Context) (err error) {
 		Replicas:          s.replicas(),
 		Retention:         s.retention,
 		AllowBatchPublish: true, // for -via fast; costs nothing otherwise
+	}
+	if s.subjects != nil {
+		cfg.Subjects = s.subjects
 	}
 	stream, err := s.js.CreateOrUpdateStream(ctx, cfg)
 	if err != nil && s.replicas() > 1 { // a new cluster may briefly consider a server offline
