@@ -3,7 +3,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"os/exec"
 	"runtime"
@@ -33,6 +35,23 @@ func TestEveryWorkload(t *testing.T) {
 			t.Parallel()
 			peertest.Smoke(t, "-mode", mode)
 		})
+	}
+}
+
+func TestBullMQCalls(t *testing.T) {
+	needsRedis(t)
+	s := peertest.Serve(t, "-mode", modeAlways)
+	for _, more := range []string{"-in-flight 1", "-in-flight 64 -workers 2 -concurrency 4 -thread"} {
+		var out bytes.Buffer
+		args := strings.Fields("-install ../../../bin/bullmq -warmup 0s -duration 10ms -addr " + s.Addr + " " + more)
+		err := measureBullMQ(t.Context(), args, &out)
+		if errors.Is(err, peer.ErrUnavailable) {
+			t.Skip("NOT TESTED:", err)
+		}
+		var r load.Result
+		if err := errors.Join(err, json.Unmarshal(out.Bytes(), &r)); err != nil || r.Messages == 0 || r.Latency == nil {
+			t.Errorf("%s: %s, %v", more, &out, err)
+		}
 	}
 }
 
