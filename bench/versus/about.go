@@ -23,6 +23,7 @@ var about = []struct {
 	{prefix: "Kafka cluster", tuning: "as its operator has configured it"},
 	{prefix: "core NATS", tuning: "no stream"},
 	{prefix: "Redis", tuning: "`XADD`, `SET` and `GET`; flushed is `appendfsync always`"},
+	{prefix: "BullMQ", tuning: "default job options, on a Redis with `appendfsync always`"},
 	{prefix: "etcd", tuning: "flushes every write"},
 	{prefix: "RabbitMQ", tuning: "a quorum queue with one replica"},
 	{prefix: "raw", tuning: "writes of 64 KiB unless stated, with Margay's windows, packet sizes and socket buffers", ours: true},

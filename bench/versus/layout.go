@@ -56,6 +56,9 @@ var layout = []struct {
 	{"Queues on one node", []entry{
 		{row: "queue-work-128", what: "Consume a queue", against: "js", headline: "js"},
 		{row: "queue-work-1k", what: "Consume a queue of 1 KiB messages", against: "rabbitmq"},
+		{row: "queue-filtered", what: "Consume a backlog through ten groups that take a tenth each", against: "js"},
+		{row: "queue-calls-1", what: "Calls, one at a time", against: "bullmq bullmq-thread"},
+		{row: "queue-calls-64", what: "Calls, 64 in flight", against: "bullmq bullmq-thread"},
 		{row: "queue-many"},
 	}},
 	{"Three replicas", []entry{

@@ -86,13 +86,16 @@ func TestEveryRowIsMeasured(t *testing.T) {
 			if m.N != 1 && !left {
 				t.Errorf("%s: %d samples, %s", m.ID, m.N, m.Missing)
 			}
-			if peer := strings.HasPrefix(m.System, "Redis") || strings.HasPrefix(m.System, "etcd"); peer != left {
+			onRedis := strings.HasPrefix(m.System, "Redis") || strings.HasPrefix(m.System, "BullMQ")
+			if peer := onRedis || strings.HasPrefix(m.System, "etcd"); peer != left {
 				t.Errorf("%s: left out %v", m.ID, left)
 			}
 		}
 		for _, o := range s.Outcomes {
 			ofNode := o.Of.Extra == recordsPerFlush || o.Of.Extra == allocsPerRecord
-			if o.Verdict == table.Open && !ofNode && !strings.Contains(o.Claim.Against.Cell, "redis") && !strings.Contains(o.Claim.Against.Cell, "etcd") {
+			against := o.Claim.Against.Cell
+			left := strings.Contains(against, "redis") || strings.Contains(against, "bullmq") || strings.Contains(against, "etcd")
+			if o.Verdict == table.Open && !ofNode && !left {
 				t.Errorf("%s: claim %s has no verdict", s.ID, o.Claim.What)
 			}
 		}
@@ -215,6 +218,21 @@ func TestFailuresAreReported(t *testing.T) {
 	}
 	if _, err := m.measure(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "no room") {
 		t.Errorf("measure with failed messages = %v, want their error", err)
+	}
+}
+
+func TestCellWithoutItsDriverIsLeftOut(t *testing.T) {
+	c := comparisonOfFakes(t, "queue-calls-1", 1)
+	script := strings.Replace(fake, "*) echo", "bullmq) echo 'no BullMQ' >&2; exit 69;;\n*) echo", 1)
+	if err := os.WriteFile(filepath.Join(c.binaries, "redis"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	r, err := c.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.Log.Faults) != 0 || !strings.Contains(r.Log.Missing["queue-calls-1/bullmq"], "no BullMQ") {
+		t.Errorf("faults %v, missing %v", r.Log.Faults, r.Log.Missing)
 	}
 }
 

@@ -127,10 +127,7 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 		cmd := m.command(c.job.Serve(dir))
 		out.Server = systems.Readable(cmd, m.root, m.binaries, dir)
 		if s, err = launch.Start(ctx, cmd); err != nil {
-			if errors.Is(err, launch.ErrUnavailable) {
-				err = fmt.Errorf("%s: %w", strings.TrimSuffix(err.Error(), ": "+launch.ErrUnavailable.Error()), rounds.ErrMissing)
-			}
-			return out, err
+			return out, missingIfUnavailable(err)
 		}
 		defer s.Stop()
 	}
@@ -138,10 +135,10 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	out.Command = systems.Readable(cmd, m.root, m.binaries, dir)
 	printed, err := launch.Run(ctx, cmd)
 	if err != nil {
-		if s != nil {
+		if s != nil && !errors.Is(err, launch.ErrUnavailable) {
 			err = fmt.Errorf("%w; the server said: %s", err, s.Log())
 		}
-		return out, err
+		return out, missingIfUnavailable(err)
 	}
 	o, err := read(printed)
 	if err != nil {
@@ -163,6 +160,14 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 		maps.Copy(out.Extra, c.extra(o))
 	}
 	return out, nil
+}
+
+// missingIfUnavailable makes the report leave out a cell whose server or driver is not installed.
+func missingIfUnavailable(err error) error {
+	if !errors.Is(err, launch.ErrUnavailable) {
+		return err
+	}
+	return fmt.Errorf("%s: %w", strings.TrimSuffix(err.Error(), ": "+launch.ErrUnavailable.Error()), rounds.ErrMissing)
 }
 
 // read parses a driver's output in each of the formats that drivers print.

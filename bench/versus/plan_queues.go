@@ -3,15 +3,20 @@
 package main
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
 )
 
-// queueing returns the rows for consuming, handling, delaying and settling out of order.
+// queueing returns the rows for consuming, filtering, calling, handling, delaying and settling out of order.
 func (p planner) queueing() []row {
-	return []row{p.working(), p.workingLarge(), p.inOrder(), p.handling(), p.manyMessages()}
+	return []row{
+		p.working(), p.workingLarge(), p.filtering(), p.calling(1, table.Near), p.calling(64, 3, "-workers", "8", "-concurrency", "4"),
+		p.inOrder(), p.handling(), p.manyMessages(),
+	}
 }
 
 // backlog returns the number of messages that wait when the first consumer joins.
@@ -53,6 +58,59 @@ func (p planner) workingLarge() row {
 		p.margay(l),
 		p.peer("rabbitmq", "RabbitMQ", "rabbitmq", "", "", many),
 		p.peer("rabbitmq-each", "RabbitMQ quorum queue, an ack for each message", "rabbitmq", "", "", each),
+	)...)
+}
+
+// driven returns Margay's cells for a measurement of bench/driver.
+func (p planner) driven(args ...string) []cell {
+	var cells []cell
+	for _, t := range []string{"quic", "tls"} {
+		job := p.Driver(slices.Concat(args, []string{"-transport", t})...)
+		cells = append(cells, rate("margay-"+t, "Margay, "+strings.ToUpper(t), job, ""))
+	}
+	return cells
+}
+
+// filtering returns the row in which filters divide one backlog among ten groups.
+func (p planner) filtering() row {
+	l := systems.Load{Workload: "work", Size: 128, Messages: p.backlog(200_000), Consumers: 10, MaxInFlight: 2000, Filtered: true}
+	cells := p.driven("-measure", "filtered", "-n", fmt.Sprint(l.Messages), "-groups", fmt.Sprint(l.Consumers), "-in-flight", fmt.Sprint(l.MaxInFlight))
+	const id = "queue-filtered"
+	return named(table.Row{
+		ID: id, What: "Consume a backlog, 128 B, through ten groups that take a tenth each",
+		Note: "Each of the ten groups filters one key. JetStream has ten durable consumers with one filter subject each. " +
+			"Margay's acks count once flushed, and JetStream's once sent.",
+		Claims: []table.Claim{
+			claim(id, mq, "js", "QUIC, settlements flushed, over JetStream, not flushed", 2),
+			also(claim(id, mt, "js", "TLS, settlements flushed, over JetStream, not flushed", 2)),
+		},
+	}, append(cells, p.peer("js", "JetStream, unflushed", "nats", "default", "async", l))...)
+}
+
+// calling returns a row in which a caller waits for a worker's replies. The target applies to BullMQ
+// with and without a worker thread, because the faster one depends on the machine. tuning holds flags
+// for BullMQ; see bench/peers/README.md.
+func (p planner) calling(inFlight int, target float64, tuning ...string) row {
+	warmup := "3s" // Node.js needs longer than the usual warm-up to compile BullMQ
+	if p.quick {
+		warmup = p.warmup
+	}
+	args := []string{"-in-flight", fmt.Sprint(inFlight), "-duration", p.duration, "-warmup", warmup}
+	id := fmt.Sprint("queue-calls-", inFlight)
+	return named(table.Row{
+		ID: id, What: fmt.Sprintf("Calls, 128 B, %d in flight", inFlight),
+		Note: "A call ends when the caller has the worker's echo. Margay's client is in Go. " +
+			"BullMQ runs `add` and `waitUntilFinished` in Node.js, on a Redis with `appendfsync always`.",
+		Claims: []table.Claim{
+			claim(id, mq, "bullmq", "QUIC over BullMQ", target),
+			claim(id, mq, "bullmq-thread", "QUIC over BullMQ with a worker thread", target),
+			also(claim(id, mt, "bullmq", "TLS over BullMQ", target)),
+			also(claim(id, mt, "bullmq-thread", "TLS over BullMQ with a worker thread", target)),
+		},
+	}, append(
+		p.driven(slices.Concat([]string{"-measure", "calls"}, args)...),
+		rate("bullmq", "BullMQ, flushed", p.BullMQ(slices.Concat(args, tuning)...), "redis"),
+		rate("bullmq-thread", "BullMQ with a worker thread, flushed", p.BullMQ(slices.Concat(args, tuning, []string{"-thread"})...), "redis"),
 	)...)
 }
 

@@ -106,6 +106,9 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 		p.Terminate(stopWithin)
 		return nil, fmt.Errorf("run %s: %w", c, errors.Join(ctx.Err(), errors.New(stderr.String())))
 	}
+	if cmd.ProcessState.ExitCode() == unavailable {
+		return nil, fmt.Errorf("%s: %w", stderr, ErrUnavailable)
+	}
 	if !cmd.ProcessState.Success() {
 		return stdout.Bytes(), fmt.Errorf("run %s: %s: %s", c, cmd.ProcessState, stderr)
 	}

@@ -37,6 +37,7 @@ type Load struct {
 	Consumers, MaxInFlight               int
 	AckEvery                             int  // messages per acknowledgement, if the peer supports it; 0 for its default
 	Ordered                              bool // deliver each key's messages in order
+	Filtered                             bool // give each consumer its own filtered group; for nats only
 	Share                                int  // connections that all clients share; 0 for one each
 	Watch                                string
 	Rate                                 float64
@@ -151,12 +152,25 @@ func (b Binaries) Peer(name string, l Load) Job {
 			if l.Share > 0 {
 				argv = append(argv, "--share", strconv.Itoa(l.Share))
 			}
+			if l.Filtered {
+				argv = append(argv, "--filtered")
+			}
 			if l.AckEvery > 0 {
 				argv = append(argv, "--ack-every", strconv.Itoa(l.AckEvery))
 			}
 			return launch.Command{Argv: argv}
 		},
 	}
+}
+
+// BullMQ is a Redis that flushes each write, with calls through BullMQ. args are those of
+// `redis bullmq`.
+func (b Binaries) BullMQ(args ...string) Job {
+	j := b.Peer("redis", Load{Mode: "always"})
+	j.Drive = func(_ string, s *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("redis"), "bullmq", "--addr", s.Addr, "--pid", pid(s)}, args...)}
+	}
+	return j
 }
 
 // Raw is a bare transport. args are those of `limits drive`.
