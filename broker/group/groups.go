@@ -50,7 +50,9 @@ func (s *Groups) Replay(e batch.Entry, checkpoint bool) {
 		s.commands.ids.put(&s.env.undo, e)
 	case batch.Calls:
 		for _, c := range e.Rows {
-			s.env.calls.begin(c)
+			if s.groups.byID[c.Group] != nil { // else a repair has removed the group's entry
+				s.env.calls.begin(c)
+			}
 		}
 	case batch.Reply:
 		s.env.calls.applyReply(e)

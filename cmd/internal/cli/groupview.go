@@ -16,6 +16,11 @@ import (
 )
 
 func (a *app) listGroups(all []*client.GroupInfo) error {
+	heading := []string{"GROUP", "READY", "IN FLIGHT", "DELAYED", "DEAD", "OLDEST", "CONSUMERS", "HELD UP"}
+	filtered := slices.ContainsFunc(all, func(g *client.GroupInfo) bool { return g.Config.Filter != nil })
+	if filtered {
+		heading = append(heading, "FILTER")
+	}
 	var rows [][]string
 	for _, g := range all {
 		if a.Format() != output.Text {
@@ -24,15 +29,26 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 			}
 			continue
 		}
-		rows = append(rows, []string{
+		row := []string{
 			g.Name, estimate(g.Ready, g.Exact), digits(g.InFlight), estimate(g.Delayed, g.Exact), digits(g.Dead), age(g.Oldest),
 			strconv.Itoa(len(g.Consumers)), heldUp(g),
-		})
+		}
+		if filtered {
+			row = append(row, filterCell(g.Config.Filter))
+		}
+		rows = append(rows, row)
 	}
 	if len(rows) == 0 {
 		return nil
 	}
-	return a.Table([]string{"GROUP", "READY", "IN FLIGHT", "DELAYED", "DEAD", "OLDEST", "CONSUMERS", "HELD UP"}, rows)
+	return a.Table(heading, rows)
+}
+
+func filterCell(f *client.KeyFilter) string {
+	if f == nil {
+		return "-"
+	}
+	return f.String()
 }
 
 // heldUp describes why a group is not delivering, and names the shards unless all are affected.
