@@ -112,6 +112,7 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 			continue
 		}
 		for _, s := range x.settles {
+			e.rejecting = e.rejecting || e.line.mayRejectForSpace(s)
 			switch {
 			case e.line.denied(s):
 			case s.Op == Ack && s.Outcome == history.Acked:

@@ -20,7 +20,8 @@ type checker struct {
 	gone     []gone
 	credits  []credit
 	ends     []leaderEnd
-	audits   []Audit
+	audits   []audit
+	awaits   []await
 	skew     int64
 
 	writer map[string]*push // by body
@@ -64,8 +65,9 @@ func (c *checker) check() []Violation {
 	c.checkKeys()
 	c.checkCredit()
 	for i := range c.audits {
-		c.checkAudit(&c.audits[i])
+		c.checkAudit(&c.audits[i].Audit)
 	}
+	c.checkCalls()
 	return c.found
 }
 

@@ -2,7 +2,7 @@
 
 // Package queue checks a recorded history of queue operations. A message must have one holder at a
 // time and one outcome, and must not arrive early. No message, attempt or confirmed settlement may
-// be lost.
+// be lost. A call must have one outcome, which only its owner can read.
 package queue
 
 import (
@@ -37,6 +37,8 @@ type Push struct {
 	Priority uint8
 	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64
+	// Call is zero unless the message is a call.
+	Call Call
 }
 
 // PushAnswer is the result of a [Push].
@@ -120,6 +122,8 @@ type Settlement struct {
 	For time.Duration
 	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64
+	// Reply is an Ack's reply, or empty for none. It should be unique within the history.
+	Reply string
 }
 
 // SettleAnswer is the result of a [Settlement]. Refused covers every response that had no effect.
@@ -239,7 +243,8 @@ type Recorder struct {
 	gone     []gone
 	credits  []credit
 	ends     []leaderEnd
-	audits   []Audit
+	audits   []audit
+	awaits   []await
 }
 
 type push struct {
@@ -277,6 +282,11 @@ type gone struct {
 type credit struct {
 	group, consumer string
 	most, moment    int
+}
+
+type audit struct {
+	Audit
+	moment int
 }
 
 type leaderEnd struct {
@@ -386,7 +396,7 @@ func (r *Recorder) LeaderEnds(shard uint32) {
 func (r *Recorder) Audit(a Audit) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.audits = append(r.audits, a)
+	r.audits = append(r.audits, audit{a, r.next()})
 }
 
 // Counts returns the numbers of acknowledged pushes, of deliveries, and of confirmed settlements by
@@ -415,7 +425,7 @@ func (r *Recorder) Check() []Violation {
 		groups: maps.Clone(r.groups), skew: r.Skew.Microseconds(),
 		pushes: slices.Clone(r.pushes), claims: slices.Clone(r.claims), settles: slices.Clone(r.settles),
 		commands: slices.Clone(r.commands), gone: slices.Clone(r.gone), credits: slices.Clone(r.credits),
-		ends: slices.Clone(r.ends), audits: slices.Clone(r.audits),
+		ends: slices.Clone(r.ends), audits: slices.Clone(r.audits), awaits: slices.Clone(r.awaits),
 	}
 	r.mu.Unlock()
 	return c.check()

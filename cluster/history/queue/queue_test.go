@@ -408,7 +408,7 @@ func TestPushes(t *testing.T) {
 }
 
 func TestKindsAreNamed(t *testing.T) {
-	for k := queue.Overlap; k <= queue.Unusable; k++ {
+	for k := queue.Overlap; k <= queue.Disclosed; k++ {
 		if k.String() == "" || k.String() == "invalid" || (k.Guarantee() == "") != (k == queue.Unusable) {
 			t.Errorf("kind %d: %q, %q", k, k, k.Guarantee())
 		}

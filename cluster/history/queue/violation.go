@@ -60,6 +60,16 @@ const (
 	Unusable
 	// Misrouted: a group delivered or holds a message that its filter does not select.
 	Misrouted
+	// TwoOutcomes: a call's outcome changed after its caller had read it.
+	TwoOutcomes
+	// WrongOutcome: a call's outcome is not the first ending of its message in its group.
+	WrongOutcome
+	// OutcomeLost: a call's outcome was not found before its time had passed.
+	OutcomeLost
+	// Unanswered: a call was pending after its message had ended.
+	Unanswered
+	// Disclosed: a publisher learned the state of another's call.
+	Disclosed
 )
 
 // rules holds each kind's name and the guarantee of docs/guarantees.md that it breaks.
@@ -87,6 +97,12 @@ var rules = rule.Table{
 	Clash:      {Name: "clash", Guarantee: "S3"},
 	Unusable:   {Name: "unusable history"},
 	Misrouted:  {Name: "misrouted", Guarantee: "Q12"},
+
+	TwoOutcomes:  {Name: "two outcomes", Guarantee: "Q16"},
+	WrongOutcome: {Name: "wrong outcome", Guarantee: "Q16"},
+	OutcomeLost:  {Name: "outcome lost", Guarantee: "Q17"},
+	Unanswered:   {Name: "unanswered", Guarantee: "Q18"},
+	Disclosed:    {Name: "disclosed", Guarantee: "Q19"},
 }
 
 func (k Kind) String() string { return rules.Of(uint8(k)).Name }
