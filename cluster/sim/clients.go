@@ -27,6 +27,9 @@ func (w *world) populate() {
 		for n := range l.pushers {
 			w.actors = append(w.actors, newPusher(w, l, n))
 		}
+		if l.calls {
+			w.actors = append(w.actors, w.ledgers[i].awaiter)
+		}
 		if len(l.groups) > 0 {
 			w.actors = append(w.actors, newOperator(w, l))
 		}

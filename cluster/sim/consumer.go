@@ -247,14 +247,21 @@ func (c *consumer) settle(m *message, op historyqueue.Op, after time.Duration) {
 		return
 	}
 	from := c.w.now
-	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: op, For: after, NotBefore: c.w.wall().UnixMicro()})
+	var reply string
+	if c.plan.calls && op == historyqueue.Ack { // a consumer cannot tell whether a caller awaits its group
+		reply = c.w.drawReply()
+	}
+	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: op, For: after, NotBefore: c.w.wall().UnixMicro(), Reply: reply})
 	c.w.debugf("%s: %s of %d, hand-out %d, in %s", c.name, op, m.offset, m.deliveryID, after)
 	c.w.failNextWrite(60)
-	cn.toBroker(48, func() {
+	cn.toBroker(48+len(reply), func() {
 		cn.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.Settle{List: []*group.Settlement{{
 				Group: m.group, Resets: m.resets, Generation: m.membership.gen, To: to,
-				Tokens: []group.Token{{Op: opsOf[op], HandOut: m.deliveryID, Offset: m.offset, After: after.Microseconds(), Reason: "no"}},
+				Tokens: []group.Token{{
+					Op: opsOf[op], HandOut: m.deliveryID, Offset: m.offset, After: after.Microseconds(), Reason: "no",
+					Replies: reply != "", Reply: reply,
+				}},
 			}}}
 		}, func(a shard.Answer) { c.settled(id, from, a) })
 	})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/broker/group"
 	"margay.dev/broker/host"
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/shard"
@@ -52,13 +53,23 @@ func eachFrame(p []byte, f func(frame []byte)) (rest []byte) {
 	return append([]byte(nil), p...)
 }
 
-// publish handles a publish at the broker, in place of its ingress.
-func (c *conn) publish(frame []byte) {
+// parsePublish parses a Publish or a Call. The settings are nil for a Publish.
+func parsePublish(h wire.Header, body []byte, owner uint64) (*wire.Publish, *group.CallSettings, error) {
+	var f wire.Call
+	if h.Type != wire.TypeCall {
+		return &f.Publish, nil, wire.ParseFrame(h, &f.Publish, body)
+	}
+	err := wire.ParseFrame(h, &f, body)
+	return &f.Publish, &group.CallSettings{Owner: owner, Keep: int64(f.KeepMs) * 1000, Group: f.Group}, err
+}
+
+// publish handles a publish at the broker, in place of its ingress. Any calls belong to owner.
+func (c *conn) publish(frame []byte, owner uint64) {
 	h, body := split(frame)
 	buf := append(make([]byte, 0, len(body)), body...)
 	refuse := func(err error) { c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(err))) }
-	var f wire.Publish
-	if err := wire.ParseFrame(h, &f, buf); err != nil {
+	f, call, err := parsePublish(h, buf, owner)
+	if err != nil {
 		refuse(err)
 		return
 	}
@@ -73,10 +84,10 @@ func (c *conn) publish(frame []byte) {
 		return
 	}
 	r := &host.Request{
-		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: c.responses,
-		Publish: ingress.ShardPublish(&f, b, c.proc.host.Host().Wall),
+		Buffer: buf, Head: len(buf) - len(f.Batch), Correlation: h.Corr, Lane: c.responses,
+		Publish: ingress.ShardPublish(f, b, c.proc.host.Host().Wall),
 	}
-	r.Publish.To = r
+	r.Publish.To, r.Publish.Call = r, call
 	if refused := s.Submit(r); refused != nil {
 		refuse(refused)
 		return

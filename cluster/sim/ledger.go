@@ -33,6 +33,7 @@ type ledger struct {
 	trims       []uint64 // the offsets of trims that were not refused
 	cache       cacheLog
 	queue       historyqueue.Recorder
+	awaiter     *awaiter // nil unless the queue has calls
 	ticks       tickLog
 	memberships []*membership   // consumer sessions at the shard
 	noTTL       map[uint64]bool // offsets of messages known to have no TTL
@@ -44,6 +45,9 @@ func newLedger(w *world, l *logPlan) *ledger {
 	x.retention = retention{maxAge: l.MaxAge, maxBytes: l.MaxBytes, sent: map[uint64]time.Duration{}}
 	x.cache.Skew, x.queue.Skew = w.plan.clockTolerance(), w.plan.clockTolerance()
 	x.ticks.pushes = map[uint64]historyqueue.PushID{}
+	if l.calls {
+		x.awaiter = &awaiter{caller: caller{w: w, plan: l}, ledger: x}
+	}
 	x.declare()
 	return x
 }

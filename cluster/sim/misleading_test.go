@@ -21,11 +21,17 @@ func runSeedsWith(t *testing.T, n int, kinds ...string) map[string]int {
 // runSeedsWhere is like runSeedsWith, for the seeds whose plan matches.
 func runSeedsWhere(t *testing.T, n int, matches func(*plan) bool) map[string]int {
 	t.Helper()
+	return runSeedsOf(t, Options{Cluster: true}, n, matches)
+}
+
+// runSeedsOf is like runSeedsWhere, for either simulator.
+func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool) map[string]int {
+	t.Helper()
 	t.Parallel()
 	if *faultSeeds > 0 {
 		n = *faultSeeds
 	}
-	o, counts := Options{Cluster: true}, map[string]int{}
+	counts := map[string]int{}
 	for seed := uint64(0); n > 0; seed++ {
 		if !matches(&newWorld(seed, o).plan) {
 			continue
@@ -36,7 +42,7 @@ func runSeedsWhere(t *testing.T, n int, matches func(*plan) bool) map[string]int
 			counts[kind] += count
 		}
 		if len(r.Violations) > 0 {
-			t.Errorf("margay sim --cluster --seed %d:\n%s", seed, strings.Join(r.Violations[:1], "\n"))
+			t.Errorf("margay sim --cluster=%t --seed %d:\n%s", o.Cluster, seed, strings.Join(r.Violations[:1], "\n"))
 		}
 	}
 	t.Log(counts)

@@ -54,6 +54,7 @@ type logPlan struct {
 	cachers                                          int // if positive, the log is a cache and has no other clients
 	pushers                                          int // if positive, the log is a queue
 	groups                                           []groupPlan
+	calls                                            bool // its pushers make calls, and its consumers reply
 	trims                                            bool
 	changes                                          bool // its settings change during the run
 	visited                                          bool // by short-lived clients that look it up by name
@@ -324,6 +325,9 @@ func (p *plan) String() string {
 		l := &p.logs[i]
 		fmt.Fprintf(&b, " %s: %s fsync %s %s min-ack %s segments %d max-bytes %d max-age %s on-full %s keep %s;", l.Name, l.Storage, l.Fsync,
 			l.FsyncInterval, l.MinAck, l.SegmentBytes, l.MaxBytes, l.MaxAge, l.OnFull, l.Keep)
+		if l.calls {
+			b.WriteString(" with calls;")
+		}
 		if l.tiered {
 			fmt.Fprintf(&b, " tiered from %s, local-max-bytes %d local-max-age %s;", p.tiering.at, l.localMaxBytes, l.localMaxAge)
 		}

@@ -43,6 +43,7 @@ type outgoing struct {
 	ids        []history.ID
 	conditions []wire.Condition
 	derives    []wire.Derive
+	call       wire.CallSettings                  // zero unless the records are calls
 	done       func(*wire.Published, *code.Error) // if set, gets the result instead of the history
 	acked      func()                             // optional
 	created    time.Duration
@@ -58,6 +59,7 @@ type publisher struct {
 	mode  mode
 	name  string
 	id    uint64 // producer id of a named publisher
+	owner uint64 // stands for its credential, which owns its calls
 	line  *simulate.Line[*outgoing]
 	conn  *conn
 	retry time.Duration // earliest time of the next dial
@@ -69,7 +71,7 @@ type publisher struct {
 }
 
 func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
-	p := &publisher{w: w, plan: l, mode: m, name: fmt.Sprintf("%s of %s %d", modes[m], l.Name, n)}
+	p := &publisher{w: w, plan: l, mode: m, name: fmt.Sprintf("%s of %s %d", modes[m], l.Name, n), owner: uint64(n)}
 	switch m {
 	case named:
 		p.id = w.rng.Uint64() | 1
@@ -231,9 +233,14 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 		Log: p.plan.ID, Previous: it.Previous, Ack: it.Value.level, TimeoutMs: uint32(max(wait.Milliseconds(), 1)),
 		Conditions: it.Value.conditions, Derives: it.Value.derives, Batch: encoded,
 	}
-	frame := wire.AppendFrame(nil, it.Ticket, f)
+	var frame []byte
+	if call := it.Value.call; call.KeepMs != 0 {
+		frame = wire.AppendFrame(nil, it.Ticket, &wire.Call{CallSettings: call, Publish: *f})
+	} else {
+		frame = wire.AppendFrame(nil, it.Ticket, f)
+	}
 	c := p.conn
-	c.toBroker(len(frame), func() { c.publish(frame) })
+	c.toBroker(len(frame), func() { c.publish(frame, p.owner) })
 }
 
 // sleep schedules the next step.

@@ -4,6 +4,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/broker/host"
@@ -49,8 +50,16 @@ func (p *pusher) pushOnce() {
 		n += 1 + p.w.rng.IntN(4)
 	}
 	o, x := &outgoing{level: wire.AckDefault}, &pushBatch{p: p, from: p.w.now}
+	if p.plan.calls && !p.w.chance(3) {
+		x.replier = &p.plan.groups[p.w.rng.IntN(len(p.plan.groups))]
+		x.call = historyqueue.Call{Group: x.replier.name, Keep: oneOf(p.w.rng, time.Second, 3*time.Second, 24*time.Hour, 24*time.Hour)}
+		o.call = wire.CallSettings{KeepMs: uint32(x.call.Keep.Milliseconds()), Group: x.call.Group}
+	}
 	for range n {
 		x.add(o)
+	}
+	if x.replier != nil && x.onlyReplierSelects(o.records) && p.w.chance(2) {
+		o.call.Group = "" // the shard finds it
 	}
 	o.done = x.done
 	p.pub.push(o)
@@ -63,6 +72,19 @@ type pushBatch struct {
 	ids    []historyqueue.PushID
 	hasTTL []bool
 	labels []string // descriptions for the trace
+
+	replier *groupPlan // nil unless the messages are calls
+	call    historyqueue.Call
+}
+
+// onlyReplierSelects reports whether no other group gets any of the records.
+func (x *pushBatch) onlyReplierSelects(records []batch.Record) bool {
+	for _, g := range x.p.plan.groups {
+		if g.name != x.replier.name && slices.ContainsFunc(records, func(r batch.Record) bool { return g.selects(string(r.Key)) }) {
+			return false
+		}
+	}
+	return true
 }
 
 func (x *pushBatch) add(o *outgoing) {
@@ -76,6 +98,9 @@ func (x *pushBatch) add(o *outgoing) {
 	if !w.chance(4) {
 		r.Key = []byte{"abcd"[w.rng.IntN(4)]}
 	}
+	if x.replier != nil && !x.replier.selects(string(r.Key)) && !w.chance(10) { // the rest must be refused
+		r.Key = []byte("a") // every filter selects it
+	}
 	if w.chance(6) {
 		r.Delay = w.lifetime(800 * time.Millisecond)
 	}
@@ -86,7 +111,7 @@ func (x *pushBatch) add(o *outgoing) {
 		r.Priority = uint8(1 + w.rng.IntN(9))
 	}
 	x.ids = append(x.ids, x.p.ledger.queue.Push(historyqueue.Push{
-		Client: x.p.name, Body: string(body), Key: string(r.Key), Delay: r.Delay, TTL: r.TTL, Priority: r.Priority,
+		Client: x.p.name, Body: string(body), Key: string(r.Key), Delay: r.Delay, TTL: r.TTL, Priority: r.Priority, Call: x.call,
 	}))
 	for len(body) < size {
 		body = append(body, byte('a'+w.rng.IntN(26)))
@@ -108,9 +133,22 @@ func (x *pushBatch) done(f *wire.Published, err *code.Error) {
 			x.p.w.acked++
 			x.p.w.debugf("%s has pushed %d", x.labels[i], a.Offset)
 			x.p.ledger.noTTL[a.Offset] = !x.hasTTL[i]
+			x.await(receipt{push: id, offset: a.Offset, generation: f.Generation, owner: x.p.pub.owner, expires: x.hasTTL[i]})
 		default:
 		}
 		x.p.ledger.queue.Pushed(id, a)
+	}
+}
+
+// await lets the queue's awaiter, if it has one, ask about a message. Most callers wait at once.
+func (x *pushBatch) await(r receipt) {
+	a := x.p.ledger.awaiter
+	if a == nil {
+		return
+	}
+	a.receipts = append(a.receipts, r)
+	if x.replier != nil && !a.w.chance(3) {
+		a.ask(r, true, nil)
 	}
 }
 

@@ -23,6 +23,11 @@ type groupPlan struct {
 	consumers int
 }
 
+// selects reports whether the group gets the messages with a key, which is empty for none.
+func (g *groupPlan) selects(key string) bool {
+	return g.settings.Filter == nil || key != "" && g.settings.Filter.Matches([]byte(key))
+}
+
 // drawQueue draws a log that is read through groups.
 func drawQueue(rng *rand.Rand, i int) logPlan {
 	l := logPlan{Log: control.Log{
@@ -76,13 +81,10 @@ func (l *ledger) declare() {
 		g := &l.plan.groups[i]
 		x := historyqueue.Group{
 			AckWait: time.Duration(g.settings.AckWait) * time.Microsecond, MaxAttempts: g.settings.MaxAttempts, ByKey: g.settings.OrderByKey,
-			Exact: true, WritesFail: l.w.plan.writesFail(), Loses: l.plan.MaxBytes > 0,
+			Exact: true, WritesFail: l.w.plan.writesFail(), Loses: l.plan.MaxBytes > 0, Selects: g.selects,
 		}
 		for _, b := range g.settings.Backoff {
 			x.Backoff = append(x.Backoff, time.Duration(b)*time.Microsecond)
-		}
-		if filter := g.settings.Filter; filter != nil {
-			x.Selects = func(key string) bool { return key != "" && filter.Matches([]byte(key)) }
 		}
 		l.queue.Group(g.name, x)
 	}

@@ -50,8 +50,8 @@ type Result struct {
 	Faults     map[string]int `json:"faults"` // by kind
 	Violations []string       `json:"violations"`
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
-	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run, and
-	// the uploads, remote reads and deleted objects of tiered streams.
+	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run,
+	// the uploads, remote reads and deleted objects of tiered streams, and the outcomes that callers read.
 	Replication map[string]int `json:"replication,omitempty"`
 }
 
@@ -131,6 +131,7 @@ func newWorld(seed uint64, o Options) *world {
 	w.plan.drawFormat(rand.New(rand.NewPCG(seed, 0x666f726d6174)))
 	w.plan.drawTiering(rand.New(rand.NewPCG(seed, 0x74696572)))
 	w.plan.drawFilters(rand.New(rand.NewPCG(seed, 0x66696c746572)))
+	w.plan.drawCalls(rand.New(rand.NewPCG(seed, 0x63616c6c)))
 	if w.plan.tiering.on {
 		w.store = newStore(w)
 	}
@@ -185,6 +186,7 @@ func (w *world) checkHistories(audited bool) {
 		l.checkCacheHistory()
 		l.checkQueueHistory()
 		l.checkTicks()
+		l.countOutcomes()
 	}
 	for _, v := range w.history.Check() {
 		// A key that was deleted has no version. Only an audit tells the checker where a log starts.
@@ -196,7 +198,7 @@ func (w *world) checkHistories(audited bool) {
 }
 
 func (w *world) audit(name string, last bool) bool {
-	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditReplicas() && w.auditArchives()
+	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditCalls() && w.auditReplicas() && w.auditArchives()
 }
 
 // settle waits until the clients are done and every log is served. It then allows a further time
