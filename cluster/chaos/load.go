@@ -40,6 +40,7 @@ type load struct {
 	program   *program
 	recreated *workload.Kafka // nil without Kafka clients
 	growing   *workload.Kafka // likewise
+	unrouted  bool            // the cluster has refused filters and calls
 }
 
 // The clients' transports.
@@ -128,8 +129,19 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 	case control.PresetCache:
 		return workload.StartCache(ctx, cfg, 3)
 	default:
-		return workload.StartQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
+		return l.startQueue(ctx, cfg)
 	}
+}
+
+// startQueue starts the queue's clients, with filters and calls if the cluster permits them.
+func (l *load) startQueue(ctx context.Context, cfg workload.Config) (workload.Workload, error) {
+	faults := workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep}
+	q, err := workload.StartRoutedQueue(ctx, cfg, faults)
+	if errors.Is(err, client.ErrUnsupported) {
+		l.unrouted = true
+		return workload.StartQueue(ctx, cfg, faults)
+	}
+	return q, err
 }
 
 // alternate returns a function that yields the shared clients in turn. The seed selects the first.
