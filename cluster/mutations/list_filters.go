@@ -51,6 +51,15 @@ func filterRules() []mutation {
 			caught: by("cluster/sim", "TestFilteredGroupsSurviveTheirLeaders"),
 		},
 		{
+			name: "filter-route-only-the-last-run-of-a-batch",
+			why:  "Q12: a group would never get a message that precedes one of another group in its batch.",
+			file: "broker/group/router.go",
+			old:  "\t\tg.passed.remove(run.from, run.to)\n",
+			new:  "",
+
+			caught: by("cluster/sim", "TestFilteredGroupsSurviveTheirLeaders"),
+		},
+		{
 			name: "filter-delete-an-unmatched-message",
 			why:  "Q13: a later group would not get it.",
 			file: "broker/group/unmatched.go",

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// callRules are the rules of calls and their replies. The simulator's checker must notice each.
+func callRules() []mutation {
+	const (
+		sim   = "cluster/sim"
+		table = "broker/group/calls.go"
+		core  = "broker/shard/calls.go"
+	)
+	return []mutation{
+		{
+			name: "call-compaction-drops-replies",
+			why:  "Q17: a reply would be deleted with its segment.",
+			file: core,
+			old:  "\t\t\tq.groups.RelocateReply(r.Reply, r.Sequence)\n",
+			new:  "\t\t\t_ = r\n",
+
+			caught: by(sim, "TestCallsSurviveRestarts"),
+		},
+		{
+			name: "call-checkpoint-omits-outcomes",
+			why:  "Q17: a new leader would not find the outcomes of earlier segments.",
+			file: table,
+			old:  "batch.OutcomeEntries(rows)...",
+			new:  "batch.OutcomeEntries(rows[:0])...",
+
+			caught: by(sim, "TestCallsSurviveTheirLeaders"),
+		},
+		{
+			name: "call-second-reply-replaces-the-first",
+			why:  "Q16: a caller would get two replies to one call.",
+			file: "broker/group/settle.go",
+			old:  "if t.Replies && g.env.calls.awaits(g, t.Offset) {",
+			new:  "if _, ended := g.env.calls.outcomes.Get(t.Offset); t.Replies && (ended || g.env.calls.awaits(g, t.Offset)) {",
+
+			caught: by(sim, "TestCallsSurviveRestarts"),
+		},
+		{
+			name: "call-any-group-replies",
+			why:  "Q16: a caller would get the reply of a group that it did not name.",
+			file: table,
+			old:  "return ok && c.Group == g.id",
+			new:  "return ok && c.Group != 0",
+
+			caught: by(sim, "TestCallsSurviveRestarts"),
+		},
+		{
+			name: "call-owner-is-not-checked",
+			why:  "Q19: a publisher would read the replies of others.",
+			file: core,
+			old:  "if !known || o.Owner != ev.Owner && !ev.AnyOwner {",
+			new:  "if !known {",
+
+			caught: by(sim, "TestCallsSurviveRestarts"),
+		},
+		{
+			name: "call-outlives-its-dead-letter",
+			why:  "Q18: the caller of a rejected message would wait until its deadline.",
+			file: table,
+			old:  "t.endWithin(g, span{e.Offset, e.Offset + 1}, state, e.Error)",
+			new:  "t.endWithin(g, span{}, state, e.Error)",
+
+			caught: by(sim, "TestCallsSurviveRestarts"),
+		},
+	}
+}
