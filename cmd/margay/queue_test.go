@@ -208,6 +208,37 @@ func TestWork(t *testing.T) {
 	}
 }
 
+func TestWorkRepliesToCalls(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	if got := h.run("", "call", "jobs", "x"); got.code != 5 || !strings.Contains(got.err, "no group") {
+		t.Errorf("a call to no group: %+v", got)
+	}
+	h.ok("group", "create", "jobs", "g")
+	for _, v := range []string{"good", "bad", "large"} {
+		h.ok("push", "jobs", v, "--keep-reply", "1h")
+	}
+	if got := h.run("", "reply", "jobs", "0/0", "--no-wait"); got.code != 1 {
+		t.Errorf("a pending call: %+v", got)
+	}
+	const script = `case $(cat) in good) printf 'a\033b';; bad) echo no good >&2; exit 65;; large) head -c 1048577 /dev/zero;; esac`
+	if got := h.run("", "work", "jobs", "--group", "g", "--count", "3", "--reply", "--", "sh", "-c", script); got.code != 0 || got.out != "" {
+		t.Errorf("work: %+v", got)
+	}
+	if raw, text := h.ok("reply", "jobs", "0/0", "-o", "raw"), h.ok("reply", "jobs", "0/0"); raw != "a\x1bb" || text != `"a\x1bb"`+"\n" {
+		t.Errorf("got %q and %q", raw, text)
+	}
+	for id, reason := range map[string]string{"0/1": "no good", "0/2": "exceeds the limit"} {
+		if got := h.run("", "reply", "jobs", id); got.code != 4 || !strings.Contains(got.err, reason) {
+			t.Errorf("%s: %+v", id, got)
+		}
+	}
+	if got := h.run("", "call", "jobs", "x", "--ttl", "1ms"); got.code != 4 || !strings.Contains(got.err, "expired") {
+		t.Errorf("a call without a worker: %+v", got)
+	}
+}
+
 func TestWorkPostponesOnlyOnRequest(t *testing.T) {
 	h := newHome(t)
 	h.serve()

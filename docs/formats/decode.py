@@ -574,6 +574,32 @@ def read_uploaded(c):
     return entry | sizes
 
 
+def read_calls(c):
+    entry = {"type": "calls", "checksum": c.u32(), "rows": []}
+    row = dict.fromkeys(("offset", "owner", "group", "keep", "append_time", "expires", "key"), 0)
+    for _ in range(c.length()):
+        row["offset"] = (row["offset"] + c.uvarint()) & U64
+        row["owner"] ^= c.uvarint()
+        row["group"] ^= c.uvarint()
+        for name in ("keep", "append_time", "expires"):
+            row[name] = signed(row[name] + c.varint())
+        row["key"] ^= c.uvarint()
+        entry["rows"].append(row | {"priority": read_up_to(c, 9)})
+    return entry
+
+
+def read_outcomes(c):
+    rows = []
+    row = dict.fromkeys(("offset", "owner", "until", "sequence"), 0)
+    for _ in range(c.length()):
+        row["offset"] = (row["offset"] + c.uvarint()) & U64
+        row["owner"] ^= c.uvarint()
+        row["until"] = signed(row["until"] + c.varint())
+        row["sequence"] = (row["sequence"] + c.varint()) & U64
+        rows.append(row | {"size": c.u32(), "state": read_up_to(c, 7, least=1), "reason": read_most(c, 256)})
+    return {"type": "outcomes", "rows": rows}
+
+
 ENTRIES = {1: read_opening, 2: read_log_start, 3: read_checkpoint_part, 4: read_producer, 5: read_generations}
 ENTRIES |= {6: read_cursor, 7: read_dedup, 8: read_last, 9: read_group, 10: read_settled, 11: read_attempt, 12: read_dead}
 ENTRIES |= {13: read_command, 14: read_slot, 15: read_staged, 16: read_placement, 17: read_kafka_producer, 18: read_horizon}
@@ -582,6 +608,7 @@ ENTRIES[20] = read_schedule_entry
 ENTRIES[21] = read_uploaded
 ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
 ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcome": c.u32(), "at": c.varint()}
+ENTRIES |= {24: read_calls, 25: lambda c: {"type": "reply", "offset": c.uvarint(), "value": c.blob().hex()}, 26: read_outcomes}
 
 
 def check_batch(raw, want):
@@ -967,7 +994,10 @@ FRAMES |= {
     120: ("find_loss", [("log", "log"), ("shard", "I"), ("after", "text")]),
     121: ("loss", [("more", "bool"), ("objects", [("name", "text"), ("from", "Q"), ("to", "Q"), ("damaged", "bool")])]),
     122: ("accept_loss", [("log", "log"), ("shard", "I"), ("objects", "addresses")]),
+    131: ("await_call", [("log", "log"), ("shard", "I"), ("offset", "Q"), ("generation", "Q"), ("wait", "bool")]),
+    132: ("call_outcome", [("state", 7), ("value", "bytes")]),
 }
+FRAMES[130] = ("call", [("keep_ms", "I"), ("group", "name_or_none")] + FRAMES[20][1])
 # Flags that no field follows from: of messages, that the records are a slice.
 OTHER_FLAGS = {"messages": 1 | 4}
 # Which kinds of entry a frame has, and how many at least.
@@ -1057,6 +1087,8 @@ def read_field(c, kind):
         return [read_field(c, "text") for _ in range(c.fixed("I"))]
     if kind in OF_QUEUES:
         return OF_QUEUES[kind](c)
+    if kind == "bytes":
+        return c.blob().hex()
     if kind == "keys":
         return read_filter(c, True)
     if kind == "details":
@@ -1096,7 +1128,7 @@ def read_position(c):
 
 
 def read_run(c):
-    op = read_field(c, 5)
+    op = read_field(c, 6)
     out = {"op": op, "hand_out": c.fixed("Q"), "offset": c.fixed("Q"), "count": c.fixed("I"), "after_us": 0, "reason": ""}
     need(op and out["count"] and max(out["hand_out"], out["offset"]) + out["count"] - 1 <= U64, "value")
     if op in (2, 5):
@@ -1104,6 +1136,10 @@ def read_run(c):
         need(out["after_us"] <= MAX_SCHEDULE_US, "value")
     if op in (2, 3):
         out["reason"] = read_label(c, 4096)
+    if op == 6:
+        reply = c.blob()
+        need(out["count"] == 1 and len(reply) <= 1 << 20, "value")
+        out["reply"] = reply.decode(errors="replace")
     return out
 
 
@@ -1159,6 +1195,10 @@ def read_body(name, flags, raw):
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
         need(out.get("family", 1) and out.get("connection", 1) and out.get("attempt", 1), "value")
+    elif name == "call":
+        settings = {key: out.pop(key) for key in ("keep_ms", "group")}
+        need(1000 <= settings["keep_ms"] <= 30 * 86_400_000, "value")
+        return {"call_settings": settings, "publish": out}
     elif name == "log_info":
         need(out.get("keep", 1) and out.get("partitioner", 1) and out.get("first_shards", 1), "value")
     elif name in ("published", "watched"):

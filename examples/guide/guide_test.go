@@ -332,6 +332,21 @@ func TestCaches(t *testing.T) {
 	}
 }
 
+func TestCalls(t *testing.T) {
+	ctx, c := start(t, "shouts")
+	workers, err := c.Queue("shouts").Consume(ctx, "workers")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer workers.Close()
+	serving.Go(func() { _ = serveShouts(ctx, workers) })
+	if got, err := shout(ctx, c); err != nil || string(got) != "HELLO" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func TestQueues(t *testing.T) {
 	ctx, c := start(t, "emails", "invoices")
 	if _, err := c.Queue("emails").Push(ctx, client.Record{Key: []byte("ada"), Value: []byte("welcome")}); err != nil {

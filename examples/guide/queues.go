@@ -3,6 +3,7 @@
 package guide
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -33,4 +34,18 @@ func bill(ctx context.Context, invoices *client.Cache, m *client.Message, invoic
 		return nil // it was written before, and the ack was lost
 	}
 	return err
+}
+
+func serveShouts(ctx context.Context, workers *client.Consumer) error {
+	return workers.HandleCalls(ctx, 8, func(_ context.Context, m *client.Message) ([]byte, error) {
+		return bytes.ToUpper(m.Value), nil // an error counts as in Handle
+	})
+}
+
+func shout(ctx context.Context, c *client.Client) ([]byte, error) {
+	reply, err := c.Queue("shouts").Call(ctx, client.Record{Value: []byte("hello")})
+	if err != nil {
+		return nil, err // a *client.CallError has the message's id, its state and the reason
+	}
+	return reply.Value, nil
 }

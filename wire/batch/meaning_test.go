@@ -249,11 +249,24 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 	case batch.Verdict:
 		return map[string]any{"type": "verdict", "request": hex.EncodeToString(e.Request[:]), "outcome": e.Outcome, "at": e.At}
 	case batch.Calls:
-		return map[string]any{"type": "calls", "checksum": e.Checksum, "rows": e.Rows}
+		var rows []map[string]any
+		for _, r := range e.Rows {
+			rows = append(rows, map[string]any{
+				"offset": r.Offset, "owner": r.Owner, "group": r.Group, "keep": r.Keep, "append_time": r.AppendTime,
+				"expires": r.Expires, "key": r.Key, "priority": r.Priority,
+			})
+		}
+		return map[string]any{"type": "calls", "checksum": e.Checksum, "rows": rows}
 	case batch.Reply:
 		return map[string]any{"type": "reply", "offset": e.Offset, "value": hex.EncodeToString(e.Value)}
 	case batch.Outcomes:
-		return map[string]any{"type": "outcomes", "rows": e.Rows}
+		var rows []map[string]any
+		for _, r := range e.Rows {
+			rows = append(rows, map[string]any{
+				"offset": r.Offset, "owner": r.Owner, "until": r.Until, "sequence": r.Sequence, "size": r.Size, "state": r.State, "reason": r.Reason,
+			})
+		}
+		return map[string]any{"type": "outcomes", "rows": rows}
 	case batch.LocalStart:
 		return map[string]any{"type": "local_start", "sequence": e.Sequence, "offset": e.Offset}
 	case batch.ExternalProducer:
