@@ -107,6 +107,8 @@ func (s *site) walkGateway(forged, neighbor string) {
 			url += "?before=latest"
 		case "/commit":
 			url += "?position=mp1_AAAAAAAAAAAAAAAAAAAAAAEAAACG_IBh" // well-formed, for a log that does not exist
+		case "/replies":
+			body = `{"ids":["0/0"]}`
 		case "/settle":
 			body = `{"items":[{"receipt":"present","action":"ack"}]}`
 		}

@@ -92,6 +92,20 @@ func (c *call) readBody() error {
 	return nil
 }
 
+// releaseBody frees the body before a long wait, which must not keep other bodies from being read.
+func (c *call) releaseBody() {
+	c.g.bodies.Release(c.charged)
+	c.session.bodies.Release(c.charged)
+	c.body, c.charged = []byte{}, 0
+	c.clearReadDeadline()
+}
+
+// clearReadDeadline precedes a long wait in a request with a body. The server would take the deadline's
+// expiry for a disconnection.
+func (c *call) clearReadDeadline() {
+	_ = http.NewResponseController(c.w).SetReadDeadline(time.Time{}) // fails only on a closed connection
+}
+
 // gunzip decodes all gzip members and verifies their checksums. It stops after maxBody bytes.
 func gunzip(into *bytes.Buffer, from io.Reader) error {
 	decoded, err := gzip.NewReader(from)

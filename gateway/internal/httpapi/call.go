@@ -188,7 +188,8 @@ func isPlainQuery(query string) bool {
 func needsValue(op *huma.Operation, p *huma.Param) bool {
 	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation || op.OperationID == purgeOperation ||
 		p.Name == "at" && op.RequestBody != nil ||
-		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group", "dedup_key"}, p.Name)
+		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group", "dedup_key"}, p.Name) ||
+		p.Name == "keep_reply" || p.Name == "reply_from"
 }
 
 func (c *call) setWriteDeadline(t time.Time) {

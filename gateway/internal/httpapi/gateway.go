@@ -57,7 +57,7 @@ type Config struct {
 
 	Origins    []string // other web origins that may call the gateway; "*" allows all
 	MaxClients int      // pooled clients, each for one credential
-	MaxReaders int      // open tails, watches, pages and receives
+	MaxReaders int      // open tails, watches, pages, receives and waits for calls
 	BodyMemory int64    // total bytes of request bodies in memory
 	Memory     int64    // bytes that the process may use; slow readers are disconnected before that. 0 for no limit
 
@@ -69,6 +69,8 @@ type Config struct {
 
 	// Tests raise these, so that they do not depend on the machine's speed.
 	closeGrace, shardWait, holderLinger time.Duration
+	// maxWaits limits the awaited calls. Tests lower it.
+	maxWaits int64
 }
 
 // Gateway translates HTTP requests to calls of the Go client. It is safe for concurrent use.
@@ -80,6 +82,7 @@ type Gateway struct {
 	receipts sync.Map // maps a receipt's text to its *receipt
 	holders  sync.Map // maps a holder's text to its *holder
 	bodies   *semaphore.Weighted
+	waits    *semaphore.Weighted // one unit for each awaited call
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
 	readers  chan struct{}       // one element for each open reader
 	metrics  metrics
@@ -101,6 +104,7 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.KeepAlive = cmp.Or(cfg.KeepAlive, defaultKeepAlive)
 	cfg.closeGrace, cfg.shardWait = cmp.Or(cfg.closeGrace, closeGrace), cmp.Or(cfg.shardWait, shardWait)
 	cfg.holderLinger = cmp.Or(cfg.holderLinger, holderLinger)
+	cfg.maxWaits = cmp.Or(cfg.maxWaits, maxWaitsWithin(cfg.Memory))
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	trust := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: cfg.ServerName}
 	if len(cfg.CA) > 0 {
@@ -111,7 +115,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, router: chi.NewMux(), pool: newPool(cfg, trust),
 		bodies: semaphore.NewWeighted(cfg.BodyMemory), readers: make(chan struct{}, cfg.MaxReaders),
-		scrapes: semaphore.NewWeighted(maxScrapeChecks),
+		scrapes: semaphore.NewWeighted(maxScrapeChecks), waits: semaphore.NewWeighted(cfg.maxWaits),
 	}
 	g.aborted, g.abort = context.WithCancel(context.Background())
 	g.stopping, g.stop = context.WithCancel(g.aborted)
@@ -129,6 +133,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerSchedules()
 	g.registerQueues()
 	g.registerJobs()
+	g.registerReplies()
 	g.registerPurge()
 	g.registerFeatures()
 	return g, nil

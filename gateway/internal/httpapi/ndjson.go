@@ -36,6 +36,8 @@ type line struct {
 	Delay       string    `json:"delay,omitempty" doc:"A duration such as 30s"`
 	At          time.Time `json:"at,omitzero" doc:"When the record is due, instead of a delay"`
 	Priority    uint8     `json:"priority,omitempty" maximum:"9"`
+	KeepReply   string    `json:"keep_reply,omitempty" doc:"With each: like the parameter"`
+	ReplyFrom   string    `json:"reply_from,omitempty" doc:"With each: like the parameter"`
 }
 
 func isNDJSON(contentType string) bool {
@@ -78,6 +80,9 @@ func (b *lineBatch) parse(body []byte, defaults *client.Record) error {
 		if err := d.decode(text, &b.records[len(b.records)-1]); err != nil {
 			return badRequest("line %d: %.300s; nothing was stored", number, err)
 		}
+		if d.calling != (Calling{}) { // a shard's records share these, so lines that differ would fail after others are stored
+			return badRequest("line %d: keep_reply and reply_from are parameters of the whole batch; nothing was stored", number)
+		}
 		b.conditional = b.conditional || d.ifVersion != nil
 	}
 	return nil
@@ -90,6 +95,7 @@ type lineDecoder struct {
 	hasDelay, hasAt       bool
 	encoding, keyEncoding string
 	ifVersion             jx.Raw
+	calling               Calling
 }
 
 func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
@@ -122,6 +128,9 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 	}
 	if err == nil && d.ifVersion != nil {
 		err = expectVersion(rec, strings.TrimSpace(string(d.ifVersion)))
+	}
+	if err == nil {
+		err = d.calling.apply(rec)
 	}
 	if err != nil {
 		return err
@@ -178,6 +187,10 @@ func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 		err = d.unmarshal((*control.Duration)(&rec.Delay), `a duration such as "30s"`)
 	case "priority":
 		err = d.unmarshal(&rec.Priority, "a number from 0 to 9")
+	case "keep_reply":
+		d.calling.KeepReply, err = d.json.Str()
+	case "reply_from":
+		d.calling.ReplyFrom, err = d.json.Str()
 	case "shard", "offset", "generation", "append_time", "gap": // a record that was read can be published
 		err = d.json.Skip()
 	default:

@@ -57,6 +57,7 @@ type operation struct {
 	needs                token.Action
 	takes, returns       bodies // without returns, the status is 204
 	command              bool   // it changes a group or a schedule, and takes an Idempotency-Key
+	pends                bool   // it may return the same body with status 202
 }
 
 // bodies maps media types to a value of the body's type, or to a schema.
@@ -103,6 +104,9 @@ func register[In any](g *Gateway, o operation, handle func(context.Context, *cal
 		op.Responses["200"] = &huma.Response{Content: g.content(o.returns)}
 	} else {
 		op.DefaultStatus = http.StatusNoContent
+	}
+	if o.pends {
+		op.Responses["202"] = pendingResponse(op.Responses["200"])
 	}
 	huma.Register(g.api, op, func(ctx context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(huma.Context) {

@@ -54,6 +54,7 @@ type session struct {
 	key     string
 	created time.Time
 	bodies  *semaphore.Weighted // this credential's share of Config.BodyMemory
+	waits   waits
 
 	// Guarded by pool.mu.
 	users      int

@@ -87,6 +87,7 @@ func (c *call) problem(err error) *control.ProblemDocument {
 	if e.Code == code.Unsupported || e.Code == code.TooLarge { // their remedies are for Go clients
 		doc.Remedy = code.BadRequest.Remedy()
 	}
+	c.explainMissing(e, doc)
 	doc.Title = http.StatusText(doc.Status)
 	return doc
 }

@@ -23,20 +23,31 @@ import (
 	"margay.dev/wire/token"
 )
 
+const (
+	publishOperation = "publish-records"
+	pushOperation    = "push-messages"
+)
+
+// RecordParameters describe a record whose value is the body.
+type RecordParameters struct {
+	Key      string   `query:"key" doc:"The record's key, which selects its shard"`
+	ShardKey string   `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
+	Headers  []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
+	TTL      duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
+	Delay    duration `query:"delay" doc:"Time before consumer groups receive the record"`
+	At       string   `query:"at" doc:"When consumer groups receive the record, in RFC 3339, instead of a delay"`
+	Priority int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
+	Calling
+}
+
 type publishInput struct {
 	LogPath
 	Sequenced
-	Key            string   `query:"key" doc:"The record's key, which selects its shard"`
-	ShardKey       string   `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
-	IfVersion      string   `query:"if_version" doc:"Store the record only if its key has this version, which is its latest offset plus one; 0 for a missing key"`
-	Headers        []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
-	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
-	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
-	At             string   `query:"at" doc:"When consumer groups receive the record, in RFC 3339, instead of a delay"`
-	Priority       int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
-	Each           bool     `query:"each" doc:"Makes each NDJSON line a write of its own, with its own sequence and result"`
-	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
-	Prefer         string   `header:"Prefer" doc:"With return=representation, the response to a batch has its ids"`
+	RecordParameters
+	IfVersion      string `query:"if_version" doc:"Store the record only if its key has this version, which is its latest offset plus one; 0 for a missing key"`
+	Each           bool   `query:"each" doc:"Makes each NDJSON line a write of its own, with its own sequence and result"`
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
+	Prefer         string `header:"Prefer" doc:"With return=representation, the response to a batch has its ids"`
 }
 
 type ack struct {
@@ -53,8 +64,8 @@ type batchAck struct {
 
 func (g *Gateway) registerPublish() {
 	for _, o := range []operation{
-		{id: "publish-records", route: "POST /streams/{name}/records", tag: "records", summary: "Publish records"},
-		{id: "push-messages", route: "POST /queues/{name}/messages", tag: "messages", summary: "Push messages"},
+		{id: publishOperation, route: "POST /streams/{name}/records", tag: "records", summary: "Publish records"},
+		{id: pushOperation, route: "POST /queues/{name}/messages", tag: "messages", summary: "Push messages"},
 	} {
 		o.description = "The body is the value. As " + ndjsonType + ", each line is a record with the fields " +
 			"below, and the parameters are their defaults. If a line is malformed, nothing is stored. " +
@@ -65,15 +76,16 @@ func (g *Gateway) registerPublish() {
 	}
 }
 
-func publish(ctx context.Context, c *call, in *publishInput) error {
+// record returns a record without its value.
+func (in *RecordParameters) record(c *call) (client.Record, error) {
 	rec := client.Record{TTL: in.TTL.value, Delay: in.Delay.value, Priority: uint8(in.Priority)}
 	if in.At != "" {
 		var err error
 		if rec.Delay, err = delayUntil(in.At); err != nil {
-			return badRequest("at %.40q: %w", in.At, err)
+			return rec, badRequest("at %.40q: %w", in.At, err)
 		}
 		if c.r.URL.Query().Get("delay") != "" {
-			return badRequest("want either delay or at")
+			return rec, badRequest("want either delay or at")
 		}
 	}
 	if in.Key != "" {
@@ -85,9 +97,20 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	for _, h := range in.Headers {
 		name, value, ok := strings.Cut(h, ":")
 		if !ok || name == "" {
-			return badRequest("header %.40q: want NAME:VALUE", h)
+			return rec, badRequest("header %.40q: want NAME:VALUE", h)
 		}
 		rec.Headers = append(rec.Headers, client.Header{Key: name, Value: []byte(value)})
+	}
+	if err := in.apply(&rec); err != nil {
+		return rec, badRequest("%w", err)
+	}
+	return rec, nil
+}
+
+func publish(ctx context.Context, c *call, in *publishInput) error {
+	rec, err := in.record(c)
+	if err != nil {
+		return err
 	}
 	attempts, err := c.attempts(in.Sequenced)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -104,6 +103,12 @@ func (g *Gateway) registerQueues() {
 	register(g, op("ack", "Mark a message as processed"), func(ctx context.Context, c *call, in *ReceiptPath) error {
 		return settle(ctx, c, in, func(m *client.Message) error { return m.Ack(ctx) })
 	})
+	replyOp := op("reply", "Ack a message, and store a reply for its caller")
+	replyOp.takes = bodies{binaryType: rawBytes()}
+	replyOp.description += " The body is the reply. If it exceeds 1 MiB, the status is 413 and the message stays unsettled."
+	register(g, replyOp, func(ctx context.Context, c *call, in *ReceiptPath) error {
+		return settle(ctx, c, in, func(m *client.Message) error { return m.Reply(ctx, c.body) })
+	})
 	register(g, op("nack", "Report a failed attempt"), func(ctx context.Context, c *call, in *nackInput) error {
 		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error {
 			return m.NackAsync(in.Delay.value, in.Reason).Wait(ctx)
@@ -130,9 +135,9 @@ func (g *Gateway) registerQueues() {
 }
 
 func receive(ctx context.Context, c *call, in *receiveInput) error {
-	wait, err := control.ParseDuration(in.Wait)
-	if err != nil || wait < 0 || wait > maxWait {
-		return badRequest("wait %.40q: want a duration from 0s to 60s", in.Wait)
+	wait, err := parseWait(in.Wait)
+	if err != nil {
+		return err
 	}
 	waiting, cancel := c.lasting()
 	defer cancel()

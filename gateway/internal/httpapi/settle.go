@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"time"
+	"unicode/utf8"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -21,11 +22,15 @@ const maxSettlements = 1000
 
 // settlement is one item of a batch.
 type settlement struct {
-	Receipt string           `json:"receipt" doc:"From a receive at the same gateway"`
-	Action  string           `json:"action" enum:"ack,nack,reject,release,postpone,extend"`
-	Delay   control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff. With postpone: the same, and the default is none"`
-	Reason  string           `json:"reason,omitempty" doc:"With nack or reject: kept with the dead letter, up to 256 bytes"`
-	By      control.Duration `json:"by,omitempty" doc:"With extend: time from now, up to 12h; the default is the group's ack wait"`
+	Receipt  string           `json:"receipt" doc:"From a receive at the same gateway"`
+	Action   string           `json:"action" enum:"ack,nack,reject,release,postpone,extend,reply"`
+	Delay    control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff. With postpone: the same, and the default is none"`
+	Reason   string           `json:"reason,omitempty" doc:"With nack or reject: kept with the dead letter, up to 256 bytes"`
+	By       control.Duration `json:"by,omitempty" doc:"With extend: time from now, up to 12h; the default is the group's ack wait"`
+	Value    *string          `json:"value,omitempty" doc:"With reply: the reply, up to 1 MiB. A larger one fails as too_large, and leaves its message unsettled"`
+	Encoding string           `json:"encoding,omitempty" doc:"With reply: text or base64"`
+
+	reply []byte // the decoded Value
 }
 
 // settlementList describes the body in the OpenAPI document. [parseSettlements] reads it.
@@ -39,9 +44,9 @@ type settledCount struct {
 
 func (s *settlement) check() error {
 	switch s.Action {
-	case "ack", "nack", "reject", "release", "postpone", "extend":
+	case "ack", "reply", "nack", "reject", "release", "postpone", "extend":
 	default:
-		return fmt.Errorf("action %.40q: want ack, nack, reject, release, postpone or extend", s.Action)
+		return fmt.Errorf("action %.40q: want ack, reply, nack, reject, release, postpone or extend", s.Action)
 	}
 	switch {
 	case s.Receipt == "":
@@ -52,12 +57,29 @@ func (s *settlement) check() error {
 		return errors.New("reason applies only to nack and reject")
 	case s.By != 0 && s.Action != "extend":
 		return errors.New("by applies only to extend")
+	case s.Value == nil && s.Action == "reply":
+		return errors.New("a reply needs a value")
+	case (s.Value != nil || s.Encoding != "") && s.Action != "reply":
+		return errors.New("value and encoding apply only to reply")
 	case s.Delay < 0 || time.Duration(s.Delay) > batch.MaxSchedule:
 		return fmt.Errorf("delay must be from 0s to %v", batch.MaxSchedule)
 	case s.By < 0 || time.Duration(s.By) > batch.MaxAckWait:
 		return fmt.Errorf("by must be from 0s to %v", batch.MaxAckWait)
 	}
 	return nil
+}
+
+// prepare checks an item, and decodes its reply. isText is whether the whole body is UTF-8.
+func (s *settlement) prepare(isText bool) (err error) {
+	if err := s.check(); err != nil || s.Value == nil {
+		return err
+	}
+	if !isText { // the JSON decoder has replaced the other bytes
+		return errors.New("the body is not UTF-8: use base64 for a binary reply")
+	}
+	s.reply, err = decodeBytes([]byte(*s.Value), s.Encoding)
+	s.Value = nil
+	return err
 }
 
 // parseSettlements reads one item at a time, so that a body of many tiny ones is refused cheaply.
@@ -68,6 +90,7 @@ func parseSettlements(body []byte) (items []settlement, _ error) {
 		got, err := d.Token()
 		return err == nil && got == want
 	}
+	isText := utf8.Valid(body)
 	wellFormed := next(json.Delim('{')) && next("items") && next(json.Delim('['))
 	for seen := map[string]bool{}; wellFormed && d.More(); {
 		if len(items) == maxSettlements {
@@ -80,7 +103,7 @@ func parseSettlements(body []byte) (items []settlement, _ error) {
 		} else if err == nil && seen[s.Receipt] {
 			err = errors.New("the receipt is repeated")
 		} else if err == nil {
-			err = s.check()
+			err = s.prepare(isText)
 		}
 		if err != nil {
 			return nil, badRequest("items[%d]: %.300s; nothing was settled", len(items), err)
@@ -136,6 +159,8 @@ func (s *settlement) begin(ctx context.Context, r *receipt) func(context.Context
 	switch s.Action {
 	case "ack":
 		return r.message.AckAsync().Wait
+	case "reply":
+		return r.message.ReplyAsync(s.reply).Wait
 	case "nack":
 		return r.message.NackAsync(time.Duration(s.Delay), s.Reason).Wait
 	case "postpone":

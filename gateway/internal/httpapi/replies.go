@@ -1,0 +1,332 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/client"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+const (
+	// maxAwaitedIDs is the most ids in one request, and maxIDBytes the longest id with its JSON punctuation.
+	maxAwaitedIDs = 10_000
+	maxIDBytes    = 64
+
+	callOperation  = "call-queue"
+	replyOperation = "get-reply"
+	awaitOperation = "await-replies"
+
+	stateReplied = "replied"
+	stateAcked   = "acked"
+)
+
+// Calling holds the parameters that make a record a call.
+type Calling struct {
+	KeepReply string `query:"keep_reply" doc:"Makes the record a call, whose outcome is kept for this time: 1s to 30d. The default for a call is 1m"`
+	ReplyFrom string `query:"reply_from" doc:"Makes the record a call, and names the group that replies. It is required if several would receive the record"`
+}
+
+type callInput struct {
+	LogPath
+	Sequenced
+	RecordParameters
+	Wait           string `query:"wait" default:"20s" doc:"Time to wait for the outcome, up to 60s. It is also the default ttl; ttl=0s sets none"`
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"A repeat within the log's dedup window stores nothing, and waits for the first call"`
+}
+
+type replyInput struct {
+	LogPath
+	MessagePath
+	Wait string `query:"wait" default:"0s" doc:"Time to wait while the call is pending, up to 60s"`
+}
+
+type awaitInput struct {
+	LogPath
+	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first outcome, up to 60s"`
+}
+
+type callOutcome struct {
+	ID       string                   `json:"id" doc:"SHARD/OFFSET"`
+	State    string                   `json:"state,omitempty" enum:"replied,acked,pending,rejected,failed,expired,cancelled,lost" doc:"All but pending are final. An acked call has no reply, and a failed one has used its last attempt"`
+	Value    *string                  `json:"value,omitempty" doc:"The reply, if the state is replied"`
+	Encoding string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
+	Reason   string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
+	Error    *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
+}
+
+type callIDs struct {
+	IDs []string `json:"ids" nullable:"false" minItems:"1" maxItems:"10000" doc:"SHARD/OFFSET of each call"`
+}
+
+type callOutcomeList struct {
+	Items []callOutcome `json:"items" nullable:"false" doc:"Calls that have ended, in any order. Ask again for the others"`
+}
+
+func (g *Gateway) registerReplies() {
+	const (
+		pending = "The status is 202 while the call is pending, and 200 in any other state."
+		access  = " A credential that may only publish gets the outcomes of its own calls, and one that may consume gets all."
+	)
+	register(g, operation{
+		id: callOperation, route: "POST /queues/{name}/call", tag: "messages", needs: token.Publish,
+		summary: "Push a message and wait for its worker's reply", description: "The body is the value. " + pending,
+		takes: bodies{binaryType: rawBytes()}, returns: bodies{jsonType: callOutcome{}}, pends: true,
+	}, callQueue)
+	register(g, operation{
+		id: replyOperation, route: "GET /queues/{name}/messages/{shard}/{offset}/reply", tag: "messages", needs: token.Publish,
+		summary: "Get the outcome of a call", description: pending + access,
+		returns: bodies{jsonType: callOutcome{}}, pends: true,
+	}, getReply)
+	register(g, operation{
+		id: awaitOperation, route: "POST /queues/{name}/replies", tag: "messages", needs: token.Publish,
+		summary: "Wait for the outcomes of many calls", description: "It responds once some calls have ended, and changes nothing." + access,
+		takes: bodies{jsonType: callIDs{}}, returns: bodies{jsonType: callOutcomeList{}},
+	}, awaitReplies)
+}
+
+// pendingResponse describes status 202, whose body is like that of status 200.
+func pendingResponse(ok *huma.Response) *huma.Response {
+	return &huma.Response{Description: "The call is pending", Content: ok.Content}
+}
+
+// apply makes a record a call if either parameter is given.
+func (in Calling) apply(rec *client.Record) error {
+	if in.KeepReply != "" {
+		keep, err := control.ParseDuration(in.KeepReply)
+		if err != nil || keep < batch.MinKeepReply || keep > batch.MaxKeepReply {
+			return fmt.Errorf("keep_reply %.40q: want a duration from 1s to 30d", in.KeepReply)
+		}
+		*rec = rec.With(client.KeepReply(keep))
+	}
+	if in.ReplyFrom != "" {
+		*rec = rec.With(client.ReplyFrom(in.ReplyFrom))
+	}
+	return nil
+}
+
+func parseWait(text string) (time.Duration, error) {
+	wait, err := control.ParseDuration(text)
+	if err != nil || wait < 0 || wait > maxWait {
+		return 0, badRequest("wait %.40q: want a duration from 0s to 60s", text)
+	}
+	return wait, nil
+}
+
+// record returns the call's message. Unless it has a ttl, it expires when the wait ends.
+func (in *callInput) record(c *call, wait time.Duration) (client.Record, error) {
+	in.KeepReply = cmp.Or(in.KeepReply, client.DefaultKeepReply.String())
+	rec, err := in.RecordParameters.record(c)
+	switch {
+	case err != nil:
+		return rec, err
+	case c.hasConditions():
+		return rec, badRequest("a call takes no If-Match or If-None-Match")
+	case isNDJSON(c.r.Header.Get("Content-Type")):
+		return rec, badRequest("the body of a call is one value: push a batch with keep_reply instead")
+	case c.r.URL.Query().Get("ttl") != "":
+	case wait > 0 && wait <= rec.Delay:
+		return rec, badRequest("the wait ends before the delay: give a ttl")
+	default:
+		rec.TTL = wait
+	}
+	rec.Value = c.body
+	return rec, nil
+}
+
+func callQueue(ctx context.Context, c *call, in *callInput) error {
+	wait, err := parseWait(in.Wait)
+	if err != nil {
+		return err
+	}
+	rec, err := in.record(c, wait)
+	if err != nil {
+		return err
+	}
+	attempts, err := c.attempts(in.Sequenced)
+	if err != nil {
+		return err
+	}
+	if len(attempts) > 1 {
+		return badRequest("a call takes one sequence")
+	}
+	if err := c.g.addReader(); err != nil { // before the push, so that a refusal stores nothing
+		return err
+	}
+	defer c.g.removeReader()
+	a, err := publishOne(ctx, c, rec, in.IdempotencyKey, attempts)
+	if err != nil {
+		return err
+	}
+	c.releaseBody()
+	// The message is stored, so the caller must get its id whatever happens to the wait.
+	id := client.MessageID{Shard: a.Shard, Offset: a.Offset}
+	view := callOutcome{ID: id.String(), State: string(client.CallPending)}
+	ended, err := c.awaitCalls([]client.MessageID{id}, wait)
+	if len(ended) > 0 {
+		var outcome callOutcome
+		if outcome, err = viewOutcome(ended[0]); err == nil {
+			view = outcome
+		}
+	}
+	if err != nil {
+		view.Reason = c.problem(err).Detail
+	}
+	return c.respondWithOutcome(view)
+}
+
+func getReply(_ context.Context, c *call, in *replyInput) error {
+	wait, err := parseWait(in.Wait)
+	if err != nil {
+		return err
+	}
+	if err := c.g.addReader(); err != nil {
+		return err
+	}
+	defer c.g.removeReader()
+	result, err := c.resultOf(in.id(), wait)
+	if err != nil {
+		return err
+	}
+	view, err := viewOutcome(result)
+	if err != nil {
+		return err
+	}
+	return c.respondWithOutcome(view)
+}
+
+// resultOf waits for one call. It reports the call as pending only if its shard does.
+func (c *call) resultOf(id client.MessageID, wait time.Duration) (callResult, error) {
+	if wait > 0 {
+		ended, err := c.awaitCalls([]client.MessageID{id}, wait)
+		if err != nil {
+			return callResult{}, err
+		}
+		if len(ended) > 0 {
+			return ended[0], nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout)
+	defer cancel()
+	reply, err := c.session.queue(c.log).PollReply(ctx, id)
+	return callResult{reply, err}, nil
+}
+
+func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
+	wait, err := parseWait(in.Wait)
+	if err != nil {
+		return err
+	}
+	ids, err := parseCallIDs(c.body)
+	if err != nil {
+		return err
+	}
+	if err := c.g.addReader(); err != nil {
+		return err
+	}
+	defer c.g.removeReader()
+	if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each id would repeat a lookup that fails
+		return err
+	}
+	c.clearReadDeadline()
+	ended, err := c.awaitCalls(ids, cmp.Or(wait, minWait))
+	if err != nil {
+		return err
+	}
+	list := callOutcomeList{Items: make([]callOutcome, len(ended))}
+	for i, result := range ended {
+		view, err := viewOutcome(result)
+		if concernsRequest(err) {
+			return err
+		}
+		if err != nil {
+			view.Error = c.problem(err)
+		}
+		list.Items[i] = view
+	}
+	return c.ok(list)
+}
+
+// concernsRequest reports whether the error of one call's wait holds for all others too.
+func concernsRequest(err error) bool {
+	return errors.Is(err, code.Unauthenticated) || errors.Is(err, code.PermissionDenied) ||
+		errors.Is(err, code.Closed) || errors.Is(err, code.Cancelled)
+}
+
+func parseCallIDs(body []byte) ([]client.MessageID, error) {
+	tooMany := code.New(code.TooLarge, "the body exceeds the limit of %d ids", maxAwaitedIDs)
+	if len(body) > maxAwaitedIDs*maxIDBytes {
+		return nil, tooMany
+	}
+	var list callIDs
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if d.Decode(&list) != nil || len(list.IDs) == 0 || len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
+		return nil, badRequest(`want a body such as {"ids": ["0/17"]}`)
+	}
+	if len(list.IDs) > maxAwaitedIDs {
+		return nil, tooMany
+	}
+	ids := make([]client.MessageID, len(list.IDs))
+	for i, text := range list.IDs {
+		id, err := client.ParseMessageID(text)
+		if err != nil {
+			return nil, badRequest("ids[%d] %.60q: want SHARD/OFFSET", i, text)
+		}
+		ids[i] = id
+	}
+	return ids, nil
+}
+
+// viewOutcome returns the result's error if that is not a state of the call. The view then has only the id.
+func viewOutcome(r callResult) (callOutcome, error) {
+	view := callOutcome{ID: r.reply.ID.String()}
+	failed, stored := errors.AsType[*client.CallError](r.err)
+	switch {
+	case stored:
+		view.State, view.Reason = string(failed.State), failed.Reason
+	case r.err != nil:
+		return view, r.err
+	case r.reply.Value == nil:
+		view.State = stateAcked
+	default:
+		view.State = stateReplied
+		view.Value, view.Encoding = viewBytes(r.reply.Value)
+	}
+	return view, nil
+}
+
+func (c *call) respondWithOutcome(view callOutcome) error {
+	if view.State == string(client.CallPending) {
+		return c.encode(http.StatusAccepted, jsonType, view)
+	}
+	return c.ok(view)
+}
+
+// explainMissing distinguishes a call's missing group or outcome from a missing queue, which has the same code.
+func (c *call) explainMissing(e *code.Error, doc *control.ProblemDocument) {
+	if e.Code != code.NotFound || !e.Details.Set.Has(code.DetailIndex) {
+		return
+	}
+	switch c.operation {
+	case callOperation, pushOperation, publishOperation:
+		doc.Errors = append(doc.Errors, control.Problem{Path: "group", Message: "no group would reply"})
+		doc.Remedy = "create a group that receives the message, or check reply_from"
+	case replyOperation, awaitOperation:
+		doc.Errors = append(doc.Errors, control.Problem{Path: "id", Message: "no outcome is kept"})
+		doc.Remedy = "check the id and the credential, or push with a longer keep_reply"
+	}
+}

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/control"
+)
+
+const (
+	callQ    = "POST /queues/q/call"
+	awaitAll = "POST /queues/q/replies"
+)
+
+// startWithGroup is [start] with the group g, whose claims outlast the test.
+func startWithGroup(t *testing.T, cfg Config) *fixture {
+	t.Helper()
+	f := start(t, cfg)
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: time.Hour, MaxAttempts: 1}))
+	return f
+}
+
+// pushCalls pushes and receives n calls, and returns them in the order of the batch.
+func (f *fixture) pushCalls(n int) (ids []string, messages []message) {
+	pushed := f.want(200, push+"?keep_reply=1h", numbered(0, n), "Content-Type", ndjsonType, "Prefer", "return=representation")
+	ids = parse[batchAck](pushed.body).IDs
+	byID := map[string]message{}
+	for len(byID) < n && !f.t.Failed() {
+		for _, m := range f.receive("max=1000") {
+			byID[m.ID] = m
+		}
+	}
+	for _, id := range ids {
+		messages = append(messages, byID[id])
+	}
+	return ids, messages
+}
+
+func replyOf(id string) string { return "GET /queues/q/messages/" + id + "/reply" }
+
+func idList(ids ...string) string { return string(must(json.Marshal(callIDs{ids}))) }
+
+func (c caller) await(wait string, ids ...string) []callOutcome {
+	c.t.Helper()
+	return parse[callOutcomeList](c.want(200, awaitAll+"?wait="+wait, idList(ids...)).body).Items
+}
+
+func (c caller) wantOutcome(id, fields string) {
+	c.t.Helper()
+	if got, want := c.want(200, replyOf(id)+"?wait=60s", "").body, `{"id":"`+id+`",`+fields+"}\n"; got != want {
+		c.t.Errorf("got %.200s, want %.200s", got, want)
+	}
+}
+
+func TestCallReturnsBinaryReplyAndHoldsNoBodyMeanwhile(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	response := make(chan reply, 1)
+	go func() { response <- f.try(callQ+"?wait=60s&ttl=0s", "question") }()
+	m := f.receive("wait=60s")[0]
+	eventually(t, "the body's memory", func() bool { return f.gateway.bodies.TryAcquire(f.gateway.cfg.BodyMemory) })
+	f.gateway.bodies.Release(f.gateway.cfg.BodyMemory)
+	f.want(204, m.do("reply"), "\xff\x00")
+	want := `{"id":"` + m.ID + `","state":"replied","value":"/wA=","encoding":"base64"}` + "\n"
+	if r := <-response; r.status != 200 || r.body != want || *m.Value != "question" {
+		t.Errorf("the call of %q returned %d %s", *m.Value, r.status, r.body)
+	}
+}
+
+func TestOutcomesOfCalls(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	ids, m := f.pushCalls(6)
+	for _, query := range []string{"", "?wait=1ms"} {
+		if got := parse[callOutcome](f.want(202, replyOf(ids[0])+query, "").body); got.State != "pending" {
+			t.Errorf("before its settlement: %+v", got)
+		}
+	}
+	f.want(200, settleAll, items(
+		m[0].item("reply", `"value":"é"`), m[1].item("reply", `"value":""`), m[2].item("reply", `"value":"/wA="`, `"encoding":"base64"`),
+		m[3].item("ack"), m[4].item("reject", `"reason":"broken"`), m[5].item("nack", `"reason":"again"`),
+	))
+	for i, fields := range []string{
+		`"state":"replied","value":"é","encoding":"text"`, `"state":"replied","value":"","encoding":"text"`,
+		`"state":"replied","value":"/wA=","encoding":"base64"`, `"state":"acked"`,
+		`"state":"rejected","reason":"broken"`, `"state":"failed","reason":"again"`,
+	} {
+		f.wantOutcome(ids[i], fields)
+	}
+
+	cancelled := parse[callOutcome](f.want(202, callQ+"?wait=0s&keep_reply=1h", "v").body).ID
+	f.want(200, "POST /queues/q/messages/"+cancelled+"/cancel", "")
+	expired := parse[callOutcome](f.try(callQ+"?wait=1ms&keep_reply=1h", "v").body).ID // the wait is its TTL
+	for id, want := range map[string]string{cancelled: "cancelled", expired: "expired"} {
+		if got := f.await("60s", id); len(got) != 1 || got[0].State != want {
+			t.Errorf("got %+v, want %s", got, want)
+		}
+	}
+}
+
+func TestRepeatedCallIsStoredOnce(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	const secret = "0123456789abcdef0123456789abcdef"
+	for _, query := range []string{"", "&sequence=1"} {
+		first := f.want(202, callQ+"?wait=0s"+query, "v", "Idempotency-Key", secret).body
+		if again := f.want(202, callQ+"?wait=0s"+query, "v", "Idempotency-Key", secret).body; again != first {
+			t.Errorf("%q: got %s, and then %s", query, first, again)
+		}
+	}
+	lines := `{"value":"a","keep_reply":"1h"}` + "\n" + `{"value":"b"}` + "\n" + `{"value":"c","reply_from":"g"}`
+	var results []outcome
+	eventually(t, "all lines", func() bool { // a line that is slower than the others fails
+		r := f.try(push+"?each=true&sequence=2,3,4", lines, "Idempotency-Key", secret, "Content-Type", ndjsonType)
+		results = parse[outcomes](r.body).Results
+		return r.status == 200
+	})
+	for i, status := range []int{202, 404, 202} {
+		f.want(status, replyOf(fmt.Sprint(results[i].Shard, "/", results[i].Offset)), "")
+	}
+	if depth := parse[groupDepth](f.want(200, "GET /queues/q/groups/g/depth", "").body); depth.Ready != 5 {
+		t.Errorf("depth: %+v", depth)
+	}
+}
+
+func TestTooLargeReplyLeavesMessageUnsettled(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	ids, m := f.pushCalls(2)
+	largest := strings.Repeat("x", client.MaxReply)
+	if p := parse[control.ProblemDocument](f.want(413, m[0].do("reply"), largest+"x").body); p.Code != "too_large" {
+		t.Errorf("%+v", p)
+	}
+	p := parse[control.ProblemDocument](f.want(413, settleAll, items(m[0].item("reply", `"value":"x`+largest+`"`), m[1].item("ack"))).body)
+	if len(p.Errors) != 1 || p.Errors[0] != (control.Problem{Path: "items[0]", Message: "too_large"}) {
+		t.Errorf("%+v", p)
+	}
+	f.want(202, replyOf(ids[0]), "")
+	f.want(204, m[0].do("reply"), largest)
+}
+
+func TestMissingGroupAndOutcomeDifferFromMissingQueue(t *testing.T) {
+	f := start(t, Config{})
+	for request, want := range map[string]string{
+		callQ: "group", push + "?keep_reply=1m": "group", replyOf("0/7"): "id",
+		"POST /queues/missing/call": "", "GET /queues/missing/messages/0/7/reply": "",
+	} {
+		got := ""
+		for _, e := range parse[control.ProblemDocument](f.want(404, request, "").body).Errors {
+			got += e.Path
+		}
+		if got != want {
+			t.Errorf("%s blames %q, want %q", request, got, want)
+		}
+	}
+	f.want(404, "POST /queues/missing/replies", idList("0/7"))
+}
+
+func TestPublisherReadsOnlyItsOwnOutcomes(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	ann, bob := f.key("ann", "publish:default/q"), f.key("bob", "publish:default/q")
+	id := parse[callOutcome](ann.want(202, callQ+"?wait=0s&keep_reply=1h", "v").body).ID
+	bob.want(404, replyOf(id)+"?wait=60s", "") // while ann's wait lingers
+	f.want(204, f.receive("wait=60s")[0].do("reply"), "secret")
+	for _, reader := range []caller{ann, f.key("worker", "consume:default/q")} {
+		reader.wantOutcome(id, `"state":"replied","value":"secret","encoding":"text"`)
+	}
+	bob.want(404, replyOf(id), "")
+	if got := bob.await("60s", id); len(got) != 1 || got[0].Value != nil || got[0].Error == nil || got[0].Error.Code != "not_found" {
+		t.Errorf("another publisher got %+v", got)
+	}
+	f.key("reader", "subscribe:default/q").want(403, awaitAll, idList(id))
+}
+
+func TestAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	ids, m := f.pushCalls(100)
+	if got := f.await("1ms", ids...); len(got) != 0 {
+		t.Errorf("before any settlement: %+v", got)
+	}
+	f.want(204, m[42].do("reply"), "r")
+	if got := f.await("60s", append(ids, ids[42])...); len(got) != 1 || got[0].ID != ids[42] || got[0].State != "replied" {
+		t.Errorf("after one: %+v", got)
+	}
+	if got := f.await("60s", ids[0], "9/0"); len(got) != 1 || got[0].ID != "9/0" || got[0].Error == nil {
+		t.Errorf("with a shard that does not exist: %+v", got)
+	}
+	eventually(t, "the waits to end", func() bool { return f.gateway.waits.TryAcquire(defaultMaxWaits) })
+}
+
+func TestAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {
+	f := startWithGroup(t, Config{maxWaits: 4 * 3})
+	ids, messages := f.pushCalls(7)
+	left, value := map[string]bool{}, strings.Repeat("x", maxPageBytes*2/3)
+	for _, m := range messages {
+		f.want(204, m.do("reply"), value)
+		left[m.ID] = true
+	}
+	for len(ids) > 0 {
+		got := f.await("60s", ids...)
+		if len(got) == 0 || len(got) > 2 {
+			t.Fatalf("got %d of %d outcomes, want 1 or 2", len(got), len(ids))
+		}
+		for _, o := range got {
+			if !left[o.ID] || o.Value == nil || *o.Value != value {
+				t.Fatalf("call %s is %s", o.ID, o.State)
+			}
+			delete(left, o.ID)
+		}
+		ids = slices.Collect(maps.Keys(left))
+	}
+}
+
+func TestMalformedCallsAndRepliesChangeNothing(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	ids, m := f.pushCalls(1)
+	for _, query := range []string{"wait=61s", "wait=-1s", "keep_reply=0s", "keep_reply=31d", "keep_reply=", "reply_from=", "reply_from=A/B", "delay=1h"} {
+		f.want(400, callQ+"?"+query, "v")
+	}
+	f.want(400, callQ, `{"value":1}`, "Content-Type", ndjsonType)
+	f.want(400, push, `{"value":1,"keep_reply":"1m"}`, "Content-Type", ndjsonType)
+	for _, body := range []string{"", "{}", `{"ids":[]}`, `{"ids":[1]}`, idList("x"), idList("0/0") + "x", `{"id":"0/0"}`} {
+		f.want(400, awaitAll, body)
+	}
+	f.want(413, awaitAll, idList(slices.Repeat(ids, maxAwaitedIDs+1)...))
+	for _, item := range []string{
+		m[0].item("reply"), m[0].item("ack", `"value":"v"`), m[0].item("reply", `"value":{}`), m[0].item("reply", "\"value\":\"\xff\""),
+		m[0].item("reply", `"value":"!"`, `"encoding":"base64"`), m[0].item("reply", `"value":"v"`, `"encoding":"hex"`),
+	} {
+		f.want(400, settleAll, items(item))
+	}
+	if depth := parse[groupDepth](f.want(200, "GET /queues/q/groups/g/depth", "").body); depth.InFlight != 1 || depth.Ready+depth.Delayed != 0 {
+		t.Errorf("depth: %+v", depth)
+	}
+}
+
+func TestStoppingGatewayReturnsTheIDOfAStoredCall(t *testing.T) {
+	f := startWithGroup(t, Config{closeGrace: patience})
+	response := make(chan reply, 1)
+	go func() { response <- f.try(callQ+"?wait=60s&ttl=0s", "v") }()
+	id := f.receive("wait=60s")[0].ID
+	f.gateway.Close()
+	if r := <-response; r.status != 202 || parse[callOutcome](r.body).ID != id {
+		t.Errorf("got %d %s", r.status, r.body)
+	}
+}
