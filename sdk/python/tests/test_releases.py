@@ -48,6 +48,8 @@ def test_missing_features_are_unsupported(connect: Connect, serve: Serve) -> Non
         lambda: queue.cancel("0/1"),
         lambda: queue.run_schedule("s"),
         lambda: queue.purge(),
+        lambda: queue.call("job", timeout=None),
+        lambda: queue.reply("0/1", timeout=None),
         lambda: queue.push("job", at=now),
         lambda: queue.push_batch([NewRecord("job", at=now)]),
         lambda: list(queue.schedules()),

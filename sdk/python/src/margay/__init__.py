@@ -7,7 +7,7 @@ Start with `connect`, or with `margay.aio.connect` for asyncio.
 from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
-from ._errors import ConfigError, MargayError, Postpone, Reject, Retry
+from ._errors import CallError, ConfigError, MargayError, Postpone, Reject, Retry
 from ._options import GroupSettings, KeyFilter, LogSettings
 from ._schedules import Schedule
 from ._types import (
@@ -21,12 +21,14 @@ from ._types import (
     MessageState,
     NewRecord,
     Record,
+    Reply,
 )
 
 __all__ = [
     "Ack",
     "BatchAck",
     "Cache",
+    "CallError",
     "Change",
     "Client",
     "ConfigError",
@@ -45,6 +47,7 @@ __all__ = [
     "Queue",
     "Record",
     "Reject",
+    "Reply",
     "Retry",
     "Schedule",
     "Stream",

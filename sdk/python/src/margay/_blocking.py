@@ -15,13 +15,14 @@ from typing import Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _handlers, _schedules, _trace, _work
+from . import _calls, _config, _feed, _groups, _handlers, _replies, _schedules, _trace, _work
 from ._attempts import FAILURES, Attempts
+from ._awaiter import Awaiter
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
 from ._session import Call, Session, T
-from ._types import Message
+from ._types import Message, Reply, Value
 from ._writer import Writer
 
 P = ParamSpec("P")
@@ -42,6 +43,7 @@ class Client:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
         self._writer = Writer(self._session, self._send)
+        self._awaiter = Awaiter(self._send)
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -170,10 +172,17 @@ class Subscription(Generic[T]):
 class Worker:
     """Calls a handler for a group's messages, on threads. See `Queue.worker`."""
 
-    def __init__(self, client: Client, work: _work.Work, handler: Callable[[Message], object]):
+    def __init__(
+        self,
+        client: Client,
+        work: _work.Work,
+        handler: Callable[[Message], object],
+        replies: bool = False,
+    ):
         self._client = client
         self._work = work
         self._handler = handler
+        self._replies = replies
         self._available = threading.Condition()  # guards _work
         # Wakes the dispatcher. Unlike an Event, it is safe to use in a signal handler.
         self._wake: SimpleQueue[None] = SimpleQueue()
@@ -255,11 +264,12 @@ class Worker:
     def _attempt(self, message: Message) -> _handlers.Outcome:
         try:
             with self._work.span(message):
-                if inspect.isawaitable(self._handler(message)):  # an ack would lose the message
+                result = self._handler(message)
+                if inspect.isawaitable(result):  # an ack would lose the message
                     raise TypeError(_ASYNC_HANDLER)
+                return _handlers.replied(result) if self._replies else _handlers.ACK
         except BaseException as failure:  # even sys.exit must not end the thread with its claim
             return _handlers.failed(message, failure)
-        return _handlers.ACK
 
 
 _ASYNC_HANDLER = "the handler is asynchronous: use margay.aio"
@@ -362,6 +372,45 @@ class Queue(_Handle):
     run_schedule = _once(_schedules.run_schedule)
     delete_schedule = _once(_schedules.delete_schedule)
 
+    def call(
+        self,
+        value: Value,
+        *,
+        timeout: Seconds | None = _replies.DEFAULT_TIMEOUT,
+        **options: Unpack[_replies.CallOptions],
+    ) -> Reply:
+        """Pushes a message, once despite retries, and returns its worker's reply.
+
+        The `options` are those of `push`. Without a `ttl`, the message expires after `timeout`, so
+        that no worker starts after the caller has left. None waits without a limit.
+
+        Once the message is stored, a failure is a `CallError`. If no group would receive it, the
+        error is "not_found", with "group" in its `details`. Any number of calls to a queue wait on
+        four connections. A request that stalls in the push can outlast the timeout.
+        """
+        limit = _replies.limit_of(timeout)
+        deadline = time.monotonic() + limit
+        with _trace.pushing(self._log.given_name):
+            push = _replies.push(self._log, value, limit, **options)
+            push.retry_for = min(limit, self._log.session.config.retry_for)
+            id = self._client._writer.send(push).id
+        try:
+            return self._client._awaiter.wait(self._log, id, deadline)
+        except MargayError as error:
+            raise _replies.unfinished(id, error) from error.__cause__
+
+    @checked
+    def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
+        """Waits for the outcome of a `call`, or of a `push` with `keep_reply`.
+
+        If there is no reply, it raises `CallError`, whose state is "pending" after `timeout`. With
+        0, it asks once. The error is "not_found" once the outcome is no longer kept, and for the
+        calls of others unless the credential may consume the queue.
+        """
+        if limit := _replies.limit_of(timeout):
+            return self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
+        return _replies.reply_of(self._client._send(_replies.get(self._log, id)))
+
     @checked
     def worker(
         self,
@@ -373,6 +422,7 @@ class Queue(_Handle):
         rate: float | None = None,
         name: str | None = None,
         time_limit: Seconds | None = None,
+        reply_with_result: bool = False,
     ) -> Worker:
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
@@ -387,9 +437,12 @@ class Queue(_Handle):
         If a handler runs for longer than `time_limit`, its attempt fails at once, and its result is
         ignored. A thread cannot be cancelled: it stays occupied until the handler returns, so a
         long one should check `message.claim_lost`.
+
+        With `reply_with_result`, what the handler returns is the reply to a `call`, and None acks
+        without one. If it exceeds 1 MiB, the message is rejected.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError(_ASYNC_HANDLER)
         _handlers.check_handler(handler)
         work = _work.Work(self._log, group, concurrency, create_group, rate, name, time_limit)
-        return Worker(self._client, work, handler)
+        return Worker(self._client, work, handler, reply_with_result)

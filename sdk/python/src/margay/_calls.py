@@ -152,6 +152,16 @@ def _set(log: Log, spec: Json, rounds: int) -> Call[None]:
     return Call("GET", log.path, found, then=replacement)
 
 
+def _calling(keep_reply: Seconds | None, reply_from: str | None) -> dict[str, str]:
+    """Returns the parameters that make records calls."""
+    given = {} if keep_reply is None else {"keep_reply": duration(keep_reply, "keep_reply")}
+    if reply_from is not None:
+        if not reply_from:
+            raise ValueError("reply_from is empty: want the name of a group")
+        given["reply_from"] = reply_from
+    return given
+
+
 def publish(
     log: Log,
     /,
@@ -165,6 +175,8 @@ def publish(
     priority: int = 0,
     shard_key: str | None = None,
     idempotency_key: str | None = None,
+    keep_reply: Seconds | None = None,
+    reply_from: str | None = None,
 ) -> Call[Ack]:
     """Stores a record durably, and once despite retries.
 
@@ -172,7 +184,11 @@ def publish(
     `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay` or `at` a
     time with a time zone, and higher priorities (0 to 9) first. The `ttl` counts from this call.
     Pass `idempotency_key` to deduplicate across processes.
+
+    With `keep_reply`, the record is a call, whose outcome `Queue.reply` gets for that time after it
+    has ended. `reply_from` names the group that replies, if several would receive the record.
     """
+    calling = _calling(keep_reply, reply_from)
     if log.traced:
         headers = _trace.with_context(headers)
     query: list[tuple[str, str | bytes | int | None]] = [
@@ -182,6 +198,7 @@ def publish(
         ("at", None if at is None else instant(at)),
         ("ttl", _span(ttl)),
         ("priority", priority or None),
+        *calling.items(),
     ]
     for name, data in (headers or {}).items():
         if ":" in name:
@@ -198,9 +215,11 @@ def publish(
     if idempotency_key is None and len(body) <= _MAX_SHARED and not empty_key:
         plain = all(given is None for _, given in query)
         line = encode_line(
-            body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key, at)
+            body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key, at),
+            calling,
         )
-    call = Call("POST", log.path + log.records, read, query, body, needs="at" if at else "")
+    needs = "calls" if calling else "at" if at else ""
+    call = Call("POST", log.path + log.records, read, query, body, needs=needs)
     return log.write(call, idempotency_key, line)
 
 
@@ -210,12 +229,18 @@ def _traced(given: NewRecord | Value) -> NewRecord:
 
 
 def publish_batch(
-    log: Log, /, records: Iterable[NewRecord | Value], *, idempotency_key: str | None = None
+    log: Log,
+    /,
+    records: Iterable[NewRecord | Value],
+    *,
+    idempotency_key: str | None = None,
+    keep_reply: Seconds | None = None,
+    reply_from: str | None = None,
 ) -> Call[BatchAck]:
     """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
 
     A batch is atomic within each shard, unless it has an `idempotency_key` or the cluster runs an
-    earlier release.
+    earlier release. `keep_reply` and `reply_from` make every record a call.
     """
     if isinstance(records, str | bytes | dict):
         raise TypeError("want a list of records, not one value")
@@ -227,6 +252,8 @@ def publish_batch(
         if isinstance(record, NewRecord) and record.at:
             needs = "at"
     body = b"\n".join(lines)
+    query = list(_calling(keep_reply, reply_from).items())
+    needs = "calls" if query else needs
 
     def read(response: Response) -> BatchAck:
         if not body and response.status_code == 400:  # the gateway refuses an empty batch
@@ -234,7 +261,7 @@ def publish_batch(
         return BatchAck(check(response).json().get("ids"))
 
     headers = {"Content-Type": "application/x-ndjson", "Prefer": "return=representation"}
-    call = Call("POST", log.path + log.records, read, (), body, headers, needs=needs)
+    call = Call("POST", log.path + log.records, read, query, body, headers, needs=needs)
     return log.write(call, idempotency_key)
 
 

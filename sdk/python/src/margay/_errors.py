@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import Any, Literal
 
 from ._http import NetworkError, Response
 
@@ -47,6 +47,31 @@ class MargayError(Exception):
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
         return f"{self.code}: {self.message}{doubt}"
+
+
+CallState = Literal["pending", "rejected", "failed", "expired", "cancelled", "lost"]
+
+
+class CallError(MargayError):
+    """A call is stored, and has no reply.
+
+    Attributes:
+        id: The message's id.
+        state: All but "pending" are final. Pass the id of a pending call to `Queue.reply` to wait
+            again. A "failed" call has used its last attempt.
+        reason: Why there is no reply, such as the worker's last error. It may be empty.
+    """
+
+    def __init__(
+        self, code: str, message: str, id: str = "", state: CallState = "pending", reason: str = ""
+    ) -> None:
+        super().__init__(code, message, may_have_happened=state == "pending")
+        self.id = id
+        self.state = state
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
 
 
 class ConfigError(ValueError):

@@ -72,7 +72,7 @@ def resume(log: Log, /, group: str) -> Call[None]:
     return command(Call("POST", log.group(group) + "/resume", nothing))
 
 
-def _checked_id(id: str) -> str:
+def checked_id(id: str) -> str:
     if not isinstance(id, str) or not re.fullmatch(r"[0-9]+/[0-9]+", id):
         raise ValueError(f"message id {id!r}: want SHARD/OFFSET, such as the id of a push's result")
     return id
@@ -91,7 +91,7 @@ def state(log: Log, /, group: str, id: str) -> Call[MessageState]:
         worker, error = m.get("worker", ""), m.get("error", "")
         return MessageState(m["id"], m["state"], m["attempts"], due, worker, error)
 
-    return Call("GET", f"{log.group(group)}/messages/{_checked_id(id)}", read, needs="jobs")
+    return Call("GET", f"{log.group(group)}/messages/{checked_id(id)}", read, needs="jobs")
 
 
 def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
@@ -100,7 +100,7 @@ def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
     If no group can cancel it, the error is "conflict" while a worker has the message, and
     "not_found" once it is settled or dead.
     """
-    path = f"{log.path}/messages/{_checked_id(id)}/cancel"
+    path = f"{log.path}/messages/{checked_id(id)}/cancel"
     return command(Call("POST", path, _count, [("group", group)]), "jobs")
 
 
@@ -121,7 +121,7 @@ def reschedule(
         query = [("at", instant(at))]
     else:
         raise TypeError("reschedule: want either a delay, or at as a datetime with a time zone")
-    path = f"{log.path}/messages/{_checked_id(id)}/reschedule"
+    path = f"{log.path}/messages/{checked_id(id)}/reschedule"
     return command(Call("POST", path, _count, [*query, ("group", group)]), "jobs")
 
 
@@ -156,7 +156,7 @@ def dead_letters(log: Log, /, group: str) -> Call[Page[DeadLetter]]:
 def _selection(ids: Iterable[str] | None, all: bool) -> Json:
     if isinstance(ids, str) or (ids is None) != all:
         raise TypeError("want either a list of message ids, or all=True")
-    return {"all": True} if ids is None else {"ids": [_checked_id(id) for id in ids]}
+    return {"all": True} if ids is None else {"ids": [checked_id(id) for id in ids]}
 
 
 def _change_dead(path: str, body: Json) -> Call[int]:

@@ -3,18 +3,22 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import inspect
 import logging
 import re
 from collections.abc import Mapping
+from typing import cast
 
 from ._errors import Postpone, Reject, Retry
-from ._types import Message
+from ._types import Message, Value, value_bytes
 
 logger = logging.getLogger("margay")
 
 _DELAY = re.compile(r"[\d.]+s")  # the gateway refuses a whole batch for one malformed item
+
+_MAX_REPLY = 1 << 20  # bytes
 
 Outcome = Mapping[str, str]
 """The fields of a settlement, other than its receipt."""
@@ -28,6 +32,16 @@ def check_handler(handler: object) -> None:
         raise TypeError("the handler must be a function")
     if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError("the handler must not yield: its messages would be acked unprocessed")
+
+
+def replied(result: object) -> Outcome:
+    """Returns the settlement that replies with a handler's result, or raises as a handler would."""
+    if result is None:
+        return ACK
+    value = value_bytes(cast(Value, result))
+    if len(value) > _MAX_REPLY:
+        raise Reject(f"the reply of {len(value)} bytes exceeds the limit of {_MAX_REPLY}")
+    return {"action": "reply", "value": base64.b64encode(value).decode(), "encoding": "base64"}
 
 
 def failed(message: Message, failure: BaseException) -> Outcome:

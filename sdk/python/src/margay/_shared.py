@@ -47,7 +47,8 @@ class Waiting(Generic[T]):
         self._began = time.monotonic()
 
     def time_left(self, session: Session) -> float:
-        return max(session.config.retry_for - (time.monotonic() - self._began), 0)
+        limit = session.config.retry_for if self.call.retry_for is None else self.call.retry_for
+        return max(limit - (time.monotonic() - self._began), 0)
 
     def alone(self, session: Session) -> Call[Any]:
         """Returns the call that continues a record without an ack, or raises if its time is up."""

@@ -73,12 +73,13 @@ class NewRecord:
     at: datetime | None = None
 
 
-def encode_line(record: NewRecord | Value) -> bytes:
-    """Returns a record as a line of NDJSON."""
+def encode_line(record: NewRecord | Value, more: Mapping[str, str | None] | None = None) -> bytes:
+    """Returns a record as a line of NDJSON. A NewRecord may have `more` fields."""
     if not isinstance(record, NewRecord):
         text, encoding = _encode(value_bytes(record))
         return f'{{"value":{encode_basestring(text)},"encoding":"{encoding}"}}'.encode()
     line: Json = {"priority": record.priority or None, "shard_key": record.shard_key}
+    line.update(more or {})
     line["value"], line["encoding"] = _encode(value_bytes(record.value))
     if record.key is not None:
         line["key"], line["key_encoding"] = _encode(record.key)
@@ -249,6 +250,23 @@ class Message(Record):
         self.id: str = data["id"]
         self.attempt: int = data["attempt"]
         self.claim_lost = False
+
+
+class Reply(_Content):
+    """The result of a call that a worker has acked. Read it as `value`, `text` or `json()`.
+
+    Attributes:
+        id: The id of the call's message.
+        state: "acked" if the worker gave no reply, which differs from an empty one.
+    """
+
+    def __init__(self, data: Json) -> None:
+        self._data = data
+        self.id: str = data["id"]
+        self.state: Literal["replied", "acked"] = data["state"]
+
+    def __repr__(self) -> str:
+        return f"<Reply id={self.id} state={self.state} value={self.value[:60]!r}>"
 
 
 class DeadLetter(_Content):

@@ -18,7 +18,7 @@ from . import _trace
 from ._attempts import backoff
 from ._calls import Log, post_json
 from ._errors import MargayError, Seconds, from_response
-from ._handlers import Outcome
+from ._handlers import ACK, Outcome
 from ._http import Address, Response
 from ._prefetch import PREFETCH, Prefetch
 from ._rate import Rate
@@ -30,6 +30,7 @@ logger = logging.getLogger("margay")
 
 _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
 _MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
+_MAX_REPLIES = 4 << 20  # characters of the replies in a settlement; half of the gateway's limit
 _MAX_NAME = 64  # bytes of a worker's name
 MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
 
@@ -385,7 +386,8 @@ class Work:
             gathering = self._settling > 0 and len(self._results) < _MAX_BATCH
             if gathering and not self._reached(self._settled_at + _SETTLE_LINGER, now):
                 break
-            batch, rest = self._results[:_MAX_BATCH], self._results[_MAX_BATCH:]
+            count = _fitting(self._results)
+            batch, rest = self._results[:count], self._results[count:]
             first = _request_of(batch[0])
             self._results = [result for result in batch if _request_of(result) != first] + rest
             self._settling += 1
@@ -397,6 +399,10 @@ class Work:
     def _settlement(self, gateway: Address, items: list[Json]) -> Job:
         def done(result: dict[int, str] | Exception, now: float) -> None:
             self._settling -= 1
+            if _refused_replies(items, result):
+                logger.error("acking %d messages: the gateway is too old for replies", len(items))
+                self._results += [(gateway, {"receipt": i["receipt"], **ACK}) for i in items]
+                return
             refused = _refused_postponements(items, result)
             if refused:
                 logger.error(
@@ -427,13 +433,29 @@ def _process_name() -> str:
     return host.decode(errors="ignore") + pid
 
 
-def _request_of(result: tuple[Address, Json]) -> tuple[int, bool]:
+def _fitting(results: list[tuple[Address, Json]]) -> int:
+    """Returns how many of the first results fit in one request. The first always does."""
+    size = 0
+    for count, (_, item) in enumerate(results[:_MAX_BATCH]):
+        size += len(item.get("value", ""))
+        if size > _MAX_REPLIES:
+            return count
+    return min(len(results), _MAX_BATCH)
+
+
+def _request_of(result: tuple[Address, Json]) -> tuple[int, bool, bool]:
     """Results may share a request if this is equal.
 
-    An old gateway refuses a whole batch for one postponement, so those are sent apart.
+    An old gateway refuses a whole batch for one postponement or reply, so those are sent apart.
     """
     gateway, item = result
-    return id(gateway), item["action"] == "postpone"
+    return id(gateway), item["action"] == "postpone", item["action"] == "reply"
+
+
+def _refused_replies(items: list[Json], result: dict[int, str] | Exception) -> bool:
+    """Reports whether a gateway does not know replies. Their work is done, and must not repeat."""
+    malformed = isinstance(result, MargayError) and result.code == "bad_request"
+    return malformed and items[0]["action"] == "reply"
 
 
 def _refused_postponements(items: list[Json], result: dict[int, str] | Exception) -> list[Json]:

@@ -7,20 +7,22 @@ import asyncio
 import contextlib
 import functools
 import inspect
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _handlers, _schedules, _trace, _work
+from . import _calls, _config, _feed, _groups, _handlers, _replies, _schedules, _trace, _work
+from ._aio_awaiter import Awaiter
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
 from ._attempts import FAILURES, Attempts
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._session import Call, Session, T
-from ._types import Message
+from ._types import Message, Reply, Value
 
 __all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
 
@@ -39,6 +41,7 @@ class Client:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
         self._writer = Writer(self._session, self._send)
+        self._awaiter = Awaiter(functools.partial(self._send, urgent=True))  # its polls are few
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -194,11 +197,16 @@ class Worker:
     """Calls a handler for a group's messages, in tasks. See `Queue.worker`."""
 
     def __init__(
-        self, client: Client, work: _work.Work, handler: Callable[[Message], Awaitable[object]]
+        self,
+        client: Client,
+        work: _work.Work,
+        handler: Callable[[Message], Awaitable[object]],
+        replies: bool = False,
     ) -> None:
         self._client = client
         self._work = work
         self._handler = handler
+        self._replies = replies
         self._wake = asyncio.Event()
         self._available = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -277,8 +285,11 @@ class Worker:
             outcome = _handlers.ACK
             try:
                 with self._work.span(claim.message):
-                    if inspect.isawaitable(result := self._handler(claim.message)):
-                        await result
+                    result: object = self._handler(claim.message)
+                    if inspect.isawaitable(result):
+                        result = await result
+                    if self._replies:
+                        outcome = _handlers.replied(result)
             except BaseException as failure:  # even a CancelledError, as from a task that it awaits
                 outcome = _handlers.failed(claim.message, failure)
                 if isinstance(failure, KeyboardInterrupt | SystemExit | GeneratorExit):
@@ -391,6 +402,34 @@ class Queue(_Handle):
     run_schedule = _once(_schedules.run_schedule)
     delete_schedule = _once(_schedules.delete_schedule)
 
+    async def call(
+        self,
+        value: Value,
+        *,
+        timeout: Seconds | None = _replies.DEFAULT_TIMEOUT,
+        **options: Unpack[_replies.CallOptions],
+    ) -> Reply:
+        """Like `margay.Queue.call`. If the timeout ends during the push, the error is "timeout"."""
+        limit = _replies.limit_of(timeout)
+        deadline = time.monotonic() + limit
+        with _trace.pushing(self._log.given_name):
+            sending = self._client._writer.send(_replies.push(self._log, value, limit, **options))
+            try:
+                id = (await asyncio.wait_for(sending, limit if limit < math.inf else None)).id
+            except asyncio.TimeoutError:
+                message = "the call's timeout ended before its push was acknowledged"
+                raise MargayError("timeout", message, may_have_happened=True) from None
+        try:
+            return await self._client._awaiter.wait(self._log, id, deadline)
+        except MargayError as error:
+            raise _replies.unfinished(id, error) from error.__cause__
+
+    async def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
+        """Like `margay.Queue.reply`."""
+        if limit := _replies.limit_of(timeout):
+            return await self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
+        return _replies.reply_of(await self._client._send(_replies.get(self._log, id)))
+
     @checked
     def worker(
         self,
@@ -402,6 +441,7 @@ class Queue(_Handle):
         rate: float | None = None,
         name: str | None = None,
         time_limit: Seconds | None = None,
+        reply_with_result: bool = False,
     ) -> Worker:
         """Like `margay.Queue.worker`, with `concurrency` tasks.
 
@@ -410,4 +450,4 @@ class Queue(_Handle):
         """
         _handlers.check_handler(handler)
         work = _work.Work(self._log, group, concurrency, create_group, rate, name, time_limit)
-        return Worker(self._client, work, handler)
+        return Worker(self._client, work, handler, reply_with_result)
