@@ -16,6 +16,21 @@ export declare class MargayError extends Error {
     /** The stable name of the error, such as "not_found" or "conflict". */
     code: string, message: string, fields?: Partial<Pick<MargayError, "mayHaveHappened" | "retryable" | "cause">>);
 }
+/** Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. */
+export type CallState = "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+/** A call is stored, and has no reply. If it is pending, pass its id to `Queue.reply` to wait again. */
+export declare class CallError extends MargayError {
+    /** The message's id. */
+    readonly id: string;
+    readonly state: CallState;
+    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    readonly reason: string;
+    constructor(code: string, message: string, 
+    /** The message's id. */
+    id: string, state: CallState, 
+    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    reason?: string);
+}
 /** Returns the error of another call that has failed for the same reason. */
 export declare function copyOf(error: MargayError, mayHaveHappened: boolean): MargayError;
 /**

@@ -20,6 +20,22 @@ export class MargayError extends Error {
         Object.assign(this, fields);
     }
 }
+/** A call is stored, and has no reply. If it is pending, pass its id to `Queue.reply` to wait again. */
+export class CallError extends MargayError {
+    id;
+    state;
+    reason;
+    constructor(code, message, 
+    /** The message's id. */
+    id, state, 
+    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    reason = "") {
+        super(code, message, { mayHaveHappened: state === "pending" });
+        this.id = id;
+        this.state = state;
+        this.reason = reason;
+    }
+}
 /** Returns the error of another call that has failed for the same reason. */
 export function copyOf(error, mayHaveHappened) {
     const code = error.code === "outcome_unknown" && !mayHaveHappened ? "unavailable" : error.code;

@@ -9,6 +9,7 @@ declare const refusals: {
     purge: number[];
     ensure: number[];
     at: number[];
+    calls: number[];
 };
 export type Feature = keyof typeof refusals;
 /** Reports whether the gateway that sent a response has a feature. */

@@ -12,6 +12,7 @@ const refusals = {
     purge: [404, 405],
     ensure: [405],
     at: [400, 422],
+    calls: [400, 404, 405, 422],
 };
 // One release echoes, but does not list its features yet. Those before it do neither.
 const ofEchoingRelease = ["sequences", "jobs", "schedules"];

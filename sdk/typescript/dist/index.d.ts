@@ -1,10 +1,12 @@
 export type { Cache, PutOptions, WatchOptions } from "./cache.js";
+export type { KeepReplyOptions, ReplyOptions } from "./calls.js";
 export { Client } from "./client.js";
-export { ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
+export type { CallState } from "./errors.js";
+export { CallError, ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
 export type { CancelOptions, DeadLetterSelection, Depth, MessageState, RescheduleOptions, } from "./jobs.js";
 export type { Selector, WriteOptions } from "./log.js";
-export type { BatchOptions, Queue } from "./queue.js";
-export type { Ack, Change, Data, DeadLetter, Entry, Message, NewRecord, Pushed, PushedBatch, RecordOptions, StreamRecord, Value, } from "./records.js";
+export type { BatchOptions, Queue, QueueCallOptions } from "./queue.js";
+export type { Ack, CallReply as Reply, Change, Data, DeadLetter, Entry, Message, NewRecord, Pushed, PushedBatch, RecordOptions, StreamRecord, Value, } from "./records.js";
 export type { ListedSchedule, Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
 export type { GroupSettings, KeyFilter, LogSettings, Settings } from "./settings.js";

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
 import { checkOptions, realSignal } from "./options.js";
@@ -69,7 +70,7 @@ export class Log {
                 return;
         }
     }
-    append(route, given, options, at) {
+    append(route, given, options, at, calling) {
         const value = toData(given);
         const query = [
             ["key", options.key],
@@ -79,6 +80,8 @@ export class Log {
             ["ttl", duration(options.ttlMs, "ttlMs")],
             ["priority", options.priority],
         ];
+        if (calling)
+            query.push(...Object.entries(calling));
         for (const [name, data] of headersOf(options)) {
             if (name.includes(":")) {
                 throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
@@ -88,7 +91,7 @@ export class Log {
         // A character takes at most three bytes, so short text can share a request without being encoded.
         const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
         const body = short ? value : toBytes(value);
-        const needs = at ? "at" : undefined;
+        const needs = featureFor(calling, Boolean(at));
         const call = {
             method: "POST",
             path: this.path + route,
@@ -98,7 +101,7 @@ export class Log {
             signal: realSignal(options),
         };
         if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
-            return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
+            return this.session.combiner.publish(this.path, lineOf(value, options, at, calling), call);
         }
         return this.write(call, options).then((reply) => reply.json());
     }

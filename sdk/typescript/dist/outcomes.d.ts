@@ -1,9 +1,11 @@
 import { Postpone, Reject, Retry } from "./errors.js";
 import type { Reply } from "./reply.js";
 export interface Outcome {
-    action: "ack" | "nack" | "reject" | "release" | "postpone" | "extend";
+    action: "ack" | "reply" | "nack" | "reject" | "release" | "postpone" | "extend";
     delay?: string;
     reason?: string;
+    value?: string;
+    encoding?: "base64";
 }
 export type Item = Outcome & {
     receipt: string;
@@ -13,8 +15,13 @@ export interface Result {
     item: Item;
 }
 export declare const isPostponement: (item?: Item) => boolean;
-/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
+export declare const isReply: (item?: Item) => boolean;
+/** An old gateway refuses a whole batch for one postponement or reply, so those are sent apart. */
 export declare const shareRequest: (a: Result, b: Result) => boolean;
+/** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
+export declare function fitting(results: Result[], most: number): number;
+/** Returns the settlement that replies with a handler's result, or throws as a handler would. */
+export declare function replyWith(result: unknown): Outcome;
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export declare function outcomeOf(failure: unknown): Outcome;
 export declare function isDeliberate(failure: unknown): failure is Retry | Postpone | Reject;

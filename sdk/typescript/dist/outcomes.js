@@ -1,10 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
 import { duration, Postpone, Reject, Retry } from "./errors.js";
-import { wellFormed } from "./records.js";
+import { toBase64, toBytes, toData, wellFormed } from "./records.js";
+const maxReplyBytes = 1 << 20;
+const maxRepliesLength = 4 << 20; // characters of the replies in a request; half of the gateway's limit
 export const isPostponement = (item) => item?.action === "postpone";
-/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
-export const shareRequest = (a, b) => a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
+export const isReply = (item) => item?.action === "reply";
+/** An old gateway refuses a whole batch for one postponement or reply, so those are sent apart. */
+export const shareRequest = (a, b) => a.gateway === b.gateway &&
+    isPostponement(a.item) === isPostponement(b.item) &&
+    isReply(a.item) === isReply(b.item);
+/** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
+export function fitting(results, most) {
+    let length = 0;
+    const end = results.findIndex(({ item }, count) => {
+        length += item.value?.length ?? 0;
+        return count === most || length > maxRepliesLength;
+    });
+    return end < 0 ? results.length : end;
+}
+/** Returns the settlement that replies with a handler's result, or throws as a handler would. */
+export function replyWith(result) {
+    if (result === undefined || result === null)
+        return { action: "ack" };
+    const bytes = toBytes(toData(result));
+    if (bytes.length > maxReplyBytes) {
+        throw new Reject(`the reply of ${bytes.length} bytes exceeds the limit of ${maxReplyBytes}`);
+    }
+    return { action: "reply", value: toBase64(bytes), encoding: "base64" };
+}
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure) {
     const outcome = { action: "nack", reason: "an object was thrown" };

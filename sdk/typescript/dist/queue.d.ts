@@ -1,13 +1,17 @@
+import { type KeepReplyOptions, type ReplyOptions } from "./calls.js";
 import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
 import { Log, type WriteOptions } from "./log.js";
-import { type Data, DeadLetter, type NewRecord, type Pushed, type PushedBatch, type RecordOptions, type Value } from "./records.js";
+import { type CallReply, type Data, DeadLetter, type NewRecord, type Pushed, type PushedBatch, type RecordOptions, type Value } from "./records.js";
 import { type Schedule, type ScheduleOptions } from "./schedules.js";
 import { type Session } from "./session.js";
 import { type GroupSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
-type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions;
-export interface BatchOptions<M> extends WriteOptions {
+type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions & ({
+    keepReplyMs?: undefined;
+} | KeepReplyOptions);
+export type QueueCallOptions = RecordOptions & WriteOptions & KeepReplyOptions & ReplyOptions;
+export interface BatchOptions<M> extends WriteOptions, KeepReplyOptions {
     /**
      * When groups receive the messages: one time for all, or a function that returns each one's. No
      * field of a message has that effect, because an application's rows may have their own `at`.
@@ -26,6 +30,21 @@ export declare class Queue extends Log {
     push(value: Value, options?: PushOptions): Promise<Pushed>;
     /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
     pushAt(at: Date, value: Value, options?: PushOptions): Promise<Pushed>;
+    /**
+     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
+     * expires after `timeoutMs`, so that no worker starts after the caller has left.
+     *
+     * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
+     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+     */
+    call(value: Value, options?: QueueCallOptions): Promise<CallReply>;
+    /**
+     * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+     * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
+     * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
+     * may consume the queue.
+     */
+    reply(id: string, options?: ReplyOptions): Promise<CallReply>;
     /** Like `Stream.publishBatch`, and returns the messages' ids. */
     pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<BatchResult>;
     pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M>): Promise<BatchResult>;

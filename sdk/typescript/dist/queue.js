@@ -1,15 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
+import { callingOf, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
+import { CallError, MargayError } from "./errors.js";
 import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
-import { checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
+import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import { DeadLetter, dueTime, encodeLine, } from "./records.js";
 import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { segment } from "./session.js";
 import { encodeSettings, groupNames, } from "./settings.js";
-import { callNames } from "./signals.js";
+import { after, callNames, checkSignal, onAbort } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
-const batchNames = { ...writeNames, at: true };
+// These lack replyFrom, or a row's own reply_from would count as a misspelling.
+const pushNames = { ...appendNames, keepReplyMs: true };
+const batchNames = { ...writeNames, at: true, keepReplyMs: true };
+const replyNames = { ...callNames, timeoutMs: true };
+const queueCallNames = { ...pushNames, ...replyNames, replyFrom: true };
 const warnedOfAt = new WeakSet();
 /** Reports whether the options of a push look like a request for a later time, rather than a row. */
 const meansPushAt = (options) => "at" in options &&
@@ -32,7 +38,7 @@ export class Queue extends Log {
      * options may be a row, so their `at` is ignored: see {@link pushAt}.
      */
     async push(value, options = {}) {
-        checkOptions("push", options, appendNames);
+        checkOptions("push", options, pushNames);
         if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
             warnedOfAt.add(this.session);
             this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
@@ -41,12 +47,83 @@ export class Queue extends Log {
     }
     /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
     async pushAt(at, value, options = {}) {
-        checkOptions("pushAt", options, appendNames);
+        checkOptions("pushAt", options, pushNames);
         return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
     }
     async #push(value, options, at) {
-        const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at));
+        const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
         return { shard, offset, duplicate, id: `${shard}/${offset}` };
+    }
+    /**
+     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
+     * expires after `timeoutMs`, so that no worker starts after the caller has left.
+     *
+     * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
+     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+     */
+    async call(value, options = {}) {
+        checkStrictly("call", options, queueCallNames);
+        checkSignalOption("call", options);
+        const { timeoutMs = defaultTimeoutMs, keepReplyMs = defaultKeepMs, signal } = options;
+        checkMs("timeoutMs", timeoutMs);
+        if (timeoutMs === 0)
+            throw new RangeError("call: timeoutMs is 0: to not wait, use push with keepReplyMs");
+        const deadline = performance.now() + timeoutMs;
+        // A shorter one could be sent as 0, which means none.
+        const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
+        const { id } = await this.#pushWithin(timeoutMs, value, { ...options, ttlMs, keepReplyMs });
+        try {
+            return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal));
+        }
+        catch (error) {
+            if (!(error instanceof MargayError) || error instanceof CallError)
+                throw error;
+            const detail = error.message.slice(`${error.code}: `.length);
+            const message = `call ${id} is stored, but its wait failed: ${detail}`;
+            throw Object.assign(new CallError(error.code, message, id, "pending"), {
+                cause: error.cause,
+            });
+        }
+    }
+    async #pushWithin(ms, value, options) {
+        const { signal } = options;
+        checkSignal(signal);
+        const limit = new AbortController();
+        const timer = after(ms, () => limit.abort());
+        const unlisten = onAbort(signal, () => limit.abort(signal?.reason));
+        try {
+            return await this.#push(value, { ...options, signal: limit.signal });
+        }
+        catch (error) {
+            const late = error instanceof MargayError && error.code === "cancelled" && !signal?.aborted;
+            if (!late)
+                throw error;
+            const message = "timeout: the call's timeout ended before its push was acknowledged";
+            throw Object.assign(error, { code: "timeout", message });
+        }
+        finally {
+            clearTimeout(timer);
+            unlisten();
+        }
+    }
+    /**
+     * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+     * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
+     * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
+     * may consume the queue.
+     */
+    async reply(id, options = {}) {
+        const given = typeof options === "object" ? options : {}; // `map` passes an index
+        checkStrictly("reply", given, replyNames);
+        const { timeoutMs = defaultTimeoutMs, signal } = given;
+        checkMs("timeoutMs", timeoutMs);
+        const { session } = this;
+        if (timeoutMs > 0) {
+            return replyOf(await session.awaiter.wait(this.path, id, performance.now() + timeoutMs, signal));
+        }
+        const path = `${this.path}/messages/${checkedId(id)}/reply`;
+        const response = await session.send({ method: "GET", path, needs: "calls", signal });
+        return replyOf(response.json());
     }
     async pushBatch(messages, options = {}) {
         checkBatch("pushBatch", messages, options, batchNames);
@@ -54,10 +131,12 @@ export class Queue extends Log {
             return pushedBatch([]);
         const { at } = options;
         const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
-        const needs = times.some(Boolean) ? "at" : undefined;
+        const calling = callingOf(options);
+        const needs = featureFor(calling, times.some(Boolean));
+        const query = Object.entries(calling ?? {});
         const reply = await this.#pushing((inject) => {
             const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
-            return this.appendLines("/messages", lines, options, { ids: true, needs });
+            return this.appendLines("/messages", lines, options, { ids: true, needs, query });
         });
         return pushedBatch(reply.json().ids);
     }

@@ -10,6 +10,7 @@ export declare function toBytes(data: Data): Uint8Array<ArrayBuffer>;
 export declare function toData(value: Value): Data;
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export declare const wellFormed: (text: string) => string;
+export declare function toBase64(bytes: Uint8Array): string;
 export interface RecordOptions {
     /** Selects the shard. Records with one key keep their order. */
     key?: Data;
@@ -35,7 +36,7 @@ export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][]
 /** Returns a record as a line of NDJSON. `inject` may change its headers. */
 export declare function encodeLine(given: NewRecord<Value> | Data, inject?: (options: RecordOptions) => RecordOptions, at?: string): string;
 /** Like {@link encodeLine}, for options whose names have been checked. */
-export declare function lineOf(data: Data, record: RecordOptions, at?: string): string;
+export declare function lineOf(data: Data, record: RecordOptions, at?: string, more?: object): string;
 /** Where a record is stored. */
 export interface Ack {
     shard: number;
@@ -126,6 +127,18 @@ export declare class Message extends StreamRecord {
     constructor(data: StoredMessage, claim: AbortController);
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal(): AbortSignal;
+}
+export interface StoredReply extends Stored {
+    id: string;
+    state: "replied" | "acked";
+}
+/** The result of a call that a worker has acked. Read it as `value`, `text` or `json()`. */
+export declare class CallReply extends Content {
+    /** The id of the call's message. */
+    readonly id: string;
+    /** "acked" if the worker gave no reply, which differs from an empty one. */
+    readonly state: "replied" | "acked";
+    constructor(data: StoredReply);
 }
 /** A message that a group no longer delivers. */
 export declare class DeadLetter extends Content {

@@ -35,10 +35,18 @@ export function toData(value) {
 }
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
+export function toBase64(bytes) {
+    const chunk = 8192; // arguments of one call
+    let text = "";
+    for (let at = 0; at < bytes.length; at += chunk) {
+        text += String.fromCharCode(...bytes.subarray(at, at + chunk));
+    }
+    return btoa(text);
+}
 function encode(data) {
     if (typeof data === "string")
         return [wellFormed(data), "text"];
-    return [btoa(Array.from(toBytes(data), (byte) => String.fromCharCode(byte)).join("")), "base64"];
+    return [toBase64(toBytes(data)), "base64"];
 }
 function decode(text, encoding) {
     if (typeof text !== "string")
@@ -85,7 +93,7 @@ function optionsOf({ key, headers, delayMs, ttlMs, priority, shardKey }) {
     return { key, headers, delayMs, ttlMs, priority, shardKey };
 }
 /** Like {@link encodeLine}, for options whose names have been checked. */
-export function lineOf(data, record, at) {
+export function lineOf(data, record, at, more) {
     const [value, encoding] = encode(data);
     const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
     const headers = headersOf(record).map(([key, data]) => {
@@ -103,6 +111,7 @@ export function lineOf(data, record, at) {
         ttl: duration(record.ttlMs, "ttlMs"),
         priority: record.priority,
         shard_key: record.shardKey,
+        ...more,
     });
 }
 class Content {
@@ -181,6 +190,18 @@ export class Message extends StreamRecord {
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal() {
         return this.#claim.signal;
+    }
+}
+/** The result of a call that a worker has acked. Read it as `value`, `text` or `json()`. */
+export class CallReply extends Content {
+    /** The id of the call's message. */
+    id;
+    /** "acked" if the worker gave no reply, which differs from an empty one. */
+    state;
+    constructor(data) {
+        super(data);
+        this.id = data.id;
+        this.state = data.state;
     }
 }
 /** A message that a group no longer delivers. */

@@ -1,3 +1,4 @@
+import { Awaiter } from "./awaiter.js";
 import { Combiner } from "./combiner.js";
 import { MargayError } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
@@ -85,6 +86,7 @@ export declare class Session {
     readonly gateways: Gateways;
     readonly producers: Producers;
     readonly combiner: Combiner;
+    readonly awaiter: Awaiter;
     readonly features: Features;
     constructor(options: ClientOptions);
     get retryForMs(): number;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
+import { Awaiter } from "./awaiter.js";
 import { inBrowser } from "./browser.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
@@ -72,6 +73,7 @@ export class Session {
     gateways;
     producers;
     combiner;
+    awaiter = new Awaiter(this);
     features = new Features();
     #slots = new Slots();
     #options; // private, so that logging a client does not show the token

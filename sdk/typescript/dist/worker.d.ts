@@ -20,6 +20,11 @@ export interface WorkerOptions {
      * default is no limit.
      */
     timeLimitMs?: number;
+    /**
+     * Makes what the handler returns the reply to a `call`. `undefined` and `null` ack without one. If it
+     * exceeds 1 MiB, the message is rejected. By default the result is ignored.
+     */
+    replyWithResult?: boolean;
     /** Stops the worker, as {@link Worker.stop} does. */
     signal?: AbortSignal;
 }

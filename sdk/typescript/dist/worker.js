@@ -2,7 +2,7 @@
 import { backoffMs } from "./attempts.js";
 import { MargayError } from "./errors.js";
 import { checkMs, checkOptions, signalOf } from "./options.js";
-import { failedItems, isDeliberate, isPostponement, outcomeOf, shareRequest, } from "./outcomes.js";
+import { failedItems, fitting, isDeliberate, isPostponement, isReply, outcomeOf, replyWith, shareRequest, } from "./outcomes.js";
 import { Rate } from "./rate.js";
 import { Message, toBytes } from "./records.js";
 import { resemblesFilter } from "./settings.js";
@@ -29,6 +29,7 @@ const workerNames = {
     rate: true,
     name: true,
     timeLimitMs: true,
+    replyWithResult: true,
     signal: true,
 };
 function processName() {
@@ -53,6 +54,7 @@ export class Worker {
     #name;
     #rate;
     #timeLimitMs;
+    #replies;
     #signal;
     #create;
     #claims = new Map(); // waiting or running, by receipt
@@ -81,6 +83,7 @@ export class Worker {
         this.#name = options.name ?? processName();
         this.#concurrency = options.concurrency ?? 1;
         this.#create = options.createGroup ?? false;
+        this.#replies = options.replyWithResult ?? false;
         this.#signal = options.signal;
         this.#timeLimitMs = options.timeLimitMs ?? Infinity;
         if (typeof this.#timeLimitMs !== "number" || !(this.#timeLimitMs > 0)) {
@@ -328,7 +331,9 @@ export class Worker {
         timer?.unref?.();
         let outcome = { action: "ack" };
         try {
-            await this.#handler(message);
+            const result = await this.#handler(message);
+            if (this.#replies)
+                outcome = replyWith(result);
         }
         catch (failure) {
             if (!isDeliberate(failure) && !message.signal.aborted) {
@@ -398,7 +403,7 @@ export class Worker {
             if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now))
                 break;
             this.#at.settled = now;
-            const batch = this.#results.splice(0, maxBatch);
+            const batch = this.#results.splice(0, fitting(this.#results, maxBatch));
             const first = batch[0];
             this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
             const items = batch.filter((result) => shareRequest(result, first)).map(({ item }) => item);
@@ -420,6 +425,8 @@ export class Worker {
             const malformed = error instanceof MargayError && error.code === "bad_request";
             if (malformed && isPostponement(items[0]))
                 this.#releaseRefused(gateway, items);
+            else if (malformed && isReply(items[0]))
+                this.#ackRefused(gateway, items);
             else
                 this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
         }
@@ -432,6 +439,12 @@ export class Worker {
         for (const { receipt } of items)
             this.#results.push({ gateway, item: { receipt, action: "release" } });
         this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
+    }
+    /** Acks messages whose replies an old gateway has refused. Their work is done, and must not repeat. */
+    #ackRefused(gateway, items) {
+        this.#session.warn(`acking ${items.length} messages: the gateway is too old for replies`);
+        for (const { receipt } of items)
+            this.#results.push({ gateway, item: { receipt, action: "ack" } });
     }
     async #send(gateway, items, retryForMs) {
         const reply = await this.#session.send({

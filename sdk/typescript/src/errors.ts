@@ -24,6 +24,24 @@ export class MargayError extends Error {
   }
 }
 
+/** Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. */
+export type CallState = "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+
+/** A call is stored, and has no reply. If it is pending, pass its id to `Queue.reply` to wait again. */
+export class CallError extends MargayError {
+  constructor(
+    code: string,
+    message: string,
+    /** The message's id. */
+    readonly id: string,
+    readonly state: CallState,
+    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    readonly reason = "",
+  ) {
+    super(code, message, { mayHaveHappened: state === "pending" });
+  }
+}
+
 /** Returns the error of another call that has failed for the same reason. */
 export function copyOf(error: MargayError, mayHaveHappened: boolean): MargayError {
   const code = error.code === "outcome_unknown" && !mayHaveHappened ? "unavailable" : error.code;

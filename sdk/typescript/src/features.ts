@@ -17,6 +17,7 @@ const refusals = {
   purge: [404, 405],
   ensure: [405],
   at: [400, 422],
+  calls: [400, 404, 405, 422],
 };
 export type Feature = keyof typeof refusals;
 

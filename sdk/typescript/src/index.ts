@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 export type { Cache, PutOptions, WatchOptions } from "./cache.js";
+export type { KeepReplyOptions, ReplyOptions } from "./calls.js";
 export { Client } from "./client.js";
-export { ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
+export type { CallState } from "./errors.js";
+export { CallError, ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
 export type {
   CancelOptions,
   DeadLetterSelection,
@@ -11,9 +13,10 @@ export type {
   RescheduleOptions,
 } from "./jobs.js";
 export type { Selector, WriteOptions } from "./log.js";
-export type { BatchOptions, Queue } from "./queue.js";
+export type { BatchOptions, Queue, QueueCallOptions } from "./queue.js";
 export type {
   Ack,
+  CallReply as Reply,
   Change,
   Data,
   DeadLetter,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { type Calling, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
 import { checkOptions, type Names, realSignal } from "./options.js";
@@ -123,6 +124,7 @@ export class Log {
     given: Value,
     options: RecordOptions & WriteOptions,
     at?: string,
+    calling?: Calling,
   ): Promise<Ack> {
     const value = toData(given);
     const query: Query = [
@@ -133,6 +135,7 @@ export class Log {
       ["ttl", duration(options.ttlMs, "ttlMs")],
       ["priority", options.priority],
     ];
+    if (calling) query.push(...Object.entries(calling));
     for (const [name, data] of headersOf(options)) {
       if (name.includes(":")) {
         throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
@@ -142,7 +145,7 @@ export class Log {
     // A character takes at most three bytes, so short text can share a request without being encoded.
     const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
     const body = short ? value : toBytes(value);
-    const needs = at ? "at" : undefined;
+    const needs = featureFor(calling, Boolean(at));
     const call: Call = {
       method: "POST",
       path: this.path + route,
@@ -152,7 +155,7 @@ export class Log {
       signal: realSignal(options),
     };
     if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
-      return this.session.combiner.publish(this.path, lineOf(value, options, at), call);
+      return this.session.combiner.publish(this.path, lineOf(value, options, at, calling), call);
     }
     return this.write(call, options).then((reply) => reply.json<Ack>());
   }

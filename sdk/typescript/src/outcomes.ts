@@ -3,13 +3,18 @@
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
 
 import { duration, Postpone, Reject, Retry } from "./errors.js";
-import { wellFormed } from "./records.js";
+import { toBase64, toBytes, toData, type Value, wellFormed } from "./records.js";
 import type { Reply } from "./reply.js";
 
+const maxReplyBytes = 1 << 20;
+const maxRepliesLength = 4 << 20; // characters of the replies in a request; half of the gateway's limit
+
 export interface Outcome {
-  action: "ack" | "nack" | "reject" | "release" | "postpone" | "extend";
+  action: "ack" | "reply" | "nack" | "reject" | "release" | "postpone" | "extend";
   delay?: string;
   reason?: string;
+  value?: string;
+  encoding?: "base64";
 }
 
 export type Item = Outcome & { receipt: string };
@@ -21,9 +26,33 @@ export interface Result {
 
 export const isPostponement = (item?: Item) => item?.action === "postpone";
 
-/** An old gateway refuses a whole batch for one postponement, so those are sent apart. */
+export const isReply = (item?: Item) => item?.action === "reply";
+
+/** An old gateway refuses a whole batch for one postponement or reply, so those are sent apart. */
 export const shareRequest = (a: Result, b: Result) =>
-  a.gateway === b.gateway && isPostponement(a.item) === isPostponement(b.item);
+  a.gateway === b.gateway &&
+  isPostponement(a.item) === isPostponement(b.item) &&
+  isReply(a.item) === isReply(b.item);
+
+/** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
+export function fitting(results: Result[], most: number): number {
+  let length = 0;
+  const end = results.findIndex(({ item }, count) => {
+    length += item.value?.length ?? 0;
+    return count === most || length > maxRepliesLength;
+  });
+  return end < 0 ? results.length : end;
+}
+
+/** Returns the settlement that replies with a handler's result, or throws as a handler would. */
+export function replyWith(result: unknown): Outcome {
+  if (result === undefined || result === null) return { action: "ack" };
+  const bytes = toBytes(toData(result as Value));
+  if (bytes.length > maxReplyBytes) {
+    throw new Reject(`the reply of ${bytes.length} bytes exceeds the limit of ${maxReplyBytes}`);
+  }
+  return { action: "reply", value: toBase64(bytes), encoding: "base64" };
+}
 
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure: unknown): Outcome {

@@ -1,6 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import {
+  type CallOutcome,
+  callingOf,
+  defaultKeepMs,
+  defaultTimeoutMs,
+  featureFor,
+  type KeepReplyOptions,
+  type ReplyOptions,
+  replyOf,
+} from "./calls.js";
+import { CallError, MargayError } from "./errors.js";
+import {
   type CancelOptions,
   checkedId,
   type DeadLetterSelection,
@@ -12,8 +23,9 @@ import {
   rescheduleQuery,
 } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, type WriteOptions, writeNames } from "./log.js";
-import { checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
+import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import {
+  type CallReply,
   type Data,
   DeadLetter,
   dueTime,
@@ -41,13 +53,22 @@ import {
   type Settings,
   type Untyped,
 } from "./settings.js";
-import { type CallOptions, callNames } from "./signals.js";
+import { after, type CallOptions, callNames, checkSignal, onAbort } from "./signals.js";
 import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
-const batchNames = { ...writeNames, at: true } as const;
+// These lack replyFrom, or a row's own reply_from would count as a misspelling.
+const pushNames = { ...appendNames, keepReplyMs: true } as const;
+const batchNames = { ...writeNames, at: true, keepReplyMs: true } as const;
+const replyNames = { ...callNames, timeoutMs: true } as const;
+const queueCallNames = { ...pushNames, ...replyNames, replyFrom: true } as const;
 
-type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions;
+// A row may have a replyFrom of any type.
+type PushOptions = (RecordOptions | NewRecord<Value>) &
+  WriteOptions &
+  ({ keepReplyMs?: undefined } | KeepReplyOptions);
+
+export type QueueCallOptions = RecordOptions & WriteOptions & KeepReplyOptions & ReplyOptions;
 
 const warnedOfAt = new WeakSet<Session>();
 
@@ -58,7 +79,7 @@ const meansPushAt = (options: object) =>
   +options.at > Date.now() &&
   !("value" in options);
 
-export interface BatchOptions<M> extends WriteOptions {
+export interface BatchOptions<M> extends WriteOptions, KeepReplyOptions {
   /**
    * When groups receive the messages: one time for all, or a function that returns each one's. No
    * field of a message has that effect, because an application's rows may have their own `at`.
@@ -87,7 +108,7 @@ export class Queue extends Log {
    * options may be a row, so their `at` is ignored: see {@link pushAt}.
    */
   async push(value: Value, options: PushOptions = {}): Promise<Pushed> {
-    checkOptions("push", options, appendNames);
+    checkOptions("push", options, pushNames);
     if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
       warnedOfAt.add(this.session);
       this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
@@ -97,15 +118,86 @@ export class Queue extends Log {
 
   /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
   async pushAt(at: Date, value: Value, options: PushOptions = {}): Promise<Pushed> {
-    checkOptions("pushAt", options, appendNames);
+    checkOptions("pushAt", options, pushNames);
     return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
   }
 
   async #push(value: Value, options: PushOptions, at?: string): Promise<Pushed> {
     const { shard, offset, duplicate } = await this.#pushing((inject) =>
-      this.append("/messages", value, inject?.(options) ?? options, at),
+      this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)),
     );
     return { shard, offset, duplicate, id: `${shard}/${offset}` };
+  }
+
+  /**
+   * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
+   * expires after `timeoutMs`, so that no worker starts after the caller has left.
+   *
+   * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
+   * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+   */
+  async call(value: Value, options: QueueCallOptions = {}): Promise<CallReply> {
+    checkStrictly("call", options, queueCallNames);
+    checkSignalOption("call", options);
+    const { timeoutMs = defaultTimeoutMs, keepReplyMs = defaultKeepMs, signal } = options;
+    checkMs("timeoutMs", timeoutMs);
+    if (timeoutMs === 0)
+      throw new RangeError("call: timeoutMs is 0: to not wait, use push with keepReplyMs");
+    const deadline = performance.now() + timeoutMs;
+    // A shorter one could be sent as 0, which means none.
+    const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
+    const { id } = await this.#pushWithin(timeoutMs, value, { ...options, ttlMs, keepReplyMs });
+    try {
+      return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal));
+    } catch (error) {
+      if (!(error instanceof MargayError) || error instanceof CallError) throw error;
+      const detail = error.message.slice(`${error.code}: `.length);
+      const message = `call ${id} is stored, but its wait failed: ${detail}`;
+      throw Object.assign(new CallError(error.code, message, id, "pending"), {
+        cause: error.cause,
+      });
+    }
+  }
+
+  async #pushWithin(ms: number, value: Value, options: QueueCallOptions): Promise<Pushed> {
+    const { signal } = options;
+    checkSignal(signal);
+    const limit = new AbortController();
+    const timer = after(ms, () => limit.abort());
+    const unlisten = onAbort(signal, () => limit.abort(signal?.reason));
+    try {
+      return await this.#push(value, { ...options, signal: limit.signal });
+    } catch (error) {
+      const late = error instanceof MargayError && error.code === "cancelled" && !signal?.aborted;
+      if (!late) throw error;
+      const message = "timeout: the call's timeout ended before its push was acknowledged";
+      throw Object.assign(error, { code: "timeout", message });
+    } finally {
+      clearTimeout(timer);
+      unlisten();
+    }
+  }
+
+  /**
+   * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+   * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
+   * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
+   * may consume the queue.
+   */
+  async reply(id: string, options: ReplyOptions = {}): Promise<CallReply> {
+    const given = typeof options === "object" ? options : {}; // `map` passes an index
+    checkStrictly("reply", given, replyNames);
+    const { timeoutMs = defaultTimeoutMs, signal } = given;
+    checkMs("timeoutMs", timeoutMs);
+    const { session } = this;
+    if (timeoutMs > 0) {
+      return replyOf(
+        await session.awaiter.wait(this.path, id, performance.now() + timeoutMs, signal),
+      );
+    }
+    const path = `${this.path}/messages/${checkedId(id)}/reply`;
+    const response = await session.send({ method: "GET", path, needs: "calls", signal });
+    return replyOf(response.json<CallOutcome>());
   }
 
   /** Like `Stream.publishBatch`, and returns the messages' ids. */
@@ -119,10 +211,12 @@ export class Queue extends Log {
     if (messages.length === 0) return pushedBatch([]) as BatchResult;
     const { at } = options;
     const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
-    const needs = times.some(Boolean) ? "at" : undefined;
+    const calling = callingOf(options);
+    const needs = featureFor(calling, times.some(Boolean));
+    const query = Object.entries(calling ?? {});
     const reply = await this.#pushing((inject) => {
       const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
-      return this.appendLines("/messages", lines, options, { ids: true, needs });
+      return this.appendLines("/messages", lines, options, { ids: true, needs, query });
     });
     return pushedBatch(reply.json<{ ids?: string[] }>().ids) as BatchResult;
   }

@@ -46,9 +46,18 @@ export function toData(value: Value): Data {
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
 
+export function toBase64(bytes: Uint8Array): string {
+  const chunk = 8192; // arguments of one call
+  let text = "";
+  for (let at = 0; at < bytes.length; at += chunk) {
+    text += String.fromCharCode(...bytes.subarray(at, at + chunk));
+  }
+  return btoa(text);
+}
+
 function encode(data: Data): [text: string, encoding: string] {
   if (typeof data === "string") return [wellFormed(data), "text"];
-  return [btoa(Array.from(toBytes(data), (byte) => String.fromCharCode(byte)).join("")), "base64"];
+  return [toBase64(toBytes(data)), "base64"];
 }
 
 function decode(text: Stored["value"], encoding: string | undefined): Uint8Array {
@@ -123,7 +132,7 @@ function optionsOf({ key, headers, delayMs, ttlMs, priority, shardKey }: RecordO
 }
 
 /** Like {@link encodeLine}, for options whose names have been checked. */
-export function lineOf(data: Data, record: RecordOptions, at?: string): string {
+export function lineOf(data: Data, record: RecordOptions, at?: string, more?: object): string {
   const [value, encoding] = encode(data);
   const [key, key_encoding] = record.key === undefined ? [] : encode(record.key);
   const headers = headersOf(record).map(([key, data]) => {
@@ -141,6 +150,7 @@ export function lineOf(data: Data, record: RecordOptions, at?: string): string {
     ttl: duration(record.ttlMs, "ttlMs"),
     priority: record.priority,
     shard_key: record.shardKey,
+    ...more,
   });
 }
 
@@ -276,6 +286,25 @@ export class Message extends StreamRecord {
   /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
   get signal(): AbortSignal {
     return this.#claim.signal;
+  }
+}
+
+export interface StoredReply extends Stored {
+  id: string;
+  state: "replied" | "acked";
+}
+
+/** The result of a call that a worker has acked. Read it as `value`, `text` or `json()`. */
+export class CallReply extends Content {
+  /** The id of the call's message. */
+  readonly id: string;
+  /** "acked" if the worker gave no reply, which differs from an empty one. */
+  readonly state: "replied" | "acked";
+
+  constructor(data: StoredReply) {
+    super(data);
+    this.id = data.id;
+    this.state = data.state;
   }
 }
 

@@ -2,6 +2,7 @@
 
 import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
+import { Awaiter } from "./awaiter.js";
 import { inBrowser } from "./browser.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
@@ -167,6 +168,7 @@ export class Session {
   readonly gateways: Gateways;
   readonly producers: Producers;
   readonly combiner: Combiner;
+  readonly awaiter = new Awaiter(this);
   readonly features = new Features();
   readonly #slots = new Slots();
   readonly #options: ClientOptions; // private, so that logging a client does not show the token

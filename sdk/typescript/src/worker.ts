@@ -5,12 +5,15 @@ import { MargayError } from "./errors.js";
 import { checkMs, checkOptions, type Names, signalOf } from "./options.js";
 import {
   failedItems,
+  fitting,
   type Item,
   isDeliberate,
   isPostponement,
+  isReply,
   type Outcome,
   outcomeOf,
   type Result,
+  replyWith,
   shareRequest,
 } from "./outcomes.js";
 import { Rate } from "./rate.js";
@@ -57,6 +60,11 @@ export interface WorkerOptions {
    * default is no limit.
    */
   timeLimitMs?: number;
+  /**
+   * Makes what the handler returns the reply to a `call`. `undefined` and `null` ack without one. If it
+   * exceeds 1 MiB, the message is rejected. By default the result is ignored.
+   */
+  replyWithResult?: boolean;
   /** Stops the worker, as {@link Worker.stop} does. */
   signal?: AbortSignal;
 }
@@ -67,6 +75,7 @@ const workerNames: Names<WorkerOptions> = {
   rate: true,
   name: true,
   timeLimitMs: true,
+  replyWithResult: true,
   signal: true,
 };
 
@@ -113,6 +122,7 @@ export class Worker {
   readonly #name: string;
   readonly #rate?: Rate;
   readonly #timeLimitMs: number;
+  readonly #replies: boolean;
   readonly #signal?: AbortSignal;
   #create: boolean;
 
@@ -149,6 +159,7 @@ export class Worker {
     this.#name = options.name ?? processName();
     this.#concurrency = options.concurrency ?? 1;
     this.#create = options.createGroup ?? false;
+    this.#replies = options.replyWithResult ?? false;
     this.#signal = options.signal;
     this.#timeLimitMs = options.timeLimitMs ?? Infinity;
     if (typeof this.#timeLimitMs !== "number" || !(this.#timeLimitMs > 0)) {
@@ -388,7 +399,8 @@ export class Worker {
     timer?.unref?.();
     let outcome: Outcome = { action: "ack" };
     try {
-      await this.#handler(message);
+      const result = await this.#handler(message);
+      if (this.#replies) outcome = replyWith(result);
     } catch (failure) {
       if (!isDeliberate(failure) && !message.signal.aborted) {
         this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
@@ -453,7 +465,7 @@ export class Worker {
       const gathering = this.#active.settlements > 0 && this.#results.length < maxBatch;
       if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now)) break;
       this.#at.settled = now;
-      const batch = this.#results.splice(0, maxBatch);
+      const batch = this.#results.splice(0, fitting(this.#results, maxBatch));
       const first = batch[0] as Result;
       this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
       const items = batch.filter((result) => shareRequest(result, first)).map(({ item }) => item);
@@ -474,6 +486,7 @@ export class Worker {
     } catch (error) {
       const malformed = error instanceof MargayError && error.code === "bad_request";
       if (malformed && isPostponement(items[0])) this.#releaseRefused(gateway, items);
+      else if (malformed && isReply(items[0])) this.#ackRefused(gateway, items);
       else this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
     }
     this.#active.settlements--;
@@ -486,6 +499,13 @@ export class Worker {
     for (const { receipt } of items)
       this.#results.push({ gateway, item: { receipt, action: "release" } });
     this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
+  }
+
+  /** Acks messages whose replies an old gateway has refused. Their work is done, and must not repeat. */
+  #ackRefused(gateway: string, items: Item[]) {
+    this.#session.warn(`acking ${items.length} messages: the gateway is too old for replies`);
+    for (const { receipt } of items)
+      this.#results.push({ gateway, item: { receipt, action: "ack" } });
   }
 
   async #send(gateway: string, items: Item[], retryForMs: number) {

@@ -1,0 +1,9 @@
+import type { CallOutcome } from "./calls.js";
+import type { Session } from "./session.js";
+export declare class Awaiter {
+    #private;
+    private readonly session;
+    constructor(session: Session);
+    /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
+    wait(log: string, given: string, deadline: number, signal?: AbortSignal): Promise<CallOutcome>;
+}

@@ -1,0 +1,36 @@
+import { type CallState, type Problem } from "./errors.js";
+import type { Feature } from "./features.js";
+import { CallReply, type StoredReply } from "./records.js";
+import type { CallOptions } from "./signals.js";
+export declare const defaultTimeoutMs = 30000;
+export declare const defaultKeepMs = 60000;
+export interface KeepReplyOptions {
+    /** Makes the message a call, whose outcome `Queue.reply` gets for this time after it has ended. */
+    keepReplyMs?: number;
+    /**
+     * The group that replies, if several would receive the message. A push without `keepReplyMs` ignores
+     * it, because a row may have its own.
+     */
+    replyFrom?: string;
+}
+export interface ReplyOptions extends CallOptions {
+    /** How long to wait for the outcome. The default is 30 s, and `Infinity` is no limit. */
+    timeoutMs?: number;
+}
+/** The parameters that make messages calls. */
+export type Calling = Record<"keep_reply" | "reply_from", string | undefined>;
+export declare function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined;
+/** Returns the newest feature that a push needs, if any. */
+export declare function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined;
+/** The gateway's form of an outcome. */
+export type CallOutcome = StoredReply | {
+    id: string;
+    state: CallState;
+    reason?: string;
+} | {
+    id: string;
+    state?: undefined;
+    error: Problem;
+};
+/** Returns an outcome's reply, or throws its error. */
+export declare function replyOf(outcome: CallOutcome): CallReply;

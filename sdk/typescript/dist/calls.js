@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+// The options and outcomes of calls, which are messages whose publisher gets the worker's reply.
+import { CallError, duration, fromProblem } from "./errors.js";
+import { CallReply } from "./records.js";
+export const defaultTimeoutMs = 30_000;
+export const defaultKeepMs = 60_000;
+export function callingOf({ keepReplyMs, replyFrom }) {
+    if (keepReplyMs === undefined)
+        return undefined;
+    if (replyFrom !== undefined && (typeof replyFrom !== "string" || !replyFrom)) {
+        throw new TypeError(`replyFrom "${replyFrom}": want the name of a group`);
+    }
+    return { keep_reply: duration(keepReplyMs, "keepReplyMs"), reply_from: replyFrom };
+}
+/** Returns the newest feature that a push needs, if any. */
+export function featureFor(calling, hasTime) {
+    if (calling)
+        return "calls";
+    return hasTime ? "at" : undefined;
+}
+const phrases = {
+    pending: "has no reply yet, and may still run",
+    expired: "expired",
+    failed: "failed in its last attempt",
+};
+const isReply = (outcome) => outcome.state === "replied" || outcome.state === "acked";
+/** Returns an outcome's reply, or throws its error. */
+export function replyOf(outcome) {
+    if (isReply(outcome))
+        return new CallReply(outcome);
+    if (outcome.state === undefined)
+        throw fromProblem(outcome.error);
+    const { id, state, reason = "" } = outcome;
+    const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
+    const message = `call ${id} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
+    throw new CallError(code, message, id, state, reason);
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The options and outcomes of calls, which are messages whose publisher gets the worker's reply.
+
+import { CallError, type CallState, duration, fromProblem, type Problem } from "./errors.js";
+import type { Feature } from "./features.js";
+import { CallReply, type StoredReply } from "./records.js";
+import type { CallOptions } from "./signals.js";
+
+export const defaultTimeoutMs = 30_000;
+export const defaultKeepMs = 60_000;
+
+export interface KeepReplyOptions {
+  /** Makes the message a call, whose outcome `Queue.reply` gets for this time after it has ended. */
+  keepReplyMs?: number;
+  /**
+   * The group that replies, if several would receive the message. A push without `keepReplyMs` ignores
+   * it, because a row may have its own.
+   */
+  replyFrom?: string;
+}
+
+export interface ReplyOptions extends CallOptions {
+  /** How long to wait for the outcome. The default is 30 s, and `Infinity` is no limit. */
+  timeoutMs?: number;
+}
+
+/** The parameters that make messages calls. */
+export type Calling = Record<"keep_reply" | "reply_from", string | undefined>;
+
+export function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined {
+  if (keepReplyMs === undefined) return undefined;
+  if (replyFrom !== undefined && (typeof replyFrom !== "string" || !replyFrom)) {
+    throw new TypeError(`replyFrom "${replyFrom}": want the name of a group`);
+  }
+  return { keep_reply: duration(keepReplyMs, "keepReplyMs"), reply_from: replyFrom };
+}
+
+/** Returns the newest feature that a push needs, if any. */
+export function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined {
+  if (calling) return "calls";
+  return hasTime ? "at" : undefined;
+}
+
+/** The gateway's form of an outcome. */
+export type CallOutcome =
+  | StoredReply
+  | { id: string; state: CallState; reason?: string }
+  | { id: string; state?: undefined; error: Problem };
+
+const phrases: Partial<Record<CallState, string>> = {
+  pending: "has no reply yet, and may still run",
+  expired: "expired",
+  failed: "failed in its last attempt",
+};
+
+const isReply = (outcome: CallOutcome): outcome is StoredReply =>
+  outcome.state === "replied" || outcome.state === "acked";
+
+/** Returns an outcome's reply, or throws its error. */
+export function replyOf(outcome: CallOutcome): CallReply {
+  if (isReply(outcome)) return new CallReply(outcome);
+  if (outcome.state === undefined) throw fromProblem(outcome.error);
+  const { id, state, reason = "" } = outcome;
+  const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
+  const message = `call ${id} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
+  throw new CallError(code, message, id, state, reason);
+}

@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { CallError, type Handler, type Queue, Reject, type WorkerOptions } from "../src/node.js";
+import { eventually, LossyProxy, newName, patienceMs, sharedServer } from "./harness.js";
+
+const server = await sharedServer();
+const client = await server.connect();
+const patient = { timeoutMs: patienceMs };
+
+async function create() {
+  const queue = client.queue(newName());
+  await queue.create({ shards: 2 });
+  await queue.createGroup("g", { maxAttempts: 1, ackWaitMs: 3_600_000 });
+  return queue;
+}
+
+function work(t: TestContext, queue: Queue, handler: Handler, options: WorkerOptions = {}) {
+  const worker = queue.worker("g", handler, { replyWithResult: true, ...options });
+  void worker.run();
+  t.after(() => worker.stop());
+}
+
+test("a call returns what the handler does", async (t) => {
+  const queue = await create();
+  const results: Record<string, unknown> = {
+    binary: Uint8Array.of(255, 0),
+    json: { a: [1] },
+    empty: "",
+  };
+  work(t, queue, (message) => results[message.text]);
+  assert.deepEqual((await queue.call("binary", patient)).value, Uint8Array.of(255, 0));
+  assert.deepEqual((await queue.call("json", patient)).json(), { a: [1] });
+  assert.equal((await queue.call("empty", patient)).state, "replied");
+  assert.equal((await queue.call("none", { timeoutMs: Infinity })).state, "acked");
+});
+
+test("a handler's result is ignored by default, and so is a row's replyFrom", async (t) => {
+  const queue = await create();
+  work(t, queue, () => new Map(), { replyWithResult: undefined });
+  assert.equal((await queue.call("v", patient)).state, "acked");
+  const row = { value: "mail", replyFrom: { name: "Ann" }, reply_from: "ann@example.com" };
+  const { id } = await queue.push(row.value, row);
+  await assert.rejects(queue.reply(id, patient), {
+    code: "not_found",
+    details: { id: "no outcome is kept" },
+  });
+});
+
+test("a failed call has its reason", async (t) => {
+  const queue = await create();
+  work(t, queue, ({ text }) => {
+    if (text === "reject") throw new Reject("no such image");
+    return text === "large" ? new Uint8Array(2 ** 20 + 1) : new Map();
+  });
+  await assert.rejects(queue.call("reject", patient), {
+    state: "rejected",
+    reason: "no such image",
+  });
+  const reason = "the reply of 1048577 bytes exceeds the limit of 1048576";
+  await assert.rejects(queue.call("large", patient), { state: "rejected", reason });
+  await assert.rejects(queue.call("map", patient), { state: "failed", reason: /TypeError/ });
+});
+
+test("an outcome is read by its id", async (t) => {
+  const queue = await create();
+  const { ids } = await queue.pushBatch(["a", "b"], { keepReplyMs: 3_600_000 });
+  const [id = "", cancelled = ""] = ids;
+  for (const timeoutMs of [0, 10]) {
+    await assert.rejects(queue.reply(id, { timeoutMs }), { id, state: "pending", code: "timeout" });
+  }
+  await queue.cancel(cancelled);
+  await assert.rejects(queue.reply(cancelled, patient), { state: "cancelled" });
+  work(t, queue, ({ text }) => text.toUpperCase());
+  assert.equal((await queue.reply(`0${id}`, patient)).text, "A");
+  assert.equal((await queue.reply(id, { timeoutMs: 0 })).text, "A");
+});
+
+test("the timeout is the default TTL", async () => {
+  const queue = await create();
+  let error: unknown;
+  // The timeout may end during the push.
+  for (let timeoutMs = 100; !(error instanceof CallError); timeoutMs *= 2) {
+    error = await queue.call("v", { timeoutMs, keepReplyMs: 3_600_000 }).catch((e) => e);
+    assert.equal((error as CallError).code, "timeout");
+  }
+  await assert.rejects(queue.reply(error.id, patient), { state: "expired" });
+});
+
+test("an aborted call has its id", async () => {
+  const queue = await create();
+  const stop = new AbortController();
+  const aborting: typeof fetch = (url, init) => {
+    if (String(url).includes("/replies")) stop.abort("left");
+    return fetch(url, init);
+  };
+  const caller = (await server.connect({ fetch: aborting })).queue(queue.name);
+  const expected = { code: "cancelled", state: "pending", id: /^\d\/0$/, cause: "left" };
+  await assert.rejects(caller.call("v", { ...patient, signal: stop.signal }), expected);
+});
+
+test("a call needs one group", async (t) => {
+  const queue = client.queue(newName());
+  await queue.create();
+  await assert.rejects(queue.call("v", patient), {
+    code: "not_found",
+    details: { group: "no group would reply" },
+  });
+  await queue.createGroup("g");
+  await queue.createGroup("audit");
+  await assert.rejects(queue.call("v", patient), /audit|several|groups/);
+  work(t, queue, () => "r");
+  assert.equal((await queue.call("v", { ...patient, replyFrom: "g" })).text, "r");
+  await assert.rejects(queue.call("v", { timeout: 1 } as object), /use "timeoutMs"/);
+});
+
+test("a retried call is stored once", async (t) => {
+  const queue = await create();
+  const proxy = await new LossyProxy().start(server.url);
+  t.after(() => proxy.close());
+  proxy.lose = ["/messages", "/replies"];
+  const seen: string[] = [];
+  work(t, queue, ({ id }) => seen.push(id));
+  const { id } = await (await server.connect({ url: proxy.url }))
+    .queue(queue.name)
+    .call("v", patient);
+  await eventually(async () => (await queue.depth("g")).ready === 0);
+  assert.deepEqual([seen, proxy.lose], [[id], []]);
+});
+
+test("a worker acks if its gateway lacks replies", async (t) => {
+  const queue = await create();
+  const old: typeof fetch = (url, init) =>
+    fetch(url, { ...init, body: init?.body && String(init.body).replace('"reply"', '"newer"') });
+  work(t, (await server.connect({ fetch: old })).queue(queue.name), () => "r");
+  assert.equal((await queue.call("v", patient)).state, "acked");
+});
+
+test("a wait outlasts its token", async () => {
+  let token = "old";
+  const expiring: typeof fetch = async (_, init) => {
+    if (new Headers(init?.headers).get("Authorization") === "Bearer new") {
+      return Response.json({ items: [{ id: "0/1", state: "acked" }] });
+    }
+    token = "new";
+    const problem = { status: 401, code: "unauthenticated", class: "fatal", detail: "expired" };
+    return Response.json(problem, { status: 401 });
+  };
+  const queue = (await server.connect({ fetch: expiring, token: () => token })).queue("q");
+  assert.equal((await queue.reply("0/1", patient)).state, "acked");
+});
+
+test("large replies are settled apart", async (t) => {
+  const queue = await create();
+  const digits = [..."01234567"];
+  const pushed = await queue.pushBatch(digits, { keepReplyMs: 3_600_000 });
+  work(t, queue, ({ text }) => text.repeat(1e6), { concurrency: 8 });
+  const replies = await Promise.all(pushed.ids.map((id) => queue.reply(id, patient)));
+  assert.ok(replies.every(({ text }, n) => text === String(n).repeat(1e6)));
+});
+
+test("10,000 calls wait on four requests", async (t) => {
+  const queue = await create();
+  const polls = { open: 0, most: 0 };
+  const counting: typeof fetch = (url, init) => {
+    if (!String(url).includes("/replies")) return fetch(url, init);
+    polls.most = Math.max(polls.most, ++polls.open);
+    return fetch(url, init).finally(() => polls.open--);
+  };
+  const caller = (await server.connect({ fetch: counting })).queue(queue.name);
+  const numbers = Array.from({ length: 10_000 }, (_, n) => n);
+  const calls = Promise.all(numbers.map((n) => caller.call(n, patient)));
+  await eventually(async () => (await queue.depth("g")).ready === numbers.length);
+  work(t, queue, (message) => message.json<number>() * 2, { concurrency: 100 });
+  assert.deepEqual(
+    (await calls).map((reply) => reply.json()),
+    numbers.map((n) => n * 2),
+  );
+  assert.ok(polls.most <= 4, `${polls.most} polls at once`);
+});
