@@ -86,6 +86,45 @@ test("manages a queue's schedules", async () => {
   ui.expectClean(/status of 40[14]/);
 });
 
+test("calls a worker, and finds a reply by its id", async () => {
+  const queue = `${prod}/queues/sums`;
+  const settle = async (action: string, body?: string) => {
+    const received = await margay.api("POST", `${queue}/groups/g/receive?wait=60s`);
+    const [{ receipt, value }] = JSON.parse(String(received)).items;
+    await margay.api("POST", `${queue}/groups/g/receipts/${receipt}/${action}`, body);
+    return value;
+  };
+  const find = async (id: string, text: string) => {
+    await ui.submit({ "Message id": id });
+    await ui.page.locator("dialog").getByText(text).waitFor();
+    assert.equal(await ui.page.locator("dialog img").count(), 0);
+  };
+  await margay.run("queue create acme/prod/sums --shards 1");
+  await signInAsOperator();
+  await ui.go("queues/acme/prod/sums");
+  await ui.button("Call").click();
+  await ui.submit({ Value: "1 2", TTL: "1h" });
+  await ui.see("no group would reply");
+  await margay.api("POST", `${queue}/groups`, JSON.stringify({ name: "g" }));
+  await ui.submit();
+  assert.equal(await settle("reply", markup), "1 2");
+  await ui.page.locator("dialog [role=status]").getByText("0/0").waitFor();
+  await ui.audit("call");
+  await ui.button("Close").click();
+
+  await margay.api("POST", `${queue}/messages?keep_reply=1h`, "x");
+  await ui.button("Find reply").click();
+  await find("0/0", markup);
+  await find("0/1", "pending");
+  await settle(`reject?reason=${encodeURIComponent(`bad ${markup}`)}`);
+  await find("0/1", `bad ${markup}`);
+  await find("0/9", "id: no outcome is kept");
+  await ui.button("Close").click();
+  await margay.run("queue delete acme/prod/sums");
+  await ui.button("Sign out").click();
+  ui.expectClean(/status of 40[14]/);
+});
+
 test("shows, keeps, changes and removes a group's filter", async () => {
   const groups = `${prod}/logs/parcels/groups`;
   const settings = async () => JSON.parse(String(await margay.api("GET", `${groups}/eu`))).settings;

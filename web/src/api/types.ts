@@ -332,3 +332,11 @@ export interface Resource {
   last_used_at?: string;
   secret?: string;
 }
+
+export interface CallOutcome {
+  id: string;
+  state: "replied" | "acked" | "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+  value?: string;
+  encoding?: Encoding;
+  reason?: string;
+}

@@ -65,22 +65,35 @@ function download(data: Uint8Array<ArrayBuffer>) {
 type Details = Record<string, ComponentChildren>;
 
 function Inspector({ content, details }: { content: Content; details: Details }) {
-  const value = content.value ?? "";
-  const data = toBytes(value, content.encoding);
-  const text = toText(value, content.encoding);
-  const shown =
-    text === undefined
-      ? toHex(data.subarray(0, detailLength))
-      : indentJSON(text.slice(0, detailLength)).split("\n").map(escapeControls).join("\n");
   const headers = content.headers?.map((h, i) => (
     <div key={i}>
       <Data text={h.key} />: <Data text={h.value} encoding={h.encoding} limit={detailLength} />
     </div>
   ));
   const key = <Data text={content.key} encoding={content.key_encoding} limit={detailLength} />;
+  const facts = { Key: key, ...details, Headers: headers };
+  return <ValueDetails value={content.value ?? ""} encoding={content.encoding} facts={facts} />;
+}
+
+/** Facts about a value, and then the value as text or in hexadecimal. */
+export function ValueDetails({
+  value,
+  encoding,
+  facts,
+}: {
+  value: string;
+  encoding?: Encoding;
+  facts: Details;
+}) {
+  const data = toBytes(value, encoding);
+  const text = toText(value, encoding);
+  const shown =
+    text === undefined
+      ? toHex(data.subarray(0, detailLength))
+      : indentJSON(text.slice(0, detailLength)).split("\n").map(escapeControls).join("\n");
   return (
     <>
-      <Facts facts={{ Key: key, ...details, Headers: headers, Size: bytes(data.length) }} />
+      <Facts facts={{ ...facts, Size: bytes(data.length) }} />
       {value && (
         <>
           <pre>{shown}</pre>

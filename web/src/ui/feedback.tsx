@@ -9,7 +9,18 @@ import { Store, useStore } from "../hooks/store";
 import { capitalize, fromNow } from "../text/format";
 
 const tones = {
-  good: ["healthy", "up", "online", "live", "active", "put", "elected", "done", "stable"],
+  good: [
+    "healthy",
+    "up",
+    "online",
+    "live",
+    "active",
+    "put",
+    "elected",
+    "done",
+    "stable",
+    "replied",
+  ],
   warn: [
     "degraded",
     "under-replicated",
@@ -23,7 +34,18 @@ const tones = {
     "gap",
     "rebalancing",
   ],
-  bad: ["unhealthy", "unreachable", "down", "unavailable", "stopped", "deleted", "lost", "forced"],
+  bad: [
+    "unhealthy",
+    "unreachable",
+    "down",
+    "unavailable",
+    "stopped",
+    "deleted",
+    "lost",
+    "forced",
+    "rejected",
+    "failed",
+  ],
 };
 
 export function Badge({ state }: { state: string }) {

@@ -11,6 +11,7 @@ import { PageHeader, type TabSet, Tabs } from "../../ui/layout";
 import { PutKey } from "../caches/edit";
 import { Changes, Keys } from "../caches/keys";
 import { LogShards } from "../cluster/shards";
+import { FindReply, SendCall } from "../queues/calls";
 import { DeadLetters } from "../queues/deadletters";
 import { Groups } from "../queues/groups";
 import { Schedules } from "../queues/schedules";
@@ -84,6 +85,8 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
         badge={<Badge state={found.error ? "unknown" : log.state} />}
         subtitle={`${tenant}/${namespace} · ${plural(log.shards, "shard")} · ${plural(log.replicas, "replica")}`}
       >
+        {log.preset === "queue" && may(log, "publish", "consume") && <FindReply log={log} />}
+        {log.preset === "queue" && may(log, "publish") && <SendCall log={log} />}
         {log.preset === "cache"
           ? may(log, "write", "publish") && <PutKey log={log} />
           : may(log, "publish") && <Publish log={log} />}
