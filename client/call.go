@@ -45,6 +45,9 @@ func ReplyFrom(group string) RecordOption {
 	})
 }
 
+// IsCall reports whether [Record.With] has made the record a call. It is false for a received record.
+func (r *Record) IsCall() bool { return r.options.isCall() }
+
 func (o *recordOptions) isCall() bool { return o.call.KeepMs != 0 }
 
 func (o *recordOptions) makeCall() {
@@ -68,7 +71,7 @@ const (
 	CallFailed    CallState = "failed"    // it is a dead letter after its last attempt
 	CallExpired   CallState = "expired"   // its TTL has passed
 	CallCancelled CallState = "cancelled" // it was cancelled, or its group was moved or deleted
-	CallLost      CallState = "lost"      // a limit, a trim or a failure has deleted it
+	CallLost      CallState = "lost"      // a limit, a trim or a failure has deleted it, or its queue is gone
 )
 
 var callStates = [...]CallState{
@@ -162,7 +165,14 @@ func (q *Queue) mayLackGroups(rec *Record, err *Error) bool {
 // the whole queue gets all. The error is [ErrNotFound] for any other message, and once the outcome is no
 // longer kept.
 func (q *Queue) Reply(ctx context.Context, id MessageID) (Reply, error) {
-	return q.reply(ctx, id, true)
+	return q.ReplyTo(ctx, Ack{Shard: id.Shard, Offset: id.Offset})
+}
+
+// ReplyTo is like [Queue.Reply] for the acknowledgement of a push. Prefer it if the log can lose
+// acknowledged messages, through weak durability settings or a forced promotion. Another call may then take
+// the id, and the acknowledgement's generation tells them apart.
+func (q *Queue) ReplyTo(ctx context.Context, pushed Ack) (Reply, error) {
+	return q.reply(ctx, wire.AwaitCall{Shard: pushed.Shard, Offset: pushed.Offset, Generation: pushed.Generation, Wait: true})
 }
 
 // PollReply is like [Queue.Reply], but does not wait. If the call has not ended, the error is a
@@ -170,10 +180,12 @@ func (q *Queue) Reply(ctx context.Context, id MessageID) (Reply, error) {
 func (q *Queue) PollReply(ctx context.Context, id MessageID) (Reply, error) {
 	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
-	return q.reply(ctx, id, false)
+	return q.reply(ctx, wire.AwaitCall{Shard: id.Shard, Offset: id.Offset})
 }
 
-func (q *Queue) reply(ctx context.Context, id MessageID, waits bool) (Reply, error) {
+// reply completes ask with the log that the queue's name refers to.
+func (q *Queue) reply(ctx context.Context, ask wire.AwaitCall) (Reply, error) {
+	id := MessageID{Shard: ask.Shard, Offset: ask.Offset}
 	return byName(ctx, q.pub, func() (Reply, error) {
 		r, err := q.resolve(ctx)
 		if err != nil {
@@ -182,7 +194,8 @@ func (q *Queue) reply(ctx context.Context, id MessageID, waits bool) (Reply, err
 		if err := q.c.requireFeature(wire.FeatureCalls, "replies of "+q.name); err != nil {
 			return Reply{ID: id}, err
 		}
-		reply, refused := q.awaitCall(ctx, &wire.AwaitCall{Log: r.info.Log, Shard: id.Shard, Offset: id.Offset, Wait: waits})
+		ask.Log = r.info.Log
+		reply, refused := q.awaitCall(ctx, &ask)
 		if e := AsError(refused); e != nil && !e.Details.Set.Has(code.DetailIndex) {
 			q.gone(r, e)
 		}
@@ -190,19 +203,22 @@ func (q *Queue) reply(ctx context.Context, id MessageID, waits bool) (Reply, err
 	})
 }
 
-// awaitCall returns a call's outcome. Its error is a [*CallError] if the shard has the call or ctx has ended
-// the wait, and otherwise an [*Error].
+// awaitCall returns a call's outcome. Its error is a [*CallError] if the shard has had the call or ctx has
+// ended the wait, and otherwise an [*Error].
 func (q *Queue) awaitCall(ctx context.Context, ask *wire.AwaitCall) (Reply, error) {
 	id := MessageID{Shard: ask.Shard, Offset: ask.Offset}
-	for {
+	for waited := false; ; waited = true {
 		var got wire.CallOutcome
-		err := q.c.awaits.call(ctx, ask, &got)
+		err := q.c.awaits.callAndNote(ctx, ask, &got, func(*Error) { waited = ask.Wait })
 		switch {
 		case err != nil && ask.Wait && ctx.Err() != nil:
 			if err.Code == code.Timeout || err.Code == code.Cancelled { // else it says why the broker was out of reach
 				err = ended(ctx, Unknown, "the wait has ended")
 			}
 			return Reply{ID: id}, unfinished(q.name, id, err)
+		case waited && logGone(err) && !err.Details.Set.Has(code.DetailIndex):
+			// The wait must not continue in a new log of the name, where the id is another message's.
+			return Reply{ID: id}, failedCall(q.name, id, CallLost, "its queue was deleted")
 		case err != nil:
 			failure := *err
 			failure.Message = "call " + id.String() + " of " + q.name + ": " + err.Message

@@ -226,6 +226,22 @@ func TestOutcomeOutlastsTheEndOfAHold(t *testing.T) {
 	}
 }
 
+// Q16
+func TestLostCallDoesNotGetTheReplyOfItsSuccessor(t *testing.T) {
+	r := newFilterRig(t, Config{})
+	r.create(nil)
+	kept, generation := len(r.log), r.cfg.Generation
+	r.call(keyed("lost"))
+	r.log = r.log[:kept]
+	r.open()
+	r.call(keyed("successor"))
+	r.reply(r.take(r.join())[0], "the successor's")
+	r.step(&AwaitCall{Generation: generation, Owner: callOwner, To: "lost"})
+	if a := r.got["lost"]; a.Err != nil || a.Outcome.State != batch.CallLost {
+		t.Errorf("got %+v, %v", a.Outcome, a.Err)
+	}
+}
+
 func TestAnnouncementWithoutItsRecordsMakesNoCall(t *testing.T) {
 	r := newFilterRig(t, Config{})
 	r.create(nil)

@@ -121,6 +121,28 @@ func TestReplyIsKeptThroughACrashForItsTime(t *testing.T) {
 	})
 }
 
+func TestWaitDoesNotContinueInARecreatedQueue(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		id := w.pushRecord(client.Record{Value: []byte("old")}, client.KeepReply(time.Hour))
+		var waiting sync.WaitGroup
+		waiting.Go(func() {
+			_, err := w.q.Reply(t.Context(), id)
+			wantCallState(t, err, client.CallLost, "deleted")
+		})
+		time.Sleep(2 * time.Second)
+		api := w.n.API().Logs(control.PresetQueue)
+		if err := api.Delete(t.Context(), control.DefaultTenant, control.DefaultNamespace, "q", 0); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := w.n.API().CreateQueue(t.Context(), control.DefaultTenant, control.DefaultNamespace, control.QueueSpec{Name: "q"}); err != nil {
+			t.Fatal(err)
+		}
+		w.serve(1, echo)
+		w.pushRecord(client.Record{Value: []byte("new")}, client.KeepReply(time.Hour))
+		waiting.Wait()
+	})
+}
+
 // The calls share batches, of which the broker refuses single records.
 func TestManyCallsShareTheirLanes(t *testing.T) {
 	const calls = 10_000

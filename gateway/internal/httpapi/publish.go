@@ -51,9 +51,18 @@ type publishInput struct {
 }
 
 type ack struct {
-	Shard     uint32 `json:"shard"`
-	Offset    uint64 `json:"offset"`
-	Duplicate bool   `json:"duplicate" doc:"An earlier attempt had stored the record"`
+	Shard      uint32 `json:"shard"`
+	Offset     uint64 `json:"offset"`
+	Duplicate  bool   `json:"duplicate" doc:"An earlier attempt had stored the record"`
+	Generation uint64 `json:"generation,omitempty" doc:"Only for a call; it distinguishes the message from a later one with its id"`
+}
+
+// generationOf returns the generation to report for a stored record, or 0 unless it is a call.
+func generationOf(rec *client.Record, a client.Ack) uint64 {
+	if !rec.IsCall() {
+		return 0
+	}
+	return a.Generation
 }
 
 type batchAck struct {
@@ -140,7 +149,7 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 		return &httpError{error: err, status: c.conflictStatus(err)}
 	}
 	c.setBareVersion(a.Version())
-	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != ""})
+	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != "", generationOf(&rec, a)})
 }
 
 func publishOne(ctx context.Context, c *call, rec client.Record, idempotencyKey string, attempts []client.Attempt) (client.Ack, error) {

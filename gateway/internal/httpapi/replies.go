@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -24,7 +26,7 @@ import (
 const (
 	// maxAwaitedIDs is the most ids in one request, and maxIDBytes the longest id with its JSON punctuation.
 	maxAwaitedIDs = 10_000
-	maxIDBytes    = 64
+	maxIDBytes    = 80
 
 	callOperation  = "call-queue"
 	replyOperation = "get-reply"
@@ -60,16 +62,17 @@ type awaitInput struct {
 }
 
 type callOutcome struct {
-	ID       string                   `json:"id" doc:"SHARD/OFFSET"`
-	State    string                   `json:"state,omitempty" enum:"replied,acked,pending,rejected,failed,expired,cancelled,lost" doc:"All but pending are final. An acked call has no reply, and a failed one has used its last attempt"`
-	Value    *string                  `json:"value,omitempty" doc:"The reply, if the state is replied"`
-	Encoding string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
-	Reason   string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
-	Error    *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
+	ID         string                   `json:"id" doc:"SHARD/OFFSET"`
+	Generation uint64                   `json:"generation,omitempty" doc:"In a list, the generation that the request has given"`
+	State      string                   `json:"state,omitempty" enum:"replied,acked,pending,rejected,failed,expired,cancelled,lost" doc:"All but pending are final. An acked call has no reply, and a failed one has used its last attempt"`
+	Value      *string                  `json:"value,omitempty" doc:"The reply, if the state is replied"`
+	Encoding   string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
+	Reason     string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
+	Error      *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
 }
 
 type callIDs struct {
-	IDs []string `json:"ids" nullable:"false" minItems:"1" maxItems:"10000" doc:"SHARD/OFFSET of each call"`
+	IDs []string `json:"ids" nullable:"false" minItems:"1" maxItems:"10000" doc:"SHARD/OFFSET of each call, or SHARD/OFFSET@GENERATION with the generation of its push"`
 }
 
 type callOutcomeList struct {
@@ -175,7 +178,7 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 	// The message is stored, so the caller must get its id whatever happens to the wait.
 	id := client.MessageID{Shard: a.Shard, Offset: a.Offset}
 	view := callOutcome{ID: id.String(), State: string(client.CallPending)}
-	ended, err := c.awaitCalls([]client.MessageID{id}, wait)
+	ended, err := c.awaitCalls([]callID{{id, a.Generation}}, wait)
 	if len(ended) > 0 {
 		var outcome callOutcome
 		if outcome, err = viewOutcome(ended[0]); err == nil {
@@ -211,7 +214,7 @@ func getReply(_ context.Context, c *call, in *replyInput) error {
 // resultOf waits for one call. It reports the call as pending only if its shard does.
 func (c *call) resultOf(id client.MessageID, wait time.Duration) (callResult, error) {
 	if wait > 0 {
-		ended, err := c.awaitCalls([]client.MessageID{id}, wait)
+		ended, err := c.awaitCalls([]callID{{MessageID: id}}, wait)
 		if err != nil {
 			return callResult{}, err
 		}
@@ -222,7 +225,7 @@ func (c *call) resultOf(id client.MessageID, wait time.Duration) (callResult, er
 	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout)
 	defer cancel()
 	reply, err := c.session.queue(c.log).PollReply(ctx, id)
-	return callResult{reply, err}, nil
+	return callResult{callID{MessageID: id}, reply, err}, nil
 }
 
 func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
@@ -255,6 +258,7 @@ func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
 		if err != nil {
 			view.Error = c.problem(err)
 		}
+		view.Generation = result.id.generation
 		list.Items[i] = view
 	}
 	return c.ok(list)
@@ -266,7 +270,7 @@ func concernsRequest(err error) bool {
 		errors.Is(err, code.Closed) || errors.Is(err, code.Cancelled)
 }
 
-func parseCallIDs(body []byte) ([]client.MessageID, error) {
+func parseCallIDs(body []byte) ([]callID, error) {
 	tooMany := code.New(code.TooLarge, "the body exceeds the limit of %d ids", maxAwaitedIDs)
 	if len(body) > maxAwaitedIDs*maxIDBytes {
 		return nil, tooMany
@@ -280,20 +284,29 @@ func parseCallIDs(body []byte) ([]client.MessageID, error) {
 	if len(list.IDs) > maxAwaitedIDs {
 		return nil, tooMany
 	}
-	ids := make([]client.MessageID, len(list.IDs))
+	ids := make([]callID, len(list.IDs))
 	for i, text := range list.IDs {
-		id, err := client.ParseMessageID(text)
+		id, err := parseCallID(text)
 		if err != nil {
-			return nil, badRequest("ids[%d] %.60q: want SHARD/OFFSET", i, text)
+			return nil, badRequest("ids[%d] %.60q: want SHARD/OFFSET or SHARD/OFFSET@GENERATION", i, text)
 		}
 		ids[i] = id
 	}
 	return ids, nil
 }
 
+func parseCallID(text string) (id callID, err error) {
+	message, generation, given := strings.Cut(text, "@")
+	id.MessageID, err = client.ParseMessageID(message)
+	if err == nil && given {
+		id.generation, err = strconv.ParseUint(generation, 10, 64)
+	}
+	return id, err
+}
+
 // viewOutcome returns the result's error if that is not a state of the call. The view then has only the id.
 func viewOutcome(r callResult) (callOutcome, error) {
-	view := callOutcome{ID: r.reply.ID.String()}
+	view := callOutcome{ID: r.id.String()}
 	failed, stored := errors.AsType[*client.CallError](r.err)
 	switch {
 	case stored:

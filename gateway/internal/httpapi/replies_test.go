@@ -141,6 +141,7 @@ func TestTooLargeReplyLeavesMessageUnsettled(t *testing.T) {
 	}
 	f.want(202, replyOf(ids[0]), "")
 	f.want(204, m[0].do("reply"), largest)
+	f.wantOutcome(ids[0], `"state":"replied","value":"`+largest+`","encoding":"text"`)
 }
 
 func TestMissingGroupAndOutcomeDifferFromMissingQueue(t *testing.T) {
@@ -190,6 +191,18 @@ func TestAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
 		t.Errorf("with a shard that does not exist: %+v", got)
 	}
 	eventually(t, "the waits to end", func() bool { return f.gateway.waits.TryAcquire(defaultMaxWaits) })
+}
+
+func TestAwaitTakesTheGenerationOfAPush(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	if plain := f.want(200, push, "v").body; strings.Contains(string(plain), "generation") {
+		t.Errorf("a plain push: %s", plain)
+	}
+	a := parse[ack](f.want(200, push+"?keep_reply=1m&ttl=1ms", "v").body)
+	got := f.await("60s", fmt.Sprintf("%d/%d@%d", a.Shard, a.Offset, a.Generation))
+	if a.Generation == 0 || len(got) != 1 || got[0].Generation != a.Generation || got[0].State != "expired" {
+		t.Errorf("pushed %+v, got %+v", a, got)
+	}
 }
 
 func TestAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {

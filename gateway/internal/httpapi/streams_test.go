@@ -82,7 +82,7 @@ func TestIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
 	first := parse[ack](f.want(200, post, "v", "Idempotency-Key", "one").body)
 	f.want(200, post, numbered(0, 8), "Idempotency-Key", "many", "Content-Type", ndjsonType) // an interrupted batch
 	repeat := func(c caller, duplicates int) {
-		if got := parse[ack](c.want(200, post, "v", "Idempotency-Key", "one").body); first.Duplicate || got != (ack{first.Shard, first.Offset, true}) {
+		if got := parse[ack](c.want(200, post, "v", "Idempotency-Key", "one").body); first.Duplicate || got != (ack{Shard: first.Shard, Offset: first.Offset, Duplicate: true}) {
 			t.Errorf("got %+v after %+v", got, first)
 		}
 		if got := parse[batchAck](c.want(200, post, lines, "Idempotency-Key", "many", "Content-Type", ndjsonType).body); got.Count != 21 || got.Duplicates != duplicates {

@@ -51,9 +51,15 @@ type waits struct {
 	running int64
 }
 
+// callID names a call.
+type callID struct {
+	client.MessageID
+	generation uint64 // of its push, or 0 if unknown
+}
+
 type waitKey struct {
 	log string
-	id  client.MessageID
+	id  callID
 }
 
 // sharedWait is the wait for one call. It is guarded by waits.mu.
@@ -75,6 +81,7 @@ type poll struct {
 
 // callResult is what [client.Queue.Reply] has returned.
 type callResult struct {
+	id    callID
 	reply client.Reply
 	err   error
 }
@@ -86,7 +93,7 @@ func (r callResult) pending() bool {
 
 // awaitCalls returns the results of some calls that have ended, or none after limit. It returns an error if
 // the caller disconnects, the gateway stops, or it has no memory budget for any of the calls.
-func (c *call) awaitCalls(ids []client.MessageID, limit time.Duration) ([]callResult, error) {
+func (c *call) awaitCalls(ids []callID, limit time.Duration) ([]callResult, error) {
 	ctx, cancel := c.lasting()
 	defer cancel()
 	w := &c.session.waits
@@ -104,7 +111,7 @@ func (c *call) awaitCalls(ids []client.MessageID, limit time.Duration) ([]callRe
 
 // open begins a poll, which the caller must close. It leaves out the calls that exceed the limit of waits, and
 // those whose outcomes are known not to fit in the response. A later poll gets them.
-func (w *waits) open(g *Gateway, q *client.Queue, log string, ids []client.MessageID) *poll {
+func (w *waits) open(g *Gateway, q *client.Queue, log string, ids []callID) *poll {
 	p := &poll{wake: make(chan struct{}, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -148,10 +155,10 @@ func (w *waits) start(g *Gateway, q *client.Queue, s *sharedWait) bool {
 	s.cancel = cancel
 	g.running.Go(func() {
 		defer cancel()
-		reply, err := q.Reply(ctx, s.key.id)
-		reply.ID = s.key.id // also if it has failed
+		id := s.key.id
+		reply, err := q.ReplyTo(ctx, client.Ack{Shard: id.Shard, Offset: id.Offset, Generation: id.generation})
 		g.waits.Release(1)
-		w.deliver(s, callResult{reply, err})
+		w.deliver(s, callResult{id, reply, err})
 	})
 	return true
 }

@@ -19,6 +19,8 @@ function canonical(id) {
         throw new RangeError(`message id ${id} is out of range`);
     return `${shard}/${offset}`;
 }
+/** Returns the name under which a poll asks for a call. */
+const ticket = (id, generation) => (generation ? `${id}@${generation}` : id);
 /** The callers that wait with one queue and credential. It ends with the last of them. */
 class Polls {
     session;
@@ -83,7 +85,7 @@ class Polls {
         const waitMs = short ? shortWaitMs : Math.min(longWaitMs, this.session.timeoutMs / 2);
         try {
             for (const outcome of await this.#ask(ids, waitMs)) {
-                for (const waiter of this.#waiters.get(outcome.id) ?? [])
+                for (const waiter of this.#waiters.get(ticket(outcome.id, outcome.generation)) ?? [])
                     waiter.resolve(outcome);
             }
         }
@@ -123,9 +125,9 @@ export class Awaiter {
         this.session = session;
     }
     /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
-    async wait(log, given, deadline, signal) {
+    async wait(log, given, deadline, signal, generation) {
         const { session } = this;
-        const id = canonical(given);
+        const id = ticket(canonical(given), generation);
         // A function may return different users' tokens to different callers.
         let token = session.renewsToken ? await session.token(signal) : undefined;
         for (;;) {
@@ -162,7 +164,7 @@ export class Awaiter {
                     reject(error);
                 },
             };
-            const expire = () => waiter.resolve({ id, state: "pending" });
+            const expire = () => waiter.resolve({ id: id.replace(/@.*/, ""), state: "pending" });
             const timer = deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
             const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));
             polls.add(id, waiter);

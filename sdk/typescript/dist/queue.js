@@ -51,8 +51,9 @@ export class Queue extends Log {
         return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
     }
     async #push(value, options, at) {
-        const { shard, offset, duplicate } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
-        return { shard, offset, duplicate, id: `${shard}/${offset}` };
+        const { shard, offset, duplicate, generation } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
+        const pushed = { shard, offset, duplicate, id: `${shard}/${offset}` };
+        return generation ? { ...pushed, generation } : pushed;
     }
     /**
      * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
@@ -71,9 +72,10 @@ export class Queue extends Log {
         const deadline = performance.now() + timeoutMs;
         // A shorter one could be sent as 0, which means none.
         const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
-        const { id } = await this.#pushWithin(timeoutMs, value, { ...options, ttlMs, keepReplyMs });
+        const pushing = { ...options, ttlMs, keepReplyMs };
+        const { id, generation } = await this.#pushWithin(timeoutMs, value, pushing);
         try {
-            return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal));
+            return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal, generation));
         }
         catch (error) {
             if (!(error instanceof MargayError) || error instanceof CallError)

@@ -31,6 +31,11 @@ function canonical(id: string): string {
   return `${shard}/${offset}`;
 }
 
+/** Returns the name under which a poll asks for a call. */
+const ticket = (id: string, generation?: number) => (generation ? `${id}@${generation}` : id);
+
+type Listed = CallOutcome & { generation?: number };
+
 /** The callers that wait with one queue and credential. It ends with the last of them. */
 class Polls {
   readonly #waiters = new Map<string, Set<Waiter>>();
@@ -89,7 +94,8 @@ class Polls {
     const waitMs = short ? shortWaitMs : Math.min(longWaitMs, this.session.timeoutMs / 2);
     try {
       for (const outcome of await this.#ask(ids, waitMs)) {
-        for (const waiter of this.#waiters.get(outcome.id) ?? []) waiter.resolve(outcome);
+        for (const waiter of this.#waiters.get(ticket(outcome.id, outcome.generation)) ?? [])
+          waiter.resolve(outcome);
       }
     } catch (failure) {
       for (const waiter of ids.flatMap((id) => [...(this.#waiters.get(id) ?? [])])) {
@@ -102,7 +108,7 @@ class Polls {
     this.#advance();
   }
 
-  async #ask(ids: string[], waitMs: number): Promise<CallOutcome[]> {
+  async #ask(ids: string[], waitMs: number): Promise<Listed[]> {
     const reply = await this.session.send({
       method: "POST",
       path: `${this.log}/replies`,
@@ -114,7 +120,7 @@ class Polls {
       bounded: true,
       signal: this.#ended.signal,
     });
-    return reply.json<{ items: CallOutcome[] }>().items;
+    return reply.json<{ items: Listed[] }>().items;
   }
 }
 
@@ -124,9 +130,15 @@ export class Awaiter {
   constructor(private readonly session: Session) {}
 
   /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
-  async wait(log: string, given: string, deadline: number, signal?: AbortSignal) {
+  async wait(
+    log: string,
+    given: string,
+    deadline: number,
+    signal?: AbortSignal,
+    generation?: number,
+  ) {
     const { session } = this;
-    const id = canonical(given);
+    const id = ticket(canonical(given), generation);
     // A function may return different users' tokens to different callers.
     let token = session.renewsToken ? await session.token(signal) : undefined;
     for (;;) {
@@ -169,7 +181,7 @@ export class Awaiter {
           reject(error);
         },
       };
-      const expire = () => waiter.resolve({ id, state: "pending" });
+      const expire = () => waiter.resolve({ id: id.replace(/@.*/, ""), state: "pending" });
       const timer =
         deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
       const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));

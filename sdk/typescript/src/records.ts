@@ -160,6 +160,8 @@ export interface Ack {
   offset: number;
   /** Whether an earlier attempt had stored it. */
   duplicate: boolean;
+  /** Only for a call. If a failure loses the message, a later one with its id has another. */
+  generation?: number;
 }
 
 /** Where a message is stored. */

@@ -393,11 +393,11 @@ class Queue(_Handle):
         with _trace.pushing(self._log.given_name):
             push = _replies.push(self._log, value, limit, **options)
             push.retry_for = min(limit, self._log.session.config.retry_for)
-            id = self._client._writer.send(push).id
+            ack = self._client._writer.send(push)
         try:
-            return self._client._awaiter.wait(self._log, id, deadline)
+            return self._client._awaiter.wait(self._log, _replies.ticket(ack), deadline)
         except MargayError as error:
-            raise _replies.unfinished(id, error) from error.__cause__
+            raise _replies.unfinished(ack.id, error) from error.__cause__
 
     @checked
     def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
@@ -407,6 +407,7 @@ class Queue(_Handle):
         0, it asks once. The error is "not_found" once the outcome is no longer kept, and for the
         calls of others unless the credential may consume the queue.
         """
+        _groups.checked_id(id)
         if limit := _replies.limit_of(timeout):
             return self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
         return _replies.reply_of(self._client._send(_replies.get(self._log, id)))

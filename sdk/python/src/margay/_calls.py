@@ -25,6 +25,7 @@ from ._types import (
     Json,
     NewRecord,
     Value,
+    ack_of,
     encode_line,
     entry_of,
     to_bytes,
@@ -206,8 +207,7 @@ def publish(
         query.append(("header", name.encode() + b":" + to_bytes(data)))
 
     def read(response: Response) -> Ack:
-        ack = check(response).json()
-        return Ack(ack["shard"], ack["offset"], ack["duplicate"])
+        return ack_of(check(response).json())
 
     body, line = value_bytes(value), b""
     # A line would accept an empty key, which a lone request refuses.

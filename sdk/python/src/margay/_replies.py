@@ -19,7 +19,7 @@ from ._groups import checked_id
 from ._http import Response
 from ._options import refuse_unknown
 from ._session import Call, Session, T, check
-from ._types import Ack, Data, Json, Reply, Value
+from ._types import Ack, CallAck, Data, Json, Reply, Value
 
 DEFAULT_TIMEOUT = 30.0  # seconds
 
@@ -67,6 +67,11 @@ def push(log: _calls.Log, value: Value, limit: float, **options: Unpack[CallOpti
     return _calls.publish(log, value, **options)
 
 
+def ticket(ack: Ack) -> str:
+    """Returns the name under which a poll asks for a call."""
+    return f"{ack.id}@{ack.generation}" if isinstance(ack, CallAck) else ack.id
+
+
 def get(log: _calls.Log, id: str) -> Call[Json]:
     """Returns the request for an outcome that does not wait."""
 
@@ -103,13 +108,15 @@ class Waiter(Generic[T]):
     """One caller, and the signal by which it waits."""
 
     def __init__(self, id: str, deadline: float, signal: T) -> None:
-        shard, _, offset = checked_id(id).partition("/")
+        message, at, generation = id.partition("@")
+        shard, _, offset = checked_id(message).partition("/")
         if int(shard) >= 1 << 32 or int(offset) >= 1 << 64:  # it would fail the others' poll
             raise ValueError(f"message id {id!r} is out of range")
-        self.id = f"{int(shard)}/{int(offset)}"  # as the gateway returns it
+        message = f"{int(shard)}/{int(offset)}"  # as the gateway returns it
+        self.id = message + at + generation
         self.deadline = deadline
         self.signal = signal
-        self.outcome: Json | Exception = {"id": self.id, "state": "pending"}
+        self.outcome: Json | Exception = {"id": message, "state": "pending"}
 
     def time_left(self) -> float:
         return max(self.deadline - time.monotonic(), 0)
@@ -209,4 +216,7 @@ class Polls(Generic[T]):
 
 
 def _read_outcomes(response: Response) -> dict[str, Json]:
-    return {item["id"]: item for item in check(response).json()["items"]}
+    return {
+        f"{item['id']}@{item['generation']}" if "generation" in item else item["id"]: item
+        for item in check(response).json()["items"]
+    }

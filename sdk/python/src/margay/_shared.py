@@ -18,7 +18,7 @@ from ._errors import MargayError, is_outage
 from ._http import Response
 from ._producers import Identity, Producers
 from ._session import ANYWHERE, Call, Session, T, Write, check
-from ._types import Ack
+from ._types import Ack, ack_of
 
 MAX_REQUESTS = 4  # in flight for a log; further records wait, and so form larger requests
 PATIENCE = 0.1  # seconds; then they stop waiting, because those requests may be stalled
@@ -129,7 +129,7 @@ class Shared:
         self._producers.learn(self._log, response)
         for record, result in zip(self._records, check(response).json()["results"], strict=True):
             if (error := result.get("error")) is None:
-                record.ack = Ack(result["shard"], result["offset"], result["duplicate"])
+                record.ack = ack_of(result)
             elif error["class"] != "unknown" and (error.get("fenced") or not self._in_doubt):
                 record.doubts = frozenset()
                 if error["class"] == "fatal":

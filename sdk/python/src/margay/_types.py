@@ -108,6 +108,18 @@ class Ack:
         return f"{self.shard}/{self.offset}"
 
 
+@dataclass(frozen=True)
+class CallAck(Ack):
+    """The `Ack` of a call. If a failure loses the message, a later one has another generation."""
+
+    generation: int
+
+
+def ack_of(result: Json) -> Ack:
+    stored = result["shard"], result["offset"], result["duplicate"]
+    return CallAck(*stored, result["generation"]) if "generation" in result else Ack(*stored)
+
+
 class BatchAck:
     """The result of a batch that is stored."""
 

@@ -415,17 +415,18 @@ class Queue(_Handle):
         with _trace.pushing(self._log.given_name):
             sending = self._client._writer.send(_replies.push(self._log, value, limit, **options))
             try:
-                id = (await asyncio.wait_for(sending, limit if limit < math.inf else None)).id
+                ack = await asyncio.wait_for(sending, limit if limit < math.inf else None)
             except asyncio.TimeoutError:
                 message = "the call's timeout ended before its push was acknowledged"
                 raise MargayError("timeout", message, may_have_happened=True) from None
         try:
-            return await self._client._awaiter.wait(self._log, id, deadline)
+            return await self._client._awaiter.wait(self._log, _replies.ticket(ack), deadline)
         except MargayError as error:
-            raise _replies.unfinished(id, error) from error.__cause__
+            raise _replies.unfinished(ack.id, error) from error.__cause__
 
     async def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
         """Like `margay.Queue.reply`."""
+        _groups.checked_id(id)
         if limit := _replies.limit_of(timeout):
             return await self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
         return _replies.reply_of(await self._client._send(_replies.get(self._log, id)))
