@@ -57,7 +57,8 @@ func (o *recordOptions) makeCall() {
 // Reply is the result of a call that a worker has acked.
 type Reply struct {
 	ID MessageID
-	// Value is nil if the worker acked the message without a reply, which differs from an empty one.
+	// Value is nil if the worker acked the message without a reply, as one that uses [Consumer.Handle]
+	// does. That differs from an empty reply.
 	Value []byte
 }
 
@@ -100,7 +101,7 @@ func (e *CallError) Unwrap() error { return e.err }
 // If the record has no TTL, the deadline of ctx sets it, so that no worker starts after the caller has
 // left. If no group would receive the message, the error is [ErrNotFound]. If several would, see
 // [ReplyFrom]. Once the message is stored, a failure is a [*CallError]. The outcome is also kept for
-// [Queue.Reply]; see [KeepReply].
+// [Queue.Reply], and for a repeat with the same dedup id; see [KeepReply]. Afterwards both get ErrNotFound.
 //
 // A message may run twice, but only the first reply is stored. Any number of calls share one lane per
 // broker to wait on.
@@ -127,10 +128,22 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 		return Reply{}, err
 	}
 	reply, refused := q.awaitCall(ctx, &wire.AwaitCall{Log: log, Shard: ack.Shard, Offset: ack.Offset, Generation: ack.Generation, Wait: true})
-	if failure, ok := refused.(*Error); ok { //nolint:errorlint // a CallError wraps one too
+	failure, plain := refused.(*Error) //nolint:errorlint // a CallError wraps one too
+	switch {
+	case !plain:
+		return reply, refused
+	case !noOutcome(failure):
 		return reply, unfinished(q.name, reply.ID, failure)
+	case ack.Duplicate && rec.DedupID != "":
+		return reply, code.New(code.NotFound, "call %s: not stored, because message %s has the same dedup id, and no outcome of "+
+			"that one is kept for this credential", q.name, reply.ID).With(code.DetailIndex, 0)
 	}
-	return reply, refused
+	return reply, failure.WithClass(Unknown) // it has ended while the caller was cut off
+}
+
+// noOutcome reports whether a wait has failed because the shard keeps no outcome for the caller.
+func noOutcome(err *Error) bool {
+	return err.Code == code.NotFound && err.Details.Set.Has(code.DetailIndex)
 }
 
 // publish is [Publisher.Publish], and repeats a call that an added shard may have refused only because it

@@ -262,8 +262,8 @@ func (c *Client) requireFeature(feature wire.Features, what string) error {
 func (p *Publisher) checkOptions(rec *Record) error {
 	o := &rec.options
 	if o.isCall() {
-		if err := p.c.requireFeature(wire.FeatureCalls, "call "+p.name); err != nil {
-			return err
+		if hello := p.c.router.Hello(); !hello.Features.Has(wire.FeatureCalls) {
+			return code.New(code.Unsupported, "call %s: broker %s does not support calls: upgrade it", p.name, hello.Node)
 		}
 	}
 	if rec.Priority > 0 {

@@ -311,6 +311,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 		return err
 	}
 	s.share.Answered(ticket, false, time.Now())
+	err = s.explainOldBroker(ticket, err)
 	if err.Code == code.Overloaded {
 		s.leaveShared() // the broker paces and charges a lane as a whole
 		s.leaveRequests()

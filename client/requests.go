@@ -243,6 +243,10 @@ func (c *caller) exchange(ctx context.Context, attempt int, target *routing.Targ
 	if err != nil {
 		return code.From(err)
 	}
+	request, refused := forBroker(l.conn, request)
+	if refused != nil {
+		return refused
+	}
 	if mayBeLarge(request) {
 		l.largeReads.Add(1)
 		defer l.largeReads.Add(-1)

@@ -43,7 +43,7 @@ func (t *calls) checkMemory(n int) *code.Error {
 		return nil
 	}
 	return code.New(code.TooMany, "the shard has no memory for more calls: %d are pending and %d outcomes are kept; "+
-		"keep replies for a shorter time, or raise storage.group_memory", t.pending.Len(), t.outcomes.Len()).
+		"add workers, keep replies for a shorter time, or raise storage.group_memory", t.pending.Len(), t.outcomes.Len()).
 		With(code.DetailLimit, uint64(limit))
 }
 

@@ -36,10 +36,14 @@ type claim struct {
 // remaining returns how much longer a claim lasts that has reached its deadline (us). Asking only now
 // costs nothing for the claims that are settled in time.
 func (c *claim) remaining() int64 {
-	if c.extended || c.to.Transit == nil {
+	switch transit := c.to.Transit; {
+	case transit == nil:
 		return 0
+	case c.extended:
+		return transit.Uploading()
+	default:
+		return max(transit.Remaining(c.deliveryID), transit.Uploading())
 	}
-	return c.to.Transit.Remaining(c.deliveryID)
 }
 
 func (c *claim) item(offset uint64) item {

@@ -65,6 +65,9 @@ type Transit interface {
 	// Remaining returns what is left of a delivery's ack wait (us), counted from when it was last seen
 	// on a link that made progress. It returns 0 if nothing is left. It must not block.
 	Remaining(deliveryID uint64) int64
+	// Uploading returns how long all claims must still last (us), because settlements and extensions may be
+	// queued behind a slow upload. It returns 0 if there is none. It must not block.
+	Uploading() int64
 }
 
 // Consumer is a member of one group in one shard.

@@ -5,6 +5,7 @@ package ingress
 import (
 	"context"
 	"errors"
+	"time"
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/queue"
@@ -112,7 +113,7 @@ func (x *consuming) frame(ctx context.Context, h wire.Header) error {
 		x.refuse(ctx, h.Corr, err)
 		return x.lane.lane.Skip(h.Size)
 	}
-	body, err := x.lane.lane.AppendBody(nil)
+	body, err := x.readBody(h)
 	if err != nil {
 		return err
 	}
@@ -127,6 +128,20 @@ func (x *consuming) frame(ctx context.Context, h wire.Header) error {
 		dispatch(ctx, x, h, body, &wire.Leave{}, func(*wire.Leave) { x.q.Leave() })
 	}
 	return ctx.Err()
+}
+
+// readBody reads a frame's body, and reports the progress of a large one.
+func (x *consuming) readBody(h wire.Header) ([]byte, error) {
+	const small = 4 << 10 // a few packets, which only a loss delays
+	if h.Size <= small {
+		return x.lane.lane.AppendBody(nil)
+	}
+	began := time.Now()
+	body, err := x.lane.lane.AppendBodyInSteps(nil, func() { x.q.Arriving(began) })
+	if err == nil {
+		x.q.Arriving(began)
+	}
+	return body, err
 }
 
 // dispatch parses a frame and passes it on.

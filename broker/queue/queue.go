@@ -95,6 +95,7 @@ type Lane struct {
 	leaving     bool              // the consumer sent Leave
 	staying     int               // members that have not left yet
 	samples     samples
+	uploadedAt  time.Time // when a slow frame from the consumer last made progress
 
 	// Owned by Serve.
 	out      []byte

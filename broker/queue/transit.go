@@ -12,7 +12,7 @@ import (
 )
 
 // A claim begins when its message is assigned, and a slow link may take longer than the ack wait to
-// deliver it. Three rules keep that from failing the attempt:
+// deliver it. Four rules keep that from failing the attempt:
 //
 //  1. While the lane makes progress, the ack wait of the messages that have not arrived restarts. The
 //     evidence is a finished write, or a consumer's receipt. Only a receipt covers the transport's
@@ -20,6 +20,8 @@ import (
 //  2. Without progress nothing restarts, so the claims of a consumer that stops reading expire.
 //  3. If a message stays unwritten for half of its ack wait, all unwritten ones are released and the
 //     lane takes fewer. So no expired claim is sent, and a slow consumer keeps no work from others.
+//  4. While a frame from the consumer arrives slowly but steadily, as one with large replies may, no claim
+//     expires. Their settlements and extensions are in that frame, or wait behind it.
 
 // renewalsPerWait limits the renewals from each kind of evidence in one ack wait, and so their memory.
 const renewalsPerWait = 32
@@ -49,6 +51,28 @@ func (m *member) Remaining(deliveryID uint64) int64 {
 		}
 	}
 	return 0
+}
+
+// slowFrame is the time after which a consumer's frame counts as slow. It is half of the shortest ack wait.
+const slowFrame = 50 * time.Millisecond
+
+// Arriving records progress with a frame from the consumer, whose header arrived at began.
+func (l *Lane) Arriving(began time.Time) {
+	if now := time.Now(); now.Sub(began) >= slowFrame {
+		l.mu.Lock()
+		l.uploadedAt = now
+		l.mu.Unlock()
+	}
+}
+
+// Uploading implements [group.Transit].
+func (m *member) Uploading() int64 {
+	m.lane.mu.Lock()
+	defer m.lane.mu.Unlock()
+	if m.lane.uploadedAt.IsZero() {
+		return 0
+	}
+	return max(time.Until(m.lane.uploadedAt.Add(m.ackWait)).Microseconds(), 0)
 }
 
 // receipt records that the consumer is receiving, and has the deliveries up to arrived. Lane.mu must be

@@ -11,6 +11,15 @@ func callRules() []mutation {
 	)
 	return []mutation{
 		{
+			name: "call-claim-ages-while-its-reply-uploads",
+			why:  "Q1: a slow link fails no attempt.",
+			file: "broker/queue/transit.go",
+			old:  "		l.uploadedAt = now\n",
+			new:  "		l.uploadedAt = time.Time{}\n",
+
+			caught: by("cluster/tests/queues", "TestRepliesOnAThinLinkRunEachCallOnce"),
+		},
+		{
 			name: "call-compaction-drops-replies",
 			why:  "Q17: a reply would be deleted with its segment.",
 			file: core,

@@ -234,6 +234,11 @@ func TestWorkRepliesToCalls(t *testing.T) {
 			t.Errorf("%s: %+v", id, got)
 		}
 	}
+	h.ok("push", "jobs", "x", "--keep-reply", "1h")
+	h.ok("consume", "jobs", "--group", "g", "--count", "1", "--ack")
+	if got := h.run("", "reply", "jobs", "0/3", "-o", "raw"); got.code != 5 || !strings.Contains(got.err, "without a reply") {
+		t.Errorf("a plain ack: %+v", got)
+	}
 	if got := h.run("", "call", "jobs", "x", "--ttl", "1ms"); got.code != 4 || !strings.Contains(got.err, "expired") {
 		t.Errorf("a call without a worker: %+v", got)
 	}

@@ -141,6 +141,9 @@ func (f *Flight) First() *code.Error {
 
 func (f *Flight) refusal(c code.Code) *code.Error {
 	e := code.New(c, "a message of shard %d", f.Shard)
+	if c == code.StorageFull { // only a reply is refused so
+		e = code.New(c, "a reply in shard %d was not stored, and its message is now a dead letter", f.Shard)
+	}
 	if f.maybe && c == code.NoLongerOwner {
 		e.Class = code.ClassUnknown
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
 	"margay.dev/wire/code"
@@ -140,6 +141,41 @@ func TestWaitDoesNotContinueInARecreatedQueue(t *testing.T) {
 		w.serve(1, echo)
 		w.pushRecord(client.Record{Value: []byte("new")}, client.KeepReply(time.Hour))
 		waiting.Wait()
+	})
+}
+
+func TestRepliesOnAThinLinkRunEachCallOnce(t *testing.T) {
+	run(t, nil, client.GroupConfig{AckWait: 2 * time.Second, MaxAttempts: 1}, func(t *testing.T, w *world) {
+		var ids []client.MessageID
+		for i := range 4 {
+			ids = append(ids, w.pushRecord(client.Record{Value: []byte{byte(i)}}, client.KeepReply(time.Hour)))
+		}
+		w.b.Network.LimitRate(bubble.NodeAddress().Addr(), 1_000_000)
+		w.serve(4, func(m *client.Message) ([]byte, error) {
+			time.Sleep(time.Duration(m.Value[0]) * 3 * time.Second) // so that extensions wait behind replies
+			return make([]byte, client.MaxReply), nil
+		})
+		for _, id := range ids {
+			if r, err := w.q.Reply(t.Context(), id); err != nil || len(r.Value) != client.MaxReply {
+				t.Errorf("got %d bytes, %v", len(r.Value), err)
+			}
+		}
+	})
+}
+
+func TestRepeatedCallGetsTheFirstReplyOrSaysThatItIsGone(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		w.serve(1, echo)
+		for _, body := range []string{"first", "second"} {
+			if r, err := w.q.Call(t.Context(), client.Record{Value: []byte(body), DedupID: "job"}); err != nil || string(r.Value) != "first" {
+				t.Errorf("%s: got %q, %v", body, r.Value, err)
+			}
+		}
+		time.Sleep(client.DefaultKeepReply + 5*time.Second)
+		_, err := w.q.Call(t.Context(), client.Record{DedupID: "job"})
+		if errors.As(err, new(*client.CallError)) || !errors.Is(err, client.ErrNotFound) || !strings.Contains(err.Error(), "dedup id") {
+			t.Errorf("got %v", err)
+		}
 	})
 }
 

@@ -36,7 +36,7 @@ func (f *replyFlags) define(cmd *cobra.Command, keepHelp string) {
 func (f *replyFlags) options(cmd *cobra.Command) (options []client.RecordOption, _ error) {
 	if keep := time.Duration(f.keep); cmd.Flags().Changed("keep-reply") {
 		if keep < batch.MinKeepReply || keep > batch.MaxKeepReply {
-			return nil, exit.Misuse("--keep-reply %v: want 1s to 30d", &f.keep)
+			return nil, exit.Misuse("--keep-reply %v: want 1s to 30d", keep)
 		}
 		options = append(options, client.KeepReply(keep))
 	}
@@ -51,7 +51,7 @@ func (f *replyFlags) options(cmd *cobra.Command) (options []client.RecordOption,
 
 const replyOutputHelp = `Text output is the reply, with control characters escaped, and raw output is its exact bytes. If the
 message is rejected, runs out of attempts, expires or is cancelled, the exit code is 4 and the error has
-the reason. If the wait ends first, the exit code is 1.`
+the reason. If the wait ends first, the exit code is 1. If the worker gives no reply, it is 5.`
 
 func (a *app) callCommand() *cobra.Command {
 	var f messageFlags
@@ -187,7 +187,7 @@ func (q *queued) aboutCall(err error) error {
 	}
 	f := &exit.Error{
 		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.State, failed.Reason},
-		Data: "the message was stored, and will get no reply", Do: "see `margay group list " + q.name + "`, and call again",
+		Data: "the message was stored, and will get no reply", Do: "call again if the work is still needed",
 	}
 	switch failed.State {
 	case client.CallPending:
@@ -204,23 +204,22 @@ func (q *queued) aboutCall(err error) error {
 
 // replyView is a reply in JSON.
 type replyView struct {
-	ID       string  `json:"id"`
-	Value    *string `json:"value"` // null if the worker acked without a reply
-	Encoding string  `json:"value_encoding,omitempty"`
+	ID       string `json:"id"`
+	Value    string `json:"value"`
+	Encoding string `json:"value_encoding"`
 }
 
 func (a *app) printReply(r client.Reply) error {
-	if a.Format() == output.JSON {
-		v := replyView{ID: r.ID.String()}
-		if r.Value != nil {
-			text, encoding := output.Encode(r.Value)
-			v.Value, v.Encoding = &text, encoding
+	if r.Value == nil { // a script would take an empty output for the reply
+		return &exit.Error{
+			Err: code.New(code.NotFound, "message %s was acknowledged without a reply", r.ID), Code: exit.NotThere,
+			Data: "a worker has processed the message", Do: "give `margay work` the flag --reply, or have the worker's handler reply",
+			Details: callDetails{ID: r.ID.String(), State: "acked"},
 		}
-		return a.JSON(v)
 	}
-	if r.Value == nil {
-		a.Warn("message %s was acknowledged without a reply", r.ID)
-		return nil
+	if a.Format() == output.JSON {
+		text, encoding := output.Encode(r.Value)
+		return a.JSON(replyView{r.ID.String(), text, encoding})
 	}
 	if a.Format() == output.Raw {
 		_, err := a.Streams.Out.Write(r.Value)

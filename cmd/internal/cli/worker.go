@@ -63,6 +63,7 @@ func (w *worker) run(ctx context.Context) error {
 		return w.broken.Load()
 	case !ordered:
 		return aboutGroup(w.q, w.f.group, err)
+	case w.f.reply && errors.Is(drained, code.StorageFull): // it was reported as a rejection
 	case drained != nil && !errors.Is(drained, code.Closed):
 		return aboutGroup(w.q, w.f.group, drained)
 	}
@@ -151,6 +152,10 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	err := s.Wait(ctx)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		err = nil // Drain waits for it and reports the outcome
+	}
+	if w.f.reply && r.Outcome == work.Done && errors.Is(err, code.StorageFull) {
+		outcome, err = "rejected", nil
+		r.Outcome, r.Reason = work.Rejected, "its reply was not stored, because the disk or a quota is full"
 	}
 	switch {
 	case err == nil && r.Outcome == work.Done:

@@ -185,6 +185,9 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 			view = outcome
 		}
 	}
+	if e := client.AsError(err); e != nil && e.Code == code.NotFound && a.Duplicate {
+		return code.New(code.Conflict, "the call repeats message %s, of which no outcome is kept for this credential", id)
+	}
 	if err != nil {
 		view.Reason = c.problem(err).Detail
 	}

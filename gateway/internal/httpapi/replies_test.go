@@ -205,6 +205,12 @@ func TestAwaitTakesTheGenerationOfAPush(t *testing.T) {
 	}
 }
 
+func TestCallThatRepeatsAPlainPushIsAConflict(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	f.want(200, push, "v", "Idempotency-Key", "job")
+	f.want(409, callQ, "v", "Idempotency-Key", "job")
+}
+
 func TestAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {
 	f := startWithGroup(t, Config{maxWaits: 4 * 3})
 	ids, messages := f.pushCalls(7)

@@ -80,6 +80,8 @@ export class Queue extends Log {
         catch (error) {
             if (!(error instanceof MargayError) || error instanceof CallError)
                 throw error;
+            if ("id" in error.details)
+                throw error; // no outcome is kept, so the call is not pending
             const detail = error.message.slice(`${error.code}: `.length);
             const message = `call ${id} is stored, but its wait failed: ${detail}`;
             throw Object.assign(new CallError(error.code, message, id, "pending"), {

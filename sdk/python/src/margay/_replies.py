@@ -97,9 +97,9 @@ def reply_of(outcome: Json) -> Reply:
     raise CallError(code, f"call {id} {what}{reason and ': '}{reason}", id, state, reason)
 
 
-def unfinished(id: str, cause: MargayError) -> CallError:
-    """Returns the error of a stored call, so that its caller always learns the id."""
-    if isinstance(cause, CallError):
+def unfinished(id: str, cause: MargayError) -> MargayError:
+    """Returns the error of a stored call, so that its caller learns the id of a pending one."""
+    if isinstance(cause, CallError) or "id" in cause.details:  # no outcome is kept
         return cause
     return CallError(cause.code, f"call {id} is stored, but its wait failed: {cause.message}", id)
 

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"margay.dev/client/internal/link"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+// During an upgrade, a shard's leader may be older than the broker whose features the client has checked.
+
+// forBroker returns a request in a form that the broker of conn can parse, or why there is none.
+func forBroker(conn *link.Conn, request wire.Frame) (wire.Frame, *Error) {
+	features := conn.Hello.Features
+	switch f := request.(type) {
+	case *wire.AwaitCall:
+		if !features.Has(wire.FeatureCalls) {
+			return nil, errOldBroker(conn, "calls")
+		}
+	case *wire.GroupCommand:
+		if !f.HasSettings || f.Settings.Filter == nil || features.Has(wire.FeatureGroupFilters) {
+			break
+		}
+		if f.Settings.Filter.Len() > 0 {
+			return nil, errOldBroker(conn, "filters")
+		}
+		plain := *f // such a broker has no filter to remove
+		plain.Settings.Filter = nil
+		return &plain, nil
+	}
+	return request, nil
+}
+
+func errOldBroker(conn *link.Conn, feature string) *Error {
+	return code.New(code.Unsupported, "broker %s does not support %s: upgrade it", conn.Hello.Node, feature)
+}
+
+// explainOldBroker replaces the error with which an older broker refuses the frame of a call. The caller holds
+// the lane's mu.
+func (s *publishStream) explainOldBroker(ticket uint64, err *Error) *Error {
+	if err.Code != code.Unsupported || s.conn.Hello.Features.Has(wire.FeatureCalls) {
+		return err
+	}
+	for _, it := range s.l.line.Items() {
+		if it.Ticket == ticket && it.Value.call.KeepMs != 0 {
+			return errOldBroker(s.conn, "calls")
+		}
+	}
+	return err
+}
