@@ -344,3 +344,23 @@ func TestCancellingAnUnroutedMessageWaitsForTheScan(t *testing.T) {
 		t.Errorf("after the scan: %v", err)
 	}
 }
+
+// Q12
+func TestRelocatedMessageIsNotDeliveredBeforeItIsRouted(t *testing.T) {
+	r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
+	r.create(nil)
+	c := r.join()
+	r.push(keyed("a"), keyed("b"))
+	r.take(c)
+	for range 60 {
+		r.push(large("busy"))
+		r.ackAll(r.take(c))
+	}
+	r.compact()
+	// The group loads while the index of relocated messages is being rebuilt with their keys.
+	create := group.Command{ID: [16]byte{9, 9}, Op: group.Create, Name: "b", Group: 8, Settings: settingsOf(matching("b"))}
+	b := &group.Consumer{Credit: &unlimited{}}
+	r.c.Step(r.now, &GroupCommand{create}, &r.eff)
+	r.step(&JoinGroup{Group: "b", Consumer: b, To: b})
+	r.wantOffsets(b, 1)
+}

@@ -39,7 +39,7 @@ func filterRules() []mutation {
 			old:  "start := min(g.env.log.start, g.routedEnd())",
 			new:  "start := g.env.log.start",
 
-			caught: by("broker/shard", "TestFilteredGroupsGetExactlyTheirMessages"),
+			caught: by("broker/shard", "TestRelocatedMessageIsNotDeliveredBeforeItIsRouted"),
 		},
 		{
 			name: "filter-give-every-message-to-every-group",

@@ -24,6 +24,7 @@ func (r *Report) render(w io.Writer, name string) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"micros": Micros, "plural": table.Plural, "median": median, "spread": spread,
 		"groups": r.groups, "fewerRounds": r.fewerRounds, "row": r.row, "otherMachines": r.otherMachines, "mark": r.mark,
+		"headlineMachines": r.headlineMachines,
 	}).Parse(pageText)
 	if err != nil {
 		return err
@@ -82,6 +83,21 @@ func (r *Report) otherMachines() (all []otherMachine) {
 		}
 	}
 	return all
+}
+
+// headlineMachines returns the other machines whose marks the README shows.
+func (r *Report) headlineMachines() []otherMachine {
+	shown := map[string]bool{}
+	for _, s := range r.Rows {
+		headline := s.ID == "replicated-failover"
+		for _, c := range s.Compared {
+			headline = headline || c.Headline
+		}
+		if headline {
+			shown[strings.TrimSpace(r.mark(s))] = true
+		}
+	}
+	return slices.DeleteFunc(r.otherMachines(), func(m otherMachine) bool { return !shown[m.Mark] })
 }
 
 // mark returns the footnote mark of a row from another machine.
