@@ -105,12 +105,15 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 	id, key := log.ID, "device/"+owner+"/n"
 	filter := wire.Filter{Kind: wire.FilterExact, Value: key}
 	own := []wire.Filter{{Kind: wire.FilterPattern, Value: "device/d1/#"}}
+	keep := wire.CallSettings{KeepMs: 1000}
 	return []guardedRequest{
 		{&wire.Lookup{Name: log.FullName()}, &wire.LogInfo{}, anyone, false},
 		{&wire.Follow{Log: id}, &wire.Brokers{}, anyone, false},
 		{&wire.Offsets{Log: id}, &wire.OffsetsOk{}, "subscribe manage", false},
 		{&wire.NextRecord{Log: id}, &wire.OffsetsOk{}, "subscribe manage", false},
 		{&wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}, &wire.Published{}, writers, true},
+		{&wire.Call{CallSettings: keep, Publish: wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}}, &wire.Published{}, writers, true},
+		{&wire.AwaitCall{Log: id}, &wire.CallOutcome{}, writers + " consume", false},
 		{&wire.ProducerState{Log: id, Producer: 1}, &wire.ProducerLast{}, writers, false},
 		{&wire.ProducerClose{Log: id, Producer: 1}, &wire.Done{}, writers, false},
 		{&wire.SetLast{Log: id, ID: 2, GraceMs: 1000, Batch: keyedBatch(t, 2, key, "1")}, &wire.Done{}, writers, true},

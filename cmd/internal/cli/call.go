@@ -130,7 +130,8 @@ func (a *app) replyCommand() *cobra.Command {
 necessary. A key that may only publish gets the replies to its own calls.
 
 ` + replyOutputHelp,
-		Example:           `  margay reply reports "$(margay push reports 2026-12 --keep-reply 1h -o raw)" --wait 10m`,
+		Example: `  margay reply reports 0/17 --wait 10m
+  margay reply reports 0/17 --no-wait -o json`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -33,7 +34,7 @@ func TestExitStatusDecidesTheOutcome(t *testing.T) {
 		var out, errs bytes.Buffer
 		got, err := shell(script, &out, &errs).Run(t.Context(), []byte("a line\nmore"), []string{"A=b c"})
 		got.Ran = 0
-		if err != nil || got != want {
+		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, %v; want %+v", script, got, err, want)
 		}
 		if script == "cat" && out.String() != "a line\nmore" {
