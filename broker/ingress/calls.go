@@ -50,7 +50,7 @@ func (l *lane) admitCalls(ctx context.Context, s *host.Shard, f *wire.Call, b ba
 		return nil, code.New(code.BadRequest, "a call cannot be an increment, a touch or a Kafka producer's record")
 	}
 	x := &group.CallSettings{Owner: ownerOf(l.publishes.claims), Keep: int64(f.KeepMs) * 1000, Group: f.Group}
-	if l.conn.srv.cfg.Host.Format() >= control.FormatCalls {
+	if !l.conn.srv.belowFormat(control.FormatCalls) {
 		return x, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, raiseWithin)

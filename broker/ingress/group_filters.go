@@ -76,7 +76,13 @@ func (l *lane) mayGroupOfKeys(id batch.LogID, n uint32) (_ *host.Shard, patterns
 // needsFormat reports whether a command stores a filter, and the format version does not permit that yet.
 func (l *lane) needsFormat(f *wire.GroupCommand) bool {
 	sets := f.HasSettings && (f.Op == wire.GroupCreate || f.Op == wire.GroupUpdate)
-	return sets && f.Settings.Filter.Len() > 0 && l.conn.srv.cfg.Host.Format() < control.FormatGroupFilters
+	return sets && f.Settings.Filter.Len() > 0 && l.conn.srv.belowFormat(control.FormatGroupFilters)
+}
+
+// belowFormat reports whether the cluster has yet to reach a format version. Without a host, only the shard
+// checks that.
+func (s *Server) belowFormat(version control.Format) bool {
+	return s.cfg.Host != nil && s.cfg.Host.Format() < version
 }
 
 // enableFilters raises the format version for a command. The rise is permanent, so a command that the shard
