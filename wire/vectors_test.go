@@ -424,7 +424,7 @@ func plain(v reflect.Value) any {
 			if f := v.Field(i); f.Kind() == reflect.Pointer && f.IsNil() {
 				continue // an optional field that is not encoded
 			}
-			if run, ok := v.Interface().(SettleRun); ok && run.Op != SettleReply && v.Type().Field(i).Name == "Reply" {
+			if run, ok := reflect.TypeAssert[SettleRun](v); ok && run.Op != SettleReply && v.Type().Field(i).Name == "Reply" {
 				continue
 			}
 			m[snake(v.Type().Field(i).Name)] = plain(v.Field(i))

@@ -61,7 +61,7 @@ func (l *lane) admitCalls(ctx context.Context, s *host.Shard, f *wire.Call, b ba
 		return nil, code.New(code.Unavailable, "check a call: %s", code.From(err).Message)
 	}
 	if refused := <-refusal; refused != nil {
-		return x, nil //nolint:nilerr // the shard refuses it in its order, and fences its copies
+		return x, nil // the shard refuses it in its order, and fences its copies
 	}
 	return x, l.conn.srv.enableRouting(ctx)
 }

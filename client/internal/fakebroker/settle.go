@@ -129,7 +129,7 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 		gs.again = slices.DeleteFunc(gs.again, func(o uint64) bool { return o == offset })
 	}
 	switch r.Op {
-	case wire.SettleAck:
+	case wire.SettleAck, wire.SettleReply:
 		gs.Settled[offset] = true
 	case wire.SettleReject:
 		gs.Dead[offset] = r.Reason

@@ -195,7 +195,7 @@ func TestAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
 
 func TestAwaitTakesTheGenerationOfAPush(t *testing.T) {
 	f := startWithGroup(t, Config{})
-	if plain := f.want(200, push, "v").body; strings.Contains(string(plain), "generation") {
+	if plain := f.want(200, push, "v").body; strings.Contains(plain, "generation") {
 		t.Errorf("a plain push: %s", plain)
 	}
 	a := parse[ack](f.want(200, push+"?keep_reply=1m&ttl=1ms", "v").body)
