@@ -132,7 +132,7 @@ func TestCallNeedsExactlyOneGroup(t *testing.T) {
 	want(r.tryCall("", keyed("us/1"), keyed("eu/1")), code.NotFound, 0)
 	want(r.tryCall("", keyed("eu/vip"), keyed("us/1")), code.BadRequest, 0)
 	want(r.tryCall("vip", keyed("eu/1")), code.NotFound, 1)
-	want(r.tryCall("nobody", keyed("eu/1")), code.NotFound, 1)
+	want(r.tryCall("missing", keyed("eu/1")), code.NotFound, 1)
 	r.call(keyed("eu/1"), keyed("us/vip"))
 }
 

@@ -205,7 +205,7 @@ func TestManyCallsShareTheirLanes(t *testing.T) {
 func TestRefusedCallLeavesTheFormatVersion(t *testing.T) {
 	trio.Skip(t, "the setting is a single node's")
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		if _, err := w.q.Call(t.Context(), client.Record{}, client.ReplyFrom("nobody")); !errors.Is(err, code.NotFound) {
+		if _, err := w.q.Call(t.Context(), client.Record{}, client.ReplyFrom("missing")); !errors.Is(err, code.NotFound) {
 			t.Errorf("a call to no group: %v", err)
 		}
 		if _, err := w.q.Call(t.Context(), client.Record{}); !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") {
