@@ -41,6 +41,9 @@ type Command struct {
 	To       any
 	// Keys are the topic patterns to which the caller's grant is limited, or nil. Only Create observes them.
 	Keys []string
+	// DropsFilter is set if the caller knows no filters, and copies an existing group's settings to the shards
+	// that lack it. Only Create observes it.
+	DropsFilter bool
 }
 
 // Done is the result of a command.
@@ -169,6 +172,9 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	if g := c.groups.byName[x.Name]; g != nil {
 		if err := g.checkPermits(x.Keys); err != nil {
 			return nil, err
+		}
+		if x.DropsFilter && g.settings.Filter != nil { // the copies would get every message
+			return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
 		}
 		return &Done{Group: g.id}, nil
 	}

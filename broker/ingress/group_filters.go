@@ -110,9 +110,23 @@ func (s *Server) enableRouting(ctx context.Context) error {
 	return s.cfg.EnableRouting(ctx)
 }
 
+func (l *lane) knowsFilters() bool {
+	return wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupFilters)
+}
+
+// dropsFilter reports whether the client would copy a group to the log's other shards without its filter.
+func (l *lane) dropsFilter(id batch.LogID) bool {
+	if l.knowsFilters() {
+		return false
+	}
+	rl, _ := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
+	info := infoOf(rl)
+	return info != nil && info.Shards > 1
+}
+
 // hideFilters removes the filters from a response, if the client cannot parse them.
 func (l *lane) hideFilters(f *wire.GroupQuery, out *wire.GroupInfos) error {
-	if wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupFilters) {
+	if l.knowsFilters() {
 		return nil
 	}
 	out.Unmatched = 0

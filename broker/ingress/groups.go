@@ -56,7 +56,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	}
 	needsFormat := l.needsFormat(&f)
 	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat {
-		l.command(h.Corr, s, commandOf(&f, patterns))
+		l.command(h.Corr, s, l.commandOf(&f, patterns))
 		return nil
 	}
 	return l.async(h.Corr, func() {
@@ -67,7 +67,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 			}
 		}
 		x, err := withReadPermit(ctx, l, func() (*shard.GroupCommand, error) {
-			x := commandOf(&f, patterns)
+			x := l.commandOf(&f, patterns)
 			return x, l.readFor(ctx, s, &f, x)
 		})
 		if ctx.Err() != nil {
@@ -99,11 +99,11 @@ func checkCommand(f *wire.GroupCommand) error {
 }
 
 // commandOf converts a frame to a shard event. patterns are the keys to which the grant is limited, or nil.
-func commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCommand {
+func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCommand {
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
 		ID: f.ID, Op: group.CommandOp(f.Op), Name: f.Group, Group: f.GroupID, Offsets: f.Offsets, Rate: f.Rate, At: f.AtUs,
-		Keys: patterns,
+		Keys: patterns, DropsFilter: l.dropsFilter(f.Log),
 	}
 	if f.HasSettings {
 		x.Settings = &f.Settings

@@ -10,7 +10,9 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
+	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -85,4 +87,36 @@ func TestFilterIsRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatTiering })
+}
+
+// After such a creation, a client copies the settings that it can see to the shards that lack the group.
+func TestClientWithoutFiltersCannotSpreadAFilteredGroup(t *testing.T) {
+	t.Parallel()
+	n := margaytest.Start(t)
+	for _, tc := range []struct {
+		queue   string
+		shards  int
+		filter  *client.KeyFilter
+		refused bool
+	}{
+		{"spread", 2, client.MatchKeys("eu/#"), true},
+		{"single", 1, client.MatchKeys("eu/#"), false},
+		{"unfiltered", 2, nil, false},
+	} {
+		hostileQueue(t, n, control.QueueSpec{Name: tc.queue, Shards: &tc.shards})
+		if err := n.Connect().Queue(tc.queue).Group("g").Ensure(t.Context(), client.GroupConfig{Filter: tc.filter}); err != nil {
+			t.Fatal(err)
+		}
+		old := newPeerWith(t, n, tc.queue, "", wire.AllFeatures&^wire.FeatureGroupFilters)
+		lane := old.lane()
+		var page wire.GroupInfos
+		old.want(lane, &wire.GroupQuery{Log: old.log.Log, Group: "g", Limit: 1}, &page)
+		if len(page.Infos) != 1 || page.Infos[0].Settings.Filter != nil {
+			t.Errorf("%s: got %+v, want the group without its filter", tc.queue, page.Infos)
+		}
+		err := old.ask(lane, &wire.GroupCommand{Log: old.log.Log, ID: [16]byte{1}, Op: wire.GroupCreate, Group: "g"}, &wire.GroupDone{})
+		if tc.refused != (err != nil) || err != nil && err.Code != code.Unsupported {
+			t.Errorf("%s: got %v, want refused = %t", tc.queue, err, tc.refused)
+		}
+	}
 }

@@ -63,6 +63,11 @@ type peer struct {
 
 func newPeer(t testing.TB, n *margaytest.Node, log, tok string) *peer {
 	t.Helper()
+	return newPeerWith(t, n, log, tok, wire.AllFeatures)
+}
+
+func newPeerWith(t testing.TB, n *margaytest.Node, log, tok string, features wire.Features) *peer {
+	t.Helper()
 	pool := x509.NewCertPool()
 	cc := n.Context()
 	pool.AppendCertsFromPEM([]byte(cc.CA))
@@ -87,7 +92,7 @@ func newPeer(t testing.TB, n *margaytest.Node, log, tok string) *peer {
 		tok = got.Token
 	}
 	first := p.lane()
-	p.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures, Client: "peer"}, &wire.HelloOk{})
+	p.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: "peer"}, &wire.HelloOk{})
 	p.want(first, &wire.Auth{Token: tok}, &wire.AuthOk{})
 	conn.SetMaxFrame(wire.MaxFrame)
 	p.want(first, &wire.Lookup{Name: control.FullName(cc.Tenant, cc.Namespace, log)}, &p.log)
