@@ -173,7 +173,7 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 		if err := g.checkPermits(x.Keys); err != nil {
 			return nil, err
 		}
-		if x.DropsFilter && g.settings.Filter != nil { // the copies would get every message
+		if x.DropsFilter && g.settings.Filter.Len() > 0 { // the copies would get every message
 			return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
 		}
 		return &Done{Group: g.id}, nil
@@ -202,6 +202,11 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	}
 	if x.Keys != nil && !keyfilter.Within(settings.Filter, x.Keys) {
 		return nil, code.New(code.PermissionDenied, "group %q does not exist, and the token can create it only with a filter within the keys %q", x.Name, x.Keys)
+	}
+	if settings.Filter == nil && x.Cursor > 0 && c.env.router.keepsUnmatched() {
+		// A group without a filter would count as having settled the unmatched messages before its cursor. The
+		// empty filter also selects every message, but only from there on.
+		settings.Filter = &batch.KeyFilter{}
 	}
 	e := batch.Group{
 		ID: x.Group, Name: x.Name, Created: c.env.asOf, Updated: c.env.asOf, Settings: settings, Cursor: cursor,

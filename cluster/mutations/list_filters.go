@@ -9,7 +9,7 @@ func filterRules() []mutation {
 			name: "filter-let-an-old-client-spread-the-group",
 			why:  "Q12: in the shards that it creates, the group would get every message.",
 			file: "broker/group/command.go",
-			old:  "if x.DropsFilter && g.settings.Filter != nil {",
+			old:  "if x.DropsFilter && g.settings.Filter.Len() > 0 {",
 			new:  "if false {",
 
 			caught: by("cluster/tests/queues", "TestClientWithoutFiltersCannotSpreadAFilteredGroup"),
