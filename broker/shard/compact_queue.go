@@ -9,6 +9,10 @@ import (
 	"margay.dev/wire/batch"
 )
 
+// fullDiskRelocation is the most bytes that a queue relocates from one segment on a full disk. The copies
+// come out of the disk's reserve, which settlements need too.
+const fullDiskRelocation = 1 << 20
+
 // LiveMessages is a snapshot of the messages that a segment's compaction must keep. The core checks
 // each again when it is relocated.
 type LiveMessages struct {
@@ -95,7 +99,7 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		c.moveStart(now, to, ByLiveness, eff)
 		return
 	}
-	if now < c.compactAt || c.log.full {
+	if now < c.compactAt {
 		return
 	}
 	var total int64
@@ -109,8 +113,30 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
+	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
+	if c.log.full && c.neededBytes(head, next, oldestReply) > fullDiskRelocation {
+		return
+	}
 	c.compacting = true
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+}
+
+// neededBytes estimates how much the compaction of the oldest segment would relocate.
+func (c *compactor) neededBytes(head, next Segment, oldestReply uint64) (n int64) {
+	if next.BaseOffset > head.BaseOffset {
+		live := c.queue.groups.LiveWithinEach([]group.Span{{From: head.BaseOffset, To: next.BaseOffset}})[0]
+		n = int64(float64(head.Bytes) * float64(live) / float64(next.BaseOffset-head.BaseOffset))
+	}
+	c.queue.places.rows.Scan(func(_ uint64, x place) bool {
+		if x.sequence < next.BaseSequence {
+			n += int64(x.size)
+		}
+		return true
+	})
+	if oldestReply < next.BaseSequence {
+		n += min(c.queue.groups.ReplyBytes(), head.Bytes)
+	}
+	return n
 }
 
 // oldestReply returns the first sequence at which the log holds a kept reply, or the largest sequence.

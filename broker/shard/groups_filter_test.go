@@ -364,3 +364,45 @@ func TestRelocatedMessageIsNotDeliveredBeforeItIsRouted(t *testing.T) {
 	r.step(&JoinGroup{Group: "b", Consumer: b, To: b})
 	r.wantOffsets(b, 1)
 }
+
+// Q13
+func TestUnfilteredGroupThatStartsAtTheEndKeepsUnmatchedMessages(t *testing.T) {
+	r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
+	r.create(matching("a"))
+	for range 20 {
+		r.push(large("b"))
+	}
+	r.command(group.Command{Op: group.Create, Name: "audit", Group: 8, Cursor: group.CursorEnd})
+	r.compact()
+	r.open()
+	r.compact()
+	if n := r.c.Unmatched(); n != 20 {
+		t.Errorf("%d unmatched messages are kept, want 20", n)
+	}
+	r.push(keyed("b"), batch.Record{})
+	audit := &group.Consumer{Credit: &unlimited{}}
+	r.step(&JoinGroup{Group: "audit", Consumer: audit, To: audit})
+	r.wantOffsets(audit, 20, 21)
+}
+
+// R8
+func TestFullDiskIsFreedUnlessTheOldestSegmentHasMuchToRelocate(t *testing.T) {
+	for size, freed := range map[int]bool{100: true, fullDiskRelocation / 2: false} {
+		r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: int64(size) * 8})
+		r.create(matching("busy"))
+		c := r.join()
+		for i := range 40 {
+			key := "busy"
+			if i < 3 {
+				key = "unmatched"
+			}
+			r.push(batch.Record{Key: []byte(key), Value: make([]byte, size)})
+		}
+		r.step(Space{Full: true})
+		r.ackAll(r.take(c))
+		r.compact()
+		if start := r.c.View().Start.Offset; (start > 20) != freed || r.c.Unmatched() != 3 {
+			t.Errorf("messages of %d bytes: the log starts at %d, and has %d unmatched messages", size, start, r.c.Unmatched())
+		}
+	}
+}
