@@ -27,6 +27,7 @@ type Info struct {
 	Ranges       uint64
 	Held         Held
 	Exact        bool // if false, Ready and Delayed are estimates
+	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
 	Consumers    []ConsumerInfo
 	StalledAt    int64 // since when an available consumer has not received a ready message, or 0
 	NextAppended int64 // append time of the message at Next (us), or 0 if that needs a read of the log
@@ -121,7 +122,8 @@ func (g *Group) info(consumers bool) Info {
 		i.Exact = uint64(len(g.parked)) == outstanding
 	}
 	if g.filtered() {
-		i.Exact = i.Exact && g.passed.gap(g.routedEnd()) >= g.env.log.end
+		i.Unrouted = g.passed.gap(g.routedEnd()) < g.env.log.end
+		i.Exact = i.Exact && !i.Unrouted
 	}
 	if taken := i.InFlight + i.Delayed; taken < outstanding {
 		i.Ready = outstanding - taken

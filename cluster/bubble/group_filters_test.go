@@ -78,9 +78,17 @@ func TestFilteredGroupDownloadsAColdBacklogOnlyToDeliverIt(t *testing.T) {
 		if got := x.takeBill(); info.Exact || got.downloaded > billedSegment {
 			t.Errorf("an idle group has cost %+v, and reports %+v", got, info)
 		}
+		wantLag := func(lag int64, bound bool) {
+			page := must(x.API().Consumers(t.Context(), control.UsageQuery{}, ""))(t)
+			if got := page.Items[0]; got.Lag != lag || got.LagIsUpperBound != bound || page.Totals.Exact == bound {
+				t.Errorf("got %+v and %+v, want a lag of %d, as a bound: %t", got, page.Totals, lag, bound)
+			}
+		}
+		wantLag(int64(info.Ready), true)
 		keys := drainKeys(t, x.client.Queue("s"), "g")
 		if got := x.takeBill(); len(keys) != 30 || keys[0][0] != '3' || keys[29][0] != '3' || got.downloaded > x.stored*3/2 {
 			t.Errorf("got %q for %+v of %d bytes", keys, got, x.stored)
 		}
+		wantLag(0, false)
 	})
 }

@@ -150,7 +150,7 @@ func totalsOf(all []control.ConsumerLag, complete bool) *control.ConsumerTotals 
 		c := &all[i]
 		totals.Lag += c.Lag
 		totals.Dead += c.Dead
-		totals.Exact = totals.Exact && c.State == control.UsageCurrent && !c.LagIsLowerBound
+		totals.Exact = totals.Exact && c.State == control.UsageCurrent && !c.LagIsLowerBound && !c.LagIsUpperBound
 	}
 	return totals
 }

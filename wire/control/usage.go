@@ -44,6 +44,8 @@ type LogUsage struct {
 	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.
 	Scattered bool `json:"scattered,omitempty" doc:"A Kafka producer has placed keys by another hash: reads by key ask every shard, and conditions, counters and watches are refused"`
 
+	DepthIsUpperBound bool `json:"depth_is_upper_bound,omitempty" doc:"Whether depth includes messages that are yet to be compared with a group's filter"`
+
 	RemoteBytes  *int64 `json:"remote_bytes,omitempty" doc:"Size of a tiered log's segments in the store. The newest of them are also on the disks, and count in bytes"`
 	BacklogBytes *int64 `json:"backlog_bytes,omitempty" doc:"Size of a tiered log's sealed segments that await their upload"`
 }
@@ -107,6 +109,7 @@ type ConsumerLag struct {
 
 	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
+	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag includes messages that are yet to be compared with the group's filter"`
 
 	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
 }
@@ -123,7 +126,7 @@ type ConsumerPage struct {
 type ConsumerTotals struct {
 	Lag   int64 `json:"lag"`
 	Dead  int64 `json:"dead" doc:"Dead letters"`
-	Exact bool  `json:"exact" doc:"False if a consumer may be missing, or its figures are not current"`
+	Exact bool  `json:"exact" doc:"False if a consumer may be missing, or its figures are bounds or not current"`
 }
 
 // QuotaUsage compares a quota with its use.

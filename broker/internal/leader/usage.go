@@ -42,6 +42,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 			u.Depth, u.Unmatched = int64(c.Depth()), int64(c.Unmatched())
 			for _, x := range u.Consumers {
 				u.Dead += x.Dead
+				u.Unrouted = u.Unrouted || x.Unrouted
 			}
 		}
 	})
@@ -63,6 +64,7 @@ func consumersOf(c *shard.Core) (all []brokerapi.ConsumerUsage) {
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: g.Name, Kind: control.ConsumerGroup, Lag: int64(g.Ready + g.InFlight + g.Delayed), Active: len(g.Consumers) > 0,
 			InFlight: int64(g.InFlight), Delayed: int64(g.Delayed), Dead: int64(g.Dead), Paused: g.Settings.Paused,
+			Unrouted: g.Unrouted,
 		})
 	}
 	return all

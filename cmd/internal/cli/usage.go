@@ -23,6 +23,8 @@ import (
 // unknownFigure stands for a figure that could not be measured.
 const unknownFigure = "?"
 
+const isUpperBound = "is an upper bound, because some messages are yet to be compared with a group's filter"
+
 const aboutFigures = `
 
 The brokers measure on request. STATE is current, stale (a shard did not report, so its last known
@@ -52,7 +54,7 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 		}
 		// Sorted here, because the order could change between the server's pages.
 		slices.SortStableFunc(logs, func(x, y control.LogSummary) int { return cmp.Compare(y.Usage.Figure(order), x.Usage.Figure(order)) })
-		a.warnUnlessCurrent(logs)
+		a.warnUnlessExact(logs)
 		if len(logs) == 0 {
 			a.Note("no logs match")
 			return nil
@@ -74,8 +76,8 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 // noteUnmatched reports the messages that only a new group would receive. They are not part of DEPTH.
 func (a *app) noteUnmatched(logs []control.LogSummary) {
 	for _, l := range logs {
-		if n := l.Usage.Unmatched; n > 0 && a.Format() == output.Text {
-			a.Note("%s keeps %s that no group's filter selects", a.Shown(l.Log), command.Count(int(n), "message"))
+		if n := l.Usage.Unmatched; n > 0 && a.Format() != output.JSON {
+			a.Warn("%s keeps %s that no group's filter selects", a.Shown(l.Log), command.Count(int(n), "message"))
 		}
 	}
 }
@@ -88,6 +90,9 @@ func (a *app) usageRow(l control.LogSummary) []any {
 		row[4] = figure(u.Keys)
 	case control.PresetQueue:
 		row[5] = figure(u.Depth)
+		if u.DepthIsUpperBound && a.Format() == output.Text { // raw output stays a number
+			row[5] = "<=" + figure(u.Depth)
+		}
 	}
 	if r := u.Rates; r != nil {
 		copy(row[6:], []any{number(r.RecordsIn), a.size(new(int64(r.BytesIn))), number(r.RecordsOut), a.size(new(int64(r.BytesOut)))})
@@ -138,6 +143,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 		return nil
 	}
 	slices.SortStableFunc(all, func(x, y control.ConsumerLag) int { return cmp.Compare(y.Lag, x.Lag) })
+	a.warnOfUpperBounds(all)
 	return printItems(a, all, "LOG CONSUMER KIND LAG DEAD READER STATE", func(x control.ConsumerLag) []any {
 		dead, reader := "", "none"
 		if x.Kind == control.ConsumerGroup {
@@ -152,8 +158,23 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 		if x.LagIsLowerBound && a.Format() == output.Text { // raw output stays a number
 			lag = ">=" + lag
 		}
+		if x.LagIsUpperBound && a.Format() == output.Text {
+			lag = "<=" + lag
+		}
 		return []any{a.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
 	})
+}
+
+func (a *app) warnOfUpperBounds(consumers []control.ConsumerLag) {
+	var groups []string
+	for _, x := range consumers {
+		if x.LagIsUpperBound {
+			groups = append(groups, x.Name+" of "+a.Shown(x.Log))
+		}
+	}
+	if len(groups) > 0 {
+		a.Warn("the lag %s: %s", isUpperBound, firstFew(groups))
+	}
 }
 
 // measuring makes cmd call run with the logs that its argument or --prefix selects.
@@ -223,7 +244,7 @@ func (a *app) usageByName(ctx context.Context, c *control.Client, q control.Usag
 		a.Warn("cannot measure the usage: %s", command.Message(err))
 	}
 	logs = slices.DeleteFunc(logs, func(l control.LogSummary) bool { return l.Preset != preset })
-	a.warnUnlessCurrent(logs)
+	a.warnUnlessExact(logs)
 	byName := map[string]*control.LogUsage{}
 	for _, l := range logs {
 		byName[l.Log] = l.Usage
@@ -231,11 +252,13 @@ func (a *app) usageByName(ctx context.Context, c *control.Client, q control.Usag
 	return byName
 }
 
-func (a *app) warnUnlessCurrent(logs []control.LogSummary) {
+func (a *app) warnUnlessExact(logs []control.LogSummary) {
 	var faults []string
 	for _, l := range logs {
 		if l.Usage.State != control.UsageCurrent {
 			faults = append(faults, describeMeasurement(a.Shown(l.Log), l.Usage.Measurement))
+		} else if l.Usage.DepthIsUpperBound {
+			faults = append(faults, "the depth of "+a.Shown(l.Log)+" "+isUpperBound)
 		}
 	}
 	if len(faults) > 0 {
@@ -304,6 +327,9 @@ func (k collection) contents(u *control.LogUsage) (size, count string) {
 	size, count = about(*u.Bytes), unknownFigure
 	if n := u.Figure(k.countName()); n >= 0 {
 		count = strconv.FormatFloat(n, 'f', 0, 64)
+	}
+	if u.DepthIsUpperBound {
+		count = "<=" + count
 	}
 	if u.State != control.UsageCurrent {
 		size += " (" + u.State + ")"

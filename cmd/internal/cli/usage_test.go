@@ -71,3 +71,26 @@ func TestLagWarnsOfIncompleteLogsOnEveryPage(t *testing.T) {
 		t.Errorf("%+v, want the warning %q", got, want)
 	}
 }
+
+func TestUpperBoundsAndUnmatchedMessagesAreReportedInAPipe(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		item := `"preset":"queue","usage":{"state":"current","depth":70,"depth_is_upper_bound":true,"unmatched":3}`
+		if r.URL.Path == "/v1/consumers" {
+			item = `"name":"g","kind":"group","state":"current","lag":70,"lag_is_upper_bound":true`
+		}
+		w.Write([]byte(`{"items":[{"log":"t/n/q",` + item + `}]}`))
+	}))
+	defer server.Close()
+	for _, tc := range []struct{ args, out, err string }{
+		{"lag -o text", "<=70", "g of t/n/q"},
+		{"lag -o raw", "70", "upper bound"},
+		{"lag -o json", `"lag_is_upper_bound":true`, ""},
+		{"usage -o text", "<=70", "keeps 3 messages"},
+		{"usage -o raw", "70", "upper bound"},
+	} {
+		got := shell{}.run(t.Context(), append(strings.Fields(tc.args), "--address", server.URL, "--token", "x")...)
+		if !strings.Contains(got.out, tc.out) || strings.Contains(got.out, "<="+tc.out) || !strings.Contains(got.err, tc.err) {
+			t.Errorf("%s: %+v\nwant %q and %q", tc.args, got, tc.out, tc.err)
+		}
+	}
+}

@@ -39,6 +39,8 @@ type ShardUsage struct {
 	Unmatched int64            `json:"unmatched,omitempty"`
 	Dead      int64            `json:"dead,omitempty"`
 	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
+	// Unrouted is set if Depth includes messages that are yet to be compared with a group's filter.
+	Unrouted bool `json:"unrouted,omitempty"`
 	// Truncated is set if Consumers was left out to bound the report.
 	Truncated bool `json:"truncated,omitempty"`
 	// RemoteBytes is the size of the uploaded segments, and BacklogBytes that of the sealed ones that are not.
@@ -66,4 +68,6 @@ type ConsumerUsage struct {
 	Delayed  int64     `json:"delayed,omitempty"`
 	Dead     int64     `json:"dead,omitempty"`
 	Paused   bool      `json:"paused,omitempty"`
+	// Unrouted is set if Lag includes messages that are yet to be compared with the group's filter.
+	Unrouted bool `json:"unrouted,omitempty"`
 }
