@@ -56,7 +56,8 @@ func (o *recordOptions) makeCall() {
 
 // Reply is the result of a call that a worker has acked.
 type Reply struct {
-	ID MessageID
+	ID     MessageID
+	Ticket Ticket
 	// Value is nil if the worker acked the message without a reply, as one that uses [Consumer.Handle]
 	// does. That differs from an empty reply.
 	Value []byte
@@ -68,8 +69,8 @@ type CallState string
 // The states. All but CallPending are final.
 const (
 	CallPending   CallState = "pending"   // the wait ended first; [Queue.Reply] can resume it
-	CallRejected  CallState = "rejected"  // the message is a dead letter
-	CallFailed    CallState = "failed"    // it is a dead letter after its last attempt
+	CallRejected  CallState = "rejected"  // the message became a dead letter
+	CallFailed    CallState = "failed"    // it became a dead letter after its last attempt
 	CallExpired   CallState = "expired"   // its TTL has passed
 	CallCancelled CallState = "cancelled" // it was cancelled, or its group was moved or deleted
 	CallLost      CallState = "lost"      // a limit, a trim or a failure has deleted it, or its queue is gone
@@ -84,6 +85,7 @@ var callStates = [...]CallState{
 // [CallPending], [ErrTimeout] with [CallExpired], and otherwise [ErrConflict].
 type CallError struct {
 	ID     MessageID
+	Ticket Ticket // for [Queue.Reply]
 	State  CallState
 	Reason string // such as the worker's last error; may be empty
 
@@ -127,13 +129,13 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 	if err != nil {
 		return Reply{}, err
 	}
-	reply, refused := q.awaitCall(ctx, &wire.AwaitCall{Log: log, Shard: ack.Shard, Offset: ack.Offset, Generation: ack.Generation, Wait: true})
+	reply, refused := q.awaitCall(ctx, log, ack.Ticket(), true)
 	failure, plain := refused.(*Error) //nolint:errorlint // a CallError wraps one too
 	switch {
 	case !plain:
 		return reply, refused
 	case !noOutcome(failure):
-		return reply, unfinished(q.name, reply.ID, failure)
+		return reply, unfinished(q.name, reply.Ticket, failure)
 	case ack.Duplicate && rec.DedupID != "":
 		return reply, code.New(code.NotFound, "call %s: not stored, because message %s has the same dedup id, and no outcome of "+
 			"that one is kept for this credential", q.name, reply.ID).With(code.DetailIndex, 0)
@@ -171,44 +173,39 @@ func (q *Queue) mayLackGroups(rec *Record, err *Error) bool {
 	return noGroup && r != nil && r.info.FirstShards != 0
 }
 
-// Reply waits until ctx ends for the outcome of a call, and returns it like [Queue.Call]. The message must
-// have been pushed by Call, or with [KeepReply] or [ReplyFrom].
+// Reply waits until ctx ends for the outcome of a call, and returns it like [Queue.Call]. The ticket is
+// [Ack.Ticket] of a push with [KeepReply] or [ReplyFrom], or that of a [CallError].
 //
 // A credential with the grant to publish gets the outcomes of its own calls, and one that may consume
 // the whole queue gets all. The error is [ErrNotFound] for any other message, and once the outcome is no
 // longer kept.
-func (q *Queue) Reply(ctx context.Context, id MessageID) (Reply, error) {
-	return q.ReplyTo(ctx, Ack{Shard: id.Shard, Offset: id.Offset})
-}
-
-// ReplyTo is like [Queue.Reply] for the acknowledgement of a push. Prefer it if the log can lose
-// acknowledged messages, through weak durability settings or a forced promotion. Another call may then take
-// the id, and the acknowledgement's generation tells them apart.
-func (q *Queue) ReplyTo(ctx context.Context, pushed Ack) (Reply, error) {
-	return q.reply(ctx, wire.AwaitCall{Shard: pushed.Shard, Offset: pushed.Offset, Generation: pushed.Generation, Wait: true})
-}
+func (q *Queue) Reply(ctx context.Context, t Ticket) (Reply, error) { return q.reply(ctx, t, true) }
 
 // PollReply is like [Queue.Reply], but does not wait. If the call has not ended, the error is a
 // [*CallError] with [CallPending].
-func (q *Queue) PollReply(ctx context.Context, id MessageID) (Reply, error) {
+func (q *Queue) PollReply(ctx context.Context, t Ticket) (Reply, error) {
 	ctx, cancel := withTransferTimeout(ctx)
 	defer cancel()
-	return q.reply(ctx, wire.AwaitCall{Shard: id.Shard, Offset: id.Offset})
+	return q.reply(ctx, t, false)
 }
 
-// reply completes ask with the log that the queue's name refers to.
-func (q *Queue) reply(ctx context.Context, ask wire.AwaitCall) (Reply, error) {
-	id := MessageID{Shard: ask.Shard, Offset: ask.Offset}
+// reply gets an outcome from the log that the queue's name refers to.
+func (q *Queue) reply(ctx context.Context, t Ticket, waits bool) (Reply, error) {
+	none := Reply{ID: t.id, Ticket: t}
 	return byName(ctx, q.pub, func() (Reply, error) {
 		r, err := q.resolve(ctx)
 		if err != nil {
-			return Reply{ID: id}, err
+			return none, err
 		}
 		if err := q.c.requireFeature(wire.FeatureCalls, "replies of "+q.name); err != nil {
-			return Reply{ID: id}, err
+			return none, err
 		}
-		ask.Log = r.info.Log
-		reply, refused := q.awaitCall(ctx, &ask)
+		if !t.anyCall && t.logTag != tagOf(r.info.Log) {
+			q.pub.drop(r) // the ticket may be newer than the route, which byName then finds
+			return none, code.New(code.NotFound, "ticket %s names no call of %s: its queue is another one, or was deleted", t, q.name).
+				With(code.DetailIndex, 0)
+		}
+		reply, refused := q.awaitCall(ctx, r.info.Log, t, waits)
 		if e := AsError(refused); e != nil && !e.Details.Set.Has(code.DetailIndex) {
 			q.gone(r, e)
 		}
@@ -218,8 +215,9 @@ func (q *Queue) reply(ctx context.Context, ask wire.AwaitCall) (Reply, error) {
 
 // awaitCall returns a call's outcome. Its error is a [*CallError] if the shard has had the call or ctx has
 // ended the wait, and otherwise an [*Error].
-func (q *Queue) awaitCall(ctx context.Context, ask *wire.AwaitCall) (Reply, error) {
-	id := MessageID{Shard: ask.Shard, Offset: ask.Offset}
+func (q *Queue) awaitCall(ctx context.Context, log batch.LogID, t Ticket, waits bool) (Reply, error) {
+	ask := &wire.AwaitCall{Log: log, Shard: t.id.Shard, Offset: t.id.Offset, Generation: t.generation, Wait: waits}
+	none := Reply{ID: t.id, Ticket: t}
 	for waited := false; ; waited = true {
 		var got wire.CallOutcome
 		err := q.c.awaits.callAndNote(ctx, ask, &got, func(*Error) { waited = ask.Wait })
@@ -228,31 +226,31 @@ func (q *Queue) awaitCall(ctx context.Context, ask *wire.AwaitCall) (Reply, erro
 			if err.Code == code.Timeout || err.Code == code.Cancelled { // else it says why the broker was out of reach
 				err = ended(ctx, Unknown, "the wait has ended")
 			}
-			return Reply{ID: id}, unfinished(q.name, id, err)
+			return none, unfinished(q.name, t, err)
 		case waited && logGone(err) && !err.Details.Set.Has(code.DetailIndex):
 			// The wait must not continue in a new log of the name, where the id is another message's.
-			return Reply{ID: id}, failedCall(q.name, id, CallLost, "its queue was deleted")
+			return none, failedCall(q.name, t, CallLost, "its queue was deleted")
 		case err != nil:
 			failure := *err
-			failure.Message = "call " + id.String() + " of " + q.name + ": " + err.Message
-			return Reply{ID: id}, &failure
+			failure.Message = "call " + t.String() + " of " + q.name + ": " + err.Message
+			return none, &failure
 		case got.State == batch.CallReplied:
-			return Reply{ID: id, Value: append([]byte{}, got.Value...)}, nil
+			return Reply{ID: t.id, Ticket: t, Value: append([]byte{}, got.Value...)}, nil
 		case got.State == batch.CallAcked:
-			return Reply{ID: id}, nil
+			return none, nil
 		case got.State != batch.CallPending || !ask.Wait:
-			return Reply{ID: id}, failedCall(q.name, id, callStates[got.State], string(got.Value))
+			return none, failedCall(q.name, t, callStates[got.State], string(got.Value))
 		}
 	}
 }
 
 // unfinished returns the error of a stored call whose outcome the caller has not learned.
-func unfinished(queue string, id MessageID, cause *Error) *CallError {
-	err := code.New(cause.Code, "call %s of %s has no reply yet, and may still run: %w", id, queue, cause)
-	return &CallError{ID: id, State: CallPending, err: err.WithClass(Unknown)}
+func unfinished(queue string, t Ticket, cause *Error) *CallError {
+	err := code.New(cause.Code, "call %s of %s has no reply yet, and may still run: %w", t, queue, cause)
+	return &CallError{ID: t.id, Ticket: t, State: CallPending, err: err.WithClass(Unknown)}
 }
 
-func failedCall(queue string, id MessageID, state CallState, reason string) *CallError {
+func failedCall(queue string, t Ticket, state CallState, reason string) *CallError {
 	c, class := code.Conflict, Fatal
 	what := "was " + string(state)
 	switch state {
@@ -267,5 +265,5 @@ func failedCall(queue string, id MessageID, state CallState, reason string) *Cal
 	if reason != "" {
 		what += ": " + reason
 	}
-	return &CallError{ID: id, State: state, Reason: reason, err: code.New(c, "call %s of %s %s", id, queue, what).WithClass(class)}
+	return &CallError{ID: t.id, Ticket: t, State: state, Reason: reason, err: code.New(c, "call %s of %s %s", t, queue, what).WithClass(class)}
 }

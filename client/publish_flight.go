@@ -92,6 +92,9 @@ func (f *flight) stored(p *wire.Published) {
 		Replicas: int(p.Replicas), Flushed: p.Reached.Has(wire.ReachedFlushed),
 		Committed: p.Reached.Has(wire.ReachedCommitted), Duplicate: p.Reached.Has(wire.ReachedDuplicate),
 	}
+	if f.call.KeepMs != 0 {
+		f.ack.LogTag = tagOf(f.lane.Load().r.info.Log)
+	}
 	f.sums = slices.Clone(p.Sums)
 }
 

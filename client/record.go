@@ -105,6 +105,8 @@ type Ack struct {
 	// see it, and that it survives the failures that the log's settings cover. Duplicate means that
 	// an earlier attempt had stored it.
 	Flushed, Committed, Duplicate bool
+	// LogTag identifies the log in [Ack.Ticket]. It is zero unless the record is a call.
+	LogTag uint32 `json:",omitempty"`
 }
 
 // AckLevel is the durability that an acknowledgement waits for.

@@ -113,6 +113,9 @@ func (q *groupDriver) outcomeFor(ev *AwaitCall) (*batch.Outcome, *code.Error) {
 	if err := q.check(); err != nil {
 		return nil, err
 	}
+	if ev.Generation > q.cfg.Generation { // a successor has stored the call, so the one at its offset here may be another
+		return nil, code.New(code.Unavailable, "the call is of generation %d, but this leader is of generation %d", ev.Generation, q.cfg.Generation)
+	}
 	if ev.Offset >= q.log.cutOf(ev.Generation) {
 		return &batch.Outcome{State: batch.CallLost, Reason: "the shard lost the message in a failure"}, nil
 	}

@@ -242,6 +242,17 @@ func TestLostCallDoesNotGetTheReplyOfItsSuccessor(t *testing.T) {
 	}
 }
 
+func TestCallOfALaterLeaderDoesNotGetAnEarlierReply(t *testing.T) {
+	r := newFilterRig(t, Config{})
+	r.create(nil)
+	r.call(keyed("earlier"))
+	r.reply(r.take(r.join())[0], "the earlier call's")
+	r.step(&AwaitCall{Generation: r.cfg.Generation + 1, Owner: callOwner, To: "later"})
+	if a := r.got["later"]; a.Err == nil || a.Err.Code != code.Unavailable {
+		t.Errorf("got %+v, %v", a.Outcome, a.Err)
+	}
+}
+
 func TestAnnouncementWithoutItsRecordsMakesNoCall(t *testing.T) {
 	r := newFilterRig(t, Config{})
 	r.create(nil)

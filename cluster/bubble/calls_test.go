@@ -26,18 +26,18 @@ func echoCalls(t *testing.T, q *client.Queue, group string) {
 	})
 }
 
-func wantEcho(t *testing.T, q *client.Queue, rec client.Record) client.MessageID {
+func wantEcho(t *testing.T, q *client.Queue, rec client.Record) client.Ticket {
 	t.Helper()
 	r := must(q.Call(timeout(t, patience), rec, client.KeepReply(time.Hour)))(t)
 	if string(r.Value) != string(rec.Value) {
 		t.Fatalf("got the reply %.20q, want %.20q", r.Value, rec.Value)
 	}
-	return r.ID
+	return r.Ticket
 }
 
-func wantKeptReply(t *testing.T, q *client.Queue, id client.MessageID, want string) {
+func wantKeptReply(t *testing.T, q *client.Queue, ticket client.Ticket, want string) {
 	t.Helper()
-	if r := must(q.Reply(timeout(t, patience), id))(t); string(r.Value) != want {
+	if r := must(q.Reply(timeout(t, patience), ticket))(t); string(r.Value) != want {
 		t.Errorf("got the reply %.20q, want %q", r.Value, want)
 	}
 }
@@ -57,7 +57,7 @@ func TestCallsSurviveCompactionAndAFailover(t *testing.T) {
 		waitUntil(t, "the first segment is compacted", func() bool { return x.segmentFiles(x.leader())[0] != first })
 		pending := must(q.Push(t.Context(), client.Record{Value: []byte("after")}, client.KeepReply(time.Hour), client.Delay(time.Second)))(t)
 		x.leader().Kill()
-		wantKeptReply(t, q, client.MessageID{Offset: pending.Offset}, "after")
+		wantKeptReply(t, q, pending.Ticket(), "after")
 		wantKeptReply(t, q, answered, "before")
 	})
 }
@@ -70,15 +70,15 @@ func TestCallsReachAddedShards(t *testing.T) {
 		must(x.api.Logs(control.PresetStream).Update(t.Context(), "default", "default", "s", 0, control.LogPatch{Shards: new(4), MoveKeys: true}))(t)
 		x.awaitOnline()
 		q := x.Connect().Queue("s")
-		ids := map[client.MessageID]string{}
+		tickets := map[client.Ticket]string{}
 		for i := range 10 { // no worker has extended the group yet
 			key := fmt.Append(nil, i)
 			ack := must(q.Push(t.Context(), client.Record{Key: key, Value: key}, client.KeepReply(time.Hour)))(t)
-			ids[client.MessageID{Shard: ack.Shard, Offset: ack.Offset}] = string(key)
+			tickets[ack.Ticket()] = string(key)
 		}
 		echoCalls(t, q, "g")
-		for id, want := range ids {
-			wantKeptReply(t, q, id, want)
+		for ticket, want := range tickets {
+			wantKeptReply(t, q, ticket, want)
 		}
 	})
 }
@@ -89,12 +89,12 @@ func TestReplyIsReadFromTheObjectStore(t *testing.T) {
 		x := startTiered(t, b, nil)
 		q := x.client.Queue("s")
 		echoCalls(t, q, "g")
-		id := wantEcho(t, q, client.Record{Value: []byte("cold")})
+		ticket := wantEcho(t, q, client.Record{Value: []byte("cold")})
 		for i := range tieredRecords {
 			must(q.Push(t.Context(), client.Record{Value: segmentedValue(i)}))(t)
 		}
 		waitUntil(t, "the files are deleted", func() bool { return len(x.segmentFiles(x.leader())) <= 4 })
 		x.leader().Kill()
-		wantKeptReply(t, q, id, "cold")
+		wantKeptReply(t, q, ticket, "cold")
 	})
 }

@@ -208,6 +208,38 @@ func TestWork(t *testing.T) {
 	}
 }
 
+// pushCall returns the ticket of a new call to the queue "jobs".
+func (h *home) pushCall(value string) string {
+	return strings.TrimSpace(h.ok("push", "jobs", value, "--keep-reply", "1h", "-o", "raw"))
+}
+
+func TestTicketNamesItsCallAfterARestore(t *testing.T) {
+	old, h := newHome(t), newHome(t)
+	old.serve()
+	old.ok("queue", "create", "jobs")
+	old.ok("group", "create", "jobs", "g")
+	kept := old.pushCall("kept")
+	old.ok("backup", h.path("saved"))
+	lost := old.pushCall("lost")
+	h.ok("restore", "saved", "--data", h.path(".local/share/margay"))
+	h.serve()
+	successor := h.pushCall("successor")
+	h.ok("work", "jobs", "--group", "g", "--count", "2", "--reply", "--", "cat")
+	for ticket, want := range map[string]string{kept: "kept", successor: "successor", "0/1@any": "successor"} {
+		if got := h.ok("reply", "jobs", ticket, "-o", "raw"); got != want {
+			t.Errorf("%s: got %q, want %q", ticket, got, want)
+		}
+	}
+	for _, flag := range []string{"--no-wait", "--wait=1m"} {
+		if got := h.run("", "reply", "jobs", lost, flag); got.code != 4 || !strings.Contains(got.err, "was lost") {
+			t.Errorf("%s %s: %+v", lost, flag, got)
+		}
+	}
+	if got := h.run("", "reply", "jobs", "0/1"); got.code != 2 {
+		t.Errorf("an id alone: %+v", got)
+	}
+}
+
 func TestWorkRepliesToCalls(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -216,27 +248,25 @@ func TestWorkRepliesToCalls(t *testing.T) {
 		t.Errorf("a call to no group: %+v", got)
 	}
 	h.ok("group", "create", "jobs", "g")
-	for _, v := range []string{"good", "bad", "large"} {
-		h.ok("push", "jobs", v, "--keep-reply", "1h")
-	}
-	if got := h.run("", "reply", "jobs", "0/0", "--no-wait"); got.code != 1 {
+	good, bad, large := h.pushCall("good"), h.pushCall("bad"), h.pushCall("large")
+	if got := h.run("", "reply", "jobs", good, "--no-wait"); got.code != 1 || !strings.Contains(got.err, "reply jobs "+good) {
 		t.Errorf("a pending call: %+v", got)
 	}
 	const script = `case $(cat) in good) printf 'a\033b';; bad) echo no good >&2; exit 65;; large) head -c 1048577 /dev/zero;; esac`
 	if got := h.run("", "work", "jobs", "--group", "g", "--count", "3", "--reply", "--", "sh", "-c", script); got.code != 0 || got.out != "" {
 		t.Errorf("work: %+v", got)
 	}
-	if raw, text := h.ok("reply", "jobs", "0/0", "-o", "raw"), h.ok("reply", "jobs", "0/0"); raw != "a\x1bb" || text != `"a\x1bb"`+"\n" {
+	if raw, text := h.ok("reply", "jobs", good, "-o", "raw"), h.ok("reply", "jobs", good); raw != "a\x1bb" || text != `"a\x1bb"`+"\n" {
 		t.Errorf("got %q and %q", raw, text)
 	}
-	for id, reason := range map[string]string{"0/1": "no good", "0/2": "exceeds the limit"} {
+	for id, reason := range map[string]string{bad: "no good", "0/1@any": "does not change this outcome", large: "exceeds the limit"} {
 		if got := h.run("", "reply", "jobs", id); got.code != 4 || !strings.Contains(got.err, reason) {
 			t.Errorf("%s: %+v", id, got)
 		}
 	}
 	h.ok("push", "jobs", "x", "--keep-reply", "1h")
 	h.ok("consume", "jobs", "--group", "g", "--count", "1", "--ack")
-	if got := h.run("", "reply", "jobs", "0/3", "-o", "raw"); got.code != 5 || !strings.Contains(got.err, "without a reply") {
+	if got := h.run("", "reply", "jobs", "0/3@any", "-o", "raw"); got.code != 5 || !strings.Contains(got.err, "without a reply") {
 		t.Errorf("a plain ack: %+v", got)
 	}
 	if got := h.run("", "call", "jobs", "x", "--ttl", "1ms"); got.code != 4 || !strings.Contains(got.err, "expired") {

@@ -45,7 +45,7 @@ func serveShouts(ctx context.Context, workers *client.Consumer) error {
 func shout(ctx context.Context, c *client.Client) ([]byte, error) {
 	reply, err := c.Queue("shouts").Call(ctx, client.Record{Value: []byte("hello")})
 	if err != nil {
-		return nil, err // a *client.CallError has the message's id, its state and the reason
+		return nil, err // a *client.CallError has the call's ticket, its state and the reason
 	}
 	return reply.Value, nil
 }

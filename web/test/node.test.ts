@@ -95,7 +95,7 @@ test("calls a worker, and finds a reply by its id", async () => {
     return value;
   };
   const find = async (id: string, text: string) => {
-    await ui.submit({ "Message id": id });
+    await ui.submit({ Ticket: `${id}@any` });
     await ui.page.locator("dialog").getByText(text).waitFor();
     assert.equal(await ui.page.locator("dialog img").count(), 0);
   };
@@ -108,7 +108,7 @@ test("calls a worker, and finds a reply by its id", async () => {
   await margay.api("POST", `${queue}/groups`, JSON.stringify({ name: "g" }));
   await ui.submit();
   assert.equal(await settle("reply", markup), "1 2");
-  await ui.page.locator("dialog [role=status]").getByText("0/0").waitFor();
+  await ui.page.locator("dialog [role=status]").getByText("0/0@").waitFor();
   await ui.audit("call");
   await ui.button("Close").click();
 
@@ -118,11 +118,29 @@ test("calls a worker, and finds a reply by its id", async () => {
   await find("0/1", "pending");
   await settle(`reject?reason=${encodeURIComponent(`bad ${markup}`)}`);
   await find("0/1", `bad ${markup}`);
-  await find("0/9", "id: no outcome is kept");
+  await find("0/9", "ticket: no outcome is kept");
   await ui.button("Close").click();
   await margay.run("queue delete acme/prod/sums");
   await ui.button("Sign out").click();
   ui.expectClean(/status of 40[14]/);
+});
+
+test("marks a lag that is an upper bound", async () => {
+  const group = {
+    log: "acme/prod/cold",
+    preset: "stream",
+    name: "g",
+    kind: "group",
+    state: "current",
+  };
+  const items = [{ ...group, lag: 70, lag_is_upper_bound: true }];
+  await signInAsOperator();
+  await ui.page.route("**/v1/consumers?*", (route) => route.fulfill({ json: { items } }));
+  await ui.go("consumers");
+  await ui.rows("All consumers").getByText("≤ 70").waitFor();
+  await ui.page.unroute("**/v1/consumers?*");
+  await ui.button("Sign out").click();
+  ui.expectClean(/status of 401/);
 });
 
 test("shows, keeps, changes and removes a group's filter", async () => {

@@ -23,8 +23,8 @@ const keepLong = 24 * time.Hour
 
 // keptCall is an acknowledged call whose outcome must be kept until the run ends.
 type keptCall struct {
-	push queue.PushID
-	id   client.MessageID
+	push   queue.PushID
+	ticket client.Ticket
 }
 
 // callPrefix begins the body of each call to a group.
@@ -69,12 +69,12 @@ func (q *Queue) callAtOnce(to *client.Queue, p queue.Push, rec client.Record) {
 	q.ended(began, q.recordOutcome(id, reply, err))
 }
 
-// pushAndAwait gets the outcome by the message's id, like a caller that has restarted.
+// pushAndAwait gets the outcome by its ticket, like a caller that has restarted.
 func (q *Queue) pushAndAwait(to *client.Queue, p queue.Push, rec client.Record) {
 	push, began := q.history.Push(p), q.starting()
 	ack, err := to.Push(q.ctx, rec, client.KeepReply(p.Call.Keep))
-	c := keptCall{push, client.MessageID{Shard: ack.Shard, Offset: ack.Offset}}
-	q.history.Pushed(push, queue.PushAnswer{Outcome: q.ended(began, err), Message: queue.Message(c.id)})
+	c := keptCall{push, ack.Ticket()}
+	q.history.Pushed(push, queue.PushAnswer{Outcome: q.ended(began, err), Message: queue.Message(c.ticket.ID())})
 	if err != nil {
 		return
 	}
@@ -84,9 +84,9 @@ func (q *Queue) pushAndAwait(to *client.Queue, p queue.Push, rec client.Record) 
 }
 
 // readOutcome records one request for an outcome. It returns an error unless the broker reported a state.
-func (q *Queue) readOutcome(ctx context.Context, read func(context.Context, client.MessageID) (client.Reply, error), c keptCall) error {
+func (q *Queue) readOutcome(ctx context.Context, read func(context.Context, client.Ticket) (client.Reply, error), c keptCall) error {
 	id := q.history.Await(queue.Await{Push: c.push})
-	reply, err := read(ctx, c.id)
+	reply, err := read(ctx, c.ticket)
 	return q.recordOutcome(id, reply, err)
 }
 
@@ -147,7 +147,7 @@ func (q *Queue) auditCalls(ctx context.Context, jobs *client.Queue) error {
 	reads.SetLimit(maxInFlight)
 	for _, c := range q.kept {
 		reads.Go(func() error {
-			return q.await(ctx, "the outcome of call "+c.id.String()+" (Q18)", func() bool {
+			return q.await(ctx, "the outcome of call "+c.ticket.ID().String()+" (Q18)", func() bool {
 				return q.readOutcome(ctx, jobs.PollReply, c) == nil
 			})
 		})

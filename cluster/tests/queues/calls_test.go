@@ -5,6 +5,7 @@ package queues_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -94,15 +95,29 @@ func TestCallReturnsItsReplyOrWhyItHasNone(t *testing.T) {
 	})
 }
 
+// pushCall returns a call's ticket after storing it as JSON.
+func (w *world) pushCall(value []byte, keep time.Duration) (ticket client.Ticket) {
+	w.t.Helper()
+	ack, err := w.q.Push(w.t.Context(), client.Record{Value: value}, client.KeepReply(keep))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	stored, _ := json.Marshal(ack.Ticket())
+	if err := json.Unmarshal(stored, &ticket); err != nil {
+		w.t.Fatal(err)
+	}
+	return ticket
+}
+
 // Q17
 func TestReplyIsKeptThroughACrashForItsTime(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		id := w.pushRecord(client.Record{Value: []byte("later")}, client.KeepReply(10*time.Minute))
-		_, err := w.q.PollReply(t.Context(), id)
+		ticket := w.pushCall([]byte("later"), 10*time.Minute)
+		_, err := w.q.PollReply(t.Context(), ticket)
 		wantCallState(t, err, client.CallPending, "")
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
-			if r, err := w.q.Reply(t.Context(), id); err != nil || string(r.Value) != "later" {
+			if r, err := w.q.Reply(t.Context(), ticket); err != nil || string(r.Value) != "later" {
 				t.Errorf("a wait across a crash: %q, %v", r.Value, err)
 			}
 		})
@@ -112,11 +127,11 @@ func TestReplyIsKeptThroughACrashForItsTime(t *testing.T) {
 		waiting.Wait()
 		w.kill()
 		time.Sleep(8 * time.Minute)
-		if r, err := w.n.ConnectFrom(newHost(w.b)).Queue("q").Reply(t.Context(), id); err != nil || string(r.Value) != "later" {
+		if r, err := w.n.ConnectFrom(newHost(w.b)).Queue("q").Reply(t.Context(), ticket); err != nil || string(r.Value) != "later" {
 			t.Errorf("a new client: %q, %v", r.Value, err)
 		}
 		time.Sleep(3 * time.Minute)
-		if _, err := w.q.Reply(t.Context(), id); !errors.Is(err, client.ErrNotFound) {
+		if _, err := w.q.Reply(t.Context(), ticket); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("after its time: %v", err)
 		}
 	})
@@ -124,10 +139,13 @@ func TestReplyIsKeptThroughACrashForItsTime(t *testing.T) {
 
 func TestWaitDoesNotContinueInARecreatedQueue(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		id := w.pushRecord(client.Record{Value: []byte("old")}, client.KeepReply(time.Hour))
+		ticket := w.pushCall([]byte("old"), time.Hour)
+		stale := w.n.ConnectFrom(newHost(w.b)).Queue("q")
+		_, err := stale.PollReply(t.Context(), ticket)
+		wantCallState(t, err, client.CallPending, "")
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
-			_, err := w.q.Reply(t.Context(), id)
+			_, err := w.q.Reply(t.Context(), ticket)
 			wantCallState(t, err, client.CallLost, "deleted")
 		})
 		time.Sleep(2 * time.Second)
@@ -139,24 +157,32 @@ func TestWaitDoesNotContinueInARecreatedQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.serve(1, echo)
-		w.pushRecord(client.Record{Value: []byte("new")}, client.KeepReply(time.Hour))
+		successor := w.pushCall([]byte("new"), time.Hour)
 		waiting.Wait()
+		if r, err := stale.Reply(t.Context(), successor); err != nil || string(r.Value) != "new" {
+			t.Errorf("a client that knew the old queue: %q, %v", r.Value, err)
+		}
+		for _, other := range []client.Ticket{ticket, {}} {
+			if r, err := w.q.Reply(t.Context(), other); !errors.Is(err, client.ErrNotFound) {
+				t.Errorf("%s, after %s: %q, %v", other, successor, r.Value, err)
+			}
+		}
 	})
 }
 
 func TestRepliesOnAThinLinkRunEachCallOnce(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: 2 * time.Second, MaxAttempts: 1}, func(t *testing.T, w *world) {
-		var ids []client.MessageID
+		var tickets []client.Ticket
 		for i := range 4 {
-			ids = append(ids, w.pushRecord(client.Record{Value: []byte{byte(i)}}, client.KeepReply(time.Hour)))
+			tickets = append(tickets, w.pushCall([]byte{byte(i)}, time.Hour))
 		}
 		w.b.Network.LimitRate(bubble.NodeAddress().Addr(), 1_000_000)
 		w.serve(4, func(m *client.Message) ([]byte, error) {
 			time.Sleep(time.Duration(m.Value[0]) * 3 * time.Second) // so that extensions wait behind replies
 			return make([]byte, client.MaxReply), nil
 		})
-		for _, id := range ids {
-			if r, err := w.q.Reply(t.Context(), id); err != nil || len(r.Value) != client.MaxReply {
+		for _, ticket := range tickets {
+			if r, err := w.q.Reply(t.Context(), ticket); err != nil || len(r.Value) != client.MaxReply {
 				t.Errorf("got %d bytes, %v", len(r.Value), err)
 			}
 		}

@@ -79,7 +79,7 @@ func (w *world) promptly() context.Context {
 var limitsTestedElsewhere = map[string]string{
 	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":         "MaxReply MaxKeepReply",
 	"wire/batch TestKeyFilterBounds":                                     "MaxFilterParts MaxFilterBytes",
-	"gateway/internal/httpapi TestMalformedCallsAndRepliesChangeNothing": "maxAwaitedIDs",
+	"gateway/internal/httpapi TestMalformedCallsAndRepliesChangeNothing": "maxAwaitedTickets",
 	"gateway/internal/httpapi TestGzipBodies":                            "maxBody",
 	"gateway/internal/httpapi TestMalformedSettlementSettlesNothing":     "maxSettlements",
 	"gateway/internal/httpapi TestPoolIsSharedAndBounded":                "DefaultMaxClients",

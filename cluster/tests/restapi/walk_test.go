@@ -108,11 +108,13 @@ func (s *site) walkGateway(forged, neighbor string) {
 		case "/commit":
 			url += "?position=mp1_AAAAAAAAAAAAAAAAAAAAAAEAAACG_IBh" // well-formed, for a log that does not exist
 		case "/replies":
-			body = `{"ids":["0/0"]}`
+			body = `{"tickets":["0/0@any"]}`
 		case "/settle":
 			body = `{"items":[{"receipt":"present","action":"ack"}]}`
 		}
 		switch op.ID {
+		case "get-reply":
+			url += "?ticket=0/0@any"
 		case "create-schedule":
 			body = `{"name":"present","every":"1h"}`
 		case "set-schedule":

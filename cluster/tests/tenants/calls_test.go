@@ -29,7 +29,6 @@ func TestPublisherGetsOnlyItsOwnReplies(t *testing.T) {
 		s.must(m.Reply(ctx, []byte("secret")))
 		break
 	}
-	id := client.MessageID{Shard: ack.Shard, Offset: ack.Offset}
 	as := func(name, grant string) *client.Queue {
 		return s.connect(s.keyOf(control.APIKeySpec{Name: name, Grants: s.grants(grant)})).Queue("jobs")
 	}
@@ -42,7 +41,7 @@ func TestPublisherGetsOnlyItsOwnReplies(t *testing.T) {
 		"another publisher":               {as("other", "publish:prod/jobs"), code.NotFound},
 		"a subscriber":                    {as("subscriber", "subscribe:prod/jobs"), code.PermissionDenied},
 	} {
-		if r, err := c.q.Reply(ctx, id); !errors.Is(err, c.want) || (string(r.Value) == "secret") != (c.want == nil) {
+		if r, err := c.q.Reply(ctx, ack.Ticket()); !errors.Is(err, c.want) || (string(r.Value) == "secret") != (c.want == nil) {
 			t.Errorf("%s: got %q, %v; want %v", who, r.Value, err, c.want)
 		}
 	}

@@ -124,14 +124,17 @@ func (a *app) replyCommand() *cobra.Command {
 	wait := defaultCallWait
 	var poll bool
 	cmd := &cobra.Command{
-		Use:   "reply QUEUE ID",
+		Use:   "reply QUEUE TICKET",
 		Short: "Print the reply to an earlier call",
 		Long: `Print the reply to a message of 'margay call' or 'margay push --keep-reply', and wait for it if
 necessary. A key that may only publish gets the replies to its own calls.
 
+The push prints the TICKET, and so does a call whose wait ends. Unlike a message's id, it never names
+another call, even after a restore. SHARD/OFFSET@any means whichever call now has that id.
+
 ` + replyOutputHelp,
-		Example: `  margay reply reports 0/17 --wait 10m
-  margay reply reports 0/17 --no-wait -o json`,
+		Example: `  margay reply reports 0/17@3-9f2c41ab --wait 10m
+  margay reply reports 0/17@3-9f2c41ab --no-wait -o json`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -147,6 +150,10 @@ necessary. A key that may only publish gets the replies to its own calls.
 }
 
 func (a *app) reply(ctx context.Context, args []string, wait time.Duration, poll bool) error {
+	ticket, err := client.ParseTicket(args[1])
+	if err != nil {
+		return exit.Misuse("%s", command.Message(err))
+	}
 	q, err := a.openQueue(ctx, args[0])
 	if err != nil {
 		return err
@@ -158,11 +165,7 @@ func (a *app) reply(ctx context.Context, args []string, wait time.Duration, poll
 	}
 	ctx, cancel := waitUpTo(ctx, wait)
 	defer cancel()
-	ids, err := q.messageIDs(ctx, args[1:])
-	if err != nil {
-		return err
-	}
-	reply, err := get(ctx, ids[0])
+	reply, err := get(ctx, ticket)
 	if err != nil {
 		return q.aboutCall(err)
 	}
@@ -172,6 +175,7 @@ func (a *app) reply(ctx context.Context, args []string, wait time.Duration, poll
 // callDetails describes a call without a reply in JSON.
 type callDetails struct {
 	ID     string           `json:"id"`
+	Ticket client.Ticket    `json:"ticket"`
 	State  client.CallState `json:"state"`
 	Reason string           `json:"reason,omitempty"`
 }
@@ -187,15 +191,16 @@ func (q *queued) aboutCall(err error) error {
 		return f
 	}
 	f := &exit.Error{
-		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.State, failed.Reason},
+		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.Ticket, failed.State, failed.Reason},
 		Data: "the message was stored, and will get no reply", Do: "call again if the work is still needed",
 	}
 	switch failed.State {
 	case client.CallPending:
 		f.Code, f.Data = exit.Unknown, "the message is stored, and a worker may still reply unless its TTL has ended"
-		f.Do = fmt.Sprintf("check that a worker runs, and wait again with `margay reply %s %s`", q.name, failed.ID)
+		f.Do = fmt.Sprintf("check that a worker runs, and wait again with `margay reply %s %s`", q.name, failed.Ticket)
 	case client.CallRejected, client.CallFailed:
-		f.Data, f.Do = "the message is a dead letter", "see `margay deadletter list "+q.name+" GROUP`"
+		f.Data = "the message became a dead letter; a redrive runs it again, but does not change this outcome"
+		f.Do = "call again for a reply; unless it was redriven or discarded, the message is in `margay deadletter list " + q.name + " GROUP`"
 	case client.CallExpired:
 		f.Do = "check that a worker runs, or allow more time with --wait or --ttl"
 	case client.CallCancelled, client.CallLost:
@@ -205,9 +210,10 @@ func (q *queued) aboutCall(err error) error {
 
 // replyView is a reply in JSON.
 type replyView struct {
-	ID       string `json:"id"`
-	Value    string `json:"value"`
-	Encoding string `json:"value_encoding"`
+	ID       string        `json:"id"`
+	Ticket   client.Ticket `json:"ticket"`
+	Value    string        `json:"value"`
+	Encoding string        `json:"value_encoding"`
 }
 
 func (a *app) printReply(r client.Reply) error {
@@ -215,12 +221,12 @@ func (a *app) printReply(r client.Reply) error {
 		return &exit.Error{
 			Err: code.New(code.NotFound, "message %s was acknowledged without a reply", r.ID), Code: exit.NotThere,
 			Data: "a worker has processed the message", Do: "give `margay work` the flag --reply, or have the worker's handler reply",
-			Details: callDetails{ID: r.ID.String(), State: "acked"},
+			Details: callDetails{ID: r.ID.String(), Ticket: r.Ticket, State: "acked"},
 		}
 	}
 	if a.Format() == output.JSON {
 		text, encoding := output.Encode(r.Value)
-		return a.JSON(replyView{r.ID.String(), text, encoding})
+		return a.JSON(replyView{r.ID.String(), r.Ticket, text, encoding})
 	}
 	if a.Format() == output.Raw {
 		_, err := a.Streams.Out.Write(r.Value)

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -73,8 +74,10 @@ The queue keeps a message until every consumer group has settled it. --delay or 
 delivery, --ttl makes the message expire, and --priority lets it overtake others.
 
 The output identifies the message as SHARD/OFFSET, for 'margay queue cancel' and 'reschedule'. Raw
-output is only that id. If a line fails, the command stops with a non-zero exit code and reports
-which lines were stored, which were not, and which are unknown.`,
+output is only that id. For a call, it is the ticket for 'margay reply', whose part before @ is the id.
+
+If a line fails, the command stops with a non-zero exit code and reports which lines were stored,
+which were not, and which are unknown.`,
 		Example: `  margay push emails '{"to":"ada@example.com"}' --delay 5m
   margay push emails --lines --key-from json:/to < letters.jsonl`,
 		Args:              cobra.RangeArgs(1, 2),
@@ -153,24 +156,36 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 	} else if rec.Delay > 0 {
 		due = ", due in " + control.Duration(rec.Delay.Round(time.Second)).String()
 	}
-	return a.Line("%s message %s%s%s", a.Bold(q.name), messageID(ack.Shard, ack.Offset), due, a.Dim(reachedByAck(ack)))
+	ticket := ""
+	if rec.IsCall() {
+		ticket = ", ticket " + ack.Ticket().String()
+	}
+	return a.Line("%s message %s%s%s%s", a.Bold(q.name), messageID(ack.Shard, ack.Offset), ticket, due, a.Dim(reachedByAck(ack)))
 }
 
 // pushedView is an acknowledged message in JSON.
 type pushedView struct {
-	ID string `json:"id"`
+	ID     string `json:"id"`
+	Ticket string `json:"ticket,omitempty"`
 	ackView
 }
 
-// printPushed prints an acknowledgement, except in text format.
+// printPushed prints an acknowledgement. In text format, it prints only a call's ticket.
 func (a *app) printPushed(line uint64, ack client.Ack) error {
 	id := messageID(ack.Shard, ack.Offset)
+	ticket := ""
+	if ack.LogTag != 0 {
+		ticket = ack.Ticket().String()
+	}
 	switch a.Format() {
 	case output.JSON:
-		return a.JSON(pushedView{id, viewAck(line, ack)})
+		return a.JSON(pushedView{id, ticket, viewAck(line, ack)})
 	case output.Raw:
-		return a.Line("%s", id)
-	case output.Text: // a line per message would be noise
+		return a.Line("%s", cmp.Or(ticket, id))
+	case output.Text: // a line per message would be noise, but a call is of no use without its ticket
+		if ticket != "" {
+			return a.Line("%s", ticket)
+		}
 	}
 	return nil
 }

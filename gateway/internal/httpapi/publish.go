@@ -51,24 +51,25 @@ type publishInput struct {
 }
 
 type ack struct {
-	Shard      uint32 `json:"shard"`
-	Offset     uint64 `json:"offset"`
-	Duplicate  bool   `json:"duplicate" doc:"An earlier attempt had stored the record"`
-	Generation uint64 `json:"generation,omitempty" doc:"Only for a call; it distinguishes the message from a later one with its id"`
+	Shard     uint32 `json:"shard"`
+	Offset    uint64 `json:"offset"`
+	Duplicate bool   `json:"duplicate" doc:"An earlier attempt had stored the record"`
+	Ticket    string `json:"ticket,omitempty" doc:"Only for a call: names it in a request for its outcome"`
 }
 
-// generationOf returns the generation to report for a stored record, or 0 unless it is a call.
-func generationOf(rec *client.Record, a client.Ack) uint64 {
-	if !rec.IsCall() {
-		return 0
+// ticketOf returns the ticket of a stored record, or "" unless it is a call.
+func ticketOf(a client.Ack) string {
+	if a.LogTag == 0 {
+		return ""
 	}
-	return a.Generation
+	return a.Ticket().String()
 }
 
 type batchAck struct {
 	Count      int      `json:"count" doc:"Records acknowledged, including duplicates"`
 	Duplicates int      `json:"duplicates" doc:"Records that an earlier attempt had stored"`
 	IDs        []string `json:"ids,omitempty" doc:"SHARD/OFFSET of each record, if the request prefers them"`
+	Tickets    []string `json:"tickets,omitempty" doc:"The ticket of each record, if they are calls"`
 }
 
 func (g *Gateway) registerPublish() {
@@ -149,7 +150,7 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 		return &httpError{error: err, status: c.conflictStatus(err)}
 	}
 	c.setBareVersion(a.Version())
-	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != "", generationOf(&rec, a)})
+	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != "", ticketOf(a)})
 }
 
 func publishOne(ctx context.Context, c *call, rec client.Record, idempotencyKey string, attempts []client.Attempt) (client.Ack, error) {
@@ -187,17 +188,21 @@ func (c *call) prefersIDs() bool {
 	})
 }
 
-// noteID sets the id of the record at an index, if the response has ids.
-func (r *batchAck) noteID(index int, shard uint32, offset uint64) {
+// noteID sets the id and the ticket of the record at an index, if the response has them.
+func (r *batchAck) noteID(index int, a client.Ack) {
+	if r.Tickets != nil {
+		r.Tickets[index] = ticketOf(a)
+	}
 	if r.IDs != nil {
-		r.IDs[index] = client.MessageID{Shard: shard, Offset: offset}.String()
+		r.IDs[index] = client.MessageID{Shard: a.Shard, Offset: a.Offset}.String()
 	}
 }
 
 func (r *batchAck) noteIDs(acks []client.BatchAck) {
 	for _, a := range acks {
-		for i, index := range a.Records {
-			r.noteID(index, a.Shard, a.Offset+uint64(i))
+		for _, index := range a.Records {
+			r.noteID(index, a.Ack)
+			a.Offset++
 		}
 	}
 }
@@ -249,6 +254,9 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 		return err
 	}
 	result := batchAck{Count: len(b.records)}
+	if len(b.records) > 0 && b.records[0].IsCall() { // then all are
+		result.Tickets = make([]string, len(b.records))
+	}
 	if c.prefersIDs() {
 		result.IDs = make([]string, len(b.records))
 	}
@@ -311,7 +319,7 @@ func publishEach(ctx context.Context, p *client.Publisher, records []client.Reco
 	}
 	for i, f := range futures {
 		a, err := f.Wait(ctx)
-		result.noteID(i, a.Shard, a.Offset)
+		result.noteID(i, a)
 		if err != nil {
 			failures = append(failures, lineFailure{i, err})
 		} else if a.Duplicate {

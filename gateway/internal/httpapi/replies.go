@@ -10,8 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -24,9 +22,9 @@ import (
 )
 
 const (
-	// maxAwaitedIDs is the most ids in one request, and maxIDBytes the longest id with its JSON punctuation.
-	maxAwaitedIDs = 10_000
-	maxIDBytes    = 80
+	// maxAwaitedTickets is the most tickets in one request, and maxTicketBytes the longest with its JSON punctuation.
+	maxAwaitedTickets = 10_000
+	maxTicketBytes    = 80
 
 	callOperation  = "call-queue"
 	replyOperation = "get-reply"
@@ -46,14 +44,14 @@ type callInput struct {
 	LogPath
 	Sequenced
 	RecordParameters
-	Wait           string `query:"wait" default:"20s" doc:"Time to wait for the outcome, up to 60s. It is also the default ttl; ttl=0s sets none"`
+	Wait           string `query:"wait" default:"20s" doc:"Time to wait for the outcome, up to 60s. It is also the default ttl; ttl=0s sets none. A wait of 0s requires a ttl"`
 	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"A repeat within the log's dedup window stores nothing, and waits for the first call"`
 }
 
 type replyInput struct {
 	LogPath
-	MessagePath
-	Wait string `query:"wait" default:"0s" doc:"Time to wait while the call is pending, up to 60s"`
+	Ticket string `query:"ticket" required:"true" doc:"From the response to the push or call. SHARD/OFFSET@any names whichever call now has that id"`
+	Wait   string `query:"wait" default:"0s" doc:"Time to wait while the call is pending, up to 60s"`
 }
 
 type awaitInput struct {
@@ -62,17 +60,17 @@ type awaitInput struct {
 }
 
 type callOutcome struct {
-	ID         string                   `json:"id" doc:"SHARD/OFFSET"`
-	Generation uint64                   `json:"generation,omitempty" doc:"In a list, the generation that the request has given"`
-	State      string                   `json:"state,omitempty" enum:"replied,acked,pending,rejected,failed,expired,cancelled,lost" doc:"All but pending are final. An acked call has no reply, and a failed one has used its last attempt"`
-	Value      *string                  `json:"value,omitempty" doc:"The reply, if the state is replied"`
-	Encoding   string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
-	Reason     string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
-	Error      *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
+	ID       string                   `json:"id" doc:"SHARD/OFFSET"`
+	Ticket   string                   `json:"ticket" doc:"Names the call in a request for its outcome"`
+	State    string                   `json:"state,omitempty" enum:"replied,acked,pending,rejected,failed,expired,cancelled,lost" doc:"All but pending are final. An acked call has no reply, and a failed one has used its last attempt"`
+	Value    *string                  `json:"value,omitempty" doc:"The reply, if the state is replied"`
+	Encoding string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
+	Reason   string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
+	Error    *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
 }
 
-type callIDs struct {
-	IDs []string `json:"ids" nullable:"false" minItems:"1" maxItems:"10000" doc:"SHARD/OFFSET of each call, or SHARD/OFFSET@GENERATION with the generation of its push"`
+type ticketList struct {
+	Tickets []string `json:"tickets" nullable:"false" minItems:"1" maxItems:"10000" doc:"The ticket of each call"`
 }
 
 type callOutcomeList struct {
@@ -90,14 +88,14 @@ func (g *Gateway) registerReplies() {
 		takes: bodies{binaryType: rawBytes()}, returns: bodies{jsonType: callOutcome{}}, pends: true,
 	}, callQueue)
 	register(g, operation{
-		id: replyOperation, route: "GET /queues/{name}/messages/{shard}/{offset}/reply", tag: "messages", needs: token.Publish,
+		id: replyOperation, route: "GET /queues/{name}/reply", tag: "messages", needs: token.Publish,
 		summary: "Get the outcome of a call", description: pending + access,
 		returns: bodies{jsonType: callOutcome{}}, pends: true,
 	}, getReply)
 	register(g, operation{
 		id: awaitOperation, route: "POST /queues/{name}/replies", tag: "messages", needs: token.Publish,
 		summary: "Wait for the outcomes of many calls", description: "It responds once some calls have ended, and changes nothing." + access,
-		takes: bodies{jsonType: callIDs{}}, returns: bodies{jsonType: callOutcomeList{}},
+		takes: bodies{jsonType: ticketList{}}, returns: bodies{jsonType: callOutcomeList{}},
 	}, awaitReplies)
 }
 
@@ -141,7 +139,9 @@ func (in *callInput) record(c *call, wait time.Duration) (client.Record, error) 
 	case isNDJSON(c.r.Header.Get("Content-Type")):
 		return rec, badRequest("the body of a call is one value: push a batch with keep_reply instead")
 	case c.r.URL.Query().Get("ttl") != "":
-	case wait > 0 && wait <= rec.Delay:
+	case wait == 0: // as a TTL, it would mean none
+		return rec, badRequest("a wait of 0s cannot be the message's TTL: give a ttl, or push with keep_reply")
+	case wait <= rec.Delay:
 		return rec, badRequest("the wait ends before the delay: give a ttl")
 	default:
 		rec.TTL = wait
@@ -175,10 +175,10 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 		return err
 	}
 	c.releaseBody()
-	// The message is stored, so the caller must get its id whatever happens to the wait.
-	id := client.MessageID{Shard: a.Shard, Offset: a.Offset}
-	view := callOutcome{ID: id.String(), State: string(client.CallPending)}
-	ended, err := c.awaitCalls([]callID{{id, a.Generation}}, wait)
+	// The message is stored, so the caller must get its ticket whatever happens to the wait.
+	ticket := a.Ticket()
+	view := callOutcome{ID: ticket.ID().String(), Ticket: ticket.String(), State: string(client.CallPending)}
+	ended, err := c.awaitCalls([]client.Ticket{ticket}, wait)
 	if len(ended) > 0 {
 		var outcome callOutcome
 		if outcome, err = viewOutcome(ended[0]); err == nil {
@@ -186,7 +186,7 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 		}
 	}
 	if e := client.AsError(err); e != nil && e.Code == code.NotFound && a.Duplicate {
-		return code.New(code.Conflict, "the call repeats message %s, of which no outcome is kept for this credential", id)
+		return code.New(code.Conflict, "the call repeats message %s, of which no outcome is kept for this credential", ticket.ID())
 	}
 	if err != nil {
 		view.Reason = c.problem(err).Detail
@@ -195,6 +195,10 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 }
 
 func getReply(_ context.Context, c *call, in *replyInput) error {
+	ticket, err := client.ParseTicket(in.Ticket)
+	if err != nil {
+		return err
+	}
 	wait, err := parseWait(in.Wait)
 	if err != nil {
 		return err
@@ -203,7 +207,7 @@ func getReply(_ context.Context, c *call, in *replyInput) error {
 		return err
 	}
 	defer c.g.removeReader()
-	result, err := c.resultOf(in.id(), wait)
+	result, err := c.resultOf(ticket, wait)
 	if err != nil {
 		return err
 	}
@@ -215,9 +219,9 @@ func getReply(_ context.Context, c *call, in *replyInput) error {
 }
 
 // resultOf waits for one call. It reports the call as pending only if its shard does.
-func (c *call) resultOf(id client.MessageID, wait time.Duration) (callResult, error) {
+func (c *call) resultOf(ticket client.Ticket, wait time.Duration) (callResult, error) {
 	if wait > 0 {
-		ended, err := c.awaitCalls([]callID{{MessageID: id}}, wait)
+		ended, err := c.awaitCalls([]client.Ticket{ticket}, wait)
 		if err != nil {
 			return callResult{}, err
 		}
@@ -227,8 +231,8 @@ func (c *call) resultOf(id client.MessageID, wait time.Duration) (callResult, er
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout)
 	defer cancel()
-	reply, err := c.session.queue(c.log).PollReply(ctx, id)
-	return callResult{callID{MessageID: id}, reply, err}, nil
+	reply, err := c.session.queue(c.log).PollReply(ctx, ticket)
+	return callResult{ticket, reply, err}, nil
 }
 
 func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
@@ -236,7 +240,7 @@ func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
 	if err != nil {
 		return err
 	}
-	ids, err := parseCallIDs(c.body)
+	tickets, err := parseTickets(c.body)
 	if err != nil {
 		return err
 	}
@@ -244,11 +248,11 @@ func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
 		return err
 	}
 	defer c.g.removeReader()
-	if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each id would repeat a lookup that fails
+	if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each ticket would repeat a lookup that fails
 		return err
 	}
 	c.clearReadDeadline()
-	ended, err := c.awaitCalls(ids, cmp.Or(wait, minWait))
+	ended, err := c.awaitCalls(tickets, cmp.Or(wait, minWait))
 	if err != nil {
 		return err
 	}
@@ -261,7 +265,6 @@ func awaitReplies(ctx context.Context, c *call, in *awaitInput) error {
 		if err != nil {
 			view.Error = c.problem(err)
 		}
-		view.Generation = result.id.generation
 		list.Items[i] = view
 	}
 	return c.ok(list)
@@ -273,43 +276,34 @@ func concernsRequest(err error) bool {
 		errors.Is(err, code.Closed) || errors.Is(err, code.Cancelled)
 }
 
-func parseCallIDs(body []byte) ([]callID, error) {
-	tooMany := code.New(code.TooLarge, "the body exceeds the limit of %d ids", maxAwaitedIDs)
-	if len(body) > maxAwaitedIDs*maxIDBytes {
+func parseTickets(body []byte) ([]client.Ticket, error) {
+	tooMany := code.New(code.TooLarge, "the body exceeds the limit of %d tickets", maxAwaitedTickets)
+	if len(body) > maxAwaitedTickets*maxTicketBytes {
 		return nil, tooMany
 	}
-	var list callIDs
+	var list ticketList
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
-	if d.Decode(&list) != nil || len(list.IDs) == 0 || len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
-		return nil, badRequest(`want a body such as {"ids": ["0/17"]}`)
+	if d.Decode(&list) != nil || len(list.Tickets) == 0 || len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
+		return nil, badRequest(`want a body such as {"tickets": ["0/17@3-9f2c41ab"]}`)
 	}
-	if len(list.IDs) > maxAwaitedIDs {
+	if len(list.Tickets) > maxAwaitedTickets {
 		return nil, tooMany
 	}
-	ids := make([]callID, len(list.IDs))
-	for i, text := range list.IDs {
-		id, err := parseCallID(text)
+	tickets := make([]client.Ticket, len(list.Tickets))
+	for i, text := range list.Tickets {
+		ticket, err := client.ParseTicket(text)
 		if err != nil {
-			return nil, badRequest("ids[%d] %.60q: want SHARD/OFFSET or SHARD/OFFSET@GENERATION", i, text)
+			return nil, badRequest("tickets[%d]: %s", i, code.From(err).Message)
 		}
-		ids[i] = id
+		tickets[i] = ticket
 	}
-	return ids, nil
+	return tickets, nil
 }
 
-func parseCallID(text string) (id callID, err error) {
-	message, generation, given := strings.Cut(text, "@")
-	id.MessageID, err = client.ParseMessageID(message)
-	if err == nil && given {
-		id.generation, err = strconv.ParseUint(generation, 10, 64)
-	}
-	return id, err
-}
-
-// viewOutcome returns the result's error if that is not a state of the call. The view then has only the id.
+// viewOutcome returns the result's error if that is not a state of the call. The view then only names the call.
 func viewOutcome(r callResult) (callOutcome, error) {
-	view := callOutcome{ID: r.id.String()}
+	view := callOutcome{ID: r.ticket.ID().String(), Ticket: r.ticket.String()}
 	failed, stored := errors.AsType[*client.CallError](r.err)
 	switch {
 	case stored:
@@ -342,7 +336,7 @@ func (c *call) explainMissing(e *code.Error, doc *control.ProblemDocument) {
 		doc.Errors = append(doc.Errors, control.Problem{Path: "group", Message: "no group would reply"})
 		doc.Remedy = "create a group that receives the message, or check reply_from"
 	case replyOperation, awaitOperation:
-		doc.Errors = append(doc.Errors, control.Problem{Path: "id", Message: "no outcome is kept"})
-		doc.Remedy = "check the id and the credential, or push with a longer keep_reply"
+		doc.Errors = append(doc.Errors, control.Problem{Path: "ticket", Message: "no outcome is kept"})
+		doc.Remedy = "check the ticket and the credential, or push with a longer keep_reply"
 	}
 }

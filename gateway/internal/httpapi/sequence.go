@@ -31,11 +31,11 @@ type outcomes struct {
 }
 
 type outcome struct {
-	Shard      uint32                   `json:"shard"`
-	Offset     uint64                   `json:"offset"`
-	Duplicate  bool                     `json:"duplicate" doc:"An earlier attempt had stored the record"`
-	Generation uint64                   `json:"generation,omitempty" doc:"Only for a call; it distinguishes the message from a later one with its id"`
-	Error      *control.ProblemDocument `json:"error,omitempty" doc:"If it is present, the other fields mean nothing"`
+	Shard     uint32                   `json:"shard"`
+	Offset    uint64                   `json:"offset"`
+	Duplicate bool                     `json:"duplicate" doc:"An earlier attempt had stored the record"`
+	Ticket    string                   `json:"ticket,omitempty" doc:"Only for a call: names it in a request for its outcome"`
+	Error     *control.ProblemDocument `json:"error,omitempty" doc:"If it is present, the other fields mean nothing"`
 }
 
 // attempts returns one attempt for each of the request's sequences, or nil if it has none.
@@ -132,7 +132,7 @@ func publishUnrelated(ctx context.Context, c *call, defaults *client.Record, att
 			writes = writes[1:]
 			if err = w.Err; err == nil {
 				a := w.Acks[0].Ack
-				results[i] = outcome{Shard: a.Shard, Offset: a.Offset, Duplicate: a.Duplicate, Generation: generationOf(&w.Records[0], a)}
+				results[i] = outcome{Shard: a.Shard, Offset: a.Offset, Duplicate: a.Duplicate, Ticket: ticketOf(a)}
 				continue
 			}
 		}

@@ -22,9 +22,9 @@ const (
 	waitBytes = 8 << 10
 	// waitLinger is how long a wait outlasts a request, so that the caller's next one finds it.
 	waitLinger = 2 * time.Second
-	// gatherPerID is how long a poll waits for further outcomes after its first, for each of its ids. The
-	// caller then sends all other ids again, so this keeps that cost a fixed share of the time.
-	gatherPerID = 5 * time.Microsecond
+	// gatherPerTicket is how long a poll waits for further outcomes after its first, for each of its tickets. The
+	// caller then sends all other tickets again, so this keeps that cost a fixed share of the time.
+	gatherPerTicket = 5 * time.Microsecond
 	// outcomeOverhead approximates the bytes of an outcome other than its value.
 	outcomeOverhead = 256
 )
@@ -51,15 +51,9 @@ type waits struct {
 	running int64
 }
 
-// callID names a call.
-type callID struct {
-	client.MessageID
-	generation uint64 // of its push, or 0 if unknown
-}
-
 type waitKey struct {
-	log string
-	id  callID
+	log    string
+	ticket client.Ticket
 }
 
 // sharedWait is the wait for one call. It is guarded by waits.mu.
@@ -81,9 +75,9 @@ type poll struct {
 
 // callResult is what [client.Queue.Reply] has returned.
 type callResult struct {
-	id    callID
-	reply client.Reply
-	err   error
+	ticket client.Ticket
+	reply  client.Reply
+	err    error
 }
 
 func (r callResult) pending() bool {
@@ -93,11 +87,11 @@ func (r callResult) pending() bool {
 
 // awaitCalls returns the results of some calls that have ended, or none after limit. It returns an error if
 // the caller disconnects, the gateway stops, or it has no memory budget for any of the calls.
-func (c *call) awaitCalls(ids []callID, limit time.Duration) ([]callResult, error) {
+func (c *call) awaitCalls(tickets []client.Ticket, limit time.Duration) ([]callResult, error) {
 	ctx, cancel := c.lasting()
 	defer cancel()
 	w := &c.session.waits
-	p := w.open(c.g, c.session.queue(c.log), c.log, ids)
+	p := w.open(c.g, c.session.queue(c.log), c.log, tickets)
 	if len(p.held) == 0 {
 		return nil, code.New(code.TooMany, "the gateway has reached its limit of awaited calls").Retry(time.Second)
 	}
@@ -111,7 +105,7 @@ func (c *call) awaitCalls(ids []callID, limit time.Duration) ([]callResult, erro
 
 // open begins a poll, which the caller must close. It leaves out the calls that exceed the limit of waits, and
 // those whose outcomes are known not to fit in the response. A later poll gets them.
-func (w *waits) open(g *Gateway, q *client.Queue, log string, ids []callID) *poll {
+func (w *waits) open(g *Gateway, q *client.Queue, log string, tickets []client.Ticket) *poll {
 	p := &poll{wake: make(chan struct{}, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,14 +113,14 @@ func (w *waits) open(g *Gateway, q *client.Queue, log string, ids []callID) *pol
 		w.byCall = map[waitKey]*sharedWait{}
 	}
 	expected := 0
-	for _, id := range ids {
-		key := waitKey{log, id}
+	for _, ticket := range tickets {
+		key := waitKey{log, ticket}
 		s := w.byCall[key]
 		if s == nil {
 			s = &sharedWait{key: key}
 		}
 		switch {
-		case slices.Contains(s.polls, p): // the id is repeated
+		case slices.Contains(s.polls, p): // the ticket is repeated
 			continue
 		case s.cancel != nil:
 			s.polls = append(s.polls, p)
@@ -155,10 +149,9 @@ func (w *waits) start(g *Gateway, q *client.Queue, s *sharedWait) bool {
 	s.cancel = cancel
 	g.running.Go(func() {
 		defer cancel()
-		id := s.key.id
-		reply, err := q.ReplyTo(ctx, client.Ack{Shard: id.Shard, Offset: id.Offset, Generation: id.generation})
+		reply, err := q.Reply(ctx, s.key.ticket)
 		g.waits.Release(1)
-		w.deliver(s, callResult{id, reply, err})
+		w.deliver(s, callResult{s.key.ticket, reply, err})
 	})
 	return true
 }
@@ -196,7 +189,7 @@ func (w *waits) gather(ctx context.Context, p *poll, limit time.Duration) {
 			return
 		}
 		if first {
-			timer.Reset(time.Duration(len(p.held)) * gatherPerID)
+			timer.Reset(time.Duration(len(p.held)) * gatherPerTicket)
 		}
 	}
 }

@@ -82,20 +82,25 @@ def test_failures_have_their_reasons(connect: Connect, name: str) -> None:
     assert vars(pickle.loads(pickle.dumps(rejected))) == vars(rejected)
 
 
-def test_reply_by_id(connect: Connect, name: str) -> None:
+def test_reply_by_ticket(connect: Connect, name: str) -> None:
     queue = create(connect(), name)
-    id, cancelled = queue.push_batch(["a", "b"], keep_reply=3600).ids
-    assert failure(lambda: queue.reply(id, timeout=0)).state == "pending"
-    pending = failure(lambda: queue.reply(id, timeout=0.01))
-    assert (pending.id, pending.state, pending.code) == (id, "pending", "timeout")
-    queue.cancel(cancelled)
+    job, batch = queue.push("a", keep_reply=3600), queue.push_batch(["b"], keep_reply=3600)
+    ticket, (cancelled,) = job.ticket, batch.tickets
+    for wrong in job.id, "0" + ticket, queue.push("no call").ticket:
+        with pytest.raises(ValueError, match="ticket"):
+            queue.reply(wrong)
+    assert failure(lambda: queue.reply(ticket, timeout=0)).state == "pending"
+    pending = failure(lambda: queue.reply(ticket, timeout=0.01))
+    assert (pending.ticket, pending.state, pending.code) == (ticket, "pending", "timeout")
+    queue.cancel(batch.ids[0])
     assert failure(lambda: queue.reply(cancelled, timeout=PATIENCE)).state == "cancelled"
     with working(queue, lambda m: m.text.upper()):
-        assert connect().queue(name).reply("0" + id, timeout=PATIENCE).text == "A"
-    assert queue.reply(id, timeout=0).text == "A"
+        assert connect().queue(name).reply(ticket, timeout=PATIENCE).text == "A"
+    assert queue.reply(ticket, timeout=0).text == "A"
+    other = create(connect(), name + "-other")
     with pytest.raises(MargayError) as raised:
-        queue.reply(queue.push("no call").id, timeout=PATIENCE)
-    assert (raised.value.code, list(raised.value.details)) == ("not_found", ["id"])
+        queue.reply(other.push("a", keep_reply=3600).ticket, timeout=PATIENCE)
+    assert (raised.value.code, list(raised.value.details)) == ("not_found", ["ticket"])
 
 
 def test_timeout_is_the_default_ttl(connect: Connect, name: str) -> None:
@@ -106,7 +111,7 @@ def test_timeout_is_the_default_ttl(connect: Connect, name: str) -> None:
         if isinstance(error := raised.value, CallError):
             break
         timeout *= 2  # it has ended during the push
-    assert failure(lambda: queue.reply(error.id, timeout=PATIENCE)).state == "expired"
+    assert failure(lambda: queue.reply(error.ticket, timeout=PATIENCE)).state == "expired"
 
 
 def test_call_needs_one_group(connect: Connect, name: str) -> None:
@@ -154,13 +159,13 @@ def test_worker_acks_if_its_gateway_lacks_replies(
 def test_wait_outlasts_its_token(connect: Connect, serve: Serve) -> None:
     def respond(head: str) -> str:
         if "Bearer new" in head:
-            return response('{"items":[{"id":"0/1","state":"acked"}]}')
+            return response('{"items":[{"id":"0/1","ticket":"0/1@any","state":"acked"}]}')
         tokens.append("new")
         return problem(401, "unauthenticated", "fatal", "the token has expired")
 
     tokens = ["old"]
     queue = connect(url=serve(respond)[0], token=lambda: tokens[-1]).queue("q")
-    assert queue.reply("0/1", timeout=PATIENCE).state == "acked"
+    assert queue.reply("0/1@any", timeout=PATIENCE).state == "acked"
 
 
 def test_large_replies_are_settled_apart(server: Server, name: str) -> None:
@@ -213,7 +218,7 @@ def test_late_callers_share_a_short_poll_and_are_then_merged() -> None:
     assert [poll.short for poll in started] == [False, False, False, True]
     assert polls.done(started[0], {}) == []
     assert polls.take() is None
-    assert [w.id for w in polls.done(started[3], {"0/3": {"state": "acked"}})] == ["0/3"]
+    assert [w.ticket for w in polls.done(started[3], {"0/3": {"state": "acked"}})] == ["0/3"]
     merged = polls.take()
     assert merged
-    assert (merged.ids, merged.short) == (["0/4", "0/5", "0/0"], False)
+    assert (merged.tickets, merged.short) == (["0/4", "0/5", "0/0"], False)

@@ -49,18 +49,27 @@ def test_missing_features_are_unsupported(connect: Connect, serve: Serve) -> Non
         lambda: queue.run_schedule("s"),
         lambda: queue.purge(),
         lambda: queue.call("job", timeout=None),
-        lambda: queue.reply("0/1", timeout=None),
+        lambda: queue.reply("0/1@any", timeout=None),
         lambda: queue.push("job", at=now),
         lambda: queue.push_batch([NewRecord("job", at=now)]),
         lambda: list(queue.schedules()),
         lambda: list(client.schedules()),
     ]
     for call in calls:
-        with pytest.raises(MargayError, match=r"^unsupported"):
+        with pytest.raises(MargayError, match=r"^unsupported") as raised:
             call()
+        assert repr(raised.value).startswith("MargayError('unsupported'")
     url, _ = serve(lambda head: problem(404, "not_found", "fatal", "any text", echo(head)))
     with pytest.raises(MargayError, match=r"^not_found"):
         connect(url=url).queue("q").cancel("0/1")
+
+
+def test_filter_is_unsupported(connect: Connect, serve: Serve) -> None:
+    errors = [{"path": "settings.filter", "message": "unexpected property"}]
+    url, _ = serve(lambda _: problem(422, "bad_request", "fatal", "invalid", errors=errors))
+    for update in False, True:
+        with pytest.raises(MargayError, match=r"^unsupported"):
+            connect(url=url).queue("q").create_group("g", filter={"keys": ["a"]}, update=update)
 
 
 def test_batch_is_stored_without_ids(connect: Connect, serve: Serve) -> None:

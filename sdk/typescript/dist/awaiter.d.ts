@@ -5,5 +5,5 @@ export declare class Awaiter {
     private readonly session;
     constructor(session: Session);
     /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
-    wait(log: string, given: string, deadline: number, signal?: AbortSignal, generation?: number): Promise<CallOutcome>;
+    wait(log: string, ticket: string, deadline: number, signal?: AbortSignal): Promise<CallOutcome>;
 }

@@ -1,26 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Callers that wait for outcomes share long polls.
 //
-// A poll names its ids when it starts, so a later caller needs another. Once a queue has maxLongPolls,
-// one short poll at a time serves all further callers. No poll starts meanwhile, so that the ids of
+// A poll names its tickets when it starts, so a later caller needs another. Once a queue has maxLongPolls,
+// one short poll at a time serves all further callers. No poll starts meanwhile, so that the tickets of
 // those that return are merged into one.
 import { inBrowser } from "./browser.js";
 import { copyOf, MargayError } from "./errors.js";
-import { checkedId } from "./jobs.js";
 import { after, cancelled, checkSignal, onAbort } from "./signals.js";
-const maxIds = 10_000; // the gateway's limit for a poll
+const maxTickets = 10_000; // the gateway's limit for a poll
 const maxLongPolls = inBrowser ? 1 : 3; // a browser has six connections over HTTP/1.1
 const longWaitMs = 10_000;
 const shortWaitMs = 50;
-/** Returns an id as the gateway does. One that it cannot parse would fail the poll of the others. */
-function canonical(id) {
-    const [shard = 0n, offset = 0n] = checkedId(id).split("/").map(BigInt);
-    if (shard >> 32n || offset >> 64n)
-        throw new RangeError(`message id ${id} is out of range`);
-    return `${shard}/${offset}`;
-}
-/** Returns the name under which a poll asks for a call. */
-const ticket = (id, generation) => (generation ? `${id}@${generation}` : id);
 /** The callers that wait with one queue and credential. It ends with the last of them. */
 class Polls {
     session;
@@ -28,7 +18,7 @@ class Polls {
     token;
     onEnd;
     #waiters = new Map();
-    #unasked = new Set(); // the ids that no poll has, oldest first
+    #unasked = new Set(); // the tickets that no poll has, oldest first
     #ended = new AbortController();
     #long = 0;
     #short = false;
@@ -39,11 +29,11 @@ class Polls {
         this.token = token;
         this.onEnd = onEnd;
     }
-    add(id, waiter) {
-        const others = this.#waiters.get(id);
+    add(ticket, waiter) {
+        const others = this.#waiters.get(ticket);
         if (!others)
-            this.#unasked.add(id);
-        this.#waiters.set(id, (others ?? new Set()).add(waiter));
+            this.#unasked.add(ticket);
+        this.#waiters.set(ticket, (others ?? new Set()).add(waiter));
         if (this.#scheduled)
             return;
         this.#scheduled = true;
@@ -54,12 +44,12 @@ class Polls {
         };
         (globalThis.setImmediate ?? setTimeout)(advance);
     }
-    remove(id, waiter) {
-        const others = this.#waiters.get(id);
+    remove(ticket, waiter) {
+        const others = this.#waiters.get(ticket);
         if (!others?.delete(waiter) || others.size > 0)
             return;
-        this.#waiters.delete(id);
-        this.#unasked.delete(id);
+        this.#waiters.delete(ticket);
+        this.#unasked.delete(ticket);
         if (this.#waiters.size > 0)
             return;
         this.#ended.abort(); // a poll must not keep the process alive
@@ -67,16 +57,16 @@ class Polls {
     }
     #advance() {
         while (!this.#short && this.#unasked.size > 0) {
-            const ids = [];
-            for (const id of this.#unasked) {
-                this.#unasked.delete(id);
-                if (ids.push(id) === maxIds)
+            const tickets = [];
+            for (const ticket of this.#unasked) {
+                this.#unasked.delete(ticket);
+                if (tickets.push(ticket) === maxTickets)
                     break;
             }
-            void this.#poll(ids);
+            void this.#poll(tickets);
         }
     }
-    async #poll(ids) {
+    async #poll(tickets) {
         const short = this.#long >= maxLongPolls;
         if (short)
             this.#short = true;
@@ -84,13 +74,13 @@ class Polls {
             this.#long++;
         const waitMs = short ? shortWaitMs : Math.min(longWaitMs, this.session.timeoutMs / 2);
         try {
-            for (const outcome of await this.#ask(ids, waitMs)) {
-                for (const waiter of this.#waiters.get(ticket(outcome.id, outcome.generation)) ?? [])
+            for (const outcome of await this.#ask(tickets, waitMs)) {
+                for (const waiter of this.#waiters.get(outcome.ticket) ?? [])
                     waiter.resolve(outcome);
             }
         }
         catch (failure) {
-            for (const waiter of ids.flatMap((id) => [...(this.#waiters.get(id) ?? [])])) {
+            for (const waiter of tickets.flatMap((ticket) => [...(this.#waiters.get(ticket) ?? [])])) {
                 waiter.reject(failure instanceof MargayError ? copyOf(failure, false) : failure);
             }
         }
@@ -98,17 +88,17 @@ class Polls {
             this.#short = false;
         else
             this.#long--;
-        for (const id of ids)
-            if (this.#waiters.has(id))
-                this.#unasked.add(id);
+        for (const ticket of tickets)
+            if (this.#waiters.has(ticket))
+                this.#unasked.add(ticket);
         this.#advance();
     }
-    async #ask(ids, waitMs) {
+    async #ask(tickets, waitMs) {
         const reply = await this.session.send({
             method: "POST",
             path: `${this.log}/replies`,
             query: [["wait", `${Math.ceil(waitMs)}ms`]],
-            body: JSON.stringify({ ids }),
+            body: JSON.stringify({ tickets }),
             headers: { "Content-Type": "application/json" },
             needs: "calls",
             token: this.token,
@@ -125,14 +115,13 @@ export class Awaiter {
         this.session = session;
     }
     /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
-    async wait(log, given, deadline, signal, generation) {
+    async wait(log, ticket, deadline, signal) {
         const { session } = this;
-        const id = ticket(canonical(given), generation);
         // A function may return different users' tokens to different callers.
         let token = session.renewsToken ? await session.token(signal) : undefined;
         for (;;) {
             try {
-                return await this.#wait(log, token, id, deadline, signal);
+                return await this.#wait(log, token, ticket, deadline, signal);
             }
             catch (error) {
                 const expired = error instanceof MargayError && error.code === "unauthenticated";
@@ -143,7 +132,7 @@ export class Awaiter {
             }
         }
     }
-    #wait(log, token, id, deadline, signal) {
+    #wait(log, token, ticket, deadline, signal) {
         checkSignal(signal);
         const key = `${log} ${token ?? ""}`;
         const polls = this.#polls.get(key) ?? new Polls(this.session, log, token, () => this.#polls.delete(key));
@@ -152,7 +141,7 @@ export class Awaiter {
             const leave = () => {
                 clearTimeout(timer);
                 unlisten();
-                polls.remove(id, waiter);
+                polls.remove(ticket, waiter);
             };
             const waiter = {
                 resolve: (outcome) => {
@@ -164,10 +153,10 @@ export class Awaiter {
                     reject(error);
                 },
             };
-            const expire = () => waiter.resolve({ id: id.replace(/@.*/, ""), state: "pending" });
+            const expire = () => waiter.resolve({ ticket, state: "pending" });
             const timer = deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
             const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));
-            polls.add(id, waiter);
+            polls.add(ticket, waiter);
         });
     }
 }

@@ -22,13 +22,14 @@ export type Calling = Record<"keep_reply" | "reply_from", string | undefined>;
 export declare function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined;
 /** Returns the newest feature that a push needs, if any. */
 export declare function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined;
+export declare function checkTicket(ticket: unknown): asserts ticket is string;
 /** The gateway's form of an outcome. */
 export type CallOutcome = StoredReply | {
-    id: string;
+    ticket: string;
     state: CallState;
     reason?: string;
 } | {
-    id: string;
+    ticket: string;
     state?: undefined;
     error: Problem;
 };

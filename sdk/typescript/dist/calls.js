@@ -18,6 +18,13 @@ export function featureFor(calling, hasTime) {
         return "calls";
     return hasTime ? "at" : undefined;
 }
+// It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
+const ticketPattern = /^(0|[1-9]\d{0,8})\/(0|[1-9]\d{0,18})@(any|(0|[1-9]\d{0,18})-[\da-f]{8})$/;
+export function checkTicket(ticket) {
+    if (typeof ticket === "string" && ticketPattern.test(ticket))
+        return;
+    throw new TypeError(`ticket ${ticket}: want the ticket of a call's push or of a CallError`);
+}
 const phrases = {
     pending: "has no reply yet, and may still run",
     expired: "expired",
@@ -30,8 +37,8 @@ export function replyOf(outcome) {
         return new CallReply(outcome);
     if (outcome.state === undefined)
         throw fromProblem(outcome.error);
-    const { id, state, reason = "" } = outcome;
+    const { ticket, state, reason = "" } = outcome;
     const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
-    const message = `call ${id} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
-    throw new CallError(code, message, id, state, reason);
+    const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
+    throw new CallError(code, message, ticket, state, reason);
 }

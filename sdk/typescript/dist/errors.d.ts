@@ -18,16 +18,15 @@ export declare class MargayError extends Error {
 }
 /** Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. */
 export type CallState = "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
-/** A call is stored, and has no reply. If it is pending, pass its id to `Queue.reply` to wait again. */
+/** A call is stored, and has no reply. If it is pending, pass its ticket to `Queue.reply` to wait again. */
 export declare class CallError extends MargayError {
-    /** The message's id. */
-    readonly id: string;
+    readonly ticket: string;
     readonly state: CallState;
     /** Why there is no reply, such as the worker's last error. It may be empty. */
     readonly reason: string;
-    constructor(code: string, message: string, 
     /** The message's id. */
-    id: string, state: CallState, 
+    readonly id: string;
+    constructor(code: string, message: string, ticket: string, state: CallState, 
     /** Why there is no reply, such as the worker's last error. It may be empty. */
     reason?: string);
 }

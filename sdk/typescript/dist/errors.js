@@ -20,20 +20,21 @@ export class MargayError extends Error {
         Object.assign(this, fields);
     }
 }
-/** A call is stored, and has no reply. If it is pending, pass its id to `Queue.reply` to wait again. */
+/** A call is stored, and has no reply. If it is pending, pass its ticket to `Queue.reply` to wait again. */
 export class CallError extends MargayError {
-    id;
+    ticket;
     state;
     reason;
-    constructor(code, message, 
     /** The message's id. */
-    id, state, 
+    id;
+    constructor(code, message, ticket, state, 
     /** Why there is no reply, such as the worker's last error. It may be empty. */
     reason = "") {
         super(code, message, { mayHaveHappened: state === "pending" });
-        this.id = id;
+        this.ticket = ticket;
         this.state = state;
         this.reason = reason;
+        this.id = ticket.replace(/@.*/, "");
     }
 }
 /** Returns the error of another call that has failed for the same reason. */

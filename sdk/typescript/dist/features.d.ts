@@ -1,4 +1,4 @@
-import { type MargayError } from "./errors.js";
+import { MargayError } from "./errors.js";
 import type { Reply } from "./reply.js";
 export declare const echoHeader = "Margay-Echo";
 /** The statuses with which a gateway refuses a request for a feature that it lacks. */
@@ -18,6 +18,8 @@ export declare function supports({ headers }: Reply, feature: string): boolean;
 export declare const mayLackRoute: ({ status, headers }: Reply) => boolean;
 /** Corrects a response's error. An old gateway's "not_found" would mean that a job is gone. */
 export declare function orUnsupported(error: MargayError, reply: Reply, needs: Feature | undefined): MargayError;
+/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
+export declare function blameMissingFilters(error: unknown): never;
 export declare class Features {
     #private;
     note(gateway: string, headers: Reply["headers"], arrived: number): void;

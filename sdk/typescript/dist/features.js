@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What each gateway supports and what its clock says, from the headers of its responses.
 import { inBrowser } from "./browser.js";
-import { blameOf, problemOf, recode } from "./errors.js";
+import { blameOf, MargayError, problemOf, recode } from "./errors.js";
 export const echoHeader = "Margay-Echo";
 const featuresHeader = "Margay-Features";
 /** The statuses with which a gateway refuses a request for a feature that it lacks. */
@@ -33,6 +33,15 @@ export function orUnsupported(error, reply, needs) {
     if (undecided || supports(reply, needs))
         return error;
     return recode(error, "unsupported", `${reply.gateway} lacks the feature "${needs}"; upgrade it`);
+}
+/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
+export function blameMissingFilters(error) {
+    if (!(error instanceof MargayError))
+        throw error;
+    const { details } = error;
+    if ((details["settings.filter"] ?? details.filter) !== "unexpected property")
+        throw error;
+    throw recode(error, "unsupported", "the server is too old for a group's filter; upgrade it");
 }
 export class Features {
     #offsets = new Map(); // each gateway's clock, less `performance.now`

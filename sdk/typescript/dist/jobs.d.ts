@@ -46,4 +46,4 @@ export declare function encodeSelection(ids: DeadLetterSelection): {
     ids?: string[];
 };
 /** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export declare function pushedBatch(ids: string[] | undefined): PushedBatch;
+export declare function pushedBatch({ ids, tickets }: Partial<PushedBatch>): PushedBatch;

@@ -27,9 +27,9 @@ export function encodeSelection(ids) {
     return { ids: ids.map(checkedId) };
 }
 /** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export function pushedBatch(ids) {
+export function pushedBatch({ ids, tickets }) {
     if (ids)
-        return { ids };
+        return tickets ? { ids, tickets } : { ids };
     const get = () => {
         const message = "the batch is stored, but the gateway is too old to report its ids";
         throw new MargayError("unsupported", message, { mayHaveHappened: true });

@@ -39,12 +39,12 @@ export declare class Queue extends Log {
      */
     call(value: Value, options?: QueueCallOptions): Promise<CallReply>;
     /**
-     * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+     * Waits for an outcome, by the `ticket` of a push with `keepReplyMs` or of an error. Without a reply, it
      * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
      * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
      * may consume the queue.
      */
-    reply(id: string, options?: ReplyOptions): Promise<CallReply>;
+    reply(ticket: string | undefined, options?: ReplyOptions): Promise<CallReply>;
     /** Like `Stream.publishBatch`, and returns the messages' ids. */
     pushBatch(messages: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<BatchResult>;
     pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M>): Promise<BatchResult>;

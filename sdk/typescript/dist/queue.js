@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { callingOf, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
+import { callingOf, checkTicket, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
 import { CallError, MargayError } from "./errors.js";
+import { blameMissingFilters } from "./features.js";
 import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
 import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
@@ -51,9 +52,9 @@ export class Queue extends Log {
         return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
     }
     async #push(value, options, at) {
-        const { shard, offset, duplicate, generation } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
+        const { shard, offset, duplicate, ticket } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
         const pushed = { shard, offset, duplicate, id: `${shard}/${offset}` };
-        return generation ? { ...pushed, generation } : pushed;
+        return ticket ? { ...pushed, ticket } : pushed;
     }
     /**
      * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
@@ -73,18 +74,18 @@ export class Queue extends Log {
         // A shorter one could be sent as 0, which means none.
         const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
         const pushing = { ...options, ttlMs, keepReplyMs };
-        const { id, generation } = await this.#pushWithin(timeoutMs, value, pushing);
+        const { ticket = "" } = await this.#pushWithin(timeoutMs, value, pushing);
         try {
-            return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal, generation));
+            return replyOf(await this.session.awaiter.wait(this.path, ticket, deadline, signal));
         }
         catch (error) {
             if (!(error instanceof MargayError) || error instanceof CallError)
                 throw error;
-            if ("id" in error.details)
+            if ("ticket" in error.details)
                 throw error; // no outcome is kept, so the call is not pending
             const detail = error.message.slice(`${error.code}: `.length);
-            const message = `call ${id} is stored, but its wait failed: ${detail}`;
-            throw Object.assign(new CallError(error.code, message, id, "pending"), {
+            const message = `call ${ticket} is stored, but its wait failed: ${detail}`;
+            throw Object.assign(new CallError(error.code, message, ticket, "pending"), {
                 cause: error.cause,
             });
         }
@@ -111,28 +112,30 @@ export class Queue extends Log {
         }
     }
     /**
-     * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+     * Waits for an outcome, by the `ticket` of a push with `keepReplyMs` or of an error. Without a reply, it
      * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
      * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
      * may consume the queue.
      */
-    async reply(id, options = {}) {
+    async reply(ticket, options = {}) {
+        checkTicket(ticket);
         const given = typeof options === "object" ? options : {}; // `map` passes an index
         checkStrictly("reply", given, replyNames);
         const { timeoutMs = defaultTimeoutMs, signal } = given;
         checkMs("timeoutMs", timeoutMs);
         const { session } = this;
         if (timeoutMs > 0) {
-            return replyOf(await session.awaiter.wait(this.path, id, performance.now() + timeoutMs, signal));
+            return replyOf(await session.awaiter.wait(this.path, ticket, performance.now() + timeoutMs, signal));
         }
-        const path = `${this.path}/messages/${checkedId(id)}/reply`;
-        const response = await session.send({ method: "GET", path, needs: "calls", signal });
+        const path = `${this.path}/reply`;
+        const query = [["ticket", ticket]];
+        const response = await session.send({ method: "GET", path, query, needs: "calls", signal });
         return replyOf(response.json());
     }
     async pushBatch(messages, options = {}) {
         checkBatch("pushBatch", messages, options, batchNames);
         if (messages.length === 0)
-            return pushedBatch([]);
+            return pushedBatch({ ids: [] });
         const { at } = options;
         const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
         const calling = callingOf(options);
@@ -142,7 +145,7 @@ export class Queue extends Log {
             const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
             return this.appendLines("/messages", lines, options, { ids: true, needs, query });
         });
-        return pushedBatch(reply.json().ids);
+        return pushedBatch(reply.json());
     }
     /**
      * Removes every message that was pushed before the call, for all groups, and returns their number.
@@ -217,12 +220,12 @@ export class Queue extends Log {
         const { start, update, signal, ...settings } = encodeSettings("createGroup", options, groupNames);
         const accepts = (reply) => Boolean(update) && reply.error().code === "conflict";
         const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-        await this.session.command({ ...create, accepts, signal });
+        await this.session.command({ ...create, accepts, signal }).catch(blameMissingFilters);
         if (!update)
             return;
         // Update even without a conflict: an interrupted update may have reached only some shards.
         const set = postJson(`${this.#group(group)}/settings`, settings);
-        await this.session.command({ ...set, method: "PUT", signal });
+        await this.session.command({ ...set, method: "PUT", signal }).catch(blameMissingFilters);
     }
     #group(name) {
         return `${this.path}/groups/${segment(name)}`;

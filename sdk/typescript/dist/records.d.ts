@@ -43,8 +43,8 @@ export interface Ack {
     offset: number;
     /** Whether an earlier attempt had stored it. */
     duplicate: boolean;
-    /** Only for a call. If a failure loses the message, a later one with its id has another. */
-    generation?: number;
+    /** Only for a call. It names the call for `Queue.reply`, even after a restore. */
+    ticket?: string;
 }
 /** Where a message is stored. */
 export interface Pushed extends Ack {
@@ -55,6 +55,8 @@ export interface Pushed extends Ack {
 export interface PushedBatch {
     /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
     readonly ids: string[];
+    /** Only for calls: their tickets, in the same order. */
+    readonly tickets?: string[];
 }
 /** The gateway's form of a key, a value and headers. */
 interface Stored {
@@ -132,12 +134,15 @@ export declare class Message extends StreamRecord {
 }
 export interface StoredReply extends Stored {
     id: string;
+    ticket: string;
     state: "replied" | "acked";
 }
 /** The result of a call that a worker has acked. Read it as `value`, `text` or `json()`. */
 export declare class CallReply extends Content {
     /** The id of the call's message. */
     readonly id: string;
+    /** Names the call for `Queue.reply`. */
+    readonly ticket: string;
     /** "acked" if the worker gave no reply, which differs from an empty one. */
     readonly state: "replied" | "acked";
     constructor(data: StoredReply);

@@ -196,11 +196,14 @@ export class Message extends StreamRecord {
 export class CallReply extends Content {
     /** The id of the call's message. */
     id;
+    /** Names the call for `Queue.reply`. */
+    ticket;
     /** "acked" if the worker gave no reply, which differs from an empty one. */
     state;
     constructor(data) {
         super(data);
         this.id = data.id;
+        this.ticket = data.ticket;
         this.state = data.state;
     }
 }

@@ -2,18 +2,17 @@
 
 // Callers that wait for outcomes share long polls.
 //
-// A poll names its ids when it starts, so a later caller needs another. Once a queue has maxLongPolls,
-// one short poll at a time serves all further callers. No poll starts meanwhile, so that the ids of
+// A poll names its tickets when it starts, so a later caller needs another. Once a queue has maxLongPolls,
+// one short poll at a time serves all further callers. No poll starts meanwhile, so that the tickets of
 // those that return are merged into one.
 
 import { inBrowser } from "./browser.js";
 import type { CallOutcome } from "./calls.js";
 import { copyOf, MargayError } from "./errors.js";
-import { checkedId } from "./jobs.js";
 import type { Session } from "./session.js";
 import { after, cancelled, checkSignal, onAbort } from "./signals.js";
 
-const maxIds = 10_000; // the gateway's limit for a poll
+const maxTickets = 10_000; // the gateway's limit for a poll
 const maxLongPolls = inBrowser ? 1 : 3; // a browser has six connections over HTTP/1.1
 const longWaitMs = 10_000;
 const shortWaitMs = 50;
@@ -24,22 +23,10 @@ interface Waiter {
   reject(error: unknown): void;
 }
 
-/** Returns an id as the gateway does. One that it cannot parse would fail the poll of the others. */
-function canonical(id: string): string {
-  const [shard = 0n, offset = 0n] = checkedId(id).split("/").map(BigInt);
-  if (shard >> 32n || offset >> 64n) throw new RangeError(`message id ${id} is out of range`);
-  return `${shard}/${offset}`;
-}
-
-/** Returns the name under which a poll asks for a call. */
-const ticket = (id: string, generation?: number) => (generation ? `${id}@${generation}` : id);
-
-type Listed = CallOutcome & { generation?: number };
-
 /** The callers that wait with one queue and credential. It ends with the last of them. */
 class Polls {
   readonly #waiters = new Map<string, Set<Waiter>>();
-  readonly #unasked = new Set<string>(); // the ids that no poll has, oldest first
+  readonly #unasked = new Set<string>(); // the tickets that no poll has, oldest first
   readonly #ended = new AbortController();
   #long = 0;
   #short = false;
@@ -52,10 +39,10 @@ class Polls {
     private readonly onEnd: () => void,
   ) {}
 
-  add(id: string, waiter: Waiter) {
-    const others = this.#waiters.get(id);
-    if (!others) this.#unasked.add(id);
-    this.#waiters.set(id, (others ?? new Set<Waiter>()).add(waiter));
+  add(ticket: string, waiter: Waiter) {
+    const others = this.#waiters.get(ticket);
+    if (!others) this.#unasked.add(ticket);
+    this.#waiters.set(ticket, (others ?? new Set<Waiter>()).add(waiter));
     if (this.#scheduled) return;
     this.#scheduled = true;
     // The callers whose pushes shared a request get here after different numbers of microtasks.
@@ -66,11 +53,11 @@ class Polls {
     (globalThis.setImmediate ?? setTimeout)(advance);
   }
 
-  remove(id: string, waiter: Waiter) {
-    const others = this.#waiters.get(id);
+  remove(ticket: string, waiter: Waiter) {
+    const others = this.#waiters.get(ticket);
     if (!others?.delete(waiter) || others.size > 0) return;
-    this.#waiters.delete(id);
-    this.#unasked.delete(id);
+    this.#waiters.delete(ticket);
+    this.#unasked.delete(ticket);
     if (this.#waiters.size > 0) return;
     this.#ended.abort(); // a poll must not keep the process alive
     this.onEnd();
@@ -78,49 +65,48 @@ class Polls {
 
   #advance() {
     while (!this.#short && this.#unasked.size > 0) {
-      const ids: string[] = [];
-      for (const id of this.#unasked) {
-        this.#unasked.delete(id);
-        if (ids.push(id) === maxIds) break;
+      const tickets: string[] = [];
+      for (const ticket of this.#unasked) {
+        this.#unasked.delete(ticket);
+        if (tickets.push(ticket) === maxTickets) break;
       }
-      void this.#poll(ids);
+      void this.#poll(tickets);
     }
   }
 
-  async #poll(ids: string[]) {
+  async #poll(tickets: string[]) {
     const short = this.#long >= maxLongPolls;
     if (short) this.#short = true;
     else this.#long++;
     const waitMs = short ? shortWaitMs : Math.min(longWaitMs, this.session.timeoutMs / 2);
     try {
-      for (const outcome of await this.#ask(ids, waitMs)) {
-        for (const waiter of this.#waiters.get(ticket(outcome.id, outcome.generation)) ?? [])
-          waiter.resolve(outcome);
+      for (const outcome of await this.#ask(tickets, waitMs)) {
+        for (const waiter of this.#waiters.get(outcome.ticket) ?? []) waiter.resolve(outcome);
       }
     } catch (failure) {
-      for (const waiter of ids.flatMap((id) => [...(this.#waiters.get(id) ?? [])])) {
+      for (const waiter of tickets.flatMap((ticket) => [...(this.#waiters.get(ticket) ?? [])])) {
         waiter.reject(failure instanceof MargayError ? copyOf(failure, false) : failure);
       }
     }
     if (short) this.#short = false;
     else this.#long--;
-    for (const id of ids) if (this.#waiters.has(id)) this.#unasked.add(id);
+    for (const ticket of tickets) if (this.#waiters.has(ticket)) this.#unasked.add(ticket);
     this.#advance();
   }
 
-  async #ask(ids: string[], waitMs: number): Promise<Listed[]> {
+  async #ask(tickets: string[], waitMs: number): Promise<CallOutcome[]> {
     const reply = await this.session.send({
       method: "POST",
       path: `${this.log}/replies`,
       query: [["wait", `${Math.ceil(waitMs)}ms`]],
-      body: JSON.stringify({ ids }),
+      body: JSON.stringify({ tickets }),
       headers: { "Content-Type": "application/json" },
       needs: "calls",
       token: this.token,
       bounded: true,
       signal: this.#ended.signal,
     });
-    return reply.json<{ items: Listed[] }>().items;
+    return reply.json<{ items: CallOutcome[] }>().items;
   }
 }
 
@@ -130,20 +116,13 @@ export class Awaiter {
   constructor(private readonly session: Session) {}
 
   /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
-  async wait(
-    log: string,
-    given: string,
-    deadline: number,
-    signal?: AbortSignal,
-    generation?: number,
-  ) {
+  async wait(log: string, ticket: string, deadline: number, signal?: AbortSignal) {
     const { session } = this;
-    const id = ticket(canonical(given), generation);
     // A function may return different users' tokens to different callers.
     let token = session.renewsToken ? await session.token(signal) : undefined;
     for (;;) {
       try {
-        return await this.#wait(log, token, id, deadline, signal);
+        return await this.#wait(log, token, ticket, deadline, signal);
       } catch (error) {
         const expired = error instanceof MargayError && error.code === "unauthenticated";
         const renewed: string | undefined = expired && token ? await session.token(signal) : token;
@@ -156,7 +135,7 @@ export class Awaiter {
   #wait(
     log: string,
     token: string | undefined,
-    id: string,
+    ticket: string,
     deadline: number,
     signal?: AbortSignal,
   ) {
@@ -169,7 +148,7 @@ export class Awaiter {
       const leave = () => {
         clearTimeout(timer);
         unlisten();
-        polls.remove(id, waiter);
+        polls.remove(ticket, waiter);
       };
       const waiter: Waiter = {
         resolve: (outcome) => {
@@ -181,11 +160,11 @@ export class Awaiter {
           reject(error);
         },
       };
-      const expire = () => waiter.resolve({ id: id.replace(/@.*/, ""), state: "pending" });
+      const expire = () => waiter.resolve({ ticket, state: "pending" });
       const timer =
         deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
       const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));
-      polls.add(id, waiter);
+      polls.add(ticket, waiter);
     });
   }
 }

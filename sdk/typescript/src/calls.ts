@@ -42,11 +42,19 @@ export function featureFor(calling: Calling | undefined, hasTime: boolean): Feat
   return hasTime ? "at" : undefined;
 }
 
+// It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
+const ticketPattern = /^(0|[1-9]\d{0,8})\/(0|[1-9]\d{0,18})@(any|(0|[1-9]\d{0,18})-[\da-f]{8})$/;
+
+export function checkTicket(ticket: unknown): asserts ticket is string {
+  if (typeof ticket === "string" && ticketPattern.test(ticket)) return;
+  throw new TypeError(`ticket ${ticket}: want the ticket of a call's push or of a CallError`);
+}
+
 /** The gateway's form of an outcome. */
 export type CallOutcome =
   | StoredReply
-  | { id: string; state: CallState; reason?: string }
-  | { id: string; state?: undefined; error: Problem };
+  | { ticket: string; state: CallState; reason?: string }
+  | { ticket: string; state?: undefined; error: Problem };
 
 const phrases: Partial<Record<CallState, string>> = {
   pending: "has no reply yet, and may still run",
@@ -61,8 +69,8 @@ const isReply = (outcome: CallOutcome): outcome is StoredReply =>
 export function replyOf(outcome: CallOutcome): CallReply {
   if (isReply(outcome)) return new CallReply(outcome);
   if (outcome.state === undefined) throw fromProblem(outcome.error);
-  const { id, state, reason = "" } = outcome;
+  const { ticket, state, reason = "" } = outcome;
   const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
-  const message = `call ${id} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
-  throw new CallError(code, message, id, state, reason);
+  const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
+  throw new CallError(code, message, ticket, state, reason);
 }

@@ -3,7 +3,7 @@
 // What each gateway supports and what its clock says, from the headers of its responses.
 
 import { inBrowser } from "./browser.js";
-import { blameOf, type MargayError, problemOf, recode } from "./errors.js";
+import { blameOf, MargayError, problemOf, recode } from "./errors.js";
 import type { Reply } from "./reply.js";
 
 export const echoHeader = "Margay-Echo";
@@ -46,6 +46,14 @@ export function orUnsupported(
   const undecided = inBrowser && ofEchoingRelease.includes(needs) && !blameOf(error);
   if (undecided || supports(reply, needs)) return error;
   return recode(error, "unsupported", `${reply.gateway} lacks the feature "${needs}"; upgrade it`);
+}
+
+/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
+export function blameMissingFilters(error: unknown): never {
+  if (!(error instanceof MargayError)) throw error;
+  const { details } = error;
+  if ((details["settings.filter"] ?? details.filter) !== "unexpected property") throw error;
+  throw recode(error, "unsupported", "the server is too old for a group's filter; upgrade it");
 }
 
 export class Features {

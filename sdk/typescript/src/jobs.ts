@@ -69,8 +69,8 @@ export function encodeSelection(ids: DeadLetterSelection): { all?: true; ids?: s
 }
 
 /** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export function pushedBatch(ids: string[] | undefined): PushedBatch {
-  if (ids) return { ids };
+export function pushedBatch({ ids, tickets }: Partial<PushedBatch>): PushedBatch {
+  if (ids) return tickets ? { ids, tickets } : { ids };
   const get = () => {
     const message = "the batch is stored, but the gateway is too old to report its ids";
     throw new MargayError("unsupported", message, { mayHaveHappened: true });

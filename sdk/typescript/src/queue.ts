@@ -3,6 +3,7 @@
 import {
   type CallOutcome,
   callingOf,
+  checkTicket,
   defaultKeepMs,
   defaultTimeoutMs,
   featureFor,
@@ -11,6 +12,7 @@ import {
   replyOf,
 } from "./calls.js";
 import { CallError, MargayError } from "./errors.js";
+import { blameMissingFilters } from "./features.js";
 import {
   type CancelOptions,
   checkedId,
@@ -123,11 +125,11 @@ export class Queue extends Log {
   }
 
   async #push(value: Value, options: PushOptions, at?: string): Promise<Pushed> {
-    const { shard, offset, duplicate, generation } = await this.#pushing((inject) =>
+    const { shard, offset, duplicate, ticket } = await this.#pushing((inject) =>
       this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)),
     );
     const pushed = { shard, offset, duplicate, id: `${shard}/${offset}` };
-    return generation ? { ...pushed, generation } : pushed;
+    return ticket ? { ...pushed, ticket } : pushed;
   }
 
   /**
@@ -148,15 +150,15 @@ export class Queue extends Log {
     // A shorter one could be sent as 0, which means none.
     const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
     const pushing = { ...options, ttlMs, keepReplyMs };
-    const { id, generation } = await this.#pushWithin(timeoutMs, value, pushing);
+    const { ticket = "" } = await this.#pushWithin(timeoutMs, value, pushing);
     try {
-      return replyOf(await this.session.awaiter.wait(this.path, id, deadline, signal, generation));
+      return replyOf(await this.session.awaiter.wait(this.path, ticket, deadline, signal));
     } catch (error) {
       if (!(error instanceof MargayError) || error instanceof CallError) throw error;
-      if ("id" in error.details) throw error; // no outcome is kept, so the call is not pending
+      if ("ticket" in error.details) throw error; // no outcome is kept, so the call is not pending
       const detail = error.message.slice(`${error.code}: `.length);
-      const message = `call ${id} is stored, but its wait failed: ${detail}`;
-      throw Object.assign(new CallError(error.code, message, id, "pending"), {
+      const message = `call ${ticket} is stored, but its wait failed: ${detail}`;
+      throw Object.assign(new CallError(error.code, message, ticket, "pending"), {
         cause: error.cause,
       });
     }
@@ -182,12 +184,13 @@ export class Queue extends Log {
   }
 
   /**
-   * Waits for the outcome of a {@link call}, or of a push with `keepReplyMs`. If there is no reply, it
+   * Waits for an outcome, by the `ticket` of a push with `keepReplyMs` or of an error. Without a reply, it
    * throws a {@link CallError}, whose state is "pending" after `timeoutMs`. With 0, it asks once. The error
    * is "not_found" once the outcome is no longer kept, and for the calls of others unless the credential
    * may consume the queue.
    */
-  async reply(id: string, options: ReplyOptions = {}): Promise<CallReply> {
+  async reply(ticket: string | undefined, options: ReplyOptions = {}): Promise<CallReply> {
+    checkTicket(ticket);
     const given = typeof options === "object" ? options : {}; // `map` passes an index
     checkStrictly("reply", given, replyNames);
     const { timeoutMs = defaultTimeoutMs, signal } = given;
@@ -195,11 +198,12 @@ export class Queue extends Log {
     const { session } = this;
     if (timeoutMs > 0) {
       return replyOf(
-        await session.awaiter.wait(this.path, id, performance.now() + timeoutMs, signal),
+        await session.awaiter.wait(this.path, ticket, performance.now() + timeoutMs, signal),
       );
     }
-    const path = `${this.path}/messages/${checkedId(id)}/reply`;
-    const response = await session.send({ method: "GET", path, needs: "calls", signal });
+    const path = `${this.path}/reply`;
+    const query: Query = [["ticket", ticket]];
+    const response = await session.send({ method: "GET", path, query, needs: "calls", signal });
     return replyOf(response.json<CallOutcome>());
   }
 
@@ -211,7 +215,7 @@ export class Queue extends Log {
   ): Promise<BatchResult>;
   async pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M> = {}) {
     checkBatch("pushBatch", messages, options, batchNames);
-    if (messages.length === 0) return pushedBatch([]) as BatchResult;
+    if (messages.length === 0) return pushedBatch({ ids: [] }) as BatchResult;
     const { at } = options;
     const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
     const calling = callingOf(options);
@@ -221,7 +225,7 @@ export class Queue extends Log {
       const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
       return this.appendLines("/messages", lines, options, { ids: true, needs, query });
     });
-    return pushedBatch(reply.json<{ ids?: string[] }>().ids) as BatchResult;
+    return pushedBatch(reply.json()) as BatchResult;
   }
 
   /**
@@ -321,11 +325,11 @@ export class Queue extends Log {
     );
     const accepts = (reply: Reply) => Boolean(update) && reply.error().code === "conflict";
     const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-    await this.session.command({ ...create, accepts, signal });
+    await this.session.command({ ...create, accepts, signal }).catch(blameMissingFilters);
     if (!update) return;
     // Update even without a conflict: an interrupted update may have reached only some shards.
     const set = postJson(`${this.#group(group)}/settings`, settings);
-    await this.session.command({ ...set, method: "PUT", signal });
+    await this.session.command({ ...set, method: "PUT", signal }).catch(blameMissingFilters);
   }
 
   #group(name: string) {

@@ -160,8 +160,8 @@ export interface Ack {
   offset: number;
   /** Whether an earlier attempt had stored it. */
   duplicate: boolean;
-  /** Only for a call. If a failure loses the message, a later one with its id has another. */
-  generation?: number;
+  /** Only for a call. It names the call for `Queue.reply`, even after a restore. */
+  ticket?: string;
 }
 
 /** Where a message is stored. */
@@ -174,6 +174,8 @@ export interface Pushed extends Ack {
 export interface PushedBatch {
   /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
   readonly ids: string[];
+  /** Only for calls: their tickets, in the same order. */
+  readonly tickets?: string[];
 }
 
 /** The gateway's form of a key, a value and headers. */
@@ -293,6 +295,7 @@ export class Message extends StreamRecord {
 
 export interface StoredReply extends Stored {
   id: string;
+  ticket: string;
   state: "replied" | "acked";
 }
 
@@ -300,12 +303,15 @@ export interface StoredReply extends Stored {
 export class CallReply extends Content {
   /** The id of the call's message. */
   readonly id: string;
+  /** Names the call for `Queue.reply`. */
+  readonly ticket: string;
   /** "acked" if the worker gave no reply, which differs from an empty one. */
   readonly state: "replied" | "acked";
 
   constructor(data: StoredReply) {
     super(data);
     this.id = data.id;
+    this.ticket = data.ticket;
     this.state = data.state;
   }
 }

@@ -42,9 +42,9 @@ test("a handler's result is ignored by default, and so is a row's replyFrom", as
   assert.equal((await queue.call("v", patient)).state, "acked");
   const row = { value: "mail", replyFrom: { name: "Ann" }, reply_from: "ann@example.com" };
   const { id } = await queue.push(row.value, row);
-  await assert.rejects(queue.reply(id, patient), {
+  await assert.rejects(queue.reply(`${id}@any`, patient), {
     code: "not_found",
-    details: { id: "no outcome is kept" },
+    details: { ticket: "no outcome is kept" },
   });
 });
 
@@ -63,18 +63,25 @@ test("a failed call has its reason", async (t) => {
   await assert.rejects(queue.call("map", patient), { state: "failed", reason: /TypeError/ });
 });
 
-test("an outcome is read by its id", async (t) => {
+test("an outcome is read by its ticket", async (t) => {
   const queue = await create();
-  const { ids } = await queue.pushBatch(["a", "b"], { keepReplyMs: 3_600_000 });
-  const [id = "", cancelled = ""] = ids;
+  const { id, ticket } = await queue.push("a", { keepReplyMs: 3_600_000 });
+  const batch = await queue.pushBatch(["b"], { keepReplyMs: 3_600_000 });
+  for (const wrong of [id, `0${ticket}`, undefined])
+    await assert.rejects(queue.reply(wrong), TypeError);
   for (const timeoutMs of [0, 10]) {
-    await assert.rejects(queue.reply(id, { timeoutMs }), { id, state: "pending", code: "timeout" });
+    await assert.rejects(queue.reply(ticket, { timeoutMs }), {
+      id,
+      ticket,
+      state: "pending",
+      code: "timeout",
+    });
   }
-  await queue.cancel(cancelled);
-  await assert.rejects(queue.reply(cancelled, patient), { state: "cancelled" });
+  await queue.cancel(batch.ids[0] ?? "");
+  await assert.rejects(queue.reply(batch.tickets?.[0], patient), { state: "cancelled" });
   work(t, queue, ({ text }) => text.toUpperCase());
-  assert.equal((await queue.reply(`0${id}`, patient)).text, "A");
-  assert.equal((await queue.reply(id, { timeoutMs: 0 })).text, "A");
+  assert.equal((await queue.reply(ticket, patient)).text, "A");
+  assert.equal((await queue.reply(ticket, { timeoutMs: 0 })).text, "A");
 });
 
 test("the timeout is the default TTL", async () => {
@@ -85,7 +92,7 @@ test("the timeout is the default TTL", async () => {
     error = await queue.call("v", { timeoutMs, keepReplyMs: 3_600_000 }).catch((e) => e);
     assert.equal((error as CallError).code, "timeout");
   }
-  await assert.rejects(queue.reply(error.id, patient), { state: "expired" });
+  await assert.rejects(queue.reply(error.ticket, patient), { state: "expired" });
 });
 
 test("an aborted call has its id", async () => {
@@ -141,22 +148,23 @@ test("a wait outlasts its token", async () => {
   let token = "old";
   const expiring: typeof fetch = async (_, init) => {
     if (new Headers(init?.headers).get("Authorization") === "Bearer new") {
-      return Response.json({ items: [{ id: "0/1", state: "acked" }] });
+      return Response.json({ items: [{ id: "0/1", ticket: "0/1@any", state: "acked" }] });
     }
     token = "new";
     const problem = { status: 401, code: "unauthenticated", class: "fatal", detail: "expired" };
     return Response.json(problem, { status: 401 });
   };
   const queue = (await server.connect({ fetch: expiring, token: () => token })).queue("q");
-  assert.equal((await queue.reply("0/1", patient)).state, "acked");
+  assert.equal((await queue.reply("0/1@any", patient)).state, "acked");
 });
 
 test("large replies are settled apart", async (t) => {
   const queue = await create();
   const digits = [..."01234567"];
-  const pushed = await queue.pushBatch(digits, { keepReplyMs: 3_600_000 });
+  const { tickets = [] } = await queue.pushBatch(digits, { keepReplyMs: 3_600_000 });
   work(t, queue, ({ text }) => text.repeat(1e6), { concurrency: 8 });
-  const replies = await Promise.all(pushed.ids.map((id) => queue.reply(id, patient)));
+  const replies = await Promise.all(tickets.map((ticket) => queue.reply(ticket, patient)));
+  assert.equal(replies.length, digits.length);
   assert.ok(replies.every(({ text }, n) => text === String(n).repeat(1e6)));
 });
 

@@ -85,6 +85,7 @@ export interface Usage extends Measured {
   keys?: number;
   depth?: number;
   /** Messages that a queue keeps because no group selects them. Absent if 0. */
+  depth_is_upper_bound?: boolean;
   unmatched?: number;
   dead?: number;
   rates?: Record<"records_in" | "bytes_in" | "records_out" | "bytes_out", number>;
@@ -117,6 +118,7 @@ export interface Consumer extends Measured {
   kafka_name?: string;
   lag?: number;
   lag_is_lower_bound?: boolean;
+  lag_is_upper_bound?: boolean;
   /** Records in partitions where a Kafka group has not committed. */
   uncommitted?: number;
   active?: boolean;
@@ -335,6 +337,7 @@ export interface Resource {
 
 export interface CallOutcome {
   id: string;
+  ticket: string;
   state: "replied" | "acked" | "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
   value?: string;
   encoding?: Encoding;

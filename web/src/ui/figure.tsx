@@ -5,11 +5,22 @@ import type { Measured } from "../api/types";
 interface FigureProps {
   of?: Measured;
   value?: number;
+  /** The value includes messages that a filter may not select. */
+  upperBound?: boolean;
   format(value?: number): string;
 }
 
-/** A measured value, marked if it is old or only a lower bound. */
-export function Figure({ of, value, format }: FigureProps) {
+/** A measured value, marked if it is old or only a bound. */
+export function Figure({ of, value, upperBound, format }: FigureProps) {
+  if (upperBound) {
+    const note = "Some messages are yet to be compared with a group's filter.";
+    const mark = of?.state === "current" ? "≤" : "≈";
+    return (
+      <span title={of?.reason ?? note}>
+        {mark} {format(value)}
+      </span>
+    );
+  }
   if (of?.state === "current" && value !== undefined)
     return <span class={value ? "" : "muted"}>{format(value)}</span>;
   const marks = { current: "", unknown: "", partial: "≥ ", stale: "≈ " };

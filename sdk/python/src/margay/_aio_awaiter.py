@@ -22,7 +22,7 @@ class _Polls(Polls[asyncio.Event]):
     def __init__(self, log: Log, target: _Target) -> None:
         super().__init__(log, target[3])
         self.loop = target[1]
-        self.scheduled = False  # to advance, once the tasks that are ready have added their ids
+        self.scheduled = False  # to advance, once the tasks that are ready have added their tickets
         self.callers = 0
         self.tasks: set[asyncio.Task[Any]] = set()  # a loop does not keep them alive
 
@@ -32,10 +32,10 @@ class Awaiter:
         self._send = send
         self._by_target: dict[_Target, _Polls] = {}
 
-    async def wait(self, log: Log, id: str, deadline: float) -> Reply:
+    async def wait(self, log: Log, ticket: str, deadline: float) -> Reply:
         while True:
             # A function may return different users' tokens to different callers.
-            token, waiter = log.session.token(), Waiter(id, deadline, asyncio.Event())
+            token, waiter = log.session.token(), Waiter(ticket, deadline, asyncio.Event())
             await self._wait(log, token, waiter)
             if not waiter.needs_token(log.session, token):
                 return waiter.result()

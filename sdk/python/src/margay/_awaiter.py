@@ -71,12 +71,12 @@ class Awaiter:
         self._send = send
         self._own = _Process(send)
 
-    def wait(self, log: Log, id: str, deadline: float) -> Reply:
+    def wait(self, log: Log, ticket: str, deadline: float) -> Reply:
         if self._own.owner != process():  # the parent's threads are gone
             self._own = _Process(self._send)
         while True:
             # A function may return different users' tokens to different callers.
-            token, waiter = log.session.token(), Waiter(id, deadline, threading.Event())
+            token, waiter = log.session.token(), Waiter(ticket, deadline, threading.Event())
             self._own.wait(log, token, waiter)
             if not waiter.needs_token(log.session, token):
                 return waiter.result()

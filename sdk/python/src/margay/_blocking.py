@@ -395,22 +395,22 @@ class Queue(_Handle):
             push.retry_for = min(limit, self._log.session.config.retry_for)
             ack = self._client._writer.send(push)
         try:
-            return self._client._awaiter.wait(self._log, _replies.ticket(ack), deadline)
+            return self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
-            raise _replies.unfinished(ack.id, error) from error.__cause__
+            raise _replies.unfinished(ack.ticket, error) from error.__cause__
 
     @checked
-    def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
-        """Waits for the outcome of a `call`, or of a `push` with `keep_reply`.
+    def reply(self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
+        """Waits for an outcome, by the `ticket` of a `push` with `keep_reply` or of a `CallError`.
 
         If there is no reply, it raises `CallError`, whose state is "pending" after `timeout`. With
         0, it asks once. The error is "not_found" once the outcome is no longer kept, and for the
         calls of others unless the credential may consume the queue.
         """
-        _groups.checked_id(id)
+        _replies.checked_ticket(ticket)
         if limit := _replies.limit_of(timeout):
-            return self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
-        return _replies.reply_of(self._client._send(_replies.get(self._log, id)))
+            return self._client._awaiter.wait(self._log, ticket, time.monotonic() + limit)
+        return _replies.reply_of(self._client._send(_replies.get(self._log, ticket)))
 
     @checked
     def worker(

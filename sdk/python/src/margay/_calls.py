@@ -258,7 +258,8 @@ def publish_batch(
     def read(response: Response) -> BatchAck:
         if not body and response.status_code == 400:  # the gateway refuses an empty batch
             return BatchAck([])
-        return BatchAck(check(response).json().get("ids"))
+        result = check(response).json()
+        return BatchAck(result.get("ids"), result.get("tickets"))
 
     headers = {"Content-Type": "application/x-ndjson", "Prefer": "return=representation"}
     call = Call("POST", log.path + log.records, read, query, body, headers, needs=needs)

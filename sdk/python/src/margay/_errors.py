@@ -48,6 +48,9 @@ class MargayError(Exception):
         doubt = " (the write may have happened)" if self.may_have_happened else ""
         return f"{self.code}: {self.message}{doubt}"
 
+    def __repr__(self) -> str:  # `args` misses later corrections, such as to "unsupported"
+        return f"{type(self).__name__}({self.code!r}, {self.message!r})"
+
 
 CallState = Literal["pending", "rejected", "failed", "expired", "cancelled", "lost"]
 
@@ -57,16 +60,22 @@ class CallError(MargayError):
 
     Attributes:
         id: The message's id.
-        state: All but "pending" are final. Pass the id of a pending call to `Queue.reply` to wait
-            again. A "failed" call has used its last attempt.
+        ticket: Pass it to `Queue.reply` to wait again for a pending call.
+        state: All but "pending" are final. A "failed" call has used its last attempt.
         reason: Why there is no reply, such as the worker's last error. It may be empty.
     """
 
     def __init__(
-        self, code: str, message: str, id: str = "", state: CallState = "pending", reason: str = ""
+        self,
+        code: str,
+        message: str,
+        ticket: str = "",
+        state: CallState = "pending",
+        reason: str = "",
     ) -> None:
         super().__init__(code, message, may_have_happened=state == "pending")
-        self.id = id
+        self.id = ticket.partition("@")[0]
+        self.ticket = ticket
         self.state = state
         self.reason = reason
 

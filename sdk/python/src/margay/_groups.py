@@ -39,17 +39,28 @@ def create_group(
     """
     encoded = encode_settings("create_group", settings, GroupSettings)
     spec = {"name": group, "from": start, "settings": encoded}
-    create = command(post_json(log.path + "/groups", spec, nothing))
+    create = command(post_json(log.path + "/groups", spec, _check_settings))
     if not update:
         return create
 
     def exists(response: Response) -> None:
         if not response.is_success and from_response(response).code != "conflict":
-            check(response)
+            _check_settings(response)
 
     # Update even without a conflict: an interrupted update may have reached only some shards.
-    put = replace(post_json(log.group(group) + "/settings", encoded, nothing), method="PUT")
+    put = replace(post_json(log.group(group) + "/settings", encoded, _check_settings), method="PUT")
     return replace(create, read=exists, then=command(put))
+
+
+def _check_settings(response: Response) -> None:
+    if response.is_success:
+        return
+    error = from_response(response)
+    # The control plane decides, so the gateway's features do not tell.
+    if "unexpected property" in (error.details.get("settings.filter"), error.details.get("filter")):
+        error.code = "unsupported"
+        error.message = f"the server is too old for a group's filter: {error.message}"
+    raise error
 
 
 def depth(log: Log, /, group: str) -> Call[Depth]:

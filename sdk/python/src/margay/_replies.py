@@ -6,6 +6,7 @@ from __future__ import annotations
 import copy
 import itertools
 import math
+import re
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,19 +16,21 @@ from typing_extensions import TypedDict, Unpack
 
 from . import _calls
 from ._errors import CallError, MargayError, Seconds, from_problem, seconds
-from ._groups import checked_id
 from ._http import Response
 from ._options import refuse_unknown
 from ._session import Call, Session, T, check
-from ._types import Ack, CallAck, Data, Json, Reply, Value
+from ._types import Ack, Data, Json, Reply, Value
 
 DEFAULT_TIMEOUT = 30.0  # seconds
 
 _DEFAULT_KEEP = 60.0  # seconds
-_MAX_IDS = 10_000  # the gateway's limit for a poll
+_MAX_TICKETS = 10_000  # the gateway's limit for a poll
 _MAX_LONG_POLLS = 3
 _LONG_WAIT = 10.0  # seconds
 _SHORT_WAIT = 0.05  # seconds
+# It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
+_NUMBER = "(0|[1-9][0-9]{0,18})"
+_TICKET = re.compile(f"(0|[1-9][0-9]{{0,8}})/{_NUMBER}@(any|{_NUMBER}-[0-9a-f]{{8}})")
 
 
 class CallOptions(TypedDict, total=False):
@@ -67,25 +70,26 @@ def push(log: _calls.Log, value: Value, limit: float, **options: Unpack[CallOpti
     return _calls.publish(log, value, **options)
 
 
-def ticket(ack: Ack) -> str:
-    """Returns the name under which a poll asks for a call."""
-    return f"{ack.id}@{ack.generation}" if isinstance(ack, CallAck) else ack.id
+def checked_ticket(ticket: str) -> str:
+    if not isinstance(ticket, str) or not _TICKET.fullmatch(ticket):
+        raise ValueError(f"ticket {ticket!r}: want the `ticket` of a call's push or of a CallError")
+    return ticket
 
 
-def get(log: _calls.Log, id: str) -> Call[Json]:
+def get(log: _calls.Log, ticket: str) -> Call[Json]:
     """Returns the request for an outcome that does not wait."""
 
     def read(response: Response) -> Json:
         return dict(check(response).json())
 
-    return Call("GET", f"{log.path}/messages/{checked_id(id)}/reply", read, needs="calls")
+    return Call("GET", log.path + "/reply", read, [("ticket", ticket)], needs="calls")
 
 
 def reply_of(outcome: Json) -> Reply:
     """Returns an outcome's reply, or raises its error."""
     if "error" in outcome:
         raise from_problem(outcome["error"])
-    id, state, reason = outcome["id"], outcome["state"], outcome.get("reason", "")
+    ticket, state, reason = outcome["ticket"], outcome["state"], outcome.get("reason", "")
     if state in ("replied", "acked"):
         return Reply(outcome)
     what = {
@@ -94,29 +98,26 @@ def reply_of(outcome: Json) -> Reply:
         "failed": "failed in its last attempt",
     }.get(state, f"was {state}")
     code = "timeout" if state in ("pending", "expired") else "conflict"
-    raise CallError(code, f"call {id} {what}{reason and ': '}{reason}", id, state, reason)
+    raise CallError(code, f"call {ticket} {what}{reason and ': '}{reason}", ticket, state, reason)
 
 
-def unfinished(id: str, cause: MargayError) -> MargayError:
-    """Returns the error of a stored call, so that its caller learns the id of a pending one."""
-    if isinstance(cause, CallError) or "id" in cause.details:  # no outcome is kept
+def unfinished(ticket: str, cause: MargayError) -> MargayError:
+    """Returns the error of a stored call, with the ticket of a pending one."""
+    if isinstance(cause, CallError) or "ticket" in cause.details:  # no outcome is kept
         return cause
-    return CallError(cause.code, f"call {id} is stored, but its wait failed: {cause.message}", id)
+    return CallError(
+        cause.code, f"call {ticket} is stored, but its wait failed: {cause.message}", ticket
+    )
 
 
 class Waiter(Generic[T]):
     """One caller, and the signal by which it waits."""
 
-    def __init__(self, id: str, deadline: float, signal: T) -> None:
-        message, at, generation = id.partition("@")
-        shard, _, offset = checked_id(message).partition("/")
-        if int(shard) >= 1 << 32 or int(offset) >= 1 << 64:  # it would fail the others' poll
-            raise ValueError(f"message id {id!r} is out of range")
-        message = f"{int(shard)}/{int(offset)}"  # as the gateway returns it
-        self.id = message + at + generation
+    def __init__(self, ticket: str, deadline: float, signal: T) -> None:
+        self.ticket = ticket
         self.deadline = deadline
         self.signal = signal
-        self.outcome: Json | Exception = {"id": message, "state": "pending"}
+        self.outcome: Json | Exception = {"ticket": ticket, "state": "pending"}
 
     def time_left(self) -> float:
         return max(self.deadline - time.monotonic(), 0)
@@ -138,17 +139,17 @@ class Waiter(Generic[T]):
 
 @dataclass
 class Poll:
-    call: Call[dict[str, Json]]  # returns outcomes by id
-    ids: list[str]
+    call: Call[dict[str, Json]]  # returns outcomes by ticket
+    tickets: list[str]
     short: bool
 
 
 class Polls(Generic[T]):
     """The callers that wait with one queue and credential. It is not safe for concurrent use.
 
-    A poll names its ids when it starts, so a later caller needs another. After _MAX_LONG_POLLS, one
-    short poll at a time serves all further callers. No poll starts meanwhile, so that the ids of
-    those that return are merged into one.
+    A poll names its tickets when it starts, so a later caller needs another. After _MAX_LONG_POLLS,
+    one short poll at a time serves all further callers. No poll starts meanwhile, so that the
+    tickets of those that return are merged into one.
     """
 
     def __init__(self, log: _calls.Log, token: str) -> None:
@@ -156,7 +157,7 @@ class Polls(Generic[T]):
         self._token = token
         self._long_wait = min(_LONG_WAIT, log.session.config.timeout / 2)
         self.waiters: dict[str, list[Waiter[T]]] = {}
-        self._unasked: dict[str, None] = {}  # the ids that no poll has, oldest first
+        self._unasked: dict[str, None] = {}  # the tickets that no poll has, oldest first
         self._long = 0
         self._short = False
 
@@ -165,36 +166,36 @@ class Polls(Generic[T]):
         return not self.waiters and not self._long and not self._short
 
     def add(self, waiter: Waiter[T]) -> None:
-        if waiter.id not in self.waiters:
-            self._unasked[waiter.id] = None
-        self.waiters.setdefault(waiter.id, []).append(waiter)
+        if waiter.ticket not in self.waiters:
+            self._unasked[waiter.ticket] = None
+        self.waiters.setdefault(waiter.ticket, []).append(waiter)
 
     def remove(self, waiter: Waiter[T]) -> None:
-        if waiter in (others := self.waiters.get(waiter.id, [])):
+        if waiter in (others := self.waiters.get(waiter.ticket, [])):
             others.remove(waiter)
             if not others:
-                del self.waiters[waiter.id]
-                self._unasked.pop(waiter.id, None)
+                del self.waiters[waiter.ticket]
+                self._unasked.pop(waiter.ticket, None)
 
     def take(self) -> Poll | None:
         """Returns a poll that may start. Pass its result or its exception to `done`."""
         if self._short or not self._unasked:
             return None
-        ids = list(itertools.islice(self._unasked, _MAX_IDS))
-        for id in ids:
-            del self._unasked[id]
+        tickets = list(itertools.islice(self._unasked, _MAX_TICKETS))
+        for ticket in tickets:
+            del self._unasked[ticket]
         if self._long < _MAX_LONG_POLLS:
             self._long += 1
-            last = max(waiter.deadline for id in ids for waiter in self.waiters[id])
+            last = max(waiter.deadline for ticket in tickets for waiter in self.waiters[ticket])
             wait = min(max(last - time.monotonic(), _SHORT_WAIT), self._long_wait)
         else:
             self._short = True
             wait = _SHORT_WAIT
-        call = _calls.post_json(self._path, {"ids": ids}, _read_outcomes)
+        call = _calls.post_json(self._path, {"tickets": tickets}, _read_outcomes)
         call.query = [("wait", f"{wait:.3f}s")]
         call.token = self._token
         call.needs = "calls"
-        return Poll(call, ids, self._short)
+        return Poll(call, tickets, self._short)
 
     def done(self, poll: Poll, result: Mapping[str, Json] | Exception) -> list[Waiter[T]]:
         """Returns the waiters that now have an outcome."""
@@ -203,20 +204,17 @@ class Polls(Generic[T]):
         else:
             self._long -= 1
         ended = []
-        for id in poll.ids:
-            outcome = result if isinstance(result, Exception) else result.get(id)
+        for ticket in poll.tickets:
+            outcome = result if isinstance(result, Exception) else result.get(ticket)
             if outcome is not None:
-                self._unasked.pop(id, None)  # a caller may have left, and another come
-                for waiter in self.waiters.pop(id, ()):
+                self._unasked.pop(ticket, None)  # a caller may have left, and another come
+                for waiter in self.waiters.pop(ticket, ()):
                     waiter.outcome = outcome
                     ended.append(waiter)
-            elif id in self.waiters:
-                self._unasked[id] = None
+            elif ticket in self.waiters:
+                self._unasked[ticket] = None
         return ended
 
 
 def _read_outcomes(response: Response) -> dict[str, Json]:
-    return {
-        f"{item['id']}@{item['generation']}" if "generation" in item else item["id"]: item
-        for item in check(response).json()["items"]
-    }
+    return {item["ticket"]: item for item in check(response).json()["items"]}

@@ -107,24 +107,30 @@ class Ack:
         """SHARD/OFFSET, which is the `id` of the message that a worker receives."""
         return f"{self.shard}/{self.offset}"
 
+    @property
+    def ticket(self) -> str:
+        """Names a call for `Queue.reply`, even after a restore. It is "" for any other record."""
+        return ""
+
 
 @dataclass(frozen=True)
 class CallAck(Ack):
-    """The `Ack` of a call. If a failure loses the message, a later one has another generation."""
+    """The `Ack` of a call. Only here is the ticket a field, so `asdict` of the others omits it."""
 
-    generation: int
+    ticket: str = ""
 
 
 def ack_of(result: Json) -> Ack:
     stored = result["shard"], result["offset"], result["duplicate"]
-    return CallAck(*stored, result["generation"]) if "generation" in result else Ack(*stored)
+    return CallAck(*stored, result["ticket"]) if "ticket" in result else Ack(*stored)
 
 
 class BatchAck:
-    """The result of a batch that is stored."""
+    """The result of a batch that is stored. For calls, `tickets` has each one's `Ack.ticket`."""
 
-    def __init__(self, ids: list[str] | None) -> None:
+    def __init__(self, ids: list[str] | None, tickets: list[str] | None = None) -> None:
         self._ids = ids
+        self.tickets = tickets or []
 
     @property
     def ids(self) -> list[str]:
@@ -269,12 +275,14 @@ class Reply(_Content):
 
     Attributes:
         id: The id of the call's message.
+        ticket: Names the call for `Queue.reply`.
         state: "acked" if the worker gave no reply, which differs from an empty one.
     """
 
     def __init__(self, data: Json) -> None:
         self._data = data
         self.id: str = data["id"]
+        self.ticket: str = data["ticket"]
         self.state: Literal["replied", "acked"] = data["state"]
 
     def __repr__(self) -> str:

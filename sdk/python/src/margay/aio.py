@@ -420,16 +420,18 @@ class Queue(_Handle):
                 message = "the call's timeout ended before its push was acknowledged"
                 raise MargayError("timeout", message, may_have_happened=True) from None
         try:
-            return await self._client._awaiter.wait(self._log, _replies.ticket(ack), deadline)
+            return await self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
-            raise _replies.unfinished(ack.id, error) from error.__cause__
+            raise _replies.unfinished(ack.ticket, error) from error.__cause__
 
-    async def reply(self, id: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
+    async def reply(
+        self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT
+    ) -> Reply:
         """Like `margay.Queue.reply`."""
-        _groups.checked_id(id)
+        _replies.checked_ticket(ticket)
         if limit := _replies.limit_of(timeout):
-            return await self._client._awaiter.wait(self._log, id, time.monotonic() + limit)
-        return _replies.reply_of(await self._client._send(_replies.get(self._log, id)))
+            return await self._client._awaiter.wait(self._log, ticket, time.monotonic() + limit)
+        return _replies.reply_of(await self._client._send(_replies.get(self._log, ticket)))
 
     @checked
     def worker(

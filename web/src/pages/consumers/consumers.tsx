@@ -71,8 +71,8 @@ function Dead({ consumer: c }: { consumer: Consumer }) {
 }
 
 function Actions({ consumer: c }: { consumer: Consumer }) {
-  // A stale or partial figure could understate what a deletion loses.
-  const lag = c.state === "current" ? c.lag : undefined;
+  // An inexact figure would misstate what a deletion loses.
+  const lag = c.state === "current" && !c.lag_is_upper_bound ? c.lag : undefined;
   if (c.kind === "subscription") return <DeleteSubscription {...c} lag={lag} />;
   if (c.kind === "kafka") return <a href={addressOf(c)}>Members and offsets</a>;
   return (

@@ -16,11 +16,11 @@ export const kafkaGroupAddress = (c: Consumer) =>
 export const uncommittedNote = (records: number) =>
   `The lag leaves out ${plural(records, "record")} in partitions where the group has not committed.`;
 
-/** A consumer's lag, marked if it is only a lower bound. */
+/** A consumer's lag, marked if it is only a bound. */
 export function Lag({ consumer: c }: { consumer: Consumer }) {
   if (c.lag_is_lower_bound && c.state === "current")
     return <span title={uncommittedNote(c.uncommitted ?? 0)}>≥ {count(c.lag)}</span>;
-  return <Figure of={c} value={c.lag} format={count} />;
+  return <Figure of={c} value={c.lag} upperBound={c.lag_is_upper_bound} format={count} />;
 }
 
 /** The Kafka groups that consume one log. */

@@ -53,7 +53,14 @@ function columnsOf(preset?: Preset): (Column<Log> | false)[] {
     sort,
     kind: "number",
     minor: sort === "records" || sort === "rate",
-    cell: ({ usage }) => <Figure of={usage} value={usage && pick(usage)} format={format} />,
+    cell: ({ usage }) => (
+      <Figure
+        of={usage}
+        value={usage && pick(usage)}
+        upperBound={sort === "depth" && usage?.depth_is_upper_bound}
+        format={format}
+      />
+    ),
   });
   return [
     { title: "Name", kind: "fill", sort: "name", cell: (l) => <LogLink log={l} /> },

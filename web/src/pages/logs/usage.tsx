@@ -18,7 +18,19 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
   );
   return (
     <dl class="card strip">
-      {preset === "queue" && item("Depth", usage.depth, count)}
+      {preset === "queue" && (
+        <div>
+          <dt>Depth</dt>
+          <dd>
+            <Figure
+              of={usage}
+              value={usage.depth}
+              upperBound={usage.depth_is_upper_bound}
+              format={count}
+            />
+          </dd>
+        </div>
+      )}
       {Boolean(usage.unmatched) &&
         item("Unmatched", usage.unmatched, count, "kept, because no group selects them")}
       {preset === "cache" && item("Keys", usage.keys, count)}

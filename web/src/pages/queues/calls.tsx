@@ -19,9 +19,9 @@ const notes: Partial<Record<CallOutcome["state"], string>> = {
 };
 
 function Outcome({ outcome }: { outcome: CallOutcome }) {
-  const { id, state, value, encoding, reason } = outcome;
+  const { ticket, state, value, encoding, reason } = outcome;
   const facts = {
-    Message: <code>{id}</code>,
+    Ticket: <code>{ticket}</code>,
     State: <Badge state={state} />,
     Reason: reason ? <Data text={reason} limit={reason.length} /> : undefined,
   };
@@ -107,15 +107,17 @@ export function SendCall({ log }: { log: Log }) {
 
 export function FindReply({ log }: { log: Log }) {
   const ask = (fields: Fields) =>
-    get<CallOutcome>(`${logPath(log, "queues")}/messages/${fields("id").trim()}/reply`);
+    get<CallOutcome>(
+      withQuery(`${logPath(log, "queues")}/reply`, { ticket: fields("ticket").trim() }),
+    );
   const form = (
     <Ask label="Find" ask={ask}>
       <Field
-        label="Message id"
-        name="id"
+        label="Ticket"
+        name="ticket"
         required
-        pattern="\s*\d+/\d+\s*"
-        hint="The shard and the offset, such as 0/17"
+        pattern="\s*\d+/\d+@\S+\s*"
+        hint="From the call's push. 0/17@any finds whichever call now has the id 0/17"
       />
     </Ask>
   );
