@@ -29,6 +29,9 @@ type PeerSearch struct {
 	// Address is the host:port at which the peers must reach the node's control port.
 	Address string
 	Logger  *slog.Logger
+	// Recheck, if set, is called repeatedly, also just before the node joins or founds a cluster. Its error
+	// ends the search. It must be safe for concurrent use.
+	Recheck func() error
 }
 
 // Run waits until a member has admitted the node, or until ctx ends. It returns nil if the node is to
@@ -36,6 +39,7 @@ type PeerSearch struct {
 // the listener of the control port, which it closes.
 func (s PeerSearch) Run(ctx context.Context, listener net.Listener) (*Admission, error) {
 	search := &peers.Search{Name: s.Name, Secret: peers.SecretFile(s.SecretFile), HasData: s.HasData, NoCreate: s.NoCreate, Logger: s.Logger}
+	search.Recheck = s.Recheck
 	for _, p := range s.Peers {
 		search.Peers = append(search.Peers, peers.Peer(p))
 	}

@@ -172,3 +172,33 @@ func TestPeerSettingsThatCannotWorkAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerStartsOnAVolumeThatIsMountedLate(t *testing.T) {
+	t.Parallel()
+	l := newPeerList(t)
+	a, b, c := l.node("a"), l.node("b"), l.node("c")
+	a.Spawn()
+	b.Spawn()
+	c.Spawn()
+	awaitPeersReady(t, a, b, c)
+	c.Must(nil, "stream", "create", "orders")
+	c.Must(nil, "pub", "orders", "kept", "--timeout", "60s")
+	a.Kill()
+	b.Kill()
+	c.Kill()
+
+	mountPoint := filepath.Join(t.TempDir(), "data")
+	early := l.node("c", "--data", mountPoint)
+	early.Spawn()
+	waitsBecause(t, early, "waiting for peers")
+	if err := os.Symlink(c.Data(), mountPoint); err != nil {
+		t.Fatal(err)
+	}
+	a.Spawn()
+	b.Spawn()
+	awaitPeersReady(t, early, a, b)
+	if strings.Contains(early.Log(), "admitted to the cluster") {
+		t.Error("the node has replaced its identity")
+	}
+	shows(t, a, "sub orders --from earliest --end -o raw", func(out string) bool { return out == "kept\n" })
+}

@@ -37,6 +37,8 @@ type Search struct {
 	// Request is the request to join. A founder needs only its address.
 	Request invite.Request
 	Logger  *slog.Logger
+	// Recheck, if set, fails once the node's directory is no longer as it was at the start.
+	Recheck func() error
 
 	run       string
 	metMember atomic.Bool
@@ -57,6 +59,9 @@ func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcom
 		d := decide(s.self(), s.NoCreate, s.askAll(ctx, question{}, askTimeout))
 		if d.founds() {
 			d = decide(s.self(), s.NoCreate, s.askAll(ctx, s.reachability(), 2*askTimeout))
+		}
+		if err := s.recheck(); err != nil {
+			return nil, err
 		}
 		if d.founds() || d.err != nil {
 			return nil, d.err
@@ -81,11 +86,18 @@ func (s *Search) Run(ctx context.Context, listener net.Listener) (*invite.Welcom
 	}
 }
 
+func (s *Search) recheck() error {
+	if s.Recheck == nil {
+		return nil
+	}
+	return s.Recheck()
+}
+
 func (s *Search) self() greeting {
 	g := greeting{Name: s.Name, State: stateEmpty, Run: s.run}
 	if s.HasData {
 		g.State = stateSingle
-	} else if s.metMember.Load() {
+	} else if s.metMember.Load() || s.recheck() != nil { // a peer founds a cluster if all others are empty
 		g.State = stateJoining
 	}
 	for _, p := range s.Peers {
@@ -128,6 +140,10 @@ func (s *Search) join(ctx context.Context, member Peer) (w invite.Welcome, err e
 	}
 	if g.Unreached != "" {
 		return w, errors.New(g.Unreached)
+	}
+	// An admission permanently replaces the member with this name, and the greeting may have taken long.
+	if err := s.recheck(); err != nil {
+		return w, err
 	}
 	return conn.Join(ctx, s.Request)
 }

@@ -7,6 +7,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"margay.dev/controlplane"
@@ -21,13 +22,10 @@ import (
 // Run runs a node that may be, or may become, a member of a cluster. A single node that founds one
 // starts again in this process, on the same ports.
 func Run(ctx context.Context, cfg server.Config, m joined.Config) error {
-	awaitedNodes := 0
 	if len(m.Peers) > 0 {
 		applyPeers(&cfg, &m)
-		if datadir.Missing(datadir.Member(cfg.Dir)) {
-			awaitedNodes = min(len(m.Peers), joined.FormedNodes)
-		}
 	}
+	awaitedNodes := nodesToAwait(&cfg, &m)
 	if stopping := cfg.Stopping; stopping != nil {
 		cfg.Stopping = func(shards int) {
 			if ctx.Err() != nil { // becoming a cluster is not a shutdown
@@ -42,6 +40,11 @@ func Run(ctx context.Context, cfg server.Config, m joined.Config) error {
 		}
 		a := &applicant{node: n, cfg: &m}
 		dir, err := a.openMember(ctx)
+		if errors.Is(err, errDirChanged) {
+			n.Config.Logger.Warn("the data directory has changed while the node waited for its peers; reading it again", "dir", cfg.Dir)
+			awaitedNodes = nodesToAwait(&cfg, &m)
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -70,6 +73,14 @@ func Run(ctx context.Context, cfg server.Config, m joined.Config) error {
 		}
 		a.prepareRestart(&cfg)
 	}
+}
+
+// nodesToAwait returns the size at which a new peer's cluster has formed, or 0 for any other node.
+func nodesToAwait(cfg *server.Config, m *joined.Config) int {
+	if !datadir.Missing(datadir.Member(cfg.Dir)) {
+		return 0
+	}
+	return min(len(m.Peers), joined.FormedNodes)
 }
 
 // applicant is a node whose role is yet to be chosen, or that runs alone until it is invited.

@@ -23,6 +23,9 @@ import (
 // ErrSecret is wrapped by the error of a node that needs its secret file, and cannot use it.
 var ErrSecret = errors.New("cannot use cluster.secret_file")
 
+// errDirChanged ends the search of a node whose volume was mounted or unmounted meanwhile.
+var errDirChanged = errors.New("the data directory has changed")
+
 // applyPeers derives the addresses that the configuration leaves open from the node's own entry.
 func applyPeers(c *server.Config, m *joined.Config) {
 	m.Seeds = slices.Clone(m.Seeds)
@@ -83,6 +86,7 @@ func (a *applicant) findCluster(ctx context.Context) (*controlplane.Member, erro
 		HasData:    hasData,
 		NoCreate:   m.NoCreate,
 		Logger:     cfg.Logger,
+		Recheck:    func() error { return a.checkUnchanged(hasData) },
 		Address:    hostport.Advertised(cmp.Or(m.ControlAdvertise, m.ChosenHost(cfg)), bound, "127.0.0.1"),
 	}
 	for _, p := range m.Peers {
@@ -97,4 +101,16 @@ func (a *applicant) findCluster(ctx context.Context) (*controlplane.Member, erro
 		return nil, nil
 	}
 	return a.install(admission, err)
+}
+
+// checkUnchanged fails if the reasons for the search no longer hold.
+func (a *applicant) checkUnchanged(hadData bool) error {
+	_, hasData, err := a.inspect()
+	if err != nil {
+		return err
+	}
+	if hasData != hadData || !datadir.Missing(datadir.Member(a.node.Config.Dir)) {
+		return errDirChanged
+	}
+	return nil
 }
