@@ -64,6 +64,8 @@ type StatusTier struct {
 	RemoteBytes  int64    `json:"remote_bytes" doc:"Size of the uploaded segments"`
 	BacklogBytes int64    `json:"backlog_bytes" doc:"Size of the sealed segments that await their upload"`
 	BacklogAge   Duration `json:"backlog_age" doc:"How long the oldest of them has waited"`
+	// Partial is set if a tiered shard is not served. The figures are then lower bounds.
+	Partial bool `json:"partial,omitempty" doc:"A tiered shard is not served, so the figures are lower bounds"`
 }
 
 // CheckTier is the [StatusCheck.Name] for a broker's access to the store.

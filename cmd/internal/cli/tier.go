@@ -45,6 +45,9 @@ deletes objects by its own retention.`,
 // tierText describes the store in a status.
 func tierText(t *control.StatusTier) string {
 	text := fmt.Sprintf("%s in %s", about(t.RemoteBytes), t.Store)
+	if t.Partial {
+		text = t.Store + "; its size is unknown while tiered shards are not served"
+	}
 	if t.BacklogBytes > 0 {
 		text += fmt.Sprintf("; %s await their upload, the oldest for %v", about(t.BacklogBytes), t.BacklogAge)
 	}

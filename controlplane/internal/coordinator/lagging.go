@@ -31,6 +31,11 @@ func (s *survey) waitsFor(a store.Shard, node string) bool {
 	if r == nil {
 		return false
 	}
+	// Nothing can catch up until a dead broker returns, and that broker already holds back restarts. If
+	// the survivors were unready too, a load balancer would have no target for the other shards.
+	if s.lacksMajority(r, node) {
+		return false
+	}
 	if !slices.Contains(r.Members, node) {
 		// A wiped broker leaves the set, and later rejoins it as a learner.
 		return len(r.Members) < s.Logs[a.Log].Replicas && (r.Learner == "" || r.Learner == node)
@@ -38,4 +43,29 @@ func (s *survey) waitsFor(a store.Shard, node string) bool {
 	d := s.shard(a)
 	unknown := d.State == control.ShardElecting || d.State == control.ShardOpening
 	return unknown || slices.Contains(d.Lost, node) || slices.Contains(d.Lagging, node)
+}
+
+// lacksMajority reports whether a set has no majority because brokers other than node are dead.
+func (s *survey) lacksMajority(r *control.Replication, node string) bool {
+	alive := 0
+	for _, m := range r.Members {
+		if m == node || !s.witnessedDown(m, node) {
+			alive++
+		}
+	}
+	return alive < r.Majority()
+}
+
+// witnessedDown reports whether a broker sends no heartbeats, and one other than node cannot reach it.
+// Silence proves nothing, because this instance and node may both have just started.
+func (s *survey) witnessedDown(broker, node string) bool {
+	if s.view.Live(broker) {
+		return false
+	}
+	for witness := range s.live {
+		if witness != node && s.view.Live(witness) && !s.view.Linked(witness, broker) {
+			return true
+		}
+	}
+	return false
 }

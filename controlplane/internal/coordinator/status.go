@@ -38,6 +38,9 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 				out.Warnings = append(out.Warnings, warningsOf(r.Status)...)
 			}
 		}
+		if out.Tier != nil {
+			out.Tier.Partial = s.missesTieredShard()
+		}
 	})
 	slices.SortFunc(out.Warnings, func(a, b control.StatusWarning) int {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Reason, b.Reason))
@@ -117,6 +120,21 @@ func (s *survey) shardSummary() control.StatusShards {
 		out.Unwell, out.More = out.Unwell[:maxUnwell], len(out.Unwell)-maxUnwell
 	}
 	return out
+}
+
+// missesTieredShard reports whether the brokers' figures for the store leave out a shard.
+func (s *survey) missesTieredShard() bool {
+	for _, shard := range s.Shards {
+		if !s.Logs[shard.Log].Tiered {
+			continue
+		}
+		d := s.shard(shard)
+		served := d.State == control.ShardOnline || d.State == control.ShardUnderReplicated
+		if !served || !s.view.Live(d.Leader) {
+			return true
+		}
+	}
+	return false
 }
 
 // addStatus adds a broker's usage and counters to the cluster's.

@@ -20,7 +20,7 @@ func (m *Role) Checks() []control.StatusCheck {
 	case m.cluster.Agent.Rejected():
 		contact.Reason = "the control plane rejects this broker; the broker's log gives the reason"
 	default:
-		contact.Reason = "the control plane is unreachable: shards keep serving and failing over, but lost copies are not rebuilt"
+		contact.Reason = "the control plane is unreachable: lost copies are not rebuilt, and a shard is served only while most of its replicas are up"
 	}
 	stale := m.stale.observe(contact.OK && !m.cluster.Agent.CatalogCurrent(), time.Now()) > maxCatalogLag
 	current := control.StatusCheck{Name: "catalog_current", OK: !stale, Advisory: true}
