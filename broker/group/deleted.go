@@ -2,10 +2,52 @@
 
 package group
 
-import "iter"
+import (
+	"iter"
+
+	"margay.dev/wire/batch"
+)
 
 // A repair deletes ranges of offsets. If it cannot tell how many were used, it skips billions. A group
-// settles them as lost once a consumer makes it read that far. Until then, the counts leave them out.
+// settles them once a consumer makes it read that far. Until then, the counts leave them out.
+
+// minReserved is the fewest offsets that a repair skips if it cannot tell where the log ended: the
+// records that would fit into the largest segment. Only the length identifies such a gap, because a
+// follower derives its gaps from the batches around them.
+const minReserved = 1 << 31
+
+// NoteReserved finds the gaps of unknown length among those of repairs. Their offsets do not count as
+// lost messages.
+func (s *Groups) NoteReserved(gaps []Span) {
+	s.env.log.reserved = ranges{}
+	for _, x := range gaps {
+		if x.To-x.From >= minReserved {
+			s.env.log.reserved.add(x.From, x.To)
+		}
+	}
+}
+
+// addLost settles ascending ranges that the log no longer has. The entries decide what counts, so that
+// a replay gives the same totals after the gap itself has left the log.
+func (g *Group) addLost(missing []batch.OffsetRange) {
+	var lost, reserved []batch.OffsetRange
+	for _, r := range missing {
+		for x := range g.env.log.reserved.gaps(r.From, r.To) {
+			lost = append(lost, batch.OffsetRange{From: x.from, To: x.to})
+		}
+		for x := range g.env.log.reserved.all() {
+			if both := x.within(span{r.From, r.To}); !both.empty() {
+				reserved = append(reserved, batch.OffsetRange{From: both.from, To: both.to})
+			}
+		}
+	}
+	if len(lost) > 0 {
+		g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: lost})
+	}
+	if len(reserved) > 0 {
+		g.add(batch.Settled{Group: g.id, How: batch.SettledState, Ranges: reserved})
+	}
+}
 
 // Repaired reports the offsets that repairs have deleted from the log. The spans may overlap.
 func (s *Groups) Repaired(deleted []Span) {

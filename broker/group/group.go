@@ -187,8 +187,7 @@ func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated []uin
 	if len(lost) == 0 {
 		return
 	}
-	lost = joined(lost)
-	g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: lost})
+	g.addLost(joined(lost))
 	if g.work == nil {
 		return
 	}

@@ -244,7 +244,7 @@ func (g *Group) settleLost(spans []Span) {
 		}
 	}
 	if len(lost) > 0 {
-		g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
+		g.addLost(joined(lost))
 	}
 }
 

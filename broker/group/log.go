@@ -15,6 +15,7 @@ type logView struct {
 	gone      uint64      // start offset once pending deletions commit
 	end       uint64      // offset after the last committed record
 	deleted   ranges      // by repairs
+	reserved  ranges      // the part of deleted that may never have held messages
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
 

@@ -16,6 +16,7 @@ func (c *Core) Depth() uint64 {
 // Repaired reports the offsets that repairs have deleted from the log, so that they are not counted as
 // messages. It adds the holes of a tiered log, so call it after [Core.BeginAt].
 func (c *Core) Repaired(deleted []group.Span) {
+	c.queue.groups.NoteReserved(deleted)
 	if c.log.tiered() {
 		deleted = c.log.unreadable(deleted)
 	}

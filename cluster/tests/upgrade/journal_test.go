@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -85,4 +86,22 @@ func TestLostJournalIsReportedAndRepaired(t *testing.T) {
 	p.Must(nil, "log", "repair", p.Data(), "--accept-loss")
 	p.Start()
 	wantRecords(t, p, records) // a kill loses no written bytes
+
+	// The repair has reserved billions of offsets, which are neither records nor lost messages.
+	await.True(t, "the number of records", func() bool {
+		return strings.Contains(p.Must(nil, "stream", "info", "wide", "-o", "json"), `"records":`+strconv.Itoa(records)+",")
+	})
+	p.Must(nil, "group", "create", "wide", "trimmed")
+	p.Must(nil, "pub", "wide", "after the gap", "--key", strconv.Itoa(records))
+	p.Must(nil, "consume", "wide", "--group", "read", "--ack", "--count", strconv.Itoa(records+1))
+	p.Must(nil, "trim", "wide", "--before", "latest")
+	p.Stop()
+	p.Start()
+	for group, want := range map[string]int{"read": 0, "trimmed": records + 1} {
+		info, err := p.Connect().Queue("wide").Group(group).Info(within(t))
+		must(t, err)
+		if info.Totals.Lost != uint64(want) || info.Ready != 0 {
+			t.Errorf("group %s has lost %d messages, want %d; %d are ready", group, info.Totals.Lost, want, info.Ready)
+		}
+	}
 }

@@ -91,6 +91,10 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 	if err := a.printLog(k, d, k.usageRows(usage)...); err != nil || a.Format() == output.Raw {
 		return err
 	}
+	unit := " records"
+	if usage != nil && usage.SkippedOffsets > 0 { // the usage does not say which shards have the gaps
+		unit = " offsets"
+	}
 	var rows [][]string
 	for _, o := range offsets {
 		last := "never"
@@ -99,7 +103,7 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 		}
 		rows = append(rows, []string{
 			"shard " + strconv.FormatUint(uint64(o.Shard), 10),
-			strconv.FormatUint(o.Latest-o.Earliest, 10) + " records",
+			strconv.FormatUint(o.Latest-o.Earliest, 10) + unit,
 			"offsets " + strconv.FormatUint(o.Earliest, 10) + " to " + strconv.FormatUint(o.Latest, 10) + " (exclusive)",
 			"generation " + strconv.FormatUint(o.Generation, 10),
 			"last append " + last,

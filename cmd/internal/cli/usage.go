@@ -305,6 +305,9 @@ func (k collection) contents(u *control.LogUsage) (size, count string) {
 	if n := u.Figure(k.countName()); n >= 0 {
 		count = strconv.FormatFloat(n, 'f', 0, 64)
 	}
+	if u.RemoteBytes != nil {
+		size += " on disk, " + about(*u.RemoteBytes) + " in the store"
+	}
 	if u.State != control.UsageCurrent {
 		size += " (" + u.State + ")"
 	}
@@ -320,6 +323,9 @@ func (k collection) usageRows(u *control.LogUsage) [][]string {
 		traffic = fmt.Sprintf("%s records/s in (%s/s), %s out (%s/s)", number(r.RecordsIn), about(int64(r.BytesIn)), number(r.RecordsOut), about(int64(r.BytesOut)))
 	}
 	rows := [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
+	if u != nil && u.SkippedOffsets > 0 {
+		rows = append(rows, []string{"gaps", fmt.Sprintf("%d offsets are empty after a repair or an accepted loss", u.SkippedOffsets)})
+	}
 	if u != nil && u.Scattered {
 		rows = append(rows, []string{"placement", "scattered by a Kafka producer: no conditions, counters or watches; key order only within a shard"})
 	}

@@ -28,7 +28,7 @@ type usageSurvey struct {
 type usageSum struct {
 	shards, measured, current, withKeys          int
 	bytes, liveBytes, records, keys, depth, dead int64
-	unmatched                                    int64
+	unmatched, skipped                           int64
 	rates                                        [4]float64
 	scattered, tiered                            bool
 	remoteBytes, backlogBytes                    int64
@@ -55,6 +55,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
 		t.unmatched += u.Unmatched
+		t.skipped += u.Skipped
 		t.scattered = t.scattered || u.Scattered
 		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
 		if u.Keys != nil {
@@ -111,6 +112,7 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	}
 	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
 	u.Scattered = t.scattered
+	u.SkippedOffsets = t.skipped
 	if t.tiered || t.remoteBytes > 0 { // a restored catalog may not know that the log is tiered
 		u.RemoteBytes, u.BacklogBytes = new(t.remoteBytes), new(t.backlogBytes)
 	}

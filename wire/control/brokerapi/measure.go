@@ -44,11 +44,13 @@ type ShardUsage struct {
 	// RemoteBytes is the size of the uploaded segments, and BacklogBytes that of the sealed ones that are not.
 	RemoteBytes  int64 `json:"remote_bytes,omitempty"`
 	BacklogBytes int64 `json:"backlog_bytes,omitempty"`
+	// Skipped counts the offsets between Earliest and Latest that a repair or an accepted loss has left empty.
+	Skipped int64 `json:"skipped,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
 func (u *ShardUsage) Records() int64 {
-	n := max(int64(u.Latest-u.Earliest), u.Depth+u.Unmatched)
+	n := max(int64(u.Latest-u.Earliest)-u.Skipped, u.Depth+u.Unmatched)
 	if u.Keys != nil {
 		return max(n, *u.Keys)
 	}
