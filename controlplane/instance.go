@@ -283,6 +283,9 @@ func (in *instance) awaitCatalog(ctx context.Context) (opened bool, err error) {
 				return err == nil, err
 			}
 			in.setFault(err)
+			if m := in.cfg.Joined; m != nil && m.Waiting != nil {
+				m.Waiting(in.front.whyUnavailable())
+			}
 		}
 		if !wait.Sleep(ctx, openRetry) {
 			return false, nil

@@ -80,16 +80,18 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *front) unavailable(w http.ResponseWriter) {
+	coordinator.WriteProblem(w, code.New(code.Unavailable, "%s", f.whyUnavailable()))
+}
+
+// whyUnavailable omits the fault's addresses, because its reader is not authenticated.
+func (f *front) whyUnavailable() string {
 	if fault := f.fault.Load(); fault != nil && errors.Is(*fault, raftdb.ErrDisksFull) {
-		// The caller is not authenticated, so the response omits the fault's addresses.
-		coordinator.WriteProblem(w, code.New(code.Unavailable, "%v: %s", raftdb.ErrDisksFull, raftdb.SpaceAdvice))
-		return
+		return raftdb.ErrDisksFull.Error() + ": " + raftdb.SpaceAdvice
 	}
 	if f.joined {
-		coordinator.WriteProblem(w, code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", raftdb.MajorityAdvice))
-		return
+		return "the node is waiting for a majority of the catalog's voters: " + raftdb.MajorityAdvice
 	}
-	coordinator.WriteProblem(w, code.New(code.Unavailable, "the control plane is waiting for its database"))
+	return "the control plane is waiting for its database"
 }
 
 func (in *instance) serve(ctx context.Context) error {

@@ -40,6 +40,9 @@ type MemberConfig struct {
 	// Changed is called before [InstanceConfig.Ready], and whenever the members or brokers change. It
 	// receives the host:port of each instance and of each broker.
 	Changed func(instances, brokers []string)
+	// Waiting, if set, is called before [InstanceConfig.Ready] whenever the catalog cannot be opened. It
+	// receives the cause and its remedy, in a form that unauthenticated callers may see.
+	Waiting func(reason string)
 	// Wrap, if set, adds routes to the instance's port. It sees each path before that is cleaned.
 	Wrap func(instance http.Handler) http.Handler
 	// WrapConnections is the number of further connections to admit for those routes, so that their

@@ -3,6 +3,8 @@
 package e2e_test
 
 import (
+	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -46,6 +48,21 @@ func TestStatusNamesTheFullDisksOfJoinedNodes(t *testing.T) {
 	await.True(t, "the cause in the refusal of a change", func() bool { // an attempt may time out instead
 		err := create("second")
 		return err != nil && strings.Contains(err.Error(), cause)
+	})
+
+	restarted := c.Brokers()[0]
+	c.Kill(restarted)
+	c.Start(restarted)
+	await.True(t, "the cause on the HTTP port of a restarted node", func() bool {
+		req, _ := http.NewRequestWithContext(within(t), http.MethodGet, c.Process(restarted).HTTP+"/readyz/replicas", nil)
+		req.Close = true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return false
+		}
+		defer res.Body.Close()
+		body, _ := io.ReadAll(res.Body)
+		return strings.Contains(string(body), cause)
 	})
 
 	setDisks(local.DiskHealthy)

@@ -91,7 +91,7 @@ func (j *Role) Describe(info *server.Info) {
 		case <-j.instance.ready:
 			return j.instance.info.Issue(subject, tenant, grants, life)
 		default:
-			return "", errNoCatalog()
+			return "", j.instance.errNoCatalog()
 		}
 	}
 }

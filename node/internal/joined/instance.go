@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/controlplane"
@@ -28,6 +29,8 @@ type runningInstance struct {
 	info   controlplane.InstanceInfo
 	ended  chan struct{} // closed once err is set
 	err    error
+
+	waiting atomic.Pointer[string] // why the latest attempt to open the catalog failed
 }
 
 func (j *Role) startInstance(ctx context.Context) error {
@@ -58,6 +61,7 @@ func (j *Role) startInstance(ctx context.Context) error {
 			Member:           j.dir,
 			Address:          j.address,
 			Changed:          j.observe,
+			Waiting:          func(reason string) { in.waiting.Store(&reason) },
 			Wrap:             j.withGateway,
 			WrapConnections:  descriptors.ProcessLimit() / 8,
 			Verifier:         j.verifyInstances.Set,
@@ -119,7 +123,10 @@ func (j *Role) instanceURLs() []string {
 	return urls
 }
 
-func errNoCatalog() *code.Error {
+func (in *runningInstance) errNoCatalog() *code.Error {
+	if reason := in.waiting.Load(); reason != nil {
+		return code.New(code.Unavailable, "%s", *reason)
+	}
 	return code.New(code.Unavailable, "the node is waiting for a majority of the catalog's voters: %s", controlplane.MajorityAdvice)
 }
 
@@ -131,7 +138,7 @@ func (j *Role) catalogCaughtUp(ctx context.Context) error {
 		}
 		return j.instance.info.CaughtUp(ctx)
 	default:
-		return errNoCatalog()
+		return j.instance.errNoCatalog()
 	}
 }
 
@@ -160,7 +167,7 @@ func (j *Role) API() http.Handler {
 		case <-j.instance.ready:
 			j.instance.info.API.ServeHTTP(w, r)
 		default:
-			web.WriteProblem(w, errNoCatalog(), "")
+			web.WriteProblem(w, j.instance.errNoCatalog(), "")
 		}
 	})
 }
