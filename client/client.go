@@ -12,6 +12,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +32,7 @@ import (
 )
 
 // clientName names the library to brokers and to the control plane.
-const clientName = "margay-go/0.2.0"
+const clientName = "margay-go/0.10.0"
 
 const (
 	// keepAlive is the keepalive interval of an idle connection.
@@ -133,6 +134,17 @@ func ConnectNamed(ctx context.Context, name string, opts ...Option) (*Client, er
 	return Connect(ctx, "", append([]Option{WithContext(*k)}, opts...)...)
 }
 
+// ConnectDefault connects using the context that the margay command would use: the name or file in
+// MARGAY_CONTEXT, or else the current one. Options override it; MARGAY_ADDRESS, MARGAY_TOKEN and
+// MARGAY_CA do not. If there is no such context, the error is [ErrNotFound].
+func ConnectDefault(ctx context.Context, opts ...Option) (*Client, error) {
+	k, err := contexts.Default()
+	if err != nil {
+		return nil, err
+	}
+	return Connect(ctx, "", append([]Option{WithContext(*k)}, opts...)...)
+}
+
 func newConfig(address string, opts []Option) (*config, error) {
 	cfg := &config{
 		bufferBytes: DefaultBufferBytes, logger: slog.New(slog.DiscardHandler),
@@ -175,6 +187,42 @@ func (c *Client) backoff() backoff.Backoff {
 
 // dial connects with the transport that the address names.
 func (c *Client) dial(ctx context.Context, address string, earlyLanes int) (session.Conn, error) {
+	conn, err := c.dialAddress(ctx, address, earlyLanes)
+	if dns, unresolved := errors.AsType[*net.DNSError](err); unresolved {
+		if published := c.dialPublished(ctx, dns.Name, earlyLanes); published != nil {
+			return published, nil
+		}
+	}
+	return conn, err
+}
+
+// publishedDialTimeout bounds the wait for a loopback port whose container has stopped.
+const publishedDialTimeout = time.Second
+
+// dialPublished looks for a node among the seeds on loopback, and returns nil if none is that node. A
+// container advertises its name, which its host cannot resolve, but may publish its port there.
+func (c *Client) dialPublished(ctx context.Context, node string, earlyLanes int) session.Conn {
+	for _, seed := range c.cfg.addresses {
+		address, err := netip.ParseAddrPort(strings.TrimPrefix(seed, schemeTLS))
+		if err != nil || !address.Addr().IsLoopback() {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, publishedDialTimeout)
+		conn, err := c.dialAddress(attempt, seed, earlyLanes)
+		cancel()
+		if err != nil {
+			continue
+		}
+		// Several nodes' certificates may cover one host name, but only one is issued to the node.
+		if cert := session.PeerCertificate(conn); cert != nil && cert.Subject.CommonName == node {
+			return conn
+		}
+		_ = conn.Close(code.Closed, "another broker is wanted") // nothing was sent
+	}
+	return nil
+}
+
+func (c *Client) dialAddress(ctx context.Context, address string, earlyLanes int) (session.Conn, error) {
 	hostPort, overTLS := strings.CutPrefix(address, schemeTLS)
 	if dial := c.cfg.local[hostPort]; dial != nil {
 		return dial(ctx)

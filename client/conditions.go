@@ -253,7 +253,7 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 // requireFeature returns an error if the broker does not support a feature.
 func (c *Client) requireFeature(feature wire.Features, what string) error {
 	if !c.router.Hello().Features.Has(feature) {
-		return code.New(code.Unsupported, "%s: not supported by the broker", what)
+		return code.New(code.Unsupported, "%s: not supported by the broker: upgrade it", what)
 	}
 	return nil
 }

@@ -327,7 +327,11 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	l.failed(ticket, err)
 	if err.Class == Refused {
-		l.refusal.Store(err)
+		earlier := l.refusal.Swap(err)
+		repeated := earlier != nil && earlier.Code == err.Code
+		if err.Code == code.StorageFull && !abandon && !repeated { // retries last until someone frees space
+			l.p.c.cfg.logger.Warn("publishes wait for space", "log", l.r.info.Name, "error", err)
+		}
 	}
 	if (abandon || err.Class == Fatal) && l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
 		l.maxBatchBytes = min(l.maxBatchBytes, cacheBatchBytes) // each refused record costs a resend of its batch

@@ -294,7 +294,7 @@ func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*su
 	if err == nil {
 		err = leader.handshake(limited, func() error {
 			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {
-				return code.New(code.Unsupported, "the broker does not support durable subscriptions")
+				return code.New(code.Unsupported, "the broker does not support durable subscriptions: upgrade it")
 			}
 			return s.subscribe(leader)
 		})

@@ -91,6 +91,16 @@ func Named(name string) (*Client, error) {
 	return FromContext(*k)
 }
 
+// Default returns a client for the context that the margay command would use: the name or file in
+// MARGAY_CONTEXT, or else the current one.
+func Default() (*Client, error) {
+	k, err := contexts.Default()
+	if err != nil {
+		return nil, err
+	}
+	return FromContext(*k)
+}
+
 // Close drops idle connections.
 func (c *Client) Close() { c.http.Close() }
 

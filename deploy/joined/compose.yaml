@@ -22,17 +22,17 @@ services:
     <<: *node
     build: { context: ../.., dockerfile: deploy/Dockerfile }
     command: [--name=n1]
-    ports: ["127.0.0.1:7423:7423"]
+    ports: ["127.0.0.1:7423:7423", "127.0.0.1:7426:7420"]
     volumes: ["n1:/var/lib/margay", "peers:/var/lib/margay-peers"]
   n2:
     <<: *node
     command: [--name=n2]
-    ports: ["127.0.0.1:7433:7423"]
+    ports: ["127.0.0.1:7433:7423", "127.0.0.1:7436:7420"]
     volumes: ["n2:/var/lib/margay", "peers:/var/lib/margay-peers"]
   n3:
     <<: *node
     command: [--name=n3]
-    ports: ["127.0.0.1:7443:7423"]
+    ports: ["127.0.0.1:7443:7423", "127.0.0.1:7446:7420"]
     volumes: ["n3:/var/lib/margay", "peers:/var/lib/margay-peers"]
 
 volumes:

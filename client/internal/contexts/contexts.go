@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -39,4 +40,39 @@ func Load(name string) (*control.Context, error) {
 		}
 	}
 	return nil, code.New(code.NotFound, "context %q: %w", name, missing)
+}
+
+// Default reads the context that the margay command would use: the name or file in MARGAY_CONTEXT, or
+// else the current one.
+func Default() (*control.Context, error) {
+	name := os.Getenv("MARGAY_CONTEXT")
+	if name == "" {
+		return current()
+	}
+	if !strings.ContainsRune(name, os.PathSeparator) && !strings.HasSuffix(name, ".yaml") {
+		return Load(name)
+	}
+	if rest, ok := strings.CutPrefix(name, "~/"); ok && os.Getenv("HOME") != "" {
+		name = filepath.Join(os.Getenv("HOME"), rest)
+	}
+	k, err := control.LoadContext(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, code.New(code.NotFound, "MARGAY_CONTEXT: %w", err)
+	case err != nil:
+		return nil, code.New(code.BadRequest, "MARGAY_CONTEXT: %w", err)
+	}
+	return k, nil
+}
+
+func current() (*control.Context, error) {
+	var name []byte
+	dir, err := control.ConfigDir(os.Getenv)
+	if err == nil {
+		name, err = os.ReadFile(filepath.Join(dir, "current"))
+	}
+	if err != nil {
+		return nil, code.New(code.NotFound, "read the current context: %w; set MARGAY_CONTEXT, or run `margay context use NAME`", err)
+	}
+	return Load(strings.TrimSpace(string(name)))
 }

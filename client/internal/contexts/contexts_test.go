@@ -3,9 +3,12 @@
 package contexts
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -21,6 +24,32 @@ func TestLoadFindsTheCommandLinesContexts(t *testing.T) {
 		t.Setenv("XDG_CONFIG_HOME", xdg)
 		if _, err := Load("local"); err != nil {
 			t.Errorf("XDG_CONFIG_HOME=%q: %v", xdg, err)
+		}
+	}
+}
+
+func TestDefaultFollowsTheCommandLine(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Setenv("XDG_CONFIG_HOME", "")
+	for _, variable := range []string{"", "named", "~/file.yaml"} {
+		t.Setenv("MARGAY_CONTEXT", variable)
+		if _, err := Default(); !errors.Is(err, code.NotFound) {
+			t.Errorf("MARGAY_CONTEXT=%q without contexts: %v", variable, err)
+		}
+	}
+	save := func(dir, name string) error {
+		return control.SaveContext(filepath.Join(home, dir, name+".yaml"), &control.Context{Addresses: []string{name}})
+	}
+	err := errors.Join(save(".config/margay/contexts", "used"), save(".config/margay/contexts", "named"), save("", "file"),
+		os.WriteFile(filepath.Join(home, ".config/margay/current"), []byte("used\n"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for variable, want := range map[string]string{"": "used", "named": "named", "~/file.yaml": "file", home + "/file.yaml": "file"} {
+		t.Setenv("MARGAY_CONTEXT", variable)
+		if k, err := Default(); err != nil || k.Addresses[0] != want {
+			t.Errorf("MARGAY_CONTEXT=%q: %v, %v", variable, k, err)
 		}
 	}
 }

@@ -102,6 +102,9 @@ func root(err error) string {
 	if distrusted(err) { // the innermost cause would be that of another address
 		return what(err)
 	}
+	if dns, ok := errors.AsType[*net.DNSError](err); ok { // retries end with a timeout, which would hide it
+		return "the name " + dns.Name + " does not resolve: " + dns.Err
+	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
 	}

@@ -95,3 +95,10 @@ func TestDescribe(t *testing.T) {
 		t.Errorf("misuse is reported as %+v", misuse)
 	}
 }
+
+func TestUnresolvedNameOutranksTheTimeout(t *testing.T) {
+	cause := errors.Join(context.DeadlineExceeded, &net.DNSError{Name: "n1", Err: "no such host"})
+	if got := exit.NoAnswer(cause, "a broker").Error(); got != "cannot reach a broker: the name n1 does not resolve: no such host" {
+		t.Error(got)
+	}
+}
