@@ -362,7 +362,15 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	if l.allowOrManage(rl, found, token.Consume) == nil || found && claims.ConsumeLimits(rl.Name) != nil {
 		return nil
 	}
-	return err
+	if !errors.Is(err, code.PermissionDenied) {
+		return err
+	}
+	// A lookup precedes every kind of request, so it cannot tell which of these the caller needs.
+	needs := "subscribe to read it, consume to join its groups, or publish to write"
+	if isCache(rl) {
+		needs = "read to get or watch keys, or write to change them"
+	}
+	return code.New(code.PermissionDenied, "the token has no grant on %s: it needs %s", rl.Name, needs)
 }
 
 // logInfo describes a log to a client with the given features.

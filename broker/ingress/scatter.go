@@ -202,7 +202,7 @@ func (s *Server) callLeader(ctx context.Context, route *router.Shard, request, r
 	case !met:
 		return code.New(code.Unavailable, "broker %s has not been reachable", route.Leader)
 	case relayToken == "":
-		return code.New(code.Unsupported, "broker %s runs an earlier release", route.Leader)
+		return code.New(code.Unsupported, "broker %s runs an earlier release: upgrade it", route.Leader)
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()

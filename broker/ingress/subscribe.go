@@ -89,10 +89,10 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 // without the caches feature, and priorities without the queues feature.
 func mayRead(info *control.Log, served, agreed wire.Features) error {
 	if info.Keep == control.KeepUnsettled && served.Has(wire.FeatureQueues) && !agreed.Has(wire.FeatureQueues) {
-		return code.New(code.Unsupported, "the log is a queue, which this client is too old to read")
+		return code.New(code.Unsupported, "the log is a queue, which this client is too old to read: upgrade it")
 	}
 	if info.Keep == control.KeepNewest && served.Has(wire.FeatureCaches) && !agreed.Has(wire.FeatureCaches) {
-		return code.New(code.Unsupported, "the log keeps the newest record of each key, which this client is too old to read")
+		return code.New(code.Unsupported, "the log keeps the newest record of each key, which this client is too old to read: upgrade it")
 	}
 	return nil
 }

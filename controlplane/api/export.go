@@ -5,6 +5,8 @@ package api
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -12,6 +14,10 @@ import (
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
+
+type exportInput struct {
+	UserAgent string `header:"User-Agent" hidden:"true"`
+}
 
 type exportOutput struct{ Body control.CatalogExport }
 
@@ -22,7 +28,7 @@ func (a *API) registerExport() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "export-catalog", Method: http.MethodGet, Path: control.CatalogPath,
 		Summary: "Export the catalog for a backup", Tags: []string{"cluster"},
-	}), func(ctx context.Context, _ *struct{}) (*exportOutput, error) {
+	}), func(ctx context.Context, in *exportInput) (*exportOutput, error) {
 		claims := claimsOf(ctx)
 		if !claims.Allows(token.Any, control.BackupResource) {
 			return nil, a.fail(ctx,
@@ -32,10 +38,22 @@ func (a *API) registerExport() {
 		if err != nil {
 			return nil, a.fail(ctx, err)
 		}
+		if e.Format >= control.FormatFields && predatesFormats(in.UserAgent) {
+			return nil, a.fail(ctx, code.New(code.Unsupported, "a margay command older than 0.9 cannot back up format version %d: upgrade the command", e.Format))
+		}
 		if a.cfg.Tenancy != nil { // the only successful read that is audited
 			a.cfg.Tenancy.Record(of(ctx).intent.Entry)
 		}
 		a.cfg.Logger.Info("catalog exported", "subject", claims.Subject, "peer", of(ctx).address)
 		return &exportOutput{e}, nil
+	})
+}
+
+// predatesFormats recognizes the commands of releases 0.6 to 0.8, which would call an export damaged.
+// They have the version of 0.9, so only the commit tells them apart. A plain `go build` adds none.
+func predatesFormats(userAgent string) bool {
+	suffix, ok := strings.CutPrefix(userAgent, "margay/0.6.0-dev")
+	return ok && slices.ContainsFunc([]string{"161514a", "c164542", "6567854"}, func(commit string) bool {
+		return strings.Contains(suffix, commit)
 	})
 }

@@ -57,7 +57,11 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
 	problems = append(problems, ConfigProblems(spec.KafkaConfigs)...)
 	if len(problems) > 0 {
-		return control.Log{}, false, refuse(code.BadRequest, "invalid "+preset+" settings", problems)
+		what := "invalid " + preset + " settings"
+		if lower := strings.ToLower(spec.Name); lower != spec.Name && control.ValidName(lower) {
+			what = fmt.Sprintf("invalid %s name: use lower case, as in %s", preset, lower)
+		}
+		return control.Log{}, false, refuse(code.BadRequest, what, problems)
 	}
 	if want.Tiered {
 		if err := s.AdmitTiered(ctx, catalog.NameOf(&want)); err != nil {
