@@ -51,7 +51,8 @@ export class Browser {
   go = (path: string) => this.page.goto(new URL(`/#/${path}`, this.page.url()).href);
   follow = (name: string) => this.page.getByRole("link", { name, exact: true }).click();
   button = (name: string) => this.page.getByRole("button", { name, exact: true }).first();
-  see = (text: string | RegExp) => this.page.getByText(text).first().waitFor();
+  see = (text: string | RegExp) =>
+    this.page.getByText(text).filter({ visible: true }).first().waitFor();
   rows = (card: string) => this.page.locator(`section[aria-label="${card}"] tbody tr`);
 
   /** Fills in and submits the form that is open. */

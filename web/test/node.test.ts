@@ -371,3 +371,55 @@ test("tiers a stream after a warning, and shows its store", async () => {
   await margay.run("stream delete archive");
   ui.expectClean();
 });
+
+test("browses forwards from a start, and helps with a group on a phone", async () => {
+  for (const command of [
+    "stream create recent",
+    "pub recent just-now",
+    "queue create chores",
+    "push chores sweep",
+    "push chores dust",
+  ])
+    await margay.run(command);
+  await margay.run("consume chores --group staff --count 1 --reject", "no broom");
+  await ui.page.goto(await margay.link());
+  await ui.see("Largest logs");
+  await ui.go("streams/default/default/recent/browse");
+  await ui.see("just-now");
+  const search = ui.page.waitForRequest(/from=-1h/);
+  await ui.submit({ "Start at": "-1h" });
+  assert.match((await search).url(), /order=oldest/);
+  await ui.see("just-now");
+  await ui.choose("Order", "Newest first");
+  await ui.submit();
+  await ui.see("No records match");
+
+  await ui.go("queues/default/default/chores");
+  const example = await ui.page.getByText(/^margay consume/).innerText();
+  assert.match(await margay.run(example.replace("margay ", "")), /dust/);
+  await ui.follow("Dead letters");
+  await ui.page.setViewportSize({ width: 375, height: 860 });
+  await ui.see("no broom");
+  await ui.audit("phone-dead-letters");
+  ui.expectClean();
+});
+
+test("gives one cause of an outage, and no size for the store", async () => {
+  const json = {
+    ...JSON.parse(await margay.run("status -o json")),
+    verdict: "unhealthy",
+    checks: [
+      { name: "brokers", ok: false, advisory: true, reason: "b2 and b3 are down" },
+      { name: "shards_open", ok: false, reason: "shards: 3 unavailable" },
+    ],
+    tier: { store: "file:///store", remote_bytes: 0, backlog_bytes: 0, partial: true },
+  };
+  await ui.page.route(/v1\/status/, (route) => route.fulfill({ json }));
+  await ui.go("");
+  await ui.see("b2 and b3 are down Start the brokers");
+  await ui.see("Unknown while shards are not served");
+  assert.equal(await ui.page.getByText("shards: 3 unavailable").isVisible(), false);
+  await ui.audit("outage");
+  await ui.page.unrouteAll();
+  ui.expectClean();
+});

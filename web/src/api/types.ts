@@ -175,10 +175,10 @@ export interface Status {
   cluster: string;
   version: string;
   verdict: string;
-  checks: { name: string; ok: boolean; reason?: string }[];
+  checks: { name: string; ok: boolean; reason?: string; advisory?: boolean }[];
   warnings?: { name: string; log?: string; reason: string }[];
   shards: { states: Record<string, number> };
-  tier?: { store: string; remote_bytes: number; backlog_bytes: number };
+  tier?: { store: string; remote_bytes: number; backlog_bytes: number; partial?: boolean };
   connections: number;
   subscriptions: number;
 }

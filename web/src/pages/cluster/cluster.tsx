@@ -3,22 +3,43 @@
 import { TriangleAlert } from "lucide-preact";
 import type { Status, Traffic } from "../../api/types";
 import { useQuery } from "../../hooks/query";
+import { plural } from "../../text/format";
 import { PageHeader, Tabs } from "../../ui/layout";
 import { Brokers } from "./brokers";
 import { Events } from "./events";
 import { Moves } from "./moves";
 import { AllShards } from "./shards";
 
+/** The reasons of the other checks include their remedy. */
+const remedies: Record<string, string> = {
+  brokers: "Start the brokers that are down, and see the logs of the others.",
+  shards_open: "The cluster's list of shards gives the reason for each.",
+  shards_replicated: "The cluster's list of shards gives the reason for each.",
+};
+
 export function FailedChecks({ status }: { status?: Status }) {
-  const reasons = status?.checks.filter((check) => !check.ok).map((check) => check.reason);
-  if (!status || !reasons?.length) return null;
+  const failed = status?.checks.filter((check) => !check.ok) ?? [];
+  // The state of the shards is usually the effect of another fault.
+  const cause =
+    failed.find((check) => !check.advisory && check.name !== "shards_open") ??
+    failed.find((check) => check.name === "brokers") ??
+    failed.find((check) => !check.advisory) ??
+    failed[0];
+  if (!status || !cause) return null;
+  const others = failed.filter((check) => check !== cause);
   return (
     <div class={`alert ${status.verdict === "degraded" ? "warn" : "bad"}`} role="status">
       <TriangleAlert />
       <p>
         <strong>The cluster is {status.verdict}</strong>
-        {`\n${reasons.join("\n")}`}
+        {`\n${cause.reason}\n${remedies[cause.name] ?? ""}`}
       </p>
+      {others.length > 0 && (
+        <details>
+          <summary>{plural(others.length, "more failed check")}</summary>
+          <p>{others.map((check) => check.reason).join("\n")}</p>
+        </details>
+      )}
     </div>
   );
 }

@@ -20,6 +20,8 @@ export function OverviewPage({ status }: { status?: Status }) {
   const shards = states && sum(Object.values(states), Number);
   const serving =
     states && sum(["open", "online", "under-replicated"], (state) => states[state] ?? 0);
+  const tiered = (size: number) =>
+    status?.tier?.partial ? "Unknown while shards are not served" : bytes(size);
   return (
     <>
       <PageHeader
@@ -57,8 +59,8 @@ export function OverviewPage({ status }: { status?: Status }) {
           <Facts
             facts={{
               URL: status.tier.store,
-              "In the store": bytes(status.tier.remote_bytes),
-              "Upload backlog": bytes(status.tier.backlog_bytes),
+              "In the store": tiered(status.tier.remote_bytes),
+              "Upload backlog": tiered(status.tier.backlog_bytes),
             }}
           />
         </Card>

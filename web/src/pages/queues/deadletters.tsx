@@ -64,6 +64,9 @@ function Message({ letter }: { letter: DeadLetter }) {
           Key <Data text={key} encoding={key_encoding} />
         </small>
       )}
+      <small class="clip narrow">
+        <Data text={error ?? reason} />
+      </small>
     </>
   );
 }

@@ -30,7 +30,7 @@ export function NoGroups({ log }: { log: Log }) {
   return (
     <Empty
       title="No consumer groups"
-      command={`margay consume ${realName(log.log)} --group workers`}
+      command={`margay consume ${realName(log.log)} --group workers --count 1`}
     >
       A group is created when its first consumer connects.
     </Empty>
@@ -79,7 +79,7 @@ function Consumers({ log, name }: { log: Log; name: string }) {
         empty={
           <Empty
             title="No consumer is connected"
-            command={`margay consume ${realName(log.log)} --group ${name}`}
+            command={`margay consume ${realName(log.log)} --group ${name} --count 1`}
           />
         }
         columns={[

@@ -80,7 +80,8 @@ function withZone(from: string) {
 
 export function Browse({ log }: { log: Log }) {
   const param = useParams();
-  const oldest = param("order") === "oldest";
+  // A start such as -1h means "since then", unless the user chooses to read backwards from it.
+  const oldest = param("order") ? param("order") === "oldest" : Boolean(param("from"));
   const query = {
     from: param("from"),
     shard: param("shard"),
@@ -105,8 +106,10 @@ export function Browse({ log }: { log: Log }) {
     for (const [name, value] of Object.entries(values))
       Object.assign(form.current?.elements.namedItem(name) ?? {}, { value });
   }, [oldest, from, shard, filter, text]);
+  const orderChosen = useRef(Boolean(param("order")));
   const submit = (fields: (name: string) => string) => {
-    const order = fields("order") === oldestFirst ? "oldest" : "";
+    const shown = fields("order") === oldestFirst ? "oldest" : "newest";
+    const order = orderChosen.current ? shown : "";
     const entries = Object.keys(query).map((name) => [name, fields(name)]);
     setParams({ ...Object.fromEntries(entries), from: fields("from").trim(), order }, "push");
     reloadAll();
@@ -144,7 +147,14 @@ export function Browse({ log }: { log: Log }) {
         <Field label="Key prefix or pattern" name="filter" placeholder="device/+/heat" />
         <Field label="Start at" name="from" placeholder="-15m, a time or an offset" />
         <Field label="Shard" name="shard" placeholder="All" pattern="[0-9]+" />
-        <Field label="Order" name="order" options={[newestFirst, oldestFirst]} />
+        <Field
+          label="Order"
+          name="order"
+          options={[newestFirst, oldestFirst]}
+          onInput={() => {
+            orderChosen.current = true;
+          }}
+        />
         <button type="submit">Show</button>
       </form>
       {data?.missing && (
