@@ -1,0 +1,66 @@
+# Builds a tag's archives, packages, clients and images, and keeps them with the run. It publishes nothing.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  version:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with cmd/margay/VERSION
+        run: diff cmd/margay/VERSION <(echo "${GITHUB_REF_NAME#v}")
+
+  check:
+    needs: version
+    uses: ./.github/workflows/check.yml
+
+  files:
+    needs: check
+    runs-on: ubuntu-latest
+    # The tests install Debian packages, and need root for network namespaces and mounts.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests install from a clone
+      - run: git config --global --add safe.directory "$PWD"
+      - run: apt-get update -q && apt-get install -yq --no-install-recommends bzip2
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash .ci/run test-release release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: margay-${{ github.ref_name }}
+          path: dist
+          if-no-files-found: error
+
+  image:
+    needs: check
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    strategy:
+      matrix:
+        arch: [amd64, arm64] # the Dockerfile cross-compiles, so neither needs an emulator
+    steps:
+      - uses: actions/checkout@v4
+      - name: Build an archive for docker load
+        run: |
+          image="margay:${GITHUB_REF_NAME#v}"
+          docker build -f deploy/Dockerfile --platform linux/${{ matrix.arch }} --build-arg COMMIT="$GITHUB_SHA" -t "$image" .
+          docker save -o margay-image.tar "$image"
+      - if: matrix.arch == 'amd64'
+        run: docker run --rm "margay:${GITHUB_REF_NAME#v}" --version
+      - uses: actions/upload-artifact@v4
+        with:
+          name: margay-${{ github.ref_name }}-image-${{ matrix.arch }}
+          path: margay-image.tar
+          if-no-files-found: error
