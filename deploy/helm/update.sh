@@ -45,7 +45,8 @@ ready() {
 
 healthy() {
   for each in $pods; do ready "$each" || return 1; done
-  k exec "$first-0" -- margay status
+  # A client's open transaction fails the command but not the verdict, and must not hold up an update.
+  verdict=$(k exec "$first-0" -- margay status -o raw) || [ "$verdict" = healthy ]
 }
 
 evict() {

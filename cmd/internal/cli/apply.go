@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -117,7 +116,7 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil || f.dryRun || len(diff.Changes) == 0 {
 		return err
 	}
-	if a.Streams.InTerminal && !f.yes && !a.confirmApply(ctx) {
+	if a.Streams.InTerminal && !f.yes && !a.confirm(ctx, "Apply these changes?") {
 		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
 	}
 	if _, err := apply(ctx, m, diff.Digest); err != nil {
@@ -159,19 +158,4 @@ func (a *app) printDiff(diff control.Diff) error {
 		}
 	}
 	return nil
-}
-
-func (a *app) confirmApply(ctx context.Context) bool {
-	a.Warn("Apply these changes? [y/N]")
-	typed := make(chan string, 1)
-	go func() { // a read from a terminal cannot be cancelled; it ends with the process
-		line, _ := bufio.NewReader(a.Streams.In).ReadString('\n')
-		typed <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case line := <-typed:
-		return line == "y" || line == "yes"
-	case <-ctx.Done():
-		return false
-	}
 }

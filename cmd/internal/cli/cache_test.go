@@ -26,8 +26,8 @@ func TestCacheCommands(t *testing.T) {
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/caches ", "sessions\n"},
 		{"info shop/sessions -o raw", "GET /v1/tenants/default/namespaces/shop/caches/sessions ", "sessions\n"},
 		{"update sessions --ttl 0s -o raw", "PATCH " + path + `/sessions {"ttl":"0s"}`, "sessions\n"},
-		{"rm sessions -o raw", "DELETE " + path + "/sessions ", "sessions\n"},
-		{"delete sessions", "DELETE " + path + "/sessions ", "cache default/default/sessions and all of its records were deleted\n"},
+		{"rm sessions -o raw --yes", "DELETE " + path + "/sessions ", "sessions\n"},
+		{"delete sessions --yes", "DELETE " + path + "/sessions ", "cache default/default/sessions and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
 		var plane planeStub

@@ -49,7 +49,7 @@ not atomic: a key that is written concurrently may or may not be deleted.`,
 				return err
 			}
 			if given("prefix") || f.all {
-				return a.delPrefix(cmd, args[0], f.prefix)
+				return a.withConsent(cmd, f.loss(args[0]), func() error { return a.delPrefix(cmd, args[0], f.prefix) })
 			}
 			var options []client.DeleteOption
 			if given("if-version") {
@@ -64,7 +64,16 @@ not atomic: a key that is written concurrently may or may not be deleted.`,
 	flags.Var(&f.ifVersion, "if-version", "delete only if the key has this version"+generationHelp)
 	flags.StringVar(&f.prefix, "prefix", "", "delete the keys with this prefix")
 	flags.BoolVar(&f.all, "all", false, "delete every key")
+	addYesFlag(cmd)
 	return cmd
+}
+
+// loss describes what --prefix or --all deletes.
+func (f *delFlags) loss(cache string) string {
+	if f.all {
+		return "deletes every key of " + cache
+	}
+	return fmt.Sprintf("deletes the keys of %s that begin with %q", cache, f.prefix)
 }
 
 func (f *delFlags) check(keys []string, given func(flag string) bool) error {

@@ -58,7 +58,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			renamed := control.StoredName(args[0]) != args[0]
 			if renamed && !topic {
-				return exit.Misuse("name %.200q: %.100q is not %s; add --kafka-topic if it is a Kafka topic's", args[0], path.Base(args[0]), control.NameRule)
+				return refuseTopicName(args[0])
 			}
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				noTenant, noNamespace := missingScope(cmd.Context(), c, tenant, namespace)
@@ -82,6 +82,19 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 	set.define(cmd, k, true)
 	cmd.Flags().BoolVar(&topic, "kafka-topic", false, "allow any name that a Kafka topic can have, such as Payments.EU")
 	return cmd
+}
+
+// refuseTopicName explains a name that only a Kafka topic may have.
+func refuseTopicName(name string) error {
+	base := path.Base(name)
+	f := &exit.Error{
+		Err:  fmt.Errorf("name %.200q: %.100q is not %s; add --kafka-topic if it is a Kafka topic's", name, base, control.NameRule),
+		Code: exit.Usage,
+	}
+	if lower := strings.ToLower(base); control.ValidName(lower) {
+		f.Do = "use lower case, as in " + lower
+	}
+	return f
 }
 
 func (a *app) logListCommand(k collection) *cobra.Command {
@@ -183,17 +196,28 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
-				s, err := c.Logs(k.preset).Update(cmd.Context(), tenant, namespace, name, version, set.patch(cmd.Flags()))
-				if err != nil {
-					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
-				}
-				return a.printLog(k, &s)
+				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, set.patch(cmd.Flags()))
 			})
 		},
 	}
 	set.define(cmd, k, false)
 	cmd.Flags().Uint64Var(&version, "if-version", 0, "update only if the settings have this version")
+	addYesFlag(cmd)
 	return cmd
+}
+
+func (a *app) updateLog(cmd *cobra.Command, l *logChange, patch control.LogPatch) error {
+	loss, err := a.lossOfUpdate(cmd, l, &patch)
+	if err != nil {
+		return err
+	}
+	return a.withConsent(cmd, loss, func() error {
+		d, err := l.client.Logs(l.kind.preset).Update(cmd.Context(), l.tenant, l.namespace, l.name, l.version, patch)
+		if err != nil {
+			return l.about(cmd.Context(), err)
+		}
+		return a.printLog(l.kind, &d)
+	})
 }
 
 func (a *app) logDeleteCommand(k collection) *cobra.Command {
@@ -208,23 +232,27 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
-				if err := c.Logs(k.preset).Delete(cmd.Context(), tenant, namespace, name, version); err != nil {
-					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
-				}
-				full := control.FullName(tenant, namespace, name)
-				switch a.Format() {
-				case output.JSON:
-					return a.JSON(map[string]string{"deleted": full})
-				case output.Raw:
-					return a.Raw([]byte(name))
-				case output.Text: // handled below
-				}
-				return a.Line("%s %s and all of its records were deleted", k.preset, a.Bold(a.Shown(full)))
+				return a.deleteLog(cmd, &logChange{c, k, tenant, namespace, name, version})
 			})
 		},
 	}
 	cmd.Flags().Uint64Var(&version, "if-version", 0, "delete only if the settings have this version")
+	addYesFlag(cmd)
 	return cmd
+}
+
+func (a *app) deleteLog(cmd *cobra.Command, l *logChange) error {
+	loss, err := a.lossOfDeletion(cmd, l)
+	if err != nil {
+		return err
+	}
+	return a.withConsent(cmd, loss, func() error {
+		if err := l.client.Logs(l.kind.preset).Delete(cmd.Context(), l.tenant, l.namespace, l.name, l.version); err != nil {
+			return l.about(cmd.Context(), err)
+		}
+		text := l.kind.preset + " " + a.Bold(a.Shown(l.fullName())) + " and all of its records were deleted"
+		return a.PrintOutcome(map[string]string{"deleted": l.fullName()}, l.name, text)
+	})
 }
 
 // aboutLog adds the log's name to an error. A name missing in this preset may exist in another.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -137,6 +138,7 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 			return nil, q.about(gone)
 		}
 		a.Note("%s: created group %s, starting at the earliest message", q.full, group)
+		a.warnOfSimilarGroup(setup, q, group)
 	}
 	if len(a.Partial.Shards()) > 0 {
 		// Other shards are served. The consumer waits briefly for the missing ones, and joins them later.
@@ -147,6 +149,27 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 		return nil, q.about(err)
 	}
 	return g, nil
+}
+
+// warnOfSimilarGroup warns if a new group's name looks like a typo. Such a group runs every job again,
+// and later keeps the queue from deleting any.
+func (a *app) warnOfSimilarGroup(ctx context.Context, q *queued, group string) {
+	if len(a.Partial.Shards()) > 0 { // the listing would wait for the missing shards
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/5)
+	defer cancel()
+	groups, _ := q.Groups(ctx) // only for a hint
+	var names []string
+	for _, g := range groups {
+		const digits = "0123456789"
+		if strings.TrimRight(g.Name, digits) != strings.TrimRight(group, digits) { // numbering is deliberate
+			names = append(names, g.Name)
+		}
+	}
+	if near := arg.Nearest(group, names); near != "" {
+		a.Warn("warning: %s is a new group, which gets every message too; if you meant %s, run `margay group delete %s %s`", group, near, q.full, group)
+	}
 }
 
 func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject bool) error {

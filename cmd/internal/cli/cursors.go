@@ -38,7 +38,7 @@ deleted.`,
 }
 
 func (a *app) streamCursorDeleteCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "cursor-delete NAME CURSOR",
 		Short: "Delete a durable subscription and stop its reader",
 		Example: `  margay stream cursor-delete orders reports
@@ -52,6 +52,7 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 			})
 		},
 	}
+	return a.irreversible(cmd, func(args []string) string { return "deletes the position of the subscription " + args[1] })
 }
 
 // withCursors connects to the brokers of an existing stream.

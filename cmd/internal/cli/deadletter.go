@@ -134,7 +134,12 @@ func (a *app) deadLetterDiscardCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "select all of the group's dead letters")
-	return cmd
+	return a.irreversible(cmd, func(args []string) string {
+		if !all { // the user has named each one
+			return ""
+		}
+		return "discards every dead letter of the group " + args[1]
+	})
 }
 
 // counted prints how many messages an action affected.

@@ -310,6 +310,9 @@ func (a *app) groupChangeCommand(verb, short, done string, do func(*client.Group
 		},
 	}
 	if verb == "delete" {
+		a.irreversible(cmd, func(args []string) string {
+			return "deletes the group " + args[1] + " with its position, its waiting messages and its dead letters"
+		})
 		cmd.Aliases = []string{"rm"}
 	}
 	return cmd

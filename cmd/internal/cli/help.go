@@ -3,12 +3,18 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
 )
 
 // helpGroups arranges the top-level commands by task. The rest appear as additional commands.
@@ -47,8 +53,46 @@ func organizeHelp(root *cobra.Command) {
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return command.Group(cmd, args)
 		}
-		return err
+		return suggestFlag(cmd, err)
 	})
+}
+
+// flagSynonyms maps the flags of other systems to Margay's.
+var flagSynonyms = map[string]string{
+	"partitions": "shards", "partition": "shard", "replication-factor": "replicas", "retention": "max-age",
+	"from-beginning": "from", "bootstrap-server": "address", "timezone": "zone", "force": "yes",
+}
+
+// suggestFlag adds the flag that was probably meant to the error for an unknown one.
+func suggestFlag(cmd *cobra.Command, err error) error {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok || unknown.GetSpecifiedShortnames() != "" {
+		return err
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+	typed := unknown.GetSpecifiedName()
+	near := arg.Nearest(cmp.Or(flagSynonyms[typed], typed), names)
+	if near == "" {
+		return err
+	}
+	return &exit.Error{Err: err, Do: fmt.Sprintf("did you mean --%s? See `%s --help`", near, cmd.CommandPath())}
+}
+
+// quotedCron explains the surplus arguments that a shell makes of a cron expression without quotes.
+func quotedCron(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		err := check(cmd, args)
+		cron := cmd.Flag("cron")
+		if err == nil || !cron.Changed || strings.ContainsAny(cron.Value.String(), " @") {
+			return err
+		}
+		return &exit.Error{Err: err, Do: "put the cron expression in quotes, as in --cron '0 3 * * *'"}
+	}
 }
 
 func addSynonyms(cmd *cobra.Command) {

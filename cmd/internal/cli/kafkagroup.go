@@ -210,7 +210,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 }
 
 func (k *kafkaScope) deleteCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:         "delete GROUP",
 		Aliases:     []string{"rm"},
 		Short:       "Delete a Kafka group whose consumers have stopped, and its offsets",
@@ -226,4 +226,5 @@ func (k *kafkaScope) deleteCommand() *cobra.Command {
 			})
 		},
 	}
+	return k.irreversible(cmd, func(args []string) string { return "deletes the offsets of the Kafka group " + printable(args[0]) })
 }

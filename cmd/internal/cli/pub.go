@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -215,10 +216,14 @@ func (f *pubFlags) oneSource(args []string, terminal bool) error {
 // deliveryOptions bound how long a publish is retried. A user waits for a single record, but a
 // pipeline should ride out a restart.
 func (a *app) deliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
-	if lines && !cmd.Flags().Changed("timeout") {
-		return nil
+	var options []client.Option
+	if lines {
+		options = append(options, client.WithLogger(slog.New(&spaceWarner{printer: a.Printer})))
 	}
-	return []client.Option{client.WithStallTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout))}
+	if !lines || cmd.Flags().Changed("timeout") {
+		options = append(options, client.WithStallTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
+	}
+	return options
 }
 
 func ackLevel(s string) (client.AckLevel, error) {

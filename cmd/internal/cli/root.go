@@ -89,6 +89,9 @@ Exit codes:
 Flags override environment variables (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
 MARGAY_CA, MARGAY_TIMEOUT), which override the context.
 
+A command that deletes data permanently asks first on a terminal. If its input or standard error is
+redirected, or with --output json or raw, it goes ahead and warns. --yes skips both.
+
 Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or binary (10GiB,
 10Gi). A time without a zone is local time.`,
 		Example: `  margay demo
@@ -100,6 +103,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		SilenceUsage:      true,
 	}
 	a.AddGlobals(root)
+	a.addVersionFlag(root)
 	root.AddCommand(
 		a.consoleCommand(),
 		a.shardCommand(),

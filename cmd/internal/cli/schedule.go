@@ -171,7 +171,7 @@ If daylight saving time skips the time of a tick, the tick comes at the change. 
 time, the tick comes the first time only. An expression that matches every hour keeps its pace.`,
 		Example: `  margay schedule create reports nightly daily --cron '0 3 * * *' --zone Europe/Berlin
   margay schedule create jobs sweep '{"task":"sweep"}' --every 5m --ttl 5m`,
-		Args:              cobra.ExactArgs(3),
+		Args:              quotedCron(cobra.ExactArgs(3)),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -207,7 +207,7 @@ func (a *app) scheduleUpdateCommand() *cobra.Command {
 --cron or --zone applies from now. A new --every counts from the last tick.`,
 		Example: `  margay schedule update reports nightly --cron '30 4 * * *'
   margay schedule update reports nightly weekly`,
-		Args:              cobra.RangeArgs(2, 3),
+		Args:              quotedCron(cobra.RangeArgs(2, 3)),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {

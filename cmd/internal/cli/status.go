@@ -38,7 +38,8 @@ else is healthy, to each broker's advertised address. A certificate that fails v
 wrong address, makes the verdict degraded. If no broker responds at all, it only warns, because a
 firewall may separate this machine from them.
 
-The exit code is 0 if the verdict is healthy, and 4 otherwise. Raw output is the verdict alone.`,
+The exit code is 4 if the verdict is not healthy or a Kafka transaction holds back retention, and 0
+otherwise. Raw output is the verdict alone.`,
 		Example: `  margay status
   margay status --output json`,
 		Args: cobra.NoArgs,
@@ -73,10 +74,27 @@ func (a *app) status(ctx context.Context) error {
 			err = errors.Join(a.Line(""), a.printBrokers(s.Nodes))
 		}
 	}
-	if err != nil || s.Verdict == control.Healthy {
+	if err != nil {
 		return err
 	}
-	return notHealthy(s)
+	if s.Verdict != control.Healthy {
+		return notHealthy(s)
+	}
+	return heldRetention(s.Warnings)
+}
+
+// heldRetention fails if a transaction holds back retention. That can fill a disk, so a monitor that
+// reads only the exit code must notice it.
+func heldRetention(warnings []control.StatusWarning) error {
+	for _, w := range warnings {
+		if w.Name == control.WarningKafkaTransactions {
+			return &exit.Error{
+				Err: errors.New(w.Reason), Code: exit.Refused,
+				Data: "everything is served, but the log keeps growing", Do: "let its producer end it, or run `margay kafka-transaction abort ID`",
+			}
+		}
+	}
+	return nil
 }
 
 // isCluster reports whether a status covers a cluster, which may have no brokers yet.

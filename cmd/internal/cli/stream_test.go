@@ -107,14 +107,14 @@ func TestStreamCommands(t *testing.T) {
 		{"create orders --partitioner murmur2 -o raw", "POST " + path + ` {"name":"orders","partitioner":"murmur2"}`, "orders\n"},
 		{"create orders --shards 0 -o raw", "POST " + path + ` {"name":"orders","shards":0}`, "orders\n"}, // an explicit value is sent
 		{"create orders --keep newest --max-keys 5 --ttl 1d -o raw", "POST " + path + ` {"keep":"newest","max_keys":5,"name":"orders","ttl":"1d"}`, "orders\n"},
-		{"update orders --keep newest --max-age 0s -o raw", "PATCH " + path + `/orders {"keep":"newest","max_age":"0s"}`, "orders\n"},
+		{"update orders --keep newest --max-age 0s -o raw --yes", "PATCH " + path + `/orders {"keep":"newest","max_age":"0s"}`, "orders\n"},
 		{"list -o raw", "GET " + path + " ", "orders\norders\n"},
 		{"ls shop -o raw", "GET /v1/tenants/default/namespaces/shop/streams ", "orders\norders\n"},
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/streams ", "orders\norders\n"},
 		{"info shop/orders -o raw", "GET /v1/tenants/default/namespaces/shop/streams/orders ", "orders\n"},
 		{"update orders --fsync never -o raw", "PATCH " + path + `/orders {"fsync":"never"}`, "orders\n"},
-		{"rm orders -o raw", "DELETE " + path + "/orders ", "orders\n"},
-		{"delete orders", "DELETE " + path + "/orders ", "stream default/default/orders and all of its records were deleted\n"},
+		{"rm orders -o raw --yes", "DELETE " + path + "/orders ", "orders\n"},
+		{"delete orders --yes", "DELETE " + path + "/orders ", "stream default/default/orders and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
 		var plane planeStub

@@ -51,7 +51,12 @@ object per shard.`,
 	flags.StringVar(&f.before, "before", "", "the first record to keep: OFFSET, TIME or latest")
 	flags.Uint32Var(&f.shard, "shard", 0, "trim this shard only")
 	command.Complete(cmd, "before", "latest")
-	return cmd
+	return a.irreversible(cmd, func(args []string) string {
+		if f.before == "" { // the command refuses that
+			return ""
+		}
+		return "deletes the records of " + args[0] + " before " + f.before
+	})
 }
 
 // trimmedView is a trimmed shard in JSON.

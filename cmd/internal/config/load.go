@@ -213,7 +213,7 @@ func (l *loader) readEnvironment() {
 	}
 	for name := range l.env {
 		if strings.HasPrefix(name, envPrefix) && !slices.Contains(known, name) {
-			if near := nearest(name, known); near != "" {
+			if near := arg.Nearest(name, known); near != "" {
 				name += " (did you mean " + near + "?)"
 			}
 			l.unknown = append(l.unknown, name)
@@ -242,7 +242,7 @@ func (l *loader) unknownPath(path string) string {
 }
 
 func unknownKey(key string, names []string) string {
-	if near := nearest(key, names); near != "" {
+	if near := arg.Nearest(key, names); near != "" {
 		return "no such key; did you mean " + near + "?"
 	}
 	return "no such key"

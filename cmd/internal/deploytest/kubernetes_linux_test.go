@@ -185,7 +185,7 @@ func testUpgrade(in *installation, l *lab) {
 	in.refuses("--reuse-values --set mode=joined", "installed with mode=separate")
 
 	in.step("upgrading")
-	if notes := in.helm("upgrade margay " + chart + " --reuse-values --set image=" + currentImage.name()); strings.Contains(notes, "161514a") {
+	if notes := in.helm("upgrade margay " + chart + " --reuse-values --set image=" + currentImage.name()); strings.Contains(notes, "release 0.6") {
 		in.Errorf("the notes warn of another release:\n%s", notes)
 	}
 	if replaced := in.update(); replaced != 5 {
@@ -207,7 +207,7 @@ func testNotes(in *installation) {
 		",controlplane.nodeSelector.no=node,gateway.replicas=0")
 	in.kubectl("patch statefulset margay-controlplane margay-broker -p", `{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}`)
 	for _, want := range []bool{true, false} {
-		if notes := in.helm("upgrade margay " + chart + " --reuse-values"); strings.Contains(notes, "161514a") != want {
+		if notes := in.helm("upgrade margay " + chart + " --reuse-values"); strings.Contains(notes, "release 0.6") != want {
 			in.Errorf("want a warning: %t, and the notes are:\n%s", want, notes)
 		}
 	}

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+// servedHome starts a node, and runs command lines that must succeed.
+func servedHome(t *testing.T, lines ...string) *home {
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
+	h.serve()
+	for _, line := range lines {
+		h.ok(strings.Fields(line)...)
+	}
+	return h
+}
+
+func TestCommandsReportCausesAndHints(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "stream create s", "stream create cold --tiered", "cache create c", "queue create q", "group create q workers",
+		"push q job", "key create app --grant publish:default/other --context-out app.yaml")
+	for _, c := range []struct {
+		line       string
+		code       int
+		want, omit string
+	}{
+		{"sub s --end --context app.yaml", 4, "subscribe to read", ""},
+		{"get c k --context app.yaml", 4, "read to get", "publish"},
+		{"consume q --group g --count 1 --context app.yaml", 4, "consume to join", ""},
+		{"stream list", 0, "in the store", ""},
+		{"stream info cold", 0, "in the store", ""},
+		{"get cold k", 4, "tiered", "upgrade"},
+		{"stream create s --shards 2", 4, "other settings", "another name"},
+		{"schedule create q nightly x --cron 0 3 * * *", 2, "in quotes", ""},
+		{"stream create t --partitions 3", 2, "--shards", ""},
+		{"queue create emailQueue", 2, "emailqueue", ""},
+		{"work q --group wrokers --count 1 -- true", 0, "if you meant workers", ""},
+		{"stream update s --keep newest", 0, "warning: this permanently", ""},
+		{"stream delete s", 0, "warning: this permanently", ""},
+		{"stream delete s", 5, "error", "warning"},
+		{"cache delete c --yes", 0, "deleted", "warning"},
+	} {
+		r := h.run("", strings.Fields(c.line)...)
+		text := r.out + r.err
+		if r.code != c.code || !strings.Contains(text, c.want) || c.omit != "" && strings.Contains(text, c.omit) {
+			t.Errorf("%s: want exit %d with %q and without %q: %+v", c.line, c.code, c.want, c.omit, r)
+		}
+	}
+}
+
+func TestRESTRefusalsHaveHints(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t)
+	as := func(agent string) *control.Client {
+		cfg := h.localContext().Client()
+		cfg.UserAgent = agent
+		c, err := control.NewClient(cfg)
+		h.must(err)
+		t.Cleanup(c.Close)
+		return c
+	}
+	if _, err := as("margay/0.6.0-dev+6567854b").ExportCatalog(t.Context()); err == nil || !strings.Contains(err.Error(), "upgrade the command") {
+		t.Errorf("a backup by 0.8: %v", err)
+	}
+	if _, err := as("margay/0.6.0-dev+e2901bff").ExportCatalog(t.Context()); err != nil {
+		t.Errorf("a backup by 0.9: %v", err)
+	}
+	_, err := as("").Logs(control.PresetQueue).Create(t.Context(), "default", "default", control.LogSpec{Name: "emailQueue"})
+	if err == nil || !strings.Contains(err.Error(), "emailqueue") {
+		t.Errorf("a name with a capital: %v", err)
+	}
+}
+
+func TestStatusFailsIfATransactionHoldsRetention(t *testing.T) {
+	h := newHome(t)
+	for name, want := range map[string]int{control.WarningKafkaTransactions: 4, control.WarningTier: 0} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			json.NewEncoder(w).Encode(control.Status{Verdict: control.Healthy, Warnings: []control.StatusWarning{{Name: name, Reason: "held"}}})
+		}))
+		t.Cleanup(server.Close)
+		if r := h.run("", "status", "--token", "t", "--address", server.URL, "-o", "raw"); r.code != want || r.out != "healthy\n" {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
+
+func TestLinesReportTheirWaitForSpace(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_STORAGE_DISK_RESERVE=1000TiB")
+	h.serve()
+	h.ok("stream", "create", "s", "--timeout", "1m")
+	p := h.start("pub", "s", "--lines")
+	p.say("first\n")
+	p.await(p.err, "waiting for space")
+}
+
+func TestVersionIsTheSameEverywhere(t *testing.T) {
+	h := newHome(t)
+	release, _, _ := strings.Cut(strings.Fields(versionFile)[0], "-")
+	if got := h.ok("--version"); got != h.ok("version") || !strings.HasPrefix(got, "margay "+release) {
+		t.Errorf("--version prints %q", got)
+	}
+	for file, want := range map[string]string{
+		"CHANGELOG.md":                  "## " + release,
+		"client/client.go":              "margay-go/" + release,
+		"deploy/helm/margay/Chart.yaml": "version: " + release + "\nappVersion: " + release,
+	} {
+		text, err := os.ReadFile("../../" + file)
+		if !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q: %v", file, want, err)
+		}
+	}
+}
