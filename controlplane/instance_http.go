@@ -156,6 +156,8 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	mux := http.NewServeMux()
 	mux.Handle("/", rest)
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))
+	mux.Handle("POST "+brokerapi.LoginPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.FetchLogin))
+	mux.Handle("POST "+brokerapi.LoginTokenPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.LoginToken))
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
 		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
 		claims, err := in.issuer.Verify(tok)

@@ -7,6 +7,8 @@ import (
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/token"
 )
 
 // CreateKafkaGroups creates the cache that holds Kafka consumer groups, unless it exists.
@@ -20,3 +22,18 @@ func (s *Server) EnableKafkaTransactions(ctx context.Context) error {
 
 // ExportHasTransactions reports whether an export is of a cluster that has used Kafka transactions.
 func ExportHasTransactions(e *control.CatalogExport) bool { return store.HasTransactions(e) }
+
+// FindLogin returns the SCRAM or certificate login with a name, or the zero value. It does no I/O.
+func (s *Server) FindLogin(name brokerapi.LoginName) brokerapi.Login {
+	return s.tenancy.FindLogin(name)
+}
+
+// LoginToken issues a token for a login whose proof the caller has checked.
+func (s *Server) LoginToken(ctx context.Context, ref brokerapi.LoginRef) (brokerapi.LoginToken, error) {
+	return s.tenancy.LoginToken(ctx, ref)
+}
+
+// Identify verifies an ID token, and returns its user's identity and roles. The error is only for the log.
+func (s *Server) Identify(ctx context.Context, tenant, provider, idToken string) (token.Claims, []string, error) {
+	return s.tenancy.Identify(ctx, tenant, provider, idToken)
+}

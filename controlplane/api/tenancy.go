@@ -36,9 +36,10 @@ func (a *API) registerTenancy() {
 		onReplace: "Removing or changing a grant revokes the tokens that have the role.",
 	}.register(a)
 	resources[control.APIKeySpec, control.APIKey]{
-		store: t.Keys(), kind: "key", parent: tenantPath, read: onTenant(), write: onTenant(),
+		store: guardedKeys{t.Keys()}, kind: "key", parent: tenantPath, read: onTenant(), write: onTenant(),
 		onCreate: "Only this response contains the secret.", onDelete: "Revokes its tokens and ends their connections.",
 	}.register(a)
+	a.registerKeyUpdate()
 	// Only operators choose the URLs that the control plane fetches.
 	resources[control.ProviderSpec, control.Provider]{
 		store: t.Providers(), replace: t.Providers().Replace, kind: "provider", parent: tenantPath, read: onTenant(),

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 
@@ -115,18 +116,20 @@ type Credentials interface {
 type APIKey struct {
 	ID         string        `json:"id"`
 	Name       string        `json:"name"`
-	Hash       []byte        `json:"hash"` // SHA-256 of the whole key
+	Hash       []byte        `json:"hash"` // SHA-256 of the whole key, but see [brokerapi.Logins.HashedTwice]
 	Tenant     string        `json:"tenant"`
 	Grants     []token.Grant `json:"grants"`
 	CreatedAt  time.Time     `json:"created_at"`
 	ExpiresAt  time.Time     `json:"expires_at"`      // zero: never
 	Roles      []string      `json:"roles,omitempty"` // of the key's tenant
 	LastUsedAt time.Time     `json:"last_used_at,omitzero"`
-	Version    uint64        `json:"version,omitempty"` // of the commit that created the key, if known
+	Version    uint64        `json:"version,omitempty"` // of the commit that created the key or changed its logins, if known
 	// Node names the node whose data directory holds the key, if it was created from format version 4 on.
 	// UsedElsewhere is set once such a key may have been used from another host.
 	Node          string `json:"node,omitempty"`
 	UsedElsewhere bool   `json:"used_elsewhere,omitempty"`
+	// Logins is zero below [control.FormatLogins].
+	Logins brokerapi.Logins `json:"logins,omitzero"`
 }
 
 // Subject returns the subject of the key's tokens.

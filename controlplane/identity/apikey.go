@@ -57,6 +57,5 @@ func KeyID(plain string) (string, bool) {
 }
 
 func keyMatches(row *catalog.APIKey, plain string) bool {
-	hash := sha256.Sum256([]byte(plain))
-	return subtle.ConstantTimeCompare(hash[:], row.Hash) == 1
+	return subtle.ConstantTimeCompare(row.Logins.Hash(plain), row.Hash) == 1
 }

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"strings"
 	"time"
 )
 
@@ -98,7 +99,7 @@ func newCA(cluster string, now time.Time) (pair, error) {
 
 func caTemplate(cluster string, now time.Time) x509.Certificate {
 	return x509.Certificate{
-		Subject:               pkix.Name{CommonName: "margay CA of " + cluster, Organization: []string{cluster}},
+		Subject:               pkix.Name{CommonName: caNamePrefix + cluster, Organization: []string{cluster}},
 		NotBefore:             now.Add(-clockSlack),
 		NotAfter:              now.Add(caLife),
 		IsCA:                  true,
@@ -151,4 +152,13 @@ func newPair(template x509.Certificate, parent *pair) (pair, error) {
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	return pair{cert: cert, key: key, der: der}, err
+}
+
+// caNamePrefix begins the common name of every CA that Margay generates.
+const caNamePrefix = "margay CA of "
+
+// FromGeneratedCA reports whether a certificate names a CA that Margay has generated as its issuer. It verifies
+// nothing, so use it only to refuse certificates.
+func FromGeneratedCA(cert *x509.Certificate) bool {
+	return strings.HasPrefix(cert.Issuer.CommonName, caNamePrefix)
 }

@@ -37,6 +37,8 @@ const (
 	// FormatVerdicts permits the entry of a verdict on a request. No request needs it, because shards store
 	// verdicts in an older form until then.
 	FormatVerdicts = FormatAwaitOpen
+	// FormatLogins permits the SCRAM verifiers and certificate subjects of API keys.
+	FormatLogins = FormatAwaitOpen
 	// FormatGroupFilters permits consumer groups that have a filter.
 	FormatGroupFilters = FormatAwaitOpen
 	// FormatCalls permits calls and their replies.

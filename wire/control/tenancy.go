@@ -52,6 +52,7 @@ type APIKeySpec struct {
 	Grants    []token.Grant `json:"grants,omitempty"`
 	Roles     []string      `json:"roles,omitempty"`
 	ExpiresIn *Duration     `json:"expires_in,omitempty" doc:"Default 365d; 0s means never"`
+	KeyLogins
 }
 
 // APIKey describes an API key.
@@ -63,6 +64,7 @@ type APIKey struct {
 	Roles      []string      `json:"roles,omitempty"`
 	ExpiresAt  time.Time     `json:"expires_at,omitzero"`
 	LastUsedAt time.Time     `json:"last_used_at,omitzero" doc:"The latest exchange for a token, within a minute"`
+	KeyLogins
 	Revision
 }
 

@@ -158,6 +158,7 @@ func (d *driver) driveTenancy() {
 		200 list-roles acme
 		201 create-key acme {"name":"k","roles":["r"],"expires_in":"1d"}
 		200 get-key acme k
+		200 update-key acme k {"scram":false}
 		200 list-keys acme
 		201 create-provider acme {"name":"p","issuer":%[2]q,"audience":"a"}
 		200 replace-provider acme p {"name":"p","issuer":%[2]q,"audience":"a","mappings":[{"claim":"c","value":"v","role":"r"}]}

@@ -87,6 +87,16 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	return mux
 }
 
+// ForBrokers serves another package's function as a request of package brokerapi, to registered brokers only.
+func ForBrokers[In, Out any](c *Coordinator, cluster string, f func(context.Context, In) (Out, error)) http.Handler {
+	return handle(cluster, func(ctx context.Context, from caller, in In) (out Out, err error) {
+		if err := c.admit(ctx, from, func(*store.State) {}); err != nil {
+			return out, err
+		}
+		return f(ctx, in)
+	})
+}
+
 func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Out, error)) http.HandlerFunc {
 	serve := func(w http.ResponseWriter, r *http.Request) (out Out, err error) {
 		if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {

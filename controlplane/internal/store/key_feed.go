@@ -7,15 +7,17 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/control/brokerapi"
 )
 
-// KeysSince returns the API keys and roles that changed after a head. If the head is zero, not part
+// KeysSince returns the API keys, roles and providers that changed after a head. If the head is zero, not part
 // of the catalog's history or older than the journal, it returns all. The caller must not modify
 // the slices in the result.
 func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
 	c := brokerapi.KeyChanges{Head: st.Head, Keys: map[string]brokerapi.Key{}, Roles: map[string]brokerapi.Role{}}
 	var keys, roles []string
+	var providersChanged bool
 	from := st.Head.Version
 	for _, d := range slices.Backward(st.journal) {
 		if d.to <= after.Version {
@@ -24,6 +26,7 @@ func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
 		from = d.from
 		keys = append(keys, d.keys...)
 		roles = append(roles, d.roles...)
+		providersChanged = providersChanged || d.providers
 	}
 	c.Full = after.Version == 0 || after.Version < from || !st.Knows(after)
 	if c.Full {
@@ -36,7 +39,7 @@ func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
 	}
 	for _, id := range keys {
 		if k, ok := st.apiKeys[id]; ok {
-			c.Keys[id] = brokerapi.Key{Hash: k.Hash, Tenant: k.Tenant, Name: k.Name, Grants: k.Grants, Roles: k.Roles, ExpiresAt: k.ExpiresAt}
+			c.Keys[id] = brokerKey(k)
 		} else {
 			c.RemovedKeys = append(c.RemovedKeys, id)
 		}
@@ -49,12 +52,30 @@ func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
 			c.RemovedRoles = append(c.RemovedRoles, role)
 		}
 	}
+	if c.Full || providersChanged {
+		c.Providers = st.brokerProviders()
+	}
 	return c
+}
+
+func brokerKey(k catalog.APIKey) brokerapi.Key {
+	return brokerapi.Key{Hash: k.Hash, Tenant: k.Tenant, Name: k.Name, Grants: k.Grants, Roles: k.Roles, ExpiresAt: k.ExpiresAt, Logins: k.Logins}
+}
+
+func (st *State) brokerProviders() map[string]brokerapi.Provider {
+	all := map[string]brokerapi.Provider{}
+	for tenant, named := range st.Providers.records {
+		for name, p := range named {
+			all[tenant+"/"+name] = brokerapi.Provider{Spec: p.Spec, Source: p.Source}
+		}
+	}
+	return all
 }
 
 // touchRow notes that a row of a table was written or removed.
 func (d *delta) touchRow(kind, key string) {
 	d.access = d.access || reachesBrokers(kind)
+	d.providers = d.providers || kind == kindProvider
 	if kind == kindRole {
 		d.roles = append(d.roles, key)
 	}

@@ -50,12 +50,13 @@ type State struct {
 
 // delta names what changed between two versions.
 type delta struct {
-	from, to uint64
-	logs     []batch.LogID
-	shards   []control.ShardRef
-	keys     []string // ids of API keys
-	roles    []string // as "tenant/name"
-	access   bool
+	from, to  uint64
+	logs      []batch.LogID
+	shards    []control.ShardRef
+	keys      []string // ids of API keys
+	roles     []string // as "tenant/name"
+	access    bool
+	providers bool // a provider was written or removed
 }
 
 const (

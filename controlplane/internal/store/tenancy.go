@@ -14,6 +14,7 @@ import (
 	"margay.dev/controlplane/internal/trust"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 
@@ -53,6 +54,7 @@ type tenancy struct {
 	tables      map[string]anyTable // by kind
 
 	keyIDs    map[string]map[string]string // by tenant and name
+	logins    brokerapi.LoginIndex
 	scrapers  map[string]time.Time
 	logCounts map[string]int // by "tenant" and by "tenant/namespace"
 	access    *control.Access
@@ -65,7 +67,7 @@ type revocation struct {
 
 func (st *State) initTenancy() {
 	st.tenancy = tenancy{
-		tables: map[string]anyTable{}, keyIDs: map[string]map[string]string{},
+		tables: map[string]anyTable{}, keyIDs: map[string]map[string]string{}, logins: brokerapi.LoginIndex{},
 		scrapers: map[string]time.Time{}, logCounts: map[string]int{}, access: &control.Access{},
 	}
 	st.Tenants = newTable[control.ScopeSpec](st, "tenant")
@@ -202,7 +204,7 @@ func (tx *Tx) Revoke(ids ...string) {
 }
 
 // TrimRevocations removes the revocations that brokers no longer need. It keeps those that disable
-// a role or provider that a restore brought back.
+// a role, provider or login that a restore brought back.
 func (tx *Tx) TrimRevocations(now time.Time) {
 	all := tx.revocations.Of("")
 	if len(all) <= keptRevocations {
@@ -212,6 +214,9 @@ func (tx *Tx) TrimRevocations(now time.Time) {
 	restored := map[string]bool{}
 	tx.Roles.addRevoked(tx.State, restored)
 	tx.Providers.addRevoked(tx.State, restored)
+	for _, l := range tx.logins {
+		restored[l.Source] = true
+	}
 	for _, id := range ids[keptRevocations:] {
 		if r := all[id]; !r.Spec.Permanent && !restored[id] && now.Sub(r.CreatedAt) > revocationLife {
 			tx.revocations.Remove(tx, "", id)
@@ -245,6 +250,9 @@ func (st *State) Key(id string) (catalog.APIKey, bool) {
 	return k, ok
 }
 
+// Login returns the login with a name, or the zero value. After a restore, its source may be revoked.
+func (st *State) Login(name brokerapi.LoginName) brokerapi.Login { return st.logins[name] }
+
 // PutKey adds or replaces an API key.
 func (tx *Tx) PutKey(k catalog.APIKey) { tx.writes[rowID{KindAPIKey, k.ID}] = k }
 
@@ -252,10 +260,11 @@ func (tx *Tx) PutKey(k catalog.APIKey) { tx.writes[rowID{KindAPIKey, k.ID}] = k 
 func (tx *Tx) NextVersion() uint64 { return tx.next.Version }
 
 func (st *State) putKey(k catalog.APIKey, d *delta) {
+	st.logins.Replace(k.ID, brokerKey(st.apiKeys[k.ID]), brokerKey(k))
 	st.apiKeys[k.ID] = k
 	d.keys = append(d.keys, k.ID)
 	setNested(st.keyIDs, k.Tenant, k.Name, k.ID)
-	if onlyScrapes(&k) {
+	if OnlyScrapes(&k) {
 		st.scrapers[hex.EncodeToString(k.Hash)], d.access = k.ExpiresAt, true
 	}
 }
@@ -263,6 +272,7 @@ func (st *State) putKey(k catalog.APIKey, d *delta) {
 func (st *State) dropKey(id string, d *delta) {
 	if k, ok := st.apiKeys[id]; ok {
 		delete(st.apiKeys, id)
+		st.logins.Replace(id, brokerKey(k), brokerapi.Key{})
 		d.keys = append(d.keys, id)
 		deleteNested(st.keyIDs, k.Tenant, k.Name)
 		delete(st.scrapers, hex.EncodeToString(k.Hash))
@@ -270,7 +280,8 @@ func (st *State) dropKey(id string, d *delta) {
 	}
 }
 
-func onlyScrapes(k *catalog.APIKey) bool {
+// OnlyScrapes reports whether a key is one that /metrics accepts in place of a token.
+func OnlyScrapes(k *catalog.APIKey) bool {
 	claims := token.Claims{Grants: k.Grants}
 	return len(k.Roles) == 0 && len(k.Grants) == 1 &&
 		slices.Equal(k.Grants[0].Actions, []token.Action{token.Metrics}) && claims.MayScrape()

@@ -107,6 +107,10 @@ func (s *Service) Record(e control.AuditEntry) {
 // RecordUse notes that a valid API key was used.
 func (s *Service) RecordUse(apiKey string) {
 	id, _ := identity.KeyID(apiKey)
+	s.recordUse(id)
+}
+
+func (s *Service) recordUse(id string) {
 	b := &s.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()

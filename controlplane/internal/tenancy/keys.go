@@ -48,7 +48,13 @@ func (c Keys) Create(ctx context.Context, tenant string, spec control.APIKeySpec
 	} else if *spec.ExpiresIn != 0 {
 		k.ExpiresAt = k.CreatedAt.Add(time.Duration(*spec.ExpiresIn))
 	}
-	err = c.service.change(ctx, func(tx *store.Tx) error {
+	logins, err := newLoginChange(tenant, spec.Name, initialLogins(spec.KeyLogins, plain))
+	if err != nil {
+		return doc, err
+	}
+	bare := k
+	err = c.changeKey(ctx, func(tx *store.Tx) error {
+		k = bare // the transaction may run again
 		if err := requireTenant(tx.State, tenant); err != nil {
 			return err
 		}
@@ -57,6 +63,12 @@ func (c Keys) Create(ctx context.Context, tenant string, spec control.APIKeySpec
 		}
 		if len(tx.KeyIDs(tenant)) >= maxKeys {
 			return code.New(code.TooMany, "a tenant can have at most %d keys", maxKeys).WithClass(code.ClassFatal)
+		}
+		if tx.KeyIDs(tenant)[k.Name] != "" { // a refused request must not raise the format version
+			return catalog.ErrExists
+		}
+		if err := logins.apply(tx, &k); err != nil {
+			return err
 		}
 		k.Version = tx.NextVersion()
 		return tx.AddKey(k, false)
@@ -98,6 +110,7 @@ func (c Keys) show(k catalog.APIKey) control.APIKey {
 	}
 	return control.APIKey{
 		Name: k.Name, ID: k.ID, Grants: grants, Roles: k.Roles, ExpiresAt: k.ExpiresAt,
+		KeyLogins:  showLogins(k.Logins),
 		LastUsedAt: c.service.backlog.lastUse(&k),
 		Revision:   control.Revision{CreatedAt: k.CreatedAt, Version: max(k.Version, 1)},
 	}

@@ -11,6 +11,7 @@ import (
 	"margay.dev/controlplane/internal/sso"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 
@@ -57,12 +58,5 @@ func (s *Service) Identify(ctx context.Context, tenant, provider, idToken string
 	if err != nil {
 		return c, nil, err
 	}
-	user, err := s.verifiers.Verify(ctx, &p.Spec, idToken, s.Wall)
-	if err != nil && !errors.Is(err, sso.ErrGroupsOmitted) {
-		return c, nil, err
-	}
-	return token.Claims{
-		Subject: "oidc/" + control.FullName(tenant, provider, user.Name), Name: user.Name, Tenant: tenant,
-		Sources: []string{p.Source}, ExpiresAt: user.Expires,
-	}, user.Roles, err
+	return s.idTokens.Identify(ctx, tenant, brokerapi.Provider{Spec: p.Spec, Source: p.Source}, idToken, s.Wall)
 }

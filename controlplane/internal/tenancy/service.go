@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"margay.dev/controlplane/identity"
-	"margay.dev/controlplane/internal/sso"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
@@ -45,7 +44,7 @@ type Service struct {
 	Node string
 
 	backlog   backlog
-	verifiers sso.Verifiers
+	idTokens  identity.IDTokens
 	elsewhere sync.Map // the ids of the nodes' keys that were used from another host
 }
 

@@ -5,6 +5,7 @@ package brokerapi
 import (
 	"time"
 
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -24,21 +25,32 @@ type KeyChanges struct {
 	Roles        map[string]Role `json:"roles,omitempty"`
 	RemovedKeys  []string        `json:"removed_keys,omitempty"`
 	RemovedRoles []string        `json:"removed_roles,omitempty"`
+	// Providers holds all OpenID Connect providers, by "tenant/name". It is nil if none has changed, and in
+	// the responses of earlier releases.
+	Providers map[string]Provider `json:"providers,omitzero"`
 }
 
 // Key can verify an API key, but does not contain it.
 type Key struct {
-	Hash      []byte        `json:"hash"` // SHA-256 of the whole key
+	Hash      []byte        `json:"hash"` // SHA-256 of the whole key, but see [Logins.HashedTwice]
 	Tenant    string        `json:"tenant"`
 	Name      string        `json:"name"`
 	Grants    []token.Grant `json:"grants,omitempty"`
 	Roles     []string      `json:"roles,omitempty"`     // of the key's tenant
 	ExpiresAt time.Time     `json:"expires_at,omitzero"` // zero: never
+	Logins    Logins        `json:"logins,omitzero"`
 }
 
 // Role is the grants of a role.
 type Role struct {
 	Grants []token.Grant `json:"grants,omitempty"`
 	// Source is the id that is revoked if the role is narrowed or deleted.
+	Source string `json:"source"`
+}
+
+// Provider is an OpenID Connect provider.
+type Provider struct {
+	Spec control.ProviderSpec `json:"spec"`
+	// Source is the id that is revoked if the provider is narrowed or deleted.
 	Source string `json:"source"`
 }

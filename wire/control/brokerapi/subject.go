@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package brokerapi
+
+import (
+	"cmp"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// maxSubject limits the text of a subject, in bytes.
+const maxSubject = 1024
+
+// attributeNames returns OpenSSL's names by OID. Stored subjects use them, so an entry must never be added
+// or changed.
+func attributeNames() map[string]string {
+	return map[string]string{
+		"2.5.4.3": "CN", "2.5.4.4": "SN", "2.5.4.5": "serialNumber", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST",
+		"2.5.4.9": "street", "2.5.4.10": "O", "2.5.4.11": "OU", "2.5.4.12": "title", "2.5.4.17": "postalCode", "2.5.4.42": "GN",
+		"0.9.2342.19200300.100.1.1": "UID", "0.9.2342.19200300.100.1.25": "DC", "1.2.840.113549.1.9.1": "emailAddress",
+	}
+}
+
+// SubjectOf returns a certificate's subject in the notation of RFC 2253. [pkix.Name.String] would not do: it
+// reorders attributes and drops repeated ones, so different subjects would share a text.
+func SubjectOf(cert *x509.Certificate) (string, error) {
+	var sequence pkix.RDNSequence
+	if _, err := asn1.Unmarshal(cert.RawSubject, &sequence); err != nil {
+		return "", fmt.Errorf("decode the certificate's subject: %w", err)
+	}
+	names := attributeNames()
+	var levels []string
+	for _, set := range slices.Backward(sequence) {
+		var attributes []string
+		for _, a := range set {
+			oid := a.Type.String()
+			value, ok := a.Value.(string)
+			if !ok {
+				return "", fmt.Errorf("decode the certificate's subject: attribute %s is not text", oid)
+			}
+			attributes = append(attributes, cmp.Or(names[oid], oid)+"="+escapeValue(value))
+		}
+		slices.Sort(attributes)
+		levels = append(levels, strings.Join(attributes, "+"))
+	}
+	return strings.Join(levels, ","), nil
+}
+
+// ParseSubject converts a subject in the notation of RFC 2253 to the form of [SubjectOf]. It ignores the case of
+// attribute names, spaces around separators, and the "subject=" that OpenSSL prints.
+func ParseSubject(text string) (string, error) {
+	if len(text) > maxSubject {
+		return "", fmt.Errorf("a subject can have at most %d bytes", maxSubject)
+	}
+	var levels []string
+	for _, level := range splitUnescaped(strings.TrimPrefix(text, "subject="), ',') {
+		var attributes []string
+		for _, given := range splitUnescaped(level, '+') {
+			attribute, err := parseAttribute(given)
+			if err != nil {
+				return "", fmt.Errorf("subject %.200q: %w; `openssl x509 -noout -subject -nameopt RFC2253` prints the right form, such as CN=shop,O=Acme", text, err)
+			}
+			attributes = append(attributes, attribute)
+		}
+		slices.Sort(attributes)
+		levels = append(levels, strings.Join(attributes, "+"))
+	}
+	return strings.Join(levels, ","), nil
+}
+
+func splitUnescaped(text string, separator byte) (parts []string) {
+	start := 0
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case separator:
+			parts = append(parts, text[start:i])
+			start = i + 1
+		}
+	}
+	return append(parts, text[start:])
+}
+
+func parseAttribute(text string) (string, error) {
+	given, escaped, _ := strings.Cut(text, "=")
+	given = strings.TrimSpace(given)
+	value, err := unescapeValue(strings.TrimLeft(escaped, " "))
+	if err != nil {
+		return "", err
+	}
+	for oid, name := range attributeNames() {
+		if given == oid || strings.EqualFold(given, name) {
+			return name + "=" + escapeValue(value), nil
+		}
+	}
+	oid, err := x509.ParseOID(given)
+	if err != nil {
+		return "", fmt.Errorf("%.40q is neither a known attribute nor an OID", given)
+	}
+	return oid.String() + "=" + escapeValue(value), nil
+}
+
+func unescapeValue(text string) (string, error) {
+	if digits, ok := strings.CutPrefix(text, "#"); ok { // as Java and OpenSSL print the attributes that they lack
+		var value string
+		der, err := hex.DecodeString(strings.TrimSpace(digits))
+		if err == nil {
+			_, err = asn1.Unmarshal(der, &value)
+		}
+		if err != nil || value == "" {
+			return "", errors.New("a value after # must be an ASN.1 string in hexadecimal")
+		}
+		return value, nil
+	}
+	var value []byte
+	for strings.TrimLeft(text, " ") != "" {
+		b, width := text[0], 1
+		if b == '"' || text == `\` {
+			return "", errors.New("a quote or backslash needs a backslash before it")
+		}
+		if b == '\\' {
+			b, width = text[1], 2
+			if decoded, err := hex.DecodeString(text[1:min(3, len(text))]); err == nil {
+				b, width = decoded[0], 3
+			}
+		}
+		value = append(value, b)
+		text = text[width:]
+	}
+	if len(value) == 0 || !utf8.Valid(value) {
+		return "", errors.New("each part must be ATTRIBUTE=VALUE, in UTF-8")
+	}
+	return string(value), nil
+}
+
+// escapeValue also escapes what a terminal would not print.
+func escapeValue(value string) string {
+	var out []byte
+	for i, r := range value {
+		switch {
+		case !unicode.IsPrint(r):
+			for _, b := range []byte(string(r)) {
+				out = fmt.Appendf(out, `\%02X`, b)
+			}
+		case strings.ContainsRune(`,+"\<>;`, r), r == '#' && i == 0, r == ' ' && (i == 0 || i == len(value)-1):
+			out = append(out, '\\', byte(r))
+		default:
+			out = utf8.AppendRune(out, r)
+		}
+	}
+	return string(out)
+}
