@@ -40,6 +40,8 @@ type Config struct {
 	// DevToken is required with DevKey. It returns a token for the local broker that grants everything in
 	// the default namespace and never expires, so that connections need no control plane.
 	DevToken func() string
+	// Logins selects how clients log in, outside developer mode.
+	Logins Logins
 	// Topics selects whether topics are created on use, and the defaults of new topics.
 	Topics Topics
 	// SessionTimeout is how long a member with group.protocol=consumer keeps its partitions without a
@@ -107,6 +109,9 @@ func (c *Config) Validate() error {
 	}
 	if d := c.initialRebalanceDelay(); d < 0 || d > maxInitialRebalanceDelay {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: an initial rebalance delay of %v is not between 0s and %v", d, maxInitialRebalanceDelay))
+	}
+	if err := c.checkLogins(); err != nil {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: %w", err))
 	}
 	return errors.Join(errs...)
 }

@@ -47,7 +47,7 @@ type conn struct {
 	// running holds the goroutines that end with the connection's context.
 	running sync.WaitGroup
 
-	login loginState // owned by the reader
+	login loginState // owned by the reader, except for its credential
 	user  *user.User // completed by the login, before any handler runs
 	handlers
 

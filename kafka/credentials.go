@@ -5,7 +5,6 @@ package kafka
 import (
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -30,10 +29,12 @@ const (
 	// exchangeRetry is the pause between attempts to reach the control plane for one key.
 	exchangeRetry = time.Second
 
-	errInvalidKey deniedError = "the API key is not valid"
+	errInvalidKey     deniedError = "the API key is not valid"
+	errInvalidToken   deniedError = "the token is not valid here, has expired or was revoked; that of a provider needs the extension provider=TENANT/PROVIDER"
+	errInvalidIDToken deniedError = "the provider's token is not valid"
 )
 
-// logins exchanges API keys for tokens, and shares the tokens among connections.
+// logins exchanges proofs for tokens, and shares the tokens among connections.
 type logins struct {
 	plane control.ClientConfig
 	keys  KeyVerifier
@@ -47,10 +48,10 @@ func newLogins(plane control.ClientConfig, keys KeyVerifier) *logins {
 	return &logins{plane: plane, keys: keys, cached: map[[sha256.Size]byte]*credential{}, debts: map[string]time.Time{}}
 }
 
-// credential returns the credential of a key that has a token. The error is a deniedError if the
-// control plane rejects the key. A key that is cached, or that the broker can verify, is never throttled.
-func (l *logins) credential(ctx context.Context, key, host string) (*credential, error) {
-	id := sha256.Sum256([]byte(key))
+// credentialFor returns the credential of a proof that has a token. The error is a deniedError if the
+// control plane rejects the proof. One that is cached, or that the broker can verify, is never throttled.
+func (l *logins) credentialFor(ctx context.Context, p proof, host string) (*credential, error) {
+	id := sha256.Sum256([]byte(p.id()))
 	l.mu.Lock()
 	c, known := l.cached[id]
 	if !known {
@@ -60,14 +61,16 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 				break
 			}
 		}
-		c = &credential{plane: l.plane, keys: l.keys, turn: make(chan struct{}, 1)}
-		c.plane.APIKey = key
+		c = &credential{plane: l.plane, proof: p, turn: make(chan struct{}, 1)}
 		l.cached[id] = c
 	}
 	l.mu.Unlock()
 	var err error
-	_, genuine := l.keys.VerifyKey(key)
-	if !known && !genuine { // a host's failures must not lock out its clients that have valid keys
+	genuine := known
+	if !known {
+		_, genuine = p.verify(ctx)
+	}
+	if !genuine { // a host's failures must not lock out its clients that have valid keys
 		err = l.awaitThrottle(ctx, host)
 	}
 	if err == nil {
@@ -108,6 +111,13 @@ func (l *logins) throttle(host string, now time.Time) time.Duration {
 	return 0
 }
 
+// failed records a failed login.
+func (l *logins) failed(host string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.charge(host, time.Now())
+}
+
 // charge records a failed login. The caller holds mu.
 func (l *logins) charge(host string, now time.Time) {
 	if len(l.debts) >= maxCredentials {
@@ -118,11 +128,11 @@ func (l *logins) charge(host string, now time.Time) {
 	}
 }
 
-// credential is an API key with its latest token.
+// credential is a proof with its latest token.
 type credential struct {
 	plane control.ClientConfig
-	keys  KeyVerifier
-	turn  chan struct{} // a lock, held while the key is exchanged for a token; guards the fields below
+	proof proof
+	turn  chan struct{} // a lock, held while the proof is exchanged for a token; guards the fields below
 
 	latest   issuedToken // the newest token that the control plane has issued
 	failure  error       // why the last exchange failed
@@ -131,8 +141,7 @@ type credential struct {
 
 // localCredential returns a credential whose token needs no renewal.
 func localCredential(plane control.ClientConfig, key, token string) *credential {
-	plane.APIKey = key
-	return &credential{plane: plane, keys: noKeys{}, turn: make(chan struct{}, 1), latest: issuedToken{text: token, renewAt: time.Now().AddDate(100, 0, 0)}}
+	return &credential{plane: plane, proof: keyProof{noKeys{}, key}, turn: make(chan struct{}, 1), latest: issuedToken{text: token, renewAt: time.Now().AddDate(100, 0, 0)}}
 }
 
 type issuedToken struct {
@@ -156,7 +165,7 @@ func (c *credential) token(ctx context.Context, rejected string) (issuedToken, e
 	if time.Now().Before(c.latest.renewAt) {
 		return c.latest, nil
 	}
-	v, genuine := c.keys.VerifyKey(c.plane.APIKey)
+	v, genuine := c.proof.verify(ctx)
 	if !genuine || !v.Outage { // during a known outage, a verified key does not wait for an exchange
 		c.renew(ctx, v.Life > 0 || c.latest.text != "")
 		if c.failure == nil {
@@ -168,7 +177,7 @@ func (c *credential) token(ctx context.Context, rejected string) (issuedToken, e
 	}
 	switch {
 	case v.Expired: // the token grace does not extend the life of a key
-		return issuedToken{}, errInvalidKey
+		return issuedToken{}, fmt.Errorf("%w: it has expired", errInvalidKey)
 	case v.Life > 0:
 		return v.standIn()
 	case c.latest.text != "":
@@ -207,7 +216,7 @@ func (c *credential) lock(ctx context.Context) error {
 
 func (c *credential) unlock() { <-c.turn }
 
-// renew exchanges the key, unless that has just failed, and records the outcome. If there is a token
+// renew exchanges the proof, unless that has just failed, and records the outcome. If there is a token
 // to fall back on, it waits only briefly.
 func (c *credential) renew(ctx context.Context, fallback bool) {
 	if time.Since(c.failedAt) < exchangeRetry {
@@ -226,19 +235,12 @@ func (c *credential) renew(ctx context.Context, fallback bool) {
 }
 
 func (c *credential) exchange(ctx context.Context) error {
-	client, err := control.NewClient(c.plane)
+	t, err := c.proof.exchange(ctx, c.plane)
+	if _, denied := errors.AsType[deniedError](err); denied {
+		c.latest = issuedToken{}
+	}
 	if err != nil {
 		return err
-	}
-	defer client.Close()
-	t, err := client.Exchange(ctx)
-	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
-	switch {
-	case errors.Is(err, code.Unauthenticated) && !badCertificate: // that fault is not the key's
-		c.latest = issuedToken{}
-		return errInvalidKey
-	case err != nil:
-		return fmt.Errorf("exchange the API key: %w", err)
 	}
 	life := time.Until(t.ExpiresAt)
 	var claims jwt.RegisteredClaims // the control plane's clock may differ from the local one
@@ -249,9 +251,20 @@ func (c *credential) exchange(ctx context.Context) error {
 	return nil
 }
 
-// controlPlane returns a client that acts with the key. The caller closes it.
+// controlPlane returns a client that acts with the credential. The caller closes it.
 func (c *credential) controlPlane() (*control.Client, error) {
 	cfg := c.plane
 	cfg.Timeout = protocol.RequestTimeout
+	if p, ok := c.proof.(keyProof); ok {
+		cfg.APIKey = p.key
+		return control.NewClient(cfg)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), protocol.LookupTimeout) // an admin request outlives its connection
+	defer cancel()
+	t, err := c.clusterToken(ctx)
+	if err != nil {
+		return nil, code.New(code.Unavailable, "%w", err)
+	}
+	cfg.Token = t.text
 	return control.NewClient(cfg)
 }

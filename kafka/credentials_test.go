@@ -41,6 +41,10 @@ func newTokenService(t *testing.T) *tokenService {
 	return s
 }
 
+func (s *tokenService) credential(ctx context.Context, key, host string) (*credential, error) {
+	return s.credentialFor(ctx, keyProof{s.keys, key}, host)
+}
+
 func isDenied(err error) bool {
 	_, denied := errors.AsType[deniedError](err)
 	return denied

@@ -66,6 +66,12 @@ func New(cfg Config) (*Server, error) {
 	cfg.MaxTransactionTimeout = cmp.Or(cfg.MaxTransactionTimeout, txn.MaxTimeout)
 	cfg.Topics.Partitions = cmp.Or(cfg.Topics.Partitions, 1)
 	cfg.Topics.Retention = cfg.Topics.Retention.Truncate(time.Millisecond)
+	if cfg.Logins.Wall == nil {
+		cfg.Logins.Wall = time.Now
+	}
+	if cfg.Logins.ClientCAs != nil {
+		cfg.TLS = withClientCertificates(cfg.TLS, &cfg.Logins)
+	}
 	s := &Server{
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
 		logins: newLogins(cfg.ControlPlane, keysOf(cfg.Broker)), metrics: newMetrics(cfg.Registerer), anonymous: map[string]int{},

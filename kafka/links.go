@@ -85,7 +85,7 @@ func (c *conn) openRelay(ctx context.Context) (*link.Conn, error) {
 // a one, so that mode exchanges its key, which needs the control plane.
 func (c *conn) clusterToken(ctx context.Context) (issuedToken, error) {
 	if !c.srv.dev() {
-		return c.login.credential.clusterToken(ctx)
+		return c.login.credential.Load().clusterToken(ctx)
 	}
 	local := c.srv.cfg.DevToken()
 	return localCredential(c.srv.cfg.ControlPlane, c.srv.cfg.DevKey, local).token(ctx, local)

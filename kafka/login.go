@@ -3,50 +3,62 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/link"
 	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/sasl"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 	"margay.dev/wire/wait"
 )
 
-const (
-	mechanismPlain = "PLAIN"
-	// renewalRetry is the pause after a renewal that could not reach the control plane.
-	renewalRetry = 5 * time.Second
-)
+// Every login takes the same steps:
+//
+//  1. A SASL mechanism or the client's certificate yields a [proof].
+//  2. A [credential] exchanges the proof for a token, or has the broker sign one during an outage.
+//  3. The connection presents the token to the broker, which enforces grants, quotas and revocation.
+//  4. A goroutine repeats steps 2 and 3 before the token expires.
 
-// The steps of a login.
-const (
-	expectHandshake    = iota
-	expectAuthenticate // SaslHandshake had version 1, so SaslAuthenticate follows
-	expectBareToken    // SaslHandshake had version 0, so a SASL token follows without a request header
-	loginDone
-)
+// renewalRetry is the pause after a renewal that could not reach the control plane.
+const renewalRetry = 5 * time.Second
 
 type loginState struct {
-	step       int
-	deadline   time.Time
-	clientID   string
-	succeeded  func()
-	credential *credential // does not change once the login is done
+	deadline    time.Time
+	clientID    string
+	certificate *clientCertificate // nil if the client has sent none, or uses SASL
+
+	step      int // of the SASL exchange
+	mechanism string
+	scram     *sasl.SCRAM   // nil unless a challenge awaits its proof
+	session   time.Duration // the time within which the client must authenticate again; zero if never
+
+	done        bool // stays set while the client authenticates again
+	succeeded   func()
+	credential  atomic.Pointer[credential]
+	stopRenewal func() // ends step 4, and waits for it
 }
 
 // loggedIn may be called by the reader, or after the reader has ended.
-func (c *conn) loggedIn() bool { return c.login.step == loginDone }
+func (c *conn) loggedIn() bool { return c.login.done }
 
-// deniedError is a failed login that the client should not retry.
+// trusted reports whether the client may stay idle and send large requests. A client without SASL does not know
+// that its first request logs it in.
+func (c *conn) trusted() bool {
+	return c.loggedIn() || c.srv.dev() || c.login.certificate != nil && c.login.certificate.mapped
+}
+
+// deniedError is a failed login that the client should not retry. The client sees only this text, and the log
+// also has that of the errors that wrap it.
 type deniedError string
 
 func (e deniedError) Error() string { return string(e) }
@@ -58,122 +70,157 @@ func handshakeError(err error) error {
 	return fmt.Errorf("%w: TLS handshake: %w", errLogin, err)
 }
 
-// sasl serves SaslHandshake and SaslAuthenticate.
-func (c *conn) sasl(ctx context.Context, r *request) error {
-	if err := r.decode(); err != nil {
-		return err
+// restartLoginTimeout extends the deadline of a connection that was allowed to be idle.
+func (c *conn) restartLoginTimeout() {
+	if c.trusted() {
+		c.login.deadline = time.Now().Add(c.srv.cfg.LoginTimeout)
 	}
-	var err error
-	response := r.ResponseKind()
-	switch out := response.(type) {
-	case *kmsg.SASLHandshakeResponse:
-		out.SupportedMechanisms = []string{mechanismPlain}
-		switch mechanism := r.Request.(*kmsg.SASLHandshakeRequest).Mechanism; {
-		case c.srv.dev() || c.login.step != expectHandshake:
-			out.ErrorCode = errcode.IllegalSaslState
-			err = errors.New("the connection needs no SASL handshake")
-		case mechanism != mechanismPlain:
-			out.ErrorCode = errcode.UnsupportedSaslMechanism
-			err = fmt.Errorf("SASL mechanism %.40q is not supported: use PLAIN", mechanism)
-		case out.Version == 0:
-			c.login.step = expectBareToken
-		default:
-			c.login.step = expectAuthenticate
-		}
-		c.login.clientID = string(r.clientID)
-	case *kmsg.SASLAuthenticateResponse:
-		if c.login.step != expectAuthenticate {
-			out.ErrorCode = errcode.IllegalSaslState
-			err = errors.New("SaslAuthenticate must follow SaslHandshake")
-			break
-		}
-		err = c.plainLogin(ctx, r.Request.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
-		if err != nil {
-			if _, denied := errors.AsType[deniedError](err); !denied {
-				return fmt.Errorf("%w: %w", errLogin, err) // clients retry a disconnect, but not an error
-			}
-			out.ErrorCode, out.ErrorMessage = errcode.SaslAuthenticationFailed, new(err.Error())
-		}
-	}
-	c.reply(r.correlation, response)
-	if err != nil {
-		return fmt.Errorf("%w: %w", errLogin, err)
-	}
-	return nil
-}
-
-// bareLogin serves the token that follows version 0 of the handshake. The response is an empty token.
-func (c *conn) bareLogin(ctx context.Context, plain []byte) error {
-	if err := c.plainLogin(ctx, plain); err != nil {
-		return fmt.Errorf("%w: %w", errLogin, err)
-	}
-	c.drain() // the responder must not be writing to the socket
-	return c.write([]byte{0, 0, 0, 0})
-}
-
-// plainLogin checks a SASL/PLAIN message (RFC 4616).
-func (c *conn) plainLogin(ctx context.Context, message []byte) error {
-	actAs, rest, _ := strings.Cut(string(message), "\x00")
-	name, key, _ := strings.Cut(rest, "\x00")
-	tenant, namespace, _ := strings.Cut(name, "/")
-	if !control.ValidName(tenant) || !control.ValidName(namespace) || actAs != "" && actAs != name {
-		return deniedError("the user name must be TENANT/NAMESPACE, such as default/default")
-	}
-	if !strings.HasPrefix(key, control.APIKeyPrefix) {
-		return deniedError("the password must be an API key, which starts with " + control.APIKeyPrefix)
-	}
-	return c.logIn(ctx, tenant, namespace, key)
 }
 
 func (c *conn) devLogin(ctx context.Context, clientID string) error {
-	c.login.deadline = time.Now().Add(c.srv.cfg.LoginTimeout) // the connection may have been idle
+	c.restartLoginTimeout()
 	c.login.clientID = clientID
-	if err := c.logIn(ctx, control.DefaultTenant, control.DefaultNamespace, c.srv.cfg.DevKey); err != nil {
+	scope := sasl.Scope{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace}
+	if err := c.logIn(ctx, scope, nil, time.Time{}); err != nil {
 		return fmt.Errorf("%w: %w", errLogin, err)
 	}
 	return nil
 }
 
-// logIn opens the native connection and keeps it authenticated until ctx ends.
-func (c *conn) logIn(ctx context.Context, tenant, namespace, key string) (err error) {
+// findLogin returns the login with a name if it passes a check, which must refuse the zero value. The broker's
+// copy may lack a key that was just created, so only the control plane's can deny a login. An unknown name and a
+// wrong proof take the same path.
+func (c *conn) findLogin(ctx context.Context, name brokerapi.LoginName, check func(brokerapi.Login) error) (brokerapi.Login, error) {
+	directory := c.srv.cfg.Logins.Directory
+	l, _ := directory.KnownLogin(name)
+	cause := check(l)
+	if cause == nil {
+		return l, nil
+	}
+	ctx, cancel := context.WithDeadline(ctx, c.login.deadline)
+	defer cancel()
+	err := c.srv.logins.awaitThrottle(ctx, c.user.Host)
+	if err == nil {
+		l, err = directory.FetchLogin(ctx, name)
+	}
+	if err != nil {
+		return l, fmt.Errorf("%.1100s: %w; cannot confirm that: %w", name, cause, err)
+	}
+	if cause := check(l); cause != nil {
+		c.srv.logins.failed(c.user.Host)
+		return l, fmt.Errorf("%w: %.1100s: %w", errInvalidKey, name, cause)
+	}
+	return l, nil
+}
+
+// logIn authenticates the native connection with a proof, which is nil in developer mode. It keeps that up until
+// ctx ends, or until expires if that is set. If the scope is zero, the grants select it.
+func (c *conn) logIn(ctx context.Context, scope sasl.Scope, p proof, expires time.Time) error {
 	timed, cancel := context.WithDeadline(ctx, c.login.deadline)
 	defer cancel()
-	if c.srv.dev() {
-		c.login.credential = localCredential(c.srv.cfg.ControlPlane, key, c.srv.cfg.DevToken())
-	} else {
-		c.login.credential, err = c.srv.logins.credential(timed, key, c.user.Host)
-	}
+	next, err := c.credentialFor(timed, p)
 	if err != nil {
 		return err
 	}
+	present := c.openSession
+	if c.loggedIn() {
+		c.login.stopRenewal() // or it could present the old token after the new one
+		present = c.renewSession
+	}
+	c.login.credential.Store(next)
+	presented, err := present(timed, scope)
+	if err != nil {
+		return err
+	}
+	c.login.step = expectHandshake
+	c.startRenewal(ctx, presented, expires)
+	return nil
+}
+
+func (c *conn) credentialFor(ctx context.Context, p proof) (*credential, error) {
+	if cfg := &c.srv.cfg; c.srv.dev() {
+		return localCredential(cfg.ControlPlane, cfg.DevKey, cfg.DevToken()), nil
+	}
+	return c.srv.logins.credentialFor(ctx, p, c.user.Host)
+}
+
+// openSession opens the native connection, and completes the user.
+func (c *conn) openSession(ctx context.Context, scope sasl.Scope) (issuedToken, error) {
 	u := c.user
-	u.Tenant, u.Namespace = tenant, namespace
-	u.ControlPlane = c.login.credential.controlPlane
+	u.ControlPlane = func() (*control.Client, error) { return c.login.credential.Load().controlPlane() }
 	u.ClientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")
-	n, err := c.openForUser(timed)
+	n, err := c.openForUser(ctx)
 	if err != nil {
-		return err
+		return issuedToken{}, err
 	}
-	presented, err := c.authenticate(timed, n)
-	if err == nil && !u.HasGrants() {
-		err = deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.Tenant, u.Namespace))
+	presented, err := c.authenticate(ctx, n)
+	if err == nil {
+		u.Tenant = cmp.Or(scope.Tenant, u.Claims().Tenant)
+		u.Namespace = cmp.Or(scope.Namespace, control.SoleNamespace(u.Claims().Grants))
+		err = c.requireGrants()
 	}
 	if err != nil {
 		n.Close()
-		return err
+		return issuedToken{}, err
 	}
 	u.Link = n
-	c.login.step = loginDone
+	c.login.done = true
 	c.login.succeeded()
-	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, presented)) })
-	return nil
+	return presented, nil
+}
+
+// renewSession presents a client's next token.
+func (c *conn) renewSession(ctx context.Context, scope sasl.Scope) (issuedToken, error) {
+	u := c.user
+	subject := u.Claims().Subject
+	presented, err := c.authenticate(ctx, u.Link)
+	if err != nil {
+		return issuedToken{}, err
+	}
+	// The connection's state belongs to its first user. This is no denial: a new connection will work.
+	moves := scope != sasl.Scope{} && scope != sasl.Scope{Tenant: u.Tenant, Namespace: u.Namespace}
+	if moves || u.Claims().Subject != subject {
+		return issuedToken{}, errors.New("the next token is for another user or namespace")
+	}
+	return presented, c.requireGrants()
+}
+
+func (c *conn) requireGrants() error {
+	switch u := c.user; {
+	case u.HasGrants():
+		return nil
+	case c.login.mechanism == sasl.OAuthBearer:
+		return deniedError(fmt.Sprintf("the token grants nothing in %s/%s; the extension namespace=TENANT/NAMESPACE selects another", u.Tenant, u.Namespace))
+	default:
+		return deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.Tenant, u.Namespace))
+	}
+}
+
+func (c *conn) startRenewal(ctx context.Context, presented issuedToken, expires time.Time) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	c.login.stopRenewal = func() {
+		cancel()
+		<-ended
+	}
+	c.running.Go(func() {
+		defer close(ended)
+		if !expires.IsZero() {
+			expire := func() { c.stop(errors.New("the client's certificate or token has expired")) }
+			defer time.AfterFunc(expires.Sub(c.srv.cfg.Logins.Wall()), expire).Stop()
+		}
+		err := c.keepAuthenticated(ctx, presented)
+		if ctx.Err() == nil {
+			c.stop(err)
+		}
+	})
 }
 
 // authenticate presents the user's token to the broker, and returns it.
 func (c *conn) authenticate(ctx context.Context, n *link.Conn) (issuedToken, error) {
 	rejected := ""
 	for {
-		t, err := c.login.credential.token(ctx, rejected)
+		t, err := c.login.credential.Load().token(ctx, rejected)
 		if err != nil {
 			return issuedToken{}, err
 		}

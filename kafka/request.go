@@ -43,6 +43,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		if err := t.HandshakeContext(ctx); err != nil {
 			return handshakeError(err)
 		}
+		c.noteCertificate(t.ConnectionState().VerifiedChains)
 	}
 	for ctx.Err() == nil {
 		if c.budget.Overdrawn() { // one connection must not take the shared budget
@@ -71,18 +72,18 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	c.readWithin(transferTimeout)
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	limit := int(min(produceRequest, c.srv.cfg.RequestBytes/2))
-	if !c.loggedIn() && !c.srv.dev() {
+	if !c.trusted() {
 		limit = smallRequest // a client that has not logged in must not hold much memory
 	}
 	if size < requestHead || size > limit {
 		return protocol.Refuse("a frame of %d bytes is not between %d and %d; check the client's security protocol", size, requestHead, limit)
 	}
 	if c.login.step == expectBareToken {
-		plain, err := c.readBody(ctx, size, &r.charge)
+		message, err := c.readBody(ctx, size, &r.charge)
 		if err != nil {
 			return err
 		}
-		return c.bareLogin(ctx, plain)
+		return c.bareLogin(ctx, message)
 	}
 	if _, err := io.ReadFull(c.in, head[4:]); err != nil {
 		return err
@@ -143,7 +144,7 @@ func (c *conn) replyAPIVersions(correlation int32, version int16, rest []byte) {
 
 func (c *conn) readWithin(d time.Duration) {
 	deadline := c.login.deadline // requests before the login do not extend it
-	if c.loggedIn() || c.srv.dev() {
+	if c.trusted() {
 		deadline = time.Now().Add(d)
 	}
 	_ = c.socket.SetReadDeadline(deadline) // a failure shows in the read
@@ -184,8 +185,12 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 	case key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
 		return c.sasl(ctx, r)
 	case c.loggedIn():
+	case c.login.certificate != nil:
+		if err := c.certificateLogin(ctx, string(r.clientID)); err != nil {
+			return fmt.Errorf("%w: %w", errLogin, err)
+		}
 	case !c.srv.dev():
-		return fmt.Errorf("%w: the client sent %s first; configure SASL/PLAIN", errLogin, key.Name())
+		return fmt.Errorf("%w: the client sent %s first; configure %s", errLogin, key.Name(), c.srv.offeredLogins())
 	default:
 		if err := c.devLogin(ctx, string(r.clientID)); err != nil {
 			return err

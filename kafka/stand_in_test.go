@@ -40,8 +40,7 @@ func TestStandInTokensServeOnlyIfTheControlPlaneCannot(t *testing.T) {
 	} {
 		s := newTokenService(t)
 		s.failure.Store(int32(c.failure))
-		key := &credential{plane: s.plane, keys: &oneKey{c.key}, turn: make(chan struct{}, 1), latest: issuedToken{text: c.earlier}}
-		key.plane.APIKey = "key"
+		key := &credential{plane: s.plane, proof: keyProof{&oneKey{c.key}, "key"}, turn: make(chan struct{}, 1), latest: issuedToken{text: c.earlier}}
 		issued, err := key.token(t.Context(), "")
 		got := issued.text
 		if isDenied(err) {
@@ -73,7 +72,8 @@ func TestRelayNeverGetsAStandInToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &conn{srv: &Server{}, login: loginState{credential: key}}
+	c := &conn{srv: &Server{}}
+	c.login.credential.Store(key)
 	if got, err := c.clusterToken(t.Context()); err == nil {
 		t.Errorf("a key that was first used in the outage got the token %q", got.text)
 	}

@@ -2,7 +2,11 @@
 
 package node
 
-import "time"
+import (
+	"time"
+
+	"margay.dev/kafka"
+)
 
 // Kafka enables the listener for Kafka clients.
 type Kafka struct {
@@ -34,4 +38,13 @@ type Kafka struct {
 	// MaxTransactionTimeout is the longest timeout that a transactional producer may ask for. The default
 	// is 24 h.
 	MaxTransactionTimeout time.Duration
+	// Mechanisms lists the SASL mechanisms, with commas between them: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and
+	// OAUTHBEARER. The default is PLAIN, and "none" admits only client certificates.
+	Mechanisms string
+	// ClientCA is a PEM file with the CAs of client certificates. A client that presents one and uses no SASL
+	// acts as the API key that has its subject. The file is read at the start.
+	ClientCA string
 }
+
+// CheckMechanisms returns an error if Mechanisms is not a valid list, or leaves no way to log in.
+func (k *Kafka) CheckMechanisms() error { return kafka.CheckMechanisms(k.Mechanisms, k.ClientCA != "") }

@@ -29,10 +29,10 @@ func clientsDir(t *testing.T) string {
 	return dir
 }
 
-// javaClassPath returns the Java client and its codecs, from Trino's Kafka plugin.
+// javaClassPath returns the Java client, its codecs and its JSON parser, from Trino's Kafka plugin.
 func javaClassPath(t *testing.T, dir string) string {
 	t.Helper()
-	needed := regexp.MustCompile(`/plugin/kafka/(.*[_/])?(kafka-clients|slf4j-api|lz4-java|snappy-java|zstd-jni)-[^/]*\.jar$`)
+	needed := regexp.MustCompile(`/plugin/kafka/(.*[_/])?(kafka-clients|slf4j-api|lz4-java|snappy-java|zstd-jni|jackson-core|jackson-databind)-[^/]*\.jar$|/lib/.*jackson-annotations-[^/]*\.jar$`)
 	var jars []string
 	must(t, filepath.WalkDir(filepath.Join(dir, "trino"), func(path string, _ fs.DirEntry, err error) error {
 		if needed.MatchString(path) {

@@ -22,15 +22,19 @@ import (
 
 func (a *app) keyCommand() *cobra.Command {
 	k := resourceKind[control.APIKeySpec, control.APIKey]{
-		app: a, noun: "key", sample: "shop --tenant acme", bind: a.onTenant, header: "NAME EXPIRES LAST-USED ROLES GRANTS",
+		app: a, noun: "key", sample: "shop --tenant acme", bind: a.onTenant, header: "NAME EXPIRES LAST-USED ROLES GRANTS KAFKA-LOGINS",
 		open: func(c tenantCall) control.Resources[control.APIKeySpec, control.APIKey] { return c.Keys(c.tenant) },
 		row: func(k control.APIKey) []any {
-			return []any{k.Name, timeOr(k.ExpiresAt, "never"), timeOr(k.LastUsedAt, "never"), strings.Join(k.Roles, ","), (*grantList)(&k.Grants)}
+			cells := []any{k.Name, timeOr(k.ExpiresAt, "never"), timeOr(k.LastUsedAt, "never"), strings.Join(k.Roles, ","), (*grantList)(&k.Grants)}
+			if logins := loginsText(k.KeyLogins); logins != "" { // the raw rows of other keys must keep their five fields
+				cells = append(cells, logins)
+			}
+			return cells
 		},
 	}
 	create := k.command("create", "Create an API key", "add")
 	create.Long = `The key is printed once, or saved with --context-out or --key-out. If the file of --key-out already
-holds the key of this name, the command succeeds and changes nothing, not even the key's grants.`
+holds the key of this name, the command succeeds and changes nothing, not even the key's grants or logins.`
 	create.Example = exampleLines("key create",
 		"shop --tenant acme --grant 'publish:prod/orders' --context-out shop.yaml",
 		"acme/sensor-1 --role device --expires-in 90d", "prometheus --grant metrics --expires-in 0")
@@ -40,6 +44,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 	flags := create.Flags()
 	flags.StringSliceVar(&spec.Roles, "role", nil, "a role of the tenant; repeatable")
 	flags.Var((*command.Duration)(&life), "expires-in", "lifetime of the key; 0 means that it never expires (default 365d)")
+	loginFlags(create, &spec.KeyLogins)
 	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key; - prints the context")
 	keyFile := flags.String("key-out", "", "file to save the key alone to, instead of printing it")
 	a.onTenant(create, func(ctx context.Context, c tenantCall) error {
@@ -52,7 +57,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 		}
 		return a.createKey(ctx, c, spec, *file, *keyFile)
 	})
-	return parentCommand("key", "Create, list and revoke API keys", create, k.list(), k.info(),
+	return parentCommand("key", "Create, list and revoke API keys", create, a.keyUpdate(k), k.list(), k.info(),
 		k.remove("revoke", "Revoke an API key and end its connections", "delete"))
 }
 
@@ -118,16 +123,7 @@ func soleNamespace(ctx context.Context, c tenantCall, key control.APIKey) string
 		role, _ := c.Roles(c.tenant).Get(ctx, name) // the namespace is only a convenience
 		grants = slices.Concat(grants, role.Grants)
 	}
-	var namespaces []string
-	for _, g := range grants {
-		if levels := strings.Split(g.Resource, "/"); len(levels) == 3 && levels[1] != "*" {
-			namespaces = append(namespaces, levels[1])
-		}
-	}
-	if namespaces = slices.Compact(namespaces); len(namespaces) == 1 {
-		return namespaces[0]
-	}
-	return control.DefaultNamespace
+	return control.SoleNamespace(grants)
 }
 
 func (a *app) signingKeyCommand() *cobra.Command {

@@ -38,3 +38,17 @@ func TestInitialRebalanceDelayDefaultsToZeroOnlyInDeveloperMode(t *testing.T) {
 		}
 	}
 }
+
+func TestKafkaLoginsThatCannotWorkAreRefused(t *testing.T) {
+	for settings, want := range map[string]string{
+		"MARGAY_KAFKA_MECHANISMS=PLAIN":                                    "need kafka.listen",
+		"MARGAY_KAFKA_DEV=true MARGAY_KAFKA_MECHANISMS=OAUTHBEARER":        "has no logins",
+		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_CLIENT_CA=ca.pem":        "needs TLS",
+		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_MECHANISMS=PLAIN,GSSAPI": "is not one of",
+		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_MECHANISMS=none":         "need a CA",
+	} {
+		if _, err := Load(Input{Environ: strings.Fields(settings)}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", settings, err, want)
+		}
+	}
+}

@@ -251,7 +251,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 	c := &Config{}
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
 	c.Cluster.ControlPlanes, c.Cluster.PeerTransport = URLs{"https://cp1"}, "tls"
-	c.Kafka.Listen = ":9092"
+	c.Kafka.Listen, c.Kafka.Mechanisms = ":9092", Mechanisms{"PLAIN"}
 	base := node.Config{Membership: c.Membership()}
 	c.Apply(&base)
 	for _, f := range all {

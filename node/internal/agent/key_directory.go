@@ -3,7 +3,6 @@
 package agent
 
 import (
-	"crypto/sha256"
 	"crypto/subtle"
 	"maps"
 	"reflect"
@@ -18,20 +17,23 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// keyDirectory is the broker's copy of the hashed API keys and the roles. It is safe for concurrent use.
+// keyDirectory is the broker's copy of the hashed API keys, the roles and the providers. It is safe for concurrent use.
 type keyDirectory struct {
 	received chan struct{} // signalled by each response of the control plane
+	idTokens identity.IDTokens
 
 	mu        sync.Mutex
 	head      brokerapi.Head
 	keys      map[string]brokerapi.Key
 	roles     map[string]brokerapi.Role
-	edits     uint64    // counts the changes of keys and roles
-	confirmed time.Time // when the copy was last known to be current; zero if there is none
+	providers map[string]brokerapi.Provider // replaced, and never modified
+	logins    brokerapi.LoginIndex          // of keys
+	edits     uint64                        // counts the changes of keys, roles and providers
+	confirmed time.Time                     // when the copy was last known to be current; zero if there is none
 }
 
 func newKeyDirectory() *keyDirectory {
-	return &keyDirectory{received: make(chan struct{}, 1), keys: map[string]brokerapi.Key{}, roles: map[string]brokerapi.Role{}}
+	return &keyDirectory{received: make(chan struct{}, 1), keys: map[string]brokerapi.Key{}, roles: map[string]brokerapi.Role{}, logins: brokerapi.LoginIndex{}}
 }
 
 func (d *keyDirectory) position() brokerapi.Head {
@@ -50,10 +52,21 @@ func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at ti
 	if c.Full {
 		clear(d.keys)
 		clear(d.roles)
+		clear(d.logins)
+	}
+	for id, k := range c.Keys {
+		d.logins.Replace(id, d.keys[id], k)
+	}
+	for _, id := range c.RemovedKeys {
+		d.logins.Replace(id, d.keys[id], brokerapi.Key{})
+	}
+	providersChanged := c.Full || c.Providers != nil
+	if providersChanged {
+		d.providers = c.Providers
 	}
 	keysChanged := merge(d.keys, c.Keys, c.RemovedKeys)
 	rolesChanged := merge(d.roles, c.Roles, c.RemovedRoles)
-	if c.Full || keysChanged || rolesChanged {
+	if c.Full || keysChanged || rolesChanged || providersChanged {
 		d.edits++
 	}
 	d.head, d.confirmed = c.Head, at
@@ -84,24 +97,63 @@ func (d *keyDirectory) state() (edits uint64, confirmed time.Time) {
 func (d *keyDirectory) snapshot() brokerapi.KeyChanges {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return brokerapi.KeyChanges{Head: d.head, Full: true, Keys: maps.Clone(d.keys), Roles: maps.Clone(d.roles)}
+	return brokerapi.KeyChanges{Head: d.head, Full: true, Keys: maps.Clone(d.keys), Roles: maps.Clone(d.roles), Providers: d.providers}
 }
 
 // claims returns the claims that the control plane would put in the key's token, with the key's own
 // expiry. It reports false alike for an unknown id, a wrong secret and a revoked key.
 func (d *keyDirectory) claims(apiKey string, access *control.Access) (token.Claims, bool) {
 	id, _ := identity.KeyID(apiKey)
-	hash := sha256.Sum256([]byte(apiKey))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	k := d.keys[id]
-	c := token.Claims{Subject: "key/" + id, Name: k.Name, Tenant: k.Tenant, Grants: k.Grants, ExpiresAt: k.ExpiresAt}
-	// The catalog may be more recent than the directory, so its revocations come first.
-	if subtle.ConstantTimeCompare(hash[:], k.Hash) != 1 || access.Revokes(&c) {
+	if subtle.ConstantTimeCompare(k.Logins.Hash(apiKey), k.Hash) != 1 {
 		return token.Claims{}, false
 	}
-	for _, name := range k.Roles {
-		if r, ok := d.roles[k.Tenant+"/"+name]; ok && !access.Revokes(&token.Claims{Subject: r.Source}) {
+	return d.withRoles(ownClaims(id, k), k.Roles, access)
+}
+
+// login returns a login and the claims of its token, or zero values if it is unknown or revoked.
+func (d *keyDirectory) login(name brokerapi.LoginName, access *control.Access) (brokerapi.Login, token.Claims) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l := d.logins[name]
+	k := d.keys[l.KeyID]
+	c := ownClaims(l.KeyID, k)
+	c.Sources = []string{l.Source}
+	c, valid := d.withRoles(c, k.Roles, access)
+	if !valid || !l.Exists() {
+		return brokerapi.Login{}, token.Claims{}
+	}
+	return l, c
+}
+
+func (d *keyDirectory) provider(tenant, name string) (brokerapi.Provider, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p, ok := d.providers[tenant+"/"+name]
+	return p, ok
+}
+
+// userClaims completes the claims of a provider's user.
+func (d *keyDirectory) userClaims(user token.Claims, roles []string, access *control.Access) (token.Claims, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.withRoles(user, roles, access)
+}
+
+func ownClaims(id string, k brokerapi.Key) token.Claims {
+	return token.Claims{Subject: "key/" + id, Name: k.Name, Tenant: k.Tenant, Grants: k.Grants, ExpiresAt: k.ExpiresAt}
+}
+
+// withRoles adds the grants of roles to claims, unless the claims are revoked. The caller holds mu.
+func (d *keyDirectory) withRoles(c token.Claims, roles []string, access *control.Access) (token.Claims, bool) {
+	// The catalog may be more recent than the directory, so its revocations come first.
+	if access.Revokes(&c) {
+		return token.Claims{}, false
+	}
+	for _, name := range roles {
+		if r, ok := d.roles[c.Tenant+"/"+name]; ok && !access.Revokes(&token.Claims{Subject: r.Source}) {
 			c.Grants = slices.Concat(c.Grants, r.Grants)
 			c.Sources = append(c.Sources, r.Source)
 		}

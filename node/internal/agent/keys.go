@@ -37,10 +37,15 @@ type savedKeys struct {
 // Their ExpiresAt is the key's own, or zero, and may have passed. KeyClaims reports false if the key
 // is unknown or revoked, or if the broker has no recent copy of the keys.
 func (a *Agent) KeyClaims(apiKey string) (token.Claims, bool) {
-	if _, confirmed := a.keys.state(); confirmed.IsZero() || time.Since(confirmed)-a.Outage() > maxKeysLag {
+	if !a.hasRecentKeys() {
 		return token.Claims{}, false
 	}
 	return a.keys.claims(apiKey, a.catalog.access())
+}
+
+func (a *Agent) hasRecentKeys() bool {
+	_, confirmed := a.keys.state()
+	return !confirmed.IsZero() && time.Since(confirmed)-a.Outage() <= maxKeysLag
 }
 
 // followKeys polls an instance for changes of the keys until ctx ends.
@@ -84,6 +89,9 @@ func (a *Agent) loadKeys() {
 	case saved.Cluster != a.cfg.Cluster:
 		a.log.Warn("ignoring the saved API keys of another cluster", "file", path)
 	default:
+		if saved.Providers == nil { // an earlier release saved or sent the keys, so ask for everything again
+			saved.Head = brokerapi.Head{}
+		}
 		age := max(a.cfg.Wall().Sub(info.ModTime()), 0)
 		a.keys.apply(brokerapi.Head{}, &saved.KeyChanges, time.Now().Add(-age))
 	}

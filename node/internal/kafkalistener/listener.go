@@ -17,6 +17,7 @@ import (
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/hostport"
+	"margay.dev/node/internal/keypair"
 	"margay.dev/node/internal/server"
 	"margay.dev/node/internal/sockets"
 	"margay.dev/wire/control"
@@ -36,6 +37,8 @@ type Config struct {
 	SessionTimeout        time.Duration
 	InitialRebalanceDelay *time.Duration
 	MaxTransactionTimeout time.Duration
+	Mechanisms            string
+	ClientCA              string
 }
 
 // listener is the [server.Listener] for Kafka clients. They reach the broker through in-memory
@@ -101,8 +104,9 @@ func (k *listener) Configure(d *descriptors.Budget, cfg *broker.Config) {
 
 func (k *listener) Register(cfg *agent.Config) {
 	cfg.Node.KafkaAddress = k.address
-	// Logins need the hashed keys only to outlast an outage of the control plane.
-	cfg.FollowKeys = !k.cfg.Dev && k.node.Role.Cluster().TokenGrace > 0
+	// PLAIN needs the hashed keys only to outlast an outage of the control plane.
+	onlyPlain := k.cfg.ClientCA == "" && cmp.Or(k.cfg.Mechanisms, "PLAIN") == "PLAIN"
+	cfg.FollowKeys = !k.cfg.Dev && (!onlyPlain || k.node.Role.Cluster().TokenGrace > 0)
 }
 
 func (k *listener) Open(context.Context) (_ session.Listener, err error) {
@@ -110,16 +114,12 @@ func (k *listener) Open(context.Context) (_ session.Listener, err error) {
 	limits := n.Config.Broker.Limits.WithDefaults()
 	memory := session.ListenMemory(n.Config.Session)
 	plane := n.Role.ControlPlane()
+	adapter := kafkaBroker{MemoryListener: memory, node: n, plane: plane, standalone: k.standalone}
 	cfg := kafka.Config{
-		Node:    n.ID.Node,
-		Cluster: n.ID.Cluster,
-		Address: k.address,
-		Broker: kafkaBroker{
-			MemoryListener: memory,
-			node:           n,
-			plane:          plane,
-			standalone:     k.standalone,
-		},
+		Node:                  n.ID.Node,
+		Cluster:               n.ID.Cluster,
+		Address:               k.address,
+		Broker:                adapter,
 		Groups:                newKafkaGroups(n, plane),
 		ControlPlane:          plane.Client,
 		Limits:                limits.Records,
@@ -132,6 +132,12 @@ func (k *listener) Open(context.Context) (_ session.Listener, err error) {
 		SessionTimeout:        k.cfg.SessionTimeout,
 		MaxTransactionTimeout: k.cfg.MaxTransactionTimeout,
 		InitialRebalanceDelay: k.cfg.InitialRebalanceDelay,
+		Logins: kafka.Logins{
+			Mechanisms:        k.cfg.Mechanisms,
+			Directory:         adapter.directory(),
+			IsNodeCertificate: k.isNodeCertificate,
+			Wall:              n.Config.Wall,
+		},
 		Topics: kafka.Topics{
 			CreateOnUse: k.cfg.CreateTopics,
 			Partitions:  k.cfg.DefaultPartitions,
@@ -143,6 +149,11 @@ func (k *listener) Open(context.Context) (_ session.Listener, err error) {
 	}
 	if !k.cfg.Dev && !k.cfg.Plaintext {
 		cfg.TLS = n.ServerTLS()
+	}
+	if k.cfg.ClientCA != "" {
+		if cfg.Logins.ClientCAs, err = k.loadClientCAs(); err != nil {
+			return nil, fmt.Errorf("%w %s (kafka.client_ca): %w", keypair.ErrUnusable, k.cfg.ClientCA, err)
+		}
 	}
 	if k.cfg.Dev {
 		if cfg.DevKey, err = n.Role.AdminKey(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker"
+	"margay.dev/controlplane"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/frontend"
 	"margay.dev/node/internal/peernet"
@@ -72,6 +73,8 @@ type ControlPlane struct {
 		CreateKafkaGroups(context.Context) error
 		EnableKafkaTransactions(context.Context) error
 	}
+	// Local is the control plane of a single node. It is nil in a cluster.
+	Local *controlplane.Server
 	// EnableRouting is [broker.Config.EnableRouting].
 	EnableRouting func(context.Context) error
 }

@@ -274,7 +274,7 @@ func (s *Role) ControlPlane() server.ControlPlane {
 			CA:      []byte(s.context.CA),
 			TLS:     &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostport.Host(n.Address)},
 		},
-		Kafka: s.control, EnableRouting: s.control.EnableRouting,
+		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting,
 	}
 }
 

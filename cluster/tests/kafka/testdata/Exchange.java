@@ -16,15 +16,35 @@ public class Exchange {
         var p = new Properties();
         p.put("bootstrap.servers", System.getenv("KAFKA_BROKERS"));
         if (KEY != null) {
-            p.put("security.protocol", "SASL_SSL");
             p.put("ssl.truststore.type", "PEM");
             p.put("ssl.truststore.location", System.getenv("KAFKA_CA"));
-            p.put("sasl.mechanism", "PLAIN");
-            p.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required"
-                + " username=\"default/default\" password=\"" + KEY + "\";");
+            logIn(p, System.getenv());
         }
         for (int i = 0; i < pairs.length; i += 2) p.put(pairs[i], pairs[i + 1]);
         return p;
+    }
+
+    static void logIn(Properties p, Map<String, String> env) {
+        if (env.containsKey("KAFKA_CERT")) {
+            p.put("security.protocol", "SSL");
+            p.put("ssl.keystore.type", "PEM");
+            p.put("ssl.keystore.location", env.get("KAFKA_CERT"));
+            return;
+        }
+        var security = "org.apache.kafka.common.security.";
+        var mechanism = env.getOrDefault("KAFKA_MECHANISM", "PLAIN");
+        var module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+        var options = "username=\"" + env.getOrDefault("KAFKA_USER", "default/default") + "\" password=\"" + KEY + "\"";
+        if (mechanism.equals("OAUTHBEARER")) {
+            module = "oauthbearer.OAuthBearerLoginModule";
+            options = "clientId=\"test\" clientSecret=\"" + KEY + "\"";
+            if (!env.get("KAFKA_PROVIDER").isEmpty()) options += " extension_provider=\"" + env.get("KAFKA_PROVIDER") + "\"";
+            p.put("sasl.oauthbearer.token.endpoint.url", env.get("KAFKA_TOKEN_URL"));
+            p.put("sasl.login.callback.handler.class", security + "oauthbearer.OAuthBearerLoginCallbackHandler");
+        }
+        p.put("security.protocol", "SASL_SSL");
+        p.put("sasl.mechanism", mechanism);
+        p.put("sasl.jaas.config", security + module + " required " + options + ";");
     }
 
     static Producer<String, String> producer(String... pairs) {

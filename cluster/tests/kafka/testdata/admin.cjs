@@ -96,7 +96,9 @@ async function describeACLs() {
     operation: AclOperationTypes.ANY,
     permissionType: AclPermissionTypes.ANY,
   };
-  await assert.rejects(admin.describeAcls(all), { type: "SECURITY_DISABLED" });
+  if (!process.env.KAFKA_KEY) return assert.rejects(admin.describeAcls(all), { type: "SECURITY_DISABLED" });
+  const { resources } = await admin.describeAcls(all);
+  assert.ok(resources.some((r) => r.resourceType === AclResourceTypes.TOPIC && r.resourceName === "*"));
 }
 
 async function remove() {

@@ -4,9 +4,10 @@ import asyncio
 import os
 import ssl
 import sys
+import time
 
 BROKERS, TOPIC, CA, KEY = (os.environ.get("KAFKA_" + name) for name in ("BROKERS", "TOPIC", "CA", "KEY"))
-USER = "default/default"
+USER = os.environ.get("KAFKA_USER", "default/default")
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 if sys.argv[2:] == ["bare"]:  # as if the optional packages were not installed
     CODECS = ["none", "gzip"]
@@ -24,6 +25,17 @@ def show(key, value):
     print(f"{key.decode()}={value.decode()}")
 
 
+def confluent_login():
+    if cert := os.environ.get("KAFKA_CERT"):
+        return {"security.protocol": "SSL", "ssl.certificate.location": cert, "ssl.key.location": cert}
+    sasl = {"security.protocol": "SASL_SSL", "sasl.mechanism": os.environ.get("KAFKA_MECHANISM", "PLAIN")}
+    if sasl["sasl.mechanism"] != "OAUTHBEARER":
+        return sasl | {"sasl.username": USER, "sasl.password": KEY}
+    provider = os.environ["KAFKA_PROVIDER"]
+    extensions = {"provider": provider} if provider else {"namespace": "default/default"}
+    return sasl | {"oauth_cb": lambda _: (KEY, time.time() + 600, "", extensions)}
+
+
 def confluent():
     import confluent_kafka as k
     from confluent_kafka.admin import AdminClient, NewTopic
@@ -31,9 +43,9 @@ def confluent():
     print("version:" + k.libversion()[0])
     common = {"bootstrap.servers": BROKERS}
     if KEY:
-        common |= {"security.protocol": "SASL_SSL", "ssl.ca.location": CA, "sasl.mechanism": "PLAIN"}
-        common |= {"sasl.username": USER, "sasl.password": KEY}
+        common |= {"ssl.ca.location": CA} | confluent_login()
     admin = AdminClient(common)
+    admin.poll(0)  # calls oauth_cb
     admin.create_topics([NewTopic(TOPIC + "-admin", 2, 1)])[TOPIC + "-admin"].result()
 
     def delivered(error, _):

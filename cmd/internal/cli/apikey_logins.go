@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/control"
+)
+
+// maxKeyInput bounds what is read from standard input, in bytes.
+const maxKeyInput = 1 << 10
+
+func loginFlags(cmd *cobra.Command, l *control.KeyLogins) {
+	flags := cmd.Flags()
+	flags.BoolVar(&l.SCRAM, "scram", false, "let Kafka clients use the key as a SCRAM password; raises the format version to 7")
+	flags.StringVar(&l.Subject, "subject", "", "subject of the Kafka client certificates that act as the key, such as CN=shop,O=Acme; raises the format version to 7")
+	flags.StringVar(&l.SubjectNamespace, "subject-namespace", "", "namespace of those clients (default: the only one that the grants name, or else default)")
+}
+
+func loginsText(l control.KeyLogins) string {
+	var all []string
+	if l.SCRAM {
+		all = append(all, "SCRAM")
+	}
+	if l.Subject != "" {
+		all = append(all, l.Subject+" in "+l.SubjectNamespace)
+	}
+	return strings.Join(all, "; ")
+}
+
+func (a *app) keyUpdate(k resourceKind[control.APIKeySpec, control.APIKey]) *cobra.Command {
+	cmd := k.command("update", "Change how Kafka clients log in as an API key")
+	cmd.Long = `--scram reads the key from standard input, because the cluster has only its hash. --scram=false and
+--subject '' remove a login, and end its connections. The key and its grants stay the same.`
+	cmd.Example = exampleLines("key update", "shop --scram < shop.key", "acme/shop --subject CN=shop,O=Acme", "shop --scram=false")
+	var want control.KeyLogins
+	loginFlags(cmd, &want)
+	return a.onTenant(cmd, func(ctx context.Context, c tenantCall) (err error) {
+		update := control.KeyUpdate{
+			SCRAM:            given(cmd.Flags(), "scram", want.SCRAM),
+			Subject:          given(cmd.Flags(), "subject", want.Subject),
+			SubjectNamespace: want.SubjectNamespace,
+		}
+		if update.SCRAM == nil && update.Subject == nil {
+			return exit.Misuse("--scram or --subject is required")
+		}
+		if want.SCRAM {
+			if update.Secret, err = a.readKey(); err != nil {
+				return err
+			}
+		}
+		key, err := c.UpdateKey(ctx, c.tenant, c.name, update)
+		if err != nil {
+			return err
+		}
+		if want.SCRAM {
+			a.Warn("a backup from before the key had SCRAM holds a hash that works as its SCRAM-SHA-256 password: guard it, or offer only SCRAM-SHA-512")
+		}
+		return a.PrintOutcome(key, c.name, "key "+c.fullName()+" has the Kafka logins: "+cmp.Or(loginsText(key.KeyLogins), "only PLAIN"))
+	})
+}
+
+// readKey reads one line, so that a key that is pasted into a terminal needs no end of file.
+func (a *app) readKey() (string, error) {
+	a.Note("reading the key from standard input")
+	lines := bufio.NewScanner(transform.NewReader(io.LimitReader(a.Streams.In, maxKeyInput), unicode.BOMOverride(transform.Nop)))
+	lines.Scan()
+	key := strings.TrimSpace(lines.Text())
+	if lines.Err() == nil && !strings.HasPrefix(key, control.APIKeyPrefix) {
+		return "", exit.Misuse("--scram needs the API key on standard input")
+	}
+	return key, lines.Err()
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafkalistener
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"slices"
+
+	"margay.dev/controlplane/identity"
+)
+
+// loadClientCAs reads the CAs of client certificates.
+func (k *listener) loadClientCAs() (*x509.CertPool, error) {
+	text, err := identity.ReadPEM(k.cfg.ClientCA)
+	if err != nil {
+		return nil, err
+	}
+	block, rest := pem.Decode(text)
+	if block == nil {
+		return nil, errors.New("the file contains no PEM certificate")
+	}
+	pool := x509.NewCertPool()
+	for ; block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			return nil, errors.New("the file must contain only certificates")
+		}
+		ca, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		if k.isNodeCertificate([]*x509.Certificate{ca}, nil) {
+			return nil, errors.New("this CA issues the certificates of nodes: clients need a CA of their own")
+		}
+		pool.AddCert(ca)
+	}
+	return pool, nil
+}
+
+// isNodeCertificate implements [kafka.Logins.IsNodeCertificate]. The check of the CA file is not enough,
+// because a company's root may be above the CAs of both nodes and clients.
+func (k *listener) isNodeCertificate(chain []*x509.Certificate, hosts []string) bool {
+	if slices.ContainsFunc(chain, identity.FromGeneratedCA) {
+		return true
+	}
+	intermediates := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		intermediates.AddCert(c)
+	}
+	verifies := func(roots *x509.CertPool, usage x509.ExtKeyUsage) bool {
+		_, err := chain[0].Verify(x509.VerifyOptions{
+			Roots: roots, Intermediates: intermediates, CurrentTime: k.node.Config.Wall(), KeyUsages: []x509.ExtKeyUsage{usage},
+		})
+		return err == nil
+	}
+	// An operator may have supplied the cluster's CA.
+	if roots := k.node.Role.ControlPlane().Client.TLS.RootCAs; roots != nil && verifies(roots, x509.ExtKeyUsageAny) {
+		return true
+	}
+	// The CA of tls.cert may serve clients too, so only a certificate that passes for a broker counts.
+	own := k.node.OperatorCert
+	covers := func(host string) bool { return chain[0].VerifyHostname(host) == nil }
+	return own != nil && slices.ContainsFunc(hosts, covers) && verifies(own.Roots, x509.ExtKeyUsageServerAuth)
+}
