@@ -99,11 +99,12 @@ func (c *conn) findLogin(ctx context.Context, name brokerapi.LoginName, check fu
 	}
 	ctx, cancel := context.WithDeadline(ctx, c.login.deadline)
 	defer cancel()
-	err := c.srv.logins.awaitThrottle(ctx, c.user.Host)
-	if err == nil {
-		l, err = directory.FetchLogin(ctx, name)
+	if err := c.srv.logins.awaitThrottle(ctx, c.user.Host); err != nil {
+		return l, fmt.Errorf("%.1100s: %w; %w", name, cause, err)
 	}
+	l, err := directory.FetchLogin(ctx, name)
 	if err != nil {
+		c.srv.logins.failed(c.user.Host) // an outage must not lift the limit
 		return l, fmt.Errorf("%.1100s: %w; cannot confirm that: %w", name, cause, err)
 	}
 	if cause := check(l); cause != nil {

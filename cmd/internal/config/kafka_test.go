@@ -47,7 +47,7 @@ func TestKafkaLoginsThatCannotWorkAreRefused(t *testing.T) {
 		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_MECHANISMS=PLAIN,GSSAPI": "is not one of",
 		"MARGAY_KAFKA_PLAINTEXT=true MARGAY_KAFKA_MECHANISMS=none":         "need a CA",
 	} {
-		if _, err := Load(Input{Environ: strings.Fields(settings)}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Load(Input{Environ: strings.Fields("HOME=/home/a " + settings)}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", settings, err, want)
 		}
 	}
