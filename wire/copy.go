@@ -18,6 +18,7 @@ const (
 	CopyDigests                    // any replica's batch digests, as CopyData
 	CopyFiles                      // the leader's files up to the high-water mark, and then the objects of its rows, as CopyData
 	CopyLocalFiles                 // like CopyFiles, but with only the names of the objects
+	CopyObject                     // the object of the leader's row that holds sequence From, as CopyData
 )
 
 // CopyDigestSize is the size of a batch's digest: its sequence and 16 bytes of a hash.
@@ -49,7 +50,7 @@ func (f *ReadCopy) Append(dst []byte) []byte {
 // Parse reads the body.
 func (f *ReadCopy) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeReadCopy}
-	f.Log, f.Shard, f.Kind = c.logID(), c.u32(), CopyKind(c.enum(uint8(CopyLocalFiles)))
+	f.Log, f.Shard, f.Kind = c.logID(), c.u32(), CopyKind(c.enum(uint8(CopyObject)))
 	f.From, f.Until = c.u64(), c.u64()
 	return c.done()
 }

@@ -138,6 +138,10 @@ const (
 	TypeCall        Type = 130
 	TypeAwaitCall   Type = 131
 	TypeCallOutcome Type = 132
+
+	TypeCopyFrom  Type = 140
+	TypeCopyRound Type = 141
+	TypeCopyEvent Type = 142
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -175,6 +179,8 @@ var typeNames = [...]string{
 	TypeFindLoss: "find_loss", TypeLoss: "loss", TypeAcceptLoss: "accept_loss",
 
 	TypeCall: "call", TypeAwaitCall: "await_call", TypeCallOutcome: "call_outcome",
+
+	TypeCopyFrom: "copy_from", TypeCopyRound: "copy_round", TypeCopyEvent: "copy_event",
 }
 
 // Known reports whether this build knows the type.

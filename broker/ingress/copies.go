@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -80,9 +81,11 @@ func (s *Server) readLeader(ctx context.Context, f *wire.ReadCopy, send func(wir
 		// The replicas of a tiered shard hold nothing below the local start.
 		return send(&wire.CopyBounds{From: v.LocalStart().Sequence, Until: v.Mark, Generation: stored.Generation})
 	}
-	return shard.ExportTiers(ctx, f.Kind == wire.CopyFiles, func(file string, data []byte) error {
-		return send(&wire.CopyData{File: file, Data: data})
-	})
+	emit := func(file string, data []byte) error { return send(&wire.CopyData{File: file, Data: data}) }
+	if f.Kind == wire.CopyObject {
+		return leader.SourceOf(shard).Object(ctx, f.From, emit)
+	}
+	return shard.ExportTiers(ctx, f.Kind == wire.CopyFiles, emit)
 }
 
 func (s *Server) readReplica(f *wire.ReadCopy, send func(wire.Frame) error) error {

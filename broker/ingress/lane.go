@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/copyfeed"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -34,6 +35,7 @@ type lane struct {
 	// Owned by serve.
 	routes    *routeFeed
 	outcomes  *outcomeFeed
+	copies    *copyfeed.Feed
 	relays    map[host.Ref]*relay
 	overQuota overQuota
 	lastShard uint32 // shard of the previous publish
@@ -91,7 +93,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
-		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose,
+		wire.TypeReadCopy, wire.TypeCopyFrom, wire.TypeCopyRound, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
 		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
 		wire.TypeCall, wire.TypeAwaitCall:
@@ -161,6 +163,10 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return l.follow(ctx, h, body)
 	case wire.TypeReadCopy:
 		return l.readCopy(ctx, h, body)
+	case wire.TypeCopyFrom:
+		return reply(l, h, body, &wire.CopyFrom{}, l.copyFrom)
+	case wire.TypeCopyRound:
+		return l.copyRound(ctx, h, body)
 	case wire.TypeConnectionList:
 		return replyAsync(l, h, body, &wire.ConnectionList{}, l.listConnections)
 	case wire.TypeConnectionClose:

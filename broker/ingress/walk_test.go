@@ -145,6 +145,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.ConnectionClose{Tenant: log.Tenant, ID: "0-1"}, &wire.Done{}, "", false},
 		{&wire.Slot{Log: id, Producer: 9}, &wire.Done{}, "", false},
 		{&wire.ListenerCall{Body: []byte("{}")}, &wire.ListenerReply{}, "", false},
+		{&wire.CopyFrom{Log: id, ID: 1}, &wire.Done{}, "", false},
+		{&wire.CopyRound{}, &wire.CopyEvent{}, "", false},
 		{&wire.ReadCopy{Log: id, Kind: wire.CopyCommitted}, &wire.CopyBounds{}, "", false},
 	}
 }

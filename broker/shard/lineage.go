@@ -26,6 +26,16 @@ func (v View) Lineage() Lineage {
 	return l
 }
 
+// Openings returns the log's table of generations, for a [Lineage]. If the core has yet to write its own
+// opening, the table has that at the log's end.
+func (c *Core) Openings() []batch.GenerationStart {
+	table := slices.Clone(c.log.gens.entry().Table)
+	if n := len(table); n > 0 && table[n-1].Generation >= c.cfg.Generation {
+		return table
+	}
+	return append(table, batch.GenerationStart{Generation: c.cfg.Generation, Sequence: c.log.length, Offset: c.log.nextOffset})
+}
+
 // endOf returns the position at which a generation ends, if the history has its opening.
 func (l Lineage) endOf(generation uint64) (end LogStart, ok bool) {
 	i, ok := slices.BinarySearchFunc(l.Openings, generation, func(g batch.GenerationStart, id uint64) int {

@@ -53,6 +53,7 @@ func (s *Loop) Start() {
 	s.publishView()
 	v := s.View()
 	s.cfg.Tiered = v.Tiered() // the log's entries outrank its settings
+	s.openings = s.core.Openings()
 	s.startClock(v.LastAppend)
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
 	s.retention.nextCheck = s.log.Clock()

@@ -27,6 +27,7 @@ import (
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -62,6 +63,7 @@ type Shard struct {
 	aging     ageSearch // finds the records of a tiered shard that exceed the age limit
 	describer tierrecover.Describer
 	view      atomic.Pointer[shard.View]
+	openings  []batch.GenerationStart // of all known generations; fixed by [Loop.Start]
 	clock     *brokertime.ShardClock
 	settings  atomic.Pointer[shardSettings] // changed settings that the loop has yet to apply, or nil
 	placement *placement.Tracker

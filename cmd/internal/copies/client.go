@@ -25,6 +25,10 @@ const (
 	renewEvery = 10 * time.Second
 	// minSilence is the least time that a broker may take to read the next piece from its disk.
 	minSilence = 30 * time.Second
+	// laneWindow spares a distant copy the round trips in which the window would grow.
+	laneWindow = 8 << 20
+	// maxQueued bounds the unsent requests. A feed has one for each of a broker's shards.
+	maxQueued = 32 << 20
 )
 
 // Client opens one connection for each request. It is safe for concurrent use.
@@ -89,7 +93,7 @@ func temporary(err error) bool {
 	}
 }
 
-// Stream is the response to one request.
+// Stream is a connection on which a broker responds to requests in order.
 type Stream struct {
 	client        *Client
 	conn          session.Conn
@@ -101,11 +105,24 @@ type Stream struct {
 
 // Open sends a request to the named broker. The caller must close the stream.
 func (c *Client) Open(ctx context.Context, broker string, request wire.ReadCopy) (*Stream, error) {
+	s, err := c.Dial(ctx, broker)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Send(&request); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Dial connects to the named broker, for [Stream.Send]. The caller must close the stream.
+func (c *Client) Dial(ctx context.Context, broker string) (*Stream, error) {
 	if broker == "" {
 		return nil, code.New(code.Unavailable, "the shard has no leader")
 	}
 	s := &Stream{client: c}
-	if err := s.start(ctx, broker, &request); err != nil {
+	if err := s.start(ctx, broker); err != nil {
 		_, _ = c.address(ctx, broker, true) // it may have moved; the caller needs the first error
 		s.Close()
 		return nil, err
@@ -113,7 +130,7 @@ func (c *Client) Open(ctx context.Context, broker string, request wire.ReadCopy)
 	return s, nil
 }
 
-func (s *Stream) start(ctx context.Context, broker string, request wire.Frame) error {
+func (s *Stream) start(ctx context.Context, broker string) error {
 	c := s.client
 	address, err := c.address(ctx, broker, false)
 	if err != nil {
@@ -121,10 +138,13 @@ func (s *Stream) start(ctx context.Context, broker string, request wire.Frame) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+	trust := c.TLS.Clone()
+	trust.RootCAs = cmp.Or(c.REST.LearnedRoots(), trust.RootCAs) // the CA may have been rotated
+	cfg := session.Config{LaneWindow: laneWindow, OutboundBytes: maxQueued}
 	if c.TCP {
-		s.conn, err = session.DialTLS(ctx, nil, address, c.TLS, session.Config{})
+		s.conn, err = session.DialTLS(ctx, nil, address, trust, cfg)
 	} else {
-		s.conn, err = session.DialQUIC(ctx, nil, address, c.TLS, session.Config{})
+		s.conn, err = session.DialQUIC(ctx, nil, address, trust, cfg)
 	}
 	if err != nil {
 		return err
@@ -137,10 +157,24 @@ func (s *Stream) start(ctx context.Context, broker string, request wire.Frame) e
 		return err
 	}
 	s.conn.SetMaxFrame(wire.MaxFrame)
-	if s.data, err = s.conn.OpenLane(ctx); err != nil {
-		return err
+	s.data, err = s.conn.OpenLane(ctx)
+	return err
+}
+
+// Send queues a request without blocking. It may be called concurrently with [Stream.Next].
+func (s *Stream) Send(request wire.Frame) error { return s.data.SendFrame(1, request) }
+
+// NextEvent reads the next event of a feed, like [Stream.Next].
+func (s *Stream) NextEvent(ctx context.Context, e *wire.CopyEvent) error {
+	for {
+		found, err := s.Next(ctx, e) // skips the responses to CopyFrom
+		if errors.Is(err, code.Unsupported) {
+			return code.New(code.Unsupported, "the broker's release cannot continue a copy: upgrade it")
+		}
+		if found || err != nil {
+			return err
+		}
 	}
-	return s.data.SendFrame(1, request)
 }
 
 // authenticate presents the current token, unless the broker has it. A copy may outlast a token.

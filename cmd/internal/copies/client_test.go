@@ -38,7 +38,7 @@ func TestOnlyFullGrantReadsBackups(t *testing.T) {
 		if _, err := c.REST.ExportCatalog(ctx); errors.Is(err, code.PermissionDenied) != (i > 0) {
 			t.Errorf("the catalog with %v: %v", grant, err)
 		}
-		for kind := range wire.CopyLocalFiles + 1 {
+		for kind := range wire.CopyObject + 1 {
 			_, err := c.bounds(ctx, "n", wire.ReadCopy{}, kind)
 			if errors.Is(err, code.PermissionDenied) != (i > 0) {
 				t.Errorf("kind %d with %v: %v", kind, grant, err)
