@@ -344,6 +344,12 @@ tasks:
     cmds:
       - go run ./bench/versus {{.CLI_ARGS}}
 
+  standby:
+    desc: measure a standby's lag, first copy, cost, promotion and memory (`-- -data-mib 10240` for a larger copy)
+    cmds:
+      - go build -o bin/links/ ./cmd/margay ./bench/lossy
+      - unshare -rn bin/links/lossy standby -binaries bin/links -dir bin/links {{.CLI_ARGS}}
+
   links:
     desc: measure long and thin links, and print the tables of docs/benchmarks/links.md (`-- -only first` for one row)
     cmds:

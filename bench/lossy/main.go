@@ -6,9 +6,13 @@
 //
 //	unshare -rn lossy -binaries DIR -dir DIR [flags] WORKLOAD [flags of margay bench]
 //
-// Its other form prints the tables of docs/benchmarks/links.md, and also needs bench/peers/nats in DIR:
+// A second form prints the tables of docs/benchmarks/links.md, and also needs bench/peers/nats in DIR:
 //
 //	unshare -rn lossy table -binaries DIR [-only ROW,...]
+//
+// A third form measures a standby:
+//
+//	unshare -rn lossy standby -binaries DIR [-only ROW,...] [flags]
 package main
 
 import (
@@ -40,6 +44,9 @@ func main() { program.Main("lossy", run) }
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if len(args) > 0 && args[0] == "table" {
 		return runTable(ctx, args[1:], out, errOut)
+	}
+	if len(args) > 0 && args[0] == "standby" {
+		return runStandby(ctx, args[1:], out, errOut)
 	}
 	fs := flag.NewFlagSet("lossy", flag.ContinueOnError)
 	fs.SetOutput(errOut)

@@ -14,6 +14,60 @@ func backupRules() []mutation {
 			caught: by("storage", "TestExportPostponesDeletion"),
 		},
 		{
+			name: "standby-continue-a-diverged-copy",
+			why:  "A standby would join two histories.",
+			file: "broker/internal/copyfeed/cursor.go",
+			old:  "wire.BatchDigest(last) != c.from.Digest",
+			new:  "len(last) == 0",
+
+			caught: by("broker/internal/copyfeed", "TestFeedContinuesOnlyAPrefix"),
+		},
+		{
+			name: "standby-replace-a-forked-copy",
+			why:  "A standby would delete the only copy of records that a restore has lost.",
+			file: "broker/internal/copyfeed/cursor.go",
+			old:  "if !c.source.Lineage(v)",
+			new:  "if false && !c.source.Lineage(v)",
+
+			caught: by("broker/internal/copyfeed", "TestFeedContinuesOnlyAPrefix"),
+		},
+		{
+			name: "standby-date-an-old-target-anew",
+			why:  "A promotion would report less than it has lost.",
+			file: "cmd/internal/standby/progress.go",
+			old:  "p.quiet = p.reachedAt == stamp",
+			new:  "p.quiet = true",
+
+			caught: by("cmd/internal/standby", "TestOnlyAShardWithNothingLeftTakesTheLinksTime"),
+		},
+		{
+			name: "standby-complete-a-copy-without-its-objects",
+			why:  "A standby would delete segments that its store lacks.",
+			file: "cmd/internal/standby/progress.go",
+			old:  "if len(p.missing) > 0 &&",
+			new:  "if false &&",
+
+			caught: by("cmd/internal/standby", "TestPointWaitsForItsObjects"),
+		},
+		{
+			name: "standby-replace-a-copy-by-an-unfinished-one",
+			why:  "A promoted cache would lack the keys that compaction has relocated.",
+			file: "cmd/internal/standby/progress.go",
+			old:  "case files.First > files.Needed:",
+			new:  "case false:",
+
+			caught: by("cmd/internal/standby", "TestOldCopyStaysUntilTheNewOneIsWhole"),
+		},
+		{
+			name: "standby-follow-a-restored-catalog",
+			why:  "A standby would delete the logs that a backup lacks.",
+			file: "cmd/internal/standby/catalog.go",
+			old:  "case next.Head.RestoredVersion != c.Head.RestoredVersion:",
+			new:  "case false:",
+
+			caught: by("cmd/internal/standby", "TestOnlyALaterCatalogIsFollowed"),
+		},
+		{
 			name: "back-up-across-a-truncation",
 			why:  "A backup would mix the batches of two leaders.",
 			file: "storage/export.go",

@@ -28,10 +28,11 @@ import (
 // parallel is the number of shards that are copied at once.
 const parallel = 4
 
-// Options select what a backup leaves out.
+// Options select what a backup copies.
 type Options struct {
 	Exclude    []string // full names of logs
 	SkipRemote bool     // list the objects of tiered logs, and do not copy them
+	Base       *Backup  // an earlier backup, whose files need no transfer; may be nil
 }
 
 // taking is one run of [Take].
@@ -56,6 +57,9 @@ func Take(ctx context.Context, from *copies.Client, dir string, o Options, p *Pr
 	logs, err := t.readCatalog(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if o.Base != nil && o.Base.manifest.Catalog.Cluster != t.manifest.Catalog.Cluster {
+		return nil, fmt.Errorf("the base is a backup of cluster %q, not of %q", o.Base.manifest.Catalog.Cluster, t.manifest.Catalog.Cluster)
 	}
 	for _, name := range o.Exclude {
 		if !slices.ContainsFunc(logs, func(l control.Log) bool { return l.FullName() == name }) {
@@ -116,7 +120,7 @@ func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error
 					if l.Storage == control.StorageMemory {
 						return nil
 					}
-					return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard}, t.kindOf(&l))
+					return t.takeShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard}, t.kindOf(&l))
 				})
 				if errors.Is(err, copies.ErrDeleted) {
 					t.deleted.Store(l.ID, true)

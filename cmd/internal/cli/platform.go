@@ -15,6 +15,7 @@ import (
 var serverCommands = []string{
 	"margay serve", "margay broker", "margay controlplane", "margay cluster", "margay demo",
 	"margay cert", "margay backup", "margay restore", "margay log repair", "margay bench storage",
+	"margay standby",
 }
 
 // checkPlatform refuses a server command on a system that supports only clients.

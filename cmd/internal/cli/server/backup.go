@@ -21,6 +21,7 @@ import (
 
 func (a *app) backupCommand() *cobra.Command {
 	var o backup.Options
+	var base string
 	wait := time.Minute
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
@@ -30,13 +31,21 @@ The backup has every write that was committed before the command began, with cur
 settings and API keys. Of a memory log it has only the settings. Of a tiered stream it also has
 the objects in the store, unless you add --skip-remote.
 
+With --base, only what that earlier backup lacks is transferred. The new backup is still whole: it
+shares the unchanged files through hard links, or copies them from another file system.
+
 The command needs all permissions on the cluster. Keep the backup secret: it is not encrypted, and
 that of a single node includes the CA's private key.`,
-		Example: "  margay backup /backups/monday\n  margay backup ./backup --exclude scratch",
+		Example: "  margay backup /backups/monday\n  margay backup /backups/tuesday --base /backups/monday\n  margay backup ./backup --exclude scratch",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if args[0] == "" {
 				return exit.Misuse("DIR must not be empty")
+			}
+			if cmd.Flags().Changed("base") {
+				if o.Base, err = backup.Open(base); err != nil {
+					return backupFailure(fmt.Errorf("--base: %w", err), "no backup was written")
+				}
 			}
 			return a.WithCopies(wait, func(t *command.Target, c *copies.Client) error {
 				for i, log := range o.Exclude {
@@ -52,6 +61,9 @@ that of a single node includes the CA's private key.`,
 				stop()
 				switch {
 				case err == nil:
+					if o.Base != nil {
+						a.Note("transferred %.1f MB; the rest is from %s", float64(p.Bytes.Load())/1e6, base)
+					}
 					return a.printBackup("backed up", b, args[0])
 				case p.TotalShards.Load() == 0 && errors.Is(err, code.Unavailable):
 					return command.Reached(err, t.HTTP)
@@ -61,6 +73,7 @@ that of a single node includes the CA's private key.`,
 		},
 	}
 	cmd.Flags().StringSliceVar(&o.Exclude, "exclude", nil, "logs to leave out")
+	cmd.Flags().StringVar(&base, "base", "", "an earlier backup of the same cluster; only what is new is transferred")
 	cmd.Flags().BoolVar(&o.SkipRemote, "skip-remote", false, "leave out the objects of tiered streams; a restore then needs their store")
 	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for an unavailable shard to return")
 	return cmd

@@ -24,5 +24,6 @@ func Commands(run *command.App) []*cobra.Command {
 		a.probeCommand(),
 		a.backupCommand(),
 		a.restoreCommand(),
+		a.standbyCommand(),
 	}
 }

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/cmd/internal/standby"
+	"margay.dev/node"
+	"margay.dev/storage"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+type standbyFlags struct {
+	standby.Options
+	dir, metrics  string
+	level, format string
+}
+
+func (a *app) standbyCommand() *cobra.Command {
+	f := standbyFlags{Options: standby.Options{KeepDeleted: standby.DefaultKeepDeleted}}
+	cmd := &cobra.Command{
+		Use:   "standby",
+		Short: "Keep a copy of a node or cluster current at a second site",
+		Long: `Copy the catalog and all logs of the context's node or cluster to --data, and keep them current until
+stopped. The copy has the acks, dead letters, cursors and schedules, and the objects of tiered streams.
+Of a memory log it has only the settings. After a stop or a crash, the standby resumes.
+
+The key needs the grant backup. Keep the directory as secret as a backup.`,
+		Example: "  margay standby --context primary.yaml --data standby",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.runStandby(cmd.Context(), &f) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.dir, "data", "", "the standby's directory; new or empty at the first start")
+	flags.StringVar(&f.Name, "name", "", "name in the primary's status (default: this host's)")
+	flags.Var((*command.Duration)(&f.KeepDeleted), "keep-deleted", "time for which the files of a deleted log are kept")
+	flags.StringVar(&f.metrics, "metrics", "", "HOST:PORT on which to serve /metrics, without TLS or authentication")
+	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.format, "log-format", "text", "text or json")
+	command.FromEnvironment(flags, "log-level", "log-format")
+	cmd.AddCommand(
+		a.standbyStatusCommand(),
+		a.standbyResyncCommand(),
+	)
+	return cmd
+}
+
+func defaultStandbyName() string {
+	host, _ := os.Hostname() // an empty name is invalid too
+	host, _, _ = strings.Cut(strings.ToLower(host), ".")
+	if !control.ValidName(host) {
+		return "standby"
+	}
+	return host
+}
+
+func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
+	f.Name = cmp.Or(f.Name, defaultStandbyName())
+	switch {
+	case f.dir == "":
+		return exit.Misuse("--data is required")
+	case !control.ValidName(f.Name):
+		return exit.Misuse("--name: want %s", control.NameRule)
+	case f.KeepDeleted < time.Second:
+		return exit.Misuse("--keep-deleted: want at least 1s")
+	}
+	if f.Logger, err = a.serverLogger(new(slog.LevelVar), f.level, f.format); err != nil {
+		return exit.Misuse("%w", err)
+	}
+	return a.WithCopies(time.Minute, func(t *command.Target, c *copies.Client) error {
+		if f.metrics != "" {
+			stop, err := standby.ServeMetrics(ctx, f.metrics, f.dir, node.NewRegistry(a.Build().Version), f.Logger)
+			if err != nil {
+				return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --metrics"}
+			}
+			defer stop()
+		}
+		f.Source = c
+		f.Started = func() error {
+			started := map[string]any{"name": f.Name, "data": f.dir, "pid": os.Getpid()}
+			return errors.Join(a.PrintOutcome(started, f.dir, fmt.Sprintf("the standby %s has started in %s", f.Name, f.dir)), a.Flush())
+		}
+		err := standby.Run(ctx, f.dir, f.Options)
+		if errors.Is(err, code.Unavailable) {
+			return command.Reached(err, t.HTTP)
+		}
+		return standbyFailure(err)
+	})
+}
+
+func standbyFailure(err error) error {
+	if err == nil {
+		return nil
+	}
+	f := &exit.Error{Err: err, Code: exit.Refused, Data: "nothing that was copied is lost", Do: "correct the cause and try again"}
+	switch _, coded := errors.AsType[*code.Error](err); {
+	case errors.Is(err, vfs.ErrLocked):
+		f.Err, f.Do = fmt.Errorf("the directory is in use: %w", err), "stop that process, or choose another --data"
+	case vfs.IsFull(err):
+		f.Do = "free disk space or enlarge the volume, and start the standby again"
+	case errors.Is(err, standby.ErrNotStandby):
+		f.Data, f.Do = "nothing was changed", "check --data; a new standby needs a new or empty directory"
+	case errors.Is(err, standby.ErrOtherCluster):
+		f.Do = "check --context; another primary needs a directory of its own"
+	case errors.Is(err, storage.ErrNewerFormat):
+		f.Do = "upgrade the standby to the primary's release"
+	case errors.Is(err, shardcopy.ErrDamaged):
+		f.Data, f.Do = "nothing was changed", "start a standby in a new directory"
+	case errors.Is(err, code.Unauthenticated), errors.Is(err, code.PermissionDenied):
+		f.Do = "on the primary, run `margay key create standby --grant backup --expires-in 0 --context-out primary.yaml`"
+	case coded:
+		f.Code, f.Do = 0, ""
+	}
+	return f
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane"
+	"margay.dev/storage"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// catalog is the standby's copy of the primary's catalog. It never changes once it is shared.
+type catalog struct {
+	Format   int                   `json:"format"`
+	Created  time.Time             `json:"created"`
+	Head     control.CatalogHead   `json:"head"` // read just before Export; zero until the first
+	Export   control.CatalogExport `json:"export"`
+	Deleted  []DeletedLog          `json:"deleted,omitempty"`
+	Diverged string                `json:"diverged,omitempty"` // why the primary's catalog is refused
+
+	logs []control.Log
+}
+
+// DeletedLog is a log that the primary has deleted, and whose files the standby still keeps.
+type DeletedLog struct {
+	ID   batch.LogID `json:"id"`
+	Name string      `json:"name"`
+	At   time.Time   `json:"at"`
+}
+
+func readCatalog(name string) (*catalog, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	c := new(catalog)
+	err = json.Unmarshal(text, c)
+	if err = errors.Join(checkFormat(c.Format), err); err == nil {
+		err = c.decode()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return c, nil
+}
+
+// decode sets the logs from the export.
+func (c *catalog) decode() (err error) {
+	if err := control.SupportedFormats(0).Check(controlplane.ExportFormat(&c.Export)); err != nil {
+		return fmt.Errorf("the primary's catalog was %w: it %w", storage.ErrNewerFormat, err)
+	}
+	c.logs, err = controlplane.ExportedLogs(&c.Export)
+	return err
+}
+
+func (c *catalog) write(r root) error {
+	text, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFile(vfs.OS(), r.own(catalogName), text)
+}
+
+// shards iterates over the shards that have files.
+func (c *catalog) shards(yield func(control.ShardRef, *control.Log) bool) {
+	for i := range c.logs {
+		l := &c.logs[i]
+		for n := 0; n < l.Shards && l.Storage != control.StorageMemory; n++ {
+			if !yield(control.ShardRef{Log: l.ID, Shard: uint32(n)}, l) {
+				return
+			}
+		}
+	}
+}
+
+func (c *catalog) byID() map[batch.LogID]*control.Log {
+	logs := make(map[batch.LogID]*control.Log, len(c.logs))
+	for i := range c.logs {
+		logs[c.logs[i].ID] = &c.logs[i]
+	}
+	return logs
+}
+
+// divergence returns why next is not a later version of c, or "" if it is. Only in a later version does
+// the absence of a log prove its deletion: a tombstone may vanish before the standby sees it.
+func (c *catalog) divergence(next *catalog) string {
+	switch {
+	case c.Head.Cluster == "":
+		return ""
+	case next.Head.RestoredVersion != c.Head.RestoredVersion:
+		return "the primary was restored or promoted since the copy was made"
+	case next.Head.Version < c.Head.Version:
+		return fmt.Sprintf("the primary's catalog has version %d, which is older than the copy's %d", next.Head.Version, c.Head.Version)
+	case len(c.logs) > 0 && !c.sharesID(next):
+		return "the primary has none of the copy's logs and keys, so it may be another cluster of the same name"
+	}
+	held := c.byID()
+	for _, l := range next.logs {
+		old := held[l.ID]
+		overlooked := old == nil && l.Version <= c.Head.Version
+		reverted := old != nil && (l.Version < old.Version || l.Shards < old.Shards)
+		if overlooked || reverted {
+			return "the primary's catalog has another history of the log " + l.FullName()
+		}
+	}
+	return ""
+}
+
+// sharesID reports whether two catalogs have a log or an API key in common. Their ids are random.
+func (c *catalog) sharesID(other *catalog) bool {
+	ids := map[string]bool{}
+	for _, r := range c.Export.Rows {
+		if r.Kind == "log" || r.Kind == "api_key" {
+			ids[r.Key] = true
+		}
+	}
+	return slices.ContainsFunc(other.Export.Rows, func(r control.CatalogRow) bool { return ids[r.Key] })
+}
+
+// deletedBy returns the deleted logs of next. If next is of another history, it has deleted none of c's.
+func (c *catalog) deletedBy(next *catalog, sameHistory bool, now time.Time) []DeletedLog {
+	live := next.byID()
+	deleted := slices.DeleteFunc(slices.Clone(c.Deleted), func(d DeletedLog) bool { return live[d.ID] != nil })
+	for _, l := range c.logs {
+		if sameHistory && live[l.ID] == nil && l.Storage != control.StorageMemory {
+			deleted = append(deleted, DeletedLog{ID: l.ID, Name: l.FullName(), At: now.UTC()})
+		}
+	}
+	return deleted
+}

@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package standby keeps a copy of a node or cluster current, at a second site.
+//
+// [Run] follows the primary. [Read], [Clone] and [Resync] work while it runs. A promotion uses [Open] and
+// [Dir.Settle]. The follower type explains the steps, and docs/formats/standby.md the files.
+package standby
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/node"
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
+	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/control"
+)
+
+// Errors that need an operator.
+var (
+	ErrNotStandby   = errors.New("not the directory of a standby")
+	ErrOtherCluster = errors.New("the context names another cluster")
+	ErrDiverged     = errors.New("the copy has diverged from the primary")
+)
+
+// Files in the directory "standby".
+const (
+	catalogName = "catalog.json"
+	ledgerName  = "ledger"
+	resyncName  = "resync-shards"
+	acceptName  = "resync-catalog"
+)
+
+// root is the path of a standby's directory.
+type root string
+
+func (r root) path(name string) string { return filepath.Join(string(r), name) }
+func (r root) own(name string) string  { return filepath.Join(string(r), "standby", name) }
+
+func (r root) shard(ref control.ShardRef) string {
+	return filepath.Join(string(r), "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
+}
+
+func (r root) objects(ref control.ShardRef) string {
+	return filepath.Join(node.DefaultTierDir(string(r)), tier.ShardPrefix(ref.Log, ref.Shard))
+}
+
+func (r root) object(name tier.Name) string {
+	return filepath.Join(node.DefaultTierDir(string(r)), name.String())
+}
+
+// lost returns a new place for files that are set aside. It has the layout of r.
+func (r root) lost() root {
+	return root(filepath.Join(string(r), storage.LostName, "standby-"+time.Now().UTC().Format("20060102T150405.000Z")))
+}
+
+func (r root) makeDir(dir string) error { return vfs.MakeDir(vfs.OS(), string(r), dir) }
+
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
+}
+
+// promoted reports whether the directory is a node's, or is becoming one.
+func (r root) promoted() bool {
+	return exists(r.path("promotion.json")) || exists(r.path("identity.json"))
+}
+
+// checkUsable refuses a directory that is neither a standby's nor empty.
+func (r root) checkUsable() error {
+	if r.promoted() {
+		return fmt.Errorf("%s is %w: it belongs to a node, or was promoted", r, ErrNotStandby)
+	}
+	if exists(r.own(ledgerName)) {
+		return nil
+	}
+	// An interrupted start leaves empty directories, and the store may be a mount point.
+	harmless := []string{"LOCK", "lost+found", "standby", "shards", "tier", ledgerName + vfs.TempSuffix}
+	for _, dir := range []string{string(r), r.own(""), r.path("shards"), node.DefaultTierDir(string(r))} {
+		names, err := list(dir)
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if !slices.Contains(harmless, name) {
+				return fmt.Errorf("%s is %w, and is not empty: it has %s", r, ErrNotStandby, filepath.Join(dir, name))
+			}
+		}
+	}
+	return nil
+}
+
+// list returns the sorted names in a directory, which may be missing.
+func list(dir string) ([]string, error) {
+	names, err := vfs.OS().List(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return names, err
+}
+
+// create makes the directories that are missing. Only their owner may read the catalog's secrets.
+func (r root) create() error {
+	if err := errors.Join(os.MkdirAll(r.own(""), 0o700), os.MkdirAll(r.path("shards"), 0o700)); err != nil {
+		return err
+	}
+	if err := vfs.OS().SyncDir(r.path("..")); err != nil && !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return vfs.OS().SyncDir(string(r))
+}
+
+// Dir is a standby's directory, locked against other processes.
+type Dir struct {
+	root    root
+	lock    io.Closer
+	ledger  *ledger
+	catalog *catalog
+}
+
+// Open locks an existing standby's directory. If a standby runs in it, the error is [vfs.ErrLocked].
+func Open(dir string) (*Dir, error) {
+	if err := root(dir).checkStandby(); err != nil {
+		return nil, err
+	}
+	return lock(root(dir))
+}
+
+func (r root) checkStandby() error {
+	_, err := os.Stat(r.own(catalogName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is %w", r, ErrNotStandby)
+	}
+	return err
+}
+
+func lock(r root) (*Dir, error) {
+	held, err := vfs.OS().Lock(r.path("LOCK"))
+	if err != nil {
+		return nil, err
+	}
+	d := &Dir{root: r, lock: held}
+	if d.ledger, d.catalog, err = r.load(); err != nil {
+		return nil, errors.Join(err, held.Close())
+	}
+	return d, nil
+}
+
+// load reads the ledger and the catalog. Both are empty in a new directory.
+func (r root) load() (*ledger, *catalog, error) {
+	l, err := readLedger(r.own(ledgerName)) // first, so that the catalog is as recent as the ledger claims
+	if errors.Is(err, fs.ErrNotExist) && !exists(r.own(catalogName)) {
+		l, err = &ledger{shards: map[control.ShardRef]record{}}, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := readCatalog(r.own(catalogName))
+	if errors.Is(err, fs.ErrNotExist) && len(l.shards) == 0 {
+		c, err = &catalog{Format: format, Created: time.Now().UTC()}, nil
+	}
+	return l, c, err
+}
+
+// Close unlocks the directory.
+func (d *Dir) Close() error { return d.lock.Close() }
+
+// State describes the copy.
+func (d *Dir) State() State { return stateOf(d.ledger, d.catalog) }
+
+// Settle cuts each shard's files to the position that [Dir.State] reports, so that storage can open
+// them. An unfinished copy beyond it moves to lost/. A damaged shard stays as it is, and gets a
+// [Shard.Problem]. The standby can still resume afterwards. Once a promotion has begun, Settle does nothing.
+func (d *Dir) Settle() error {
+	if d.root.promoted() {
+		return nil
+	}
+	for ref := range d.catalog.shards { // a new shard may have files and no record yet
+		d.ledger.shards[ref] = d.ledger.record(ref)
+	}
+	lost := d.root.lost()
+	for ref, r := range d.ledger.shards {
+		if err := d.saveUnfinished(&r, lost); err != nil {
+			return err
+		}
+		r.Written = nil
+		d.ledger.shards[ref] = r
+	}
+	if err := d.saveLedger(); err != nil { // before any file that it names is removed
+		return err
+	}
+	for ref, r := range d.ledger.shards {
+		err := shardcopy.Settle(d.root.shard(ref), r.Complete)
+		if errors.Is(err, shardcopy.ErrDamaged) {
+			r.markDamaged(err)
+			d.ledger.shards[ref] = r
+		} else if err != nil {
+			return err
+		}
+	}
+	return d.saveLedger()
+}
+
+func (d *Dir) saveLedger() error {
+	return vfs.WriteFile(vfs.OS(), d.root.own(ledgerName), d.ledger.snapshot())
+}
+
+// saveUnfinished keeps the batches beyond a complete copy, because the primary may be lost.
+func (d *Dir) saveUnfinished(r *record, lost root) error {
+	if r.Written == nil || r.Written.Length == r.Complete.Length {
+		return nil
+	}
+	from, to := d.root.shard(r.ref()), lost.shard(r.ref())
+	bases, err := shardcopy.Segments(from)
+	if err = errors.Join(err, d.root.makeDir(to)); err != nil {
+		return err
+	}
+	for _, base := range bases {
+		if !r.Written.Has(base) || base < r.Complete.Tail {
+			continue
+		}
+		keep := shardcopy.Share
+		if r.Complete.Has(base) { // it is about to be truncated
+			keep = shardcopy.Duplicate
+		}
+		if err := keep(filepath.Join(from, segment.Name(base)), filepath.Join(to, segment.Name(base))); err != nil {
+			return err
+		}
+	}
+	return shardcopy.Flush(to)
+}

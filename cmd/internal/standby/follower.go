@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/cmd/internal/copies"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// DefaultKeepDeleted is the default of [Options.KeepDeleted].
+const DefaultKeepDeleted = 24 * time.Hour
+
+const (
+	// roundInterval is how often each broker is asked for a round.
+	roundInterval = 100 * time.Millisecond
+	// inboxSize bounds the events that wait for the loop, and so the standby's memory.
+	inboxSize = 16
+)
+
+// Options configure a standby.
+type Options struct {
+	Source      *copies.Client
+	Name        string        // under which it reports to the primary; if empty, it does not report
+	KeepDeleted time.Duration // how long a deleted log's files stay
+	Logger      *slog.Logger
+	Started     func() error // if set, called once the directory is locked and checked
+}
+
+// follower is one run of a standby. One loop owns its fields; other goroutines post functions to it.
+//
+//  1. watchCatalog polls the control plane. The loop stores each catalog that continues the last.
+//  2. A link connects to each broker. The loop requests rounds, each stamped with the time.
+//  3. A broker offers the shards that it leads, and the loop attaches each at the end of its copy.
+//  4. The loop writes the batches, and fetchers copy the objects. A shard's [progress] decides which
+//     position is complete, and as of which stamp.
+//  5. A commit flushes the changed files, and then appends the positions to the ledger.
+//  6. Only then are the files deleted that the ledger no longer needs.
+//
+// A stamp is taken before its request is sent, so it is conservative whatever the primary's clock and the
+// link's delay. After any error of the disk the run ends, and the next one cuts the files back to the ledger.
+type follower struct {
+	Options
+	*Dir
+	began     time.Time
+	inbox     chan func() error
+	workers   sync.WaitGroup
+	reportNow chan struct{}
+	received  atomic.Int64 // bytes of batches and objects
+
+	offered     *catalog // the primary's latest; nil until the first contact
+	catalogAsOf int64
+	unreachable string // why the last poll failed
+
+	shards  map[control.ShardRef]*shard // also those that the catalog no longer lists
+	brokers map[string]context.CancelFunc
+	links   map[uint64]*link
+	lastID  uint64 // of links and attachments
+
+	commits commits
+	fetches fetches
+	upkeep  upkeep
+}
+
+// Run follows the primary until ctx ends, and then returns nil. dir must be missing, empty or a standby's.
+// If it is a standby's, Run waits for a primary that is unreachable.
+func Run(ctx context.Context, dir string, o Options) error {
+	r := root(dir)
+	if err := r.checkUsable(); err != nil {
+		return err
+	}
+	if !exists(r.own(catalogName)) {
+		if _, err := readHead(ctx, o.Source.REST); err != nil { // so that a wrong key leaves nothing behind
+			return err
+		}
+	}
+	if err := r.create(); err != nil {
+		return err
+	}
+	d, err := lock(r)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.follow(ctx, o, nil), d.Close())
+}
+
+// CatchUp follows the primary until the copy durably has all that was committed before the call. It
+// deletes no log. It fails with [ErrDiverged], or if nothing advances for the source's Wait.
+func (d *Dir) CatchUp(ctx context.Context, o Options) error {
+	began := time.Now()
+	progressed, received := began, int64(0)
+	err := d.follow(ctx, o, func(f *follower) (bool, error) {
+		if n := f.received.Load(); n != received {
+			progressed, received = time.Now(), n
+		}
+		s := f.State()
+		missing, err := s.missingAt(began)
+		if missing == "" && len(f.fetches.needy) > 0 {
+			missing = "objects of tiered streams are missing"
+		}
+		if err == nil && missing != "" && time.Since(progressed) > cmp.Or(o.Source.Wait, time.Minute) {
+			err = code.New(code.Unavailable, "the standby cannot catch up: %s", missing)
+		}
+		return missing == "", err
+	})
+	return cmp.Or(err, ctx.Err())
+}
+
+// missingAt describes one part of the copy that is older than t, or returns "".
+func (s *State) missingAt(t time.Time) (missing string, _ error) {
+	if s.CatalogDiverged {
+		return "", fmt.Errorf("%w: %s", ErrDiverged, s.Problem)
+	}
+	for _, shard := range s.Shards {
+		if shard.Diverged {
+			return "", fmt.Errorf("%w: shard %d of %s: %s", ErrDiverged, shard.Ref.Shard, shard.Log, shard.Problem)
+		}
+		if missing == "" && shard.AsOf.Before(t) {
+			missing = fmt.Sprintf("shard %d of %s: %s", shard.Ref.Shard, shard.Log, cmp.Or(shard.Problem, "no leader responds"))
+		}
+	}
+	if s.CatalogAsOf.Before(t) {
+		missing = cmp.Or(s.Problem, "the control plane does not respond")
+	}
+	return missing, nil
+}
+
+// follow runs a follower until ctx ends, or until done, if it is set, returns true or an error.
+func (d *Dir) follow(ctx context.Context, o Options, done func(*follower) (bool, error)) error {
+	if err := d.root.checkUsable(); err != nil { // again, under the lock
+		return err
+	}
+	f := newFollower(d, o)
+	f.upkeep.purges = done == nil
+	if err := f.load(); err != nil {
+		return err
+	}
+	if f.Started != nil {
+		if err := f.Started(); err != nil {
+			return err
+		}
+	}
+	running, stop := context.WithCancel(ctx)
+	f.workers.Go(func() { f.watchCatalog(running) })
+	f.workers.Go(func() { f.writeIndexes(running) })
+	for range fetchers {
+		f.workers.Go(func() { f.fetchObjects(running) })
+	}
+	if f.Name != "" {
+		f.workers.Go(func() { f.report(running) })
+	}
+	err := f.loop(running, done)
+	stop()
+	f.workers.Wait()
+	err = f.lastCommit(err)
+	if err != nil {
+		f.reportFault(ctx, err)
+	}
+	return err
+}
+
+func newFollower(d *Dir, o Options) *follower {
+	o.KeepDeleted = cmp.Or(o.KeepDeleted, DefaultKeepDeleted)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	return &follower{
+		Options: o, Dir: d, began: time.Now(), inbox: make(chan func() error, inboxSize), reportNow: make(chan struct{}, 1),
+		shards: map[control.ShardRef]*shard{}, brokers: map[string]context.CancelFunc{}, links: map[uint64]*link{},
+		commits: newCommits(), fetches: newFetches(),
+	}
+}
+
+// load cuts the files back to the ledger.
+func (f *follower) load() error {
+	// A time in the future was taken before the clock was set back, and would vouch for later writes.
+	now := time.Now().UnixMicro()
+	if f.ledger.CatalogAsOf > now {
+		f.ledger.CatalogAsOf = 0
+	}
+	f.catalogAsOf = f.ledger.CatalogAsOf
+	for ref, r := range f.ledger.shards {
+		if r.AsOf > now {
+			r.AsOf = 0
+		}
+		s, err := f.loadShard(r)
+		if err != nil {
+			return err
+		}
+		f.ledger.shards[ref] = s.record()
+	}
+	if err := f.listShards(f.catalogAsOf); err != nil {
+		return err
+	}
+	return f.rewriteLedger() // which also drops a torn line
+}
+
+func (f *follower) loop(ctx context.Context, done func(*follower) (bool, error)) error {
+	ticker := time.NewTicker(roundInterval)
+	defer ticker.Stop()
+	for {
+		var finished bool
+		var err error
+		select {
+		case <-ctx.Done():
+			return nil
+		case handle := <-f.inbox:
+			err = handle()
+		case <-ticker.C:
+			f.requestRounds()
+			f.startFetches()
+			f.commitIfDue()
+		case result := <-f.commits.done:
+			err = f.onCommit(result)
+			if err == nil && done != nil {
+				finished, err = done(f)
+			}
+		}
+		if finished || err != nil {
+			return err
+		}
+	}
+}
+
+// post has the loop call handle, unless ctx ends first. An error from handle ends the run.
+func (f *follower) post(ctx context.Context, handle func() error) {
+	if ctx.Err() != nil {
+		return
+	}
+	select {
+	case f.inbox <- handle:
+	case <-ctx.Done():
+	}
+}
+
+func (f *follower) newID() uint64 {
+	f.lastID++
+	return f.lastID
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire"
+	"margay.dev/wire/control"
+)
+
+// This file copies the objects of tiered shards. They have connections of their own, so that a slow store
+// holds up no feed.
+
+const (
+	fetchers = 4
+	// fetcherIdle is how long a fetcher keeps an unused connection.
+	fetcherIdle = 5 * time.Second
+)
+
+type fetches struct {
+	jobs     chan fetch
+	inFlight map[tier.Name]bool
+	needy    map[*shard]bool // shards that may lack objects
+}
+
+type fetch struct {
+	name   tier.Name
+	broker string
+}
+
+func (job fetch) shard() control.ShardRef {
+	return control.ShardRef{Log: job.name.Log, Shard: job.name.Shard}
+}
+
+func newFetches() fetches {
+	return fetches{jobs: make(chan fetch, fetchers), inFlight: map[tier.Name]bool{}, needy: map[*shard]bool{}}
+}
+
+func (f *follower) onRow(s *shard, e *wire.CopyEvent) error {
+	name, err := shardcopy.ObjectOf(e)
+	if err != nil {
+		return err
+	}
+	s.tiered = true
+	if e.Kind == wire.FeedObjectGone {
+		s.gone(name)
+		return nil
+	}
+	if info, err := os.Stat(f.root.object(name)); err == nil && uint64(info.Size()) == e.Value {
+		f.commits.unflushed[f.root.objects(s.ref)] = true // an earlier run may have been killed before that
+		return nil
+	}
+	s.lack(name)
+	f.fetches.needy[s] = true
+	return nil
+}
+
+func (f *follower) startFetches() {
+	for s := range f.fetches.needy {
+		if len(s.missing) == 0 {
+			delete(f.fetches.needy, s)
+		}
+		if time.Now().Before(s.retryAt) {
+			continue
+		}
+		for _, name := range s.missing {
+			if len(f.fetches.inFlight) == fetchers {
+				return
+			}
+			if !f.fetches.inFlight[name] {
+				f.fetches.inFlight[name] = true
+				f.fetches.jobs <- fetch{name: name, broker: s.link.broker}
+			}
+		}
+	}
+}
+
+func (f *follower) onFetched(job fetch, err error) error {
+	delete(f.fetches.inFlight, job.name)
+	s := f.shards[job.shard()]
+	switch {
+	case vfs.IsFull(err):
+		return err
+	case s == nil, s.link == nil:
+	case err == nil:
+		s.fetched(job.name)
+		s.problem = ""
+		f.changed(s)
+	default:
+		if _, needed := s.find(job.name); needed {
+			s.problem, s.retryAt = "copy an object: "+err.Error(), time.Now().Add(retryPause)
+			f.changed(s)
+		}
+	}
+	f.startFetches()
+	return nil
+}
+
+// fetcher has the connections of one goroutine, by broker.
+type fetcher map[string]*copies.Stream
+
+func (streams fetcher) close() {
+	for _, s := range streams {
+		s.Close()
+	}
+	clear(streams)
+}
+
+func (f *follower) fetchObjects(ctx context.Context) {
+	streams := fetcher{}
+	defer streams.close()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(fetcherIdle):
+			streams.close()
+		case job := <-f.fetches.jobs:
+			err := f.fetchObject(ctx, streams, job)
+			if err != nil {
+				streams.close()
+			}
+			f.post(ctx, func() error { return f.onFetched(job, err) })
+		}
+	}
+}
+
+func (f *follower) fetchObject(ctx context.Context, streams fetcher, job fetch) error {
+	if streams[job.broker] == nil {
+		s, err := f.Source.Dial(ctx, job.broker)
+		if err != nil {
+			return err
+		}
+		streams[job.broker] = s
+	}
+	dir := f.root.objects(job.shard())
+	if err := f.root.makeDir(dir); err != nil {
+		return err
+	}
+	err := shardcopy.FetchObject(ctx, streams[job.broker], job.name, f.root.object(job.name), func(n int) { f.received.Add(int64(n)) })
+	return errors.Join(err, shardcopy.Flush(dir))
+}
+
+// sweep deletes a shard's objects that end at or before a log start that is in the ledger.
+func (f *follower) sweep(s *shard, start uint64) error {
+	if !s.tiered || start <= s.swept {
+		return nil
+	}
+	s.swept = start
+	dir := f.root.objects(s.ref)
+	files, err := list(dir)
+	for _, file := range files {
+		name, ok := tier.ParseName(tier.ShardPrefix(s.ref.Log, s.ref.Shard) + strings.TrimSuffix(file, vfs.TempSuffix))
+		if ok && name.To <= start {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, file)))
+		}
+	}
+	return err
+}

@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
+)
+
+// This file follows the primary's control plane.
+
+const (
+	catalogInterval = 250 * time.Millisecond
+	// exportRest is how many times its own duration a poll is followed by a pause, up to retryPause. It
+	// bounds the primary's work if its catalog is large and changes all the time.
+	exportRest = 2
+	retryPause = time.Second
+)
+
+// poll is the result of one reading of the control plane.
+type poll struct {
+	began   time.Time
+	head    control.CatalogHead
+	export  *control.CatalogExport // nil if the contents are those of the previous poll
+	brokers []control.NodeDocument // nil if they are unchanged
+}
+
+func readHead(ctx context.Context, rest *control.Client) (control.CatalogHead, error) {
+	head, err := rest.CatalogHead(ctx)
+	if errors.Is(err, code.NotFound) {
+		err = code.New(code.Unsupported, "the primary's release does not support a standby: upgrade it")
+	}
+	return head, err
+}
+
+func pollPrimary(ctx context.Context, rest *control.Client, last control.CatalogHead) (p poll, err error) {
+	p.began = time.Now()
+	if p.head, err = readHead(ctx, rest); err != nil {
+		return p, err
+	}
+	if p.head.Placement != last.Placement {
+		if p.brokers, err = rest.Nodes(ctx); err != nil {
+			return p, err
+		}
+	}
+	if sameContents(p.head, last) {
+		return p, nil
+	}
+	export, err := rest.ExportCatalog(ctx)
+	if err != nil {
+		return p, err
+	}
+	p.export = &export
+	// An export does not name its history, so the heads on both sides of it must agree.
+	after, err := readHead(ctx, rest)
+	if err == nil && (export.Cluster != p.head.Cluster || after.RestoredVersion != p.head.RestoredVersion || export.Version < p.head.Version) {
+		err = code.New(code.Unavailable, "the primary was replaced during the export of its catalog")
+	}
+	return p, err
+}
+
+func sameContents(a, b control.CatalogHead) bool {
+	return a.Cluster == b.Cluster && a.RestoredVersion == b.RestoredVersion && a.Contents == b.Contents
+}
+
+// watchCatalog polls the control plane until ctx ends.
+func (f *follower) watchCatalog(ctx context.Context) {
+	var last control.CatalogHead
+	for {
+		p, err := pollPrimary(ctx, f.Source.REST, last)
+		pause := catalogInterval - time.Since(p.began)
+		if p.export != nil {
+			pause = max(pause, min(exportRest*time.Since(p.began), retryPause))
+		}
+		if err == nil {
+			last = p.head
+			f.post(ctx, func() error { return f.onPoll(ctx, p) })
+		} else {
+			pause = retryPause
+			f.post(ctx, func() error { return f.onPollError(err) })
+		}
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+func (f *follower) onPollError(err error) error {
+	refused := errors.Is(err, code.Unauthenticated) || errors.Is(err, code.PermissionDenied) || errors.Is(err, code.Unsupported)
+	// A key that has worked may work again, for example once a lost catalog is restored.
+	if refused && f.offered == nil {
+		return err
+	}
+	if f.unreachable == "" {
+		f.Logger.Warn("cannot read the primary's catalog; retrying", "error", err)
+	}
+	f.unreachable = "cannot read the primary's catalog: " + err.Error()
+	return nil
+}
+
+func (f *follower) onPoll(ctx context.Context, p poll) error {
+	if held := f.catalog.Head.Cluster; held != "" && held != p.head.Cluster {
+		return fmt.Errorf("%w: %s is a copy of %q, not of %q", ErrOtherCluster, f.root, held, p.head.Cluster)
+	}
+	if f.unreachable != "" {
+		f.Logger.Info("the primary's catalog can be read again")
+		f.unreachable = ""
+	}
+	if p.export != nil {
+		f.offered = &catalog{Format: format, Created: f.catalog.Created, Head: p.head, Export: *p.export}
+		if err := f.offered.decode(); err != nil {
+			return err
+		}
+	}
+	accepted := f.catalog.Diverged != "" && exists(f.root.own(acceptName))
+	if p.export != nil || accepted {
+		if err := f.judgeCatalog(accepted); err != nil {
+			return err
+		}
+	}
+	if f.catalog.Diverged == "" {
+		f.catalogAsOf = p.began.UnixMicro()
+	}
+	if p.brokers != nil {
+		f.setBrokers(ctx, p.brokers)
+	}
+	return nil
+}
+
+// judgeCatalog adopts the offered catalog, or records why not. accepted is the operator's consent.
+func (f *follower) judgeCatalog(accepted bool) error {
+	held, next := f.catalog, *f.offered
+	reason := held.divergence(&next)
+	if reason == "" && !sameContents(held.Head, next.Head) {
+		reason = held.Diverged // a catalog that was rolled back soon passes the copy's version
+	}
+	switch {
+	case reason == "", accepted:
+		next.Deleted = held.deletedBy(&next, reason == "", time.Now())
+	case held.Diverged != "":
+		return nil
+	default:
+		f.Logger.Error("keeping the last catalog; `margay standby resync` accepts the primary's", "reason", reason)
+		next = *held
+		next.Diverged = reason
+	}
+	if err := os.RemoveAll(f.root.own(acceptName)); err != nil { // consent covers one divergence
+		return err
+	}
+	if err := next.write(f.root); err != nil {
+		return err
+	}
+	f.catalog = &next
+	// A shard that the previous catalog lacked was empty at that catalog's time.
+	emptyAsOf := f.catalogAsOf
+	if reason != "" {
+		emptyAsOf = 0
+	}
+	return f.listShards(emptyAsOf)
+}
+
+// report sends the standby's lag to the primary until ctx ends.
+func (f *follower) report(ctx context.Context) {
+	failing := false
+	for wait.SleepOrWake(ctx, control.StandbyReportInterval, f.reportNow) {
+		reports := make(chan control.StandbyReport, 1)
+		f.post(ctx, func() error {
+			if f.offered != nil { // the primary is known to be the right one
+				s := f.State()
+				reports <- s.Report(time.Now())
+			}
+			close(reports)
+			return nil
+		})
+		select {
+		case <-ctx.Done():
+		case r, ok := <-reports:
+			if !ok {
+				continue
+			}
+			err := f.Source.REST.ReportStandby(ctx, f.Name, r)
+			if err != nil && !failing && ctx.Err() == nil {
+				f.Logger.Warn("cannot report the lag to the primary", "error", err)
+			}
+			failing = err != nil
+		}
+	}
+}
+
+// reportFault reports to the primary why the standby ends.
+func (f *follower) reportFault(ctx context.Context, fault error) {
+	if f.Name == "" || f.offered == nil || errors.Is(fault, ErrOtherCluster) {
+		return
+	}
+	s := f.State()
+	r := s.Report(time.Now())
+	r.Fault = fault.Error()
+	_ = f.Source.REST.ReportStandby(ctx, f.Name, r) // otherwise the primary notices the silence
+}

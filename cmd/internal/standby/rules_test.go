@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/storage/tier"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+func TestOnlyAShardWithNothingLeftTakesTheLinksTime(t *testing.T) {
+	for target, want := range map[int64]int64{10: 10, 20: 30} {
+		var p progress
+		p.reach(point{asOf: target})
+		p.endRound(20)
+		p.interrupt(30)
+		p.interrupt(40)
+		if p.complete.asOf != want {
+			t.Errorf("the target of round %d, reached in round 20, is as of %d; want %d", target, p.complete.asOf, want)
+		}
+	}
+}
+
+func TestPointWaitsForItsObjects(t *testing.T) {
+	var p progress
+	want := func(asOf int64) {
+		t.Helper()
+		if p.complete.asOf != asOf {
+			t.Fatalf("complete as of %d, want %d", p.complete.asOf, asOf)
+		}
+	}
+	a, b := tier.Name{From: 0, To: 5}, tier.Name{From: 5, To: 9}
+	p.lack(b)
+	p.lack(a)
+	p.reach(point{asOf: 1}) // both segments are still files
+	p.reach(point{asOf: 2, localStart: 5})
+	p.reach(point{asOf: 3, localStart: 9})
+	p.reach(point{asOf: 4, localStart: 9})
+	p.endRound(4)
+	p.interrupt(5)
+	want(1)
+	p.fetched(a)
+	want(2)
+	p.gone(b)
+	p.advance()
+	want(2)
+	p.reach(point{asOf: 6, start: 9, localStart: 9})
+	want(6)
+}
+
+func TestOldCopyStaysUntilTheNewOneIsWhole(t *testing.T) {
+	var p progress
+	p.wrote(shardcopy.Range{Length: 5})
+	p.wrote(shardcopy.Range{First: 20, Needed: 10, Length: 25})
+	if p.complete.files.Length != 5 {
+		t.Fatalf("complete: %+v", p.complete)
+	}
+	p.wrote(shardcopy.Range{First: 20, Needed: 20, Length: 30})
+	if p.complete.files.Length != 30 {
+		t.Fatalf("complete: %+v", p.complete)
+	}
+}
+
+func TestOnlyALaterCatalogIsFollowed(t *testing.T) {
+	log := func(id byte, version uint64) control.Log { return control.Log{ID: batch.LogID{id}, Version: version} }
+	at := func(version, restored uint64, key string, logs ...control.Log) *catalog {
+		return &catalog{
+			Head:   control.CatalogHead{Cluster: "c", Version: version, RestoredVersion: restored},
+			Export: control.CatalogExport{Rows: []control.CatalogRow{{Kind: "api_key", Key: key}}}, logs: logs,
+		}
+	}
+	held := at(10, 0, "k", log(1, 5))
+	for _, next := range []*catalog{held, at(11, 0, "k"), at(12, 0, "k", log(1, 11), log(2, 12))} {
+		if reason := held.divergence(next); reason != "" {
+			t.Errorf("version %d: %s", next.Head.Version, reason)
+		}
+	}
+	for name, next := range map[string]*catalog{
+		"older": at(9, 0, "k"), "restored": at(99, 98, "k"), "empty namesake": at(11, 0, "other"),
+		"unknown old log": at(11, 0, "k", log(2, 7)), "older settings": at(11, 0, "k", log(1, 4)),
+	} {
+		if held.divergence(next) == "" {
+			t.Errorf("%s: followed", name)
+		}
+	}
+}
+
+func TestLedgerToleratesOnlyATornLastLine(t *testing.T) {
+	r := record{Log: batch.LogID{1}, AsOf: 1, Link: 7}
+	first := entry{header: header{Links: map[uint64]int64{7: 2}}, Shards: []record{r}}.line()
+	second := entry{header: header{Links: map[uint64]int64{7: 3}}}.line()
+	for n := range len(second) + 1 {
+		want := int64(2)
+		if n >= len(second)-1 {
+			want = 3
+		}
+		l, err := parseLedger(slices.Concat(first, second[:n]))
+		if err != nil || l.shards[r.ref()].AsOf != want {
+			t.Fatalf("with %d bytes of the last line: %+v, %v", n, l, err)
+		}
+	}
+	for _, text := range [][]byte{nil, first[:20], slices.Concat(first, bytes.ToUpper(second), second)} {
+		if _, err := parseLedger(text); !errors.Is(err, shardcopy.ErrDamaged) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

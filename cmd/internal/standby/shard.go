@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package standby
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/wire"
+	"margay.dev/wire/control"
+)
+
+// shard is the follower's state of one shard.
+type shard struct {
+	progress
+	ref    control.ShardRef
+	name   string // of the log; empty if the catalog does not list the shard
+	writer *shardcopy.Writer
+
+	link       *link  // nil unless it is attached to a feed
+	attachment uint64 // id of its events on that link
+	generation uint64 // of the latest leader that it was attached to
+	retryAt    time.Time
+
+	damaged  bool // its files contradict the ledger, and must stay as they are
+	diverged bool
+	problem  string
+	swept    uint64 // the log start below which its objects have been deleted
+}
+
+func (f *follower) loadShard(r record) (*shard, error) {
+	dir := f.root.shard(r.ref())
+	bases, err := shardcopy.Trim(dir, r.written(), r.Complete)
+	damaged := errors.Is(err, shardcopy.ErrDamaged)
+	if damaged {
+		f.Logger.Error("a shard has stopped; `margay standby resync` copies it again", "error", err)
+		r.markDamaged(err)
+	} else if err != nil {
+		return nil, err
+	}
+	s := &shard{
+		ref: r.ref(), writer: shardcopy.NewWriter(dir, r.ref(), r.written(), bases),
+		progress: progress{complete: point{files: r.Complete, start: r.Start, asOf: r.AsOf}},
+		damaged:  damaged, diverged: r.Diverged, problem: r.Problem,
+	}
+	f.shards[s.ref] = s
+	return s, nil
+}
+
+// listShards matches the shards to the catalog. emptyAsOf is a time at which the new ones were empty, or 0.
+func (f *follower) listShards(emptyAsOf int64) (err error) {
+	for _, s := range f.shards {
+		s.name = ""
+	}
+	for ref, log := range f.catalog.shards {
+		s := f.shards[ref]
+		if s == nil {
+			if s, err = f.loadShard(record{Log: ref.Log, Shard: ref.Shard, AsOf: emptyAsOf}); err != nil {
+				return err
+			}
+			f.changed(s)
+		}
+		s.name = log.FullName()
+		s.tiered = s.tiered || log.Tiered
+	}
+	for _, s := range f.shards {
+		if s.name == "" {
+			f.detach(s)
+		}
+	}
+	return nil
+}
+
+func (s *shard) record() record {
+	r := record{
+		Log: s.ref.Log, Shard: s.ref.Shard, Complete: s.complete.files, Start: s.complete.start, AsOf: s.complete.asOf,
+		Diverged: s.diverged, Problem: s.problem,
+	}
+	if written := s.writer.Range(); written.Length != r.Complete.Length {
+		r.Written = &written
+	}
+	if s.current() {
+		r.Link = s.link.id
+	}
+	return r
+}
+
+func (f *follower) onOffer(l *link, s *shard, generation uint64) {
+	switch {
+	case s.name == "", s.damaged:
+	case s.link != nil && generation <= s.generation: // a repeated offer, or a former leader's
+	case generation == s.generation && (s.diverged || time.Now().Before(s.retryAt)):
+	default:
+		f.detach(s)
+		s.link, s.attachment, s.generation = l, f.newID(), generation
+		l.send(s.writer.Resume(s.attachment))
+	}
+}
+
+// detach removes a shard from its feed, if it has one.
+func (f *follower) detach(s *shard) {
+	if s.link == nil {
+		return
+	}
+	s.interrupt(s.link.asOf)
+	s.waiting, s.missing = nil, nil // the next leader lists its rows again
+	s.link.send(&wire.CopyFrom{Log: s.ref.Log, Shard: s.ref.Shard})
+	s.link = nil
+	f.changed(s)
+}
+
+func (f *follower) onShardEvent(s *shard, e *wire.CopyEvent) error {
+	s.interrupt(s.link.asOf)
+	f.changed(s)
+	err := s.writer.Apply(e)
+	if err == nil {
+		err = f.track(s, e)
+	}
+	if errors.Is(err, shardcopy.ErrInvalid) {
+		f.suspend(s, err.Error())
+	} else if err != nil {
+		return fmt.Errorf("copy shard %d of %s: %w", s.ref.Shard, s.name, err)
+	}
+	return nil
+}
+
+// track updates a shard's progress with an event that its writer has stored.
+func (f *follower) track(s *shard, e *wire.CopyEvent) error {
+	switch e.Kind {
+	case wire.FeedEnded:
+		f.suspend(s, string(e.Data))
+		return nil
+	case wire.FeedDiverged:
+		f.detach(s)
+		s.diverged, s.problem = true, string(e.Data)
+		f.Logger.Error("a shard has stopped; `margay standby resync` copies it again", "log", s.name, "shard", s.ref.Shard, "reason", s.problem)
+		return nil
+	case wire.FeedObject, wire.FeedObjectGone:
+		return f.onRow(s, e)
+	case wire.FeedBatches:
+		f.received.Add(int64(len(e.Data)))
+		s.wrote(s.writer.Range())
+	case wire.FeedReached:
+		files := s.writer.Range()
+		s.reach(point{files: files, start: min(e.Start, files.Needed), localStart: e.Value, asOf: int64(e.Stamp)})
+		s.link.reached = append(s.link.reached, s)
+	default:
+	}
+	s.diverged = false // the leader has verified the copy
+	if len(s.missing) == 0 {
+		s.problem = ""
+	}
+	return nil
+}
+
+// suspend detaches a shard after a failure that may pass, such as a change of its leader.
+func (f *follower) suspend(s *shard, problem string) {
+	f.detach(s)
+	s.retryAt = time.Now().Add(retryPause)
+	if !s.diverged {
+		s.problem = problem
+	}
+	f.Logger.Debug("a shard's feed has ended", "log", s.name, "shard", s.ref.Shard, "reason", problem)
+}
