@@ -39,6 +39,7 @@ const (
 	ErrCorruptBatch     = code.CorruptBatch
 	ErrUnavailable      = code.Unavailable
 	ErrOverloaded       = code.Overloaded
+	ErrReadOnly         = code.ReadOnly
 	ErrStorageFull      = code.StorageFull
 	ErrBufferFull       = code.BufferFull
 	ErrOutOfRange       = code.OutOfRange

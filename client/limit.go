@@ -20,8 +20,12 @@ const (
 )
 
 // atLimit reports whether a broker refused a request because a count is at its limit. Retrying
-// rarely helps until someone frees something, so the application gets such an error promptly.
+// rarely helps until someone frees something, so the application gets such an error promptly. The
+// read-only mode counts as a limit, because it too lasts until an operator acts.
 func atLimit(err *Error) bool {
+	if err.Code == code.ReadOnly {
+		return true
+	}
 	// The limit on concurrent requests clears by itself. In brokers up to v0.5.0, only the message
 	// distinguishes it from the other limits.
 	if strings.HasSuffix(err.Message, "requests of the connection wait to be answered") {

@@ -248,7 +248,7 @@ func (s *Settlement) Wait(ctx context.Context) error {
 	case <-s.f.Done:
 		return s.result()
 	case <-ctx.Done():
-		return ended(ctx, Unknown, "settle message %s: the settlement is still in flight", s.m.ID())
+		return ended(ctx, Unknown, "settle message %s: the settlement is still in flight%s", s.m.ID(), s.f.Delay())
 	}
 }
 

@@ -151,12 +151,18 @@ func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, 
 	retry := c.client.backoff()
 	var last *Error
 	var change leaderChange
+	inDoubt := false // an earlier attempt may have been applied
 	for attempt := 1; ; attempt++ {
 		err := c.attempt(ctx, attempt, request, response)
+		if inDoubt && err != nil && err.Code == code.ReadOnly {
+			unknown := *err
+			return unknown.WithClass(Unknown)
+		}
 		if err == nil || err.Class == Fatal || atLimit(err) {
 			return err
 		}
 		note(err)
+		inDoubt = inDoubt || err.Code != code.NotLeader && err.Code != code.Opening // a lost connection has any class
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}

@@ -52,6 +52,9 @@ type Config struct {
 	AwaitBroker func(ctx context.Context, version uint64)
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)
+	// ReadOnly returns the broker's [control.Heartbeat.ReadOnly]. If it is not set, the read-only mode
+	// never becomes complete.
+	ReadOnly func() uint64
 	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,
 	// the API reports all usage as unknown.
 	Measure func(context.Context) *brokerapi.Measurements

@@ -151,7 +151,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		in.front.join.Store(new(rest.JoinHandler()))
 	}
 	registry := in.registry(ctx, c, status)
-	registry.MustRegister(rest.KafkaMetrics())
+	registry.MustRegister(rest.KafkaMetrics(), standbyMetrics(c, in.cfg.Wall))
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	mux := http.NewServeMux()
 	mux.Handle("/", rest)

@@ -21,6 +21,7 @@ type env struct {
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]
+	readOnly bool  // see [Groups.SetReadOnly]
 	fx       *Effects
 	dirty    bool             // Turn may have work
 	expired  []expiredMessage // found expired, and not yet settled

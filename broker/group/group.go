@@ -127,8 +127,10 @@ func (g *Group) suspend() {
 }
 
 // suspended reports whether g waits for its creation, reset or deletion to commit, or for a stall
-// to end.
-func (g *Group) suspended() bool { return g.env.mark < g.stableAt || g.env.mark < g.env.stalled }
+// or the read-only mode to end.
+func (g *Group) suspended() bool {
+	return g.env.mark < g.stableAt || g.env.mark < g.env.stalled || g.env.readOnly
+}
 
 // notKept appends the parts of gap that are not in relocated, which must be sorted.
 func notKept(lost []batch.OffsetRange, gap span, relocated []uint64) []batch.OffsetRange {

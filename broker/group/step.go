@@ -75,6 +75,9 @@ func (s *Groups) Scanned(x *Scanned) {
 
 // Due reports whether expired claims or messages need to be recorded at the given time.
 func (s *Groups) Due(at int64) bool {
+	if s.env.readOnly {
+		return false
+	}
 	if len(s.env.expired) > 0 {
 		return true
 	}
@@ -149,7 +152,7 @@ func (s *Groups) next() int64 {
 	soonest(s.env.survey.reviewAt)
 	soonest(s.env.router.retryAt)
 	soonest(s.env.calls.next())
-	if len(s.env.expired) > 0 {
+	if len(s.env.expired) > 0 && !s.env.readOnly {
 		soonest(1)
 	}
 	for _, g := range s.groups.active {

@@ -38,9 +38,10 @@ func (s *sweep) scanFrom(offset uint64) {
 	s.env.fx.Scans = append(s.env.fx.Scans, Scan{From: offset, id: s.env.scans})
 }
 
-// blocked reports whether a pass must wait for a scan, or for the index of relocated messages.
+// blocked reports whether a pass must wait for a scan, for the index of relocated messages, or for the
+// read-only mode to end.
 func (s *sweep) blocked() bool {
-	return s.running != 0 || s.env.log.relocated != nil && !s.env.log.relocated.Ready()
+	return s.env.readOnly || s.running != 0 || s.env.log.relocated != nil && !s.env.log.relocated.Ready()
 }
 
 // beginIfDue begins a pass when it is time.

@@ -13,6 +13,7 @@ func (h *Host) Heartbeat() control.Heartbeat {
 	h.health.mu.Lock()
 	hb := control.Heartbeat{Node: h.cfg.Node, Applied: h.health.applied}
 	h.health.mu.Unlock()
+	hb.ReadOnly = h.replicas.Drained()
 	if h.space.KnownFull() {
 		hb.Unfit = replicaloop.DiskFullReason
 	} else if len(h.disk.Unwritable()) > 0 {

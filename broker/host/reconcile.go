@@ -23,6 +23,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
 	h.catalog.merge(change)
 	h.noteFormat(change)
+	h.noteReadOnly(change.ReadOnly)
 	owner := tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion}
 	if was := h.tierOwner.Swap(&owner); was == nil || *was != owner {
 		defer h.tierSurvey.Repeat() // after apply has passed it the logs

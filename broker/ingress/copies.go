@@ -60,10 +60,10 @@ func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
 }
 
 func (l *lane) mayReadCopies() error {
-	if l.conn.claims.Load().Allows(token.Any, control.BackupResource) {
+	if l.conn.claims.Load().Allows(token.Backup, control.BackupResource) {
 		return nil
 	}
-	return code.New(code.PermissionDenied, "reading a copy requires all permissions on the cluster")
+	return code.New(code.PermissionDenied, "reading a copy requires the grant backup")
 }
 
 func (s *Server) readLeader(ctx context.Context, f *wire.ReadCopy, send func(wire.Frame) error) error {

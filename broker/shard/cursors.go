@@ -105,8 +105,8 @@ func (t *cursors) full() bool {
 }
 
 func (t *cursors) open(now int64, ev *OpenCursor, eff *Effects) {
-	if t.log.lost != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.lost})
+	if t.log.refusal() != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.refusal()})
 		return
 	}
 	was, resumed := t.get(ev.Name)
@@ -183,6 +183,10 @@ func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 			t.replies.respondAfter(is.sequence, Answer{To: m.To}, eff)
 			continue
 		}
+		if t.log.readOnly != nil {
+			t.refuse(m.Name, m.To, t.log.readOnly, eff)
+			continue
+		}
 		m.Offset = max(m.Offset, is.value.Offset)
 		wait = append(wait, m.To)
 		if i, ok := index[m.Name]; ok {
@@ -243,6 +247,10 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 		t.replies.respondAfterPending(Answer{To: ev.To, Ack: Ack{Duplicate: true}, Err: v.err()}, eff)
 		return
 	}
+	if t.log.readOnly != nil {
+		t.refuse(ev.Name, ev.To, t.log.readOnly, eff)
+		return
+	}
 	identified := ev.Request != [16]byte{}
 	is, ok := t.get(ev.Name)
 	if !ok {
@@ -272,7 +280,7 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 // expire removes cursors that are idle as of asOf. Unless the table is full, callers pass
 // the last append time, so a clock that jumps ahead deletes no cursor on an idle shard.
 func (t *cursors) expire(now, asOf int64, eff *Effects) {
-	if t.log.lost != nil || asOf < t.expireAt {
+	if t.log.refusal() != nil || asOf < t.expireAt {
 		return
 	}
 	idle := CursorIdle.Microseconds()

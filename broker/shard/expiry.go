@@ -172,8 +172,8 @@ func (c *compactor) expire(now int64, ev *Expire, eff *Effects) {
 
 func (c *compactor) checkExpire(ev *Expire) *code.Error {
 	switch {
-	case c.log.lost != nil:
-		return c.log.lost
+	case c.log.refusal() != nil:
+		return c.log.refusal()
 	case !c.keys.ready():
 		return code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
 	case ev.rules != c.cfg.Cleanup || c.staleLimits:

@@ -84,7 +84,7 @@ func (t *externals) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	case err != nil:
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 	case was != nil:
-		if !t.log.full {
+		if !t.log.full && t.log.readOnly == nil {
 			// Yet another attempt may arrive after the producer is forgotten. The response is true either way.
 			_ = t.verdicts.fence(now, p, eff)
 		}

@@ -105,7 +105,8 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 	case *JoinGroup:
 		q.join(now, ev, eff)
 	case *LeaveGroup:
-		q.stepAppending(now, eff, func() { q.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
+		orderly := ev.Orderly || q.log.readOnly != nil // the consumer could not settle, so no attempt counts
+		q.stepAppending(now, eff, func() { q.groups.Leave(ev.Consumer, orderly, ev.Delivered, ev.Begun) })
 		if ev.To != nil {
 			q.replies.respondAfterPending(Answer{To: ev.To}, eff)
 		}
@@ -170,7 +171,7 @@ func (q *groupDriver) check() *code.Error {
 }
 
 func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
-	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.checkJoin())}
+	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.readOnly, q.log.checkJoin())}
 	if a.Err == nil {
 		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}
@@ -181,9 +182,9 @@ func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
 }
 
 func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
-	if q.log.lost != nil {
+	if q.log.refusal() != nil {
 		for _, x := range ev.List {
-			eff.Answers = append(eff.Answers, Answer{To: x.To, Err: q.log.lost})
+			eff.Answers = append(eff.Answers, Answer{To: x.To, Err: q.log.refusal()})
 		}
 		return
 	}
@@ -229,6 +230,9 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.checkFormat(ev))}
 	if v := q.verdicts.ofCommand(ev.ID); v != nil && a.Err == nil {
 		a.Err = v.err()
+	}
+	if a.Err == nil && !q.groups.Applied(ev.ID) {
+		a.Err = q.log.readOnly
 	}
 	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)

@@ -174,6 +174,9 @@ func (c *Core) updatePlacement(now int64, to any, eff *Effects, update func(batc
 	}
 	was := c.placements.newest()
 	next, err := update(was)
+	if err == nil && next != was && c.log.readOnly != nil {
+		err = c.log.readOnly
+	}
 	if err == nil && next != was {
 		sequence, _ := c.log.beginControl(now, entrySize, eff)
 		next.Tracked = c.placements.newest().Tracked // beginControl may have begun the log

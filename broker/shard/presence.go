@@ -115,6 +115,10 @@ func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 		t.replies.respondAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
 		return
 	}
+	if t.log.readOnly != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.readOnly})
+		return
+	}
 	if ev.OverQuota != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: ev.OverQuota})
 		return
@@ -160,6 +164,11 @@ func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To})
 		return
 	}
+	// No one repeats the report of a clean close. Refusing it would publish the will after a reopening.
+	if t.log.readOnly != nil && ev.To != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.readOnly})
+		return
+	}
 	sequence, _ := t.log.beginControl(now, entrySize, eff)
 	t.unset(sequence, ev.ID, false)
 	t.log.control(now, eff, batch.Last{ID: ev.ID, Removed: true})
@@ -175,7 +184,7 @@ func (t *lasts) publish(now int64, id uint64, eff *Effects) {
 	if !ok || t.log.lost != nil {
 		return
 	}
-	if t.log.full || t.log.checkHeld(is.value.batch) != nil {
+	if t.log.full || t.log.readOnly != nil || t.log.checkHeld(is.value.batch) != nil {
 		t.wait(id, now+lastRetry.Microseconds())
 		return
 	}

@@ -54,6 +54,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: c.dedups.probes.missed(c.log.at(now), p.Probe, c.cfg.DedupWindow)})
 		return
 	}
+	if c.log.readOnly != nil { // after the checks for retries, and before the fence, which appends
+		c.replies.refuseAfter(p, 0, c.log.readOnly, eff)
+		return
+	}
 	if err := cmp.Or(c.verdicts.fence(now, p, eff), p.Refusal); err != nil {
 		c.replies.refuseAfter(p, 0, err, eff)
 		return

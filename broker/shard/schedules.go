@@ -79,7 +79,7 @@ func newSchedules(e env, records publisher) *schedules {
 // nextAt returns when a tick can next be pushed (us), or 0 if none can until another event.
 func (t *schedules) nextAt() int64 {
 	switch {
-	case t.first == 0, t.log.lost != nil, t.log.full, len(t.pending) >= maxPendingTicks:
+	case t.first == 0, t.log.refusal() != nil, t.log.full, len(t.pending) >= maxPendingTicks:
 		return 0
 	case t.log.hold.active: // a tick by the held time would be followed by a second one after the jump
 		return 0

@@ -116,6 +116,8 @@ func (t *schedules) admit(ev *ChangeSchedule, known bool) *code.Error {
 	switch {
 	case t.log.lost != nil:
 		return t.log.lost
+	case t.log.readOnly != nil && (!known || ev.Op != ScheduleRun): // a run is a publish, and may be a retry
+		return t.log.readOnly
 	case known:
 		return nil
 	case ev.Op != ScheduleCreate && ev.Op != ScheduleSet:

@@ -41,6 +41,7 @@ type sequencer struct {
 	opened          bool // this generation's opening batch is appended
 	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
 	lost            *code.Error
+	readOnly        *code.Error // see [ReadOnly]
 	full            bool
 }
 

@@ -354,6 +354,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.queue.dismissCallers(ev.Err, eff)
 	case Space:
 		c.log.full = ev.Full
+	case ReadOnly:
+		c.setReadOnly(now, ev, eff)
 	case Tick:
 		c.compactor.retain(now, ev, eff)
 	case *OpenCursor:
@@ -444,7 +446,7 @@ func (c *Core) Next() int64 {
 	switch {
 	case c.log.lost != nil:
 		return 0
-	case c.cursors.len() > 0 && c.log.lastAppend >= c.cursors.expireAt:
+	case c.cursors.len() > 0 && c.log.lastAppend >= c.cursors.expireAt && c.log.readOnly == nil:
 		return 1
 	}
 	next := c.lasts.next

@@ -149,6 +149,10 @@ func (t *slots) change(now int64, ev *ChangeSlot, eff *Effects) {
 	later := !known || ev.Number > s.Number
 	decides := ev.Number == s.Number && s.State == batch.SlotOpen && ev.State != batch.SlotOpen
 	if later || decides {
+		if t.log.readOnly != nil { // the coordinator repeats the change, here or at the new site
+			eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.readOnly})
+			return
+		}
 		s = nextSlot(s, ev)
 		sequence = t.store(now, s, eff)
 	}
@@ -275,6 +279,8 @@ func (t *slots) admitBatch(p *Publish) *code.Error {
 	case p.Batch.Size() > batch.MaxStaged:
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a transaction", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxStaged)
+	case t.log.readOnly != nil:
+		return t.log.readOnly
 	case t.log.full:
 		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case t.totals.Batches >= MaxStaged:

@@ -115,8 +115,8 @@ func (c *compactor) started(to LogStart, eff *Effects) {
 // trim moves the log's start forward, but never past an uncommitted record.
 func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 	switch {
-	case c.log.lost != nil:
-		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.log.lost})
+	case c.log.refusal() != nil:
+		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.log.refusal()})
 		return
 	case t.Offset > c.log.ceiling:
 		// Do not clamp the offset: the caller is mistaken about the log and would lose all of it.
@@ -189,7 +189,7 @@ func (c *compactor) mayDeleteBelow(sequence uint64) bool {
 // freeDiskSpace frees space on a full disk by deleting as many old segments as needed, if DropOldest is
 // set. A sole segment is rolled first, but only if deleting it would free enough.
 func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
-	if c.log.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
+	if c.log.refusal() != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
 		return
 	}
 	if c.log.tiered() { // only a restored catalog asks for both, and passing a file would delete the whole archive
@@ -232,7 +232,7 @@ func (c *compactor) dropAgain(segments []Segment, eff *Effects) {
 // still records its next offset.
 func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	segments := tick.Segments
-	if c.log.lost != nil || len(segments) == 0 {
+	if c.log.refusal() != nil || len(segments) == 0 {
 		return
 	}
 	c.dropAgain(segments, eff)

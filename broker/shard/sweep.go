@@ -57,7 +57,7 @@ func (k *keys) appendExpired(now int64, gone [][]byte, timestamp int64, origin b
 // sweepAt returns when the next key expires (us), or 0 if none does or the sweep must wait. It
 // pauses on a full disk, but not in a full memory log, which reserves space for it.
 func (k *keys) sweepAt() int64 {
-	if !k.cfg.KeepNewest || !k.ready() || k.log.full && !k.cfg.Memory || k.log.lost != nil || k.sweepAgain > k.log.mark {
+	if !k.cfg.KeepNewest || !k.ready() || k.log.full && !k.cfg.Memory || k.log.refusal() != nil || k.sweepAgain > k.log.mark {
 		return 0
 	}
 	return k.index.NextDue()

@@ -51,8 +51,8 @@ func (c *compactor) acceptLoss(now int64, a *AcceptLoss, eff *Effects) {
 }
 
 func (c *compactor) checkLoss(rows []batch.TierRow) *code.Error {
-	if c.log.lost != nil {
-		return c.log.lost
+	if c.log.refusal() != nil {
+		return c.log.refusal()
 	}
 	if c.log.keepsSegment() {
 		return errHeld("accept a loss")

@@ -52,8 +52,8 @@ func (c *compactor) trimKeys(now int64, ev *TrimKeys, eff *Effects) {
 
 func (c *compactor) checkTrimKeys(ev *TrimKeys) *code.Error {
 	switch {
-	case c.log.lost != nil:
-		return c.log.lost
+	case c.log.refusal() != nil:
+		return c.log.refusal()
 	case !c.cfg.KeepNewest:
 		return code.New(code.BadRequest, "trim keys: the log is not a cache")
 	case !c.cfg.writesFields():

@@ -38,7 +38,7 @@ func (v *verdict) err() *code.Error {
 // error, so those are not recorded.
 func (t *verdicts) refuseCommand(now int64, id [16]byte, err *code.Error, eff *Effects) *code.Error {
 	dependsOnState := err.Code == code.NotFound || err.Code == code.Conflict
-	if !dependsOnState || id == [16]byte{} || t.log.lost != nil {
+	if !dependsOnState || id == [16]byte{} || t.log.refusal() != nil {
 		return err
 	}
 	if full := t.admit(now); full != nil {

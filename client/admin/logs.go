@@ -53,7 +53,8 @@ func retrying(ctx context.Context, request func() (*control.LogDocument, error))
 			return d, nil
 		}
 		e := *code.From(err)
-		if e.Class != code.ClassFatal && ctx.Err() == nil && wait.Sleep(ctx, max(retry.Next(), e.RetryAfter)) {
+		transient := e.Class != code.ClassFatal && e.Code != code.ReadOnly
+		if transient && ctx.Err() == nil && wait.Sleep(ctx, max(retry.Next(), e.RetryAfter)) {
 			inDoubt = inDoubt || e.Class == code.ClassUnknown
 			continue
 		}

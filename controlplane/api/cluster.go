@@ -68,10 +68,11 @@ func (a *API) registerCluster() {
 			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"},
 		})
 	}
-	huma.Register(a.huma, op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers"),
-		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
-			return items(c.Nodes(ctx)), nil
-		})
+	nodes := op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers")
+	nodes.Metadata = orBackup(nil)
+	huma.Register(a.huma, nodes, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
+		return items(c.Nodes(ctx)), nil
+	})
 	seeds := op("list-seeds", http.MethodGet, "/v1/seeds", "List the addresses at which clients connect to a cluster")
 	seeds.Metadata = anyToken() // brokers give the same list to every client
 	huma.Register(a.huma, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
@@ -108,9 +109,13 @@ func (a *API) registerCluster() {
 	a.registerRecovery(c, op)
 	a.registerFormat(c, op)
 	a.registerOverview(c)
+	if p, ok := c.(primary); ok {
+		a.registerStandbys(p)
+		a.registerReadOnly(p)
+	}
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
-	shards.Metadata = onLog(token.Manage)
+	shards.Metadata = orBackup(onLog(token.Manage))
 	huma.Register(a.huma, shards, func(ctx context.Context, in *LogInput) (*itemsOutput[control.ShardDocument], error) {
 		all, err := c.Shards(ctx, in.key())
 		if err != nil {

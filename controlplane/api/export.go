@@ -21,12 +21,12 @@ func (a *API) registerExport() {
 	}
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "export-catalog", Method: http.MethodGet, Path: control.CatalogPath,
-		Summary: "Export the catalog for a backup", Tags: []string{"cluster"},
+		Summary: "Export the catalog for a backup", Tags: []string{"cluster"}, Metadata: orBackup(nil),
 	}), func(ctx context.Context, _ *struct{}) (*exportOutput, error) {
 		claims := claimsOf(ctx)
-		if !claims.Allows(token.Any, control.BackupResource) {
+		if !claims.Allows(token.Backup, control.BackupResource) {
 			return nil, a.fail(ctx,
-				code.New(code.PermissionDenied, "a backup requires all permissions on the cluster"))
+				code.New(code.PermissionDenied, "a backup requires the grant backup, or all permissions on the cluster"))
 		}
 		e, err := a.cfg.Export(ctx)
 		if err != nil {

@@ -149,7 +149,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 		Description: "Omitted settings return to their defaults, except shards, replicas, storage, keep, tiered, partitioner and those of Kafka.",
 	}), k.set)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: manage, Summary: "Get a " + one,
+		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: orBackup(manage), Summary: "Get a " + one,
 	}), k.get)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags, Metadata: manage,

@@ -57,7 +57,7 @@ func (a *API) registerOverview(o Overview) {
 	}, a.findLogs)
 	a.registerUsage()
 	serve(a, route{
-		id: "find-shards", method: http.MethodGet, path: "/v1/shards", tag: "cluster",
+		id: "find-shards", method: http.MethodGet, path: "/v1/shards", tag: "cluster", needs: orBackup(nil),
 		summary: "Search the shards of all logs. Those in the worst state come first.",
 	}, func(ctx context.Context, in *SearchInput) (*payload[control.Matches[control.ShardDocument]], error) {
 		found := slices.DeleteFunc(o.AllShards(ctx), func(s control.ShardDocument) bool { return !a.searchMatches(in, s.Log) })

@@ -26,6 +26,16 @@ type permission struct {
 	// someKeys also admits a grant of consume that is limited to keys. The brokers must apply that limit,
 	// so it is only for the operations of [registerOnLog].
 	someKeys bool
+	// backup also admits the grant backup.
+	backup bool
+}
+
+// orBackup returns the metadata of an operation that backups and standbys may use too. For nil, the
+// other callers are the operators.
+func orBackup(others map[string]any) map[string]any {
+	p, _ := others[permissionKey].(permission)
+	p.backup = true
+	return map[string]any{permissionKey: p}
 }
 
 // onLog returns the metadata of an operation that needs any one of the actions on the log at
@@ -52,6 +62,10 @@ func permissionOf(op *huma.Operation) permission {
 }
 
 func (p permission) String() string {
+	if p.backup {
+		p.backup = false
+		return p.String() + " or " + string(token.Backup)
+	}
 	if p.anyone {
 		return "any token"
 	}
@@ -73,10 +87,10 @@ func permitted(ctx huma.Context, claims *token.Claims) error {
 	if control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")) == control.KafkaGroupsLog {
 		// Operators may get its settings, as a backup does, and list, move and promote its shards.
 		if op := ctx.Operation(); op.Method == http.MethodGet && strings.HasSuffix(op.Path, "/{name}") || strings.Contains(op.Path, "/{name}/shards") {
-			return permission{}.check(claims, "", "", "")
+			return permission{backup: permissionOf(op).backup}.check(claims, "", "", "")
 		}
 	}
-	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider"} {
+	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider", "standby"} {
 		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {
 			return code.New(code.BadRequest, "%s %.100q is not a valid name: %s", param, v, control.NameRule)
 		}
@@ -88,10 +102,12 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 	var allowed bool
 	resource := control.FullName(tenant, namespace, name)
 	switch {
-	case p.anyone:
+	case p.anyone, p.backup && claims.Allows(token.Backup, control.BackupResource):
 		return nil
 	case p.admin && tenant != control.DefaultTenant: // the default tenant holds the operators' keys
 		allowed, resource = claims.Administers(tenant), tenant
+	case len(p.actions) == 0 && p.backup && !claims.Operator():
+		return code.New(code.PermissionDenied, "only operators may do this, and keys with the grant backup: the token does not grant manage on */*/*")
 	case len(p.actions) == 0:
 		if !claims.Operator() {
 			return code.New(code.PermissionDenied, "only operators may do this: the token does not grant manage on */*/*")
@@ -106,6 +122,7 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 		allowed = allowed || p.someKeys && claims.ConsumeLimits(resource) != nil
 	}
 	if !allowed {
+		p.backup = false // a user of one log should not ask for a grant on all
 		return code.New(code.PermissionDenied, "the token does not grant %s on %.200q", p, resource)
 	}
 	return nil

@@ -23,6 +23,10 @@ func (a *API) registerStatus() {
 		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
 		Summary: "Get the health of the node or cluster", Description: "Returns a verdict with its reasons, resource usage and cumulative counters.",
 	}), func(context.Context, *struct{}) (*statusOutput, error) {
-		return &statusOutput{Body: a.cfg.Status()}, nil
+		status := a.cfg.Status()
+		if p, ok := a.cfg.Cluster.(primary); ok {
+			p.DescribeSite(&status, a.cfg.Wall())
+		}
+		return &statusOutput{Body: status}, nil
 	})
 }

@@ -68,7 +68,8 @@ func (a *API) surround(next http.Handler) http.Handler {
 				}
 			}
 			level := slog.LevelDebug
-			if req.method != http.MethodGet && seen.status < 300 && r.URL.Path != tokenPath { // clients fetch tokens all day
+			routine := r.URL.Path == tokenPath || req.intent.Entry.Action == reportStandbyID // sent all day
+			if req.method != http.MethodGet && seen.status < 300 && !routine {
 				level = slog.LevelInfo
 			}
 			a.cfg.Logger.Log(ctx, level, "request", "request", req.id, "method", r.Method, "path", r.URL.EscapedPath(), "status", seen.status,

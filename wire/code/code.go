@@ -72,6 +72,7 @@ const (
 	TakenOver        Code = 32
 	NotANumber       Code = 33
 	NoLongerOwner    Code = 34
+	ReadOnly         Code = 35
 )
 
 // Error returns the stable name, for example "not_found". A code that this build does not know (the

@@ -14,8 +14,8 @@ const CatalogPath = "/v1/catalog"
 // maxCatalog bounds an exported catalog, in bytes.
 const maxCatalog = 1 << 30
 
-// BackupResource guards backups. Reading one requires every action on it, which only a grant of
-// everything on everything provides.
+// BackupResource guards backups. Reading one requires the action backup on it, which only a grant on
+// everything provides.
 const BackupResource = "_node/_node/backup"
 
 // CatalogExport is the part of the catalog that a backup keeps. It omits brokers, shard assignments
@@ -41,4 +41,23 @@ func (c *Client) ExportCatalog(ctx context.Context) (CatalogExport, error) {
 	var e CatalogExport
 	err := c.do(ctx, http.MethodGet, CatalogPath, "", nil, &e)
 	return e, err
+}
+
+// CatalogHeadPath is the route of the [CatalogHead].
+const CatalogHeadPath = CatalogPath + "/head"
+
+// CatalogHead summarizes the catalog, so that a standby need export it only after a change.
+type CatalogHead struct {
+	Cluster         string `json:"cluster"`
+	Version         uint64 `json:"version"`
+	RestoredVersion uint64 `json:"restored_version,omitempty" doc:"Differs after each restore or promotion"`
+	Generation      uint64 `json:"generation" doc:"Highest generation of any shard"`
+	Contents        string `json:"contents" doc:"Changes with the export, except for audit entries, events and the last use of keys"`
+	Placement       string `json:"placement" doc:"Changes with the shards' leaders and the brokers' addresses"`
+}
+
+// CatalogHead returns the current summary, which is the same on every instance. It is cheap and not
+// audited. Call it before [Client.ExportCatalog], so that no change is missed.
+func (c *Client) CatalogHead(ctx context.Context) (CatalogHead, error) {
+	return fetch[CatalogHead](ctx, c, http.MethodGet, CatalogHeadPath, 0, nil)
 }

@@ -41,6 +41,8 @@ const (
 	FormatGroupFilters = FormatAwaitOpen
 	// FormatCalls permits calls and their replies.
 	FormatCalls = FormatAwaitOpen
+	// FormatStandby permits the catalog's rows for the reports of standbys and for the read-only mode.
+	FormatStandby = FormatAwaitOpen
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request

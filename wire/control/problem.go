@@ -97,7 +97,7 @@ func HTTPStatus(c code.Code) int {
 		return http.StatusRequestEntityTooLarge
 	case code.Overloaded, code.TooMany:
 		return http.StatusTooManyRequests
-	case code.NotLeader, code.Opening, code.Unavailable, code.ShuttingDown:
+	case code.NotLeader, code.Opening, code.Unavailable, code.ShuttingDown, code.ReadOnly:
 		return http.StatusServiceUnavailable
 	case code.StorageFull:
 		return http.StatusInsufficientStorage

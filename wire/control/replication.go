@@ -125,6 +125,8 @@ type Heartbeat struct {
 	// Assignments lists the assignments known to this broker that [Assignment.Merge] would add to
 	// its copy of the catalog.
 	Assignments []Assignment `json:"assignments,omitempty"`
+	// ReadOnly is the [ReadOnly.Version] under which all of this broker's shards have finished their writes.
+	ReadOnly uint64 `json:"read_only,omitempty"`
 }
 
 // SetVersion names one version of a shard's replica set in one generation.

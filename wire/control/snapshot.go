@@ -79,6 +79,8 @@ type Snapshot struct {
 	// RestoredVersion differs after each `margay restore`, and is zero before the first. With Cluster, it
 	// identifies the owner of the store of tiered logs.
 	RestoredVersion uint64 `json:",omitempty"`
+	// ReadOnly is the zero value unless the shards must refuse changes.
+	ReadOnly ReadOnly `json:",omitzero"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.

@@ -29,7 +29,7 @@ type Status struct {
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 
-	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, which do not affect the verdict; at most 100"`
+	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs and standbys, which do not affect the verdict; at most 100"`
 
 	Shards StatusShards `json:"shards"`
 	Disk   StatusDisk   `json:"disk"`
@@ -37,6 +37,9 @@ type Status struct {
 	Files  StatusUse    `json:"files" doc:"Open file descriptors"`
 
 	Tier *StatusTier `json:"tier,omitempty" doc:"The store of tiered logs; absent if there is none"`
+
+	Standbys []Standby       `json:"standbys,omitempty" doc:"The standbys that have reported"`
+	ReadOnly *ReadOnlyStatus `json:"read_only,omitempty" doc:"Absent unless an operator has made the site read-only"`
 
 	Connections   int64     `json:"connections"`
 	Subscriptions int64     `json:"subscriptions"`
@@ -62,7 +65,7 @@ type StatusCheck struct {
 // that no client can hold up an upgrade.
 type StatusWarning struct {
 	Name   string `json:"name"`
-	Log    string `json:"log,omitempty" doc:"The log's full name; absent if a broker of an earlier release reports the condition"`
+	Log    string `json:"log,omitempty" doc:"The log's full name; absent if the condition is of no log, or a broker of an earlier release reports it"`
 	Reason string `json:"reason"`
 }
 

@@ -23,6 +23,7 @@ const (
 	Manage    Action = "manage"    // create, change, delete and list through the control plane
 	Admin     Action = "admin"     // manage a tenant's namespaces, roles and keys
 	Metrics   Action = "metrics"   // scrape /metrics
+	Backup    Action = "backup"    // read the catalog and every log, for a backup or a standby
 	Any       Action = "*"
 )
 
@@ -42,7 +43,7 @@ const SystemTenant = "_system"
 // If Keys is not empty, the grant covers only records whose key matches one of those topic
 // patterns. Such a grant allows only [Publish], [Subscribe] and [Consume]; see [Claims.ConsumeLimits].
 type Grant struct {
-	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics or *" example:"[\"publish\"]"`
+	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics, backup or *" example:"[\"publish\"]"`
 	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *, and the name may be a prefix such as shop-*. A lone * is the whole tenant" example:"prod/orders"`
 	Keys     []string `json:"keys,omitempty" doc:"Topic patterns that limit publish, subscribe and consume; {id} is the caller's name"`
 	// Except excludes topic patterns from Keys. It is valid only in a grant of [Publish].
@@ -110,7 +111,7 @@ func (g *Grant) Validate() error {
 	}
 	for _, a := range g.Actions {
 		switch a {
-		case Publish, Subscribe, Consume, Read, Write, Manage, Admin, Metrics, Any:
+		case Publish, Subscribe, Consume, Read, Write, Manage, Admin, Metrics, Backup, Any:
 		default:
 			return fmt.Errorf("grant on %q: unknown action %q", g.Resource, a)
 		}

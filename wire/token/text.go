@@ -14,7 +14,7 @@ const IDPlaceholder = "{id}"
 
 // ParseGrant parses ACTION[,ACTION]:RESOURCE[:PATTERN[,PATTERN]], such as
 // "publish:prod/telemetry:device/{id}/#". A pattern that starts with "!" is an exception. The
-// actions admin and metrics need no resource. ParseGrant checks only the syntax.
+// actions admin, metrics and backup need no resource. ParseGrant checks only the syntax.
 func ParseGrant(s string) (g Grant, err error) {
 	actions, rest, _ := strings.Cut(strings.TrimSpace(s), ":")
 	resource, patterns, limited := strings.Cut(rest, ":")
@@ -22,7 +22,7 @@ func ParseGrant(s string) (g Grant, err error) {
 		g.Actions = append(g.Actions, Action(strings.TrimSpace(a)))
 	}
 	if g.Resource = strings.TrimSpace(resource); g.Resource == "" {
-		if a := Action(actions); a != Admin && a != Metrics {
+		if a := Action(actions); a != Admin && a != Metrics && a != Backup {
 			return g, fmt.Errorf("grant %.100q: want ACTIONS:RESOURCE[:PATTERNS], such as publish:prod/orders", s)
 		}
 		g.Resource = AllResources

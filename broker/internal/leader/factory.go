@@ -61,6 +61,9 @@ type Factory struct {
 	Archives    *tierread.Cache
 	Recovery    *tierrecover.Service // nil unless the broker describes its shards in a store
 
+	// ReadOnly is the latest order, or nil if there has been none. Shards apply it in their next round.
+	ReadOnly atomic.Pointer[control.ReadOnly]
+
 	hot      hot.Batches
 	shared   shared
 	openings atomic.Uint64 // counts shard openings in this process

@@ -43,6 +43,7 @@ type Loop struct {
 	*Shard
 	factory *Factory
 	latest  *control.Log // settings last passed to [Loop.Update]
+	mode    readOnlyMode
 }
 
 // Round is the work that a shard takes from its inbox at once. It is valid until the next one.
@@ -62,6 +63,7 @@ func (s *Loop) BeginRound(limit int) Round {
 	s.reviewTimeHold()
 	r.Now = s.Now()
 	s.applySettings()
+	s.applyReadOnly(r.Now)
 	return r
 }
 
@@ -171,6 +173,7 @@ func (s *Loop) Commit(now int64, flushed uint64, quorum shard.Quorum) {
 func (s *Loop) EndRound(r *Round) {
 	s.inbox.releaseRound()
 	s.publishView()
+	s.noteDrained()
 	for _, ask := range r.asks {
 		ask(s.core)
 	}

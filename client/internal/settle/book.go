@@ -178,6 +178,9 @@ func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool
 		b.finish(f)
 		return true
 	}
+	if err.Code == code.ReadOnly {
+		f.readOnly.Store(err)
+	}
 	f.maybe = f.maybe || err.Class == code.ClassUnknown
 	l.failures = min(l.failures+1, maxFailures)
 	l.notBefore = now.Add(max(err.RetryAfter, 0) + b.wait(l.failures))
@@ -234,7 +237,7 @@ func (b *Book) Abort(c code.Code, why string) {
 }
 
 func (f *Flight) abort(c code.Code, why string) {
-	f.err = code.New(c, "%s", why).WithClass(code.ClassRefused)
+	f.err = code.New(c, "%s%s", why, f.Delay()).WithClass(code.ClassRefused)
 	if f.maybe {
 		f.err.Class = code.ClassUnknown
 	}

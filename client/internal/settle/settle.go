@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire"
@@ -49,6 +50,17 @@ type Flight struct {
 	cut    []wire.SettleRun
 	failed []fault
 	err    *code.Error
+
+	readOnly atomic.Pointer[code.Error] // latest refusal by a read-only site; waiters read it without the book's lock
+}
+
+// Delay returns a text to append to the error of an unfinished flight, if a read-only site has refused
+// it. The flight is resent, so that the work counts if the mode is lifted. Delay is safe for concurrent use.
+func (f *Flight) Delay() string {
+	if err := f.readOnly.Load(); err != nil {
+		return ", because " + err.Message
+	}
+	return ""
 }
 
 type indexed struct {

@@ -256,6 +256,13 @@ func (d *driver) driveCluster() {
 		204 confirm-catalog
 		200 raise-format {"version":7}
 		400 raise-format {"version":6}
+		200 get-catalog-head
+		204 report-standby b {"lag_seconds":0.5,"shards":1}
+		200 list-standbys
+		204 forget-standby b
+		200 set-read-only {"new_site":"b.example"}
+		200 get-read-only
+		204 lift-read-only
 		200 set-log-level {"level":"warn"}
 		200 get-log-level
 		200 list-orphans

@@ -42,6 +42,7 @@ func (s *site) walkRoutes() {
 		"a wrong signature": operator[:strings.LastIndex(operator, ".")] + owner[strings.LastIndex(owner, "."):],
 	}
 	s.revoke("default", "former")
+	backup := s.token(s.key("default", "standby", "backup"))
 	weak := map[string]string{"operator": owner} // by the permission that the token lacks
 	for id, op := range s.operations {
 		if id == "create-token" || id == "get-jwks" {
@@ -66,16 +67,22 @@ func (s *site) walkRoutes() {
 			}
 			continue
 		}
-		if (!strings.Contains(op.path, "{tenant}") || slices.Contains(reserved, id)) && op.Permission != "operator" {
+		needs, forBackups := strings.CutSuffix(op.Permission, " or backup")
+		if !forBackups {
+			s.expectProblem(id+" with the grant backup", http.StatusForbidden, call("present", backup))
+		} else if op.method != http.MethodGet && id != "report-standby" {
+			s.t.Errorf("%s lets the grant backup change something", id)
+		}
+		if (!strings.Contains(op.path, "{tenant}") || slices.Contains(reserved, id)) && needs != "operator" {
 			s.t.Errorf("%s needs only %s", id, op.Permission)
 		}
-		if weak[op.Permission] == "" {
+		if weak[needs] == "" {
 			others := slices.DeleteFunc(strings.Fields("publish subscribe consume read write manage admin"), func(action string) bool {
-				return strings.Contains(op.Permission, action)
+				return strings.Contains(needs, action)
 			})
-			weak[op.Permission] = s.token(s.key("present", fmt.Sprint("weak-", len(weak)), strings.Join(others, ",")+":*"))
+			weak[needs] = s.token(s.key("present", fmt.Sprint("weak-", len(weak)), strings.Join(others, ",")+":*"))
 		}
-		s.expectProblem(id+" with every other permission", http.StatusForbidden, call("present", weak[op.Permission]))
+		s.expectProblem(id+" with every other permission", http.StatusForbidden, call("present", weak[needs]))
 		present, absent := call("present", neighbor), call("absent", neighbor)
 		s.expectProblem(id+" from another tenant", http.StatusForbidden, present)
 		if present.body != strings.ReplaceAll(absent.body, "absent", "present") {

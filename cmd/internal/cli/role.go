@@ -15,7 +15,8 @@ import (
 
 const grantHelp = `A grant is ACTIONS:RESOURCE[:PATTERNS], with commas between actions and between patterns.
 
-  ACTIONS   publish, subscribe, consume, read, write, manage (logs), admin (the tenant), metrics or *
+  ACTIONS   publish, subscribe, consume, read, write, manage (logs), admin (the tenant), metrics,
+            backup (read everything) or *
   RESOURCE  NAMESPACE/LOG, where either may be *; a lone * is the whole tenant. LOG may be a prefix
             such as shop-*, or a Kafka topic's name. Only the default tenant's grants may name another
             tenant: */*/* is the whole cluster

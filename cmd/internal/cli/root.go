@@ -108,6 +108,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.eventCommand(),
 		a.catalogCommand(),
 		a.formatCommand(),
+		a.readOnlyCommand(),
 		a.tierCommand(),
 		a.connectionCommand(),
 		a.caCommand(),
@@ -146,6 +147,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 	root.AddCommand(server.Commands(a.App)...)
 	root.AddCommand(rig.Commands(a.App)...)
 	root.AddCommand(a.tenancyCommands()...)
+	a.addStandbyReports(root)
 	organizeHelp(root)
 	return root
 }

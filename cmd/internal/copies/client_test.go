@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-func TestOnlyFullGrantReadsBackups(t *testing.T) {
+func TestOnlyBackupAndFullGrantsReadBackups(t *testing.T) {
 	ctx, n := t.Context(), margaytest.Start(t)
 	cc := n.Context()
 	c := &Client{TLS: &tls.Config{RootCAs: x509.NewCertPool()}, Timeout: time.Minute}
@@ -24,6 +24,8 @@ func TestOnlyFullGrantReadsBackups(t *testing.T) {
 	c.nodes.Store(&[]control.NodeDocument{{Name: "n", Address: n.Address()}})
 	for i, grant := range []token.Grant{
 		token.FullGrant(),
+		{Actions: []token.Action{token.Backup}, Resource: "*"},
+		{Actions: []token.Action{token.Backup}, Resource: "default/*/*"},
 		{Actions: []token.Action{token.Any}, Resource: "default/*/*"},
 		{Actions: []token.Action{token.Subscribe, token.Read}, Resource: "*"},
 		{Actions: []token.Action{token.Manage}, Resource: "*"},
@@ -35,12 +37,12 @@ func TestOnlyFullGrantReadsBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.REST.Close()
-		if _, err := c.REST.ExportCatalog(ctx); errors.Is(err, code.PermissionDenied) != (i > 0) {
+		if _, err := c.REST.ExportCatalog(ctx); errors.Is(err, code.PermissionDenied) != (i > 1) {
 			t.Errorf("the catalog with %v: %v", grant, err)
 		}
 		for kind := range wire.CopyLocalFiles + 1 {
 			_, err := c.bounds(ctx, "n", wire.ReadCopy{}, kind)
-			if errors.Is(err, code.PermissionDenied) != (i > 0) {
+			if errors.Is(err, code.PermissionDenied) != (i > 1) {
 				t.Errorf("kind %d with %v: %v", kind, grant, err)
 			}
 		}

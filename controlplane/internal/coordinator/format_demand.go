@@ -64,7 +64,7 @@ func (c *Coordinator) demandFormat(ctx context.Context, needed control.Format, a
 			err = c.checkRisen(needed, action)
 		}
 		if err == nil {
-			c.awaitFormatApplied(ctx)
+			c.awaitHeadApplied(ctx)
 		}
 		if !errors.Is(err, code.Unavailable) {
 			return err
@@ -114,8 +114,8 @@ func (c *Coordinator) checkRisen(needed control.Format, action string) (err erro
 	return err
 }
 
-// awaitFormatApplied waits, for a bounded time, until the brokers know that they may use the version.
-func (c *Coordinator) awaitFormatApplied(ctx context.Context) {
+// awaitHeadApplied waits, for a bounded time, until the brokers have applied the latest commit.
+func (c *Coordinator) awaitHeadApplied(ctx context.Context) {
 	switch version := c.store.Head().Version; {
 	case c.local == nil:
 		c.awaitApplied(ctx, version)

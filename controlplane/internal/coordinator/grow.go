@@ -86,6 +86,9 @@ func (g *growth) announce(tx *store.Tx) error {
 	if next.Shards == have.Shards {
 		return nil
 	}
+	if err := tx.CheckWritable(); err != nil { // the store would refuse only step 3
+		return err
+	}
 	if err := g.c.requireFormat(tx.State, control.FormatTransactions, "adding shards"); err != nil {
 		return err
 	}

@@ -83,6 +83,9 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		meta.RecoveredVersion, meta.Unconfirmed = from.head.Version, tx.Now()
 		tx.PutMeta(meta)
 		m.logs(snap)
+		if snap.ReadOnly.Version != 0 { // another site may have taken over
+			tx.SetReadOnly(snap.ReadOnly.NewSite)
+		}
 	}
 	// The brokers' directories hold what that version permits, so an earlier release must stay out.
 	tx.RaiseFormat(snap.Format, snap.NextFormat)

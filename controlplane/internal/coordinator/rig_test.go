@@ -56,6 +56,7 @@ type fakeNode struct {
 	unfit                string
 	formats              control.FormatRange // unless the rig's elects is set
 	tier                 *brokerapi.TierReport
+	drained              uint64 // its [control.Heartbeat.ReadOnly]
 	startPrefix          string
 	readOnly             bool // it records no format version
 }
@@ -170,6 +171,7 @@ func (r *rig) beat() {
 		}
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
+			h.ReadOnly = n.drained
 			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings}
 			beat := brokerapi.Report{
 				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),

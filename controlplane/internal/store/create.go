@@ -161,6 +161,9 @@ func (s *Store) Admit(ctx context.Context, l *control.Log) error {
 
 // admitNew checks a new log, which follows some earlier ones of its tenant in the same transaction.
 func (st *State) admitNew(l *control.Log, earlier int) error {
+	if err := st.CheckWritable(); err != nil { // creations share a commit, which has no intent
+		return err
+	}
 	if err := st.CheckSettings(l); err != nil {
 		return err
 	}

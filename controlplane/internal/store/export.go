@@ -21,6 +21,10 @@ func exported(kind, key string) bool {
 	if kind == kindFeature {
 		return key != featureElections
 	}
+	// These describe this site. A restored or promoted copy is writable, and has no standby yet.
+	if kind == kindReadOnly || kind == kindStandby {
+		return false
+	}
 	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey, kindMember, kindInvitation, kindAuthority}, kind)
 }
 

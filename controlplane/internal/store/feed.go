@@ -22,6 +22,7 @@ func (st *State) Since(after uint64) control.Change {
 	c := control.Change{Snapshot: control.Snapshot{
 		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
 		Transactions: st.Transactions, Format: st.Format, NextFormat: st.NextFormat, RestoredVersion: st.Meta.RestoredVersion,
+		ReadOnly: st.ReadOnly(),
 	}}
 	for i, n := range c.Nodes {
 		c.Nodes[i].Key = st.Member(n.ID).Key

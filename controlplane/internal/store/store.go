@@ -68,6 +68,7 @@ type Store struct {
 	frozen    atomic.Bool // see [Store.Freeze]
 	lastWrite atomic.Pointer[error]
 	creations creationQueue
+	summary   atomic.Pointer[summary] // latest result of [Store.Summary]
 
 	// turn is held while the backend is in use. Its holder may read state without mu.
 	turn chan struct{}
@@ -186,6 +187,11 @@ func (s *Store) Transact(ctx context.Context, f func(*Tx) error) error {
 		tx := newTx(s.state, s.options.Wall())
 		if err := f(tx); err != nil || len(tx.writes) == 0 {
 			return err
+		}
+		if intent != nil {
+			if err := tx.checkReadOnly(); err != nil {
+				return err
+			}
 		}
 		if intent != nil && !intent.Recorded.Load() {
 			tx.Audit(intent.Entry)

@@ -30,6 +30,7 @@ type Table[Spec any] struct {
 type anyTable interface {
 	decode(Row) (apply func(), err error)
 	drop(key string)
+	addTo(*digest)
 }
 
 func newTable[Spec any](st *State, kind string) *Table[Spec] {

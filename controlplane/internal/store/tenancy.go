@@ -45,7 +45,10 @@ type tenancy struct {
 	Quotas *Table[control.Quota]
 	// Invitations have no tenant.
 	Invitations *Table[Invitation]
+	// Standbys have no tenant.
+	Standbys *Table[Standby]
 
+	readOnly    *Table[control.ReadOnly]
 	members     *Table[Member]
 	authority   *Table[trust.Authority]
 	revocations *Table[revocation]
@@ -74,6 +77,8 @@ func (st *State) initTenancy() {
 	st.Providers = newTable[control.ProviderSpec](st, kindProvider)
 	st.Quotas = newTable[control.Quota](st, kindQuota)
 	st.Invitations = newTable[Invitation](st, kindInvitation)
+	st.Standbys = newTable[Standby](st, kindStandby)
+	st.readOnly = newTable[control.ReadOnly](st, kindReadOnly)
 	st.members = newTable[Member](st, kindMember)
 	st.authority = newTable[trust.Authority](st, kindAuthority)
 	st.revocations = newTable[revocation](st, kindRevocation)

@@ -90,7 +90,8 @@ func qualifyAll(tenant string, grants []token.Grant) (qualified []token.Grant, e
 
 func qualify(tenant string, g *token.Grant) error {
 	switch slashes := strings.Count(g.Resource, "/"); {
-	case g.Resource == "*" && slices.Equal(g.Actions, []token.Action{token.Metrics}):
+	case g.Resource == "*" && slices.Equal(g.Actions, []token.Action{token.Metrics}),
+		g.Resource == "*" && slices.Equal(g.Actions, []token.Action{token.Backup}):
 		g.Resource = everything
 	case g.Resource == "*":
 		g.Resource = tenant + "/*/*"
@@ -116,6 +117,8 @@ func qualify(tenant string, g *token.Grant) error {
 		return errors.New("admin applies to a whole tenant: use the resource *")
 	case slices.Contains(g.Actions, token.Metrics) && g.Resource != everything:
 		return errors.New("metrics cover all tenants: use the resource " + everything)
+	case slices.Contains(g.Actions, token.Backup) && g.Resource != everything:
+		return errors.New("a backup covers all tenants: use the resource " + everything)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ var (
 // IsFault reports whether an error deserves a warning. It does not if it is part of a normal change of
 // the shard's leader or of the stored state, or if ctx has ended.
 func IsFault(ctx context.Context, err error) bool {
-	expected := []error{ErrUnused, ErrFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
+	expected := []error{ErrUnused, ErrFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown, code.ReadOnly}
 	return ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) })
 }
 

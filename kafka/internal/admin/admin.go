@@ -164,7 +164,7 @@ func adminError(err error) *errcode.Error {
 	case is == code.BadRequest:
 		// The listener has validated the settings, so the control plane does not know one of them.
 		out.Code, out.Message = errcode.InvalidConfig, e.Message+"; "+upgradeAdvice
-	case is == code.Conflict, e.Class != code.ClassFatal && is != code.TooMany:
+	case is == code.Conflict, e.Class != code.ClassFatal && is != code.TooMany && is != code.ReadOnly:
 		out.Code = errcode.RequestTimedOut
 	}
 	return out

@@ -124,6 +124,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 		DataPlane:      self,
 		AwaitBroker:    s.awaitApplied,
 		BrokerTime:     s.brokerTime,
+		ReadOnly:       s.readOnly,
 		Measure:        s.measure,
 		MaxFormat:      n.Config.MaxFormat,
 		Tier:           n.Tier.Examine,
@@ -149,6 +150,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 	}
 	cfg.ControlPlane = s.control
 	n.LogRegistry.MustRegister(s.control.KafkaMetrics())
+	n.LogRegistry.MustRegister(s.control.StandbyMetrics()) // it reads the status, which gathers n.Registry
 	err = s.makeContext(ctx)
 	self.CA = []byte(s.context.CA)
 	return err
@@ -182,6 +184,13 @@ func (s *Role) brokerTime() time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+func (s *Role) readOnly() uint64 {
+	if !s.running.Load() {
+		return 0
+	}
+	return s.node.Broker.Heartbeat().ReadOnly
 }
 
 func (s *Role) measure(ctx context.Context) *brokerapi.Measurements {

@@ -30,7 +30,7 @@ The backup has every write that was committed before the command began, with cur
 settings and API keys. Of a memory log it has only the settings. Of a tiered stream it also has
 the objects in the store, unless you add --skip-remote.
 
-The command needs all permissions on the cluster. Keep the backup secret: it is not encrypted, and
+The command needs the grant backup or *. Keep the backup secret: it is not encrypted, and
 that of a single node includes the CA's private key.`,
 		Example: "  margay backup /backups/monday\n  margay backup ./backup --exclude scratch",
 		Args:    cobra.ExactArgs(1),

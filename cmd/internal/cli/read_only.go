@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func (a *app) readOnlyCommand() *cobra.Command {
+	return parentCommand("read-only", "Stop or resume all writes, to switch to another site",
+		a.readOnlyOnCommand(), a.readOnlyOffCommand(), a.readOnlyStatusCommand())
+}
+
+func (a *app) readOnlyOnCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "on",
+		Short: "Refuse all writes, and wait until no broker can acknowledge one",
+		Long: `Refuse records, acks, cursors and changes of the catalog, in every protocol. Jobs, schedules and last
+wills wait. The mode outlasts restarts, and raises the format version to 7.
+
+The command succeeds once every broker has stored the mode and committed its last writes. Otherwise
+it names the brokers that have not, and the mode stays on. It can be repeated.`,
+		Example:     exampleLines("read-only on", "--new-site b.example.com:7420", "--wait 5m"),
+		Args:        cobra.NoArgs,
+		Annotations: command.Writes(),
+	}
+	wait := 30 * time.Second
+	newSite := cmd.Flags().String("new-site", "", "where clients should write instead; refusals include this text")
+	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for all brokers to confirm")
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		if wait <= 0 {
+			return exit.Misuse("--wait %v: must be above zero", wait)
+		}
+		if _, err := c.client.SetReadOnly(ctx, *newSite); err != nil {
+			return needsUpgrade(err)
+		}
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		status, err := c.client.AwaitReadOnly(ctx)
+		if err != nil && ctx.Err() != nil {
+			return &exit.Error{
+				Err: err, Code: exit.Unknown, Data: "the mode is on, and the other brokers refuse writes",
+				Do: "repeat the command once every broker is up, or run `margay read-only off`",
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return a.printReadOnly(status)
+	})
+}
+
+func (a *app) readOnlyOffCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "off",
+		Short: "Accept writes again",
+		Long: `End the read-only mode after an abandoned switch. Do not run it if a standby has been promoted: both
+sites would accept writes, deliver the same jobs and push the same ticks.`,
+		Example:     "  margay read-only off\n  margay read-only off --context primary.yaml",
+		Args:        cobra.NoArgs,
+		Annotations: command.Writes(),
+	}
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		if err := c.client.LiftReadOnly(ctx); err != nil {
+			return needsUpgrade(err)
+		}
+		return a.printReadOnly(control.ReadOnlyStatus{})
+	})
+}
+
+func (a *app) readOnlyStatusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show whether the node or cluster is read-only",
+		Long:    `Raw output is "off", "pending" or "complete". While it is pending, some brokers may still accept writes.`,
+		Example: "  margay read-only status\n  margay read-only status --output raw",
+		Args:    cobra.NoArgs,
+	}
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		status, err := c.client.ReadOnly(ctx)
+		if err != nil {
+			return needsUpgrade(err)
+		}
+		return a.printReadOnly(status)
+	})
+}
+
+func (a *app) printReadOnly(s control.ReadOnlyStatus) error {
+	if !s.Enabled {
+		return a.PrintOutcome(s, "off", "the site accepts writes")
+	}
+	text := "read-only since " + s.Since.Format(time.RFC3339)
+	if s.NewSite != "" {
+		text += ", with the new site " + s.NewSite
+	}
+	if !s.Complete {
+		return a.PrintOutcome(s, "pending", text+"; pending: "+strings.Join(s.Pending, "; "))
+	}
+	return a.PrintOutcome(s, "complete", text+"; no broker accepts writes")
+}
+
+// needsUpgrade explains [code.NotFound] from a route that names no resource.
+func needsUpgrade(err error) error {
+	if errors.Is(err, code.NotFound) {
+		return code.New(code.Unsupported, "the control plane runs an earlier release: upgrade it")
+	}
+	return err
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// reportStandbyID is the id of the operation that standbys call every few seconds.
+const reportStandbyID = "report-standby"
+
+// primary is a [Cluster] that standbys can follow and take over from.
+type primary interface {
+	CatalogHead(ctx context.Context) (control.CatalogHead, error)
+	ReportStandby(ctx context.Context, name string, r control.StandbyReport) error
+	ForgetStandby(ctx context.Context, name string) error
+	Standbys(ctx context.Context, now time.Time) ([]control.Standby, error)
+	DescribeSite(status *control.Status, now time.Time)
+	ReadOnly(ctx context.Context) (control.ReadOnlyStatus, error)
+	SetReadOnly(ctx context.Context, newSite string) (control.ReadOnlyStatus, error)
+	LiftReadOnly(ctx context.Context) error
+}
+
+func (a *API) registerStandbys(p primary) {
+	const tag, one = "cluster", control.StandbysPath + "/{standby}"
+	serve(a, route{
+		id: "get-catalog-head", method: http.MethodGet, path: control.CatalogHeadPath, tag: tag, needs: orBackup(nil),
+		summary: "Summarize the catalog, to learn whether it has changed",
+	}, func(ctx context.Context, _ *struct{}) (*payload[control.CatalogHead], error) {
+		return respond(p.CatalogHead(ctx))
+	})
+	serve(a, route{
+		id: "list-standbys", method: http.MethodGet, path: control.StandbysPath, tag: tag, needs: orBackup(nil),
+		summary: "List the standbys that have reported",
+	}, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.Standby], error) {
+		all, err := p.Standbys(ctx, a.cfg.Wall())
+		return items(all), err
+	})
+	serve(a, route{
+		id: reportStandbyID, method: http.MethodPut, path: one, tag: tag, needs: orBackup(nil),
+		summary: "Report a standby's lag and stopped shards",
+	}, func(ctx context.Context, in *payload[control.StandbyReport]) (*struct{}, error) {
+		of(ctx).intent.Recorded.Store(true) // reports would displace the audit log's changes within days
+		return nil, p.ReportStandby(ctx, of(ctx).param("standby"), in.Body)
+	})
+	serve(a, route{
+		id: "forget-standby", method: http.MethodDelete, path: one, tag: tag, summary: "Forget a standby that no longer runs",
+	}, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		return nil, p.ForgetStandby(ctx, of(ctx).param("standby"))
+	})
+}
+
+func (a *API) registerReadOnly(p primary) {
+	const tag, path = "cluster", control.ReadOnlyPath
+	serve(a, route{
+		id: "get-read-only", method: http.MethodGet, path: path, tag: tag, needs: orBackup(nil),
+		summary: "Get the progress of the read-only mode",
+	}, func(ctx context.Context, _ *struct{}) (*payload[control.ReadOnlyStatus], error) {
+		return respond(p.ReadOnly(ctx))
+	})
+	serve(a, route{
+		id: "set-read-only", method: http.MethodPut, path: path, tag: tag,
+		summary: "Make the node or cluster read-only. Brokers may acknowledge writes until the mode is complete.",
+	}, func(ctx context.Context, in *payload[control.ReadOnlyRequest]) (*payload[control.ReadOnlyStatus], error) {
+		return respond(p.SetReadOnly(ctx, in.Body.NewSite))
+	})
+	serve(a, route{
+		id: "lift-read-only", method: http.MethodDelete, path: path, tag: tag, summary: "Accept changes again",
+	}, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		return nil, p.LiftReadOnly(ctx)
+	})
+}
