@@ -188,7 +188,10 @@ func (s *sites) startReader(ctx context.Context, log string, standby bool) (fini
 		}
 		return errors.New("the subscription has ended early")
 	})
-	return func() error { return errors.Join(reader.Wait(), c.Close()) }, nil
+	return func() error {
+		defer c.Close()
+		return reader.Wait()
+	}, nil
 }
 
 // promotion ends when every shard of the promoted node has acknowledged a publish.

@@ -104,7 +104,7 @@ func (s *sites) connect(ctx context.Context, data string) (*client.Client, error
 	}
 	c, err := client.Connect(ctx, bypass(k.Addresses[0]), client.WithContext(*k))
 	if err == nil {
-		s.cleanup = append(s.cleanup, func() { _ = c.Close() }) // its node may have stopped
+		s.cleanup = append(s.cleanup, c.Close)
 	}
 	return c, err
 }

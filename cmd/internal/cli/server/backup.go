@@ -34,7 +34,7 @@ the objects in the store, unless you add --skip-remote.
 With --base, only what that earlier backup lacks is transferred. The new backup is still whole: it
 shares the unchanged files through hard links, or copies them from another file system.
 
-The command needs all permissions on the cluster. Keep the backup secret: it is not encrypted, and
+The command needs the grant backup or *. Keep the backup secret: it is not encrypted, and
 that of a single node includes the CA's private key.`,
 		Example: "  margay backup /backups/monday\n  margay backup /backups/tuesday --base /backups/monday\n  margay backup ./backup --exclude scratch",
 		Args:    cobra.ExactArgs(1),

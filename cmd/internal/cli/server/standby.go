@@ -44,7 +44,9 @@ Of a memory log it has only the settings. After a stop or a crash, the standby r
 The key needs the grant backup. Keep the directory as secret as a backup.`,
 		Example: "  margay standby --context primary.yaml --data standby",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.runStandby(cmd.Context(), &f) },
+		// It acts by itself, although it has subcommands.
+		Annotations: map[string]string{command.EffectAnnotation: "reads"},
+		RunE:        func(cmd *cobra.Command, _ []string) error { return a.runStandby(cmd.Context(), &f) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.dir, "data", "", "the standby's directory; new or empty at the first start")
