@@ -42,10 +42,10 @@ stopped. The copy has the acks, dead letters, cursors and schedules, and the obj
 Of a memory log it has only the settings. After a stop or a crash, the standby resumes.
 
 The key needs the grant backup. Keep the directory as secret as a backup.`,
-		Example: "  margay standby --context primary.yaml --data standby",
+		Example: "  margay standby --context primary.yaml --data standby\n  margay standby --context primary.yaml --data standby --name site-b --metrics :7425",
 		Args:    cobra.NoArgs,
 		// It acts by itself, although it has subcommands.
-		Annotations: map[string]string{command.EffectAnnotation: "reads"},
+		Annotations: command.Writes(),
 		RunE:        func(cmd *cobra.Command, _ []string) error { return a.runStandby(cmd.Context(), &f) },
 	}
 	flags := cmd.Flags()

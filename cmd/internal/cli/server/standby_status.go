@@ -101,7 +101,7 @@ func (a *app) standbyStatusCommand() *cobra.Command {
 		Short: "Show how far a standby's copy is behind",
 		Long: `Read a standby's directory, whether or not the standby runs. The copy has every write that the primary
 committed before the time shown. The text lists the shards that need attention, and the JSON all.`,
-		Example: "  margay standby status --data standby",
+		Example: "  margay standby status --data standby\n  margay standby status --data standby --output json",
 	}, standby.Read, a.printStandbyStatus)
 }
 
@@ -160,7 +160,7 @@ func (a *app) standbyResyncCommand() *cobra.Command {
 has. The standby then stops following those shards, or the catalog. This command decides for the
 primary: the standby moves what "margay standby status" shows as stopped to lost/, and copies it again.
 A standby that is not running does so at its next start.`,
-		Example: "  margay standby resync --data standby",
+		Example: "  margay standby resync --data standby\n  margay standby resync --data standby --output json",
 	}, standby.Resync, func(s *standby.State) error {
 		shards := s.Report(time.Now()).Stopped
 		text := fmt.Sprintf("move %s to lost/ and copy the primary's", command.Count(shards, "shard"))
