@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/storage/tier"
@@ -17,6 +18,11 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
+
+// IsFull reports whether an error of package os or vfs means that the disk or a quota is full.
+func IsFull(err error) bool {
+	return vfs.IsFull(err) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
 // Flush makes a file's contents, or a directory's entries, durable.
 func Flush(name string) error {

@@ -89,7 +89,7 @@ func (f *follower) onFetched(job fetch, err error) error {
 	delete(f.fetches.inFlight, job.name)
 	s := f.shards[job.shard()]
 	switch {
-	case vfs.IsFull(err):
+	case shardcopy.IsFull(err):
 		return err
 	case s == nil, s.link == nil:
 	case err == nil:

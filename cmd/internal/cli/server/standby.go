@@ -114,7 +114,7 @@ func standbyFailure(err error) error {
 	switch _, coded := errors.AsType[*code.Error](err); {
 	case errors.Is(err, vfs.ErrLocked):
 		f.Err, f.Do = fmt.Errorf("the directory is in use: %w", err), "stop that process, or choose another --data"
-	case vfs.IsFull(err):
+	case shardcopy.IsFull(err):
 		f.Do = "free disk space or enlarge the volume, and start the standby again"
 	case errors.Is(err, standby.ErrNotStandby):
 		f.Data, f.Do = "nothing was changed", "check --data; a new standby needs a new or empty directory"
