@@ -61,6 +61,7 @@ func (c *Core) SegmentOverdue(now int64) bool {
 func (c *Core) RecordsOverdue(now int64, tick Tick, oldest int64) (before int64, overdue bool) {
 	before, limited := c.log.ageLimit(now)
 	moving := len(c.log.moves) > 0 // the oldest segment may be about to go
+	limited = limited && c.log.readOnly == nil
 	if !limited || tick.StaleLimits || moving || len(tick.Segments) == 0 || c.log.start.Offset == c.log.ceiling {
 		return 0, false
 	}

@@ -40,9 +40,9 @@ func TestReadOnlySiteHasKafkaClientsRetryUntilItIsLifted(t *testing.T) {
 	}
 	expectCode(t, "CreateTopics", c.call(5, createRequest("new", 1)).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode, kerr.PolicyViolation)
 	s.expectRecords("t", "before")
-	g.expectOffsets("t/0:0")
 
 	must(t, s.control.LiftReadOnly(within(t)))
+	g.expectOffsets("t/0:0")
 	p.commit()
 	expectCode(t, "commit", g.commit("t", 0, 2), nil)
 	s.expectRecords("t", "before", "staged")

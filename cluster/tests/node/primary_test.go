@@ -107,7 +107,7 @@ func TestReadOnlyNodeRefusesChangesAcrossARestart(t *testing.T) {
 		"publish":    errorOf(c.Publisher("s").Publish(ctx, client.Record{})),
 		"consume":    errorOf(c.Queue("s").Consume(ctx, "g")),
 		"create log": errorOf(streams.Create(ctx, cc.Tenant, cc.Namespace, control.LogSpec{Name: "new"})),
-		"add shards": errorOf(streams.Set(ctx, cc.Tenant, cc.Namespace, control.LogSpec{Name: "s", Shards: new(3)})),
+		"add shards": errorOf(streams.Update(ctx, cc.Tenant, cc.Namespace, "s", 0, control.LogPatch{Shards: new(3), MoveKeys: true})),
 		"delete log": streams.Delete(ctx, cc.Tenant, cc.Namespace, "s", 0),
 		"create key": errorOf(keys.Create(ctx, control.APIKeySpec{Name: "k"})),
 	} {
