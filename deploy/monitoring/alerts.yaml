@@ -122,6 +122,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports missing or stray objects, or a shard near its limit of objects"
           runbook_url: docs/guide/runbook.md#a-tiered-stream-has-a-warning
+      - alert: MargayStandbyBehind
+        expr: min by (job, standby) (margay_controlplane_standby_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Standby {{ $labels.standby }} is silent or lagging, and up to {{ $value | humanizeDuration }} behind"
+          runbook_url: docs/guide/runbook.md#a-standby-needs-attention
+      - alert: MargayStandbyStopped
+        expr: max by (job, standby) (margay_controlplane_standby_stopped_shards) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Standby {{ $labels.standby }} no longer follows {{ $value }} shards"
+          runbook_url: docs/guide/runbook.md#a-standby-needs-attention
+      - alert: MargayReadOnly
+        expr: max by (job) (margay_controlplane_read_only) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} is still read-only"
+          runbook_url: docs/guide/runbook.md#a-site-is-read-only
       - alert: MargayClockSkew
         expr: min by (job, node) (abs(margay_controlplane_broker_clock_skew_seconds)) > 0.5
         for: 10m

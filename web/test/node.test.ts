@@ -346,6 +346,20 @@ test("links to the API reference", async () => {
   ui.expectClean();
 });
 
+test("shows standbys and the read-only mode", async () => {
+  const report = { lag_seconds: 2.5, shards: 3, fault: "<b>the disk is full</b>" };
+  await margay.api("PUT", "/v1/standbys/site-b", JSON.stringify(report));
+  await margay.run("read-only on --new-site b.example");
+  await signInAsOperator();
+  await ui.see("2.5 s");
+  await ui.see("standby site-b has stopped: <b>the disk is full</b>");
+  await ui.see("the new site is b.example");
+  await ui.shoot("standbys");
+  await margay.run("read-only off");
+  await margay.api("DELETE", "/v1/standbys/site-b");
+  ui.expectClean();
+});
+
 test("tiers a stream after a warning, and shows its store", async () => {
   await margay.run("stream create archive");
   await ui.page.goto(await margay.link());

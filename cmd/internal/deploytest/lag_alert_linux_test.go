@@ -53,6 +53,18 @@ func TestKafkaLagAlertCountsShardsWithoutACommit(t *testing.T) {
 	expectOneAlert(t, kafkaLagSamples, "MargayKafkaGroupLagging", "Kafka group behind of t/n/orders is up to 120k records behind")
 }
 
+// standbySamples holds the series of two control planes, of which c2 has an outdated catalog.
+const standbySamples = `margay_controlplane_standby_lag_seconds{plane="c1",standby="behind"} 120
+margay_controlplane_standby_lag_seconds{plane="c1",standby="current"} 0.2
+margay_controlplane_standby_lag_seconds{plane="c2",standby="current"} 900
+`
+
+func TestStandbyAlertTrustsTheLatestReport(t *testing.T) {
+	binary(t)
+	t.Parallel()
+	expectOneAlert(t, standbySamples, "MargayStandbyBehind", "Standby behind is silent or lagging, and up to 2m 0s behind")
+}
+
 // expectOneAlert runs Prometheus on the samples until the named alert fires, with only this summary.
 func expectOneAlert(t *testing.T, samples, name, summary string) {
 	t.Helper()

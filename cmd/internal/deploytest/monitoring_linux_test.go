@@ -132,7 +132,8 @@ func (p prometheus) checkRuleSelectors() {
 	for _, r := range rules() {
 		for _, selector := range regexp.MustCompile(`margay_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
 			// Those of Kafka groups appear with the first group. The tests of the listener check them.
-			if !strings.HasPrefix(selector, "margay_kafka_group") {
+			// Likewise for standbys, and the tests of the node.
+			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") {
 				p.awaitData(selector)
 			}
 		}

@@ -178,6 +178,7 @@ export interface Status {
   checks: { name: string; ok: boolean; reason?: string }[];
   warnings?: { name: string; log?: string; reason: string }[];
   shards: { states: Record<string, number> };
+  standbys?: Standby[];
   tier?: { store: string; remote_bytes: number; backlog_bytes: number };
   connections: number;
   subscriptions: number;
@@ -192,6 +193,16 @@ export interface Broker {
   rack?: string;
   leads: number;
   copies: number;
+}
+
+export interface Standby {
+  name: string;
+  state: string;
+  reported_at: string;
+  lag_seconds: number;
+  shards: number;
+  copying?: number;
+  stopped?: number;
 }
 
 export interface Shard {

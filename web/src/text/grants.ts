@@ -13,7 +13,7 @@ export const splitList = (text: string, separator = ",") =>
 export function parseGrant(text: string): Grant {
   const [actions = "", resource = "", ...rest] = text.trim().split(":");
   const patterns = splitList(rest.join(":"));
-  const needsResource = actions !== "admin" && actions !== "metrics";
+  const needsResource = !["admin", "metrics", "backup"].includes(actions);
   // An empty list of patterns would grant every key.
   if ((needsResource && !resource.trim()) || (rest.length > 0 && patterns.length === 0)) {
     throw new Error(

@@ -25,11 +25,12 @@ export function FailedChecks({ status }: { status?: Status }) {
 
 export function LogWarnings({ status }: { status?: Status }) {
   if (!status?.warnings?.length) return null;
+  const ofSite = status.warnings.some(({ name }) => name === "standby" || name === "read_only");
   return (
     <div class="alert warn" role="status">
       <TriangleAlert />
       <p>
-        <strong>Some logs need attention</strong>
+        <strong>{ofSite ? "This site needs attention" : "Some logs need attention"}</strong>
         {`\n${status.warnings.map((warning) => warning.reason).join("\n")}`}
       </p>
     </div>

@@ -11,6 +11,7 @@ import { Brokers } from "./brokers";
 import { FailedChecks, LogWarnings } from "./cluster";
 import { Events } from "./events";
 import { MainPlots } from "./metrics";
+import { Standbys } from "./standbys";
 
 export function OverviewPage({ status }: { status?: Status }) {
   const traffic = useQuery<Traffic>("/v1/traffic");
@@ -52,6 +53,7 @@ export function OverviewPage({ status }: { status?: Status }) {
       </div>
       <LaggingConsumers />
       <Brokers load={traffic.data?.nodes} />
+      {status?.standbys && <Standbys />}
       {status?.tier && (
         <Card title="Store of tiered streams">
           <Facts
