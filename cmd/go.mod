@@ -86,7 +86,7 @@ require (
 	golang.org/x/net v0.62.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/gateway v0.0.0
-	margay.dev/kafka v0.0.0 // indirect
+	margay.dev/kafka v0.0.0
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0 // indirect
 )

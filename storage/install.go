@@ -3,6 +3,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -62,6 +63,46 @@ func moveEntries(fsys vfs.FS, from, to string) error {
 			return err
 		}
 		if err := errors.Join(fsys.SyncDir(to), fsys.SyncDir(from)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AdoptDir makes dir a data directory of a format version, around the flushed shards that it already
+// has. The caller holds its lock. The identity file appears last, so an interrupted call can be repeated.
+// If that file exists, AdoptDir returns [ErrExist].
+func AdoptDir(fsys vfs.FS, dir string, id Identity, format int, shards []ShardRef) error {
+	if _, err := fsys.Stat(path.Join(dir, identityName)); !errors.Is(err, ErrNotExist) {
+		return cmp.Or(err, fmt.Errorf("%s is a data directory: %w", dir, ErrExist))
+	}
+	s, err := newStamp(id)
+	if err := errors.Join(err, id.Validate()); err != nil {
+		return err
+	}
+	d := &Dir{fs: fsys, path: path.Clean(dir), saved: newSavedStamp(*s, id.Random)}
+	if err := d.setAllMade(shards); err != nil {
+		return err
+	}
+	if format > d.Format() {
+		return d.RaiseFormat(format) // the file must never exist with a lower version
+	}
+	return s.write(fsys, d.path)
+}
+
+// setAllMade is [Dir.SetMade] with one flush for each log.
+func (d *Dir) setAllMade(shards []ShardRef) error {
+	var changed []string
+	for _, ref := range shards {
+		marker := d.Marker(ref.Log, ref.Shard)
+		if err := errors.Join(d.fs.MkdirAll(path.Dir(marker)), d.touch(marker)); err != nil {
+			return err
+		}
+		changed = append(changed, path.Dir(marker), path.Join(d.path, madeName), d.path)
+	}
+	slices.Sort(changed)
+	for _, dir := range slices.Compact(changed) {
+		if err := d.fs.SyncDir(dir); err != nil {
 			return err
 		}
 	}

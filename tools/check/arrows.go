@@ -45,7 +45,7 @@ var arrows = []arrow{
 	{"otelmargay", []string{"client"}},
 	// level 3
 	{"cmd", []string{
-		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data",
+		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data", "kafka/reconcile",
 	}},
 	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},

@@ -55,8 +55,10 @@ func (b *Backup) objects() (all []object) {
 }
 
 // Tiered reports whether the backup has a tiered log.
-func (b *Backup) Tiered() bool {
-	return b.manifest.hasObjects() || slices.ContainsFunc(b.logs, func(l control.Log) bool { return l.Tiered })
+func (b *Backup) Tiered() bool { return b.manifest.hasObjects() || anyTiered(b.logs) }
+
+func anyTiered(logs []control.Log) bool {
+	return slices.ContainsFunc(logs, func(l control.Log) bool { return l.Tiered })
 }
 
 func (to *Target) warn(format string, args ...any) {

@@ -26,6 +26,9 @@ import (
 // clockSlack is how far this machine's clock may be behind the time of the backup.
 const clockSlack = time.Minute
 
+// controlName is the directory of a single node's catalog and CA.
+const controlName = "control"
+
 // Target is the destination of a restore. Without Brokers it is a single node.
 type Target struct {
 	Dir string // the data directory to create
@@ -48,6 +51,33 @@ type Target struct {
 	ForceClaim bool
 	// Warn, if set, is told what the operator has yet to do about the store.
 	Warn func(format string, args ...any)
+}
+
+// plan places the logs on the target's brokers. If it has none, plan names a single node after id.
+func (to *Target) plan(id string, catalog *control.CatalogExport, logs []control.Log) (*controlplane.RestorePlan, error) {
+	single := len(to.Brokers) == 0
+	if single {
+		to.Cluster, to.Broker, to.Replicas = catalog.Cluster, "node-"+id[:8], 1
+		to.Brokers = []control.Node{{ID: to.Broker}}
+	}
+	return controlplane.PlanRestore(controlplane.RestoreConfig{
+		Backup: id, Catalog: catalog, Logs: logs,
+		Cluster: to.Cluster, Brokers: to.Brokers, Single: single, Replicas: to.Replicas,
+		NewTrust: to.NewTrust, Certs: to.Certs,
+	})
+}
+
+func (to *Target) identity(plan *controlplane.RestorePlan) storage.Identity {
+	disk := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
+	return storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: disk}
+}
+
+// CheckClock refuses a copy that was taken in the future, because generations are derived from the clock.
+func CheckClock(what string, taken time.Time) error {
+	if time.Until(taken) > clockSlack {
+		return fmt.Errorf("%s was taken at %s, which is in the future: correct the clock", what, taken.Format(time.RFC3339))
+	}
+	return nil
 }
 
 // Check verifies every file against the manifest.
@@ -75,21 +105,12 @@ func (b *Backup) Check(ctx context.Context, p *Progress) error {
 // empty. checked and written count the two phases.
 func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progress) error {
 	single := len(to.Brokers) == 0
-	if single {
-		to.Cluster, to.Broker, to.Replicas = b.manifest.Catalog.Cluster, "node-"+b.id[:8], 1
-		to.Brokers = []control.Node{{ID: to.Broker}}
-	}
-	plan, err := controlplane.PlanRestore(controlplane.RestoreConfig{
-		Backup: b.id, Catalog: &b.manifest.Catalog, Logs: b.logs,
-		Cluster: to.Cluster, Brokers: to.Brokers, Single: single, Replicas: to.Replicas,
-		NewTrust: to.NewTrust, Certs: to.Certs,
-	})
+	plan, err := to.plan(b.id, &b.manifest.Catalog, b.logs)
 	if err != nil {
 		return err
 	}
-	if time.Until(b.manifest.Time) > clockSlack { // generations are derived from the clock
-		return fmt.Errorf("the backup was taken at %s, which is in the future: correct the clock",
-			b.manifest.Time.Format(time.RFC3339))
+	if err := CheckClock("the backup", b.manifest.Time); err != nil {
+		return err
 	}
 	if to.Dir != "" {
 		if err := storage.CheckEmpty(vfs.OS(), to.Dir); err != nil {
@@ -123,7 +144,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 
 // completeNode adds the catalog to a single node's directory, and its default store if it uses that.
 func (b *Backup) completeNode(ctx context.Context, plan *controlplane.RestorePlan, to *Target, d *storage.Dir, p *Progress) error {
-	if err := plan.WriteCatalog(ctx, filepath.Join(d.Path(), "control"), ""); err != nil {
+	if err := plan.WriteCatalog(ctx, filepath.Join(d.Path(), controlName), ""); err != nil {
 		return err
 	}
 	if to.Store != nil || !b.Tiered() {
@@ -154,9 +175,7 @@ func (b *Backup) restoreBroker(
 		}
 	}
 	written.TotalShards.Store(int64(len(held)))
-	disk := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
-	id := storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: disk}
-	return storage.InstallDir(vfs.OS(), to.Dir, id, func(d *storage.Dir) error {
+	return storage.InstallDir(vfs.OS(), to.Dir, to.identity(plan), func(d *storage.Dir) error {
 		if err := d.RaiseFormat(int(plan.Format())); err != nil {
 			return err
 		}

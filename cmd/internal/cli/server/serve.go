@@ -301,6 +301,11 @@ func startFailure(err error, data string) error {
 		return refuse("restore the file from a backup")
 	case errors.Is(err, vfs.ErrLocked):
 		return refuse("stop the process that serves " + data + ", or choose another directory with --data")
+	case errors.Is(err, storage.ErrIncomplete) && isStandby(data):
+		return &exit.Error{
+			Err: fmt.Errorf("%s is a standby's directory", data), Code: exit.Refused, Data: "nothing was changed",
+			Do: "run `margay standby promote` on it first, or again if that was interrupted",
+		}
 	case errors.Is(err, storage.ErrIncomplete):
 		return refuse("restore the missing file from a backup, or choose another directory with --data")
 	case errors.Is(err, catalog.ErrLocked):

@@ -59,6 +59,7 @@ The key needs the grant backup. Keep the directory as secret as a backup.`,
 	cmd.AddCommand(
 		a.standbyStatusCommand(),
 		a.standbyResyncCommand(),
+		a.promoteCommand(),
 	)
 	return cmd
 }

@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/promote"
+	"margay.dev/cmd/internal/standby"
+	"margay.dev/kafka/reconcile"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/code"
+)
+
+const (
+	promotionRows = 20 // of each list in the text output
+	promotionTime = "2006-01-02T15:04:05.000Z07:00"
+)
+
+type promoteFlags struct {
+	promote.Options
+	data, drill, newSite string
+	planned              bool
+	wait                 time.Duration
+}
+
+func (a *app) promoteCommand() *cobra.Command {
+	f := promoteFlags{wait: time.Minute}
+	cmd := &cobra.Command{
+		Use:   "promote --data DIR",
+		Short: "Turn a standby's directory into a node's",
+		Long: `Make the directory of a stopped standby ready for "margay serve", and print what may be lost. API keys
+and the CA stay valid. The directory can never follow again. If the command is interrupted, repeat it.
+
+Without --planned, the primary is not contacted: make sure that it stays down. With --planned and an
+operator's context, the primary becomes read-only first, and nothing is lost.
+
+--drill promotes a copy instead, while the standby keeps running.`,
+		Example: `  margay standby promote --data ./standby --drill ./drill
+  margay standby promote --data ./standby --planned --context operator.yaml --new-site b.example.com
+  margay standby promote --data ./standby`,
+		Args:        cobra.NoArgs,
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.resolve(cmd.Flags().Changed, a.Getenv); err != nil {
+				return exit.Misuse("%w", err)
+			}
+			if !f.planned {
+				return a.promote(cmd.Context(), &f)
+			}
+			return a.WithCopies(f.wait, func(_ *command.Target, c *copies.Client) error {
+				f.Switch = &promote.Switch{
+					Follow:  standby.Options{Source: c},
+					NewSite: f.newSite, Step: func(what string) { a.Note("%s", what) },
+				}
+				return a.promote(cmd.Context(), &f)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.data, "data", "", "the standby's directory")
+	flags.StringVar(&f.drill, "drill", "", "promote a copy in this new directory, and leave the standby as it is")
+	flags.BoolVar(&f.planned, "planned", false, "make the primary read-only and copy the rest first")
+	flags.StringVar(&f.newSite, "new-site", "", "with --planned, the address that the primary's refusals name")
+	flags.Var((*command.Duration)(&f.wait), "wait", "with --planned, time allowed for an unavailable broker or shard to return")
+	flags.BoolVar(&f.Force, "force", false, "accept shards whose first copy is unfinished, or that have diverged")
+	flags.StringVar(&f.Certs, "certs", "", "directory with ca.crt and ca.key, to keep the CA of a separate control plane")
+	return cmd
+}
+
+func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(string) string) error {
+	home := getenv("HOME")
+	// An operator who names the primary may expect a planned switch. A variable shows no such intent.
+	namesPrimary := changed("context") && getenv(command.EnvName("context")) == "" && f.drill == ""
+	f.data, f.drill, f.Certs = arg.Path(f.data, home), arg.Path(f.drill, home), arg.Path(f.Certs, home)
+	switch {
+	case f.data == "":
+		return errors.New("--data is required")
+	case changed("drill") && f.drill == "": // an unset variable must not promote the standby itself
+		return errors.New("--drill needs a directory")
+	case f.planned && (f.drill != "" || f.Force):
+		return errors.New("--planned cannot be combined with --drill or --force")
+	case !f.planned && (changed("new-site") || changed("wait") || namesPrimary):
+		return errors.New("--context, --new-site and --wait need --planned: without it, the primary is not contacted")
+	case f.wait <= 0:
+		return errors.New("--wait must be positive")
+	}
+	return nil
+}
+
+func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
+	var r *promote.Report
+	dir := f.data
+	if f.drill != "" {
+		dir = f.drill
+		r, err = promote.Drill(ctx, f.data, dir, f.Options)
+	} else {
+		r, err = promote.Run(ctx, dir, f.Options)
+	}
+	if err != nil {
+		return f.failure(err)
+	}
+	if a.Format() != output.Text {
+		return a.PrintOutcome(r, dir, "")
+	}
+	if err := a.printPromotion(r, dir); err != nil {
+		return err
+	}
+	advice := "This command cannot stop the old primary: keep it down, or clients may write to both sites."
+	switch {
+	case r.Repeated:
+		advice = fmt.Sprintf("That was at %s. This run changed nothing.", r.Time.Format(time.RFC3339))
+	case f.drill != "":
+		advice = "This is a copy, and the standby is unchanged. Keep real clients and workers away from it."
+	case r.Planned:
+		advice = "The old primary stays read-only."
+	}
+	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s", a.Self(), command.QuoteForShell(dir)))
+}
+
+func isStandby(dir string) bool {
+	_, err := standby.Read(dir)
+	return err == nil
+}
+
+func (f *promoteFlags) failure(err error) error {
+	e := &exit.Error{Err: err, Code: exit.Refused, Data: "the standby's copy is intact", Do: "correct the cause and repeat the command"}
+	switch {
+	case errors.Is(err, promote.ErrNoLongerPlanned):
+		e.Do = "start a new standby, or accept the loss and repeat the command without --planned"
+	case f.Switch != nil && f.Switch.Fenced:
+		e.Data = "nothing is lost, but the primary may be read-only"
+		e.Do = "correct the cause and repeat the command, or abandon the switch with `margay read-only off`"
+	case errors.Is(err, vfs.ErrLocked):
+		e.Do = "stop the standby first, or use --drill"
+	case errors.Is(err, promote.ErrIncomplete):
+		e.Do = "see `margay standby status`; if the primary is lost, add --force"
+	case errors.Is(err, standby.ErrNotStandby):
+		e.Code, e.Data, e.Do = exit.NotThere, "nothing was changed", "check --data"
+	case errors.Is(err, fs.ErrExist) && f.drill != "":
+		e.Do = "give --drill a new or empty directory"
+	case errors.Is(err, code.PermissionDenied):
+		e.Do = "use an operator's context: the standby's key cannot make the primary read-only"
+	case errors.Is(err, code.Unavailable):
+		e.Do = "check the primary; if it is lost, promote without --planned"
+	}
+	return e
+}
+
+func (a *app) printPromotion(r *promote.Report, dir string) error {
+	err := a.Line("promoted %s: %s, %s", dir, command.Count(r.Logs, "log"), command.Count(len(r.Shards), "shard"))
+	var lines []string
+	switch {
+	case r.Planned:
+		lines = append(lines, "Nothing is lost.")
+	case r.AsOf().IsZero():
+		lines = append(lines, "The copy is incomplete, so writes of any age may be lost.")
+	default:
+		lines = append(lines, fmt.Sprintf("Writes, acks and changes of settings after %s may be lost.", r.AsOf().Format(promotionTime)))
+	}
+	if !r.Planned && len(r.Shards) > 0 {
+		err = errors.Join(err, a.Table([]string{"LOG", "SHARD", "NEXT OFFSET", "COMPLETE AS OF"}, lossRows(r)))
+	}
+	for _, o := range firstRows(r.Offsets) {
+		lines = append(lines, fmt.Sprintf("Kafka group %s: moved %s/%d back from %d to %d.", o.Group, o.Topic, o.Partition, o.From, o.To))
+	}
+	for _, t := range firstRows(r.Transactions) {
+		lines = append(lines, describePartial(&t))
+	}
+	if !r.Planned && max(len(r.Shards), len(r.Offsets), len(r.Transactions)) > promotionRows {
+		lines = append(lines, fmt.Sprintf("Each list shows at most %d entries. All are in %s.", promotionRows, filepath.Join(dir, promote.ReportName)))
+	}
+	for _, line := range append(lines, r.Warnings...) {
+		err = errors.Join(err, a.Line("%s", line))
+	}
+	return err
+}
+
+func firstRows[T any](all []T) []T { return all[:min(len(all), promotionRows)] }
+
+func lossRows(r *promote.Report) (rows [][]string) {
+	for _, s := range firstRows(r.Shards) {
+		asOf := "never"
+		if !s.AsOf.IsZero() {
+			asOf = s.AsOf.Format(promotionTime)
+		}
+		if s.Diverged {
+			asOf += ", then diverged"
+		}
+		rows = append(rows, []string{s.Log, fmt.Sprint(s.Shard), fmt.Sprint(s.NextOffset), asOf})
+	}
+	return rows
+}
+
+func describePartial(t *reconcile.Transactions) string {
+	which := fmt.Sprint("transaction ", t.First)
+	if t.Last > t.First {
+		which = fmt.Sprintf("transactions %d to %d", t.First, t.Last)
+	}
+	var facts []string
+	if len(t.Completed) > 0 {
+		facts = append(facts, "committed what had reached "+strings.Join(t.Completed, ", "))
+	}
+	if len(t.Missing) > 0 {
+		facts = append(facts, "missing from "+strings.Join(t.Missing, ", "))
+	}
+	if t.Unrecorded {
+		facts = append(facts, "not all participants are known")
+	}
+	return fmt.Sprintf("Kafka %s of %s, from %s, may be partial: %s.", which, t.ID, t.Time.Format(promotionTime), strings.Join(facts, "; "))
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package promote
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/cmd/internal/standby"
+	"margay.dev/kafka/reconcile"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/control"
+)
+
+// ReportName is the file in the data directory that keeps the [Report].
+const ReportName = "promotion.json"
+
+// Report says what a promoted standby may lack. Its times of completeness are on the standby's clock.
+type Report struct {
+	Cluster string    `json:"cluster"`
+	Time    time.Time `json:"time"`
+	// Planned is set if nothing is lost, because the primary has been read-only since ReadOnlyVersion.
+	Planned         bool      `json:"planned"`
+	ReadOnlyVersion uint64    `json:"read_only_version,omitempty"`
+	Logs            int       `json:"logs"`
+	CatalogAsOf     time.Time `json:"catalog_as_of"`
+	Shards          []Shard   `json:"shards"` // the one that is furthest behind comes first
+	reconcile.Findings
+	Warnings []string `json:"warnings,omitempty"`
+	// Repeated is set if an earlier run had finished the promotion.
+	Repeated bool `json:"repeated,omitempty"`
+}
+
+// Shard is the end of one shard's copy.
+type Shard struct {
+	Log        string `json:"log"`
+	Shard      uint32 `json:"shard"`
+	NextOffset uint64 `json:"next_offset"` // of the first record that may be lost
+	// AsOf is a time before which the copy has every committed write. It is zero if there is none.
+	AsOf     time.Time `json:"as_of,omitzero"`
+	Diverged bool      `json:"diverged,omitempty"`
+}
+
+func newReport(s *standby.State, now time.Time) *Report {
+	r := &Report{Cluster: s.Catalog.Cluster, Time: now.UTC(), Logs: len(s.Logs), CatalogAsOf: s.CatalogAsOf.UTC(), Shards: []Shard{}}
+	for _, shard := range s.Shards {
+		r.Shards = append(r.Shards, Shard{shard.Log, shard.Ref.Shard, shard.NextOffset, shard.AsOf.UTC(), shard.Diverged})
+	}
+	slices.SortStableFunc(r.Shards, func(a, b Shard) int { return a.AsOf.Compare(b.AsOf) })
+	if s.CatalogDiverged {
+		r.warn("The standby had stopped following: %s.", s.Problem)
+	}
+	var memory []string
+	for _, l := range s.Logs {
+		if l.Storage == control.StorageMemory {
+			memory = append(memory, l.FullName())
+		}
+	}
+	if len(memory) > 0 {
+		r.warn("These memory logs start empty: %s.", strings.Join(memory, ", "))
+	}
+	if slices.ContainsFunc(s.Logs, func(l control.Log) bool { return l.Tiered }) {
+		r.warn("The objects of tiered streams are in the data directory: start the node without tier.url.")
+	}
+	if s.Catalog.Authority == "" {
+		r.warn("Without --certs, the node creates a new CA: give clients control/identity/ca.pem from its data directory.")
+	}
+	return r
+}
+
+// AsOf returns a time before which nothing is lost, or zero if there is none.
+func (r *Report) AsOf() time.Time {
+	if len(r.Shards) > 0 && r.Shards[0].AsOf.Before(r.CatalogAsOf) {
+		return r.Shards[0].AsOf
+	}
+	return r.CatalogAsOf
+}
+
+func (r *Report) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (r *Report) write(dir string) error {
+	text, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFile(vfs.OS(), filepath.Join(dir, ReportName), append(text, '\n'))
+}
+
+// readReport returns nil if no promotion has begun.
+func readReport(dir string) (*Report, error) {
+	name := filepath.Join(dir, ReportName)
+	text, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := &Report{}
+	if err := json.Unmarshal(text, r); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return r, nil
+}
