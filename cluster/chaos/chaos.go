@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/cluster/internal/site"
 	"margay.dev/cluster/local"
 	"margay.dev/wire/control"
 )
@@ -42,6 +43,8 @@ type run struct {
 	supervisor *supervisor // of the current round, if it has one
 	usage      []usage     // one sample for each round; empty without Config.Leaks
 	markers    int         // the number of those that were named; see [markers]
+
+	site *site.Standby // nil without Config.SecondSite
 
 	bucket     *bucket // nil without Config.Tiered
 	stopReplay func()  // of the latest round, if it has a replay
@@ -107,6 +110,12 @@ func (r *run) perform(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if r.cfg.SecondSite {
+		if err := r.startSite(ctx); err != nil {
+			return err
+		}
+		defer r.site.Kill()
+	}
 	r.stop, r.report.began = active.Done(), time.Now()
 	detached := context.WithoutCancel(ctx) // an interrupt must not look like a failure to recover
 	failure := r.rounds(detached)
@@ -114,11 +123,17 @@ func (r *run) perform(ctx context.Context) (err error) {
 	if failure == nil && !interrupted {
 		failure = r.awaitUploads(detached)
 	}
+	if failure == nil && !interrupted {
+		failure = r.drillSite(detached)
+	}
 	r.report.Seconds = r.report.elapsed()
 	r.report.Requests = r.load.proxies.finish()
 	found := r.load.check(detached)
 	if failure == nil && len(found) == 0 {
 		failure = r.compareReplicas(detached)
+	}
+	if failure == nil && len(found) == 0 && !interrupted {
+		failure = r.switchSite(detached)
 	}
 	if r.cfg.Leaks && failure == nil && !interrupted {
 		found = append(found, r.report.judgeGrowth(r.usage, len(r.cluster.Brokers()))...)
@@ -176,6 +191,9 @@ func (r *run) rounds(ctx context.Context) error {
 		}
 		if err == nil {
 			err = r.checkCatalog(ctx, r.cluster.Brokers()...)
+		}
+		if err == nil {
+			err = r.recoverSite(ctx)
 		}
 		err = errors.Join(err, r.endSupervision())
 		for i := first; i < len(r.report.Faults); i++ {

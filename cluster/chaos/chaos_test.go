@@ -16,7 +16,7 @@ import (
 
 func TestScheduleCoversEveryFaultAndRepeats(t *testing.T) {
 	draw := func(seed uint64, store string, rounds int) (first []string, all string) {
-		for r := range schedule(&Config{Seed: seed, Faults: Faults(), Store: store, Standby: store == local.Postgres, KafkaDev: true, Tiered: true, Workload: Mixed}) {
+		for r := range schedule(&Config{Seed: seed, Faults: Faults(), Store: store, Standby: store == local.Postgres, KafkaDev: true, Tiered: true, SecondSite: true, Workload: Mixed}) {
 			all += fmt.Sprintln(r.kinds[0].name, r.kinds[len(r.kinds)-1].name, r.gap, r.hold, r.seed)
 			if first = append(first, r.kinds[0].name); len(first) == rounds {
 				break

@@ -53,6 +53,8 @@ type Config struct {
 	// Tiered gives the brokers an S3 store in the run's own process, tiers the built-in streams, and
 	// adds the faults of that store. A Program can create tiered streams too.
 	Tiered bool
+	// SecondSite runs `margay standby` too, and adds its faults. The run ends by promoting and checking it.
+	SecondSite bool
 	// Leaks fails the run if the brokers' memory, goroutines or descriptors grow. The run then has
 	// only faults that restart no broker. It must last four minutes, and cannot have a Program.
 	Leaks bool
@@ -103,6 +105,8 @@ func (c *Config) Resolve() error {
 		return errors.New("the faults kafka-grow, kafka-recreate and kafka-outage need Kafka's developer mode and a workload")
 	case !c.Tiered && slices.ContainsFunc(tierKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults store-hang, store-fail, store-throttle, store-drop and store-lose need tiered streams")
+	case !c.SecondSite && slices.ContainsFunc(siteKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults site-kill, site-cut and site-slow need a second site")
 	case c.Tiered && slices.ContainsFunc(c.Settings, func(s string) bool { return strings.HasPrefix(s, "tier.url=") }):
 		return errors.New("a run with tiered streams has its own store: leave out tier.url")
 	case c.Store == local.Joined && slices.ContainsFunc(kinds(), func(k kind) bool { return k.separate && slices.Contains(c.Faults, k.name) }):
@@ -153,6 +157,9 @@ func (c *Config) arguments() []string {
 	}
 	if c.Tiered {
 		args = append(args, "--tiered")
+	}
+	if c.SecondSite {
+		args = append(args, "--second-site")
 	}
 	if c.Leaks {
 		args = append(args, "--leaks")

@@ -37,6 +37,7 @@ type kind struct {
 	separate bool // it needs control plane processes
 	joined   bool // it needs joined nodes
 	tier     bool // it needs Config.Tiered
+	site     bool // it needs Config.SecondSite
 	early    bool // it comes before all others, so that even a short run has it
 	links    bool // it needs emulated links
 	// background is set if other rounds also run on top of it.
@@ -73,7 +74,7 @@ func kinds() []kind {
 		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true, separate: true},
-	}, standbyKinds(), kafkaKinds(), joinedKinds(), tierKinds(), networkKinds())
+	}, standbyKinds(), kafkaKinds(), joinedKinds(), tierKinds(), networkKinds(), siteKinds())
 }
 
 // Faults returns the names of all kinds of fault.

@@ -67,8 +67,8 @@ func (c *Config) omissions() []string {
 	switch {
 	case c.noLinks != nil:
 		var names []string
-		for _, k := range networkKinds() {
-			if k.links {
+		for _, k := range kinds() {
+			if k.links && (!k.site || c.SecondSite) {
 				names = append(names, k.name)
 			}
 		}

@@ -41,6 +41,13 @@ func TestKafkaClientsGetNoWrongResult(t *testing.T) {
 	mustPass(t, Config{KafkaDev: true, Workload: "stream", Faults: []string{"kafka-recreate", "kafka-outage", "freeze"}})
 }
 
+func TestSecondSiteFollowsThroughFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute")
+	}
+	mustPass(t, Config{SecondSite: true, Tiered: true, KafkaDev: true, Faults: []string{"site-kill", "kill", "move"}})
+}
+
 func TestJoinedNodesSurviveFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")

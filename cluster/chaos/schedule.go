@@ -32,6 +32,7 @@ func (c *Config) deck() []kind {
 			k.name == local.Postgres && c.Store != local.Postgres ||
 			k.standby && !c.Standby ||
 			k.tier && !c.Tiered ||
+			k.site && !c.SecondSite ||
 			k.kafka && !c.hasKafkaClients() ||
 			k.separate && c.Store == local.Joined ||
 			k.joined && c.Store != local.Joined ||

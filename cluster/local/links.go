@@ -22,6 +22,9 @@ import (
 // Clients is the end of a link that stands for all programs outside the cluster, the caller included.
 const Clients = relay.Clients
 
+// SecondSite is the end of a link that stands for the processes of [Cluster.PlaceAtSecondSite].
+const SecondSite = "second-site"
+
 // Link is the delay, rate, loss and MTU of each direction of a link. A cluster allows a delay of 2 s.
 type Link = netem.Link
 
@@ -126,6 +129,24 @@ func (c *Cluster) SetLink(l Link, a string, others ...string) error {
 			}
 		}
 	}
+	return nil
+}
+
+// PlaceAtSecondSite gives a client's process the links of [SecondSite], until release is called. Without
+// [Config.Links], it does nothing.
+func (c *Cluster) PlaceAtSecondSite(pid int) (release func(), err error) {
+	if c.network == nil {
+		return func() {}, nil
+	}
+	return c.network.Serve(SecondSite, pid, nil)
+}
+
+// CutSecondSite stops all traffic of [SecondSite] until [Cluster.Heal]. It needs [Config.Links].
+func (c *Cluster) CutSecondSite() error {
+	if c.network == nil {
+		return errNoLinks
+	}
+	c.network.Cut(SecondSite)
 	return nil
 }
 

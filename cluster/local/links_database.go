@@ -71,7 +71,7 @@ func (c *Cluster) relayedPorts(t target) []int {
 func (c *Cluster) checkLink(a, b string) error {
 	for _, ends := range [][2]string{{a, b}, {b, a}} {
 		name, other := ends[0], ends[1]
-		if _, err := c.find(name); err != nil && name != Clients {
+		if _, err := c.find(name); err != nil && name != Clients && name != SecondSite {
 			return err
 		}
 		if (name == Postgres || name == Standby) && !slices.Contains(c.ControlPlanes(), other) {

@@ -39,6 +39,7 @@ type Network struct {
 	paths  map[route]*netem.Path // never removed, because flows keep them
 	names  map[int]string        // running servers by process id
 	silent map[int]bool          // by port
+	cut    map[string]bool       // by sender
 	// held has the time of [Network.Hold], by port.
 	held      map[int]time.Time
 	listeners map[int]*net.TCPListener // the latest of each port, which may be closed
@@ -50,7 +51,7 @@ func New() (*Network, error) {
 		return nil, fmt.Errorf("emulate links: they need Linux with tcp_diag and udp_diag: %w", err)
 	}
 	return &Network{
-		paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{},
+		paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{}, cut: map[string]bool{},
 		held: map[int]time.Time{}, listeners: map[int]*net.TCPListener{},
 	}, nil
 }
@@ -90,6 +91,20 @@ func (n *Network) Silence(port int) {
 	}
 }
 
+// Cut drops the datagrams and holds the streams of all flows that a sender opens or has opened, in both
+// directions, until [Network.Heal].
+func (n *Network) Cut(sender string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cut[sender] = true
+}
+
+func (n *Network) isCut(sender string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cut[sender]
+}
+
 // register notes a port's new listener, and silences it if the port is silent.
 func (n *Network) register(port int, l *net.TCPListener) {
 	n.mu.Lock()
@@ -125,6 +140,7 @@ func (n *Network) Heal() {
 	defer n.mu.Unlock()
 	clear(n.silent)
 	clear(n.held)
+	clear(n.cut)
 	for _, l := range n.listeners {
 		setDeaf(l, false)
 	}

@@ -127,7 +127,7 @@ func (r *relay) relayTCP(ctx context.Context, near *net.TCPConn) {
 	in, out := r.network.Path(sender, r.server()), r.network.Path(r.server(), sender)
 	// The kernel has completed the handshake at once, so the first bytes pay for its round trip.
 	wait.Sleep(ctx, in.Link().Delay+out.Link().Delay)
-	r.awaitHeal(ctx)
+	r.awaitHeal(ctx, sender)
 	far, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, r.target)
 	if err != nil {
 		return
@@ -137,10 +137,10 @@ func (r *relay) relayTCP(ctx context.Context, near *net.TCPConn) {
 	both.Go(func() {
 		r.stream(ctx, in, far, near, func() {
 			r.awaitRelease(ctx, opened)
-			r.awaitHeal(ctx)
+			r.awaitHeal(ctx, sender)
 		})
 	})
-	both.Go(func() { r.stream(ctx, out, near, far, func() { r.awaitHeal(ctx) }) })
+	both.Go(func() { r.stream(ctx, out, near, far, func() { r.awaitHeal(ctx, sender) }) })
 	both.Wait()
 }
 
@@ -166,9 +166,9 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// awaitHeal blocks while the port is silent.
-func (r *relay) awaitHeal(ctx context.Context) {
-	for r.network.Silent(r.port) && ctx.Err() == nil {
+// awaitHeal blocks while the port is silent or the sender is cut off.
+func (r *relay) awaitHeal(ctx context.Context, sender string) {
+	for (r.network.Silent(r.port) || r.network.isCut(sender)) && ctx.Err() == nil {
 		wait.Sleep(ctx, pollInterval)
 	}
 }
@@ -224,6 +224,9 @@ func (r *relay) relayUDP(ctx context.Context, near *net.UDPConn, from netip.Addr
 	r.running.Go(func() {
 		defer cancel()
 		_, _ = r.network.Path(r.server(), sender).Packets(ctx, netem.UDPHeaders, r.responses(far), func(data []byte) error {
+			if r.network.isCut(sender) {
+				return nil
+			}
 			_, err := near.WriteToUDPAddrPort(data, from)
 			return err
 		})
@@ -241,7 +244,9 @@ func (r *relay) relayUDP(ctx context.Context, near *net.UDPConn, from netip.Addr
 		}
 	}
 	_, _ = r.network.Path(sender, r.server()).Packets(ctx, netem.UDPHeaders, next, func(data []byte) error {
-		_, _ = far.Write(data) // lost if the server does not listen yet
+		if !r.network.isCut(sender) {
+			_, _ = far.Write(data) // lost if the server does not listen yet
+		}
 		return nil
 	})
 }

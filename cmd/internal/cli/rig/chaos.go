@@ -68,6 +68,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 	flags.BoolVar(&cfg.Standby, "standby", false, "give Postgres a synchronous standby, and also freeze it and fail over")
 	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login, and add Kafka clients and faults to the workload; CMD finds the brokers in $KAFKA_BROKERS")
 	flags.BoolVar(&cfg.Tiered, "tiered", false, "tier the streams to an S3 store of the run's own, and also make that hang, fail and throttle")
+	flags.BoolVar(&cfg.SecondSite, "second-site", false, "also run \"margay standby\", kill it, cut and slow its link, and finally promote and check it")
 	flags.BoolVar(&cfg.Leaks, "leaks", false, "restart no broker, and fail if their memory, goroutines or descriptors grow; needs at least 4 minutes")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")

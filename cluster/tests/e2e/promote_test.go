@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/internal/ports"
+	secondsite "margay.dev/cluster/internal/site"
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/await"
+	"margay.dev/wire/control"
+)
+
+func startSite(t *testing.T, name, operatorContext string) *secondsite.Standby {
+	s := &secondsite.Standby{Binary: process.Binary(t), Dir: filepath.Join(t.TempDir(), name), Operator: operatorContext}
+	t.Cleanup(s.Kill)
+	succeeds(t)(nil, s.Start(within(t)))
+	succeeds(t)(nil, s.CatchUp(within(t)))
+	return s
+}
+
+// startEveryWorkload starts native, job and Kafka clients. The stream is tiered.
+func startEveryWorkload(t *testing.T, p *process.Process, kafka []string) (all []workload.Workload) {
+	cc, conn := p.Context(), p.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+	config := func(name string) workload.Config {
+		return workload.Config{Log: name, Pause: 40 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
+	}
+	created := func(preset string, spec control.LogSpec) workload.Config {
+		spec.SegmentBytes = new(int64(8 << 10))
+		succeeds(t)(p.Control().Logs(preset).Create(within(t), cc.Tenant, cc.Namespace, spec))
+		return config(spec.Name)
+	}
+	add := func(w workload.Workload, err error) {
+		succeeds(t)(w, err)
+		t.Cleanup(w.Close)
+		all = append(all, w)
+	}
+	tiered := control.LogSpec{Name: "tiered", Tiered: new(true), LocalMaxBytes: new(int64(16 << 10))}
+	jobs := control.LogSpec{Name: "jobs", Shards: new(2)}
+	add(workload.StartStream(within(t), created(control.PresetStream, tiered)))
+	add(workload.StartCache(within(t), created(control.PresetCache, control.LogSpec{Name: "cache"}), 2))
+	add(workload.StartRoutedQueue(within(t), created(control.PresetQueue, jobs), workload.QueueFaults{Unannounced: true}))
+	add(workload.StartSchedules(within(t), created(control.PresetQueue, control.LogSpec{Name: "ticks"}), time.Second))
+	add(workload.StartKafka(within(t), config("topic"), workload.PlainTopic, kafka))
+	add(workload.StartTransactions(within(t), config("txn"), kafka))
+	return all
+}
+
+// Each promoted node takes over the addresses, as after a change in DNS. The same clients therefore run
+// throughout, with their first key and CA, and their histories must show neither a loss nor a repeat.
+func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
+	ok := succeeds(t)
+	free, err := ports.Free(1)
+	ok(free, err)
+	kafka := ports.Address(free[0])
+	p := process.Start(t, process.Config{Args: []string{"--kafka-dev", "--set", "kafka.listen=" + kafka, "--set", "kafka.session_timeout=6s"}})
+	workloads := startEveryWorkload(t, p, []string{kafka})
+	progress := func() {
+		for _, w := range workloads {
+			ok(nil, w.Progress(within(t), 10))
+		}
+	}
+	await.True(t, "records that are only in the store", func() bool {
+		s, err := p.Control().Status(within(t))
+		return err == nil && s.Tier != nil && s.Tier.RemoteBytes > 48<<10
+	})
+	for _, name := range []string{"site-b", "site-a"} {
+		standby := startSite(t, name, p.ContextFile())
+		progress()
+		ok(standby.Switch(within(t)))
+		if refusal := p.Command(nil, "pub", "tiered", "late"); refusal.Code == 0 || !strings.Contains(refusal.Stderr, name) {
+			t.Fatalf("a publish to the old primary: %+v", refusal)
+		}
+		p.Kill()
+		ok(nil, os.RemoveAll(p.Data()))
+		ok(nil, os.Rename(standby.Dir, p.Data()))
+		p.Start()
+		progress()
+	}
+	for _, w := range workloads {
+		for _, violation := range w.Check(within(t)) {
+			t.Error(violation)
+		}
+	}
+}
+
+type timedAck struct {
+	client.Ack
+	value string
+	at    time.Time
+}
+
+// publishUntilStopped keeps publishing to a stream. more waits for further acknowledgements.
+func publishUntilStopped(t *testing.T, p *client.Publisher) (more func(), stop func() []timedAck) {
+	var acks []timedAck
+	var count atomic.Int64
+	var running sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			value := fmt.Sprint(i)
+			if ack, err := p.Publish(ctx, record(value, value)); err == nil {
+				acks = append(acks, timedAck{ack, value, time.Now()})
+				count.Add(1)
+			}
+		}
+	})
+	more = func() {
+		goal := count.Load() + 50
+		await.True(t, "acknowledgements", func() bool { return count.Load() >= goal })
+	}
+	return more, func() []timedAck {
+		cancel()
+		running.Wait()
+		return acks
+	}
+}
+
+func TestLostPrimaryLeavesAPrefixAndTheReportCoversTheLoss(t *testing.T) {
+	for _, store := range []string{local.Embedded, local.Joined} {
+		t.Run(store, func(t *testing.T) {
+			if testing.Short() && store == local.Joined {
+				t.Skip("restarts joined nodes")
+			}
+			ok, c := succeeds(t), cluster.Start(t, cluster.Config{Store: store})
+			log := c.Create(control.PresetStream, control.LogSpec{Name: "s", Shards: new(3), Replicas: new(3), SegmentBytes: new(int64(16 << 10))})
+			more, stop := publishUntilStopped(t, c.Connect().Publisher("s"))
+			more()
+			began := time.Now()
+			standby := startSite(t, "site-b", c.ContextFile())
+			more()
+			var flags []string
+			if store == local.Embedded {
+				flags = []string{"--certs", c.Certs()}
+				standby.Kill() // so that the loss is certain; the other standby outlives its primary
+				more()
+			}
+			all := append(c.Brokers(), c.ControlPlanes()...)
+			c.Kill(all...)
+			acks := stop()
+			standby.Kill()
+			report, err := standby.Promote(within(t), flags...)
+			ok(report, err)
+			c.Start(all...)
+			c.Converge(log)
+			ok(nil, report.CompareFiles(within(t), standby.Dir, c.Cluster, log))
+
+			cc := process.Start(t, process.Config{Data: standby.Dir}).Context()
+			cc.CA, cc.APIKey = c.Context().CA, c.Context().APIKey
+			promoted, err := client.Connect(within(t), "", client.WithContext(cc))
+			ok(promoted, err)
+			defer promoted.Close()
+			served := map[string]uint64{}
+			for _, r := range readAll(t, promoted, "s") {
+				served[string(r.Value)] = r.Offset
+			}
+			for _, ack := range acks {
+				end, _ := report.Shard("s", ack.Shard)
+				offset, kept := served[ack.value]
+				covered := ack.Offset >= end.NextOffset && ack.at.After(end.AsOf)
+				if end.AsOf.Before(began) || kept == covered || kept && offset != ack.Offset {
+					t.Fatalf("%+v: kept is %v, at offset %d; the report says %+v", ack, kept, offset, end)
+				}
+			}
+			publish(t, promoted.Publisher("s"), "k", "after")
+		})
+	}
+}
+
+func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
+	ok, p := succeeds(t), process.Start(t, process.Config{})
+	create(t, p, control.StreamSpec{Name: "s"})
+	publisher := p.Connect().Publisher("s")
+	publish(t, publisher, "", "first")
+	standby := startSite(t, "site-b", p.ContextFile())
+	promote := func(code int, text string, flags ...string) {
+		t.Helper()
+		out := operator.Run(t, p.Context(), code, append([]string{"standby", "promote", "--data", standby.Dir}, flags...)...)
+		if !strings.Contains(out, text) {
+			t.Fatalf("%q: no %q in:\n%s", flags, text, out)
+		}
+	}
+	serves := func(dir, want string) {
+		t.Helper()
+		conn := process.Start(t, process.Config{Data: dir}).Connect()
+		publish(t, conn.Publisher("s"), "", "own")
+		if got := strings.Join(values(readAll(t, conn, "s")), " "); got != want {
+			t.Fatalf("%s has %q, want %q", dir, got, want)
+		}
+	}
+	drill := filepath.Join(t.TempDir(), "drill")
+	promote(4, "stop the standby")
+	promote(2, "needs a directory", "--drill=")
+	promote(5, "check --data", "--data", p.Data())
+	promote(0, "standby is unchanged", "--drill", drill)
+	promote(4, "new or empty", "--drill", drill)
+	serves(drill, "first own")
+
+	standby.Kill()
+	if out := operator.Run(t, p.Context(), 4, "serve", "--data", standby.Dir); !strings.Contains(out, "standby promote") {
+		t.Errorf("serve on a standby: %s", out)
+	}
+	other := process.Start(t, process.Config{})
+	promote(4, "cluster", "--planned", "--context", other.ContextFile())
+	create(t, other, control.StreamSpec{Name: "s"})
+	publish(t, other.Connect().Publisher("s"), "", "still writable")
+	promote(4, "operator's context", "--planned", "--context", standby.Dir+".yaml")
+	publish(t, publisher, "", "second")
+
+	obstacle := filepath.Join(standby.Dir, "made") // fails the last step before the identity file
+	ok(nil, os.WriteFile(obstacle, nil, 0o600))
+	promote(4, "read-only off", "--planned")
+	ok(nil, os.Remove(obstacle))
+	p.Must(nil, "read-only", "off")
+	promote(4, "may have accepted writes", "--planned")
+	promote(0, "may be lost")
+	serves(standby.Dir, "first second own")
+	promote(0, "changed nothing")
+}
