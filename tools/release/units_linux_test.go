@@ -19,6 +19,7 @@ func (u *user) runUnits() {
 
 	u.start(u.unit("margay") + anyPorts)
 	contains(u.t, u.run("export MARGAY_CONTEXT=var/lib/margay/serve/data/context.yaml"+roundTrip), "hello")
+	u.runStandbyUnit()
 
 	u.run("margay cert --dir etc/margay/certs --host 127.0.0.1 b1 cp1")
 	controlPlane := u.start(u.unit("margay-controlplane") + " --listen 127.0.0.1:0")
@@ -30,6 +31,15 @@ func (u *user) runUnits() {
 	u.run(context + `; timeout 60 sh -c 'until grep -q ` + address + ` $MARGAY_CONTEXT; do sleep 0.1; done'`)
 	contains(u.t, u.run(context+roundTrip), "hello")
 	u.start(u.unit("margay-gateway") + " --listen 127.0.0.1:0")
+}
+
+// runStandbyUnit starts a standby of the running node, and waits for its report.
+func (u *user) runStandbyUnit() {
+	const onPrimary = "export MARGAY_CONTEXT=var/lib/margay/serve/data/context.yaml; "
+	u.run("mkdir -p var/lib/margay/standby")
+	u.run(onPrimary + "margay key create standby --grant backup --context-out var/lib/margay/standby/primary.yaml")
+	u.start("trap '' HUP; " + u.unit("margay-standby")) // the unit has no reload
+	u.run(onPrimary + `timeout 60 sh -c 'until margay standby list | grep -q following; do sleep 0.1; done'`)
 }
 
 // unit translates a systemd unit into a shell script.
