@@ -76,5 +76,14 @@ func backupRules() []mutation {
 
 			caught: by("storage", "TestExportFailsAfterTruncation"),
 		},
+		{
+			name: "promote-an-undecided-transaction",
+			why:  "A promoted standby would show records that the primary has aborted.",
+			file: "kafka/reconcile/partition.go",
+			old:  "s.Number}] != batch.SlotCommitted {",
+			new:  "s.Number}] == batch.SlotAborted {",
+
+			caught: by("kafka/reconcile", "TestEveryCombinationOfPrefixesIsCompletedOrNamed"),
+		},
 	}
 }

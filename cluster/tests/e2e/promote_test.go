@@ -85,7 +85,7 @@ func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
 		if refusal := p.Command(nil, "pub", "tiered", "late"); refusal.Code == 0 || !strings.Contains(refusal.Stderr, name) {
 			t.Fatalf("a publish to the old primary: %+v", refusal)
 		}
-		p.Kill()
+		p.Stop()
 		ok(nil, os.RemoveAll(p.Data()))
 		ok(nil, os.Rename(standby.Dir, p.Data()))
 		p.Start()
@@ -195,13 +195,15 @@ func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 			t.Fatalf("%q: no %q in:\n%s", flags, text, out)
 		}
 	}
-	serves := func(dir, want string) {
+	serves := func(dir, want string) (contexts string) {
 		t.Helper()
-		conn := process.Start(t, process.Config{Data: dir}).Connect()
+		node := process.Start(t, process.Config{Data: dir})
+		conn := node.Connect()
 		publish(t, conn.Publisher("s"), "", "own")
 		if got := strings.Join(values(readAll(t, conn, "s")), " "); got != want {
 			t.Fatalf("%s has %q, want %q", dir, got, want)
 		}
+		return node.Must(nil, "context", "list")
 	}
 	drill := filepath.Join(t.TempDir(), "drill")
 	promote(4, "stop the standby")
@@ -209,7 +211,9 @@ func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 	promote(5, "check --data", "--data", p.Data())
 	promote(0, "standby is unchanged", "--drill", drill)
 	promote(4, "new or empty", "--drill", drill)
-	serves(drill, "first own")
+	if contexts := serves(drill, "first own"); strings.Contains(contexts, "127.0.0.1") {
+		t.Errorf("the drill has taken the user's context: %s", contexts)
+	}
 
 	standby.Kill()
 	if out := operator.Run(t, p.Context(), 4, "serve", "--data", standby.Dir); !strings.Contains(out, "standby promote") {

@@ -39,6 +39,8 @@ type Options struct {
 	Force bool
 	// Certs is a directory with the CA and its key, for a primary with a separate control plane.
 	Certs string
+
+	drill bool // set by Drill
 }
 
 // Run promotes the stopped standby in dir. If that has been done, it returns the report again.
@@ -70,6 +72,7 @@ func Drill(ctx context.Context, dir, to string, o Options) (*Report, error) {
 	if err := standby.Clone(ctx, dir, to); err != nil {
 		return nil, err
 	}
+	o.drill = true
 	return Run(ctx, to, o)
 }
 
@@ -172,6 +175,7 @@ func (p *promotion) run(ctx context.Context) error {
 	}
 	p.report = newReport(&p.state, time.Now())
 	p.report.Planned, p.report.ReadOnlyVersion = p.Switch != nil, readOnly
+	p.report.Drill = p.drill || earlier != nil && earlier.Drill
 	appends, err := p.planKafka(ctx)
 	if err != nil {
 		return err

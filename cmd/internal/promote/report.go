@@ -26,6 +26,7 @@ const ReportName = "promotion.json"
 type Report struct {
 	Cluster string    `json:"cluster"`
 	Time    time.Time `json:"time"`
+	Drill   bool      `json:"drill,omitempty"`
 	// Planned is set if nothing is lost, because the primary has been read-only since ReadOnlyVersion.
 	Planned         bool      `json:"planned"`
 	ReadOnlyVersion uint64    `json:"read_only_version,omitempty"`
@@ -93,6 +94,12 @@ func (r *Report) write(dir string) error {
 		return err
 	}
 	return vfs.WriteFile(vfs.OS(), filepath.Join(dir, ReportName), append(text, '\n'))
+}
+
+// IsDrill reports whether [Drill] has created a data directory.
+func IsDrill(dir string) bool {
+	r, err := readReport(dir)
+	return err == nil && r != nil && r.Drill
 }
 
 // readReport returns nil if no promotion has begun.

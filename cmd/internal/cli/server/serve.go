@@ -26,6 +26,7 @@ import (
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/promote"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/node"
@@ -361,6 +362,12 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 		} else if err != nil {
 			return "", "", "", err
 		}
+	}
+	// A drill has its primary's CA, so it would pass for that node at a new address and get its commands.
+	if promote.IsDrill(data) {
+		use = " --context " + command.QuoteForShell(file)
+		a.Warn("this node is a drill, so commands reach it only with%s", use)
+		return file, file, use, nil
 	}
 	where, use = a.SaveLocal(&c, file)
 	return file, where, use, nil

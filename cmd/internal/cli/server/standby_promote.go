@@ -123,7 +123,7 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	switch {
 	case r.Repeated:
 		advice = fmt.Sprintf("That was at %s. This run changed nothing.", r.Time.Format(time.RFC3339))
-	case f.drill != "":
+	case r.Drill:
 		advice = "This is a copy, and the standby is unchanged. Keep real clients and workers away from it."
 	case r.Planned:
 		advice = "The old primary stays read-only."
