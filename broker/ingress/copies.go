@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -60,10 +61,10 @@ func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
 }
 
 func (l *lane) mayReadCopies() error {
-	if l.conn.claims.Load().Allows(token.Any, control.BackupResource) {
+	if l.conn.claims.Load().Allows(token.Backup, control.BackupResource) {
 		return nil
 	}
-	return code.New(code.PermissionDenied, "reading a copy requires all permissions on the cluster")
+	return code.New(code.PermissionDenied, "reading a copy requires the grant backup")
 }
 
 func (s *Server) readLeader(ctx context.Context, f *wire.ReadCopy, send func(wire.Frame) error) error {
@@ -80,9 +81,11 @@ func (s *Server) readLeader(ctx context.Context, f *wire.ReadCopy, send func(wir
 		// The replicas of a tiered shard hold nothing below the local start.
 		return send(&wire.CopyBounds{From: v.LocalStart().Sequence, Until: v.Mark, Generation: stored.Generation})
 	}
-	return shard.ExportTiers(ctx, f.Kind == wire.CopyFiles, func(file string, data []byte) error {
-		return send(&wire.CopyData{File: file, Data: data})
-	})
+	emit := func(file string, data []byte) error { return send(&wire.CopyData{File: file, Data: data}) }
+	if f.Kind == wire.CopyObject {
+		return leader.SourceOf(shard).Object(ctx, f.From, emit)
+	}
+	return shard.ExportTiers(ctx, f.Kind == wire.CopyFiles, emit)
 }
 
 func (s *Server) readReplica(f *wire.ReadCopy, send func(wire.Frame) error) error {

@@ -181,6 +181,7 @@ export interface Status {
   warnings?: { name: string; log?: string; reason: string }[];
   shards: { states: Record<string, number> };
   tier?: { store: string; remote_bytes: number; backlog_bytes: number; partial?: boolean };
+  standbys?: Standby[];
   connections: number;
   subscriptions: number;
 }
@@ -194,6 +195,16 @@ export interface Broker {
   rack?: string;
   leads: number;
   copies: number;
+}
+
+export interface Standby {
+  name: string;
+  state: string;
+  reported_at: string;
+  lag_seconds: number;
+  shards: number;
+  copying?: number;
+  stopped?: number;
 }
 
 export interface Shard {
