@@ -128,7 +128,11 @@ func (c *conn) ended(cause error) {
 		return
 	}
 	c.srv.metrics.closed.WithLabelValues(reason).Inc()
-	c.srv.report("Kafka connection closed", "remote", remote, "cause", cause)
+	report := c.srv.report
+	if reason == "login" {
+		report = c.srv.reportLogin
+	}
+	report("Kafka connection closed", "remote", remote, "cause", cause)
 }
 
 // respondAll runs until the queue is closed. It continues after a failed write, because produced

@@ -45,10 +45,11 @@ type Server struct {
 	requestBytes *semaphore.Weighted // bounds the memory of pending requests
 	fetchBytes   *memory.Fetch       // counts the memory of responses and of records read ahead
 
-	mu        sync.Mutex
-	open      int            // number of open connections
-	anonymous map[string]int // connections that have not logged in, by host
-	loggedAt  time.Time      // when a message about a faulty client was last logged
+	mu           sync.Mutex
+	open         int            // number of open connections
+	anonymous    map[string]int // connections that have not logged in, by host
+	loggedAt     time.Time      // when a message about a faulty client was last logged
+	loginLogDebt time.Time      // when the logged failures of logins stop counting
 }
 
 // maxAnonymous limits the connections from one host that have not logged in.
@@ -178,6 +179,22 @@ func (s *Server) report(msg string, args ...any) {
 	due := time.Since(s.loggedAt) >= 100*time.Millisecond
 	if due {
 		s.loggedAt = time.Now()
+	}
+	s.mu.Unlock()
+	if due {
+		s.log.Warn(msg, args...)
+	}
+}
+
+// reportLogin is like [Server.report], but allows bursts. The log alone has the cause of a failed login, so one
+// client's retries must not hide another's.
+func (s *Server) reportLogin(msg string, args ...any) {
+	const burst, cost = 100, 100 * time.Millisecond
+	s.mu.Lock()
+	debt := max(time.Until(s.loginLogDebt), 0)
+	due := debt < burst*cost
+	if due {
+		s.loginLogDebt = time.Now().Add(debt + cost)
 	}
 	s.mu.Unlock()
 	if due {

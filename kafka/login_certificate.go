@@ -13,13 +13,14 @@ import (
 
 	"margay.dev/kafka/internal/sasl"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // clientCertificate describes a certificate that the TLS handshake has verified.
 type clientCertificate struct {
 	user     brokerapi.LoginName
 	expires  time.Time // when the last of its chains expires
-	mapped   bool      // a key had its subject at the handshake
+	mapped   bool      // a valid key had its subject at the handshake
 	unusable error     // why it cannot log in, whatever the keys are
 }
 
@@ -34,7 +35,7 @@ func withClientCertificates(server *tls.Config, l *Logins) *tls.Config {
 
 // noteCertificate records the result of the handshake. The login must wait for a request, which shows whether
 // the client uses SASL.
-func (c *conn) noteCertificate(chains [][]*x509.Certificate) {
+func (c *conn) noteCertificate(ctx context.Context, chains [][]*x509.Certificate) {
 	cfg := &c.srv.cfg.Logins
 	if len(chains) == 0 || cfg.ClientCAs == nil {
 		return
@@ -54,9 +55,28 @@ func (c *conn) noteCertificate(chains [][]*x509.Certificate) {
 			cert.expires = first.NotAfter
 		}
 	}
-	l, _ := cfg.Directory.KnownLogin(cert.user)
-	cert.mapped = l.Exists() && cert.unusable == nil
+	cert.mapped = cert.unusable == nil && cert.hasKey(cfg)
 	c.login.certificate = cert
+	if cert.mapped {
+		c.running.Go(func() { c.watchCertificate(ctx, cert) })
+	}
+}
+
+// hasKey reports whether a key has the certificate's subject, and neither has expired.
+func (cert *clientCertificate) hasKey(cfg *Logins) bool {
+	l, _ := cfg.Directory.KnownLogin(cert.user)
+	now := cfg.Wall()
+	return l.Exists() && !now.After(cert.expires) && (l.ExpiresAt.IsZero() || now.Before(l.ExpiresAt))
+}
+
+// watchCertificate closes a connection that loses its key before its first request. Until then it is exempt
+// from the login timeout, and has no token that the broker could revoke.
+func (c *conn) watchCertificate(ctx context.Context, cert *clientCertificate) {
+	for wait.Sleep(ctx, time.Second) && c.login.credential.Load() == nil {
+		if !cert.hasKey(&c.srv.cfg.Logins) {
+			c.stop(fmt.Errorf("%w: %.300s: the certificate or its key is no longer valid", errLogin, cert.user))
+		}
+	}
 }
 
 func (c *conn) certificateLogin(ctx context.Context, clientID string) error {

@@ -43,7 +43,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		if err := t.HandshakeContext(ctx); err != nil {
 			return handshakeError(err)
 		}
-		c.noteCertificate(t.ConnectionState().VerifiedChains)
+		c.noteCertificate(ctx, t.ConnectionState().VerifiedChains)
 	}
 	for ctx.Err() == nil {
 		if c.budget.Overdrawn() { // one connection must not take the shared budget

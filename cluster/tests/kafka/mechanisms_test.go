@@ -199,7 +199,10 @@ func TestExistingKeyGainsAndLosesLogins(t *testing.T) {
 	withPassword.expectClosed()
 	s.expectDenied("removed verifiers", password)
 	withCertificate.call(1, &kmsg.MetadataRequest{})
+	idle := s.dialPresenting(certificate)
+	idle.call(0, &kmsg.ApiVersionsRequest{})
 	operator.Run(t, s.context, 0, "key", "update", "app", "--subject", "")
+	idle.expectClosed()
 	withCertificate.expectClosed()
 	s.expectDenied("a removed subject", certificate)
 	withPlain.call(1, &kmsg.MetadataRequest{})
@@ -215,8 +218,8 @@ func TestOnlyTheLogNamesTheCauseOfAFailedLogin(t *testing.T) {
 	s := newLoginSite(t).onNode(t, func(c *node.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 	wrong := credential{mechanism: "SCRAM-SHA-512", user: defaultUser + "/app", secret: s.context.APIKey}
 	observe := func(cause string) (seen string) {
-		eventually(t, "the log has "+cause, func() bool { // it drops messages in quick succession
-			seen = s.expectDenied(cause, wrong)
+		seen = s.expectDenied(cause, wrong)
+		eventually(t, "the log has "+cause, func() bool {
 			text, _ := os.ReadFile(log.Name())
 			return strings.Contains(string(text), cause)
 		})

@@ -4,7 +4,6 @@ package cli
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"io"
 	"strings"
@@ -51,6 +50,9 @@ func (a *app) keyUpdate(k resourceKind[control.APIKeySpec, control.APIKey]) *cob
 			Subject:          given(cmd.Flags(), "subject", want.Subject),
 			SubjectNamespace: want.SubjectNamespace,
 		}
+		if want.SubjectNamespace != "" && want.Subject == "" {
+			return exit.Misuse("--subject-namespace needs --subject, which `margay key info` shows")
+		}
 		if update.SCRAM == nil && update.Subject == nil {
 			return exit.Misuse("--scram or --subject is required")
 		}
@@ -66,7 +68,7 @@ func (a *app) keyUpdate(k resourceKind[control.APIKeySpec, control.APIKey]) *cob
 		if want.SCRAM {
 			a.Warn("a backup from before the key had SCRAM holds a hash that works as its SCRAM-SHA-256 password: guard it, or offer only SCRAM-SHA-512")
 		}
-		return a.PrintOutcome(key, c.name, "key "+c.fullName()+" has the Kafka logins: "+cmp.Or(loginsText(key.KeyLogins), "only PLAIN"))
+		return a.PrintOutcome(key, c.name, "key "+c.fullName()+" has the Kafka logins: "+strings.TrimSuffix("PLAIN; "+loginsText(key.KeyLogins), "; "))
 	})
 }
 

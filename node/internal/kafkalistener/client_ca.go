@@ -3,9 +3,11 @@
 package kafkalistener
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"slices"
 
 	"margay.dev/controlplane/identity"
@@ -17,25 +19,43 @@ func (k *listener) loadClientCAs() (*x509.CertPool, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, rest := pem.Decode(text)
-	if block == nil {
-		return nil, errors.New("the file contains no PEM certificate")
+	all, err := parseCAs(text)
+	if err != nil {
+		return nil, err
 	}
 	pool := x509.NewCertPool()
-	for ; block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			return nil, errors.New("the file must contain only certificates")
-		}
-		ca, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
+	for _, ca := range all {
 		if k.isNodeCertificate([]*x509.Certificate{ca}, nil) {
 			return nil, errors.New("this CA issues the certificates of nodes: clients need a CA of their own")
 		}
 		pool.AddCert(ca)
+		k.node.Config.Logger.Info("trusting a CA of Kafka clients", "subject", ca.Subject.String(), "expires", ca.NotAfter)
 	}
 	return pool, nil
+}
+
+// parseCAs splits the text itself, because [pem.Decode] silently skips a block that is damaged or follows a
+// byte order mark.
+func parseCAs(text []byte) (all []*x509.Certificate, _ error) {
+	begin := []byte("-----BEGIN")
+	for i, part := range bytes.Split(text, begin)[1:] {
+		block, _ := pem.Decode(slices.Concat(begin, part))
+		if block == nil || block.Type != "CERTIFICATE" {
+			return nil, fmt.Errorf("PEM block %d is damaged, or is no certificate", i+1)
+		}
+		ca, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("PEM block %d: %w", i+1, err)
+		}
+		if !ca.IsCA && !bytes.Equal(ca.RawSubject, ca.RawIssuer) { // old roots lack the flag
+			return nil, fmt.Errorf("%q is not a CA: give the certificate of its issuer", ca.Subject.String())
+		}
+		all = append(all, ca)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("the file contains no PEM certificate")
+	}
+	return all, nil
 }
 
 // isNodeCertificate implements [kafka.Logins.IsNodeCertificate]. The check of the CA file is not enough,

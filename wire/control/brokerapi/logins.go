@@ -84,10 +84,11 @@ type LoginRef struct {
 // Login is one way to act as an API key.
 type Login struct {
 	LoginRef
-	KeyID     string `json:"key_id"`
-	Tenant    string `json:"tenant"`
-	SCRAM     *SCRAM `json:"scram,omitempty"`     // nil for a certificate
-	Namespace string `json:"namespace,omitempty"` // empty for SCRAM
+	KeyID     string    `json:"key_id"`
+	Tenant    string    `json:"tenant"`
+	SCRAM     *SCRAM    `json:"scram,omitempty"`     // nil for a certificate
+	Namespace string    `json:"namespace,omitempty"` // empty for SCRAM
+	ExpiresAt time.Time `json:"expires_at,omitzero"` // of the key; zero: never
 }
 
 // Exists reports whether a lookup has found a login.
@@ -118,10 +119,10 @@ func (x LoginIndex) Replace(id string, old, next Key) {
 
 func (k Key) logins(id string) (all []Login) {
 	if s := k.Logins.SCRAM; s != nil {
-		all = append(all, Login{LoginRef: LoginRef{SCRAMUser(k.Tenant, k.Name), s.Source}, KeyID: id, Tenant: k.Tenant, SCRAM: s})
+		all = append(all, Login{LoginRef: LoginRef{SCRAMUser(k.Tenant, k.Name), s.Source}, KeyID: id, Tenant: k.Tenant, SCRAM: s, ExpiresAt: k.ExpiresAt})
 	}
 	if c := k.Logins.Certificate; c != nil {
-		all = append(all, Login{LoginRef: LoginRef{CertificateUser(c.Subject), c.Source}, KeyID: id, Tenant: k.Tenant, Namespace: c.Namespace})
+		all = append(all, Login{LoginRef: LoginRef{CertificateUser(c.Subject), c.Source}, KeyID: id, Tenant: k.Tenant, Namespace: c.Namespace, ExpiresAt: k.ExpiresAt})
 	}
 	return all
 }

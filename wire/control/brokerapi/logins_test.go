@@ -12,7 +12,7 @@ import (
 
 func TestParseSubject(t *testing.T) {
 	for given, want := range map[string]string{
-		"subject=cn = shop , O=Acme":       "CN=shop,O=Acme",
+		"subject=cn = shop , O=Acme\r":     "CN=shop,O=Acme",
 		`CN=M\C3\BCller\, Inc\ `:           `CN=Müller\, Inc\ `,
 		"UID=1+CN=a,dc=org":                "CN=a+UID=1,DC=org",
 		"1.2.840.113549.1.9.1=#1603614062": "emailAddress=a@b",

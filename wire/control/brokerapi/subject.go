@@ -60,13 +60,14 @@ func ParseSubject(text string) (string, error) {
 	if len(text) > maxSubject {
 		return "", fmt.Errorf("a subject can have at most %d bytes", maxSubject)
 	}
+	text = strings.TrimRight(text, "\r\n")
 	var levels []string
 	for _, level := range splitUnescaped(strings.TrimPrefix(text, "subject="), ',') {
 		var attributes []string
 		for _, given := range splitUnescaped(level, '+') {
 			attribute, err := parseAttribute(given)
 			if err != nil {
-				return "", fmt.Errorf("subject %.200q: %w; `openssl x509 -noout -subject -nameopt RFC2253` prints the right form, such as CN=shop,O=Acme", text, err)
+				return "", fmt.Errorf("subject %.200q: %w; `openssl x509 -noout -subject -nameopt RFC2253,oid` prints a form that works, like CN=shop,O=Acme", text, err)
 			}
 			attributes = append(attributes, attribute)
 		}
