@@ -236,7 +236,7 @@ func (s *sites) idle(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	wait.Sleep(ctx, time.Second) // for the collection of the first copy's garbage
+	wait.Sleep(ctx, 2*time.Second) // for the collection of the first copy's garbage
 	own, primary := proc.CPU(standby.PID), proc.CPU(s.primary.PID)
 	wait.Sleep(ctx, s.duration)
 	percent := func(pid int, before time.Duration) float64 {

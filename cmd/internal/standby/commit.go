@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// A commit begins busyInterval after the previous one if a shard has changed, and otherwise
-	// idleInterval after it.
+	// A commit begins busyInterval after the previous one if a shard has changed or the catalog was
+	// polled, and otherwise idleInterval after it.
 	busyInterval = 50 * time.Millisecond
-	idleInterval = 250 * time.Millisecond
+	idleInterval = 500 * time.Millisecond
 	// flushers is the number of concurrent flushes. A file system combines them.
 	flushers = 32
 	// diskReserve is the space that stays free for a promotion.
@@ -58,11 +58,16 @@ func newCommits() commits {
 func (f *follower) changed(s *shard) { f.commits.dirty[s] = true }
 
 func (f *follower) commitIfDue() {
-	c := &f.commits
-	interval := idleInterval
-	if len(c.dirty) > 0 {
-		interval = busyInterval
+	if len(f.commits.dirty) > 0 {
+		f.commitAfter(busyInterval)
+	} else {
+		f.commitAfter(idleInterval)
 	}
+}
+
+// commitAfter begins a commit, unless the previous one is in flight or began within the interval.
+func (f *follower) commitAfter(interval time.Duration) {
+	c := &f.commits
 	if c.inFlight == nil && time.Since(c.began) >= interval {
 		write := f.beginCommit()
 		f.workers.Go(func() { c.done <- write() })

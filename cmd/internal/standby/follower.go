@@ -23,6 +23,9 @@ const DefaultKeepDeleted = 24 * time.Hour
 const (
 	// roundInterval is how often each broker is asked for a round.
 	roundInterval = 100 * time.Millisecond
+	// restInterval replaces it once no broker has sent a shard's event for restAfter.
+	restInterval = 300 * time.Millisecond
+	restAfter    = time.Second
 	// inboxSize bounds the events that wait for the loop, and so the standby's memory.
 	inboxSize = 16
 )
@@ -61,10 +64,11 @@ type follower struct {
 	catalogAsOf int64
 	unreachable string // why the last poll failed
 
-	shards  map[control.ShardRef]*shard // also those that the catalog no longer lists
-	brokers map[string]context.CancelFunc
-	links   map[uint64]*link
-	lastID  uint64 // of links and attachments
+	shards    map[control.ShardRef]*shard // also those that the catalog no longer lists
+	brokers   map[string]context.CancelFunc
+	links     map[uint64]*link
+	lastEvent time.Time // of any attached shard
+	lastID    uint64    // of links and attachments
 
 	commits commits
 	fetches fetches
@@ -172,7 +176,8 @@ func newFollower(d *Dir, o Options) *follower {
 	o.KeepDeleted = cmp.Or(o.KeepDeleted, DefaultKeepDeleted)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &follower{
-		Options: o, Dir: d, began: time.Now(), inbox: make(chan func() error, inboxSize), reportNow: make(chan struct{}, 1),
+		Options: o, Dir: d, began: time.Now(), lastEvent: time.Now(),
+		inbox: make(chan func() error, inboxSize), reportNow: make(chan struct{}, 1),
 		shards: map[control.ShardRef]*shard{}, brokers: map[string]context.CancelFunc{}, links: map[uint64]*link{},
 		commits: newCommits(), fetches: newFetches(),
 	}
@@ -214,6 +219,7 @@ func (f *follower) loop(ctx context.Context, done func(*follower) (bool, error))
 		case handle := <-f.inbox:
 			err = handle()
 		case <-ticker.C:
+			ticker.Reset(f.tickInterval())
 			f.requestRounds()
 			f.startFetches()
 			f.commitIfDue()
@@ -227,6 +233,13 @@ func (f *follower) loop(ctx context.Context, done func(*follower) (bool, error))
 			return err
 		}
 	}
+}
+
+func (f *follower) tickInterval() time.Duration {
+	if time.Since(f.lastEvent) > restAfter {
+		return restInterval
+	}
+	return roundInterval
 }
 
 // post has the loop call handle, unless ctx ends first. An error from handle ends the run.

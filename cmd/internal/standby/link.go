@@ -123,6 +123,7 @@ func (f *follower) onEvent(l *link, e *wire.CopyEvent) error {
 	case e.Kind == wire.FeedOffer:
 		f.onOffer(l, s, e.Value)
 	case s.link == l && s.attachment == e.ID:
+		f.lastEvent = time.Now()
 		return f.onShardEvent(s, e)
 	}
 	return nil

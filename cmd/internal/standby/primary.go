@@ -17,7 +17,7 @@ import (
 // This file follows the primary's control plane.
 
 const (
-	catalogInterval = 250 * time.Millisecond
+	catalogInterval = 400 * time.Millisecond
 	// exportRest is how many times its own duration a poll is followed by a pause, up to retryPause. It
 	// bounds the primary's work if its catalog is large and changes all the time.
 	exportRest = 2
@@ -131,6 +131,7 @@ func (f *follower) onPoll(ctx context.Context, p poll) error {
 	if p.brokers != nil {
 		f.setBrokers(ctx, p.brokers)
 	}
+	f.commitAfter(busyInterval)
 	return nil
 }
 
