@@ -111,10 +111,11 @@ func (s *sites) lag(ctx context.Context) (string, error) {
 	if err := load.Wait(); err != nil {
 		return "", err
 	}
+	settled := slices.Max(lags[len(lags)/3:]) // the connection's slow start is over
 	slices.Sort(lags)
 	achieved := float64(s.mbit) / 2 * s.duration.Seconds() / time.Since(began).Seconds()
-	return fmt.Sprintf("median %.2f s, p90 %.2f s, worst %.2f s at %v, with %.0f of %d Mbit/s",
-		lags[len(lags)/2], lags[len(lags)*9/10], lags[len(lags)-1], s.rtt, achieved, s.mbit), nil
+	return fmt.Sprintf("median %.2f s, worst %.2f s (%.2f s after the first third) at %v, with %.0f of %d Mbit/s",
+		lags[len(lags)/2], lags[len(lags)-1], settled, s.rtt, achieved, s.mbit), nil
 }
 
 // firstCopy counts only the records' values, and includes the standby's start.
