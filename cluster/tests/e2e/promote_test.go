@@ -21,7 +21,9 @@ import (
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/storage/tier"
 	"margay.dev/wire/await"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -63,6 +65,7 @@ func startEveryWorkload(t *testing.T, p *process.Process, kafka []string) (all [
 // Each promoted node takes over the addresses, as after a change in DNS. The same clients therefore run
 // throughout, with their first key and CA, and their histories must show neither a loss nor a repeat.
 func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
+	t.Parallel()
 	ok := succeeds(t)
 	free, err := ports.Free(1)
 	ok(free, err)
@@ -78,7 +81,11 @@ func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
 		s, err := p.Control().Status(within(t))
 		return err == nil && s.Tier != nil && s.Tier.RemoteBytes > 48<<10
 	})
-	for _, name := range []string{"site-b", "site-a"} {
+	sites := []string{"site-b", "site-a"}
+	if testing.Short() { // each switch can cost a Kafka session's timeout
+		sites = sites[:1]
+	}
+	for _, name := range sites {
 		standby := startSite(t, name, p.ContextFile())
 		progress()
 		ok(standby.Switch(within(t)))
@@ -184,7 +191,7 @@ func TestLostPrimaryLeavesAPrefixAndTheReportCoversTheLoss(t *testing.T) {
 
 func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 	ok, p := succeeds(t), process.Start(t, process.Config{})
-	create(t, p, control.StreamSpec{Name: "s"})
+	stream := create(t, p, control.StreamSpec{Name: "s"})
 	publisher := p.Connect().Publisher("s")
 	publish(t, publisher, "", "first")
 	standby := startSite(t, "site-b", p.ContextFile())
@@ -232,7 +239,14 @@ func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 	ok(nil, os.Remove(obstacle))
 	p.Must(nil, "read-only", "off")
 	promote(4, "may have accepted writes", "--planned")
+	later := tier.Name{From: 100, To: 200, Generation: 1}
+	later.Log, _ = batch.ParseLogID(stream.ID)
+	object := filepath.Join(standby.Dir, "tier", later.String())
+	ok(nil, os.MkdirAll(filepath.Dir(object), 0o700))
+	ok(nil, os.WriteFile(object, []byte("x"), 0o600))
+	promote(0, "tier recover")
 	promote(0, "may be lost")
+	promote(4, "may have accepted writes", "--planned")
 	serves(standby.Dir, "first second own")
 	promote(0, "changed nothing")
 }

@@ -29,7 +29,7 @@ import (
 )
 
 // ErrIncomplete means that the promotion needs [Options.Force].
-var ErrIncomplete = errors.New("the standby's copy is incomplete")
+var ErrIncomplete = errors.New("not every shard has a current copy")
 
 // Options configure a promotion. The zero value is for a primary that is lost.
 type Options struct {
@@ -45,8 +45,13 @@ type Options struct {
 
 // Run promotes the stopped standby in dir. If that has been done, it returns the report again.
 func Run(ctx context.Context, dir string, o Options) (_ *Report, err error) {
-	if done, err := finished(dir); done != nil || err != nil {
-		return done, err
+	switch done, err := finished(dir); {
+	case err != nil:
+		return nil, err
+	case done != nil && o.Switch != nil: // the switch may have been abandoned since
+		return done, o.Switch.confirm(ctx, done.ReadOnlyVersion, ErrNoLongerPlanned)
+	case done != nil:
+		return done, nil
 	}
 	d, err := standby.Open(dir)
 	if err != nil {
@@ -176,6 +181,7 @@ func (p *promotion) run(ctx context.Context) error {
 	p.report = newReport(&p.state, time.Now())
 	p.report.Planned, p.report.ReadOnlyVersion = p.Switch != nil, readOnly
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
+	p.report.noteLaterObjects(ctx, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {
 		return err

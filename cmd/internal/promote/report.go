@@ -3,6 +3,7 @@
 package promote
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/kafka/reconcile"
+	"margay.dev/node"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -74,6 +77,21 @@ func newReport(s *standby.State, now time.Time) *Report {
 		r.warn("Without --certs, the node creates a new CA: give clients control/identity/ca.pem from its data directory.")
 	}
 	return r
+}
+
+// noteLaterObjects warns of objects beyond a shard's end, which a copy leaves that was catching up.
+func (r *Report) noteLaterObjects(ctx context.Context, dir string, s *standby.State) {
+	store := tier.NewDir(vfs.OS(), node.DefaultTierDir(dir))
+	for _, shard := range s.Shards {
+		objects, _ := store.List(ctx, tier.ShardPrefix(shard.Ref.Log, shard.Ref.Shard)) // the store may not exist
+		later := slices.ContainsFunc(objects, func(o tier.Object) bool {
+			name, ok := tier.ParseName(o.Name)
+			return ok && name.To > shard.Length
+		})
+		if later {
+			r.warn("The store has later records of shard %d of %s: run `margay tier recover` before its writers return.", shard.Ref.Shard, shard.Log)
+		}
+	}
 }
 
 // AsOf returns a time before which nothing is lost, or zero if there is none.

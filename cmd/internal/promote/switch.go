@@ -11,8 +11,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ErrNoLongerPlanned means that an interrupted promotion can only be finished as an unplanned one.
-var ErrNoLongerPlanned = errors.New("an interrupted promotion has ended the copying, and the primary may have accepted writes since")
+// ErrNoLongerPlanned means that an earlier promotion cannot count as a planned switch.
+var ErrNoLongerPlanned = errors.New("an earlier promotion has ended the copying, and the primary may have accepted writes since")
 
 // Switch configures a planned switch.
 type Switch struct {

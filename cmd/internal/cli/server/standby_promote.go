@@ -128,7 +128,11 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	case r.Planned:
 		advice = "The old primary stays read-only."
 	}
-	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s", a.Self(), command.QuoteForShell(dir)))
+	addresses := "--listen 0.0.0.0:7420 --http 0.0.0.0:7421 --advertise HOST"
+	if r.Drill {
+		addresses = "--listen 127.0.0.1:8420 --http 127.0.0.1:8421"
+	}
+	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s %s", a.Self(), command.QuoteForShell(dir), addresses))
 }
 
 func isStandby(dir string) bool {
@@ -137,7 +141,7 @@ func isStandby(dir string) bool {
 }
 
 func (f *promoteFlags) failure(err error) error {
-	e := &exit.Error{Err: err, Code: exit.Refused, Data: "the standby's copy is intact", Do: "correct the cause and repeat the command"}
+	e := &exit.Error{Err: err, Code: exit.Refused, Data: "nothing that was copied has been deleted", Do: "correct the cause and repeat the command"}
 	switch {
 	case errors.Is(err, promote.ErrNoLongerPlanned):
 		e.Do = "start a new standby, or accept the loss and repeat the command without --planned"
@@ -164,6 +168,8 @@ func (a *app) printPromotion(r *promote.Report, dir string) error {
 	err := a.Line("promoted %s: %s, %s", dir, command.Count(r.Logs, "log"), command.Count(len(r.Shards), "shard"))
 	var lines []string
 	switch {
+	case r.Planned && r.Repeated:
+		lines = append(lines, "Nothing is lost, if the old primary has stayed read-only.")
 	case r.Planned:
 		lines = append(lines, "Nothing is lost.")
 	case r.AsOf().IsZero():
