@@ -80,7 +80,7 @@ func readOnlyStatus(order control.ReadOnly, nodes []control.Node, live fleet) co
 	for _, n := range nodes {
 		switch r, up := live[n.ID]; {
 		case !up:
-			pending = append(pending, n.ID+" sends no heartbeats: start it, reconnect it or remove it")
+			pending = append(pending, n.ID+" sends no heartbeats: start or reconnect it, or stop and remove it")
 		case r.Saved < order.Version:
 			pending = append(pending, n.ID+" has not saved the mode to its disk")
 		case r.ReadOnly != order.Version:
