@@ -108,6 +108,7 @@ func TestStandbyKeepsWhatARestoredPrimaryLacks(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	s, cc, backup := newFollowingSite(t, p), p.Context(), t.TempDir()
 	create(t, p, control.StreamSpec{Name: "old"})
+	create(t, p, control.StreamSpec{Name: "untouched"})
 	p.Must(nil, "pub", "old", "kept")
 	p.Must(nil, "backup", backup)
 	create(t, p, control.StreamSpec{Name: "new"})
@@ -139,8 +140,16 @@ func TestStandbyKeepsWhatARestoredPrimaryLacks(t *testing.T) {
 	p.Start()
 	p.Must(nil, "pub", "old", "another")
 	s.await("the divergence", func(status followingStatus) bool {
-		return status.Stopped == 1 && strings.Contains(status.Problem, "restored")
+		return strings.Contains(status.Problem, "restored")
 	})
+	p.Must(nil, "pub", "untouched", "another")
+	await.True(t, "the report", func() bool {
+		all, _ := p.Control().Standbys(within(t))
+		return len(all) == 1 && all[0].State == control.StandbyStopped
+	})
+	if !slices.Equal(copiedFiles(s.dir), before) {
+		t.Error("the standby has copied from the restored primary")
+	}
 	p.Must(nil, "standby", "resync", "--data", s.dir)
 	s.awaitEqual()
 	var saved []copiedFile
@@ -151,6 +160,33 @@ func TestStandbyKeepsWhatARestoredPrimaryLacks(t *testing.T) {
 	if len(saved) != 2 || !slices.Contains(saved, before[0]) || !slices.Contains(saved, before[1]) {
 		t.Errorf("lost/ has %v, want %v", saved, before)
 	}
+}
+
+func TestStandbyFindsItsOwnDamage(t *testing.T) {
+	t.Parallel()
+	ok, p := succeeds(t), process.Start(t, process.Config{})
+	s, cc := newFollowingSite(t, p), p.Context()
+	ok(p.Control().Logs(control.PresetStream).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec{Name: "events", SegmentBytes: new(int64(4 << 10))}))
+	publisher := p.Connect().Publisher("events")
+	for i := range 12 {
+		publish(t, publisher, "", archivedValue(i))
+	}
+	s.start()
+	s.awaitCurrent()
+	for _, damage := range []func(string) error{flipBit, os.Remove} {
+		s.end(syscall.SIGTERM)
+		ok(nil, damage(filepath.Join(s.dir, "shards", copiedFiles(s.dir)[1].name)))
+		s.start()
+		s.await("the damage", func(status followingStatus) bool { return status.Stopped == 1 })
+		p.Must(nil, "standby", "resync", "--data", s.dir)
+		s.awaitEqual()
+	}
+	s.end(syscall.SIGTERM)
+	p.Stop()
+	ok(nil, flipBit(filepath.Join(s.dir, "standby", "ledger")))
+	operator.Run(t, cc, 4, "standby", "promote", "--data", s.dir)
+	operator.Run(t, cc, 0, "standby", "promote", "--data", s.dir, "--force")
+	wantArchived(t, process.Start(t, process.Config{Data: s.dir}), 12)
 }
 
 func TestStandbyStopsAtAFullDiskAndResumes(t *testing.T) {

@@ -169,7 +169,17 @@ func (r root) load() (*ledger, *catalog, error) {
 	if errors.Is(err, fs.ErrNotExist) && len(l.shards) == 0 {
 		c, err = &catalog{Format: format, Created: time.Now().UTC()}, nil
 	}
-	return l, c, err
+	if err != nil || l.damage == nil {
+		return l, c, err
+	}
+	for ref := range c.shards {
+		if _, found := l.shards[ref]; !found {
+			r := l.record(ref)
+			r.markDamaged(l.damage)
+			l.shards[ref] = r
+		}
+	}
+	return l, c, nil
 }
 
 // Close unlocks the directory.
@@ -200,6 +210,9 @@ func (d *Dir) Settle() error {
 		return err
 	}
 	for ref, r := range d.ledger.shards {
+		if r.Damaged {
+			continue
+		}
 		err := shardcopy.Settle(d.root.shard(ref), r.Complete)
 		if errors.Is(err, shardcopy.ErrDamaged) {
 			r.markDamaged(err)

@@ -156,6 +156,7 @@ func (d *Dir) follow(ctx context.Context, o Options, done func(*follower) (bool,
 	running, stop := context.WithCancel(ctx)
 	f.workers.Go(func() { f.watchCatalog(running) })
 	f.workers.Go(func() { f.writeIndexes(running) })
+	f.workers.Go(func() { f.scrub(running) })
 	for range fetchers {
 		f.workers.Go(func() { f.fetchObjects(running) })
 	}

@@ -33,6 +33,7 @@ type record struct {
 	AsOf int64  `json:"as_of,omitempty"` // Complete has all that was committed before this time
 	Link uint64 `json:"link,omitempty"`  // if set, that link's time replaces AsOf
 
+	Damaged  bool   `json:"damaged,omitempty"` // the ranges do not describe the files, which must stay as they are
 	Diverged bool   `json:"diverged,omitempty"`
 	Problem  string `json:"problem,omitempty"`
 }
@@ -48,6 +49,7 @@ func (r *record) written() shardcopy.Range {
 
 func (r *record) markDamaged(cause error) {
 	r.AsOf, r.Link = 0, 0
+	r.Damaged = true
 	r.Diverged, r.Problem = true, cause.Error()
 }
 
@@ -80,6 +82,7 @@ func (e entry) line() []byte {
 type ledger struct {
 	header
 	shards map[control.ShardRef]record
+	damage error // set if a line was lost, so that a shard without a record may have files
 }
 
 func readLedger(name string) (*ledger, error) {
@@ -106,7 +109,8 @@ func parseLedger(text []byte) (*ledger, error) {
 			if i > 0 && i == len(lines)-1 {
 				break
 			}
-			return nil, fmt.Errorf("%w: line %d does not match its checksum", shardcopy.ErrDamaged, i+1)
+			l.loseLine(i + 1)
+			continue
 		}
 		var e entry
 		err := json.Unmarshal(body, &e)
@@ -117,6 +121,15 @@ func parseLedger(text []byte) (*ledger, error) {
 	}
 	l.unlink()
 	return l, nil
+}
+
+// loseLine distrusts all records so far, because a damaged line may have replaced any of them.
+func (l *ledger) loseLine(number int) {
+	l.damage = fmt.Errorf("%w: line %d of the ledger does not match its checksum", shardcopy.ErrDamaged, number)
+	for ref, r := range l.shards {
+		r.markDamaged(l.damage)
+		l.shards[ref] = r
+	}
 }
 
 // unlink gives each record its own time, because the next run uses the links' ids again.

@@ -22,6 +22,7 @@ type link struct {
 	id      uint64
 	broker  string
 	stream  *copies.Stream
+	opened  int64    // when it had connected
 	rounds  int      // requested and unfinished
 	asOf    int64    // stamp of the last finished round
 	reached []*shard // shards that have reached a target in the current round
@@ -71,7 +72,7 @@ func (f *follower) readLink(ctx, listed context.Context, broker string) error {
 		return err
 	}
 	defer stream.Close()
-	l := &link{broker: broker, stream: stream}
+	l := &link{broker: broker, stream: stream, opened: time.Now().UnixMicro()}
 	f.post(ctx, func() error {
 		l.id = f.newID()
 		f.links[l.id] = l

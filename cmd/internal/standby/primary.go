@@ -148,7 +148,7 @@ func (f *follower) judgeCatalog(accepted bool) error {
 	case held.Diverged != "":
 		return nil
 	default:
-		f.Logger.Error("keeping the last catalog; `margay standby resync` accepts the primary's", "reason", reason)
+		f.Logger.Error("the standby has stopped copying; `margay standby resync` accepts the primary's history", "reason", reason)
 		next = *held
 		next.Diverged = reason
 	}
@@ -159,6 +159,11 @@ func (f *follower) judgeCatalog(accepted bool) error {
 		return err
 	}
 	f.catalog = &next
+	if accepted {
+		for _, s := range f.shards {
+			s.waived = true
+		}
+	}
 	// A shard that the previous catalog lacked was empty at that catalog's time.
 	emptyAsOf := f.catalogAsOf
 	if reason != "" {

@@ -106,7 +106,7 @@ func TestLedgerToleratesOnlyATornLastLine(t *testing.T) {
 		}
 	}
 	for _, text := range [][]byte{nil, first[:20], slices.Concat(first, bytes.ToUpper(second), second)} {
-		if _, err := parseLedger(text); !errors.Is(err, shardcopy.ErrDamaged) {
+		if l, err := parseLedger(text); err != nil || !errors.Is(l.damage, shardcopy.ErrDamaged) || l.shards[r.ref()].AsOf != 0 {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -26,15 +26,19 @@ type shard struct {
 
 	damaged  bool // its files contradict the ledger, and must stay as they are
 	diverged bool
+	waived   bool // the operator has accepted another history, and no leader has verified the shard since
 	problem  string
 	swept    uint64 // the log start below which its objects have been deleted
 }
 
 func (f *follower) loadShard(r record) (*shard, error) {
 	dir := f.root.shard(r.ref())
-	bases, err := shardcopy.Trim(dir, r.written(), r.Complete)
-	damaged := errors.Is(err, shardcopy.ErrDamaged)
-	if damaged {
+	var bases []uint64
+	var err error
+	if !r.Damaged {
+		bases, err = shardcopy.Trim(dir, r.written(), r.Complete)
+	}
+	if errors.Is(err, shardcopy.ErrDamaged) {
 		f.Logger.Error("a shard has stopped; `margay standby resync` copies it again", "error", err)
 		r.markDamaged(err)
 	} else if err != nil {
@@ -43,7 +47,7 @@ func (f *follower) loadShard(r record) (*shard, error) {
 	s := &shard{
 		ref: r.ref(), writer: shardcopy.NewWriter(dir, r.ref(), r.written(), bases),
 		progress: progress{complete: point{files: r.Complete, start: r.Start, asOf: r.AsOf}},
-		damaged:  damaged, diverged: r.Diverged, problem: r.Problem,
+		damaged:  r.Damaged, diverged: r.Diverged, problem: r.Problem,
 	}
 	f.shards[s.ref] = s
 	return s, nil
@@ -66,7 +70,7 @@ func (f *follower) listShards(emptyAsOf int64) (err error) {
 		s.tiered = s.tiered || log.Tiered
 	}
 	for _, s := range f.shards {
-		if s.name == "" {
+		if s.name == "" || f.catalog.Diverged != "" {
 			f.detach(s)
 		}
 	}
@@ -76,7 +80,7 @@ func (f *follower) listShards(emptyAsOf int64) (err error) {
 func (s *shard) record() record {
 	r := record{
 		Log: s.ref.Log, Shard: s.ref.Shard, Complete: s.complete.files, Start: s.complete.start, AsOf: s.complete.asOf,
-		Diverged: s.diverged, Problem: s.problem,
+		Damaged: s.damaged, Diverged: s.diverged, Problem: s.problem,
 	}
 	if written := s.writer.Range(); written.Length != r.Complete.Length {
 		r.Written = &written
@@ -90,6 +94,9 @@ func (s *shard) record() record {
 func (f *follower) onOffer(l *link, s *shard, generation uint64) {
 	switch {
 	case s.name == "", s.damaged:
+	// A restored primary may continue a shard, and then trim it. A restore ends all links, so the catalog
+	// must have been found unchanged since this one opened.
+	case f.catalog.Diverged != "", f.catalogAsOf < l.opened:
 	case s.link != nil && generation <= s.generation: // a repeated offer, or a former leader's
 	case generation == s.generation && (s.diverged || time.Now().Before(s.retryAt)):
 	default:
@@ -148,7 +155,7 @@ func (f *follower) track(s *shard, e *wire.CopyEvent) error {
 		s.link.reached = append(s.link.reached, s)
 	default:
 	}
-	s.diverged = false // the leader has verified the copy
+	s.diverged, s.waived = false, false // the leader has verified the copy
 	if len(s.missing) == 0 {
 		s.problem = ""
 	}

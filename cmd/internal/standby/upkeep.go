@@ -101,7 +101,7 @@ func (f *follower) tidy() error {
 		case deleted[s.ref.Log]:
 		case s.name == "": // the operator has accepted a catalog without it
 			abandoned = append(abandoned, s)
-		case s.diverged && slices.Contains(requested, s.ref):
+		case s.diverged && s.waived, s.diverged && slices.Contains(requested, s.ref):
 			abandoned = append(abandoned, s)
 		case s.diverged: // a rollback of the primary may also explain the logs that it lacks
 			inDoubt = true

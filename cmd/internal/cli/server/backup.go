@@ -62,7 +62,7 @@ that of a single node includes the CA's private key.`,
 				switch {
 				case err == nil:
 					if o.Base != nil {
-						a.Note("transferred %.1f MB; the rest is from %s", float64(p.Bytes.Load())/1e6, base)
+						a.Warn("transferred %.1f MB; the rest is from %s", float64(p.Bytes.Load())/1e6, base)
 					}
 					return a.printBackup("backed up", b, args[0])
 				case p.TotalShards.Load() == 0 && errors.Is(err, code.Unavailable):

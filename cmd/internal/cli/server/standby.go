@@ -5,6 +5,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -125,6 +126,8 @@ func standbyFailure(err error) error {
 		f.Do = "upgrade the standby to the primary's release"
 	case errors.Is(err, shardcopy.ErrDamaged):
 		f.Data, f.Do = "nothing was changed", "start a standby in a new directory"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		f.Do = "check --context; after a rotation, replace its ca by the output of `margay ca status --output raw`"
 	case errors.Is(err, code.Unauthenticated), errors.Is(err, code.PermissionDenied):
 		f.Do = "on the primary, run `margay key create standby --grant backup --expires-in 0 --context-out primary.yaml`"
 	case coded:

@@ -165,10 +165,8 @@ A standby that is not running does so at its next start.`,
 		shards := s.Report(time.Now()).Stopped
 		text := fmt.Sprintf("move %s to lost/ and copy the primary's", command.Count(shards, "shard"))
 		switch {
-		case s.CatalogDiverged && shards > 0:
-			text = "the standby will accept the primary's catalog, " + text
 		case s.CatalogDiverged:
-			text = "the standby will accept the primary's catalog"
+			text = "the standby will accept the primary's catalog, and move the shards that differ to lost/"
 		case shards > 0:
 			text = "the standby will " + text
 		default:
