@@ -17,7 +17,7 @@ import (
 // This file follows the primary's control plane.
 
 const (
-	catalogInterval = 250 * time.Millisecond
+	catalogInterval = 400 * time.Millisecond
 	// exportRest is how many times its own duration a poll is followed by a pause, up to retryPause. It
 	// bounds the primary's work if its catalog is large and changes all the time.
 	exportRest = 2
@@ -131,6 +131,7 @@ func (f *follower) onPoll(ctx context.Context, p poll) error {
 	if p.brokers != nil {
 		f.setBrokers(ctx, p.brokers)
 	}
+	f.commitAfter(busyInterval)
 	return nil
 }
 
@@ -147,7 +148,7 @@ func (f *follower) judgeCatalog(accepted bool) error {
 	case held.Diverged != "":
 		return nil
 	default:
-		f.Logger.Error("keeping the last catalog; `margay standby resync` accepts the primary's", "reason", reason)
+		f.Logger.Error("the standby has stopped copying; `margay standby resync` accepts the primary's history", "reason", reason)
 		next = *held
 		next.Diverged = reason
 	}
@@ -158,6 +159,11 @@ func (f *follower) judgeCatalog(accepted bool) error {
 		return err
 	}
 	f.catalog = &next
+	if accepted {
+		for _, s := range f.shards {
+			s.waived = true
+		}
+	}
 	// A shard that the previous catalog lacked was empty at that catalog's time.
 	emptyAsOf := f.catalogAsOf
 	if reason != "" {
