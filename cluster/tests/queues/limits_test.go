@@ -106,6 +106,8 @@ var limitsTestedElsewhere = map[string]string{
 	"kafka/internal/txncoordinator TestTenantAtItsLimitKeepsUsingItsIDs":    "TenantIDs",
 	"kafka/internal/txncoordinator TestOldestFinishedIDsMakeRoomForNewOnes": "MinIdle",
 	"broker/shard TestOnlyIdleEndedSlotsMakeSpaceForNewOnes":                "MaxSlots",
+
+	"controlplane/internal/coordinator TestStandbyThatIsSilentStoppedOrBehindIsAWarning": "maxStandbys",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of pages.
