@@ -27,7 +27,10 @@ const soon = time.Second
 // onSlowLink is set under bench/slowlink. No packet leaves a bubble, so its network imitates that link.
 var onSlowLink = os.Getenv("MARGAY_TEST_SLOW_LINK") != ""
 
-const slowRate = 10_000_000 // bits per second
+const (
+	slowRate  = 10_000_000            // bits per second
+	slowDelay = 40 * time.Millisecond // each way
+)
 
 // slack returns d on the slow link, and otherwise zero.
 func slack(d time.Duration) time.Duration {
@@ -73,7 +76,7 @@ func run(t *testing.T, spec *control.QueueSpec, cfg client.GroupConfig, test fun
 		}
 		if onSlowLink {
 			t.Log("the slow link is simulated") // bench/slowlink counts this line
-			b.Network.SetWeather(bubble.Weather{Delay: 40 * time.Millisecond, Loss: 0.005})
+			b.Network.SetWeather(bubble.Weather{Delay: slowDelay, Loss: 0.005})
 			b.Network.LimitRate(bubble.NodeAddress().Addr(), slowRate)
 		}
 		c := n.ConnectFrom(newHost(b))

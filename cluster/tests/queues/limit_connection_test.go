@@ -238,7 +238,13 @@ func timeLimits() []limitCase {
 		}
 	}
 	closes := func(d time.Duration, connect func(*world) *rawConn) func(*world) (error, error) {
-		return func(w *world) (error, error) { return w.takes(d, connect(w).ended), w.anonymous().login() }
+		return func(w *world) (error, error) {
+			if onSlowLink {
+				// QUIC sends the reason for a close once. If the link loses it, an idle peer only times out.
+				w.b.Network.SetWeather(bubble.Weather{Delay: slowDelay})
+			}
+			return w.takes(d, connect(w).ended), w.anonymous().login()
+		}
 	}
 	return []limitCase{
 		{"DefaultAuthTimeout", code.Unauthenticated, "authenticate in time", nil, closes(10*time.Second, (*world).anonymous)},
