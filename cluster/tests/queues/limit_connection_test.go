@@ -23,9 +23,18 @@ import (
 	"margay.dev/wire/session"
 )
 
+// expectClose stops the slow link's loss. QUIC sends the reason for a close once, so if that packet
+// is lost, an idle peer only times out.
+func (w *world) expectClose() {
+	if onSlowLink {
+		w.b.Network.SetWeather(bubble.Weather{Delay: slowDelay})
+	}
+}
+
 func connectionLimits() []limitCase {
 	oversized := func(connect func(*world) *rawConn, limit uint32) func(*world) (error, error) {
 		return func(w *world) (error, error) {
+			w.expectClose()
 			r := connect(w)
 			w.must(r.lane().Write(wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Corr: 1, Size: limit + 1})))
 			return r.ended(), w.anonymous().login()
@@ -239,10 +248,7 @@ func timeLimits() []limitCase {
 	}
 	closes := func(d time.Duration, connect func(*world) *rawConn) func(*world) (error, error) {
 		return func(w *world) (error, error) {
-			if onSlowLink {
-				// QUIC sends the reason for a close once. If the link loses it, an idle peer only times out.
-				w.b.Network.SetWeather(bubble.Weather{Delay: slowDelay})
-			}
+			w.expectClose()
 			return w.takes(d, connect(w).ended), w.anonymous().login()
 		}
 	}
