@@ -153,8 +153,8 @@ type standbyStatus struct {
 
 func (s *sites) status(ctx context.Context) (status standbyStatus, _ error) {
 	out, err := launch.Run(ctx, s.command("standby", "status", "--data", s.path("standby")))
-	if err == nil {
-		err = json.Unmarshal(out, &status)
+	if len(out) > 0 { // the command fails after it has printed the status of a stopped standby
+		err = errors.Join(err, json.Unmarshal(out, &status))
 	}
 	return status, err
 }

@@ -32,7 +32,7 @@ func backupRules() []mutation {
 			caught: by("broker/internal/copyfeed", "TestFeedContinuesOnlyAPrefix"),
 		},
 		{
-			name: "standby-date-an-old-target-anew",
+			name: "standby-treat-an-old-target-as-current",
 			why:  "A promotion would report less than it has lost.",
 			file: "cmd/internal/standby/progress.go",
 			old:  "p.quiet = p.reachedAt == stamp",

@@ -118,12 +118,14 @@ func TestStandbyKeepsWhatARestoredPrimaryLacks(t *testing.T) {
 	s.awaitCurrent()
 	refused := func(cc control.Context, dir, want string) {
 		t.Helper()
-		if out := operator.Run(t, cc, 4, "standby", "--data", dir); !strings.Contains(out, want) {
-			t.Errorf("no %q in:\n%s", want, out)
+		if out := operator.Run(t, cc, 4, "standby", "--data", dir); !strings.Contains(out, want) || strings.Contains(out, "has started") {
+			t.Errorf("want only %q in:\n%s", want, out)
 		}
 	}
 	refused(cc, s.dir, "in use")
+	operator.Run(t, cc, 0, "standby", "status", "--data", s.dir)
 	s.end(syscall.SIGTERM)
+	operator.Run(t, cc, 4, "standby", "status", "--data", s.dir)
 	before := copiedFiles(s.dir)
 	other := process.Start(t, process.Config{}).Context()
 	wrongKey := cc
@@ -178,6 +180,7 @@ func TestStandbyFindsItsOwnDamage(t *testing.T) {
 		ok(nil, damage(filepath.Join(s.dir, "shards", copiedFiles(s.dir)[1].name)))
 		s.start()
 		s.await("the damage", func(status followingStatus) bool { return status.Stopped == 1 })
+		operator.Run(t, cc, 4, "standby", "status", "--data", s.dir)
 		p.Must(nil, "standby", "resync", "--data", s.dir)
 		s.awaitEqual()
 	}
@@ -264,6 +267,25 @@ func TestStandbyFollowsGrowthAndANewCA(t *testing.T) {
 	a.Start()
 	a.Must(nil, "pub", "s", "rotated", "--timeout=1m")
 	s.awaitEqual()
+
+	// The context's file still has only the first CA.
+	s.end(syscall.SIGKILL)
+	s.start()
+	s.awaitCurrent()
+	s.end(syscall.SIGTERM)
+	operator.Run(t, cc, 0, "standby", "promote", "--data", s.dir, "--planned")
+	promoted := process.Start(t, process.Config{Data: s.dir}).Context()
+	promoted.CA, promoted.APIKey = a.Must(nil, "ca", "status", "-o", "raw"), cc.APIKey
+	if trusted := control.ParseCAs([]byte(promoted.CA)); len(trusted) != 1 || control.CAGeneration(trusted[0]) != 2 {
+		t.Fatalf("want only the second CA in:\n%s", promoted.CA)
+	}
+	operator.Run(t, promoted, 0, "pub", "s", "promoted")
+
+	signingKeys := func() int { return strings.Count(a.Must(nil, "signing-key", "list", "-o", "json"), `"id"`) }
+	before := signingKeys()
+	if r := a.Command(nil, "ca", "rotate"); !strings.Contains(r.Stderr, "read-only") || signingKeys() != before {
+		t.Errorf("a read-only cluster has begun a rotation: %+v", r)
+	}
 }
 
 func TestBackupWithABase(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -36,8 +37,8 @@ func startSite(t *testing.T, name, operatorContext string) *secondsite.Standby {
 }
 
 // startEveryWorkload starts native, job and Kafka clients. The stream is tiered.
-func startEveryWorkload(t *testing.T, p *process.Process, kafka []string) (all []workload.Workload) {
-	cc, conn := p.Context(), p.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+func startEveryWorkload(t *testing.T, p *process.Process, conn *client.Client, kafka []string) (all []workload.Workload) {
+	cc := p.Context()
 	config := func(name string) workload.Config {
 		return workload.Config{Log: name, Pause: 40 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
 	}
@@ -62,16 +63,54 @@ func startEveryWorkload(t *testing.T, p *process.Process, kafka []string) (all [
 	return all
 }
 
-// Each promoted node takes over the addresses, as after a change in DNS. The same clients therefore run
-// throughout, with their first key and CA, and their histories must show neither a loss nor a repeat.
+// startKafkaNode starts a node with a Kafka listener, and returns that listener's address.
+func startKafkaNode(t *testing.T, args ...string) (*process.Process, string) {
+	free, err := ports.Free(3)
+	succeeds(t)(free, err)
+	kafka := ports.Address(free[0])
+	args = append(args, "--kafka-dev", "--set", "kafka.listen="+kafka, "--set", "kafka.session_timeout=6s",
+		"--set", "cluster.peer_listen="+ports.Address(free[1]), "--set", "cluster.control_listen="+ports.Address(free[2]))
+	return process.Start(t, process.Config{Args: args}), kafka
+}
+
 func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
 	t.Parallel()
+	p, kafka := startKafkaNode(t)
+	conn := p.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+	switchAndReturn(t, p, startEveryWorkload(t, p, conn, []string{kafka}), func() {})
+}
+
+func TestPlannedSwitchFromJoinedNodesLosesAndRepeatsNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("forms a cluster")
+	}
+	config := storeConfig(t, t.TempDir())
+	a, kafka := startKafkaNode(t, "--config", config)
+	a.Must(nil, "tier", "claim")
+	single := a.Context() // it has the HTTP port on which the promoted node will listen
+	token := invitation(a, "--count", "2")
+	b, _ := startKafkaNode(t, "--config", config, "--name", "b", "--join", token)
+	c, _ := startKafkaNode(t, "--config", config, "--name", "c", "--join", token)
+	shows(t, a, "node list -o raw", func(out string) bool { return strings.Count(out, "up,voter") == 3 })
+	conn := a.Connect(client.WithContext(single), client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+	workloads := startEveryWorkload(t, a, conn, []string{kafka})
+	await.True(t, "three replicas", func() bool {
+		shards, err := a.Control().Shards(within(t), single.Tenant, single.Namespace, "tiered")
+		return err == nil && len(shards[0].Replicas) == 3
+	})
+	switchAndReturn(t, a, workloads, sync.OnceFunc(func() {
+		b.Kill()
+		c.Kill()
+		succeeds(t)(nil, os.WriteFile(config, []byte("{}"), 0o600)) // the promoted node has its own store
+	}))
+}
+
+// switchAndReturn makes two planned switches. It calls retire once p has stopped after each.
+//
+// Each promoted node takes over p's addresses, as after a change in DNS. The same clients therefore run
+// throughout, with their first key and CA, and their histories must show neither a loss nor a repeat.
+func switchAndReturn(t *testing.T, p *process.Process, workloads []workload.Workload, retire func()) {
 	ok := succeeds(t)
-	free, err := ports.Free(1)
-	ok(free, err)
-	kafka := ports.Address(free[0])
-	p := process.Start(t, process.Config{Args: []string{"--kafka-dev", "--set", "kafka.listen=" + kafka, "--set", "kafka.session_timeout=6s"}})
-	workloads := startEveryWorkload(t, p, []string{kafka})
 	progress := func() {
 		for _, w := range workloads {
 			ok(nil, w.Progress(within(t), 10))
@@ -93,6 +132,7 @@ func TestPlannedSwitchAndReturnLoseAndRepeatNothing(t *testing.T) {
 			t.Fatalf("a publish to the old primary: %+v", refusal)
 		}
 		p.Stop()
+		retire()
 		ok(nil, os.RemoveAll(p.Data()))
 		ok(nil, os.Rename(standby.Dir, p.Data()))
 		p.Start()
@@ -249,4 +289,62 @@ func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 	promote(4, "may have accepted writes", "--planned")
 	serves(standby.Dir, "first second own")
 	promote(0, "changed nothing")
+}
+
+func TestPromotionFindsDamage(t *testing.T) {
+	t.Parallel()
+	ok, p := succeeds(t), process.Start(t, process.Config{})
+	s, cc := newFollowingSite(t, p), p.Context()
+	createArchive(t, p)
+	archive(t, p, p.Data(), 0)
+	plain, err := p.Control().Logs(control.PresetStream).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec{Name: "plain", SegmentBytes: new(int64(4 << 10))})
+	ok(plain, err)
+	publisher := p.Connect().Publisher("plain")
+	for i := range 12 {
+		publish(t, publisher, "", archivedValue(i))
+	}
+	standbys := func() int {
+		all, err := p.Control().Standbys(within(t))
+		ok(all, err)
+		return len(all)
+	}
+	s.start()
+	s.awaitCurrent()
+	await.True(t, "the report", func() bool { return standbys() == 1 })
+	s.end(syscall.SIGTERM)
+
+	segments, objects := "shards/"+plain.ID+"/0/*.seg", "tier/*/0/0*"
+	shorten := func(name string) error { return os.Truncate(name, 200) }
+	for _, c := range []struct {
+		files   string
+		damage  func(string) error
+		planned bool
+		code    int
+		want    string
+	}{
+		{segments, os.Remove, false, 4, "damaged"},
+		{segments, shorten, false, 4, "damaged"},
+		{segments, flipBit, false, 0, "last verified at 2"},
+		{objects, os.Remove, false, 0, "no object has batch"},
+		{segments, flipBit, true, 4, "damaged"},
+		{objects, flipBit, true, 4, "damaged"},
+		{objects, os.Remove, true, 0, "Nothing is lost"}, // it is copied again
+	} {
+		publish(t, publisher, "", "the primary is still writable")
+		dir := t.TempDir()
+		ok(nil, os.CopyFS(dir, os.DirFS(s.dir)))
+		files, _ := filepath.Glob(filepath.Join(dir, c.files))
+		ok(nil, c.damage(files[1]))
+		out := operator.Run(t, cc, c.code, "standby", "promote", "--data", dir, fmt.Sprint("--planned=", c.planned))
+		falseAlarm := c.files != objects && strings.Contains(out, "no object")
+		if !strings.Contains(out, c.want) || falseAlarm {
+			t.Errorf("%+v:\n%s", c, out)
+		}
+		if c.planned && c.code == 0 {
+			wantArchived(t, process.Start(t, process.Config{Data: dir}), archivedRecords)
+		}
+	}
+	if standbys() != 0 {
+		t.Error("the old primary still expects reports from the promoted standby")
+	}
 }

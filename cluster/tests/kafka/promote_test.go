@@ -51,9 +51,7 @@ func TestPromotionCompletesTransactionsAndMovesOffsetsBack(t *testing.T) {
 			s.createTopic("t", 1)
 			topic, err := s.control.Logs(control.PresetStream).Get(within(t), s.context.Tenant, s.context.Namespace, "t")
 			must(t, err)
-			standby := &site.Standby{Binary: process.Binary(t), Dir: filepath.Join(t.TempDir(), "b"), Operator: filepath.Join(t.TempDir(), "operator.yaml")}
-			t.Cleanup(standby.Kill)
-			must(t, control.SaveContext(standby.Operator, &s.context))
+			standby := s.newStandby()
 			ledgerFile := filepath.Join(standby.Dir, "standby", "ledger")
 			follow := func() []byte {
 				must(t, standby.Start(within(t)))
@@ -102,5 +100,31 @@ func TestPromotionCompletesTransactionsAndMovesOffsetsBack(t *testing.T) {
 				t.Errorf("the group is at %s, want %s", got, c.offset)
 			}
 		})
+	}
+}
+
+func (s *server) newStandby() *site.Standby {
+	t := s.tb
+	standby := &site.Standby{Binary: process.Binary(t), Dir: filepath.Join(t.TempDir(), "b"), Operator: filepath.Join(t.TempDir(), "operator.yaml")}
+	t.Cleanup(standby.Kill)
+	must(t, control.SaveContext(standby.Operator, &s.context))
+	return standby
+}
+
+func TestPromotionWithoutALedgerKeepsOffsets(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	expectOffset(t, "produce", s.dial().produce("t", batchOf(noProducer, "consumed")), 0)
+	expectCode(t, "commit", s.group("g").commit("t", 0, 1), nil)
+	standby := s.newStandby()
+	must(t, standby.Start(within(t)))
+	must(t, standby.CatchUp(within(t)))
+	standby.Kill()
+	must(t, os.WriteFile(filepath.Join(standby.Dir, "standby", "ledger"), []byte("damaged\n"), 0o600))
+	report, err := standby.Promote(within(t), "--force")
+	must(t, err)
+	if len(report.Offsets) > 0 {
+		t.Errorf("moved offsets back although their records exist: %v", report.Offsets)
 	}
 }

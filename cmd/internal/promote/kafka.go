@@ -72,7 +72,9 @@ func (p *promotion) readPartitions(ctx context.Context) (map[control.ShardRef]*r
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(2 * runtime.GOMAXPROCS(0))
 	for i, s := range p.state.Shards {
-		if s.Length == 0 || s.Log == control.KafkaGroupsLog {
+		// If a line of the ledger is lost, a stopped shard has no length, but may have files.
+		empty := s.Length == 0 && !s.Diverged
+		if empty || s.Log == control.KafkaGroupsLog {
 			continue
 		}
 		partition := &reconcile.Partition{}

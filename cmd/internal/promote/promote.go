@@ -2,7 +2,7 @@
 
 // Package promote turns a standby's directory into that of a single node. [Run] takes these steps:
 //
-//  1. For a planned switch, it makes the primary read-only, and copies the rest.
+//  1. For a planned switch, it verifies the copy, makes the primary read-only, and copies the rest.
 //  2. It settles the files, and works out what is lost and what Kafka's state needs.
 //  3. It writes that report. From here on, no standby follows into the directory.
 //  4. It appends Kafka's corrections.
@@ -61,6 +61,9 @@ func Run(ctx context.Context, dir string, o Options) (_ *Report, err error) {
 	p := &promotion{Options: o, dir: dir, standby: d, state: d.State()}
 	if err := p.run(ctx); err != nil {
 		return nil, err
+	}
+	if o.Switch != nil {
+		o.Switch.retire(ctx, p.state.Name, p.report)
 	}
 	return p.report, removeStandby(dir)
 }
@@ -181,7 +184,7 @@ func (p *promotion) run(ctx context.Context) error {
 	p.report = newReport(&p.state, time.Now())
 	p.report.Planned, p.report.ReadOnlyVersion = p.Switch != nil, readOnly
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
-	p.report.noteLaterObjects(ctx, p.dir, &p.state)
+	p.report.checkObjects(ctx, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {
 		return err

@@ -35,7 +35,8 @@ type Report struct {
 	ReadOnlyVersion uint64    `json:"read_only_version,omitempty"`
 	Logs            int       `json:"logs"`
 	CatalogAsOf     time.Time `json:"catalog_as_of"`
-	Shards          []Shard   `json:"shards"` // the one that is furthest behind comes first
+	Verified        time.Time `json:"verified"` // see [standby.State.Verified]
+	Shards          []Shard   `json:"shards"`   // the one that is furthest behind comes first
 	reconcile.Findings
 	Warnings []string `json:"warnings,omitempty"`
 	// Repeated is set if an earlier run had finished the promotion.
@@ -54,6 +55,7 @@ type Shard struct {
 
 func newReport(s *standby.State, now time.Time) *Report {
 	r := &Report{Cluster: s.Catalog.Cluster, Time: now.UTC(), Logs: len(s.Logs), CatalogAsOf: s.CatalogAsOf.UTC(), Shards: []Shard{}}
+	r.Verified = s.Verified
 	for _, shard := range s.Shards {
 		r.Shards = append(r.Shards, Shard{shard.Log, shard.Ref.Shard, shard.NextOffset, shard.AsOf.UTC(), shard.Diverged})
 	}
@@ -79,15 +81,22 @@ func newReport(s *standby.State, now time.Time) *Report {
 	return r
 }
 
-// noteLaterObjects warns of objects beyond a shard's end, which a copy leaves that was catching up.
-func (r *Report) noteLaterObjects(ctx context.Context, dir string, s *standby.State) {
+// checkObjects warns of missing objects, and of those beyond a shard's end, which a copy leaves that was catching up.
+func (r *Report) checkObjects(ctx context.Context, dir string, s *standby.State) {
 	store := tier.NewDir(vfs.OS(), node.DefaultTierDir(dir))
 	for _, shard := range s.Shards {
 		objects, _ := store.List(ctx, tier.ShardPrefix(shard.Ref.Log, shard.Ref.Shard)) // the store may not exist
-		later := slices.ContainsFunc(objects, func(o tier.Object) bool {
-			name, ok := tier.ParseName(o.Name)
-			return ok && name.To > shard.Length
-		})
+		covered, later := shard.ObjectsFrom, false
+		for _, o := range objects { // in order of sequence
+			name, _ := tier.ParseName(o.Name) // any other file has an empty range
+			later = later || name.To > shard.Length
+			if name.From <= covered {
+				covered = max(covered, name.To)
+			}
+		}
+		if covered < shard.ObjectsTo && !r.Planned { // a switch has copied every object that the primary lists
+			r.warn("Older records of shard %d of %s are missing: no object has batch %d.", shard.Ref.Shard, shard.Log, covered)
+		}
 		if later {
 			r.warn("The store has later records of shard %d of %s: run `margay tier recover` before its writers return.", shard.Ref.Shard, shard.Log)
 		}

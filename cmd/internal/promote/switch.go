@@ -34,9 +34,10 @@ func (s *Switch) complete(ctx context.Context, d *standby.Dir, earlier *Report) 
 	if earlier != nil {
 		return earlier.ReadOnlyVersion, s.confirm(ctx, earlier.ReadOnlyVersion, ErrNoLongerPlanned)
 	}
-	// This shortens the pause, and proves that the context names this standby's primary.
-	s.Step("catching up with the primary")
-	if err := d.CatchUp(ctx, s.Follow); err != nil {
+	// This precedes the fence, so that its duration is no outage, and damage can still be copied again. It also
+	// proves that the context names this standby's primary.
+	s.Step("verifying the copy and catching up with the primary")
+	if err := d.Verify(ctx, s.Follow); err != nil {
 		return 0, err
 	}
 	s.Step("making the primary read-only")
@@ -75,4 +76,14 @@ func (s *Switch) confirm(ctx context.Context, version uint64, lifted error) erro
 		return lifted
 	}
 	return nil
+}
+
+// retire removes the promoted standby from the primary's list, where it would soon count as silent.
+func (s *Switch) retire(ctx context.Context, name string, r *Report) {
+	if name == "" {
+		return
+	}
+	if err := s.Follow.Source.REST.ForgetStandby(ctx, name); err != nil && !errors.Is(err, code.NotFound) {
+		r.warn("Run `margay standby forget %s` on the old primary, which still lists this standby: %v.", name, err)
+	}
 }

@@ -80,6 +80,7 @@ func (f *follower) beginCommit() (write func() error) {
 	c.began = time.Now()
 	c.inFlight = &entry{header: header{
 		Time: c.began.UnixMicro(), CatalogAsOf: f.catalogAsOf, Links: map[uint64]int64{}, Running: true, Problem: f.unreachable,
+		Verified: f.verified, Name: cmp.Or(f.Name, f.ledger.Name),
 	}}
 	for id, l := range f.links {
 		c.inFlight.Links[id] = l.asOf
@@ -93,7 +94,7 @@ func (f *follower) beginCommit() (write func() error) {
 		for _, base := range changes.Sealed {
 			select {
 			case c.unindexed <- sealedSegment{f.root.shard(s.ref), base}:
-			default: // a promotion builds the indexes that are missing
+			default: // the promoted node builds the indexes that are missing
 			}
 		}
 	}

@@ -37,6 +37,7 @@ var (
 const (
 	catalogName = "catalog.json"
 	ledgerName  = "ledger"
+	trustName   = "ca.json"
 	resyncName  = "resync-shards"
 	acceptName  = "resync-catalog"
 )
@@ -189,7 +190,7 @@ func (d *Dir) Close() error { return d.lock.Close() }
 func (d *Dir) State() State { return stateOf(d.ledger, d.catalog) }
 
 // Settle cuts each shard's files to the position that [Dir.State] reports, so that storage can open
-// them. An unfinished copy beyond it moves to lost/. A damaged shard stays as it is, and gets a
+// them. An unfinished copy beyond it moves to lost/. A shard with a missing or short segment gets a
 // [Shard.Problem]. The standby can still resume afterwards. Once a promotion has begun, Settle does nothing.
 func (d *Dir) Settle() error {
 	if d.root.promoted() {
@@ -214,6 +215,9 @@ func (d *Dir) Settle() error {
 			continue
 		}
 		err := shardcopy.Settle(d.root.shard(ref), r.Complete)
+		if err == nil {
+			err = shardcopy.CheckSealed(d.root.shard(ref), r.Complete)
+		}
 		if errors.Is(err, shardcopy.ErrDamaged) {
 			r.markDamaged(err)
 			d.ledger.shards[ref] = r

@@ -6,14 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"margay.dev/cmd/internal/copies"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -36,7 +34,8 @@ type Options struct {
 	Name        string        // under which it reports to the primary; if empty, it does not report
 	KeepDeleted time.Duration // how long a deleted log's files stay
 	Logger      *slog.Logger
-	Started     func() error // if set, called once the directory is locked and checked
+	Trust       *Trust       // if set, the CAs that it learns are saved
+	Started     func() error // if set, called once the primary has accepted the key, or has proved unreachable
 }
 
 // follower is one run of a standby. One loop owns its fields; other goroutines post functions to it.
@@ -54,11 +53,12 @@ type Options struct {
 type follower struct {
 	Options
 	*Dir
-	began     time.Time
-	inbox     chan func() error
-	workers   sync.WaitGroup
-	reportNow chan struct{}
-	received  atomic.Int64 // bytes of batches and objects
+	began       time.Time
+	inbox       chan func() error
+	workers     sync.WaitGroup
+	reportNow   chan struct{}
+	objectBytes atomic.Uint64 // received in this run
+	verified    int64         // see header.Verified
 
 	offered     *catalog // the primary's latest; nil until the first contact
 	catalogAsOf int64
@@ -97,73 +97,32 @@ func Run(ctx context.Context, dir string, o Options) error {
 	return errors.Join(d.follow(ctx, o, nil), d.Close())
 }
 
-// CatchUp follows the primary until the copy durably has all that was committed before the call. It
-// deletes no log. It fails with [ErrDiverged], or if nothing advances for the source's Wait.
-func (d *Dir) CatchUp(ctx context.Context, o Options) error {
-	began := time.Now()
-	progressed, received := began, int64(0)
-	err := d.follow(ctx, o, func(f *follower) (bool, error) {
-		if n := f.received.Load(); n != received {
-			progressed, received = time.Now(), n
-		}
-		s := f.State()
-		missing, err := s.missingAt(began)
-		if missing == "" && len(f.fetches.needy) > 0 {
-			missing = "objects of tiered streams are missing"
-		}
-		if err == nil && missing != "" && time.Since(progressed) > cmp.Or(o.Source.Wait, time.Minute) {
-			err = code.New(code.Unavailable, "the standby cannot catch up: %s", missing)
-		}
-		return missing == "", err
-	})
-	return cmp.Or(err, ctx.Err())
-}
-
-// missingAt describes one part of the copy that is older than t, or returns "".
-func (s *State) missingAt(t time.Time) (missing string, _ error) {
-	if s.CatalogDiverged {
-		return "", fmt.Errorf("%w: %s", ErrDiverged, s.Problem)
-	}
-	for _, shard := range s.Shards {
-		if shard.Diverged {
-			return "", fmt.Errorf("%w: shard %d of %s: %s", ErrDiverged, shard.Ref.Shard, shard.Log, shard.Problem)
-		}
-		if missing == "" && shard.AsOf.Before(t) {
-			missing = fmt.Sprintf("shard %d of %s: %s", shard.Ref.Shard, shard.Log, cmp.Or(shard.Problem, "no leader responds"))
-		}
-	}
-	if s.CatalogAsOf.Before(t) {
-		missing = cmp.Or(s.Problem, "the control plane does not respond")
-	}
-	return missing, nil
-}
-
-// follow runs a follower until ctx ends, or until done, if it is set, returns true or an error.
-func (d *Dir) follow(ctx context.Context, o Options, done func(*follower) (bool, error)) error {
+// follow runs a follower until ctx ends, or until it reaches g, which may be nil.
+func (d *Dir) follow(ctx context.Context, o Options, g *goal) error {
 	if err := d.root.checkUsable(); err != nil { // again, under the lock
 		return err
 	}
 	f := newFollower(d, o)
-	f.upkeep.purges = done == nil
+	f.upkeep.purges = g == nil
 	if err := f.load(); err != nil {
 		return err
-	}
-	if f.Started != nil {
-		if err := f.Started(); err != nil {
-			return err
-		}
 	}
 	running, stop := context.WithCancel(ctx)
 	f.workers.Go(func() { f.watchCatalog(running) })
 	f.workers.Go(func() { f.writeIndexes(running) })
-	f.workers.Go(func() { f.scrub(running) })
+	switch {
+	case g == nil:
+		f.workers.Go(func() { f.scrub(running) })
+	case g.verify:
+		f.workers.Go(func() { f.verifyOnce(running) })
+	}
 	for range fetchers {
 		f.workers.Go(func() { f.fetchObjects(running) })
 	}
 	if f.Name != "" {
 		f.workers.Go(func() { f.report(running) })
 	}
-	err := f.loop(running, done)
+	err := f.loop(running, g)
 	stop()
 	f.workers.Wait()
 	err = f.lastCommit(err)
@@ -191,7 +150,10 @@ func (f *follower) load() error {
 	if f.ledger.CatalogAsOf > now {
 		f.ledger.CatalogAsOf = 0
 	}
-	f.catalogAsOf = f.ledger.CatalogAsOf
+	if f.ledger.Verified > now {
+		f.ledger.Verified = 0
+	}
+	f.catalogAsOf, f.verified = f.ledger.CatalogAsOf, f.ledger.Verified
 	for ref, r := range f.ledger.shards {
 		if r.AsOf > now {
 			r.AsOf = 0
@@ -208,7 +170,7 @@ func (f *follower) load() error {
 	return f.rewriteLedger() // which also drops a torn line
 }
 
-func (f *follower) loop(ctx context.Context, done func(*follower) (bool, error)) error {
+func (f *follower) loop(ctx context.Context, g *goal) error {
 	ticker := time.NewTicker(roundInterval)
 	defer ticker.Stop()
 	for {
@@ -226,8 +188,8 @@ func (f *follower) loop(ctx context.Context, done func(*follower) (bool, error))
 			f.commitIfDue()
 		case result := <-f.commits.done:
 			err = f.onCommit(result)
-			if err == nil && done != nil {
-				finished, err = done(f)
+			if err == nil && g != nil {
+				finished, err = g.reached(f, time.Now())
 			}
 		}
 		if finished || err != nil {

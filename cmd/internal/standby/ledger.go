@@ -58,7 +58,9 @@ type header struct {
 	Format      int              `json:"format"`
 	Time        int64            `json:"time"`
 	CatalogAsOf int64            `json:"catalog_as_of"`
-	Links       map[uint64]int64 `json:"links,omitempty"` // when each link requested its last finished round
+	Links       map[uint64]int64 `json:"links,omitempty"`    // when each link requested its last finished round
+	Verified    int64            `json:"verified,omitempty"` // when the last finished verification began
+	Name        string           `json:"name,omitempty"`     // under which the standby last reported
 	Running     bool             `json:"running,omitempty"`
 	Problem     string           `json:"problem,omitempty"`
 }

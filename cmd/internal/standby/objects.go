@@ -147,7 +147,7 @@ func (f *follower) fetchObject(ctx context.Context, streams fetcher, job fetch) 
 	if err := f.root.makeDir(dir); err != nil {
 		return err
 	}
-	err := shardcopy.FetchObject(ctx, streams[job.broker], job.name, f.root.object(job.name), func(n int) { f.received.Add(int64(n)) })
+	err := shardcopy.FetchObject(ctx, streams[job.broker], job.name, f.root.object(job.name), func(n int) { f.objectBytes.Add(uint64(n)) })
 	return errors.Join(err, shardcopy.Flush(dir))
 }
 

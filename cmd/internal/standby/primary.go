@@ -102,12 +102,25 @@ func (f *follower) onPollError(err error) error {
 		f.Logger.Warn("cannot read the primary's catalog; retrying", "error", err)
 	}
 	f.unreachable = "cannot read the primary's catalog: " + err.Error()
-	return nil
+	return f.announceStart()
+}
+
+// announceStart calls [Options.Started] once.
+func (f *follower) announceStart() error {
+	started := f.Started
+	if started == nil {
+		return nil
+	}
+	f.Started = nil
+	return started()
 }
 
 func (f *follower) onPoll(ctx context.Context, p poll) error {
 	if held := f.catalog.Head.Cluster; held != "" && held != p.head.Cluster {
 		return fmt.Errorf("%w: %s is a copy of %q, not of %q", ErrOtherCluster, f.root, held, p.head.Cluster)
+	}
+	if err := f.Trust.save(f.root); err != nil {
+		return err
 	}
 	if f.unreachable != "" {
 		f.Logger.Info("the primary's catalog can be read again")
@@ -132,7 +145,7 @@ func (f *follower) onPoll(ctx context.Context, p poll) error {
 		f.setBrokers(ctx, p.brokers)
 	}
 	f.commitAfter(busyInterval)
-	return nil
+	return f.announceStart()
 }
 
 // judgeCatalog adopts the offered catalog, or records why not. accepted is the operator's consent.

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -108,6 +110,22 @@ func TestLedgerToleratesOnlyATornLastLine(t *testing.T) {
 	for _, text := range [][]byte{nil, first[:20], slices.Concat(first, bytes.ToUpper(second), second)} {
 		if l, err := parseLedger(text); err != nil || !errors.Is(l.damage, shardcopy.ErrDamaged) || l.shards[r.ref()].AsOf != 0 {
 			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestOnlyALateShardsProgressExtendsACatchUp(t *testing.T) {
+	began := time.UnixMicro(100)
+	late, current := control.ShardRef{Shard: 0}, control.ShardRef{Shard: 1}
+	for busy, want := range map[control.ShardRef]error{late: nil, current: code.Unavailable} {
+		l := &ledger{header: header{CatalogAsOf: 200}, shards: map[control.ShardRef]record{late: {AsOf: 50}, current: {AsOf: 200}}}
+		f := newFollower(&Dir{root: root(t.TempDir()), ledger: l, catalog: &catalog{logs: []control.Log{{Shards: 2}}}}, Options{})
+		must(t, f.listShards(0))
+		f.shards[busy].writer = shardcopy.NewWriter("", busy, shardcopy.Range{Length: 7}, nil)
+		f.objectBytes.Add(7)
+		g := &goal{asOf: began, progressed: began, patience: time.Minute}
+		if done, err := g.reached(f, began.Add(time.Hour)); done || !errors.Is(err, want) {
+			t.Errorf("with traffic in shard %d: got %v and %v, want %v", busy.Shard, done, err, want)
 		}
 	}
 }

@@ -147,7 +147,6 @@ func (f *follower) track(s *shard, e *wire.CopyEvent) error {
 	case wire.FeedObject, wire.FeedObjectGone:
 		return f.onRow(s, e)
 	case wire.FeedBatches:
-		f.received.Add(int64(len(e.Data)))
 		s.wrote(s.writer.Range())
 	case wire.FeedReached:
 		files := s.writer.Range()

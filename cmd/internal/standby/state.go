@@ -22,6 +22,11 @@ type State struct {
 	Shards          []Shard // of all Logs except memory logs
 	Deleted         []DeletedLog
 
+	// Verified is a time since which every byte has matched its checksum, on the disk or on arrival. That
+	// excludes the shards that have stopped.
+	Verified time.Time
+
+	Name    string // under which the standby last reported
 	Created time.Time
 	Running bool
 	Problem string // why the catalog is not followed, or why the standby ended
@@ -32,6 +37,8 @@ type Shard struct {
 	Ref                            control.ShardRef
 	Log                            string // full name
 	Length, NextOffset, Generation uint64
+	// The batches from ObjectsFrom up to ObjectsTo are only in objects. Both are zero unless the log is tiered.
+	ObjectsFrom, ObjectsTo uint64
 	// AsOf is a time before which the primary committed nothing that the copy lacks. It is zero until the
 	// first copy is complete.
 	AsOf     time.Time
@@ -63,14 +70,19 @@ func stateOf(l *ledger, c *catalog) State {
 		Catalog: c.Export, RestoredVersion: c.Head.RestoredVersion, Logs: c.logs, Deleted: c.Deleted,
 		CatalogAsOf: timeOf(l.CatalogAsOf), CatalogDiverged: c.Diverged != "", Created: c.Created,
 		Running: l.Running && time.Since(timeOf(l.Time)) < silence, Problem: cmp.Or(l.Problem, c.Diverged),
+		Verified: cmp.Or(timeOf(l.Verified), c.Created), Name: l.Name,
 	}
 	for ref, log := range c.shards {
 		r := l.record(ref)
 		s.Catalog.Generation = max(s.Catalog.Generation, r.written().Generation)
-		s.Shards = append(s.Shards, Shard{
+		shard := Shard{
 			Ref: ref, Log: log.FullName(), AsOf: timeOf(l.asOf(&r)), Diverged: r.Diverged, Problem: r.Problem,
 			Length: r.Complete.Length, NextOffset: r.Complete.Offset, Generation: r.Complete.Generation,
-		})
+		}
+		if log.Tiered {
+			shard.ObjectsFrom, shard.ObjectsTo = r.Start, r.Complete.First
+		}
+		s.Shards = append(s.Shards, shard)
 	}
 	return s
 }

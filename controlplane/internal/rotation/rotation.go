@@ -108,6 +108,9 @@ func (s *Service) SilentMembers() (addresses []string) {
 
 // checkStart returns an error unless a rotation can begin.
 func checkStart(st *store.State) error {
+	if err := st.CheckWritable(); err != nil { // the store would refuse only after the signing key has changed
+		return err
+	}
 	if st.Format < control.FormatFields {
 		return code.New(code.Conflict, "a rotation of the CA needs format version %d, and the cluster has %d: "+
 			"upgrade every node and raise max_format; `margay status` shows what holds the version back", control.FormatFields, st.Format)

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"strconv"
@@ -42,6 +43,11 @@ func (a *App) WithCopies(wait time.Duration, do func(*Target, *copies.Client) er
 	if err != nil {
 		return err
 	}
+	return a.WithCopiesOf(t, wait, func(c *copies.Client) error { return do(t, c) })
+}
+
+// WithCopiesOf is [App.WithCopies] for a target that the caller has resolved.
+func (a *App) WithCopiesOf(t *Target, wait time.Duration, do func(*copies.Client) error) (err error) {
 	c := &copies.Client{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Timeout: a.Global.Timeout, Wait: wait}
 	for _, address := range t.Addresses {
 		if address, err = BrokerAddress(address); err != nil {
@@ -56,9 +62,9 @@ func (a *App) WithCopies(wait time.Duration, do func(*Target, *copies.Client) er
 	defer c.REST.Close()
 	if t.CA != "" { // checked by REST
 		c.TLS.RootCAs = x509.NewCertPool()
-		c.TLS.RootCAs.AppendCertsFromPEM([]byte(t.CA))
+		c.TLS.RootCAs.AppendCertsFromPEM([]byte(cmp.Or(t.LearnedCA, t.CA)))
 	}
-	return do(t, c)
+	return do(c)
 }
 
 // Count formats a number with its noun.

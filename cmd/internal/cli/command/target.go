@@ -31,6 +31,10 @@ type Target struct {
 	Token string // instead of the API key
 	// Listed is the context's HTTP field as it was loaded. It is empty if --address has replaced that.
 	Listed string
+	// LearnedCA, if set, replaces CA for [App.REST] and [App.WithCopiesOf]. CA still identifies the context.
+	LearnedCA string
+	// OnCA, if set, receives the CAs that [App.REST]'s client learns in a rotation.
+	OnCA func(pem []byte)
 }
 
 // Target resolves the target. Its errors are usage errors, since nothing has been tried yet.
@@ -202,7 +206,16 @@ func (a *App) REST(t *Target) (*control.Client, error) {
 	cfg.Address = t.HTTP // the user may have named a plain port
 	cfg.Token, cfg.Timeout, cfg.UserAgent = t.Token, a.Global.Timeout, "margay/"+a.Build().Version
 	cfg.OnMembers = func(instances, brokers []string) { a.rememberMembers(t, instances, brokers) }
-	cfg.OnCA = a.caSaver(t)
+	if t.LearnedCA != "" {
+		cfg.CA = []byte(t.LearnedCA)
+	}
+	save := a.caSaver(t)
+	cfg.OnCA = func(pem []byte) {
+		save(pem)
+		if t.OnCA != nil {
+			t.OnCA(pem)
+		}
+	}
 	c, err := control.NewClient(cfg)
 	if err != nil {
 		return nil, exit.Misuse("%s", Message(err))

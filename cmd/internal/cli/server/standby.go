@@ -87,7 +87,13 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	if f.Logger, err = a.serverLogger(new(slog.LevelVar), f.level, f.format); err != nil {
 		return exit.Misuse("%w", err)
 	}
-	return a.WithCopies(time.Minute, func(t *command.Target, c *copies.Client) error {
+	t, err := a.primaryOf(f.dir)
+	if err != nil {
+		return err
+	}
+	f.Trust = &standby.Trust{Given: t.CA}
+	t.OnCA = f.Trust.Learn
+	return a.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
 		if f.metrics != "" {
 			stop, err := standby.ServeMetrics(ctx, f.metrics, f.dir, node.NewRegistry(a.Build().Version), f.Logger)
 			if err != nil {
@@ -106,6 +112,16 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 		}
 		return standbyFailure(err)
 	})
+}
+
+// primaryOf resolves the target, with the CAs that the standby in dir has learned in rotations.
+func (a *app) primaryOf(dir string) (*command.Target, error) {
+	t, err := a.Target()
+	if err != nil {
+		return nil, err
+	}
+	t.LearnedCA = standby.LearnedCA(dir, t.CA)
+	return t, nil
 }
 
 func standbyFailure(err error) error {

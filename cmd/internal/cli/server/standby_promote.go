@@ -46,7 +46,7 @@ func (a *app) promoteCommand() *cobra.Command {
 and the CA stay valid. The directory can never follow again. If the command is interrupted, repeat it.
 
 Without --planned, the primary is not contacted: make sure that it stays down. With --planned and an
-operator's context, the primary becomes read-only first, and nothing is lost.
+operator's context, the copy is verified, the primary then becomes read-only, and nothing is lost.
 
 --drill promotes a copy instead, while the standby keeps running.`,
 		Example: `  margay standby promote --data ./standby --drill ./drill
@@ -61,7 +61,11 @@ operator's context, the primary becomes read-only first, and nothing is lost.
 			if !f.planned {
 				return a.promote(cmd.Context(), &f)
 			}
-			return a.WithCopies(f.wait, func(_ *command.Target, c *copies.Client) error {
+			t, err := a.primaryOf(f.data)
+			if err != nil {
+				return err
+			}
+			return a.WithCopiesOf(t, f.wait, func(c *copies.Client) error {
 				f.Switch = &promote.Switch{
 					Follow:  standby.Options{Source: c},
 					NewSite: f.newSite, Step: func(what string) { a.Note("%s", what) },
@@ -150,6 +154,8 @@ func (f *promoteFlags) failure(err error) error {
 		e.Do = "correct the cause and repeat the command, or abandon the switch with `margay read-only off`"
 	case errors.Is(err, vfs.ErrLocked):
 		e.Do = "stop the standby first, or use --drill"
+	case errors.Is(err, standby.ErrDiverged):
+		e.Do = "run `margay standby resync`, and then the standby until it is following"
 	case errors.Is(err, promote.ErrIncomplete):
 		e.Do = "see `margay standby status`; if the primary is lost, add --force"
 	case errors.Is(err, standby.ErrNotStandby):
@@ -176,6 +182,9 @@ func (a *app) printPromotion(r *promote.Report, dir string) error {
 		lines = append(lines, "The copy is incomplete, so writes of any age may be lost.")
 	default:
 		lines = append(lines, fmt.Sprintf("Writes, acks and changes of settings after %s may be lost.", r.AsOf().Format(promotionTime)))
+	}
+	if !r.Planned {
+		lines = append(lines, fmt.Sprintf("Checksums were last verified at %s: `margay log verify` finds later damage to segments.", r.Verified.Format(time.RFC3339)))
 	}
 	if !r.Planned && len(r.Shards) > 0 {
 		err = errors.Join(err, a.Table([]string{"LOG", "SHARD", "NEXT OFFSET", "COMPLETE AS OF"}, lossRows(r)))

@@ -100,9 +100,31 @@ func (a *app) standbyStatusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show how far a standby's copy is behind",
 		Long: `Read a standby's directory, whether or not the standby runs. The copy has every write that the primary
-committed before the time shown. The text lists the shards that need attention, and the JSON all.`,
+committed before the time shown. The text lists the shards that need attention, and the JSON all.
+The exit code is 4 if the standby is not running, or has stopped following a shard or the catalog.`,
 		Example: "  margay standby status --data standby\n  margay standby status --data standby --output json",
-	}, standby.Read, a.printStandbyStatus)
+	}, standby.Read, func(state *standby.State) error {
+		if err := a.printStandbyStatus(state); err != nil {
+			return err
+		}
+		return standbyVerdict(state)
+	})
+}
+
+// standbyVerdict returns an error if a standby needs an operator.
+func standbyVerdict(s *standby.State) error {
+	e := &exit.Error{Code: exit.Refused, Data: "the copy lacks the primary's new writes"}
+	switch {
+	case s.CatalogDiverged, s.Report(time.Now()).Stopped > 0:
+		e.Err = errors.New("the standby has stopped following")
+		e.Do = "promote the standby to keep its history, or run `margay standby resync` to follow the primary's"
+	case !s.Running:
+		e.Err = errors.New("the standby is not running")
+		e.Do = "start it with `margay standby`"
+	default:
+		return nil
+	}
+	return e
 }
 
 func (a *app) printStandbyStatus(state *standby.State) error {
@@ -124,9 +146,6 @@ func (a *app) printStandbyStatus(state *standby.State) error {
 	err = errors.Join(err, a.printLateShards(s.Shards))
 	if len(s.Deleted) > 0 {
 		err = errors.Join(err, a.Line("keeping the files of %s", command.Count(len(s.Deleted), "deleted log")))
-	}
-	if state.CatalogDiverged || s.Stopped > 0 {
-		err = errors.Join(err, a.Line("promote the standby to keep its history, or run `margay standby resync` to follow the primary's"))
 	}
 	return err
 }
