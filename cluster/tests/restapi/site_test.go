@@ -163,24 +163,29 @@ const directID = "direct"
 func (s *site) send(method, url, bearer, body string, headers ...string) (r response) {
 	s.t.Helper()
 	await.True(s.t, url, func() bool {
-		req, err := http.NewRequestWithContext(s.t.Context(), method, url, strings.NewReader(body))
-		s.must(err)
-		req.Header.Set("X-Request-Id", directID)
-		if bearer != "" {
-			req.Header.Set("Authorization", "Bearer "+bearer)
-		}
-		for i := 0; i < len(headers); i += 2 {
-			req.Header.Set(headers[i], headers[i+1])
-		}
-		res, err := s.http.Do(req)
-		s.must(err)
-		defer res.Body.Close()
-		b, err := io.ReadAll(res.Body)
-		s.must(err)
-		r = response{res.StatusCode, res.Header.Get("Content-Type"), string(b)}
+		r = s.sendOnce(method, url, bearer, body, headers...)
 		return r.status != http.StatusServiceUnavailable
 	})
 	return r
+}
+
+func (s *site) sendOnce(method, url, bearer, body string, headers ...string) response {
+	s.t.Helper()
+	req, err := http.NewRequestWithContext(s.t.Context(), method, url, strings.NewReader(body))
+	s.must(err)
+	req.Header.Set("X-Request-Id", directID)
+	if bearer != "" {
+		req.Header.Set("Authorization", "Bearer "+bearer)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
+	}
+	res, err := s.http.Do(req)
+	s.must(err)
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	s.must(err)
+	return response{res.StatusCode, res.Header.Get("Content-Type"), string(b)}
 }
 
 func (s *site) expectProblem(what string, status int, r response) {

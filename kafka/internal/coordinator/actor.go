@@ -92,14 +92,10 @@ func (a *actor) inUse() bool {
 func (a *actor) load(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	store := a.shard.store
-	if a.stored, err = store.Head(ctx, a.name); err != nil {
+	if a.stored, err = a.shard.store.Head(ctx, a.name); err != nil {
 		return err
 	}
-	var members groupstore.Membership
-	a.offsets = map[groupstore.Partition]groupstore.Offset{}
-	a.exists = a.stored.Fence != (groupstore.Fence{})
-	if a.exists {
+	if a.stored.Fence != (groupstore.Fence{}) {
 		if err := a.dropMembersAfterRollback(ctx); err != nil {
 			return err
 		}
@@ -107,7 +103,17 @@ func (a *actor) load(ctx context.Context) (err error) {
 		if err := a.write(ctx, groupstore.Change{Summary: a.stored.Summary}); err != nil {
 			return err
 		}
-		if members, a.offsets, err = store.Load(ctx, a.name); err != nil {
+	}
+	return a.readKeys(ctx)
+}
+
+// readKeys fills the memory from the keys that belong to the stored head.
+func (a *actor) readKeys(ctx context.Context) (err error) {
+	var members groupstore.Membership
+	a.offsets = map[groupstore.Partition]groupstore.Offset{}
+	a.exists = a.stored.Fence != (groupstore.Fence{})
+	if a.exists {
+		if members, a.offsets, err = a.shard.store.Load(ctx, a.name); err != nil {
 			return err
 		}
 	}
@@ -183,6 +189,11 @@ func (a *actor) commit(ctx context.Context) error {
 	if len(a.responses) == 0 {
 		return nil
 	}
+	return a.confirm(ctx)
+}
+
+// confirm follows rule 4.
+func (a *actor) confirm(ctx context.Context) error {
 	current, err := a.shard.store.Head(ctx, a.name)
 	if err == nil && (current.Fence != a.stored.Fence || current.Leader != a.stored.Leader) {
 		return actors.ErrFenced

@@ -94,9 +94,9 @@ func (a *actor) follow() {
 // ConsumerHeartbeat serves a member of the consumer protocol. A join creates the group if necessary.
 // If the group has classic members, it fails with INCONSISTENT_GROUP_PROTOCOL. h must be valid.
 func (s *Shard) ConsumerHeartbeat(ctx context.Context, n groupstore.Name, h consumergroup.Heartbeat) consumergroup.Result {
-	result, failure := call(ctx, s, n, func(a *actor, respond func(consumergroup.Result)) { respond(a.consumerHeartbeat(h)) })
-	if failure != errcode.None {
-		result.Err = errcode.New(failure, "the group's coordinator has changed or is busy")
+	result, err := callOrFail(ctx, s, n, func(a *actor, respond func(consumergroup.Result)) { respond(a.consumerHeartbeat(h)) })
+	if err != nil {
+		result.Err = errcode.New(codeOf(err), "the group's coordinator has changed or is busy").OrReadOnly(err)
 	}
 	return result
 }
@@ -120,7 +120,7 @@ func (a *actor) consumerHeartbeat(h consumergroup.Heartbeat) consumergroup.Resul
 // DescribeConsumers returns the state and members of a group of the consumer protocol. For any other,
 // it fails with GROUP_ID_NOT_FOUND, after which clients ask for a classic group.
 func (s *Shard) DescribeConsumers(ctx context.Context, n groupstore.Name) (consumergroup.Description, int16) {
-	d, failure := call(ctx, s, n, func(a *actor, respond func(consumergroup.Description)) {
+	d, failure := query(ctx, s, n, func(a *actor, respond func(consumergroup.Description)) {
 		var d consumergroup.Description
 		if c, ok := a.core.(*consumergroup.Group); ok {
 			d = c.Describe()

@@ -132,8 +132,9 @@ type Rewind struct {
 }
 
 // Rewind replaces offsets unless they have been committed again, and returns all offsets of the group.
+// A read-only site does not store the result, so the next fetch repeats the check.
 func (s *Shard) Rewind(ctx context.Context, n groupstore.Name, rewinds map[groupstore.Partition]Rewind) (Offsets, int16) {
-	return call(ctx, s, n, func(a *actor, respond func(Offsets)) {
+	return query(ctx, s, n, func(a *actor, respond func(Offsets)) {
 		for p, r := range rewinds {
 			o, ok := a.offsets[p]
 			if !ok || o.Offset != r.From.Offset || o.Generation != r.From.Generation {
@@ -157,7 +158,7 @@ type Description struct {
 
 // Describe returns a group's state and members.
 func (s *Shard) Describe(ctx context.Context, n groupstore.Name) (Description, int16) {
-	return call(ctx, s, n, func(a *actor, respond func(Description)) {
+	return query(ctx, s, n, func(a *actor, respond func(Description)) {
 		if a.exists {
 			respond(Description{a.core.State(), a.core.Current()})
 		} else {

@@ -159,17 +159,27 @@ func (s *Shard) List(ctx context.Context, tenant, namespace string) ([]groupstor
 // call runs a request on a group's actor and waits for its response. The request may respond later,
 // during another request or a timeout. If another writer has changed the group, it runs once more.
 func call[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(a *actor, respond func(T))) (T, int16) {
+	result, err := callOrFail(ctx, s, n, request)
+	return result, codeOf(err)
+}
+
+// callOrFail is like call, but returns the cause of a failure.
+func callOrFail[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(*actor, func(T))) (T, error) {
 	result, err := callOnce(ctx, s, n, request)
 	if errors.Is(err, actors.ErrFenced) {
-		result, err = callOnce(ctx, s, n, request)
+		return callOnce(ctx, s, n, request)
 	}
+	return result, err
+}
+
+func codeOf(err error) int16 {
 	switch {
 	case err == nil:
-		return result, errcode.None
+		return errcode.None
 	case errors.Is(err, actors.ErrBusy):
-		return result, errcode.CoordinatorNotAvailable
+		return errcode.CoordinatorNotAvailable
 	}
-	return result, errcode.NotCoordinator // every client finds the coordinator again and retries
+	return errcode.NotCoordinator // every client finds the coordinator again and retries
 }
 
 func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(*actor, func(T))) (none T, _ error) {

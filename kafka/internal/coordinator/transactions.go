@@ -169,7 +169,7 @@ func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, Pendin
 		offsets Offsets
 		pending Pending
 	}
-	r, code := call(ctx, s, n, func(a *actor, respond func(result)) {
+	r, code := query(ctx, s, n, func(a *actor, respond func(result)) {
 		pending := Pending{}
 		for slot := range a.transactions.slots.Open {
 			for p := range slot.Offsets {

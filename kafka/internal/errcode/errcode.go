@@ -3,7 +3,12 @@
 // Package errcode lists the Kafka error codes that the listener returns.
 package errcode
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+
+	native "margay.dev/wire/code"
+)
 
 // The codes have the names and numbers of the Kafka protocol guide.
 const (
@@ -93,6 +98,15 @@ func New(code int16, format string, args ...any) *Error {
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s (Kafka error %d)", e.Message, e.Code) }
+
+// OrReadOnly returns e. If cause is the refusal of a read-only site, the result has its message instead,
+// which names the new site.
+func (e *Error) OrReadOnly(cause error) *Error {
+	if !errors.Is(cause, native.ReadOnly) {
+		return e
+	}
+	return &Error{Code: e.Code, Message: native.From(cause).Message}
+}
 
 // Fields returns the error code and message of a response. If e is nil, they report success.
 func (e *Error) Fields() (int16, *string) {

@@ -107,7 +107,7 @@ func setupError(err error) *errcode.Error {
 	case errors.Is(err, code.Unsupported):
 		return errcode.New(refused, "%s", code.From(err).Message)
 	}
-	return errcode.New(errcode.CoordinatorNotAvailable, "the first transaction needs a reachable control plane of this release: %v", err)
+	return errcode.New(errcode.CoordinatorNotAvailable, "the first transaction needs a reachable control plane of this release: %v", err).OrReadOnly(err)
 }
 
 func (t *Service) askControlPlane(ctx context.Context) error {
