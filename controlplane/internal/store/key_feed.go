@@ -13,8 +13,8 @@ import (
 
 // KeysSince returns the API keys, roles and providers that changed after a head. If the head is zero, not part
 // of the catalog's history or older than the journal, it returns all. The caller must not modify
-// the slices in the result.
-func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
+// the slices in the result. With needProviders, it returns the providers in any case.
+func (st *State) KeysSince(after Head, needProviders bool) brokerapi.KeyChanges {
 	c := brokerapi.KeyChanges{Head: st.Head, Keys: map[string]brokerapi.Key{}, Roles: map[string]brokerapi.Role{}}
 	var keys, roles []string
 	var providersChanged bool
@@ -52,7 +52,8 @@ func (st *State) KeysSince(after Head) brokerapi.KeyChanges {
 			c.RemovedRoles = append(c.RemovedRoles, role)
 		}
 	}
-	if c.Full || providersChanged {
+	c.SameProviders = !c.Full && !providersChanged && !needProviders
+	if !c.SameProviders {
 		c.Providers = st.brokerProviders()
 	}
 	return c

@@ -26,7 +26,7 @@ type keyDirectory struct {
 	head      brokerapi.Head
 	keys      map[string]brokerapi.Key
 	roles     map[string]brokerapi.Role
-	providers map[string]brokerapi.Provider // replaced, and never modified
+	providers map[string]brokerapi.Provider // nil if unknown; replaced, and never modified
 	logins    brokerapi.LoginIndex          // of keys
 	edits     uint64                        // counts the changes of keys, roles and providers
 	confirmed time.Time                     // when the copy was last known to be current; zero if there is none
@@ -36,10 +36,10 @@ func newKeyDirectory() *keyDirectory {
 	return &keyDirectory{received: make(chan struct{}, 1), keys: map[string]brokerapi.Key{}, roles: map[string]brokerapi.Role{}, logins: brokerapi.LoginIndex{}}
 }
 
-func (d *keyDirectory) position() brokerapi.Head {
+func (d *keyDirectory) request() brokerapi.KeysRequest {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.head
+	return brokerapi.KeysRequest{Head: d.head, NeedProviders: d.providers == nil}
 }
 
 // apply applies the changes since base, unless another instance has delivered some first.
@@ -60,7 +60,10 @@ func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at ti
 	for _, id := range c.RemovedKeys {
 		d.logins.Replace(id, d.keys[id], brokerapi.Key{})
 	}
-	providersChanged := c.Full || c.Providers != nil
+	// An earlier release does not report providers, so any of them may have been added or deleted. They
+	// become unknown, and the next request to an upgraded instance fetches them.
+	providersOutdated := d.providers != nil && c.Head != base && !c.SameProviders
+	providersChanged := c.Full || c.Providers != nil || providersOutdated
 	if providersChanged {
 		d.providers = c.Providers
 	}

@@ -51,11 +51,11 @@ func (a *Agent) hasRecentKeys() bool {
 // followKeys polls an instance for changes of the keys until ctx ends.
 func (a *Agent) followKeys(ctx context.Context, in *instance) error {
 	for reported := false; ctx.Err() == nil; {
-		base := a.keys.position()
+		request := a.keys.request()
 		var changes brokerapi.KeyChanges
-		err := a.call(ctx, in, brokerapi.KeysPath, a.catalog.position(), base, &changes)
+		err := a.call(ctx, in, brokerapi.KeysPath, a.catalog.position(), request, &changes)
 		if err == nil {
-			a.keys.apply(base, &changes, time.Now())
+			a.keys.apply(request.Head, &changes, time.Now())
 			reported = false
 			continue
 		}
@@ -89,9 +89,6 @@ func (a *Agent) loadKeys() {
 	case saved.Cluster != a.cfg.Cluster:
 		a.log.Warn("ignoring the saved API keys of another cluster", "file", path)
 	default:
-		if saved.Providers == nil { // an earlier release saved or sent the keys, so ask for everything again
-			saved.Head = brokerapi.Head{}
-		}
 		age := max(a.cfg.Wall().Sub(info.ModTime()), 0)
 		a.keys.apply(brokerapi.Head{}, &saved.KeyChanges, time.Now().Add(-age))
 	}

@@ -45,7 +45,7 @@ func TestRevocationsOverrideAnOlderKeyDirectory(t *testing.T) {
 		}
 	}
 	changes.Head.Version++
-	d.apply(d.position(), &changes, time.Now())
+	d.apply(d.request().Head, &changes, time.Now())
 	if edits, _ := d.state(); edits != 1 {
 		t.Errorf("%d edits, although the second response changed nothing", edits)
 	}
@@ -74,4 +74,31 @@ func TestSavedKeysMustBeAboutAsRecentAsTheCatalog(t *testing.T) {
 			t.Errorf("%s: verified: %v", name, ok)
 		}
 	}
+}
+
+func TestProviderIsFetchedAfterAnEarlierReleaseHasReportedItsVersion(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, "")
+	cfg := l.config("b1")
+	cfg.FollowKeys = true
+	b := l.start(cfg)
+	known := func() bool {
+		_, ok := b.keys.provider(control.DefaultTenant, "sso")
+		return ok
+	}
+	spec := control.ProviderSpec{Name: "sso", Issuer: l.urls[0], Audience: "margay"}
+	must(l.api.Tenancy().Providers(control.DefaultTenant).Create(t.Context(), spec))
+	l.await("the provider", known)
+	b.stop()
+
+	// Replay that history, with the last change from an instance that does not report providers.
+	d, before := newKeyDirectory(), brokerapi.Head{Version: 1}
+	d.apply(brokerapi.Head{}, &brokerapi.KeyChanges{Head: before, Full: true, Providers: map[string]brokerapi.Provider{}}, time.Now())
+	d.apply(before, &brokerapi.KeyChanges{Head: b.keys.request().Head}, time.Now())
+	if !d.request().NeedProviders {
+		t.Fatal("the broker trusts its outdated providers")
+	}
+	must(0, writeChecked(filepath.Join(cfg.Dir, KeysFileName), keysFormat, savedKeys{"lab", d.snapshot()}, func(string) {}))
+	b = l.start(b.cfg)
+	l.await("the provider that the broker has missed", known)
 }

@@ -9,10 +9,18 @@ import (
 	"margay.dev/wire/token"
 )
 
-// KeysPath returns the [KeyChanges] since the [Head] in the request's body. If there are none, the
+// KeysPath returns the [KeyChanges] for a [KeysRequest]. If there are none, the
 // control plane holds the request for [PollWait]. Only brokers that accept Kafka logins send it.
 // Earlier releases respond with 404.
 const KeysPath = Prefix + "keys"
+
+// KeysRequest describes the keys that a broker has. Earlier releases send and read only the head.
+type KeysRequest struct {
+	Head
+
+	// NeedProviders asks for all providers at once, even if nothing has changed.
+	NeedProviders bool `json:"need_providers,omitempty"`
+}
 
 // KeyChanges is the difference between the API keys and roles of two versions of the catalog.
 type KeyChanges struct {
@@ -25,9 +33,11 @@ type KeyChanges struct {
 	Roles        map[string]Role `json:"roles,omitempty"`
 	RemovedKeys  []string        `json:"removed_keys,omitempty"`
 	RemovedRoles []string        `json:"removed_roles,omitempty"`
-	// Providers holds all OpenID Connect providers, by "tenant/name". It is nil if none has changed, and in
-	// the responses of earlier releases.
+	// Providers holds all OpenID Connect providers, by "tenant/name". It is nil with SameProviders, and
+	// in the responses of earlier releases.
 	Providers map[string]Provider `json:"providers,omitzero"`
+	// SameProviders reports that no provider has changed.
+	SameProviders bool `json:"same_providers,omitempty"`
 }
 
 // Key can verify an API key, but does not contain it.
