@@ -6,15 +6,36 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
-// onTerminal starts a command line on a new terminal, which is the process's in and err.
+// onTerminal types a margay command at a prompt.
 func (h *home) onTerminal(line string) *process {
 	h.t.Helper()
+	return h.atPrompt(`"$margay" ` + line)
+}
+
+// atPrompt types a line into an interactive shell, which then exits with the line's status.
+func (h *home) atPrompt(line string) *process {
+	h.t.Helper()
+	p := h.inSession("--norc", "--noediting", "-i")
+	p.name = line
+	p.say(line + "; exit\n")
+	return p
+}
+
+// inSession starts bash on a new controlling terminal, which is the process's in and err.
+func (h *home) inSession(args ...string) *process {
+	h.t.Helper()
+	shell := exec.CommandContext(h.t.Context(), "bash", args...)
+	shell.Env = append([]string{"margay=" + h.command().Path, "HISTFILE="}, h.env...)
+	shell.Dir = h.dir
+	shell.SysProcAttr = &unix.SysProcAttr{Setsid: true, Setctty: true}
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	h.must(err)
 	h.must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
@@ -23,7 +44,7 @@ func (h *home) onTerminal(line string) *process {
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	h.must(err)
 	defer terminal.Close()
-	p := &process{t: h.t, name: line, cmd: h.command(strings.Fields(line)...), in: keyboard, err: newRecord(), done: make(chan struct{})}
+	p := &process{t: h.t, name: shell.String(), cmd: shell, in: keyboard, err: newRecord(), done: make(chan struct{})}
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = terminal, terminal, terminal
 	h.must(p.cmd.Start())
 	go func() {
@@ -54,7 +75,7 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 		"stream update s --tiered":      "ends gets",
 		"stream update s --keep newest": "every record but the newest",
 		"stream update s --max-age 1s":  "older than 1s",
-		"trim s --before latest":        "before latest",
+		"trim s --before latest":        "of s before latest",
 		"group delete s g":              "its dead letters",
 		"del s --all":                   "every key",
 		"deadletter discard s g --all":  "every dead letter",
@@ -81,4 +102,23 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 	h.ok("stream", "create", "s")
 	respond(late, "y", 4)
 	h.ok("stream", "info", "s")
+}
+
+func TestScriptOnATerminalIsWarnedAndNotAsked(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "stream create s")
+	const trim = `"$margay" trim s --before latest`
+	wantWarning := func(p *process) {
+		t.Helper()
+		p.await(p.err, "permanently")
+		if !strings.Contains(p.err.String(), "warning: this") || p.exit(patience) != 0 {
+			t.Errorf("%s: %s", p.name, p.err)
+		}
+	}
+	for name, script := range map[string]string{"plain": trim, "exec": "exec " + trim, "job-control": "set -m\n" + trim} {
+		h.must(os.WriteFile(filepath.Join(h.dir, name), []byte(script+"\n"), 0o600))
+		wantWarning(h.atPrompt("sh " + name))
+		wantWarning(h.atPrompt("bash " + name))
+	}
+	wantWarning(h.inSession("-c", trim)) // as with ssh -t
 }

@@ -61,6 +61,7 @@ func run() int {
 			InTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 			OutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 			ErrTerminal: term.IsTerminal(int(os.Stderr.Fd())),
+			Typed:       typedAtPrompt(executable),
 			Color:       os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		},
 	})

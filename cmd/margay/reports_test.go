@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -36,6 +37,9 @@ func TestCommandsReportCausesAndHints(t *testing.T) {
 		{"sub s --end --context app.yaml", 4, "subscribe to read", ""},
 		{"get c k --context app.yaml", 4, "read to get", "publish"},
 		{"consume q --group g --count 1 --context app.yaml", 4, "consume to join", ""},
+		{"sub s --end --context app.yaml", 4, "grants subscribe", ""},
+		{"get c k --context app.yaml", 4, "grants read", ""},
+		{"consume q --group g --count 1 --context app.yaml", 4, "grants consume", ""},
 		{"stream list", 0, "in the store", ""},
 		{"stream info cold", 0, "in the store", ""},
 		{"get cold k", 4, "tiered", "upgrade"},
@@ -102,6 +106,29 @@ func TestLinesReportTheirWaitForSpace(t *testing.T) {
 	p := h.start("pub", "s", "--lines")
 	p.say("first\n")
 	p.await(p.err, "waiting for space")
+}
+
+func TestStockAdviceSuitsEveryCauseOfItsCode(t *testing.T) {
+	for c, wrong := range map[code.Code]string{
+		code.Unsupported:   "upgrade",      // tiered and scattered streams refuse some requests in any release
+		code.AlreadyExists: "another name", // the caller may only have changed a setting
+		code.Timeout:       "producer",     // reads have none
+	} {
+		if strings.Contains(c.Remedy(), wrong) {
+			t.Errorf("%v: %s", c, c.Remedy())
+		}
+	}
+}
+
+func TestDockerRecipeWarnsOfItsOpenKafkaPort(t *testing.T) {
+	readme, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(string(readme)), " ")
+	if _, recipe, found := strings.Cut(text, "docker run"); found && !strings.Contains(recipe, "Docker 28") {
+		t.Error("the README does not warn that the local network reaches ports on 127.0.0.1 before Docker 28")
+	}
 }
 
 func TestVersionIsTheSameEverywhere(t *testing.T) {

@@ -27,10 +27,10 @@ func addYesFlag(cmd *cobra.Command) {
 
 func saidYes(cmd *cobra.Command) bool { return cmd.Flag("yes").Value.String() == "true" }
 
-// asks reports whether a person would see a question and could respond. A script inherits its caller's
-// terminal, so output for programs counts as a script too.
+// asks reports whether a person would see a question and could respond. Output for programs counts as
+// a script.
 func (a *app) asks(cmd *cobra.Command) bool {
-	return !saidYes(cmd) && a.Streams.InTerminal && a.Streams.ErrTerminal && a.Format() == output.Text
+	return !saidYes(cmd) && a.Streams.Typed && a.Streams.ErrTerminal && a.Format() == output.Text
 }
 
 // withConsent runs step under the rule. The loss completes "this permanently ...", and is empty if the

@@ -58,6 +58,7 @@ func Main(ctx context.Context, p command.Process) int {
 		effect = exit.Writes
 	}
 	r := exit.Describe(err, effect)
+	adviseGrant(cmd, &r)
 	r.What, r.Coded, r.Do = a.WithRealNames(r.What), a.WithRealNames(r.Coded), a.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit
@@ -89,8 +90,9 @@ Exit codes:
 Flags override environment variables (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
 MARGAY_CA, MARGAY_TIMEOUT), which override the context.
 
-A command that deletes data permanently asks first on a terminal. If its input or standard error is
-redirected, or with --output json or raw, it goes ahead and warns. --yes skips both.
+A command that deletes data permanently asks first if you type it at the prompt of bash or zsh. In
+a script, under sudo, with redirected input or standard error, or with --output json or raw, it goes
+ahead and warns. --yes skips both.
 
 Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or binary (10GiB,
 10Gi). A time without a zone is local time.`,
