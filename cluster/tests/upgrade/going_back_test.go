@@ -17,6 +17,7 @@ import (
 
 // Every process is upgraded. One broker holds the format version back, if it would rise by itself. The new
 // release then stores all that the version permits, and the processes return to the old one, which must serve it.
+// From release 0.9 on, no process gets any setting for that.
 func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -24,9 +25,6 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 		"joined":   {"b1", "b2", "b3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name == "postgres" {
-				t.Skip("`./task compat-all` runs this store")
-			}
 			t.Parallel()
 			r := startRolling(t, format, order)
 			if format >= control.FormatTransactions {
