@@ -48,8 +48,12 @@ func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err 
 	if err != nil {
 		return nil, 0, err
 	}
-	if len(groups) == 0 || slices.ContainsFunc(groups, func(g *GroupInfo) bool { return g.Config.Filter == nil }) {
-		return shards, largestBacklog(groups, shards), nil
+	if len(groups) == 0 {
+		n, err = q.retained(ctx, shards)
+		return shards, n, err
+	}
+	if slices.ContainsFunc(groups, func(g *GroupInfo) bool { return g.Config.Filter == nil }) {
+		return shards, largestBacklog(groups), nil
 	}
 	if n, err = q.unmatched(ctx); err != nil {
 		return nil, 0, err
@@ -60,7 +64,7 @@ func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err 
 		byFilter[filter] = append(byFilter[filter], g)
 	}
 	for _, alike := range byFilter {
-		n += largestBacklog(alike, shards)
+		n += largestBacklog(alike)
 	}
 	return shards, n, nil
 }
@@ -83,12 +87,19 @@ func (q *Queue) unmatched(ctx context.Context) (uint64, error) {
 	return sum(counts), orNil(err)
 }
 
-func largestBacklog(groups []*GroupInfo, shards []Offsets) (n uint64) {
-	if len(groups) == 0 {
-		for i := range shards {
-			n += shards[i].Latest - shards[i].Earliest
-		}
+// retained counts the messages in the shards' readable ranges.
+func (q *Queue) retained(ctx context.Context, shards []Offsets) (n uint64, _ error) {
+	holes, err := q.c.Holes(ctx, q.name, shards)
+	if err != nil {
+		return 0, err
 	}
+	for _, s := range shards {
+		n += holes.Records(s, s.Earliest, s.Latest)
+	}
+	return n, nil
+}
+
+func largestBacklog(groups []*GroupInfo) (n uint64) {
 	for _, g := range groups {
 		n = max(n, g.Ready+g.Delayed+g.InFlight+g.Dead)
 	}

@@ -202,6 +202,8 @@ func (c *caller) attempt(ctx context.Context, n int, request, response wire.Fram
 // shardOfRequest returns the shard whose leader must serve a request, if there is one.
 func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool) {
 	switch f := request.(type) {
+	case *wire.HoleList:
+		return f.Log, f.Shard, true
 	case *wire.Offsets:
 		return f.Log, f.Shard, true
 	case *wire.FindLoss:

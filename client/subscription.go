@@ -286,7 +286,7 @@ func (s *Subscription) PendingGaps() map[uint32]Gap {
 }
 
 // Lag returns the number of committed records not yet read, according to the brokers' latest
-// reports.
+// reports. It includes any [Holes] that the subscription has yet to pass.
 func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()

@@ -32,6 +32,7 @@ import (
 type Operator struct {
 	brokers link.Router
 	bounds  link.Memo[groupstore.Partition, wire.OffsetsOk]
+	holes   link.Memo[groupstore.Partition, wire.Holes]
 	next    link.Memo[position, wire.OffsetsOk] // responses to NextRecord
 }
 
@@ -149,7 +150,7 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	return doc
 }
 
-// measureAll measures the rows concurrently, because each costs up to three round trips.
+// measureAll measures the rows concurrently, because each costs up to four round trips.
 func (o *Operator) measureAll(ctx context.Context, g *groupstore.Group, rows map[groupstore.Partition]control.KafkaOffset) []control.KafkaOffset {
 	return protocol.ForEachGroup(slices.Collect(maps.Keys(rows)), func(p groupstore.Partition) control.KafkaOffset {
 		return o.measure(ctx, g, p, rows[p])
@@ -173,12 +174,27 @@ func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstor
 	if left > 0 && o.isEmpty(ctx, logOf(g, row.Topic), p, uint64(from), bounds.Latest) {
 		left = 0 // most clients commit only after a record, so they would never catch up
 	}
+	if left > 0 {
+		left = int64(o.holesOf(ctx, logOf(g, row.Topic), p).Outside(uint64(from), bounds.Latest))
+	}
 	if row.Offset == nil {
 		row.Uncommitted = left
 	} else {
 		row.Lag = &left
 	}
 	return row
+}
+
+// holesOf returns no holes if the request fails, as it does with a broker of an earlier release.
+func (o *Operator) holesOf(ctx context.Context, log string, p groupstore.Partition) *wire.Holes {
+	holes, err := o.holes.Get(p, func() (holes wire.Holes, err error) {
+		err = o.brokers.Call(ctx, log, p.Shard, &wire.HoleList{Log: p.Log, Shard: p.Shard}, &holes)
+		return holes, err
+	})
+	if err != nil {
+		return &wire.Holes{}
+	}
+	return &holes
 }
 
 // isEmpty reports whether the offsets [from, until) are known to have no record that a consumer would

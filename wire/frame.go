@@ -125,6 +125,8 @@ const (
 	TypePlaced Type = 104
 
 	TypeNextRecord Type = 105
+	TypeHoleList   Type = 106
+	TypeHoles      Type = 107
 
 	TypeScheduleCommand Type = 110
 	TypeScheduleDone    Type = 111
@@ -171,7 +173,7 @@ var typeNames = [...]string{
 	TypeGetNewest: "get_newest", TypeListNewest: "list_newest", TypeNewest: "newest",
 	TypeSlot: "slot", TypeListenerCall: "listener_call", TypeListenerReply: "listener_reply",
 	TypePlace: "place", TypePlaced: "placed",
-	TypeNextRecord: "next_record",
+	TypeNextRecord: "next_record", TypeHoleList: "hole_list", TypeHoles: "holes",
 
 	TypeScheduleCommand: "schedule_command", TypeScheduleDone: "schedule_done",
 	TypeScheduleQuery: "schedule_query", TypeSchedules: "schedules",

@@ -269,6 +269,8 @@ func samples() []sample {
 			nightly, {Name: "sweep", Paused: true, Problem: "storage is full", Withheld: true, Settings: batch.ScheduleSettings{Every: 60_000_000}},
 		}}},
 		{"waiting", 7, &Waiting{Replicating: true}},
+		{"hole_list", 35, &HoleList{Log: log, Shard: 1}},
+		{"holes", 35, &Holes{Ranges: []batch.OffsetRange{{From: 5, To: 9}, {From: 20, To: 1 << 32}}}},
 		{"find_loss", 31, &FindLoss{Log: log, Shard: 1, After: "log/1/a"}},
 		{"loss", 31, &Loss{More: true, Objects: []LostObject{{Name: "log/1/b", From: 250, To: 500}, {Name: "log/1/c", From: 500, To: 750, Damaged: true}}}},
 		{"accept_loss", 32, &AcceptLoss{Log: log, Shard: 1, Objects: []string{"log/1/b", "log/1/c"}}},

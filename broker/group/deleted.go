@@ -16,12 +16,15 @@ import (
 // follower derives its gaps from the batches around them.
 const minReserved = 1 << 31
 
+// Reserved reports whether the gap of a repair stands for an unknown number of records, possibly none.
+func (x Span) Reserved() bool { return x.To-x.From >= minReserved }
+
 // NoteReserved finds the gaps of unknown length among those of repairs. Their offsets do not count as
 // lost messages.
 func (s *Groups) NoteReserved(gaps []Span) {
 	s.env.log.reserved = ranges{}
 	for _, x := range gaps {
-		if x.To-x.From >= minReserved {
+		if x.Reserved() {
 			s.env.log.reserved.add(x.From, x.To)
 		}
 	}

@@ -96,7 +96,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeReadCopy, wire.TypeCopyFrom, wire.TypeCopyRound, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
 		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
-		wire.TypeCall, wire.TypeAwaitCall:
+		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -135,6 +135,8 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return reply(l, h, body, &wire.Lookup{}, l.lookup)
 	case wire.TypeOffsets:
 		return reply(l, h, body, &wire.Offsets{}, l.offsets)
+	case wire.TypeHoleList:
+		return reply(l, h, body, &wire.HoleList{}, l.holes)
 	case wire.TypeNextRecord:
 		return replyAsync(l, h, body, &wire.NextRecord{}, func(f *wire.NextRecord) (wire.Frame, error) { return l.nextRecord(ctx, f) })
 	case wire.TypeScheduleCommand:

@@ -20,6 +20,18 @@ func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 	return frameOrNil(boundsOf(s))
 }
 
+func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
+	s, err := l.mayMeasure(f.Log, f.Shard)
+	if err != nil {
+		return nil, err
+	}
+	holes := s.Holes()
+	if err := s.CheckLease(); err != nil {
+		return nil, err
+	}
+	return holes, nil
+}
+
 // nextRecord is like offsets, but moves Earliest past the offsets that have no record to deliver.
 func (l *lane) nextRecord(ctx context.Context, f *wire.NextRecord) (wire.Frame, error) {
 	s, err := l.mayMeasure(f.Log, f.Shard)

@@ -177,7 +177,7 @@ func (s *Subscription) sendSlice(p *part, b batch.Batch, x selected) error {
 		s.tally.delivery(x.records, len(x.frame))
 		return s.write(x.frame)
 	}
-	s.tally.gap(wire.GapUnreadable, b.BaseOffset(), b.NextOffset())
+	s.tally.gap(wire.GapUnreadable, b.NextOffset()-b.BaseOffset())
 	s.out = wire.AppendFrame(s.out, 0, &wire.Gap{Shard: p.id, From: b.BaseOffset(), To: b.NextOffset(), Reason: wire.GapUnreadable})
 	return nil
 }

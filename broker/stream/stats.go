@@ -41,9 +41,9 @@ func (t *tally) delivery(records, bytes int) {
 	t.bytes += uint64(bytes)
 }
 
-func (t *tally) gap(why wire.GapReason, from, to uint64) {
+func (t *tally) gap(why wire.GapReason, records uint64) {
 	t.gaps[why-1]++
-	t.lost[why-1] += to - from
+	t.lost[why-1] += records
 }
 
 // count adds the tally of one iteration to the stats.

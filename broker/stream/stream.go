@@ -300,7 +300,7 @@ func (s *Subscription) gap(p *part, from, to uint64, why wire.GapReason) {
 		return
 	}
 	s.out = wire.AppendFrame(s.out, 0, &wire.Gap{Shard: p.id, From: from, To: to, Reason: why})
-	s.tally.gap(why, from, to)
+	s.tally.gap(why, p.shard.Unreserved(from, to))
 	p.next = to
 }
 

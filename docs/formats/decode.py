@@ -1000,6 +1000,8 @@ FRAMES |= {
     111: ("schedule_done", [("created", "bool"), ("changed", "bool"), ("offset", "Q"), ("schedule", "schedule")]),
     112: ("schedule_query", [("log", "log"), ("shard", "I"), ("name", "name_or_none"), ("after", "name_or_none"), ("limit", "I")]),
     113: ("schedules", [("more", "bool"), ("schedules", SCHEDULE)]),
+    106: ("hole_list", [("log", "log"), ("shard", "I")]),
+    107: ("holes", [("ranges", [("from", "Q"), ("to", "Q")])]),
     120: ("find_loss", [("log", "log"), ("shard", "I"), ("after", "text")]),
     121: ("loss", [("more", "bool"), ("objects", [("name", "text"), ("from", "Q"), ("to", "Q"), ("damaged", "bool")])]),
     122: ("accept_loss", [("log", "log"), ("shard", "I"), ("objects", "addresses")]),

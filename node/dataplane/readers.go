@@ -123,16 +123,23 @@ func (r *readers) Cursors(ctx context.Context) (docs []control.CursorDocument, e
 		return nil, err
 	}
 	shards, err := r.client.Offsets(ctx, r.log)
+	if err != nil {
+		return nil, err
+	}
+	holes, err := r.client.Holes(ctx, r.log, shards)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range cursors {
 		if int(c.Shard) < len(shards) { // unless the log was replaced meanwhile
 			s := shards[c.Shard]
 			docs = append(docs, control.CursorDocument{
 				Name: c.Name, Shard: c.Shard, Offset: c.Offset, Generation: c.Generation, Held: c.Held, Updated: c.Updated.UTC(),
-				Lag: s.Latest - min(s.Latest, max(c.Offset, s.Earliest)),
+				Lag: holes.Records(s, c.Offset, s.Latest),
 			})
 		}
 	}
-	return docs, err
+	return docs, nil
 }
 
 func (r *readers) DeleteCursor(ctx context.Context, cursor string) error {

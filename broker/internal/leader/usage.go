@@ -3,15 +3,12 @@
 package leader
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
-	"margay.dev/broker/group"
-	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -24,8 +21,8 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	if log := s.log.Load(); log != nil {
 		u.Bytes = segmentBytes(log)
 	}
-	gaps := s.gaps(&v)
-	u.Skipped = int64(offsetsWithin(gaps, u.Earliest, u.Latest))
+	holes := s.Holes()
+	u.Skipped = int64(u.Latest - min(u.Earliest, u.Latest) - holes.Outside(u.Earliest, u.Latest))
 	if v.Tiered() {
 		u.RemoteBytes, u.BacklogBytes = v.Manifest.Bytes, s.backlog(&v).Bytes
 	}
@@ -43,7 +40,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 		return u, nil
 	}
 	err = s.Ask(ctx, func(c *shard.Core) {
-		u.Consumers = consumersOf(c, gaps)
+		u.Consumers = consumersOf(c, holes)
 		if s.cfg.KeepUnsettled {
 			u.Depth, u.Unmatched = int64(c.Depth()), int64(c.Unmatched())
 			for _, x := range u.Consumers {
@@ -58,39 +55,12 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	return u, nil
 }
 
-// gaps returns the ranges of offsets that have no records, ordered by their start. They may overlap.
-func (s *Shard) gaps(v *shard.View) (gaps []group.Span) {
-	if log := s.log.Load(); log != nil {
-		gaps = repair.DeletedOffsets(log.Log)
-	}
-	if v.Tiered() {
-		for h := range v.Manifest.Holes() {
-			gaps = append(gaps, group.Span{From: h.From.Offset, To: h.To.Offset})
-		}
-	}
-	slices.SortFunc(gaps, func(a, b group.Span) int { return cmp.Compare(a.From, b.From) })
-	return gaps
-}
-
-// offsetsWithin counts the offsets of [from, to) that are in the result of [Shard.gaps].
-func offsetsWithin(gaps []group.Span, from, to uint64) (n uint64) {
-	for _, g := range gaps {
-		begin, end := max(g.From, from), min(g.To, to)
-		if begin < end {
-			n += end - begin
-			from = end
-		}
-	}
-	return n
-}
-
-func consumersOf(c *shard.Core, gaps []group.Span) (all []brokerapi.ConsumerUsage) {
+func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsage) {
 	v := c.View()
 	for _, x := range c.Cursors() {
-		next := min(v.Ceiling, max(x.Offset, v.Start.Offset))
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
-			Lag: int64(v.Ceiling - next - offsetsWithin(gaps, next, v.Ceiling)),
+			Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)),
 		})
 	}
 	for _, g := range c.GroupInfos() {

@@ -90,12 +90,16 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	if err != nil {
 		return fmt.Errorf("offsets of %s: %w", full, err)
 	}
+	holes, err := c.Holes(ctx, full, shards)
+	if err != nil {
+		return fmt.Errorf("holes of %s: %w", full, err)
+	}
 	var rows [][]string
 	for _, x := range all {
 		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, 0, x.Held, utc(x.Updated)}
 		if i := slices.IndexFunc(shards, func(o client.Offsets) bool { return o.Shard == x.Shard }); i >= 0 {
 			o := shards[i]
-			v.Behind = o.Latest - min(o.Latest, max(x.Offset, o.Earliest))
+			v.Behind = holes.Records(o, x.Offset, o.Latest)
 		}
 		switch a.Format() {
 		case output.JSON:

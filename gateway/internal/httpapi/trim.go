@@ -26,14 +26,15 @@ type trimInput struct {
 }
 
 type trimResult struct {
-	Deleted uint64 `json:"deleted" doc:"Offsets that are no longer readable"`
-	Kept    uint64 `json:"kept" doc:"Offsets that remain in the selected shards"`
+	Deleted uint64 `json:"deleted" doc:"Offsets that were readable, and no longer are"`
+	Kept    uint64 `json:"kept" doc:"Offsets that remain in the selected shards, except those that a repair has left empty"`
 	Before  string `json:"before" doc:"The first offset of each shard as SHARD/OFFSET. After a dry run, pass it as before to delete exactly those records"`
 }
 
 // shardTrim is the trim of one shard.
 type shardTrim struct {
 	client.Offsets
+	holes  client.Holes
 	before control.Start
 	start  uint64 // the first offset afterwards
 }
@@ -81,8 +82,8 @@ func (in *trimInput) run(ctx context.Context, c *call) (result trimResult, _ err
 	}
 	starts := make([]string, len(trims))
 	for i, t := range trims {
-		result.Deleted += t.start - min(t.Earliest, t.start)
-		result.Kept += t.Latest - min(t.start, t.Latest)
+		result.Deleted += t.holes.Records(t.Offsets, t.Earliest, t.start)
+		result.Kept += t.holes.Records(t.Offsets, t.start, t.Latest)
 		starts[i] = fmt.Sprintf("%d/%d", t.Shard, t.start)
 	}
 	result.Before = strings.Join(starts, ",")
@@ -128,9 +129,13 @@ func (in *trimInput) plan(ctx context.Context, c *call) ([]*shardTrim, error) {
 	if before.Kind == control.StartAtOffset && len(ranges) > 1 {
 		return nil, badRequest("before: an offset needs exactly one shard, because each shard has its own offsets")
 	}
+	holes, err := c.session.client.Holes(ctx, c.log, ranges)
+	if err != nil {
+		return nil, err
+	}
 	trims := make([]*shardTrim, len(ranges))
 	for i, r := range ranges {
-		t := &shardTrim{Offsets: r, before: before}
+		t := &shardTrim{Offsets: r, holes: holes, before: before}
 		if offset, listed := offsets[r.Shard]; listed {
 			t.before = control.Start{Kind: control.StartAtOffset, Offset: offset}
 		} else if before.Kind == control.StartLatest {

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+
+	"margay.dev/wire"
+)
+
+// Holes holds the offsets of a log that a repair or an accepted loss has left empty. One repair can
+// skip billions, so the difference of two offsets may be far above the number of records.
+type Holes struct {
+	byShard map[uint32]*wire.Holes
+}
+
+// Records counts the offsets of [from, to) that are in a shard's readable range, and in no hole.
+func (h Holes) Records(shard Offsets, from, to uint64) uint64 {
+	holes, ok := h.byShard[shard.Shard]
+	if !ok {
+		holes = &wire.Holes{}
+	}
+	return holes.Outside(max(from, shard.Earliest), min(to, shard.Latest))
+}
+
+// Holes returns the holes in shards that [Client.Offsets] has returned. It needs the same grant. A
+// broker before release 0.10 reports none.
+func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Holes, error) {
+	info, err := c.lookup(ctx, name)
+	if err != nil {
+		return Holes{}, err
+	}
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	lists := make([]wire.Holes, len(shards))
+	err = inWaves(len(shards), func(i int) *Error {
+		err := c.caller.call(ctx, &wire.HoleList{Log: info.Log, Shard: shards[i].Shard}, &lists[i])
+		if err != nil && err.Code != ErrUnsupported {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		return Holes{}, err
+	}
+	h := Holes{byShard: map[uint32]*wire.Holes{}}
+	for i, s := range shards {
+		h.byShard[s.Shard] = &lists[i]
+	}
+	return h, nil
+}
