@@ -139,7 +139,7 @@ func configOf(s *batch.GroupSettings) GroupConfig {
 	c := GroupConfig{
 		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
 		DeadLetterExpired: s.DeadExpired, PriorityAge: micros(s.PriorityAge), MaxDeadLetters: int(s.MaxDead),
-		Filter: (*KeyFilter)(s.Filter),
+		Filter: (*KeyFilter)(presentFilter(s)),
 	}
 	if s.MaxAttempts == 0 {
 		c.MaxAttempts = Unlimited

@@ -26,6 +26,14 @@ func MatchKeys(pattern string, more ...string) *KeyFilter {
 // String lists the filter's parts in a fixed order. The receiver may be nil.
 func (f *KeyFilter) String() string { return (*batch.KeyFilter)(f).String() }
 
+// presentFilter returns the filter of some settings, or nil. A broker reports a removed one as empty.
+func presentFilter(s *batch.GroupSettings) *batch.KeyFilter {
+	if s.Filter.Len() == 0 {
+		return nil
+	}
+	return s.Filter
+}
+
 // checkFilter refuses a filter unless the broker supports filters. Such a broker has none to remove, so an
 // empty one is dropped.
 func (g *Group) checkFilter(s *batch.GroupSettings) *Error {

@@ -47,6 +47,9 @@ type GroupTotals struct {
 	DeadLettered, Redriven, Discarded uint64
 	// FailedAttempts counts attempts that did not end with an ack.
 	FailedAttempts uint64
+	// LostIsUpperBound is set if a group that has or had a filter has losses. They include any messages that
+	// were removed before the broker had compared them with the filter.
+	LostIsUpperBound bool `json:",omitempty"`
 }
 
 // GroupConsumer is a consumer of a group.
@@ -211,6 +214,7 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 	t.Expired += x.Totals.Expired
 	t.Cancelled += x.Totals.Cancelled
 	t.Lost += x.Totals.Lost
+	t.LostIsUpperBound = t.LostIsUpperBound || x.Totals.Lost > 0 && x.Settings.Filter != nil
 	t.DeadLettered += x.Totals.Dead
 	t.Redriven += x.Totals.Redriven
 	t.Discarded += x.Totals.Discarded

@@ -76,6 +76,7 @@ func commandFor(op wire.GroupOp, s batch.GroupSettings) *wire.GroupCommand {
 	switch {
 	case op == wire.GroupUpdate:
 		s.Paused = false
+		s.Filter = presentFilter(&s) // an added shard does not know of a removed one
 		return &wire.GroupCommand{Op: op, HasSettings: true, Settings: s}
 	case s.Paused:
 		return &wire.GroupCommand{Op: wire.GroupPause}

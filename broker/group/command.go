@@ -44,6 +44,8 @@ type Command struct {
 	// DropsFilter is set if the caller knows no filters, and copies an existing group's settings to the shards
 	// that lack it. Only Create observes it.
 	DropsFilter bool
+	// MessageKeys has the keys of the messages that [View.Unrouted] has returned for a Cancel, by offset.
+	MessageKeys map[uint64][]byte
 }
 
 // Done is the result of a command.

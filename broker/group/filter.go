@@ -22,6 +22,16 @@ const endless = math.MaxUint64
 // filter is removed, because the earlier ones still apply to lower offsets.
 func (s *state) filtered() bool { return s.settings.Filter != nil }
 
+// everSelective reports whether the present filter or an earlier one leaves out any key.
+func (s *state) everSelective() bool {
+	for _, filter := range s.periods() {
+		if filter.Len() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // periods yields each filter of a filtered group with the offsets to which it applies, oldest first.
 func (s *state) periods() iter.Seq2[span, *batch.KeyFilter] {
 	return func(yield func(span, *batch.KeyFilter) bool) {

@@ -155,6 +155,10 @@ func (g *Group) cancel(x *Command) (uint64, *code.Error) {
 			refused = err
 			continue
 		}
+		if g.undecided(o) && !g.selects(o, x.MessageKeys[o]) {
+			refused = code.New(code.NotFound, "the filter of group %q does not select message %d", g.name, o)
+			continue
+		}
 		if a := g.parked[o]; a.Retry {
 			g.freeLater(a.Key)
 		}
@@ -189,9 +193,11 @@ func (g *Group) cancel(x *Command) (uint64, *code.Error) {
 // checkRouted refuses a command that would park or count a message which may be another group's.
 func (g *Group) checkRouted(x *Command) *code.Error {
 	parks := slices.ContainsFunc(x.Messages, func(m Message) bool { return g.undecided(m.Offset) })
-	// Cancelling is harmless, so it does not wait for a scan that only a consumer would resume.
-	scanning := !g.scattered() && !g.env.log.inStore(g.unrouted.from)
-	if parks || x.Op == Cancel && scanning && slices.ContainsFunc(x.Offsets, g.undecided) {
+	lacksKey := func(offset uint64) bool {
+		_, known := x.MessageKeys[offset]
+		return !known && offset < g.env.log.end && g.undecided(offset)
+	}
+	if parks || x.Op == Cancel && slices.ContainsFunc(x.Offsets, lacksKey) {
 		return errRouting(g)
 	}
 	return nil

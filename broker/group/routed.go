@@ -3,6 +3,7 @@
 package group
 
 import (
+	"slices"
 	"time"
 
 	"margay.dev/wire/code"
@@ -115,3 +116,21 @@ func (g *Group) mayRoute() bool {
 func errRouting(g *Group) *code.Error {
 	return code.New(code.Opening, "group %q is still comparing the log with its filter", g.name).Retry(50 * time.Millisecond)
 }
+
+// Unrouted returns those of some offsets that are yet to be compared with the filter of a group, or of any
+// group if name is empty.
+func (v *View) Unrouted(name string, offsets []uint64) (unrouted []uint64) {
+	groups := v.s.env.router.waiting
+	if name != "" {
+		groups = slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool { return g.name != name })
+	}
+	for _, o := range offsets {
+		if o < v.s.env.log.end && slices.ContainsFunc(groups, func(g *Group) bool { return g.undecided(o) }) {
+			unrouted = append(unrouted, o)
+		}
+	}
+	return unrouted
+}
+
+// Routing reports whether [View.Unrouted] can return any offset.
+func (s *Groups) Routing() bool { return len(s.env.router.waiting) > 0 }

@@ -88,7 +88,9 @@ func (g *Group) info(consumers bool) Info {
 		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
 	i.Recent = g.recent
-	if i.Settings.Filter.Len() == 0 {
+	// Nothing can tell whose a message was that was deleted before it was routed. So a removed filter is
+	// reported as an empty one, by which clients know that the losses are still an upper bound.
+	if !g.everSelective() {
 		i.Settings.Filter = nil
 	}
 	i.NextAppended = g.env.survey.runs.appendTime(i.Next)

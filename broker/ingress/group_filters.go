@@ -4,6 +4,7 @@ package ingress
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"margay.dev/broker/host"
@@ -124,6 +125,19 @@ func (l *lane) dropsFilter(id batch.LogID) bool {
 	return info != nil && info.Shards > 1
 }
 
+// hiddenFilterID replaces the id of a filtered group in a listing without filters. After a forced promotion,
+// a consumer restores its group from that listing, and only the id can tell the shard that lost the group
+// that the settings are incomplete. Refusing the listing would stop the consumers of the other groups too.
+const hiddenFilterID = math.MaxUint64
+
+// checkCopy refuses to create a group from a listing that lacks its filter.
+func (l *lane) checkCopy(f *wire.GroupCommand) error {
+	if f.Op == wire.GroupCreate && f.GroupID == hiddenFilterID && l.dropsFilter(f.Log) {
+		return code.New(code.Unsupported, "restore group %q: it has a filter, which this client does not support: upgrade the client", f.Group)
+	}
+	return nil
+}
+
 // hideFilters removes the filters from a response, if the client cannot parse them.
 func (l *lane) hideFilters(f *wire.GroupQuery, out *wire.GroupInfos) error {
 	if l.knowsFilters() {
@@ -134,12 +148,17 @@ func (l *lane) hideFilters(f *wire.GroupQuery, out *wire.GroupInfos) error {
 	info := infoOf(rl)
 	// With this query, a client copies a group to added shards. The copies would get every message.
 	copies := f.Group != "" && f.Shard == 0 && info != nil && info.Grown()
+	restores := f.Group == "" && l.dropsFilter(f.Log)
 	for i := range out.Infos {
-		settings := &out.Infos[i].Settings
-		if copies && settings.Filter != nil {
+		x := &out.Infos[i]
+		filtered := x.Settings.Filter.Len() > 0
+		if filtered && copies {
 			return code.New(code.Unsupported, "group %q has a filter, and its stream has added shards: upgrade the client", f.Group)
 		}
-		settings.Filter = nil
+		if filtered && restores {
+			x.ID = hiddenFilterID
+		}
+		x.Settings.Filter = nil
 	}
 	return nil
 }

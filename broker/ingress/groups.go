@@ -51,11 +51,15 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	if err == nil {
 		err = checkCommand(&f)
 	}
+	if err == nil {
+		err = l.checkCopy(&f)
+	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	needsFormat := l.needsFormat(&f)
-	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat {
+	needsKeys := f.Op == wire.GroupCancel && s.View().Routing // if the view is stale, the shard asks for a retry
+	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat && !needsKeys {
 		l.command(h.Corr, s, l.commandOf(&f, patterns))
 		return nil
 	}
@@ -134,9 +138,13 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 		}
 		x.Cursor = min(x.Cursor, s.View().Ceiling) // never skip uncommitted records
 	}
+	ctx, cancel := context.WithTimeout(ctx, readMessagesWithin)
+	defer cancel()
+	if f.Op == wire.GroupCancel {
+		x.MessageKeys, err = queue.UnroutedKeys(ctx, s, f.Group, f.Offsets)
+		return err
+	}
 	if f.Op == wire.GroupReschedule {
-		ctx, cancel := context.WithTimeout(ctx, rescheduleWithin)
-		defer cancel()
 		if x.Messages, err = queue.Messages(ctx, s, f.Offsets); err != nil {
 			return err
 		}
@@ -147,8 +155,8 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 	return nil
 }
 
-// rescheduleWithin limits the time spent reading a command's messages.
-const rescheduleWithin = 10 * time.Second
+// readMessagesWithin limits the time spent reading a command's messages.
+const readMessagesWithin = 10 * time.Second
 
 // command posts a command to the core, and responds once it is committed.
 func (l *lane) command(corr uint64, s *host.Shard, x *shard.GroupCommand) {

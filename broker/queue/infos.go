@@ -3,6 +3,7 @@
 package queue
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math"
@@ -147,6 +148,40 @@ func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 
 // Messages reads the metadata of the messages at the given offsets, omitting deleted ones.
 func Messages(ctx context.Context, s Shard, offsets []uint64) ([]group.Message, error) {
+	out := make([]group.Message, 0, len(offsets))
+	err := readMetas(ctx, s, offsets, func(m *batch.Meta, offset uint64, appended int64) {
+		out = append(out, group.MessageOf(m, offset, appended))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// UnroutedKeys reads [group.Command.MessageKeys], so that a cancellation need not wait for a scan that only
+// a consumer would resume. A deleted message has no key.
+func UnroutedKeys(ctx context.Context, s Shard, name string, offsets []uint64) (map[uint64][]byte, error) {
+	var unrouted []uint64
+	if err := inspect(ctx, s, func(v *group.View) { unrouted = v.Unrouted(name, offsets) }); err != nil {
+		return nil, err
+	}
+	keys := make(map[uint64][]byte, len(unrouted))
+	err := readMetas(ctx, s, unrouted, func(m *batch.Meta, offset uint64, _ int64) { keys[offset] = bytes.Clone(m.Key) })
+	start := s.View().Start.Offset
+	for _, o := range unrouted {
+		// Below the start, a message that was not found may just have been relocated, so the caller must retry.
+		if _, found := keys[o]; !found && o >= start {
+			keys[o] = nil
+		}
+	}
+	return keys, err
+}
+
+// metaVisitor receives a message's metadata, which it must not keep, and its append time (us).
+type metaVisitor func(m *batch.Meta, offset uint64, appended int64)
+
+// readMetas visits the messages at the given offsets, omitting deleted ones.
+func readMetas(ctx context.Context, s Shard, offsets []uint64, visit metaVisitor) error {
 	places := make([]uint64, len(offsets))
 	err := inspect(ctx, s, func(v *group.View) {
 		for i, o := range offsets {
@@ -154,37 +189,35 @@ func Messages(ctx context.Context, s Shard, offsets []uint64) ([]group.Message, 
 		}
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var l last
-	out := make([]group.Message, 0, len(offsets))
 	for i, o := range offsets {
 		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
+			return context.Cause(ctx)
 		}
 		x, _, err := l.find(s, o, places[i])
 		switch {
 		case errors.Is(err, storage.ErrDropped), errors.Is(err, storage.ErrOutOfRange):
 			continue
 		case err != nil:
-			return nil, host.ReadError(err)
+			return host.ReadError(err)
 		}
-		if m, ok := messageAt(x, o); ok {
-			out = append(out, m)
-		}
+		visitMeta(x, o, visit)
 	}
-	return out, nil
+	return nil
 }
 
-func messageAt(x *host.Shared, offset uint64) (group.Message, bool) {
+func visitMeta(x *host.Shared, offset uint64, visit metaVisitor) {
 	var m batch.Meta
 	for metas := x.Metas(); ; {
 		ok, err := metas.Next(&m)
 		if err != nil || !ok {
-			return group.Message{}, false
+			return
 		}
 		if metas.Offset() == offset {
-			return group.MessageOf(&m, offset, metas.AppendTime()), true
+			visit(&m, offset, metas.AppendTime())
+			return
 		}
 	}
 }

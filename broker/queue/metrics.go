@@ -82,7 +82,8 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 	counter("discarded", "Dead letters that were discarded.", func(t *batch.GroupTotals) uint64 { return t.Discarded })
 	counter("expired", "Messages whose TTL ended while they waited for delivery.", func(t *batch.GroupTotals) uint64 { return t.Expired })
 	counter("cancelled", "Messages that were canceled.", func(t *batch.GroupTotals) uint64 { return t.Cancelled })
-	counter("lost", "Messages deleted by retention or a trim before they were settled.", func(t *batch.GroupTotals) uint64 { return t.Lost })
+	counter("lost", "Messages deleted by retention or a trim before they were settled. An upper bound if the group has or had a filter.",
+		func(t *batch.GroupTotals) uint64 { return t.Lost })
 	return m
 }
 

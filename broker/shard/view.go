@@ -23,6 +23,7 @@ type View struct {
 	Lasts       int
 	Uncommitted int
 	Groups      int
+	Routing     bool            // a group has messages that are yet to be compared with its filter
 	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
 	Keys        *keyindex.Index // nil if no index is ready
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
@@ -50,6 +51,7 @@ func (c *Core) View() View {
 		Unreadable: c.slots.releases.unreadable(),
 		Trimmed:    c.log.horizon.trimmed,
 
+		Routing:       c.queue.groups.Routing(),
 		ScheduleBytes: c.schedules.bytes,
 		Manifest:      c.log.manifest(),
 		openings:      c.log.sharedOpenings(),

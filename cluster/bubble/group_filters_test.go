@@ -3,6 +3,7 @@
 package bubble
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -90,5 +91,29 @@ func TestFilteredGroupDownloadsAColdBacklogOnlyToDeliverIt(t *testing.T) {
 			t.Errorf("got %q for %+v of %d bytes", keys, got, x.stored)
 		}
 		wantLag(0, false)
+	})
+}
+
+// Without a consumer, the scan of a cold backlog is paused.
+func TestUnroutedMessagesAreCancelledExactlyAndLostAsABound(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, ctx := startBilled(t, b, control.LogSpec{}), t.Context()
+		x.fill(300, func(i int, r *client.Record) { r.Key = fmt.Append(nil, i%10, "/", i) })
+		g := x.group(client.GroupConfig{Filter: client.MatchKeys("3/#")})
+		if n, err := g.Cancel(ctx, client.MessageID{Offset: 1}, client.MessageID{Offset: 999}); !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("cancelled %d messages of other groups: %v", n, err)
+		}
+		n := must(x.client.Queue("s").Cancel(ctx, client.MessageID{Offset: 12}, client.MessageID{Offset: 13}))(t)
+		if got := must(g.Info(ctx))(t).Totals; n != 1 || got != (client.GroupTotals{Cancelled: 1}) {
+			t.Errorf("cancelled %d messages, want 1: %+v", n, got)
+		}
+		must(x.client.Trim(ctx, "s", client.TrimBeforeOffset(0, 100)))(t)
+		if got := must(g.Info(ctx))(t).Totals; got.Lost < 9 || !got.LostIsUpperBound {
+			t.Errorf("after a trim: %+v", got)
+		}
+		must(0, g.Update(ctx, client.GroupConfig{Filter: &client.KeyFilter{}}))(t)
+		if got := must(g.Info(ctx))(t); got.Config.Filter != nil || !got.Totals.LostIsUpperBound {
+			t.Errorf("without the filter: %+v", got)
+		}
 	})
 }

@@ -15,6 +15,15 @@ func filterRules() []mutation {
 			caught: by("cluster/tests/queues", "TestClientWithoutFiltersCannotSpreadAFilteredGroup"),
 		},
 		{
+			name: "filter-let-an-old-client-restore-the-group",
+			why:  "Q12: in the shard that had lost it, the group would get every message.",
+			file: "broker/ingress/group_filters.go",
+			old:  "x.ID = hiddenFilterID",
+			new:  "",
+
+			caught: by("cluster/tests/queues", "TestClientWithoutFiltersRestoresOnlyPlainGroups"),
+		},
+		{
 			name: "filter-keep-following-through-a-reset",
 			why:  "Q12: after a rollback, the messages of that time would count as settled.",
 			file: "broker/group/group.go",

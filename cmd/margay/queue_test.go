@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"margay.dev/wire/control"
 )
 
 // message is a message as the commands print it.
@@ -398,6 +400,49 @@ func TestShortJobsDoNotWaitBehindLongOne(t *testing.T) {
 	idle.await(idle.out, "job4")
 	if got := idle.out.String(); got != "job1job2job3job4" {
 		t.Errorf("the idle worker ran %q", got)
+	}
+}
+
+func TestFilterSurvivesARestore(t *testing.T) {
+	old, h := newHome(t), newHome(t)
+	old.serve()
+	old.ok("queue", "create", "orders")
+	old.ok("group", "create", "orders", "eu", "--key", "eu")
+	old.ok("push", "orders", "us", "--key", "us")
+	old.ok("push", "orders", "eu", "--key", "eu")
+	old.ok("backup", h.path("saved"))
+	h.ok("restore", "saved", "--data", h.path(".local/share/margay"))
+	h.serve()
+	h.ok("group", "create", "orders", "us", "--key", "us")
+	for _, group := range []string{"eu", "us"} {
+		if got := h.ok("consume", "orders", "--group", group, "--ack", "-o", "raw", "--count", "1"); got != group+"\n" {
+			t.Errorf("%s consumed %q", group, got)
+		}
+	}
+}
+
+func TestOldCommandCannotExportAGroupWithoutItsFilter(t *testing.T) {
+	h := servedHome(t)
+	h.ok("queue", "create", "orders")
+	h.ok("group", "create", "orders", "eu", "--key", "eu")
+	h.ok("group", "create", "orders", "plain")
+	cfg := h.localContext().Client()
+	cfg.UserAgent = "margay/0.6.0-dev+e2901bff"
+	c, err := control.NewClient(cfg)
+	h.must(err)
+	defer c.Close()
+	groups := c.Groups("default", "default", "orders")
+	all, err := groups.List(t.Context())
+	if err != nil || len(all) != 2 {
+		t.Fatalf("listed %+v, %v", all, err)
+	}
+	for i := range all {
+		g := &all[i]
+		g.Settings.Filter = nil
+		_, err := groups.Create(t.Context(), control.GroupSpec{Name: g.Name + "-copy", Settings: g.Settings})
+		if (err != nil) != (g.Name == "eu") {
+			t.Errorf("copy %s: %v", g.Name, err)
+		}
 	}
 }
 

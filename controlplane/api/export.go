@@ -49,10 +49,27 @@ func (a *API) registerExport() {
 	})
 }
 
+// oldCommand begins the user agent of the commands of releases 0.6 to 0.9.
+const oldCommand = "margay/0.6.0-dev"
+
+// markDroppedFilters gives each filtered group an invalid order, if the listing is for a command that would
+// export it without its filter. That manifest then states its fault, and cannot be applied. A refusal would
+// also stop `margay apply` for the log's other groups, because it sends the same request.
+func markDroppedFilters(userAgent string, groups []control.GroupDocument) {
+	if !strings.HasPrefix(userAgent, oldCommand) {
+		return
+	}
+	for i := range groups {
+		if settings := &groups[i].Settings; settings.Filter != nil {
+			settings.Order = "filter missing; export with margay 0.10"
+		}
+	}
+}
+
 // predatesFormats recognizes the commands of releases 0.6 to 0.8, which would call an export damaged.
 // They have the version of 0.9, so only the commit tells them apart. A plain `go build` adds none.
 func predatesFormats(userAgent string) bool {
-	suffix, ok := strings.CutPrefix(userAgent, "margay/0.6.0-dev")
+	suffix, ok := strings.CutPrefix(userAgent, oldCommand)
 	return ok && slices.ContainsFunc([]string{"161514a", "c164542", "6567854"}, func(commit string) bool {
 		return strings.Contains(suffix, commit)
 	})

@@ -38,6 +38,8 @@ type GroupTotals struct {
 	Redriven       uint64 `json:"redriven"`
 	Discarded      uint64 `json:"discarded"`
 	FailedAttempts uint64 `json:"failed_attempts"`
+
+	LostIsUpperBound bool `json:"lost_is_upper_bound,omitempty" doc:"Whether lost may include messages that the group's filter does not select"`
 }
 
 // GroupSettings holds a group's settings. In a request, zero fields take their defaults.

@@ -3,6 +3,7 @@
 package queues_test
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -119,4 +120,51 @@ func TestClientWithoutFiltersCannotSpreadAFilteredGroup(t *testing.T) {
 			t.Errorf("%s: got %v, want refused = %t", tc.queue, err, tc.refused)
 		}
 	}
+}
+
+// A consumer of 0.9 restores a group that a shard has lost from the listing of another shard.
+func TestClientWithoutFiltersRestoresOnlyPlainGroups(t *testing.T) {
+	t.Parallel()
+	n := margaytest.Start(t)
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2)})
+	for name, filter := range map[string]*client.KeyFilter{"eu": client.MatchKeys("eu/#"), "plain": nil} {
+		if err := n.Connect().Queue("q").Group(name).Ensure(t.Context(), client.GroupConfig{Filter: filter}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	old := newPeerWith(t, n, "q", "", wire.AllFeatures&^wire.FeatureGroupFilters)
+	lane := old.lane()
+	var page wire.GroupInfos
+	old.want(lane, &wire.GroupQuery{Log: old.log.Log, Shard: 1, Limit: 10}, &page)
+	if len(page.Infos) != 2 {
+		t.Fatalf("listed %+v", page.Infos)
+	}
+	for i := range page.Infos {
+		x := &page.Infos[i]
+		old.want(lane, &wire.GroupCommand{Log: old.log.Log, ID: [16]byte{1, byte(i)}, Op: wire.GroupDelete, Group: x.Name}, &wire.GroupDone{})
+		err := old.ask(lane, &wire.GroupCommand{
+			Log: old.log.Log, ID: [16]byte{2, byte(i)}, Op: wire.GroupCreate, Group: x.Name, GroupID: x.ID, HasSettings: true, Settings: x.Settings,
+		}, &wire.GroupDone{})
+		if (x.Name == "eu") != (err != nil) || err != nil && err.Code != code.Unsupported {
+			t.Errorf("restore %s: %v", x.Name, err)
+		}
+	}
+}
+
+// Programs that make no calls compare and encode an Ack as they did before it had a tag.
+func TestAckOfAPlainPushHasNoLogTag(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		w.pushCall(nil, time.Hour)
+		ack, err := w.q.Push(t.Context(), client.Record{})
+		w.must(err)
+		text, err := json.Marshal(ack)
+		w.must(err)
+		released := client.Ack{
+			Shard: ack.Shard, Offset: ack.Offset, Generation: ack.Generation, AppendTime: ack.AppendTime, Replicas: ack.Replicas,
+			Flushed: ack.Flushed, Committed: ack.Committed, Duplicate: ack.Duplicate,
+		}
+		if ack != released || !strings.HasSuffix(string(text), `"Duplicate":false}`) {
+			t.Errorf("got %s", text)
+		}
+	})
 }

@@ -83,6 +83,13 @@ func estimate(n uint64, exact bool) string {
 	return "~" + digits(n)
 }
 
+func lostText(t *client.GroupTotals) string {
+	if t.LostIsUpperBound {
+		return fmt.Sprint("at most ", t.Lost)
+	}
+	return strconv.FormatUint(t.Lost, 10)
+}
+
 func age(t time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -138,8 +145,8 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"dead", digits(g.Dead)},
 		{"oldest", oldest(g.Oldest)},
 		{"held up", heldUp(g)},
-		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %d lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
-			t.Acked, t.Expired, t.Cancelled, t.Lost, t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
+		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %s lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
+			t.Acked, t.Expired, t.Cancelled, lostText(&g.Totals), t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
 		{"created", g.Created.Local().Format(time.RFC3339)},
 	}
 	if c.Filter != nil {
