@@ -28,6 +28,9 @@ type ReclaimHead struct {
 	// expired by AsOf (us).
 	Expired bool
 	AsOf    int64
+	// If MaxRelocated is not 0, the caller first measures the live records, and abandons the compaction if
+	// they have more bytes. The core knows only their number.
+	MaxRelocated int64
 	// A cache relocates the tombstones appended after this time (us), or none if it is 0.
 	// [ReclaimHead.RetainsTombstoneOf] has the whole rule.
 	TombstonesAfter int64
@@ -89,6 +92,8 @@ type compactor struct {
 	compactAt   int64 // earliest start of the next compaction (us)
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
 
+	mayUseReserve bool // the running compaction has a [ReclaimHead.MaxRelocated]
+
 	expiry      expiry
 	expireAt    int64 // earliest start of the next expiry scan (us)
 	staleLimits bool  // Tick.StaleLimits of the last tick
@@ -121,6 +126,11 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 			err = code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
 		}
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
+		return
+	}
+	// The disk has filled since the compaction began. The rest could use up the reserve, which trims need too.
+	if c.cfg.KeepUnsettled && c.log.full && !c.mayUseReserve {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.StorageFull, "relocate records: the disk is full")})
 		return
 	}
 	var end uint64
@@ -200,7 +210,7 @@ func countWithin[T any](items []T, limit int, size func(*T) int) int {
 
 // finishCompaction moves the log's start past a compacted segment.
 func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
-	c.compacting = false
+	c.compacting, c.mayUseReserve = false, false
 	switch {
 	case ev.Err != nil:
 		c.compactAt = now + max(ev.Again, time.Second).Microseconds()

@@ -113,30 +113,12 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
-	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
-	if c.log.full && c.neededBytes(head, next, oldestReply) > fullDiskRelocation {
-		return
-	}
-	c.compacting = true
+	c.compacting, c.mayUseReserve = true, c.log.full
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
-}
-
-// neededBytes estimates how much the compaction of the oldest segment would relocate.
-func (c *compactor) neededBytes(head, next Segment, oldestReply uint64) (n int64) {
-	if next.BaseOffset > head.BaseOffset {
-		live := c.queue.groups.LiveWithinEach([]group.Span{{From: head.BaseOffset, To: next.BaseOffset}})[0]
-		n = int64(float64(head.Bytes) * float64(live) / float64(next.BaseOffset-head.BaseOffset))
+	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
+	if c.log.full {
+		eff.Reclaim.MaxRelocated = fullDiskRelocation
 	}
-	c.queue.places.rows.Scan(func(_ uint64, x place) bool {
-		if x.sequence < next.BaseSequence {
-			n += int64(x.size)
-		}
-		return true
-	})
-	if oldestReply < next.BaseSequence {
-		n += min(c.queue.groups.ReplyBytes(), head.Bytes)
-	}
-	return n
 }
 
 // oldestReply returns the first sequence at which the log holds a kept reply, or the largest sequence.

@@ -386,23 +386,22 @@ func TestUnfilteredGroupThatStartsAtTheEndKeepsUnmatchedMessages(t *testing.T) {
 }
 
 // R8
-func TestFullDiskIsFreedUnlessTheOldestSegmentHasMuchToRelocate(t *testing.T) {
-	for size, freed := range map[int]bool{100: true, fullDiskRelocation / 2: false} {
-		r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: int64(size) * 8})
-		r.create(matching("busy"))
-		c := r.join()
-		for i := range 40 {
-			key := "busy"
-			if i < 3 {
-				key = "unmatched"
-			}
-			r.push(batch.Record{Key: []byte(key), Value: make([]byte, size)})
-		}
-		r.step(Space{Full: true})
-		r.ackAll(r.take(c))
-		r.compact()
-		if start := r.c.View().Start.Offset; (start > 20) != freed || r.c.Unmatched() != 3 {
-			t.Errorf("messages of %d bytes: the log starts at %d, and has %d unmatched messages", size, start, r.c.Unmatched())
-		}
+func TestCompactionStartsOverIfTheDiskFills(t *testing.T) {
+	r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
+	r.create(matching("busy"))
+	c := r.join()
+	r.push(large("unmatched"))
+	for range 40 {
+		r.push(large("busy"))
+	}
+	r.ackAll(r.take(c))
+	r.c.Step(r.now, Tick{Segments: r.segments()}, &r.eff)
+	r.step(Space{Full: true})
+	if err := r.got["carry"].Err; err == nil || err.Code != code.StorageFull {
+		t.Errorf("an unmeasured relocation on a full disk: %v", err)
+	}
+	r.compact()
+	if start := r.c.View().Start.Offset; start < 20 || r.c.Unmatched() != 1 {
+		t.Errorf("the log starts at %d, and has %d unmatched messages", start, r.c.Unmatched())
 	}
 }

@@ -167,7 +167,11 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 	}
 	r.c.Step(r.now, ev, &r.eff)
 	r.perform()
-	r.c.Step(r.now, Carried{Head: *head}, &r.eff)
+	done := Carried{Head: *head}
+	if err := r.got["carry"].Err; err != nil {
+		done.Err = err
+	}
+	r.c.Step(r.now, done, &r.eff)
 	r.perform()
 }
 

@@ -117,3 +117,53 @@ func TestUnroutedMessagesAreCancelledExactlyAndLostAsABound(t *testing.T) {
 		}
 	})
 }
+
+// R8: what a queue relocates on a full disk depends on the bytes of its live messages, not on their number.
+func TestFullDiskIsFreedUnlessTheOldestSegmentHasMuchToRelocate(t *testing.T) {
+	for _, tc := range []struct {
+		name             string
+		kept, size, tiny int // unmatched messages, their size, and the small settled messages before them
+		freed            bool
+	}{
+		{"small among large", 3, 10, 0, true},
+		{"one large", 1, 8<<20 - 4096, 100, false},
+		{"large among small", 12, 1 << 20, 400, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				n, ctx := b.Start(), t.Context()
+				spec := control.QueueSpec{Name: "s", SegmentBytes: new(int64(14 << 20))}
+				must(n.API().CreateQueue(ctx, "default", "default", spec))(t)
+				q := n.Connect().Queue("s")
+				must(0, q.Group("g").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("busy")}))(t)
+				var busy []client.MessageID
+				push := func(key string, count, size int) {
+					for range count {
+						ack := must(q.Push(ctx, client.Record{Key: []byte(key), Value: make([]byte, size)}))(t)
+						if key == "busy" {
+							busy = append(busy, client.MessageID{Offset: ack.Offset})
+						}
+					}
+				}
+				push("busy", tc.tiny, 1)
+				push("kept", tc.kept, tc.size)
+				push("busy", 22-tc.kept*tc.size>>20, 1<<20)
+				used := n.Disk().Used()
+				n.Disk().SetCapacity(used + 6<<20) // less than the reserve
+				time.Sleep(2 * time.Minute)
+				must(q.Cancel(ctx, busy...))(t)
+				time.Sleep(2 * time.Minute)
+				_, err := q.Push(ctx, client.Record{})
+				if grown := n.Disk().Used() - used; (err == nil) != tc.freed || grown > 1<<20 {
+					t.Errorf("the files have grown by %d bytes, and a push returns %v", grown, err)
+				}
+				must(0, q.Group("rest").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("kept")}))(t)
+				if got := drainKeys(t, q, "rest"); len(got) != tc.kept {
+					t.Errorf("%d messages were kept, want %d", len(got), tc.kept)
+				}
+				time.Sleep(2 * time.Minute)
+				must(q.Push(ctx, client.Record{}))(t)
+			})
+		})
+	}
+}

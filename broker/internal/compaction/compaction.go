@@ -28,9 +28,13 @@ const (
 
 	lookTimeout   = time.Minute      // longest wait for the core's list of live messages
 	notWorthAgain = 10 * time.Minute // delay before a segment with few expired records is checked again
+	tooLargeAgain = 10 * time.Second // delay before a segment with too many live bytes is measured again
 )
 
-var errNotWorth = errors.New("too few records of the oldest segment have expired")
+var (
+	errNotWorth = errors.New("too few records of the oldest segment have expired")
+	errTooLarge = errors.New("the oldest segment has too many live bytes to relocate on a full disk")
+)
 
 // Shard is what a compaction uses of its shard.
 type Shard struct {
@@ -82,7 +86,7 @@ func (c *compaction) next() {
 		ev, err = c.collect()
 	}
 	switch {
-	case errors.Is(err, shardlog.ErrClosing), errors.Is(err, errNotWorth):
+	case errors.Is(err, shardlog.ErrClosing), errors.Is(err, errNotWorth), errors.Is(err, errTooLarge):
 		c.end(err)
 		return
 	case err != nil:
@@ -114,6 +118,9 @@ func (c *compaction) end(err error) {
 		if c.nextExpiry != 0 {
 			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.oldest.AsOf)*time.Microsecond)
 		}
+	}
+	if errors.Is(err, errTooLarge) {
+		done.Again = tooLargeAgain
 	}
 	c.Tasks.Post(done, shardloop.Discard{})
 }
@@ -153,7 +160,28 @@ func (c *compaction) look() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
 	defer cancel()
-	return c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
+	err := c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
+	if err != nil || c.oldest.MaxRelocated == 0 {
+		return err
+	}
+	return c.checkSize()
+}
+
+// checkSize reads the live records without relocating them, and returns errTooLarge if they exceed the limit.
+// Stopping halfway through the relocation would use space and free none.
+func (c *compaction) checkSize() error {
+	for size := int64(0); size <= c.oldest.MaxRelocated; {
+		ev, err := c.collect()
+		if err != nil {
+			return err
+		}
+		if len(ev.Records)+len(ev.Replies) == 0 {
+			c.batches = c.segment()
+			return nil
+		}
+		size += c.share(ev)
+	}
+	return errTooLarge
 }
 
 // expired reports whether at least half of the segment's records have expired.
