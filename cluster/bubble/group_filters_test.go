@@ -3,6 +3,7 @@
 package bubble
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -91,4 +92,78 @@ func TestFilteredGroupDownloadsAColdBacklogOnlyToDeliverIt(t *testing.T) {
 		}
 		wantLag(0, false)
 	})
+}
+
+// Without a consumer, the scan of a cold backlog is paused.
+func TestUnroutedMessagesAreCancelledExactlyAndLostAsABound(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, ctx := startBilled(t, b, control.LogSpec{}), t.Context()
+		x.fill(300, func(i int, r *client.Record) { r.Key = fmt.Append(nil, i%10, "/", i) })
+		g := x.group(client.GroupConfig{Filter: client.MatchKeys("3/#")})
+		if n, err := g.Cancel(ctx, client.MessageID{Offset: 1}, client.MessageID{Offset: 999}); !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("cancelled %d messages of other groups: %v", n, err)
+		}
+		n := must(x.client.Queue("s").Cancel(ctx, client.MessageID{Offset: 12}, client.MessageID{Offset: 13}))(t)
+		if got := must(g.Info(ctx))(t).Totals; n != 1 || got != (client.GroupTotals{Cancelled: 1}) {
+			t.Errorf("cancelled %d messages, want 1: %+v", n, got)
+		}
+		must(x.client.Trim(ctx, "s", client.TrimBeforeOffset(0, 100)))(t)
+		if got := must(g.Info(ctx))(t).Totals; got.Lost < 9 || !got.LostIsUpperBound {
+			t.Errorf("after a trim: %+v", got)
+		}
+		must(0, g.Update(ctx, client.GroupConfig{Filter: &client.KeyFilter{}}))(t)
+		if got := must(g.Info(ctx))(t); got.Config.Filter != nil || !got.Totals.LostIsUpperBound {
+			t.Errorf("without the filter: %+v", got)
+		}
+	})
+}
+
+// R8: what a queue relocates on a full disk depends on the bytes of its live messages, not on their number.
+func TestFullDiskIsFreedUnlessTheOldestSegmentHasMuchToRelocate(t *testing.T) {
+	for _, tc := range []struct {
+		name             string
+		kept, size, tiny int // unmatched messages, their size, and the small settled messages before them
+		freed            bool
+	}{
+		{"small among large", 3, 10, 0, true},
+		{"one large", 1, 8<<20 - 4096, 100, false},
+		{"large among small", 12, 1 << 20, 400, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				n, ctx := b.Start(), t.Context()
+				spec := control.QueueSpec{Name: "s", SegmentBytes: new(int64(14 << 20))}
+				must(n.API().CreateQueue(ctx, "default", "default", spec))(t)
+				q := n.Connect().Queue("s")
+				must(0, q.Group("g").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("busy")}))(t)
+				var busy []client.MessageID
+				push := func(key string, count, size int) {
+					for range count {
+						ack := must(q.Push(ctx, client.Record{Key: []byte(key), Value: make([]byte, size)}))(t)
+						if key == "busy" {
+							busy = append(busy, client.MessageID{Offset: ack.Offset})
+						}
+					}
+				}
+				push("busy", tc.tiny, 1)
+				push("kept", tc.kept, tc.size)
+				push("busy", 22-tc.kept*tc.size>>20, 1<<20)
+				used := n.Disk().Used()
+				n.Disk().SetCapacity(used + 6<<20) // less than the reserve
+				time.Sleep(2 * time.Minute)
+				must(q.Cancel(ctx, busy...))(t)
+				time.Sleep(2 * time.Minute)
+				_, err := q.Push(ctx, client.Record{})
+				if grown := n.Disk().Used() - used; (err == nil) != tc.freed || grown > 1<<20 {
+					t.Errorf("the files have grown by %d bytes, and a push returns %v", grown, err)
+				}
+				must(0, q.Group("rest").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("kept")}))(t)
+				if got := drainKeys(t, q, "rest"); len(got) != tc.kept {
+					t.Errorf("%d messages were kept, want %d", len(got), tc.kept)
+				}
+				time.Sleep(2 * time.Minute)
+				must(q.Push(ctx, client.Record{}))(t)
+			})
+		})
+	}
 }
