@@ -29,6 +29,7 @@ import (
 type rolling struct {
 	*cluster.Cluster
 	installation
+	format    control.Format // the release's
 	logs      []control.LogDocument
 	workloads []workload.Workload
 }
@@ -36,7 +37,7 @@ type rolling struct {
 // startRolling starts a cluster of the named processes. Without a control plane, they are joined nodes.
 func startRolling(t *testing.T, format control.Format, names []string) *rolling {
 	t.Helper()
-	r := &rolling{installation: install(t, names...)}
+	r := &rolling{installation: install(t, names...), format: format}
 	// By default, a broker that has not stopped after 3 s exits with an error, as on a busy machine.
 	cfg := cluster.Config{Binary: r.launcher, Store: local.Postgres, Settings: []string{"shutdown.grace=30s"}}
 	if cfg.ControlPlanes = len(names) - 3; cfg.ControlPlanes == 0 {
@@ -84,7 +85,20 @@ func (r *rolling) replace(name, binary string, flags ...string) {
 	r.use(name, binary, flags...)
 	r.Stop(name)
 	r.Start(name)
+	if binary == *released && r.format < control.FormatTransactions {
+		r.restartKafkaConsumers()
+	}
 	r.progress()
+}
+
+// restartKafkaConsumers is a step of going back to release 0.7, which has no topic ids. Once franz-go
+// has seen a topic's id, it ignores metadata without one, and so never finds the next leader.
+func (r *rolling) restartKafkaConsumers() {
+	for _, w := range r.workloads {
+		if k, ok := w.(*workload.Kafka); ok {
+			k.RestartConsumers()
+		}
+	}
 }
 
 // killAndRestart kills a broker, and starts it again once the clients have progressed without it.
