@@ -328,7 +328,7 @@ func TestPromotionFindsDamage(t *testing.T) {
 		{objects, os.Remove, false, 0, "no object has batch"},
 		{segments, flipBit, true, 4, "damaged"},
 		{objects, flipBit, true, 4, "damaged"},
-		{objects, os.Remove, true, 0, "Nothing is lost"}, // it is copied again
+		{objects, os.Remove, true, 0, "No durable write is lost"}, // it is copied again
 	} {
 		publish(t, publisher, "", "the primary is still writable")
 		dir := t.TempDir()

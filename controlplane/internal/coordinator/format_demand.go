@@ -69,6 +69,10 @@ func (c *Coordinator) demandFormat(ctx context.Context, needed control.Format, a
 		if !errors.Is(err, code.Unavailable) {
 			return err
 		}
+		// A client tries each instance in turn, so their waits would add up to more than its timeout.
+		if c.anyBrokerIsDown() {
+			return err
+		}
 		select {
 		case <-heard:
 		case <-changed:
@@ -78,6 +82,22 @@ func (c *Coordinator) demandFormat(ctx context.Context, needed control.Format, a
 			return ctx.Err()
 		}
 	}
+}
+
+// anyBrokerIsDown reports whether a broker is silent and unreachable for most others, rather than late.
+func (c *Coordinator) anyBrokerIsDown() (down bool) {
+	reports := c.fleet()
+	c.store.Cached(func(st *store.State) {
+		live := reports.live(st)
+		for id, suspected := range live.suspects() {
+			n, registered := st.Nodes[id]
+			_, up := live[id]
+			if registered && suspected && !up && !c.expected(n) {
+				down = true
+			}
+		}
+	})
+	return down
 }
 
 // demandStep returns the first commit of a demand. [Coordinator.Run] adds the second.

@@ -94,6 +94,18 @@ func TestRefusedFormatDemandNamesTheHolderAndLeavesNoTrace(t *testing.T) {
 	}
 }
 
+func TestFormatDemandDoesNotWaitForADeadBroker(t *testing.T) {
+	withUpgradedCluster(t, func(r *rig) {
+		r.nodes["b2"].down = true
+		r.run(3)
+		began := time.Now() // virtual
+		r.refused(r.NeedFormat(r.ctx, control.FormatAwaitOpen, "a feature"), code.Unavailable, "b2 is down")
+		if waited := time.Since(began); waited > 0 {
+			r.t.Errorf("the refusal took %v", waited)
+		}
+	})
+}
+
 func TestDemandedFormatWaitsForEveryDirectoryAndOutlivesItsInstance(t *testing.T) {
 	withUpgradedCluster(t, func(r *rig) {
 		r.nodes["b2"].readOnly = true

@@ -42,7 +42,8 @@ func (a *app) standbyCommand() *cobra.Command {
 stopped. The copy has the acks, dead letters, cursors and schedules, and the objects of tiered streams.
 Of a memory log it has only the settings. After a stop or a crash, the standby resumes.
 
-The key needs the grant backup. Keep the directory as secret as a backup.`,
+The key needs the grant backup. Keep the directory as secret as a backup. The first standby raises the
+primary's format version to 7, which closes the way back to release 0.9.`,
 		Example: "  margay standby --context primary.yaml --data standby\n  margay standby --context primary.yaml --data standby --name site-b --metrics :7425",
 		Args:    cobra.NoArgs,
 		// It acts by itself, although it has subcommands.

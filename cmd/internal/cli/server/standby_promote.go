@@ -46,7 +46,8 @@ func (a *app) promoteCommand() *cobra.Command {
 and the CA stay valid. The directory can never follow again. If the command is interrupted, repeat it.
 
 Without --planned, the primary is not contacted: make sure that it stays down. With --planned and an
-operator's context, the copy is verified, the primary then becomes read-only, and nothing is lost.
+operator's context, the copy is verified, the primary then becomes read-only, and no durable write
+is lost.
 
 --drill promotes a copy instead, while the standby keeps running.`,
 		Example: `  margay standby promote --data ./standby --drill ./drill
@@ -175,9 +176,9 @@ func (a *app) printPromotion(r *promote.Report, dir string) error {
 	var lines []string
 	switch {
 	case r.Planned && r.Repeated:
-		lines = append(lines, "Nothing is lost, if the old primary has stayed read-only.")
+		lines = append(lines, "No durable write is lost, if the old primary has stayed read-only.")
 	case r.Planned:
-		lines = append(lines, "Nothing is lost.")
+		lines = append(lines, "No durable write is lost.")
 	case r.AsOf().IsZero():
 		lines = append(lines, "The copy is incomplete, so writes of any age may be lost.")
 	default:
