@@ -15,10 +15,11 @@ import (
 
 // This file remembers the members of a joined cluster for contexts that are given as files. Such a file
 // may be shared or read-only, so it is never changed. The members are stored by the cluster's CA, which
-// also verifies them.
+// also verifies them, and by each URL that is known to lead to them. The CA alone does not identify a
+// cluster: a restored copy or a promoted standby has the same one, and accepts the same keys.
 
-func (s Store) membersPath(ca string) string {
-	return filepath.Join(s.dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca))))
+func (s Store) membersPath(ca, url string) string {
+	return filepath.Join(s.dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca+url))))
 }
 
 // keysOf returns the texts under which a cluster's members are stored. During a rotation a context has
@@ -36,25 +37,46 @@ func keysOf(ca string) []string {
 	return slices.Compact(keys)
 }
 
-// Members returns the result of the last [Store.SaveMembers] for a cluster's CAs, if any.
-func (s Store) Members(ca string) (instances, brokers []string) {
-	for _, key := range keysOf(ca) {
-		if c, err := control.LoadContext(s.membersPath(key)); err == nil {
+// Members returns the result of the last [Store.SaveMembers] for the cluster of a context, if any. listed
+// is the context's HTTP field.
+func (s Store) Members(ca, listed string) (instances, brokers []string) {
+	urls := strings.FieldsFunc(listed, func(r rune) bool { return r == ',' })
+	return s.loadMembers(ca, append([]string{listed}, urls...))
+}
+
+// MembersByCA returns the members that release 0.9 has saved. They may belong to any copy of the cluster.
+func (s Store) MembersByCA(ca string) (instances, brokers []string) {
+	return s.loadMembers(ca, []string{""})
+}
+
+func (s Store) loadMembers(ca string, urls []string) (instances, brokers []string) {
+	for _, path := range s.membersPaths(ca, urls) {
+		if c, err := control.LoadContext(path); err == nil {
 			return strings.Split(c.HTTP, ","), c.Addresses
 		}
 	}
 	return nil, nil
 }
 
-// SaveMembers replaces the URLs of the instances and the addresses of the brokers of the cluster with a CA.
-func (s Store) SaveMembers(ca string, instances, brokers []string) error {
-	members := &control.Context{HTTP: strings.Join(instances, ","), Addresses: brokers}
+func (s Store) membersPaths(ca string, urls []string) (paths []string) {
 	for _, key := range keysOf(ca) {
-		old, err := control.LoadContext(s.membersPath(key))
+		for _, url := range urls {
+			paths = append(paths, s.membersPath(key, url))
+		}
+	}
+	return paths
+}
+
+// SaveMembers replaces the URLs of the instances and the addresses of the brokers of a context's cluster.
+// They also apply to other contexts that list one of those instances.
+func (s Store) SaveMembers(ca, listed string, instances, brokers []string) error {
+	members := &control.Context{HTTP: strings.Join(instances, ","), Addresses: brokers}
+	for _, path := range s.membersPaths(ca, append([]string{listed}, instances...)) {
+		old, err := control.LoadContext(path)
 		if err == nil && old.HTTP == members.HTTP && slices.Equal(old.Addresses, brokers) {
 			continue
 		}
-		if err := control.SaveContext(s.membersPath(key), members); err != nil {
+		if err := control.SaveContext(path, members); err != nil {
 			return err
 		}
 	}

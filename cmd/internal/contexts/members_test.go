@@ -35,10 +35,10 @@ func TestMembersOutliveARotationOfTheCA(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		store, err := contexts.Locate(func(string) string { return dir })
-		if err := errors.Join(err, store.SaveMembers(c.saved, []string{"https://b:7423"}, []string{"b:7420"})); err != nil {
+		if err := errors.Join(err, store.SaveMembers(c.saved, "http://a:7421", []string{"https://b:7423"}, []string{"b:7420"})); err != nil {
 			t.Fatal(err)
 		}
-		if _, brokers := store.Members(c.asked); len(brokers) != c.want {
+		if _, brokers := store.Members(c.asked, "http://a:7421"); len(brokers) != c.want {
 			t.Errorf("%s: the brokers are %v", name, brokers)
 		}
 	}

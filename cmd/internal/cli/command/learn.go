@@ -21,7 +21,7 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 	}
 	if isContextFile(a.Global.Context) {
 		if t.Listed != "" && t.CA != "" { // --address may lead to a copy of the cluster
-			_ = store.SaveMembers(t.CA, instances, brokers) // the command works without it
+			_ = store.SaveMembers(t.CA, t.Listed, instances, brokers) // the command works without it
 		}
 		return
 	}
@@ -40,13 +40,26 @@ func (a *App) recallMembers(t *Target) {
 	if err != nil || !isContextFile(a.Global.Context) || t.HTTP == "" || t.CA == "" {
 		return
 	}
-	instances, brokers := store.Members(t.CA)
+	instances, brokers := savedMembers(store, t)
 	own := t.HTTP
 	// A plain port comes last, because it cannot prove that it still belongs to the cluster. It is not
 	// dropped, because the cluster may have been restored as a single node with the same CA.
 	if addMembers(&t.Context, instances, brokers) && !strings.Contains(own, "https://") {
 		t.HTTP = strings.TrimPrefix(strings.TrimPrefix(t.HTTP, own)+","+own, ",")
 	}
+}
+
+// savedMembers returns the members of t's cluster, but not those of a copy at other addresses.
+func savedMembers(store contexts.Store, t *Target) (instances, brokers []string) {
+	instances, brokers = store.Members(t.CA, t.Listed)
+	if instances != nil {
+		return instances, brokers
+	}
+	instances, brokers = store.MembersByCA(t.CA)
+	if !slices.ContainsFunc(brokers, t.has) {
+		return nil, nil
+	}
+	return instances, brokers
 }
 
 // addMembers appends the members that a context lacks, and reports whether there were any.
