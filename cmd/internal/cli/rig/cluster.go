@@ -171,7 +171,8 @@ func (c *localCluster) editContext(edit func(store contexts.Store, own, saved *c
 	own, ownErr := control.LoadContext(c.contextFile())
 	store, storeErr := contexts.Locate(c.Getenv)
 	if errors.Join(ownErr, storeErr) == nil && own.Name == "cluster" {
-		if saved, err := store.Load(own.Name); err == nil && saved.CA == own.CA {
+		// A rotation replaces the saved CA, but not the key.
+		if saved, err := store.Load(own.Name); err == nil && (saved.CA == own.CA || saved.APIKey == own.APIKey) {
 			return edit(store, own, saved)
 		}
 	}
