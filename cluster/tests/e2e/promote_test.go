@@ -340,6 +340,12 @@ func TestPromotionFindsDamage(t *testing.T) {
 		if !strings.Contains(out, c.want) || falseAlarm {
 			t.Errorf("%+v:\n%s", c, out)
 		}
+		if !c.planned && c.code != 0 {
+			forced := operator.Run(t, cc, 0, "standby", "promote", "--data", dir, "--force")
+			if !strings.Contains(forced, "unknown") {
+				t.Errorf("the report bounds the loss of a damaged shard:\n%s", forced)
+			}
+		}
 		if c.planned && c.code == 0 {
 			wantArchived(t, process.Start(t, process.Config{Data: dir}), archivedRecords)
 		}
@@ -347,4 +353,19 @@ func TestPromotionFindsDamage(t *testing.T) {
 	if standbys() != 0 {
 		t.Error("the old primary still expects reports from the promoted standby")
 	}
+}
+
+func TestPromotionSetsDeletedLogsAside(t *testing.T) {
+	t.Parallel()
+	p := process.Start(t, process.Config{})
+	create(t, p, control.StreamSpec{Name: "s"})
+	publish(t, p.Connect().Publisher("s"), "", "deleted")
+	standby := startSite(t, "site-b", p.ContextFile())
+	standby.Kill()
+	p.Must(nil, "stream", "delete", "s")
+	operator.Run(t, p.Context(), 0, "standby", "promote", "--data", standby.Dir, "--planned")
+	if kept, _ := filepath.Glob(filepath.Join(standby.Dir, "lost/*/shards/*/0/*.seg")); len(kept) == 0 {
+		t.Error("lost/ has no segment of the deleted log")
+	}
+	process.Start(t, process.Config{Data: standby.Dir}).Must(nil, "status")
 }

@@ -5,7 +5,7 @@
 //  1. For a planned switch, it verifies the copy, makes the primary read-only, and copies the rest.
 //  2. It settles the files, and works out what is lost and what Kafka's state needs.
 //  3. It writes that report. From here on, no standby follows into the directory.
-//  4. It appends Kafka's corrections.
+//  4. It moves deleted logs to lost/, and appends Kafka's corrections.
 //  5. It restores the catalog in place. The identity file comes last, and lets a node start.
 //  6. It removes the standby's own files.
 //
@@ -193,6 +193,9 @@ func (p *promotion) run(ctx context.Context) error {
 		p.report.Findings = earlier.Findings
 	}
 	if err := p.report.write(p.dir); err != nil {
+		return err
+	}
+	if err := p.standby.SetAsideDeleted(); err != nil {
 		return err
 	}
 	for ref, batches := range appends {

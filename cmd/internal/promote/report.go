@@ -51,13 +51,17 @@ type Shard struct {
 	// AsOf is a time before which the copy has every committed write. It is zero if there is none.
 	AsOf     time.Time `json:"as_of,omitzero"`
 	Diverged bool      `json:"diverged,omitempty"`
+	Damaged  bool      `json:"damaged,omitempty"` // any record may be lost, so NextOffset is zero
 }
 
 func newReport(s *standby.State, now time.Time) *Report {
 	r := &Report{Cluster: s.Catalog.Cluster, Time: now.UTC(), Logs: len(s.Logs), CatalogAsOf: s.CatalogAsOf.UTC(), Shards: []Shard{}}
 	r.Verified = s.Verified
 	for _, shard := range s.Shards {
-		r.Shards = append(r.Shards, Shard{shard.Log, shard.Ref.Shard, shard.NextOffset, shard.AsOf.UTC(), shard.Diverged})
+		if shard.Damaged {
+			shard.NextOffset = 0
+		}
+		r.Shards = append(r.Shards, Shard{shard.Log, shard.Ref.Shard, shard.NextOffset, shard.AsOf.UTC(), shard.Diverged, shard.Damaged})
 	}
 	slices.SortStableFunc(r.Shards, func(a, b Shard) int { return a.AsOf.Compare(b.AsOf) })
 	if s.CatalogDiverged {

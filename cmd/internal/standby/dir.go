@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -226,6 +227,26 @@ func (d *Dir) Settle() error {
 		}
 	}
 	return d.saveLedger()
+}
+
+// SetAsideDeleted moves the shards that the catalog no longer lists to lost/, because a node would report
+// them as a fault. The standby cannot resume afterwards. It can be repeated.
+func (d *Dir) SetAsideDeleted() error {
+	lost := d.root.lost()
+	listed := maps.Collect(d.catalog.shards)
+	for ref := range d.ledger.shards {
+		if listed[ref] != nil {
+			continue
+		}
+		if err := d.root.moveShard(ref, lost); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r root) moveShard(ref control.ShardRef, to root) error {
+	return errors.Join(r.move(r.shard(ref), to.shard(ref)), r.move(r.objects(ref), to.objects(ref)))
 }
 
 func (d *Dir) saveLedger() error {

@@ -43,6 +43,7 @@ type Shard struct {
 	// first copy is complete.
 	AsOf     time.Time
 	Diverged bool   // the shard waits for [Resync]
+	Damaged  bool   // the files may lack any part of what the other fields describe
 	Problem  string // why it is not followed at present
 }
 
@@ -76,7 +77,7 @@ func stateOf(l *ledger, c *catalog) State {
 		r := l.record(ref)
 		s.Catalog.Generation = max(s.Catalog.Generation, r.written().Generation)
 		shard := Shard{
-			Ref: ref, Log: log.FullName(), AsOf: timeOf(l.asOf(&r)), Diverged: r.Diverged, Problem: r.Problem,
+			Ref: ref, Log: log.FullName(), AsOf: timeOf(l.asOf(&r)), Diverged: r.Diverged, Damaged: r.Damaged, Problem: r.Problem,
 			Length: r.Complete.Length, NextOffset: r.Complete.Offset, Generation: r.Complete.Generation,
 		}
 		if log.Tiered {

@@ -123,7 +123,7 @@ func (f *follower) announce() {
 	}
 	if s := f.State(); s.AsOf().After(f.began) {
 		f.upkeep.caughtUp = true
-		f.Logger.Info("the copy is complete; following the primary", "cluster", s.Catalog.Cluster, "shards", len(s.Shards))
+		f.Logger.Info("the copy has caught up; following the primary", "cluster", s.Catalog.Cluster, "shards", len(s.Shards))
 		wait.Signal(f.reportNow)
 	}
 }
@@ -133,8 +133,7 @@ func (f *follower) setAside(shards []*shard) error {
 	lost := f.root.lost()
 	// The files move first: a start deletes those that the ledger does not know.
 	for _, s := range shards {
-		err := errors.Join(f.root.move(f.root.shard(s.ref), lost.shard(s.ref)), f.root.move(f.root.objects(s.ref), lost.objects(s.ref)))
-		if err != nil {
+		if err := f.root.moveShard(s.ref, lost); err != nil {
 			return err
 		}
 		f.forget(s)

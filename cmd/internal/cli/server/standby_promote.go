@@ -213,10 +213,15 @@ func lossRows(r *promote.Report) (rows [][]string) {
 		if !s.AsOf.IsZero() {
 			asOf = s.AsOf.Format(promotionTime)
 		}
-		if s.Diverged {
+		next := fmt.Sprint(s.NextOffset)
+		switch {
+		case s.Damaged:
+			next = "unknown"
+			asOf += ": the copy is damaged"
+		case s.Diverged:
 			asOf += ", then diverged"
 		}
-		rows = append(rows, []string{s.Log, fmt.Sprint(s.Shard), fmt.Sprint(s.NextOffset), asOf})
+		rows = append(rows, []string{s.Log, fmt.Sprint(s.Shard), next, asOf})
 	}
 	return rows
 }
