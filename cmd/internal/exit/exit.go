@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"strings"
 	"syscall"
 
 	"margay.dev/wire/code"
@@ -157,6 +158,9 @@ func Describe(err error, effect Effect) Report {
 	}
 	if r.Exit == Usage {
 		r.Code, r.Class = "usage", code.ClassFatal.String()
+	}
+	if r.Data == "" && strings.Contains(r.Coded, "whose rise has begun") { // the error has no code of its own
+		r.Data = "the format version will rise; nothing else was changed"
 	}
 	if r.Data == "" {
 		r.Data = meaning(r.Exit, class, effect)

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"net/url"
+	"strings"
 	"testing"
 
 	"margay.dev/cmd/internal/exit"
@@ -100,5 +101,12 @@ func TestUnresolvedNameOutranksTheTimeout(t *testing.T) {
 	cause := errors.Join(context.DeadlineExceeded, &net.DNSError{Name: "n1", Err: "no such host"})
 	if got := exit.NoAnswer(cause, "a broker").Error(); got != "cannot reach a broker: the name n1 does not resolve: no such host" {
 		t.Error(got)
+	}
+}
+
+func TestRiseThatHasBegunIsReportedAsAChange(t *testing.T) {
+	err := code.New(code.Unavailable, "a call needs format version 7, whose rise has begun and cannot be undone: b2 is down")
+	if r := exit.Describe(err, exit.Writes); !strings.Contains(r.Data, "will rise") {
+		t.Errorf("the report says %q", r.Data)
 	}
 }

@@ -129,6 +129,7 @@ func (c *Coordinator) checkRisen(needed control.Format, action string) (err erro
 		if holders := c.formatView(st).unrecorded(); len(holders) > 0 {
 			cause = holdersText(holders)
 		}
+		// The command line recognizes "whose rise has begun".
 		err = code.New(code.Unavailable, "%s needs format version %d, whose rise has begun and cannot be undone: %s", action, needed, cause)
 	})
 	return err
