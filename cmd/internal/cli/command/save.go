@@ -3,8 +3,13 @@
 package command
 
 import (
+	"context"
 	"crypto/x509"
+	"net"
+	"net/url"
 	"slices"
+	"strings"
+	"time"
 
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/wire/control"
@@ -35,10 +40,36 @@ func (a *App) SaveLocal(c *control.Context, file string) (where, use string) {
 }
 
 // othersContext reports whether the context of this name belongs to another cluster at another
-// address. Replacing it would send every later command to this node.
+// address, or to a running copy of this one. Replacing it would send every later command to this node.
 func othersContext(store contexts.Store, c *control.Context) bool {
 	old, err := store.Load(c.Name)
-	return err == nil && old.CA != c.CA && !succeeds(c.CA, old.CA) && !slices.Equal(old.Addresses, c.Addresses)
+	switch {
+	case err != nil, slices.Equal(old.Addresses, c.Addresses):
+		return false
+	case old.CA != c.CA && !succeeds(c.CA, old.CA):
+		return true
+	case old.APIKey == c.APIKey: // this node has moved; a restored or promoted one gets a new key
+		return false
+	case old.HTTP == c.HTTP, slices.ContainsFunc(c.Addresses, (&Target{Context: *old}).has): // a fellow member
+		return false
+	}
+	return anyListens(old.HTTP) // a copy takes the place of an original that is gone
+}
+
+// anyListens reports whether one of the comma-separated URLs accepts a connection. It sends nothing.
+func anyListens(urls string) bool {
+	dialer := net.Dialer{Timeout: time.Second}
+	for address := range strings.SplitSeq(urls, ",") {
+		u, err := url.Parse(address)
+		if err != nil {
+			continue
+		}
+		if conn, err := dialer.DialContext(context.Background(), "tcp", u.Host); err == nil {
+			_ = conn.Close() // nothing was written
+			return true
+		}
+	}
+	return false
 }
 
 // succeeds reports whether next has a CA that a rotation has created for a cluster in old.
