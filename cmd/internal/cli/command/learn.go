@@ -40,7 +40,7 @@ func (a *App) recallMembers(t *Target) {
 	if err != nil || !isContextFile(a.Global.Context) || t.HTTP == "" || t.CA == "" {
 		return
 	}
-	instances, brokers := savedMembers(store, t)
+	instances, brokers := savedMembers(store, t, a.Global.Context)
 	own := t.HTTP
 	// A plain port comes last, because it cannot prove that it still belongs to the cluster. It is not
 	// dropped, because the cluster may have been restored as a single node with the same CA.
@@ -50,16 +50,21 @@ func (a *App) recallMembers(t *Target) {
 }
 
 // savedMembers returns the members of t's cluster, but not those of a copy at other addresses.
-func savedMembers(store contexts.Store, t *Target) (instances, brokers []string) {
+func savedMembers(store contexts.Store, t *Target, file string) (instances, brokers []string) {
 	instances, brokers = store.Members(t.CA, t.Listed)
 	if instances != nil {
 		return instances, brokers
 	}
 	instances, brokers = store.MembersByCA(t.CA)
-	if !slices.ContainsFunc(brokers, t.has) {
-		return nil, nil
+	if slices.ContainsFunc(brokers, t.has) {
+		return instances, brokers
 	}
-	return instances, brokers
+	// The file may name only nodes that were removed since. The file of a new copy is newer, and a running
+	// copy responds.
+	if store.PredatesMembersByCA(t.CA, file) && !anyListens(t.HTTP) {
+		return instances, brokers
+	}
+	return nil, nil
 }
 
 // addMembers appends the members that a context lacks, and reports whether there were any.

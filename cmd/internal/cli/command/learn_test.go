@@ -5,9 +5,13 @@ package command
 import (
 	"crypto/sha256"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/wire/control"
 )
@@ -29,13 +33,7 @@ func TestContextOfACopyGetsNoMembersOfTheOriginal(t *testing.T) {
 	}
 	for release, learn := range map[string]func(*App){
 		"this release": func(a *App) { a.rememberMembers(target(a, "http://a1:7421", "a1:7420"), instances, brokers) },
-		"0.9": func(a *App) {
-			dir, _ := control.ConfigDir(a.Getenv)
-			file := filepath.Join(dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca))))
-			if err := control.SaveContext(file, &control.Context{HTTP: strings.Join(instances, ","), Addresses: brokers}); err != nil {
-				t.Fatal(err)
-			}
-		},
+		"0.9":          func(a *App) { saveMembersByCA(t, a, ca, instances, brokers) },
 	} {
 		a := appWith(t, Globals{})
 		learn(a)
@@ -52,6 +50,34 @@ func TestContextOfACopyGetsNoMembersOfTheOriginal(t *testing.T) {
 			if got.has("a2:7420") != c.original || strings.Contains(got.HTTP, "a2") != c.original {
 				t.Errorf("members saved by %s: %s resolves to %s and %s", release, c.http, got.HTTP, got.Addresses)
 			}
+		}
+	}
+}
+
+// saveMembersByCA saves members as release 0.9 does.
+func saveMembersByCA(t *testing.T, a *App, ca string, instances, brokers []string) {
+	dir, _ := control.ConfigDir(a.Getenv)
+	file := filepath.Join(dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca))))
+	if err := control.SaveContext(file, &control.Context{HTTP: strings.Join(instances, ","), Addresses: brokers}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOldContextOfARemovedNodeKeepsItsMembers(t *testing.T) {
+	running := httptest.NewServer(http.NotFoundHandler())
+	defer running.Close()
+	for url, removed := range map[string]bool{"http://127.0.0.1:0": true, running.URL: false} {
+		file := filepath.Join(t.TempDir(), "context.yaml")
+		if err := control.SaveContext(file, &control.Context{HTTP: url, Addresses: []string{"a1:7420"}, CA: "ca"}); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		a := appWith(t, Globals{Context: file})
+		saveMembersByCA(t, a, "ca", []string{"https://a2:7423"}, []string{"a2:7420"})
+		if got, err := a.Target(); err != nil || got.has("a2:7420") != removed {
+			t.Errorf("%s resolves to %v: %v", url, got, err)
 		}
 	}
 }
