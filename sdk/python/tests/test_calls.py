@@ -15,7 +15,7 @@ from harness import JOINED, PATIENCE, Proxy, Server, eventually
 from stand_ins import Serve, problem, response
 
 import margay
-from margay import CallError, MargayError, Message, _calls, _replies
+from margay import CallError, MargayError, Message, _calls, _pool, _replies
 
 
 def create(client: margay.Client, name: str) -> margay.Queue:
@@ -222,3 +222,21 @@ def test_late_callers_share_a_short_poll_and_are_then_merged() -> None:
     merged = polls.take()
     assert merged
     assert (merged.tickets, merged.short) == (["0/4", "0/5", "0/0"], False)
+
+
+def test_close_during_a_dial_leaves_no_connection(
+    server: Server, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The thread that polls for replies may be connecting when its client closes."""
+    client, connect = margay.connect(context=server.context), _pool.DirectConnection
+    made = []
+
+    def close_and_connect(*arguments: Any) -> _pool.DirectConnection:
+        client.close()
+        made.append(connect(*arguments))
+        return made[-1]
+
+    monkeypatch.setattr(_pool, "DirectConnection", close_and_connect)
+    with pytest.raises(RuntimeError, match="closed"):
+        client.queue(name).create()
+    assert [connection._socket.fileno() for connection in made] == [-1]

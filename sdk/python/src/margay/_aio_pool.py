@@ -214,6 +214,9 @@ class Pool:
             else:
                 connection = await DirectConnection.open(address, self._trust, self._timeout)
             own.open.add(connection)
+            if self._closed:  # during the dial, so the close may have missed this connection
+                own.discard(connection)
+                raise RuntimeError("the client is closed")
         try:
             request.stamp()
             response = await connection.start(request)

@@ -132,6 +132,9 @@ class Pool:
             kind = ProxiedConnection if address.proxy else DirectConnection
             connection = kind(address, self._trust, self._timeout)
             own.open.add(connection)
+            if self._closed:  # during the dial, so the close may have missed this connection
+                own.discard(connection)
+                raise RuntimeError("the client is closed")
         try:
             request.stamp()
             response = connection.start(request)
