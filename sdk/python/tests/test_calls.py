@@ -15,7 +15,7 @@ from harness import JOINED, PATIENCE, Proxy, Server, eventually
 from stand_ins import Serve, problem, response
 
 import margay
-from margay import CallError, MargayError, Message, _calls, _pool, _replies
+from margay import CallError, MargayError, Message, _aio_pool, _calls, _pool, _replies
 
 
 def create(client: margay.Client, name: str) -> margay.Queue:
@@ -240,3 +240,17 @@ def test_close_during_a_dial_leaves_no_connection(
     with pytest.raises(RuntimeError, match="closed"):
         client.queue(name).create()
     assert [connection._socket.fileno() for connection in made] == [-1]
+
+
+def test_close_during_an_async_dial_sends_no_request(
+    server: Server, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, connect = margay.aio.connect(context=server.context), _aio_pool.DirectConnection.open
+
+    async def close_and_connect(*arguments: Any) -> _aio_pool.DirectConnection:
+        await client.aclose()
+        return await connect(*arguments)
+
+    monkeypatch.setattr(_aio_pool.DirectConnection, "open", close_and_connect)
+    with pytest.raises(RuntimeError, match="closed"):
+        asyncio.run(client.queue(name).create())
