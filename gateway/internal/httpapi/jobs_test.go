@@ -94,7 +94,8 @@ func TestMessageChangesSelectGroups(t *testing.T) {
 
 func TestPushForAGivenTime(t *testing.T) {
 	f := start(t, Config{})
-	f.receive("")
+	// A receive would create the group too, but its consumer may claim a message while it leaves.
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{}))
 	due := time.Now().Add(time.Hour).Truncate(time.Second)
 	at := due.In(time.FixedZone("", 2*3600)).Format(time.RFC3339)
 	lines := f.want(200, push, `{"value":1,"at":"`+at+`"}`, "Content-Type", ndjsonType, "Prefer", "return=representation")

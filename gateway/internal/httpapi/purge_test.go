@@ -20,7 +20,7 @@ func TestRepeatedPurgeKeepsLaterMessages(t *testing.T) {
 	}
 	f.pushJob("")
 	rest := parse[purgeResult](manager.want(200, "POST /queues/q/purge", "").body)
-	if *plan.Count != 2 || *rest.Count != 3 || len(f.receive("")) != 0 {
+	if *plan.Count != 2 || *rest.Count != 3 || len(f.receive("wait=0")) != 0 {
 		t.Errorf("purged %d messages and then %d; want 2 and 3, and none to remain", *plan.Count, *rest.Count)
 	}
 }
