@@ -49,3 +49,27 @@ func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Hole
 	}
 	return h, nil
 }
+
+// minReserved is the fewest offsets that a repair reserves for an unknown number of records.
+const minReserved = 1 << 31
+
+// learnHoles fetches the holes that [Subscription.Lag] leaves out. A repair needs a stopped broker, so
+// no offsets are reserved while a leg is connected.
+func (s *subscribeLeg) learnHoles(ctx context.Context) {
+	var far []*shardState // usually empty, which saves a round trip
+	for _, sh := range s.shards {
+		if sh.mark.Load() >= sh.receive+minReserved {
+			far = append(far, sh)
+		}
+	}
+	// A failure only overstates the lag, so it must not fail the subscription.
+	_ = inWaves(len(far), func(i int) *Error {
+		sh := far[i]
+		var holes wire.Holes
+		err := s.c.caller.attempt(ctx, 1, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes)
+		if err == nil {
+			sh.holes.Store(&holes)
+		}
+		return err
+	})
+}

@@ -28,6 +28,8 @@ type shardState struct {
 	bounded bool
 	over    bool
 
+	holes atomic.Pointer[wire.Holes] // nil unless a repair's reserved offsets may be ahead
+
 	// The reader's side, under Subscription.turn.
 	next, generation uint64
 	gap              *Gap // reported with the next record

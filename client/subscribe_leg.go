@@ -300,6 +300,7 @@ func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*su
 		})
 	}
 	if err == nil {
+		s.learnHoles(limited)
 		return &subscribeStream{leaderLane: leader}, nil
 	}
 	if e := code.From(err); e.Class != Fatal && limited.Err() != nil && ctx.Err() == nil {

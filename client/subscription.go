@@ -286,15 +286,17 @@ func (s *Subscription) PendingGaps() map[uint32]Gap {
 }
 
 // Lag returns the number of committed records not yet read, according to the brokers' latest
-// reports. It includes any [Holes] that the subscription has yet to pass.
+// reports. Offsets that a repair has reserved do not count, but lost records may; see [Holes].
 func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	var lag uint64
 	for _, sh := range s.shards {
-		if mark := sh.mark.Load(); mark > sh.next {
-			lag += mark - sh.next
+		holes := sh.holes.Load()
+		if holes == nil {
+			holes = &wire.Holes{}
 		}
+		lag += holes.Outside(sh.next, sh.mark.Load())
 	}
 	return lag
 }

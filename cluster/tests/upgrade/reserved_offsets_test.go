@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
@@ -24,11 +25,11 @@ func wantText(t *testing.T, what, got, want string) {
 	}
 }
 
-// trimOverHTTP deletes all records of a stream, and returns the gateway's response.
-func trimOverHTTP(t *testing.T, p *process.Process, stream string) string {
+// callGateway sends a request for a path in the default namespace, and returns the response's body.
+func callGateway(t *testing.T, p *process.Process, method, path string) string {
 	t.Helper()
-	url := p.HTTP() + "/v1/tenants/default/namespaces/default/streams/" + stream + "/trim?before=latest"
-	request, err := http.NewRequestWithContext(within(t), http.MethodPost, url, nil)
+	url := p.HTTP() + "/v1/tenants/default/namespaces/default" + path
+	request, err := http.NewRequestWithContext(within(t), method, url, nil)
 	must(t, err)
 	request.Header.Set("Authorization", "Bearer "+p.Context().APIKey)
 	response, err := http.DefaultClient.Do(request)
@@ -76,8 +77,19 @@ func TestReservedOffsetsAreNeitherLagNorLosses(t *testing.T) {
 		t.Errorf("purged %d messages: %v", n, err)
 	}
 
+	sub, err := p.Connect().Subscribe(within(t), "s", client.FromEarliest())
+	must(t, err)
+	if lag := sub.Lag(); lag != 3 {
+		t.Errorf("a subscription's lag is %d, want 3", lag)
+	}
+	sub.Close()
+	for _, order := range []string{"oldest", "newest"} {
+		page := callGateway(t, p, http.MethodGet, "/streams/s/search?limit=2&order="+order)
+		wantText(t, "a search from the "+order, page, `"searched":2,"left":1}`)
+	}
+
 	run("sub s --from earliest --end")
-	wantText(t, "the trim's result", trimOverHTTP(t, p, "s"), `"deleted":3,`)
+	wantText(t, "the trim's result", callGateway(t, p, http.MethodPost, "/streams/s/trim?before=latest"), `"deleted":3,`)
 	run("sub s --durable reader --end")
 	for reason, want := range map[string]float64{"accepted_loss": 0, "retention": 2} {
 		label := `{reason="` + reason + `"}`

@@ -55,8 +55,8 @@ type searchInput struct {
 type searchPage struct {
 	Items    []Record `json:"items" nullable:"false"`
 	Next     string   `json:"next,omitempty" doc:"Cursor of the next page; absent once every record has been searched"`
-	Searched uint64   `json:"searched" doc:"Offsets that this page covers"`
-	Left     uint64   `json:"left" doc:"Offsets that later pages cover"`
+	Searched uint64   `json:"searched" doc:"Offsets that this page covers, except those that a repair left empty"`
+	Left     uint64   `json:"left" doc:"Offsets that later pages cover, counted likewise"`
 	Missing  []uint32 `json:"missing,omitempty" doc:"Unavailable shards that this page and all later ones leave out"`
 }
 
@@ -84,6 +84,7 @@ type search struct {
 	filters  []wire.Filter
 	text     []byte // the text to find, in lower case
 	deadline time.Time
+	holes    client.Holes
 	missing  []uint32 // the shards that are left out, in order
 	// records and bytes are a shard's share.
 	records, bytes int
@@ -205,6 +206,9 @@ func (s *search) begin(ctx context.Context, c *call, info *client.Info) ([]*scan
 	if from.Kind == control.StartAtOffset && len(ranges)+len(s.missing) > 1 {
 		return nil, badRequest("from: an offset needs exactly one shard, because each of the %d shards has its own offsets", info.Shards)
 	}
+	limited, cancel := context.WithTimeout(ctx, c.g.cfg.shardWait)
+	defer cancel()
+	s.holes, _ = s.client.Holes(limited, s.log, ranges) // without them, a search finds the same records
 	scans := make([]*scan, len(ranges))
 	for i, r := range ranges {
 		scans[i] = &scan{search: s, Offsets: r}
@@ -321,22 +325,21 @@ func (s *search) page(log batch.LogID, scans []*scan) searchPage {
 		page.Items, m.from.pending = append(page.Items, m.record), m.from.pending[1:]
 	}
 	cursor := s.cursorPrefix(log)
+	more := false
 	for _, sc := range scans {
 		at := sc.reached
 		if len(sc.pending) > 0 {
 			at = sc.pending[0]
 		}
-		if s.newest {
-			page.Searched, page.Left = page.Searched+sc.start-at, page.Left+at-sc.Earliest
-		} else {
-			page.Searched, page.Left = page.Searched+at-sc.start, page.Left+sc.Latest-min(at, sc.Latest)
-		}
+		page.Searched += sc.between(sc.start, at)
+		page.Left += sc.between(at, sc.end())
+		more = more || at != sc.end()
 		cursor = binary.AppendUvarint(binary.AppendUvarint(cursor, uint64(sc.Shard)), at)
 	}
 	for _, shard := range s.missing {
 		cursor = binary.AppendUvarint(binary.AppendUvarint(cursor, uint64(shard)), leftOut)
 	}
-	if page.Left > 0 {
+	if more {
 		page.Next = base64.RawURLEncoding.EncodeToString(cursor)
 	}
 	return page

@@ -85,9 +85,9 @@ func (sc *scan) read(ctx context.Context, start client.SubscribeOption, f func(*
 // run scans the shard and offers its matches. It always advances, even if its share is tiny.
 func (sc *scan) run(ctx context.Context) (err error) {
 	sc.reached, sc.last = sc.start, rank{time: math.MinInt64}
-	end, step := sc.Latest, sc.forward
+	end, step := sc.end(), sc.forward
 	if sc.search.newest {
-		end, step = sc.Earliest, sc.backward
+		step = sc.backward
 	}
 	for err == nil && sc.reached != end && (sc.reached == sc.start || !sc.done()) {
 		err = step(ctx)
@@ -99,6 +99,34 @@ func (sc *scan) run(ctx context.Context) (err error) {
 	sc.search.offer(sc.matches, horizon)
 	sc.matches = nil
 	return err
+}
+
+// end returns the position at which the shard has been searched completely.
+func (sc *scan) end() uint64 {
+	if sc.search.newest {
+		return sc.Earliest
+	}
+	return sc.Latest
+}
+
+// between counts the offsets between two positions, in either order, that are in no hole.
+func (sc *scan) between(a, b uint64) uint64 {
+	return sc.search.holes.Records(sc.Offsets, min(a, b), max(a, b))
+}
+
+// rewind returns the position that is n offsets before end, or else the earliest. Holes do not count:
+// crossing one window by window could take tens of thousands of reads.
+func (sc *scan) rewind(end, n uint64) uint64 {
+	low, high := sc.Earliest, end
+	for low < high {
+		middle := low + (high-low)/2
+		if sc.between(middle, end) > n {
+			low = middle + 1
+		} else {
+			high = middle
+		}
+	}
+	return low
 }
 
 func (sc *scan) full() bool {
@@ -162,13 +190,14 @@ func (sc *scan) forward(ctx context.Context) error {
 func (sc *scan) backward(ctx context.Context) error {
 	s, end := sc.search, sc.reached
 	window := uint64(min(s.Limit, s.records))
+	grown := max(3*sc.between(end, sc.start), 1)
 	if sc.records > 0 {
 		affordable := min(s.records-sc.records, (s.bytes-sc.bytes)/(sc.bytes/sc.records+1))
-		window = min(3*(sc.start-end), uint64(max(affordable, 1)))
+		window = min(grown, uint64(max(affordable, 1)))
 	} else if end < sc.start {
-		window = 3 * (sc.start - end) // only removed records so far
+		window = grown // only removed records so far
 	}
-	from := end - min(window, end-sc.Earliest)
+	from := sc.rewind(end, window)
 	var found []match // the window's last page of matches
 	var first *rank
 	size, complete := 0, true
