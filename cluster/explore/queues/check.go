@@ -30,7 +30,8 @@ func (w *World) checkNotIdle() error {
 		return nil
 	}
 	// A consumer that holds a suspect receives nothing else.
-	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.logged.crashed })
+	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.logged.crashed }) ||
+		slices.ContainsFunc(w.deliveries, func(d delivery) bool { return d.live && d.suspect })
 	for i, c := range w.consumers {
 		if c.member == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
 			continue

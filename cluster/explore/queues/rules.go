@@ -263,6 +263,7 @@ func (w *World) receive(h group.Hand) error {
 		w.deliveries = append(w.deliveries, delivery{
 			generation: w.cfg.Generation, resets: h.Resets, deliveryID: it.HandOut, offset: it.Offset, attempt: it.Attempt, to: uint8(to), live: true,
 			moved:    w.ledger.messages[it.Offset].logged.moved,
+			suspect:  w.ledger.messages[it.Offset].logged.crashed,
 			deadline: w.now + int64(w.setup.Settings.AckWait),
 		})
 	}

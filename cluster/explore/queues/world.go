@@ -80,6 +80,7 @@ type delivery struct {
 	entry      bool   // a log entry ended the claim
 	returns    bool   // rolling back that entry restores the claim
 	live       bool   // the claim is held
+	suspect    bool   // delivered after a crash, even if the entry of that attempt was rolled back since
 	deadline   int64  // of the claim
 	endedAt    uint64 // log length when the claim ended; the end is committed once that is flushed
 }
