@@ -34,6 +34,7 @@ type election struct {
 	pollAt     time.Duration // time of the next poll
 	pause      time.Duration // last interval between two polls
 	majorityAt time.Duration // since when a majority has been willing; zero if none is
+	awaited    ballotDelay   // how long that majority has waited for further ballots
 	promised   uint64        // highest promise in any ballot
 	unfitUntil time.Duration // until when this replica reports itself as unfit
 	lateUntil  time.Duration // until when it lets others go first, even if its log is the best
@@ -219,6 +220,7 @@ func (e *election) abandon() {
 	e.pollAt = 0
 	e.pause = 0
 	e.majorityAt = 0
+	e.awaited = ballotDelay{}
 }
 
 // forgetLeader drops what concerned the last leader and its replacement, once there is a new one.

@@ -476,3 +476,27 @@ func TestDivergedLogWaitsForAnUnfitLeader(t *testing.T) {
 	e.support("b", 0, at(1, 2), replica.Election{Restarted: true})
 	e.want(e.find("b", replica.Vote) == nil, "no campaign before the only member that has the batch")
 }
+
+// All members stop waiting for a ballot at about the same time. If they then campaigned at once, they
+// would split the vote.
+func TestPreferredMemberGoesFirstAfterTheWaitForABallot(t *testing.T) {
+	for name, endWait := range map[string]func(*elector){
+		"the member falls silent": func(e *elector) { delete(e.brokers, "c") },
+		"the wait times out":      func(e *elector) { e.now += time.Second },
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newElector(t, elected("b", 1, 0, "abc"))
+			e.revive("c")
+			e.brokers["b"] = replica.Broker{StartID: "later", Alive: true} // preferred, as the last leader
+			campaignsAfter := func(d time.Duration) bool {
+				e.wait(d)
+				e.support("b", 0, at(0, 0), replica.Election{Restarted: true})
+				return e.find("b", replica.Vote) != nil
+			}
+			e.want(!campaignsAfter(0) && !campaignsAfter(time.Second), "a wait for the third ballot")
+			endWait(e)
+			e.want(!campaignsAfter(0) && !campaignsAfter(250*time.Millisecond), "a head start for the preferred member")
+			e.want(campaignsAfter(350*time.Millisecond), "a campaign after the head start")
+		})
+	}
+}

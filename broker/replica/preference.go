@@ -36,6 +36,29 @@ type pollResult struct {
 	leaderOutstanding bool
 }
 
+// needsMissingBallot reports whether a member that has yet to respond may hold more than the majority.
+func (r pollResult) needsMissingBallot() bool {
+	restarted := slices.ContainsFunc(r.willing, func(v voter) bool { return v.Restarted })
+	return r.outstanding && (restarted || r.leaderOutstanding)
+}
+
+// ballotDelay measures a majority's wait for a ballot that it needs.
+type ballotDelay struct {
+	waiting bool
+	length  time.Duration // restartWait until the wait ends; zero if there was none
+}
+
+// update notes whether the ballot is still missing. elapsed counts from when the majority formed.
+func (d *ballotDelay) update(missing bool, elapsed time.Duration) {
+	switch {
+	case missing:
+		d.length = restartWait
+	case d.waiting:
+		d.length = min(elapsed, restartWait)
+	}
+	d.waiting = missing
+}
+
 // turnToCampaign returns when this member should campaign, or zero if it cannot win at present.
 func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Duration {
 	e := &c.election
@@ -43,9 +66,11 @@ func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Durat
 	result := c.countPoll(env, self)
 	if len(result.willing) < majority {
 		e.majorityAt = 0
+		e.awaited = ballotDelay{}
 		return 0
 	}
 	e.majorityAt = cmp.Or(e.majorityAt, now)
+	e.awaited.update(result.needsMissingBallot(), now-e.majorityAt)
 	if result.support < majority { // a campaign would fail, and raise every voter's generation
 		return 0
 	}
@@ -89,18 +114,19 @@ func (c *Core) campaignDelay(now time.Duration, result pollResult, self voter) t
 		return betterWait
 	}
 	var wait time.Duration
-	restarted := slices.ContainsFunc(result.willing, func(v voter) bool { return v.Restarted })
 	switch {
-	case !result.outstanding:
-	case restarted || result.leaderOutstanding: // the missing member may hold more than the majority
+	case result.needsMissingBallot():
 		wait = restartWait
-	default:
+	case result.outstanding:
 		wait = ballotWait
 	}
+	jitter := time.Duration(c.hash(self.node)) % tieWait // so that the others do not go at once
+	if best.node != self.node {
+		// The best member waits for the same ballot, so its head start begins only after that wait.
+		return c.election.awaited.length + tieWait + jitter
+	}
 	successor := c.election.successor
-	awaitsSuccessor := result.outstanding && successor != "" && successor != self.node
-	if best.node != self.node || awaitsSuccessor {
-		jitter := time.Duration(c.hash(self.node)) % tieWait // so that the others do not go at once
+	if result.outstanding && successor != "" && successor != self.node {
 		wait = max(wait, tieWait+jitter)
 	}
 	return wait
