@@ -88,6 +88,9 @@ func (c *Cluster) each(ctx context.Context, verb string, names []string, do func
 
 // Start starts those of the processes that are not running, and waits until all are ready.
 func (c *Cluster) Start(ctx context.Context, names ...string) error {
+	if err := c.followRotation(); err != nil {
+		return err
+	}
 	return c.each(ctx, "start", names, target.start)
 }
 

@@ -38,14 +38,14 @@ func (c *Cluster) planNode(name string, client, peer int) (*process, error) {
 		}
 	}
 	p.invitation = func(ctx context.Context) (token string, err error) {
-		if _, err := os.Stat(node.MemberDir(p.data)); err == nil || c.control == nil { // the first node starts alone
+		if _, err := os.Stat(node.MemberDir(p.data)); err == nil || c.Control() == nil { // the first node starts alone
 			return "", nil
 		}
 		if first := c.firstInvitation.Swap(nil); first != nil {
 			return *first, nil
 		}
 		err = poll(ctx, "an invitation", func() error {
-			i, err := c.control.Invite(ctx, control.InvitationRequest{})
+			i, err := c.Control().Invite(ctx, control.InvitationRequest{})
 			token = i.Token
 			return err
 		})

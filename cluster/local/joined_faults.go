@@ -59,7 +59,7 @@ func (c *Cluster) ControlOf(name string) (*control.Client, error) {
 
 func (c *Cluster) trustByName(name string) *tls.Config {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(c.context.CA)) // the cluster's own client has checked it
+	roots.AppendCertsFromPEM([]byte(c.Context().CA)) // the cluster's own client has checked it
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: name}
 }
 
@@ -135,7 +135,7 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	err = poll(ctx, "the removal of "+name, func() error { // refused until the node counts as down
-		if err := c.control.RemoveNode(ctx, name); !errors.Is(err, code.NotFound) { // a response may be lost
+		if err := c.Control().RemoveNode(ctx, name); !errors.Is(err, code.NotFound) { // a response may be lost
 			return err
 		}
 		return nil

@@ -121,8 +121,8 @@ type Cluster struct {
 	network    *relay.Network // nil without Config.Links
 	// databaseRelays does not change after the start.
 	databaseRelays []databaseRelay
-	context        control.Context
-	control        *control.Client
+	context        control.Context       // with the first CA
+	trust          atomic.Pointer[trust] // replaced under mu; nil until the credentials exist
 	// firstInvitation is the token that made the first node a cluster, until a node uses it.
 	firstInvitation atomic.Pointer[string]
 
@@ -296,11 +296,7 @@ func (c *Cluster) writeContext(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	cc := c.Context()
-	if c.control, err = control.NewClient(cc.Client()); err != nil {
-		return err
-	}
-	return control.SaveContext(c.ContextFile(), &cc)
+	return c.trustCA(c.context.CA)
 }
 
 func (c *Cluster) readCredentials() error {
@@ -326,7 +322,7 @@ func (c *Cluster) join(ctx context.Context, names ...string) error {
 		return err
 	}
 	return poll(ctx, "the brokers to register", func() error {
-		nodes, err := c.control.Nodes(ctx)
+		nodes, err := c.Control().Nodes(ctx)
 		if err == nil {
 			err = c.checkVoters(nodes)
 		}
@@ -344,8 +340,8 @@ func (c *Cluster) join(ctx context.Context, names ...string) error {
 func (c *Cluster) Down() error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if c.control != nil {
-		c.control.Close()
+	if c.Control() != nil {
+		c.Control().Close()
 	}
 	var g errgroup.Group
 	for _, p := range c.processes() {
@@ -384,6 +380,9 @@ func (c *Cluster) Certs() string { return filepath.Join(c.cfg.Dir, "certs") }
 // Context returns the cluster's addresses, CA and administrator API key.
 func (c *Cluster) Context() control.Context {
 	cc := c.context
+	if t := c.trust.Load(); t != nil {
+		cc.CA = t.ca
+	}
 	if c.cfg.Store == Joined {
 		cc.HTTP = c.instanceURLs()
 	}
@@ -397,7 +396,12 @@ func (c *Cluster) Context() control.Context {
 func (c *Cluster) ContextFile() string { return filepath.Join(c.cfg.Dir, "context.yaml") }
 
 // Control returns a client of the control plane. [Cluster.Down] closes it.
-func (c *Cluster) Control() *control.Client { return c.control }
+func (c *Cluster) Control() *control.Client {
+	if t := c.trust.Load(); t != nil {
+		return t.client
+	}
+	return nil
+}
 
 // Postgres returns the throwaway server that is the primary, or nil if the cluster has none.
 func (c *Cluster) Postgres() *pgserver.Server {

@@ -118,7 +118,7 @@ func poll(ctx context.Context, what string, check func() error) error {
 // satisfies cond, and returns the shards. It gives up after two minutes.
 func (c *Cluster) Await(ctx context.Context, log string, cond func(control.ShardDocument) bool) (shards []control.ShardDocument, err error) {
 	err = poll(ctx, "the shards of "+log, func() (err error) {
-		shards, err = c.control.Shards(ctx, c.context.Tenant, c.context.Namespace, log)
+		shards, err = c.Control().Shards(ctx, c.context.Tenant, c.context.Namespace, log)
 		for _, s := range shards {
 			if !cond(s) {
 				return fmt.Errorf("%+v", s)
@@ -138,12 +138,12 @@ func (c *Cluster) Settle(ctx context.Context, logs ...string) error {
 	}
 	return poll(ctx, "the moves to end", func() error {
 		if c.cfg.Store == Joined {
-			nodes, err := c.control.Nodes(ctx)
+			nodes, err := c.Control().Nodes(ctx)
 			if err := errors.Join(err, c.checkVoters(nodes)); err != nil {
 				return err
 			}
 		}
-		moves, err := c.control.Moves(ctx)
+		moves, err := c.Control().Moves(ctx)
 		if len(moves) > 0 && moves[0].State == control.MoveRunning { // pending ones come last
 			return fmt.Errorf("%+v", moves[0])
 		}
@@ -183,7 +183,7 @@ func (c *Cluster) ReadCopy(broker string, log control.LogDocument, shard uint32,
 // every batch that they still hold. It leaves out replicas that are marked as lost.
 func (c *Cluster) Converge(ctx context.Context, log control.LogDocument) error {
 	return poll(ctx, "the replicas of "+log.Name+" to agree", func() error {
-		shards, err := c.control.Shards(ctx, log.Tenant, log.Namespace, log.Name)
+		shards, err := c.Control().Shards(ctx, log.Tenant, log.Namespace, log.Name)
 		for _, s := range shards {
 			if err := c.compareCopies(log, s); err != nil {
 				return err

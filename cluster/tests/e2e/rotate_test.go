@@ -557,6 +557,26 @@ func TestSeparateControlPlaneRotatesItsCA(t *testing.T) {
 	operator.Run(t, cc, 0, "cert", "--dir", c.Certs(), "--out", old, "b1")
 }
 
+func TestLocalClusterGrowsAfterARotation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("rotates the CA of four processes")
+	}
+	t.Parallel()
+	c := cluster.Start(t, cluster.Config{Store: local.Joined})
+	stored := storeContext(t, c.Context())
+	stored.run("ca", "rotate")
+	stored.run("stream", "list")
+	stored.run("ca", "finish")
+	want := stored.run("stream", "list")
+	c.Control().Close() // its open connections predate the rotation
+	c.Add()
+	saved, err := control.LoadContext(c.ContextFile()) // the gateway starts with this file
+	succeeds(t)(nil, err)
+	if !strings.Contains(saved.CA, want) {
+		t.Errorf("the cluster's context has\n%s\nwant\n%s", saved.CA, want)
+	}
+}
+
 // awaitIssuer waits until the server at a TCP address presents a certificate from a CA.
 func awaitIssuer(t *testing.T, address string, ca *x509.Certificate) {
 	t.Helper()
