@@ -60,3 +60,26 @@ func TestExportAndApplyIncludeGroups(t *testing.T) {
 		t.Errorf("without groups, the export is\n%s", got)
 	}
 }
+
+func TestApplyShowsAFilterAndRefusesAnAmbiguousOne(t *testing.T) {
+	h := servedHome(t)
+	const manifest = `tenants:
+- name: default
+  namespaces:
+  - name: default
+    queues:
+    - name: q
+      groups:
+      - name: g
+        filter:
+          prefixes: `
+	for value, want := range map[string]string{
+		`[eu/, us/]`: `filter: none -> {"prefixes":["eu/","us/"]}`,
+		`"eu/, us/"`: `filter: none -> {"prefixes":["eu/, us/"]}`,
+		`eu/, us/`:   "line 10: prefixes: the comma is ambiguous",
+	} {
+		if got := h.run(manifest+value, "apply", "--dry-run", "-f", "-"); !strings.Contains(got.out+got.err, want) {
+			t.Errorf("%s: got %+v, want %s", value, got, want)
+		}
+	}
+}

@@ -95,6 +95,8 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 				if g.Filter == nil && r.groups[at].Settings.Filter != nil {
 					g.Filter = &control.KeyFilter{} // an update without one would keep it
 				}
+			} else {
+				entry.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter})
 			}
 			changes = append(changes, groupChange{entry, l, g})
 		}

@@ -98,7 +98,7 @@ func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
 	case n.Alias != nil:
 		return decode(n.Alias, v, key)
 	case key == "keys" && (n.Tag == "!!null" || n.Kind == yaml.SequenceNode && len(n.Content) == 0):
-		err = errors.New("the value is missing, which would allow all keys; put # in quotes")
+		err = errors.New("the value is missing, which would allow all keys; if it begins with #, put it in quotes")
 	case n.Tag == "!!null":
 		return nil
 	case kind == reflect.Pointer:
@@ -155,6 +155,10 @@ func decodeFields(n *yaml.Node, v reflect.Value) error {
 		if fields[key] == nil {
 			return fmt.Errorf("line %d: unknown field %.100q: want one of %s",
 				value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+		}
+		// The configuration file splits such a value, but a key may contain a comma.
+		if v.Type() == reflect.TypeFor[control.KeyFilter]() && value.Style == 0 && strings.Contains(value.Value, ",") {
+			return fmt.Errorf("line %d: %s: the comma is ambiguous: write a list as [a, b], or put one value in quotes", value.Line, key)
 		}
 		if err := decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
 			return err
