@@ -295,7 +295,7 @@ func startFailure(err error, data string) error {
 				"and that no other broker has this --name",
 		}
 	case errors.Is(err, node.ErrCertificate):
-		return refuse("check --advertise and the tls settings; `margay cert --host HOST NAME` issues a broker's certificate")
+		return refuse("check --advertise and the files of the tls and kafka settings; `margay cert --host HOST NAME` issues a broker's certificate")
 	case errors.Is(err, broker.ErrTimeZones):
 		return refuse("correct time_zones, or remove it to use the built-in zones")
 	case errors.Is(err, catalog.ErrDamaged):
