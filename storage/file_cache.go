@@ -34,8 +34,8 @@ func (h *handle) release() {
 	}
 }
 
-// Files is a bounded cache of open sealed segments, shared by several logs. It also pools their
-// write buffers. The number of file descriptors in use is at most:
+// Files is a bounded cache of open sealed segments, shared by several logs. The number of file
+// descriptors in use is at most:
 //
 //	one per log that has been appended to or opened (its newest segment)
 //	+ the limit given to NewFiles
@@ -48,7 +48,6 @@ type Files struct {
 	open          map[fileKey]*list.Element
 	recent        list.List // holds *openFile, most recently used first
 	forgot        uint64    // counts evictions of files that are changed or removed
-	buffers       sync.Pool // holds *[]byte
 	positionCache positionCache
 }
 
@@ -144,22 +143,6 @@ func (f *Files) unlink(e *list.Element) *handle {
 	o := f.recent.Remove(e).(*openFile)
 	delete(f.open, o.key)
 	return o.h
-}
-
-// buffer returns an empty pooled buffer for about n bytes. Return it with putBuffer.
-func (f *Files) buffer(n int64) *[]byte {
-	if p, ok := f.buffers.Get().(*[]byte); ok {
-		return p
-	}
-	p := make([]byte, 0, min(n, joinBytes))
-	return &p
-}
-
-func (f *Files) putBuffer(p *[]byte) {
-	if cap(*p) <= joinBytes {
-		*p = (*p)[:0]
-		f.buffers.Put(p)
-	}
 }
 
 // Open returns the number of cached open segments.
