@@ -16,7 +16,7 @@ vars:
   # The tests of a system package that `test` runs instead of `test-system`.
   KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
   # At full length these compute for hours, and the race detector would multiply that.
-  SIMULATIONS: "^margay.dev/(cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
+  SIMULATIONS: "^margay.dev/(broker/shard|cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
   OVER_TLS: ./cluster/tests/node ./cluster/margaytest
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
