@@ -130,7 +130,8 @@ func (r *run) perform(ctx context.Context) (err error) {
 	r.report.Requests = r.load.proxies.finish()
 	found := r.load.check(detached)
 	if failure == nil && len(found) == 0 {
-		failure = r.compareReplicas(detached)
+		// The copies are read one after another, which can take longer than from one tick to the next.
+		failure = r.load.withoutTicks(detached, r.compareReplicas)
 	}
 	if failure == nil && len(found) == 0 && !interrupted {
 		failure = r.switchSite(detached)

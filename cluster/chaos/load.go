@@ -155,17 +155,18 @@ func (l *load) alternate(seed uint64) func(...client.Option) *client.Client {
 	}
 }
 
+const scheduleLog = "chaos-schedules"
+
 // startSchedules starts the schedules and their checker, unless the brokers are of a release without them.
 func (l *load) startSchedules(ctx context.Context, c *local.Cluster, cfg *Config) error {
-	const log = "chaos-schedules"
-	if err := l.create(ctx, c, control.PresetQueue, control.LogSpec{Name: log}); err != nil {
+	if err := l.create(ctx, c, control.PresetQueue, control.LogSpec{Name: scheduleLog}); err != nil {
 		return err
 	}
 	skew := 3 * time.Second
 	if len(cfg.Faults) == 0 || slices.Contains(cfg.Faults, "clock") { // two stepped clocks may be a majority
 		skew = 2 * maxClockStep
 	}
-	clients := workload.Config{Log: log, Pause: pause, Seed: cfg.Seed, Connect: func(...client.Option) *client.Client { return l.client }}
+	clients := workload.Config{Log: scheduleLog, Pause: pause, Seed: cfg.Seed, Connect: func(...client.Option) *client.Client { return l.client }}
 	w, err := workload.StartSchedules(ctx, clients, skew)
 	switch {
 	case errors.Is(err, client.ErrUnsupported):
@@ -174,6 +175,34 @@ func (l *load) startSchedules(ctx context.Context, c *local.Cluster, cfg *Config
 		return err
 	}
 	l.workloads = append(l.workloads, namedWorkload{"schedules", w})
+	return nil
+}
+
+// withoutTicks calls f while the schedules are paused.
+func (l *load) withoutTicks(ctx context.Context, f func(context.Context) error) error {
+	if !slices.ContainsFunc(l.workloads, func(w namedWorkload) bool { return w.name == "schedules" }) {
+		return f(ctx)
+	}
+	queue := l.client.Queue(scheduleLog)
+	var paused []*client.Schedule
+	for info, err := range queue.Schedules(ctx, "") {
+		if err != nil {
+			return err
+		}
+		s := queue.Schedule(info.Name)
+		if _, err := s.Pause(ctx); err != nil {
+			return err
+		}
+		paused = append(paused, s)
+	}
+	if err := f(ctx); err != nil {
+		return err
+	}
+	for _, s := range paused {
+		if _, err := s.Resume(ctx); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
