@@ -15,3 +15,10 @@ func TestFilteredGroupsSurviveTheirLeaders(t *testing.T) {
 	})
 	wantCounts(t, counts, "elections")
 }
+
+// In this seed, the operator cancels messages that a paused group has yet to compare with its filter.
+func TestCancelInAPausedFilteredGroupEnds(t *testing.T) {
+	if r := Run(2582, Options{}); len(r.Violations) > 0 {
+		t.Error(r.Violations)
+	}
+}

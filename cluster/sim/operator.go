@@ -4,6 +4,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"margay.dev/broker/group"
@@ -11,6 +12,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/cluster/history"
 	historyqueue "margay.dev/cluster/history/queue"
+	"margay.dev/wire/batch"
 )
 
 // operator creates the groups of a queue and sends them commands. It retries each until it has a
@@ -137,8 +139,13 @@ func (s *operator) run(e *pendingCommand) {
 	s.w.failNextWrite(10)
 	c.toBroker(64, func() {
 		s.w.debugf("%s: %s of %q %v", s, e.order, e.command.Name, e.command.Offsets)
-		c.post(func(_ *host.Shard, to any) shard.Event {
+		c.post(func(leader *host.Shard, to any) shard.Event {
 			x := e.command
+			// Without the keys, a filtered group refuses until it has read the messages. That covers a
+			// broker's failure to find them, but would never end while the group is paused.
+			if x.Op == group.Cancel && s.w.calm {
+				x.MessageKeys = messageKeys(leader, x.Offsets)
+			}
 			x.To = to
 			return &shard.GroupCommand{Command: x}
 		}, func(a shard.Answer) {
@@ -163,4 +170,30 @@ func (s *operator) run(e *pendingCommand) {
 			}
 		})
 	})
+}
+
+// messageKeys reads the keys of messages, as a broker does before a cancellation. It omits those that it
+// cannot read.
+func messageKeys(s *host.Shard, offsets []uint64) map[uint64][]byte {
+	keys := map[uint64][]byte{}
+	for next := s.View().Start.Sequence; next < s.View().Mark; next++ {
+		data, err := s.Read(nil, next, 1)
+		if err != nil || len(data) == 0 {
+			break
+		}
+		b := batch.Batch(data[:batch.Batch(data).Size()])
+		if !b.HasOffsets() {
+			continue
+		}
+		var m batch.Meta
+		for metas := b.Metas(); ; {
+			if ok, err := metas.Next(&m); err != nil || !ok {
+				break
+			}
+			if slices.Contains(offsets, metas.Offset()) {
+				keys[metas.Offset()] = slices.Clone(m.Key)
+			}
+		}
+	}
+	return keys
 }
