@@ -80,6 +80,7 @@ func (s *survey) runningMove(a control.Assignment) control.MoveDocument {
 
 // MoveShard starts the move that an operator asks for.
 func (c *Coordinator) MoveShard(ctx context.Context, log catalog.Name, shard uint32, r control.MoveRequest) (out control.MoveDocument, err error) {
+	c.awaitStoreCheck(ctx, log, shard, cmp.Or(r.Leader, r.To))
 	err = c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
 		a, err := s.findShard(log, shard)
 		if err != nil {

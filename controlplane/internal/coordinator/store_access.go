@@ -3,12 +3,16 @@
 package coordinator
 
 import (
+	"context"
 	"slices"
+	"time"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/wait"
 )
 
 // This file keeps the control plane from giving a tiered shard to a broker that cannot use the store. A
@@ -48,4 +52,31 @@ func (f fleet) yieldsForStore(st *store.State, shard control.ShardRef, node stri
 		stays := set.Move == nil || slices.Contains(set.Move.To, member)
 		return stays && set.Counts(member) && f.hasStore(member) && !r.unfit()
 	})
+}
+
+// storeCheckWait is below the command line's default timeout.
+const storeCheckWait = 3 * time.Second
+
+// awaitStoreCheck waits briefly if a shard is tiered and node's access to the store is in doubt. A broker
+// registers before its first check, and a move to it must not fail for that alone.
+func (c *Coordinator) awaitStoreCheck(ctx context.Context, log catalog.Name, shard uint32, node string) {
+	doubtful := func() bool {
+		r := c.fleet()[node]
+		return r.storeAccess() == brokerapi.StoreDoubtful
+	}
+	if !doubtful() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeCheckWait)
+	defer cancel()
+	var tiered bool
+	c.survey(ctx, func(s *survey) {
+		a, err := s.findShard(log, shard)
+		tiered = err == nil && s.Logs[a.Log].Tiered
+	})
+	for tiered && doubtful() {
+		if !wait.Sleep(ctx, brokerapi.HeartbeatInterval/10) {
+			return
+		}
+	}
 }

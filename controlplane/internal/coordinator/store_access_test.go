@@ -4,6 +4,7 @@ package coordinator
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
@@ -63,4 +64,22 @@ func TestStoppingLeaderGetsASuccessorWithTheStore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A script may start a broker and move a shard to it at once.
+func TestMoveWaitsForABrokersFirstCheckOfTheStore(t *testing.T) {
+	runTiered(t, control.Log{Shards: 1, Replicas: 1, Tiered: true}, func(r *rig) {
+		for _, n := range r.nodes {
+			n.tier = &brokerapi.TierReport{}
+		}
+		r.wipe("b4")
+		r.nodes["b4"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful}
+		r.beat()
+		moved := make(chan error, 1)
+		go func() { moved <- r.move(control.MoveRequest{To: "b4"}) }()
+		synctest.Wait()
+		r.nodes["b4"].tier = &brokerapi.TierReport{}
+		r.beat()
+		r.must(<-moved)
+	})
 }
