@@ -158,12 +158,12 @@ func TestStaleTokenIsReplacedAtOnce(t *testing.T) {
 func TestPublishOutlivesItsToken(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
-	var valid atomic.Value
-	valid.Store("t1")
+	var expired atomic.Bool
 	b.Script(func(s *fakebroker.Script) {
 		s.Publish = func(fakebroker.Publish) fakebroker.Verdict {
 			tokens := b.Tokens()
-			if tokens[len(tokens)-1] != valid.Load().(string) {
+			// Any later token is valid: a retry that overtakes a slow renewal causes another.
+			if expired.Load() && tokens[len(tokens)-1] == "t1" {
 				return fakebroker.Verdict{Err: code.New(code.Unauthenticated, "the token has ended")}
 			}
 			return fakebroker.Verdict{}
@@ -179,7 +179,7 @@ func TestPublishOutlivesItsToken(t *testing.T) {
 		if _, err := p.Publish(within(t), client.Record{Value: []byte(value(i))}); err != nil {
 			t.Fatal(err)
 		}
-		valid.Store("t2")
+		expired.Store(true)
 	}
 	wantValues(t, b.Values(l, 0), 2)
 }
