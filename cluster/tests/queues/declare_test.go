@@ -66,6 +66,7 @@ func TestDeclaredTTLCountsFromTheTick(t *testing.T) {
 		w.n.Stop()
 		time.Sleep(time.Until(tick) + 11*time.Second)
 		w.n.Boot()
+		time.Sleep(time.Second) // a late tick has a TTL of 1 µs, and work takes no time in a bubble
 		m := w.consume("k").take(time.Minute)
 		if m == nil || !m.Timestamp.Equal(tick.Add(time.Minute)) || w.info().Totals.Expired != 1 {
 			t.Errorf("after the tick at %v has expired: got %+v and %+v", tick, m, w.info().Totals)
