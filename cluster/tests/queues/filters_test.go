@@ -108,7 +108,7 @@ func TestClientWithoutFiltersCannotSpreadAFilteredGroup(t *testing.T) {
 		if err := n.Connect().Queue(tc.queue).Group("g").Ensure(t.Context(), client.GroupConfig{Filter: tc.filter}); err != nil {
 			t.Fatal(err)
 		}
-		old := newPeerWith(t, n, tc.queue, "", wire.AllFeatures&^wire.FeatureGroupFilters)
+		old := newPeerWithoutFilters(t, n, tc.queue, 0)
 		lane := old.lane()
 		var page wire.GroupInfos
 		old.want(lane, &wire.GroupQuery{Log: old.log.Log, Group: "g", Limit: 1}, &page)
@@ -132,13 +132,14 @@ func TestClientWithoutFiltersRestoresOnlyPlainGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	old := newPeerWith(t, n, "q", "", wire.AllFeatures&^wire.FeatureGroupFilters)
-	lane := old.lane()
+	lister := newPeerWithoutFilters(t, n, "q", 1)
 	var page wire.GroupInfos
-	old.want(lane, &wire.GroupQuery{Log: old.log.Log, Shard: 1, Limit: 10}, &page)
+	lister.want(lister.lane(), &wire.GroupQuery{Log: lister.log.Log, Shard: 1, Limit: 10}, &page)
 	if len(page.Infos) != 2 {
 		t.Fatalf("listed %+v", page.Infos)
 	}
+	old := newPeerWithoutFilters(t, n, "q", 0)
+	lane := old.lane()
 	for i := range page.Infos {
 		x := &page.Infos[i]
 		old.want(lane, &wire.GroupCommand{Log: old.log.Log, ID: [16]byte{1, byte(i)}, Op: wire.GroupDelete, Group: x.Name}, &wire.GroupDone{})

@@ -63,15 +63,22 @@ type peer struct {
 
 func newPeer(t testing.TB, n *margaytest.Node, log, tok string) *peer {
 	t.Helper()
-	return newPeerWith(t, n, log, tok, wire.AllFeatures)
+	return dialPeer(t, n, n.Address(), log, tok, wire.AllFeatures)
 }
 
-func newPeerWith(t testing.TB, n *margaytest.Node, log, tok string, features wire.Features) *peer {
+// newPeerWithoutFilters connects to the leader of a shard as a client that knows no group filters.
+func newPeerWithoutFilters(t testing.TB, n *margaytest.Node, log string, shard int) *peer {
+	t.Helper()
+	leader := newPeer(t, n, log, "").log.Shards[shard].Address
+	return dialPeer(t, n, leader, log, "", wire.AllFeatures&^wire.FeatureGroupFilters)
+}
+
+func dialPeer(t testing.TB, n *margaytest.Node, address, log, tok string, features wire.Features) *peer {
 	t.Helper()
 	pool := x509.NewCertPool()
 	cc := n.Context()
 	pool.AppendCertsFromPEM([]byte(cc.CA))
-	conn, err := sessiontest.Dial(await.Within(t), n.Address(), &tls.Config{
+	conn, err := sessiontest.Dial(await.Within(t), address, &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: pool, ServerName: "127.0.0.1",
 	}, session.Config{})
 	if err != nil {
