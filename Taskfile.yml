@@ -5,7 +5,8 @@ silent: true
 
 env:
   CGO_ENABLED: "0"
-  GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
+  # Without atexit_sleep_ms, every child process sleeps a second before it exits.
+  GORACE: atexit_sleep_ms=10 suppressions="{{.ROOT_DIR}}/tools/race-suppressions.txt"
 
 vars:
   SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"

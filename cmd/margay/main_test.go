@@ -54,7 +54,7 @@ func newHome(t *testing.T) *home {
 	dir := t.TempDir()
 	h := &home{t: t, dir: dir, env: []string{
 		asMargay + "=1", "HOME=" + dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
-		"GORACE=atexit_sleep_ms=10", // instead of a second for each command
+		"GORACE=" + os.Getenv("GORACE") + " atexit_sleep_ms=10", // instead of a second for each command
 	}}
 	for _, kv := range os.Environ() {
 		if strings.HasPrefix(kv, "PATH=") || strings.HasPrefix(kv, "GOCOVERDIR=") {
