@@ -118,8 +118,9 @@ func (c *change) excludeDamaged() {
 }
 
 const (
-	awaitAdoption = "a majority has not yet confirmed the last change of the replica set"
-	noLeader      = "the shard has no leader"
+	awaitAdoption  = "a majority has not yet confirmed the last change of the replica set"
+	noLeader       = "the shard has no leader"
+	notReadyToLead = " is not yet ready to lead; see `margay status`"
 )
 
 func onlyCopyDamaged(node string) string {
@@ -172,10 +173,14 @@ func (c *change) move() (blocked string) {
 	switch {
 	case blocked != "":
 		return blocked
+	case len(to) == 1 && to[0] != c.a.Leader && c.v.avoids(c.a.Ref(), to[0]):
+		return to[0] + notReadyToLead
 	case !slices.Contains(to, c.a.Leader):
 		return c.a.Leader + " has not yet handed the lead to a replica that is in sync"
 	case c.Move.Leader != c.a.Leader && c.v.fit(c.a.Ref(), c.Move.Leader):
 		return c.Move.Leader + " has not yet caught up and taken the lead"
+	case c.Move.Leader != c.a.Leader && c.v.awaits(c.a.Ref(), c.Move.Leader):
+		return c.Move.Leader + notReadyToLead
 	case c.Move.Reason == MoveIsolate: // or the planner would add copies at once
 		return "`margay tier recover` has not yet continued"
 	}

@@ -18,6 +18,9 @@ type View struct {
 	Leads map[string]int
 	// Avoid, if set, reports a further reason why a broker should not be given the lead of a shard.
 	Avoid func(shard control.ShardRef, node string) bool
+	// Await, if set, reports that a broker is about to become fit to lead a shard. A move that names it as
+	// the leader then waits, instead of ending without it. Await must not stay true for long.
+	Await func(shard control.ShardRef, node string) bool
 
 	registered map[string]control.Incarnation
 	fresh      map[string]*control.Heartbeat
@@ -129,9 +132,17 @@ func majority(r *control.Replication, f func(member string) bool) bool {
 	return n >= r.Majority()
 }
 
+func (v *View) avoids(shard control.ShardRef, node string) bool {
+	return v.Avoid != nil && v.Avoid(shard, node)
+}
+
+func (v *View) awaits(shard control.ShardRef, node string) bool {
+	return v.Await != nil && v.Await(shard, node)
+}
+
 // fit reports whether node is a good choice to lead a shard.
 func (v *View) fit(shard control.ShardRef, node string) bool {
-	if v.Avoid != nil && v.Avoid(shard, node) {
+	if v.avoids(shard, node) {
 		return false
 	}
 	h := v.fresh[node]

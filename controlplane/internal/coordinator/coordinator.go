@@ -144,6 +144,9 @@ func (f fleet) view(st *store.State) *election.View {
 	v := election.NewView(st.NodeList(), beats)
 	maps.Copy(v.Leads, st.Leads)
 	v.Avoid = func(shard control.ShardRef, node string) bool { return f.yieldsForStore(st, shard, node) }
+	v.Await = func(shard control.ShardRef, node string) bool {
+		return f.expectsStore(node) && st.Logs[shard.Log].Tiered
+	}
 	return v
 }
 

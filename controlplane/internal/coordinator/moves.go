@@ -134,8 +134,9 @@ func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, err
 			return refuse(code.Conflict, "%s is draining", node)
 		case b.Unfit && (!b.WrongClock || node == r.Leader):
 			return refuse(code.Conflict, "broker %s cannot accept the shard: %s", node, cmp.Or(s.live[node].Unfit, "it is stopping, or cut off from other brokers"))
+		case s.live.expectsStore(node): // a store that is merely slow must not fail the request
 		case b.LacksStore && s.Logs[a.Log].Tiered && s.live.anyHasStore() && (node == r.Leader || len(g.To) == 1):
-			return refuse(code.Conflict, "%s cannot use the store of tiered streams, or has only just regained it; see `margay status`", node)
+			return refuse(code.Conflict, "%s cannot use the store of tiered streams; see `margay status`", node)
 		}
 	}
 	switch from := slices.Index(g.To, r.From); {

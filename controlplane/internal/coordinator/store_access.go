@@ -31,6 +31,13 @@ func (f fleet) hasStore(node string) bool {
 	return r.storeAccess() == brokerapi.StoreUsable
 }
 
+// expectsStore reports whether a broker's store is in doubt only because it is untested or has just
+// recovered. The broker's next checks end that state.
+func (f fleet) expectsStore(node string) bool {
+	r := f[node]
+	return r.storeAccess() == brokerapi.StoreDoubtful && !r.Tier.Failing
+}
+
 // anyHasStore is false during an outage of the whole store, in which no broker is better than another.
 func (f fleet) anyHasStore() bool {
 	for node := range f {
@@ -47,9 +54,12 @@ func (f fleet) yieldsForStore(st *store.State, shard control.ShardRef, node stri
 		return false
 	}
 	set := placement.Set(st.Shards[shard].Assignment)
+	// An operator may start to move a single copy before the target has checked the store. The source stays
+	// until that check passes, or the operator cancels.
+	held := set.Move != nil && set.Move.Reason == control.MoveOperator && len(set.Move.To) == 1
 	return slices.ContainsFunc(set.Members, func(member string) bool {
 		r := f[member]
-		stays := set.Move == nil || slices.Contains(set.Move.To, member)
+		stays := set.Move == nil || held || slices.Contains(set.Move.To, member)
 		return stays && set.Counts(member) && f.hasStore(member) && !r.unfit()
 	})
 }
@@ -57,14 +67,10 @@ func (f fleet) yieldsForStore(st *store.State, shard control.ShardRef, node stri
 // storeCheckWait is below the command line's default timeout.
 const storeCheckWait = 3 * time.Second
 
-// awaitStoreCheck waits briefly if a shard is tiered and node's access to the store is in doubt. A broker
-// registers before its first check, and a move to it must not fail for that alone.
+// awaitStoreCheck waits briefly if a shard is tiered and node is still checking the store. A broker
+// registers before its first check. If that fails, a refusal serves the caller better than a futile move.
 func (c *Coordinator) awaitStoreCheck(ctx context.Context, log catalog.Name, shard uint32, node string) {
-	doubtful := func() bool {
-		r := c.fleet()[node]
-		return r.storeAccess() == brokerapi.StoreDoubtful
-	}
-	if !doubtful() {
+	if !c.fleet().expectsStore(node) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeCheckWait)
@@ -74,7 +80,7 @@ func (c *Coordinator) awaitStoreCheck(ctx context.Context, log catalog.Name, sha
 		a, err := s.findShard(log, shard)
 		tiered = err == nil && s.Logs[a.Log].Tiered
 	})
-	for tiered && doubtful() {
+	for tiered && c.fleet().expectsStore(node) {
 		if !wait.Sleep(ctx, brokerapi.HeartbeatInterval/10) {
 			return
 		}

@@ -3,6 +3,7 @@
 package coordinator
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -81,5 +82,80 @@ func TestMoveWaitsForABrokersFirstCheckOfTheStore(t *testing.T) {
 		r.nodes["b4"].tier = &brokerapi.TierReport{}
 		r.beat()
 		r.must(<-moved)
+	})
+}
+
+// runWithDoubtfulFollower runs f on a tiered shard that b1 leads, and whose follower b2 has yet to check the store.
+func runWithDoubtfulFollower(t *testing.T, f func(*rig)) {
+	runTiered(t, control.Log{Shards: 1, Replicas: 3, Tiered: true}, func(r *rig) {
+		r.must(r.move(control.MoveRequest{Leader: "b1"}))
+		r.settle()
+		for _, n := range r.nodes {
+			n.tier = &brokerapi.TierReport{}
+		}
+		r.nodes["b2"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful}
+		r.beat()
+		f(r)
+	})
+}
+
+func TestMoveOutlastsASlowCheckOfTheStore(t *testing.T) {
+	for leader, outcome := range map[string]*brokerapi.TierReport{
+		"b2": {},
+		"b1": {Access: brokerapi.StoreDoubtful, Failing: true},
+	} {
+		runWithDoubtfulFollower(t, func(r *rig) {
+			moved := make(chan error, 1)
+			go func() { moved <- r.move(control.MoveRequest{Leader: "b2"}) }()
+			r.run(15)
+			r.must(<-moved)
+			if got, moves := r.shard().Leader, r.Moves(r.ctx); got != "b1" || len(moves) != 1 {
+				r.t.Fatalf("during the check, %s leads; moves: %v", got, moves)
+			}
+			r.nodes["b2"].tier = outcome
+			r.settle()
+			if got := r.shard().Leader; got != leader {
+				r.t.Errorf("after the report %+v, %s leads, want %s", outcome, got, leader)
+			}
+		})
+	}
+}
+
+func TestMoveToABrokerWithAFailingStoreIsRefused(t *testing.T) {
+	runWithDoubtfulFollower(t, func(r *rig) {
+		moved := make(chan error, 1)
+		go func() { moved <- r.move(control.MoveRequest{Leader: "b2"}) }()
+		synctest.Wait()
+		r.nodes["b2"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful, Failing: true}
+		r.run(15)
+		if err := <-moved; err == nil || !strings.Contains(err.Error(), "cannot use the store") {
+			r.t.Errorf("got %v, want a refusal", err)
+		}
+	})
+}
+
+func TestOnlyCopyKeepsItsLeaderUntilTheTargetHasTheStore(t *testing.T) {
+	runTiered(t, control.Log{Shards: 1, Replicas: 1, Tiered: true}, func(r *rig) {
+		for _, n := range r.nodes {
+			n.tier = &brokerapi.TierReport{}
+		}
+		source := r.shard().Leader
+		r.wipe("b4")
+		r.nodes["b4"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful}
+		r.beat()
+		moved := make(chan error, 1)
+		go func() { moved <- r.move(control.MoveRequest{To: "b4"}) }()
+		r.run(15)
+		r.must(<-moved)
+		r.nodes["b4"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful, Failing: true}
+		r.run(30)
+		if got := r.shard().Leader; got != source {
+			r.t.Fatalf("%s leads without the store", got)
+		}
+		r.nodes["b4"].tier = &brokerapi.TierReport{}
+		r.settle()
+		if got := r.shard().Leader; got != "b4" {
+			r.t.Errorf("%s leads, although b4 has the store", got)
+		}
 	})
 }

@@ -149,7 +149,12 @@ func appendLatest[T any](items []T, item T) []T {
 func (c *Checker) Report() *brokerapi.TierReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return &brokerapi.TierReport{Store: c.cfg.Store.String(), Results: c.results, Access: c.health.access(time.Now())}
+	return &brokerapi.TierReport{
+		Store:   c.cfg.Store.String(),
+		Access:  c.health.access(time.Now()),
+		Failing: c.health.problem != nil,
+		Results: c.results,
+	}
 }
 
 // Reread returns an error unless the store names this cluster as its owner. It returns nil while the

@@ -156,10 +156,16 @@ func TestRunServesEachOrderOnceAndNoticesAnOutage(t *testing.T) {
 		if err := c.Problem(); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("while the store hangs: %v", err)
 		}
+		if !c.Report().Failing {
+			t.Error("the report omits the failure")
+		}
 		store.hung.Store(false)
 		time.Sleep(timeout + faultyInterval)
 		if err := c.Problem(); err != nil {
 			t.Errorf("afterwards: %v", err)
+		}
+		if c.Report().Failing {
+			t.Error("the report still has the failure")
 		}
 	})
 }

@@ -17,6 +17,8 @@ type TierOrder struct {
 type TierReport struct {
 	Store  string      `json:"store"` // URL
 	Access StoreAccess `json:"access,omitempty"`
+	// Failing means that the latest check of the store has failed.
+	Failing bool `json:"failing,omitempty"`
 	// Results holds the outcomes of the latest orders.
 	Results []TierResult `json:"results,omitempty"`
 }
