@@ -120,7 +120,7 @@ func (c *change) excludeDamaged() {
 const (
 	awaitAdoption  = "a majority has not yet confirmed the last change of the replica set"
 	noLeader       = "the shard has no leader"
-	notReadyToLead = " is not yet ready to lead; see `margay status`"
+	storeUnchecked = " has not yet passed its check of the store of tiered streams"
 )
 
 func onlyCopyDamaged(node string) string {
@@ -173,20 +173,30 @@ func (c *change) move() (blocked string) {
 	switch {
 	case blocked != "":
 		return blocked
-	case len(to) == 1 && to[0] != c.a.Leader && c.v.avoids(c.a.Ref(), to[0]):
-		return to[0] + notReadyToLead
 	case !slices.Contains(to, c.a.Leader):
 		return c.a.Leader + " has not yet handed the lead to a replica that is in sync"
 	case c.Move.Leader != c.a.Leader && c.v.fit(c.a.Ref(), c.Move.Leader):
 		return c.Move.Leader + " has not yet caught up and taken the lead"
 	case c.Move.Leader != c.a.Leader && c.v.awaits(c.a.Ref(), c.Move.Leader):
-		return c.Move.Leader + notReadyToLead
+		return c.Move.Leader + storeUnchecked
 	case c.Move.Reason == MoveIsolate: // or the planner would add copies at once
 		return "`margay tier recover` has not yet continued"
 	}
+	c.finishMove()
+	return ""
+}
+
+func (c *change) finishMove() {
+	wanted := c.Move.Leader
 	c.Move = nil
 	c.did("the move is complete")
-	return ""
+	switch {
+	case wanted == "" || wanted == c.a.Leader:
+	case c.v.Live(wanted) && c.v.avoids(c.a.Ref(), wanted):
+		c.did("%s did not take the lead, because it cannot use the store of tiered streams", wanted)
+	default:
+		c.did("%s did not take the lead, because it is down or unfit", wanted)
+	}
 }
 
 // removable lists the followers that may leave now, the least useful first. An intact member leaves
@@ -232,6 +242,9 @@ func (c *change) promote() (blocked string) {
 		return c.Learner + " is down"
 	case !c.v.Linked(c.a.Leader, c.Learner):
 		return c.a.Leader + " cannot reach " + c.Learner
+	case len(c.Move.To) == 1 && c.v.avoids(c.a.Ref(), c.Learner):
+		// It waits outside the set. In a set of two, stopping it to mend it would stop the shard.
+		return c.Learner + storeUnchecked
 	case c.v.Progress(c.a).CaughtUp:
 		c.did("%s joined the replica set", c.Learner)
 		c.Members, c.Learner, c.Version, c.Changing = with(c.Members, c.Learner), "", c.Version+1, true

@@ -16,9 +16,9 @@ type View struct {
 	// Leads is the number of shards that each broker leads. It breaks ties between candidates. The
 	// caller may fill it in; [View.Decide] keeps it up to date.
 	Leads map[string]int
-	// Avoid, if set, reports a further reason why a broker should not be given the lead of a shard.
+	// Avoid, if set, reports that a broker should not be given the lead of a shard, for lack of its store.
 	Avoid func(shard control.ShardRef, node string) bool
-	// Await, if set, reports that a broker is about to become fit to lead a shard. A move that names it as
+	// Await, if set, reports that a broker is still checking a shard's store. A move that names it as
 	// the leader then waits, instead of ending without it. Await must not stay true for long.
 	Await func(shard control.ShardRef, node string) bool
 

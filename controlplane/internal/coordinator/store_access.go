@@ -54,9 +54,9 @@ func (f fleet) yieldsForStore(st *store.State, shard control.ShardRef, node stri
 		return false
 	}
 	set := placement.Set(st.Shards[shard].Assignment)
-	// An operator may start to move a single copy before the target has checked the store. The source stays
-	// until that check passes, or the operator cancels.
-	held := set.Move != nil && set.Move.Reason == control.MoveOperator && len(set.Move.To) == 1
+	// An operator may start a move before its target has checked the store. That move is never urgent, so
+	// its source can stay for as long as the target is only a learner.
+	held := set.Move != nil && set.Move.Reason == control.MoveOperator && set.Learner == node
 	return slices.ContainsFunc(set.Members, func(member string) bool {
 		r := f[member]
 		stays := set.Move == nil || held || slices.Contains(set.Move.To, member)

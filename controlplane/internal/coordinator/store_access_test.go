@@ -3,12 +3,14 @@
 package coordinator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -117,6 +119,10 @@ func TestMoveOutlastsASlowCheckOfTheStore(t *testing.T) {
 			if got := r.shard().Leader; got != leader {
 				r.t.Errorf("after the report %+v, %s leads, want %s", outcome, got, leader)
 			}
+			events := fmt.Sprint(r.Events(r.ctx, 0))
+			if strings.Contains(events, "b2 did not take the lead") != outcome.Failing {
+				r.t.Errorf("after the report %+v, the events are %s", outcome, events)
+			}
 		})
 	}
 }
@@ -128,9 +134,7 @@ func TestMoveToABrokerWithAFailingStoreIsRefused(t *testing.T) {
 		synctest.Wait()
 		r.nodes["b2"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful, Failing: true}
 		r.run(15)
-		if err := <-moved; err == nil || !strings.Contains(err.Error(), "cannot use the store") {
-			r.t.Errorf("got %v, want a refusal", err)
-		}
+		r.refused(<-moved, code.Conflict, "cannot use the store")
 	})
 }
 
@@ -151,6 +155,9 @@ func TestOnlyCopyKeepsItsLeaderUntilTheTargetHasTheStore(t *testing.T) {
 		r.run(30)
 		if got := r.shard().Leader; got != source {
 			r.t.Fatalf("%s leads without the store", got)
+		}
+		if members := r.snapshot().Assignments[0].Replication.Members; len(members) != 1 {
+			r.t.Errorf("commits depend on %v, so a restart of b4 would stop them", members)
 		}
 		r.nodes["b4"].tier = &brokerapi.TierReport{}
 		r.settle()

@@ -188,7 +188,7 @@ func storeCheck(live fleet) []control.StatusCheck {
 		uses = append(uses, fmt.Sprintf("%s on %s", url, strings.Join(users[url], ", ")))
 	}
 	reason := fmt.Sprintf("tier.url is %s, so each store may hold the only copy of some records: "+
-		"stop the brokers, copy all objects into one store, and give that to every broker", strings.Join(uses, " and "))
+		"correct a mistyped URL, or else stop the brokers, copy all objects into one store, and give that to every broker", strings.Join(uses, " and "))
 	return []control.StatusCheck{{Name: control.CheckTier, Advisory: true, Reason: reason}}
 }
 
