@@ -128,3 +128,16 @@ func TestClusterFillsAndPrunesAReplacedStore(t *testing.T) {
 	archive(t, c, c.Process("b1").Data, archivedRecords)
 	wantArchived(t, c, 2*archivedRecords)
 }
+
+// The owner is written before the checks that can fail the command.
+func TestFailedClaimDoesNotDenyThatItWroteTheOwner(t *testing.T) {
+	t.Parallel()
+	ok, store := succeeds(t), t.TempDir()
+	obstacle := filepath.Join(store, "probe")
+	ok(nil, os.WriteFile(obstacle, nil, 0o600))
+	p := process.Start(t, process.Config{Args: []string{"--config", storeConfig(t, store)}})
+	wantOutput(t, p, 4, "the claim may have been written", "tier", "claim")
+	ok(os.Stat(filepath.Join(store, tier.OwnerName)))
+	ok(nil, os.Remove(obstacle))
+	wantOutput(t, p, 0, "claimed", "tier", "claim")
+}

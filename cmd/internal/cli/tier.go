@@ -4,11 +4,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -34,6 +37,13 @@ deletes objects by its own retention.`,
 		a.tierListCommand(), a.tierRecoverCommand(), a.acceptLossCommand(), a.tierPruneCommand(),
 		a.onCluster(claim, func(ctx context.Context, c tenantCall) error {
 			claimed, err := c.client.ClaimTier(ctx, req)
+			if errors.Is(err, code.BadRequest) { // the brokers test the store after the claim
+				return &exit.Error{
+					Err:  err,
+					Data: "no record was changed; with --force or on a store without an owner, the claim may have been written",
+					Do:   "correct the cause, and repeat the command",
+				}
+			}
 			if err != nil {
 				return err
 			}
