@@ -38,6 +38,7 @@ func (elected) successor(c *Core, env Env) string {
 		case !f.inSync || !set.Counts(f.node): // it could not win the election
 		case f.unfit || brokers.Broker(f.node).Unfit: // it would have to hand over again
 		case !mustGo && brokers.Broker(f.node).LacksStore: // it would do no better
+		case !mustGo && aboutToLeave(set, f.node): // it would have to hand the lead back
 		case best == "" || c.compareSuccessors(brokers, f.node, best) < 0:
 			best = f.node
 		}

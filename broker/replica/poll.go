@@ -176,8 +176,19 @@ func (c *Core) peerHasStore(env Env) bool {
 	set := c.assigned.Replication
 	return slices.ContainsFunc(set.Members, func(node string) bool {
 		peer := env.(Elector).Broker(node)
-		return peer.Alive && set.Counts(node) && !peer.LacksStore && !peer.Unfit
+		return peer.Alive && set.Counts(node) && !peer.LacksStore && !peer.Unfit && !aboutToLeave(set, node)
 	})
+}
+
+// aboutToLeave reports whether a move is ready to remove a member. Its store must not win it the lead: the
+// control plane would order another handover at once, and the elections would never end.
+func aboutToLeave(set *control.Replication, node string) bool {
+	if set.Move == nil || slices.Contains(set.Move.To, node) {
+		return false
+	}
+	// While its replacement is still copying, the control plane orders no handover.
+	surplus := len(set.Members)-len(set.Lost) > len(set.Move.To)
+	return surplus || set.Learner == ""
 }
 
 // noteBallot records the response to a poll or to a request for a vote. The next call of

@@ -151,3 +151,22 @@ func TestOutageOfTheWholeStoreMovesNoLeader(t *testing.T) {
 		})
 	}
 }
+
+// The control plane orders a handover to the broker that stays. If the replicas preferred the one with the
+// store, they would elect it again without end.
+func TestDrainOfTheLastBrokerWithTheStoreEnds(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startMounts(t, b, 1)
+		before := x.shard()
+		for _, name := range []string{"b1", "b2", "b3"} {
+			if name != before.Leader {
+				x.restartWithoutStore(name)
+			}
+		}
+		must(x.api.DrainNode(t.Context(), before.Leader))(t)
+		time.Sleep(15 * time.Second)
+		if after := x.shard(); slices.Contains(after.Replicas, before.Leader) || after.Generation > before.Generation+3 {
+			t.Errorf("the shard went from %+v to %+v", before, after)
+		}
+	})
+}
