@@ -48,18 +48,30 @@ func (f fleet) anyHasStore() bool {
 	return false
 }
 
-// yieldsForStore reports whether node lacks the store of a tiered shard, and a member that stays has it.
+func (f fleet) anyExpectsStore() bool {
+	for node := range f {
+		if f.expectsStore(node) {
+			return true
+		}
+	}
+	return false
+}
+
+// yieldsForStore reports whether node lacks the store of a tiered shard, and another broker would do better.
+// For a member, that must be a member that stays. The replicas' elections follow the same rule.
 func (f fleet) yieldsForStore(st *store.State, shard control.ShardRef, node string) bool {
 	if f.hasStore(node) || !st.Logs[shard.Log].Tiered {
 		return false
 	}
 	set := placement.Set(st.Shards[shard].Assignment)
-	// An operator may start a move before its target has checked the store. That move is never urgent, so
-	// its source can stay for as long as the target is only a learner.
-	held := set.Move != nil && set.Move.Reason == control.MoveOperator && set.Learner == node
+	if set.Learner == node && set.Move != nil && set.Move.Reason == control.MoveOperator {
+		// An operator may start a move before its target has checked the store. The move must also
+		// wait while its source restarts, so the members' state does not count.
+		return f.anyHasStore() || f.anyExpectsStore()
+	}
 	return slices.ContainsFunc(set.Members, func(member string) bool {
 		r := f[member]
-		stays := set.Move == nil || held || slices.Contains(set.Move.To, member)
+		stays := set.Move == nil || slices.Contains(set.Move.To, member)
 		return stays && set.Counts(member) && f.hasStore(member) && !r.unfit()
 	})
 }

@@ -153,6 +153,14 @@ func TestOnlyCopyKeepsItsLeaderUntilTheTargetHasTheStore(t *testing.T) {
 		r.must(<-moved)
 		r.nodes["b4"].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful, Failing: true}
 		r.run(30)
+		// The source's own state must not end the wait.
+		r.nodes[source].stopping = true
+		r.run(3)
+		r.nodes[source].stopping = false
+		for _, name := range []string{"b1", "b2", "b3"} {
+			r.nodes[name].tier = &brokerapi.TierReport{Access: brokerapi.StoreDoubtful}
+		}
+		r.run(10)
 		if got := r.shard().Leader; got != source {
 			r.t.Fatalf("%s leads without the store", got)
 		}
