@@ -23,7 +23,6 @@ func TestWatchersConvergeToTheCache(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(shards))
 	b := newBook(t, shards, nil)
-	ctx := within(t)
 	var clients []*client.Client
 	for range 10 {
 		clients = append(clients, n.Connect())
@@ -36,6 +35,10 @@ func TestWatchersConvergeToTheCache(t *testing.T) {
 		wg.Go(func() {
 			for i := range each {
 				begun <- i
+				if t.Failed() {
+					continue // the watchers still wait for the tokens
+				}
+				ctx := within(t) // all writes together may take longer
 				at := key((i*writers + w*7) % keys)
 				var err error
 				switch i % 8 {
@@ -46,7 +49,6 @@ func TestWatchersConvergeToTheCache(t *testing.T) {
 				}
 				if err != nil {
 					t.Error(err)
-					return
 				}
 			}
 		})
@@ -103,7 +105,7 @@ func TestWatchFromACompactedPosition(t *testing.T) {
 	overwrite(t, k, overwrites)
 	compacted(t, c, 0, 100)
 	again := b.watch("again", k, under("x"), false, client.Key("x"), client.FromPosition(place))
-	if _, err := b.put(ctx, "w", k, "x", 0, nil); err != nil {
+	if _, err := b.put(within(t), "w", k, "x", 0, nil); err != nil {
 		t.Fatal(err)
 	}
 	again.has("the next change", func(ch client.Change) bool { return ch.Kind == client.Put && !again.snapshot })
@@ -125,6 +127,7 @@ func overwrite(t *testing.T, k *client.Cache, times int) {
 		if err := k.Flush(ctx); err != nil {
 			t.Fatal(err)
 		}
+		ctx = within(t) // all batches together may take longer
 	}
 }
 

@@ -121,9 +121,11 @@ func startReplacedBrokersFirst(c *loaded) {
 		c.Kill(old)
 		_, err := c.Control().DrainNode(within(c.t), old)
 		c.must(err)
-		c.awaitRepairs()
+		// An overloaded b3 may hand shards to b2, and the control plane cannot see those as online.
+		c.awaitMoves()
 		c.await(func(s control.ShardDocument) bool { return !slices.Contains(s.Replicas, old) })
 	}
+	c.await(local.Online)
 	c.serves("on the new replicas")
 
 	c.leadersMayEnd()

@@ -41,12 +41,18 @@ func TestClusterDrainsReplicatedShards(t *testing.T) {
 // awaitRepairs waits until only a rebalance is left to do, and every shard has all its replicas.
 func (c *loaded) awaitRepairs() {
 	c.t.Helper()
+	c.awaitMoves()
+	c.await(local.Online)
+}
+
+// awaitMoves waits until no move is left, apart from those of a rebalance.
+func (c *loaded) awaitMoves() {
+	c.t.Helper()
 	await.True(c.t, "the moves to end", func() bool {
 		c.leadersMayEnd()
 		moves, err := c.Control().Moves(c.t.Context())
 		return err == nil && !slices.ContainsFunc(moves, func(m control.MoveDocument) bool { return m.Reason != control.MoveRebalance })
 	})
-	c.await(local.Online)
 }
 
 func setReplicas(n int) func(*loaded) {
