@@ -10,6 +10,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
+	"margay.dev/wire/wait"
 )
 
 // S10: each of 200 watchers, with any selection and start time, converges to the cache. It gets the
@@ -118,7 +119,8 @@ func TestWatchFromACompactedPosition(t *testing.T) {
 // overwrite puts a few keys repeatedly, so that earlier records are compacted.
 func overwrite(t *testing.T, k *client.Cache, times int) {
 	t.Helper()
-	ctx := within(t)
+	ctx, cancel := wait.WithStallTimeout(t.Context(), await.Patience)
+	defer cancel()
 	for i := range times {
 		k.PutAsync(ctx, fmt.Sprint("filler/", i%5), fmt.Appendf(nil, "%0100d", i))
 		if i%16 < 15 && i < times-1 { // in batches that are smaller than a segment
@@ -127,7 +129,7 @@ func overwrite(t *testing.T, k *client.Cache, times int) {
 		if err := k.Flush(ctx); err != nil {
 			t.Fatal(err)
 		}
-		ctx = within(t) // all batches together may take longer
+		wait.Progress(ctx)
 	}
 }
 

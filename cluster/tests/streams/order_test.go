@@ -19,8 +19,10 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // unsteady returns a disk whose flushes take up to 30 ms.
@@ -104,7 +106,8 @@ func publishInOrder(t *testing.T, p *client.Publisher, who, each, maxSize int, a
 	half = sync.OnceFunc(half)
 	defer half()
 	rng := rand.New(rand.NewPCG(uint64(who), 1))
-	ctx := within(t)
+	ctx, cancel := wait.WithStallTimeout(t.Context(), await.Patience)
+	defer cancel()
 	futures, values := make([]client.Future, each), make([][]byte, each)
 	for j := range each {
 		values[j] = append(fmt.Appendf(nil, "%d/%d ", who, j), make([]byte, 10+rng.IntN(maxSize))...)
@@ -123,6 +126,7 @@ func publishInOrder(t *testing.T, p *client.Publisher, who, each, maxSize int, a
 			last = int64(a.Offset)
 			acked[a.Offset] = values[j]
 		}
+		wait.Progress(ctx)
 		if j == each/2 {
 			half()
 		}
@@ -131,7 +135,10 @@ func publishInOrder(t *testing.T, p *client.Publisher, who, each, maxSize int, a
 
 // readSome reads count records without failing the test from another goroutine.
 func readSome(t *testing.T, s *client.Subscription, count int) (recs []client.Record) {
-	for rec, err := range s.Records(within(t)) {
+	ctx, cancel := wait.WithStallTimeout(t.Context(), await.Patience)
+	defer cancel()
+	for rec, err := range s.Records(ctx) {
+		wait.Progress(ctx)
 		if err != nil {
 			t.Errorf("after %d of %d records: %v", len(recs), count, err)
 			return recs
