@@ -62,11 +62,11 @@ func (s *subscribeLeg) learnHoles(ctx context.Context) {
 			far = append(far, sh)
 		}
 	}
-	// A failure only overstates the lag, so it must not fail the subscription.
+	// A lasting failure only overstates the lag, so it must not fail the subscription.
 	_ = inWaves(len(far), func(i int) *Error {
 		sh := far[i]
 		var holes wire.Holes
-		err := s.c.caller.attempt(ctx, 1, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes)
+		err := s.c.caller.call(ctx, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes)
 		if err == nil {
 			sh.holes.Store(&holes)
 		}

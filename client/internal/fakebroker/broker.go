@@ -89,6 +89,8 @@ type Script struct {
 	Get func(g *wire.Get) error
 	// Newest responds to a GetNewest. It must be set if a client can send one.
 	Newest func(g *wire.GetNewest) *wire.Newest
+	// Holes responds to a HoleList. It must be set after a call of [Shard.Reserve].
+	Holes func() wire.Frame
 	// List is called before the response to a List.
 	List func()
 	// Watch may refuse a Watch.
@@ -309,6 +311,9 @@ func (s *Shard) Cut(at uint64) {
 	s.cuts[s.Generation] = at
 	s.Generation++
 }
+
+// Reserve leaves the next n offsets empty, as a repair does.
+func (s *Shard) Reserve(n uint64) { s.next += n }
 
 // Forget forgets every producer.
 func (s *Shard) Forget() { s.producers = map[uint64]*producer{} }

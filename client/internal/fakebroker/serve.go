@@ -115,6 +115,8 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 			b.lookup(c, lane, h.Corr, body)
 		case wire.TypeOffsets:
 			b.offsets(lane, h.Corr, body)
+		case wire.TypeHoleList:
+			_ = lane.SendFrame(h.Corr, b.current().Holes())
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
 		case wire.TypePublish:
