@@ -179,7 +179,7 @@ func (r router) SendPacket(p simnet.Packet) error {
 	}
 	now := time.Now()
 	delay := w.Delay
-	if link := n.downlinks[to.Addr()]; link != nil {
+	if link := n.downlinks[to.Addr()]; link != nil && from.Addr() != to.Addr() {
 		if link.busyUntil.Sub(now) > maxQueueing {
 			return nil
 		}
