@@ -6,7 +6,7 @@ import "margay.dev/client/internal/routing"
 
 // admitGuest makes the first publisher of a distant client a guest: it uses the connections for requests,
 // and saves the round trips of dialing its own. It leaves them permanently as soon as it could hold up a
-// request, which is when it sends a large batch or meets a limit.
+// request: before it sends a large batch, or when it meets a limit.
 func (c *Client) admitGuest(p *Publisher) {
 	if !c.router.Distant() {
 		return

@@ -244,9 +244,6 @@ func (t *sharedLane) read() error {
 // The move waits for the outstanding responses, which keeps the order.
 func (s *publishStream) choosePath(size int) {
 	l := s.l
-	if size > bulkBatch {
-		s.leaveRequests()
-	}
 	switch {
 	case s.shared != nil && size > bulkBatch:
 		s.leaveShared()

@@ -14,6 +14,13 @@ import (
 func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 	s.notBefore = l.line.Extended(now)
 	for l.line.Ready(now) && (l.line.Unwritten() > 0 || l.open != nil) {
+		if s.guest && l.nextBatch().charged > bulkBatch {
+			// Leave before sending. Otherwise this batch competes with those of the shards that have
+			// left, and on a thin link one busy connection can starve another for many seconds.
+			s.leaveRequests()
+			l.signal() // with nothing in flight, no response wakes run
+			break
+		}
 		l.paced = l.mustPace(now)
 		if l.paced {
 			break
@@ -41,16 +48,21 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 	return items
 }
 
+// nextBatch returns the oldest unwritten batch, or nil if there is none. The caller holds mu.
+func (l *lane) nextBatch() *flight {
+	if queued := l.line.Unwritten(); queued > 0 {
+		return l.line.Items()[l.line.Len()-queued].Value
+	}
+	return l.open
+}
+
 // mustPace reports whether the next batch must wait although the line's window has space. The caller
 // holds mu.
 func (l *lane) mustPace(now time.Time) bool {
 	if l.p.cfg.external || l.line.Outstanding() < window.Narrow {
 		return false
 	}
-	next := l.open
-	if queued := l.line.Unwritten(); queued > 0 {
-		next = l.line.Items()[l.line.Len()-queued].Value
-	}
+	next := l.nextBatch()
 	// Large batches fill the link without a wider window. A sealed one gains nothing by waiting.
 	return next.charged > bulkBatch || next == l.open && now.Before(l.pace.Due())
 }

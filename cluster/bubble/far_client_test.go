@@ -183,6 +183,59 @@ func TestFarBulkTransferDelaysNoSmallPublishAndFinishes(t *testing.T) {
 	}
 }
 
+// meteredSocket counts the bytes that it sends.
+type meteredSocket struct {
+	net.PacketConn
+	sent *atomic.Int64
+}
+
+func (s meteredSocket) WriteTo(p []byte, to net.Addr) (int, error) {
+	s.sent.Add(int64(len(p)))
+	return s.PacketConn.WriteTo(p, to)
+}
+
+func TestFarLargeBatchStaysOffTheRequestConnection(t *testing.T) {
+	const large = 200 << 10
+	for name, tc := range map[string]struct {
+		shards int
+		sizes  []int
+	}{
+		"first batch":          {1, []int{large}},
+		"small ones in flight": {1, []int{1, 1, 1, large, 1}},
+		"shared lane":          {3, []int{1, 1, 1, large, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				n := b.Start()
+				n.Create(control.StreamSpec{Name: "s", Shards: &tc.shards})
+				b.Network.SetWeather(Weather{Delay: longLink.Delay})
+				host := b.Network.NewHost()
+				var dials, sent atomic.Int64
+				p := n.ConnectFrom(host, client.WithPacketConn(func(context.Context, string) (net.PacketConn, error) {
+					socket := b.Network.ClientSocket(host)
+					if dials.Add(1) == 1 {
+						return meteredSocket{socket, &sent}, nil
+					}
+					return socket, nil
+				})).Publisher("s")
+				var futures []client.Future
+				for _, size := range tc.sizes {
+					futures = append(futures, p.PublishAsync(t.Context(), client.Record{Key: []byte("k"), Value: make([]byte, size)}))
+					time.Sleep(10 * time.Millisecond)
+				}
+				for i, f := range futures {
+					if ack := must(f.Wait(t.Context()))(t); ack.Offset != uint64(i) {
+						t.Errorf("record %d has offset %d", i, ack.Offset)
+					}
+				}
+				if sent.Load() >= large {
+					t.Errorf("the request connection sent %d bytes", sent.Load())
+				}
+			})
+		})
+	}
+}
+
 func TestFarBatchMayOutlastEveryTimeout(t *testing.T) {
 	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 50_000}, func(t *testing.T, x *farNode) {
 		x.stream("s", 1)
