@@ -286,7 +286,8 @@ func (s *Subscription) PendingGaps() map[uint32]Gap {
 }
 
 // Lag returns the number of committed records not yet read, according to the brokers' latest
-// reports. Offsets that a repair has reserved do not count, but lost records may; see [Holes].
+// reports. Offsets that a repair has reserved do not count, but lost records may; see [Holes]. If
+// the broker cannot report the holes, reserved offsets count too.
 func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()
