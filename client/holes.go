@@ -53,23 +53,49 @@ func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Hole
 // minReserved is the fewest offsets that a repair reserves for an unknown number of records.
 const minReserved = 1 << 31
 
+// awaitedHoleAttempts is the number of failed requests for a shard's holes that delay its records.
+const awaitedHoleAttempts = 5
+
 // learnHoles fetches the holes that [Subscription.Lag] leaves out. A repair needs a stopped broker, so
 // no offsets are reserved while a leg is connected.
+//
+// A failure only overstates the lag, so it must neither fail nor stall the subscription. After a few
+// attempts, or when ctx ends, the requests continue in the background until the next call.
 func (s *subscribeLeg) learnHoles(ctx context.Context) {
+	if s.stopHoles != nil {
+		s.stopHoles()
+	}
 	var far []*shardState // usually empty, which saves a round trip
 	for _, sh := range s.shards {
 		if sh.mark.Load() >= sh.receive+minReserved {
 			far = append(far, sh)
 		}
 	}
-	// A lasting failure only overstates the lag, so it must not fail the subscription.
-	_ = inWaves(len(far), func(i int) *Error {
-		sh := far[i]
-		var holes wire.Holes
-		err := s.c.caller.call(ctx, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes)
-		if err == nil {
-			sh.holes.Store(&holes)
-		}
-		return err
+	if len(far) == 0 {
+		return
+	}
+	waiting, stopWaiting := context.WithCancel(ctx)
+	fetching, stopFetching := context.WithCancel(s.receiving)
+	s.stopHoles = stopFetching
+	s.wg.Go(func() {
+		defer stopWaiting()
+		_ = inWaves(len(far), func(i int) *Error { return s.fetchHoles(fetching, far[i], stopWaiting) })
 	})
+	<-waiting.Done()
+}
+
+// fetchHoles retries until ctx ends or an error is final. It calls overdue after awaitedHoleAttempts.
+func (s *Subscription) fetchHoles(ctx context.Context, sh *shardState, overdue func()) *Error {
+	var holes wire.Holes
+	failures := 0
+	err := s.c.caller.callAndNote(ctx, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes, func(*Error) {
+		failures++
+		if failures == awaitedHoleAttempts {
+			overdue()
+		}
+	})
+	if err == nil {
+		sh.holes.Store(&holes)
+	}
+	return err
 }

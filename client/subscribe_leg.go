@@ -25,6 +25,8 @@ type subscribeLeg struct {
 	arena    []byte        // backs small deliveries
 	strikes  int           // consecutive fatal errors without progress
 	struckAt uint64
+
+	stopHoles context.CancelFunc // ends the requests of the last learnHoles; nil before the first
 }
 
 // subscribeStream is a leg's current lane.

@@ -13,6 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -352,6 +353,23 @@ func TestLagAfterARefusedRequestForHoles(t *testing.T) {
 			t.Errorf("after %v, the lag is %d, want %d", refusal, lag, want)
 		}
 	}
+}
+
+func TestLagRecoversFromLastingRefusalsOfHoles(t *testing.T) {
+	const records, reserved = 3, 1 << 31
+	b := fakebroker.New(t)
+	l := b.AddLog(stream, 1)
+	feed(t, b, l, 0, records, 1)
+	b.Change(func() { l.Shards[0].Reserve(reserved) })
+	respond := func(f wire.Frame) {
+		b.Script(func(s *fakebroker.Script) { s.Holes = func() wire.Frame { return f } })
+	}
+	respond(wire.NewError(code.New(code.Unavailable, "no holes")))
+	c := connect(t, b)
+	subscribe(t, c, client.FromEarliest()).Close() // must end the retries
+	s := subscribe(t, c, client.FromEarliest())
+	respond(&wire.Holes{Ranges: []batch.OffsetRange{{From: records, To: records + reserved}}})
+	await.True(t, "a lag without the reserved offsets", func() bool { return s.Lag() == records })
 }
 
 // If a shard hangs, the subscription still retries and reports that.

@@ -92,6 +92,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	legs, streams, e := s.connect(ctx, info)
 	if e != nil {
 		s.cancel()
+		s.wg.Wait()
 		return nil, e
 	}
 	c.mu.Lock()
@@ -99,6 +100,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 		c.mu.Unlock()
 		closeStreams(streams)
 		s.cancel()
+		s.wg.Wait()
 		return nil, errClosed("the client")
 	}
 	c.subscriptions[s] = struct{}{}
@@ -286,8 +288,8 @@ func (s *Subscription) PendingGaps() map[uint32]Gap {
 }
 
 // Lag returns the number of committed records not yet read, according to the brokers' latest
-// reports. Offsets that a repair has reserved do not count, but lost records may; see [Holes]. If
-// the broker cannot report the holes, reserved offsets count too.
+// reports. Offsets that a repair has reserved do not count, unless the broker has failed to report
+// them. Lost records may count; see [Holes].
 func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()
