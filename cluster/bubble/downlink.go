@@ -18,7 +18,8 @@ type downlink struct {
 	busyUntil     time.Time
 }
 
-// LimitRate limits the rate of the packets to a host from other hosts. bitsPerSecond must be positive.
+// LimitRate limits the rate of the packets to a host from other hosts.
+// bitsPerSecond must be positive.
 func (n *Network) LimitRate(to netip.Addr, bitsPerSecond int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

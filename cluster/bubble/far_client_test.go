@@ -236,6 +236,23 @@ func TestFarLargeBatchStaysOffTheRequestConnection(t *testing.T) {
 	}
 }
 
+func TestFarLargeBatchKeepsItsDetour(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, host := startBrokers(t, b), b.Network.NewHost()
+		x.create(control.PresetStream, control.LogSpec{Replicas: new(1)})
+		b.Network.SetWeather(Weather{Delay: 40 * time.Millisecond})
+		p := x.ConnectFrom(host).Publisher("s")
+		x.cut(host, x.leader().host())
+		must(p.Publish(t.Context(), client.Record{}))(t)
+		start := time.Now()
+		must(p.Publish(t.Context(), client.Record{Value: make([]byte, 70<<10)}))(t)
+		// A new lane would dial the leader for a second before it took the detour.
+		if took := time.Since(start); took >= time.Second {
+			t.Errorf("the publish took %v", took)
+		}
+	})
+}
+
 func TestFarBatchMayOutlastEveryTimeout(t *testing.T) {
 	overLink(t, netem.Link{Delay: 10 * time.Millisecond, Rate: 50_000}, func(t *testing.T, x *farNode) {
 		x.stream("s", 1)
