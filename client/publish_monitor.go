@@ -172,8 +172,10 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 	if stalled >= monitorInterval {
 		s.conn.Ping()
 	}
+	// A new detour is not to blame for the wait on the path that it has replaced.
+	stalledHere := min(stalled, time.Since(s.opened))
 	switch {
-	case s.forwarded && down && stalled >= silentPath:
+	case s.forwarded && down && stalledHere >= silentPath:
 		if s.conn.Silence() >= silentPath {
 			s.conn.Drop(code.Unavailable, "the broker does not respond")
 		} else {

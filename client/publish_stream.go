@@ -37,6 +37,7 @@ type publishStream struct {
 	shared *sharedLane   // nil if the shard has a lane of its own
 	share  *window.Share // nil if the log has one shard
 	guest  bool          // see [Client.admitGuest]
+	opened time.Time
 	down   chan struct{}
 	once   sync.Once
 	err    error
@@ -76,6 +77,7 @@ func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*p
 	if s.leaderLane, err = openPublishLane(ctx, target, l.r.info.Log, open); err != nil {
 		return nil, err
 	}
+	s.opened = time.Now()
 	if sharded {
 		s.share = l.r.brokers.acquire(s.conn).window.Join(func() { wait.Signal(l.wake) })
 	}
