@@ -278,9 +278,8 @@ func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
 	if urls := a.Context().HTTP; strings.Contains(urls, "http://") {
 		t.Errorf("the node's context lists %s", urls)
 	}
-	if link := a.Must(nil, "console", "-o", "raw"); !strings.HasPrefix(link, a.HTTP()) {
-		t.Errorf("on the node's host, the console is at %s", link)
-	}
+	// The node writes its context before it serves, and only then reports its plain port.
+	shows(t, a, "console -o raw", func(link string) bool { return strings.HasPrefix(link, a.HTTP()) })
 
 	// Nodes of 6567854b listed their plain port first.
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another program got %s", r.URL) }))
