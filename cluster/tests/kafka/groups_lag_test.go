@@ -4,6 +4,9 @@ package kafka
 
 import (
 	"fmt"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -57,6 +60,27 @@ func TestLagOfAPartlyCommittedGroupIsALowerBound(t *testing.T) {
 	if g := awaitLags(t, s.control, "billing", "t/0:4+6 t/1:10+0 t/2:9+1"); g.LagIsLowerBound {
 		t.Errorf("with a commit in every shard: %+v", g)
 	}
+}
+
+func TestHintAtKafkaGroupsOutlastsASlowListing(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	expectCode(t, "commit", s.group("billing").commit("t", 0, 0), nil)
+	target, err := url.Parse(s.context.HTTP)
+	must(t, err)
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		if r.In.URL.Query().Has("log") {
+			time.Sleep(2500 * time.Millisecond)
+		}
+		r.SetURL(target)
+	}})
+	defer proxy.Close()
+	slow := s.context
+	slow.HTTP = proxy.URL
+	eventually(t, "the hint names the group", func() bool {
+		return strings.Contains(operator.Run(t, slow, 0, "group", "list", "t", "--output=text"), "billing")
+	})
 }
 
 func TestListingOfGroupsSpansPages(t *testing.T) {

@@ -11,12 +11,16 @@ import (
 )
 
 // kafkaLookup limits the search for a log's Kafka groups. Native groups need no control plane, so
-// their commands must not wait long for it.
-const kafkaLookup = 2 * time.Second
+// their commands must not wait long for it. The limit grows with the command's timeout, because the
+// search takes seconds on a slow link.
+func kafkaLookup(timeout time.Duration) time.Duration {
+	const least, most = 2 * time.Second, 10 * time.Second
+	return min(max(timeout/5*3, least), most)
+}
 
 // kafkaGroupsOf returns the Kafka groups that use a log, for a hint. It returns none if they cannot be read.
 func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.KafkaGroup) {
-	ctx, cancel := context.WithTimeout(ctx, kafkaLookup)
+	ctx, cancel := context.WithTimeout(ctx, kafkaLookup(a.Global.Timeout))
 	defer cancel()
 	_ = a.withREST(func(c *control.Client) error {
 		tenant, namespace, name, err := control.SplitName(q.full, "", "")
