@@ -123,7 +123,7 @@ func TestTokenIsRenewedInBand(t *testing.T) {
 	source := func(context.Context) (string, time.Time, error) {
 		return "token" + string('a'+rune(n.Add(1)-1)), time.Now().Add(6200 * time.Millisecond), nil
 	}
-	c := connect(t, b, client.WithTokenSource(source))
+	c := client.WithoutGuest(connect(t, b, client.WithTokenSource(source)))
 	if _, err := c.Publisher("orders").Publish(within(t), client.Record{}); err != nil {
 		t.Fatal(err)
 	}

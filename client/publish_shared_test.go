@@ -123,13 +123,7 @@ func TestStalledShardsDoNotHoldUpTheOthers(t *testing.T) {
 func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 	sockets, option := countSockets(t)
 	b := fakebroker.New(t)
-	c := connect(t, b, option, client.WithoutIdempotence())
-	// On a busy machine the broker seems distant. A client's first publisher then changes its connection
-	// after a large batch, which takes further sockets.
-	b.AddLog(stream+"-first", 1)
-	if _, err := c.Publisher("orders-first").Publish(within(t), client.Record{}); err != nil {
-		t.Fatal(err)
-	}
+	c := client.WithoutGuest(connect(t, b, option, client.WithoutIdempotence()))
 	s := shardedOf(t, b, c, 2)
 	before, want := sockets.Load(), []string{"first"}
 	for round := range 2 {
