@@ -20,7 +20,9 @@ import (
 
 const archivedRecords = 40
 
-func archivedValue(i int) string { return fmt.Sprintf("%02000d", i) }
+// archivedValue ends in a dot because [wantRecovered] searches raw objects. Without it, value 7 and a
+// following byte "6" would match value 76.
+func archivedValue(i int) string { return fmt.Sprintf("%01999d.", i) }
 
 // archive publishes records to the tiered stream "events", and waits until the first of them has left the
 // disk of the node with that data directory.
