@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"margay.dev/wire"
 )
@@ -56,11 +57,16 @@ const minReserved = 1 << 31
 // awaitedHoleAttempts is the number of failed requests for a shard's holes that delay its records.
 const awaitedHoleAttempts = 5
 
+// awaitedHoleShare is the fraction of the remaining time that a leg waits for holes. The legs of a
+// new subscription connect one after another, under one deadline.
+const awaitedHoleShare = 0.2
+
 // learnHoles fetches the holes that [Subscription.Lag] leaves out. A repair needs a stopped broker, so
 // no offsets are reserved while a leg is connected.
 //
 // A failure only overstates the lag, so it must neither fail nor stall the subscription. After a few
-// attempts, or when ctx ends, the requests continue in the background until the next call.
+// attempts or a short wait, the requests continue in the background until the next call. ctx must
+// have a deadline.
 func (s *subscribeLeg) learnHoles(ctx context.Context) {
 	if s.stopHoles != nil {
 		s.stopHoles()
@@ -68,13 +74,19 @@ func (s *subscribeLeg) learnHoles(ctx context.Context) {
 	var far []*shardState // usually empty, which saves a round trip
 	for _, sh := range s.shards {
 		if sh.mark.Load() >= sh.receive+minReserved {
+			sh.needsHoles.Store(true)
+		}
+		// The leg may have passed a hole that the reader, from which the lag counts, has not.
+		if sh.needsHoles.Load() {
 			far = append(far, sh)
 		}
 	}
 	if len(far) == 0 {
 		return
 	}
-	waiting, stopWaiting := context.WithCancel(ctx)
+	deadline, _ := ctx.Deadline()
+	patience := time.Duration(awaitedHoleShare * float64(time.Until(deadline)))
+	waiting, stopWaiting := context.WithTimeout(ctx, patience)
 	fetching, stopFetching := context.WithCancel(s.receiving)
 	s.stopHoles = stopFetching
 	s.wg.Go(func() {
@@ -86,16 +98,28 @@ func (s *subscribeLeg) learnHoles(ctx context.Context) {
 
 // fetchHoles retries until ctx ends or an error is final. It calls overdue after awaitedHoleAttempts.
 func (s *Subscription) fetchHoles(ctx context.Context, sh *shardState, overdue func()) *Error {
-	var holes wire.Holes
 	failures := 0
-	err := s.c.caller.callAndNote(ctx, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes, func(*Error) {
+	note := func(*Error) {
 		failures++
 		if failures == awaitedHoleAttempts {
 			overdue()
 		}
-	})
-	if err == nil {
-		sh.holes.Store(&holes)
 	}
-	return err
+	for {
+		var holes wire.Holes
+		limited, cancel := context.WithTimeout(ctx, s.c.cfg.subscribeTimeout)
+		err := s.c.caller.callAndNote(limited, &wire.HoleList{Log: s.log, Shard: sh.id}, &holes, note)
+		timedOut := limited.Err() != nil
+		cancel()
+		switch {
+		case ctx.Err() != nil: // the next learnHoles, if any, owns needsHoles
+			return err
+		case err == nil:
+			sh.holes.Store(&holes)
+		case timedOut:
+			continue
+		}
+		sh.needsHoles.Store(false)
+		return err
+	}
 }

@@ -28,7 +28,8 @@ type shardState struct {
 	bounded bool
 	over    bool
 
-	holes atomic.Pointer[wire.Holes] // nil unless a repair's reserved offsets may be ahead
+	holes      atomic.Pointer[wire.Holes] // nil unless a repair's reserved offsets may be ahead
+	needsHoles atomic.Bool                // the request for holes has had no final response
 
 	// The reader's side, under Subscription.turn.
 	next, generation uint64

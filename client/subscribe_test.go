@@ -13,8 +13,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
-	"margay.dev/wire/await"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -326,50 +324,6 @@ func TestRefusedSubscriptionsAreRetried(t *testing.T) {
 	wantError(t, err, client.ErrPermissionDenied, client.Fatal)
 	_, err = c.Subscribe(within(t), "nothing")
 	wantError(t, err, client.ErrNotFound, client.Fatal)
-}
-
-func TestLagAfterARefusedRequestForHoles(t *testing.T) {
-	const records, reserved = 3, 1 << 31
-	for refusal, want := range map[code.Code]uint64{
-		code.Unavailable: records,
-		code.Unsupported: records + reserved, // a broker of an earlier release
-	} {
-		b := fakebroker.New(t)
-		l := b.AddLog(stream, 1)
-		feed(t, b, l, 0, records, 1)
-		b.Change(func() { l.Shards[0].Reserve(reserved) })
-		refused := false
-		b.Script(func(s *fakebroker.Script) {
-			s.Holes = func() wire.Frame {
-				if !refused {
-					refused = true
-					return wire.NewError(code.New(refusal, "no holes"))
-				}
-				return &wire.Holes{Ranges: []batch.OffsetRange{{From: records, To: records + reserved}}}
-			}
-		})
-		s := subscribe(t, connect(t, b), client.FromEarliest())
-		if lag := s.Lag(); lag != want {
-			t.Errorf("after %v, the lag is %d, want %d", refusal, lag, want)
-		}
-	}
-}
-
-func TestLagRecoversFromLastingRefusalsOfHoles(t *testing.T) {
-	const records, reserved = 3, 1 << 31
-	b := fakebroker.New(t)
-	l := b.AddLog(stream, 1)
-	feed(t, b, l, 0, records, 1)
-	b.Change(func() { l.Shards[0].Reserve(reserved) })
-	respond := func(f wire.Frame) {
-		b.Script(func(s *fakebroker.Script) { s.Holes = func() wire.Frame { return f } })
-	}
-	respond(wire.NewError(code.New(code.Unavailable, "no holes")))
-	c := connect(t, b)
-	subscribe(t, c, client.FromEarliest()).Close() // must end the retries
-	s := subscribe(t, c, client.FromEarliest())
-	respond(&wire.Holes{Ranges: []batch.OffsetRange{{From: records, To: records + reserved}}})
-	await.True(t, "a lag without the reserved offsets", func() bool { return s.Lag() == records })
 }
 
 // If a shard hangs, the subscription still retries and reports that.

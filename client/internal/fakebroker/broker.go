@@ -89,7 +89,7 @@ type Script struct {
 	Get func(g *wire.Get) error
 	// Newest responds to a GetNewest. It must be set if a client can send one.
 	Newest func(g *wire.GetNewest) *wire.Newest
-	// Holes responds to a HoleList. It must be set after a call of [Shard.Reserve].
+	// Holes responds to a HoleList, unless it returns nil. It must be set after [Shard.Reserve].
 	Holes func() wire.Frame
 	// List is called before the response to a List.
 	List func()

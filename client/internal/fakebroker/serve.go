@@ -116,7 +116,9 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 		case wire.TypeOffsets:
 			b.offsets(lane, h.Corr, body)
 		case wire.TypeHoleList:
-			_ = lane.SendFrame(h.Corr, b.current().Holes())
+			if response := b.current().Holes(); response != nil {
+				_ = lane.SendFrame(h.Corr, response)
+			}
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
 		case wire.TypePublish:
