@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,8 +64,9 @@ func TestLagOfAPartlyCommittedGroupIsALowerBound(t *testing.T) {
 	}
 }
 
-func TestHintAtKafkaGroupsOutlastsASlowListing(t *testing.T) {
+func TestHintAtKafkaGroupsWithASlowListing(t *testing.T) {
 	t.Parallel()
+	var hanging atomic.Bool
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	expectCode(t, "commit", s.group("billing").commit("t", 0, 0), nil)
@@ -72,6 +75,9 @@ func TestHintAtKafkaGroupsOutlastsASlowListing(t *testing.T) {
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		if r.In.URL.Query().Has("log") {
 			time.Sleep(2500 * time.Millisecond)
+			if hanging.Load() {
+				<-r.In.Context().Done()
+			}
 		}
 		r.SetURL(target)
 	}})
@@ -81,6 +87,17 @@ func TestHintAtKafkaGroupsOutlastsASlowListing(t *testing.T) {
 	eventually(t, "the hint names the group", func() bool {
 		return strings.Contains(operator.Run(t, slow, 0, "group", "list", "t", "--output=text"), "billing")
 	})
+
+	hanging.Store(true)
+	for args, exit := range map[string]int{"group list t": 0, "group info t billing": 5} {
+		out := operator.Run(t, slow, exit, append(strings.Fields(args), "--output=text")...)
+		if !strings.Contains(out, "Kafka groups of default/default/t timed out") {
+			t.Errorf("%s hides that the search failed: %s", args, out)
+		}
+	}
+	if out := operator.Run(t, slow, 5, "group", "info", "t", "billing", "--output=json"); !json.Valid([]byte(out)) {
+		t.Errorf("the error is not JSON: %s", out)
+	}
 }
 
 func TestListingOfGroupsSpansPages(t *testing.T) {

@@ -169,11 +169,14 @@ group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 				if err != nil {
 					return q.about(err)
 				}
+				if err := a.listGroups(all); err != nil {
+					return err
+				}
 				kafka := a.mentionKafkaGroups(ctx, q)
 				if len(all) == 0 && !kafka && a.Format() == output.Text {
 					a.Note("%s has no groups; create one with `margay group create %s GROUP`", q.full, q.name)
 				}
-				return a.listGroups(all)
+				return nil
 			})
 		},
 	}

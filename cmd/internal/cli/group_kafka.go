@@ -4,9 +4,11 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
@@ -19,17 +21,22 @@ func kafkaLookup(timeout time.Duration) time.Duration {
 }
 
 // kafkaGroupsOf returns the Kafka groups that use a log, for a hint. It returns none if they cannot be read.
-func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.KafkaGroup) {
+// It warns only of a timeout, because a user of native groups may have no access to the control plane.
+func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.KafkaGroup, timedOut bool) {
 	ctx, cancel := context.WithTimeout(ctx, kafkaLookup(a.Global.Timeout))
 	defer cancel()
-	_ = a.withREST(func(c *control.Client) error {
+	err := a.withREST(func(c *control.Client) error {
 		tenant, namespace, name, err := control.SplitName(q.full, "", "")
 		if err == nil {
 			all, _, err = c.KafkaGroupsOf(ctx, tenant, namespace, name)
 		}
 		return err
 	})
-	return all
+	timedOut = err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
+	if timedOut && a.Format() != output.JSON { // scripts parse standard error as one JSON error
+		a.Warn("the search for Kafka groups of %s timed out; see `margay kafka-group list`", q.full)
+	}
+	return all, timedOut
 }
 
 // kafkaGroupCommandFor returns the command that shows a Kafka group.
@@ -38,11 +45,11 @@ func kafkaGroupCommandFor(g *control.KafkaGroup, name string) string {
 }
 
 // mentionKafkaGroups names a log's Kafka groups on standard error, because scripts read the output of
-// `group list` as native groups. It reports whether there are any.
+// `group list` as native groups. It reports whether there may be any.
 func (a *app) mentionKafkaGroups(ctx context.Context, q *queued) bool {
-	all := a.kafkaGroupsOf(ctx, q)
+	all, timedOut := a.kafkaGroupsOf(ctx, q)
 	if len(all) == 0 {
-		return false
+		return timedOut
 	}
 	var names []string
 	for i := range all {
@@ -54,7 +61,8 @@ func (a *app) mentionKafkaGroups(ctx context.Context, q *queued) bool {
 
 // kafkaGroupAdvice returns what to do instead if group is a Kafka group of the log, or else "".
 func (a *app) kafkaGroupAdvice(ctx context.Context, q *queued, group string) string {
-	for _, g := range a.kafkaGroupsOf(ctx, q) {
+	all, _ := a.kafkaGroupsOf(ctx, q)
+	for _, g := range all {
 		if g.Name == group {
 			return fmt.Sprintf("it is a Kafka group, with a lag of %s: see %s", kafkaLag(&g), kafkaGroupCommandFor(&g, printable(group)))
 		}
