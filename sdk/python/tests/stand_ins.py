@@ -3,13 +3,28 @@
 
 import contextlib
 import json
+import re
 import socket
 import threading
 from collections.abc import Callable, Iterator
+from typing import BinaryIO
 
 import margay
 
 Serve = Callable[[Callable[[str], str]], tuple[str, list[str]]]
+
+
+def read_request(reader: BinaryIO) -> str:
+    """Reads one request, however the link splits it. Returns its head, or "" at the end."""
+    head = ""
+    while not head.endswith("\r\n\r\n"):
+        line = reader.readline()
+        if not line:
+            return ""
+        head += line.decode("latin-1")
+    if length := re.search(r"(?im)^content-length: *(\d+)", head):
+        reader.read(int(length[1]))
+    return head
 
 
 @contextlib.contextmanager
@@ -22,8 +37,8 @@ def serving() -> Iterator[Serve]:
         sockets.append(listener := socket.create_server(("127.0.0.1", 0)))
 
         def talk(connection: socket.socket) -> None:
-            with contextlib.suppress(OSError):
-                while head := connection.recv(1 << 16).decode("latin-1"):
+            with contextlib.suppress(OSError), connection.makefile("rb") as reader:
+                while head := read_request(reader):
                     heads.append(head)
                     connection.sendall(respond(head).encode())
 

@@ -56,14 +56,7 @@ def test_exception_of_a_signal_handler_propagates(
 @pytest.mark.parametrize("key", [None, "chosen"])
 def test_backoff_holds_up_no_other_call(serve: Serve, key: str | None) -> None:
     full = problem(429, "storage_full", "refused", "the queue is full", "Retry-After: 3600\r\n")
-
-    def respond(head: str) -> str:
-        if "/queues/" in head:
-            return full
-        # A response to the rest of a split request would shift all later ones on its connection.
-        return response("v") if "/caches/" in head else ""
-
-    url, heads = serve(respond)
+    url, heads = serve(lambda head: full if "/queues/" in head else response("v"))
 
     async def main() -> None:
         async with margay.aio.connect(url=url, token="t", retry_for=7200) as client:
