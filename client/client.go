@@ -70,12 +70,12 @@ type Client struct {
 	closed        bool
 	publishers    map[*Publisher]struct{}
 	subscriptions map[*Subscription]struct{}
+	wills         map[*LastRecord]struct{} // registered, and not known to be cleared
 	caches        handles[Cache]
 	queues        handles[Queue]
 	consumers     map[*Consumer]struct{}
 	watchLanes    map[batch.LogID]*watchLane
 
-	lasts   sync.WaitGroup // goroutines that maintain last wills
 	mirrors sync.WaitGroup
 }
 
@@ -94,6 +94,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	c := &Client{
 		cfg: *cfg, rng: backoff.NewRand(cfg.rng), budget: publishBuffer{Weighted: semaphore.NewWeighted(cfg.bufferBytes)},
 		publishers: map[*Publisher]struct{}{}, subscriptions: map[*Subscription]struct{}{},
+		wills:     map[*LastRecord]struct{}{},
 		consumers: map[*Consumer]struct{}{}, watchLanes: map[batch.LogID]*watchLane{},
 	}
 	if cfg.apiKey != "" {
@@ -275,10 +276,14 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 // Close closes the client and waits for its goroutines. Unacknowledged records fail, with class
 // [Unknown] if they may have been stored. Subscriptions and consumers end with [ErrClosed]. Further
 // calls do nothing.
+//
+// Close first spends up to 2 s and eight round trips cancelling last wills. If a will's leader cannot
+// be reached in that time, the will may be published.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+	c.clearWills()
 	c.closeDurable()
 	c.closeConsumers()
 	stopPublishers(c.ctx, c.livePublishers()...)
@@ -289,7 +294,6 @@ func (c *Client) Close() {
 	for _, l := range c.liveWatchLanes() {
 		l.wg.Wait()
 	}
-	c.lasts.Wait()
 	c.mirrors.Wait()
 	c.router.Close()
 	c.caller.wait()

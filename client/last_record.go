@@ -5,7 +5,9 @@ package client
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -90,11 +92,8 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 		l.cancel()
 		return nil, errClosed("the client")
 	}
-	c.lasts.Add(1)
-	l.wg.Go(func() {
-		defer c.lasts.Done()
-		l.keep(leader)
-	})
+	c.wills[l] = struct{}{}
+	l.wg.Go(func() { l.keep(leader) })
 	return l, nil
 }
 
@@ -140,6 +139,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 		if leader, err = l.set(l.ctx, false); err != nil {
 			if l.ctx.Err() == nil {
 				l.c.cfg.logger.Error("failed to register a last will again; it will not be published if this client is lost", "stream", l.stream, "error", err)
+				l.forget()
 			}
 			return
 		}
@@ -185,13 +185,42 @@ func (l *LastRecord) Clear(ctx context.Context) error {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	request := &wire.ClearLast{Log: l.request.Log, Shard: l.request.Shard, ID: l.request.ID}
-	if e := l.c.caller.call(ctx, request, &wire.Done{}); e != nil {
-		if e.Class != Fatal {
-			e = e.WithClass(Unknown)
-		}
-		return e
+	e := l.c.caller.call(ctx, request, &wire.Done{})
+	if e != nil && e.Class != Fatal {
+		return e.WithClass(Unknown) // Close tries again
 	}
-	return nil
+	l.forget()
+	return orNil(e)
+}
+
+func (l *LastRecord) forget() {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	delete(l.c.wills, l)
+}
+
+// clearWills cancels all wills of a closing client, and waits for their goroutines. A clean close of
+// the connection is not enough: QUIC sends it only once, and the client may be reconnecting.
+func (c *Client) clearWills() {
+	const patience, trips = 2 * time.Second, 8
+	c.mu.Lock()
+	wills := slices.Collect(maps.Keys(c.wills))
+	c.mu.Unlock()
+	if len(wills) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, patience+trips*c.router.RoundTrip())
+	defer cancel()
+	var all sync.WaitGroup
+	for _, l := range wills {
+		all.Go(func() {
+			if err := l.Clear(ctx); err != nil && code.From(err).Class != Fatal {
+				c.cfg.logger.Warn("failed to cancel a last will; it may be published", "stream", l.stream, "error", err)
+			}
+			l.forget()
+		})
+	}
+	all.Wait()
 }
 
 func ask(lane *session.Lane, request, response wire.Frame) error {

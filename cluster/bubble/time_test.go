@@ -196,6 +196,34 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 	})
 }
 
+// QUIC sends a connection's close once, so that packet alone must not be what cancels a will.
+func TestCloseCancelsALastWillDespiteLostPackets(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "s"})
+		closeDuring := func(outage time.Duration, will string) {
+			host := b.Network.NewHost()
+			c := n.ConnectFrom(host)
+			must(c.LastRecord(t.Context(), "s", client.Record{Value: []byte(will)}, time.Minute))(t)
+			b.Network.Cut(host, netip.Addr{})
+			time.AfterFunc(outage, b.Network.Heal)
+			began := time.Now()
+			c.Close()
+			if took := time.Since(began); took > 3*time.Second {
+				t.Errorf("Close took %v in an outage of %v", took, outage)
+			}
+			time.Sleep(5 * time.Minute)
+		}
+		closeDuring(300*time.Millisecond, "closed")
+		closeDuring(time.Minute, "unreachable")
+		s := must(n.Connect().Subscribe(t.Context(), "s", client.FromEarliest()))(t)
+		defer s.Close()
+		if got := take(t, s, 1)[0]; string(got.Value) != "unreachable" {
+			t.Errorf("the first published will is %q", got.Value)
+		}
+	})
+}
+
 // A last will is published once, when the client has been silent for the connection's idle time.
 // After a restart of the node, the client gets its grace period.
 func TestLastWills(t *testing.T) {
