@@ -84,6 +84,18 @@ def test_waiting_calls_fail_with_those_of_a_frozen_gateway(serve: Serve, key: st
     assert len(heads) <= 64  # one round of timeouts, not sixteen
 
 
+def test_outage_fails_shared_pushes_that_have_no_time_left(serve: Serve) -> None:
+    url, heads = serve(lambda _: problem(503, "unavailable", "refused", "no leader"))
+
+    async def main() -> list[object]:
+        async with margay.aio.connect(url=url, token="t", retry_for=0) as client:
+            pushes = [client.queue("q").push(n) for n in range(100)]
+            return list(await asyncio.gather(*pushes, return_exceptions=True))
+
+    assert {type(result) for result in asyncio.run(main())} == {MargayError}
+    assert len(heads) == 1  # and not one more for each push
+
+
 def test_waiting_for_a_healthy_gateway_is_no_failure(serve: Serve) -> None:
     url, _ = serve(lambda _: response("v"))
 

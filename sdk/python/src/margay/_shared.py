@@ -85,10 +85,17 @@ class Backlog(Generic[T]):
 
 
 class Shared:
-    """One request. Its records count as in doubt until its response or `failed` says otherwise."""
+    """One request. Its records count as in doubt until its response or `failed` says otherwise.
+
+    If `retry_for` is None, it leaves the retries to each record, even in an outage.
+    """
 
     def __init__(
-        self, producers: Producers, token: str, records: list[Waiting[T]], retry_for: float = 0
+        self,
+        producers: Producers,
+        token: str,
+        records: list[Waiting[T]],
+        retry_for: float | None = None,
     ) -> None:
         self._producers = producers
         self._records: list[Waiting[Any]] = records
@@ -96,6 +103,7 @@ class Shared:
         self._path = records[0].call.path
         self._producer = producers.acquire()
         self._first = producers.identify(self._producer, self._log, len(records))
+        self._owns_retries = retry_for is not None
         self._in_doubt = False  # before the current attempt
         for index, record in enumerate(records):
             record.index = index
@@ -105,7 +113,7 @@ class Shared:
             self._path,
             self._read,
             headers={"Content-Type": "application/x-ndjson", "Idempotency-Key": self._first.secret},
-            retry_for=retry_for,
+            retry_for=retry_for or 0,
             token=token,
             prepare=self._prepare,
             numbered=True,
@@ -143,4 +151,4 @@ class Shared:
             for record in self._records:
                 record.error = error
                 record.doubts = error._doubts
-                record.exhausted = bool(self.call.retry_for) and is_outage(error)
+                record.exhausted = self._owns_retries and is_outage(error)
