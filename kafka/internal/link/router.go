@@ -17,6 +17,9 @@ const (
 	// brokerWait limits each step of connecting, and a silence. A broker that exceeds it is not asked
 	// again, so that the others can still respond within the REST request's time.
 	brokerWait = 1500 * time.Millisecond
+	// onlyBrokerWait replaces brokerWait if there are no others. It is below the CLI's default
+	// timeout, so that the error still names the broker.
+	onlyBrokerWait = 4 * time.Second
 	// leaderRetry is the pause before a refused request is repeated.
 	leaderRetry = 50 * time.Millisecond
 )
@@ -42,10 +45,17 @@ func (b *Router) Close() {
 	}
 }
 
+func (b *Router) patience() time.Duration {
+	if len(b.Seeds) == 1 {
+		return onlyBrokerWait
+	}
+	return brokerWait
+}
+
 // Conn returns the connection to an address, which it opens at most once.
 func (b *Router) Conn(ctx context.Context, address string) (*Conn, error) {
 	n, err := b.links.Get(address, func() (*Conn, error) {
-		ctx, cancel := wait.WithStallTimeout(ctx, brokerWait)
+		ctx, cancel := wait.WithStallTimeout(ctx, b.patience())
 		defer cancel()
 		conn, err := b.Dial(ctx, address)
 		if err != nil {
@@ -64,11 +74,11 @@ func (b *Router) Conn(ctx context.Context, address string) (*Conn, error) {
 }
 
 // ask sends one request. Only a write can have an unknown outcome.
-func ask(ctx context.Context, n *Conn, request, response wire.Frame) error {
+func (b *Router) ask(ctx context.Context, n *Conn, request, response wire.Frame) error {
 	if request.Type() == wire.TypePublish {
 		return n.Control.Call(ctx, request, response)
 	}
-	ctx, cancel := wait.WithStallTimeout(ctx, brokerWait)
+	ctx, cancel := wait.WithStallTimeout(ctx, b.patience())
 	defer cancel()
 	err := n.Control.callWithProgress(ctx, request, response)
 	if errors.Is(err, code.OutcomeUnknown) {
@@ -90,7 +100,7 @@ func (b *Router) Lookup(ctx context.Context, name string) (*wire.LogInfo, error)
 				var info wire.LogInfo
 				n, err = b.Conn(ctx, seed)
 				if err == nil {
-					err = ask(ctx, n, &wire.Lookup{Name: name}, &info)
+					err = b.ask(ctx, n, &wire.Lookup{Name: name}, &info)
 				}
 				if !refused(err) {
 					return &info, err
@@ -137,5 +147,5 @@ func (b *Router) linkLeader(ctx context.Context, info *wire.LogInfo, name string
 
 // Call sends a request to a shard's leader, as [Router.AtLeader] does.
 func (b *Router) Call(ctx context.Context, name string, shard uint32, request, response wire.Frame) error {
-	return b.AtLeader(ctx, name, shard, func(n *Conn) error { return ask(ctx, n, request, response) })
+	return b.AtLeader(ctx, name, shard, func(n *Conn) error { return b.ask(ctx, n, request, response) })
 }
