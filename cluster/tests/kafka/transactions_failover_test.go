@@ -183,8 +183,9 @@ func TestLargeTransactionCommitsAcrossAFailover(t *testing.T) {
 	s, c := startGroupCluster(t, local.Embedded)
 	s.createTopic("t", 1, "segment.bytes", strconv.Itoa(16<<20))
 	const recordBytes = 64 << 10
+	const perMiB = 5 * time.Second // at 10 Mbit/s, the default size takes about six minutes
 	records := int64(*transactionMiB) << 20 / recordBytes
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience+time.Duration(*transactionMiB)*time.Second/4)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*patience+time.Duration(*transactionMiB)*perMiB)
 	defer cancel()
 	p := s.franz(kgo.TransactionalID("large"), kgo.TransactionTimeout(time.Hour), kgo.DefaultProduceTopic("t"),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedBytes(16<<20), kgo.RetryTimeout(patience))

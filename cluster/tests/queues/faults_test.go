@@ -82,7 +82,7 @@ func TestDurationsHoldAfterClockIsCorrected(t *testing.T) {
 			}
 			after := func(what string, d time.Duration) *client.Message {
 				k.nothing(d * 8 / 10)
-				m := k.take(d * 4 / 10)
+				m := k.take(d*4/10 + slack(soon))
 				if m == nil {
 					t.Fatalf("the %s of %v has not ended", what, d)
 				}

@@ -84,7 +84,7 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 		{client.PolicyDisconnect, `margay_slow_consumers_total`},
 	} {
 		t.Run(fmt.Sprint("policy ", c.policy), func(t *testing.T) {
-			n := margaytest.Start(t)
+			n := margaytest.Start(t, keepStalledReaders)
 			create(t, n, control.StreamSpec{Name: "s"})
 			const queue = 256 << 10
 			cl := n.Connect()
