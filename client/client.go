@@ -76,7 +76,8 @@ type Client struct {
 	consumers     map[*Consumer]struct{}
 	watchLanes    map[batch.LogID]*watchLane
 
-	mirrors sync.WaitGroup
+	willsCleared sync.Once
+	mirrors      sync.WaitGroup
 }
 
 // Connect connects to a node or cluster. The address lists one or more seed brokers as
@@ -277,16 +278,19 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 // [Unknown] if they may have been stored. Subscriptions and consumers end with [ErrClosed]. Further
 // calls do nothing.
 //
-// Close first spends up to 2 s and eight round trips cancelling last wills. If a will's leader cannot
+// Close spends up to 2 s and eight round trips cancelling last wills. If a will's leader cannot
 // be reached in that time, the will may be published.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
-	c.clearWills()
+	// A will's silent leader must not delay the commits and releases, for which Drain has little time.
+	var clearing sync.WaitGroup
+	clearing.Go(func() { c.willsCleared.Do(c.clearWills) })
 	c.closeDurable()
 	c.closeConsumers()
 	stopPublishers(c.ctx, c.livePublishers()...)
+	clearing.Wait()
 	c.cancel()
 	for _, s := range c.liveSubscriptions() {
 		s.Close()

@@ -80,6 +80,12 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if err := l.build(&rec, info); err != nil {
 		return nil, err
 	}
+	c.mu.Lock()
+	closing := c.closed
+	c.mu.Unlock()
+	if closing { // clearWills would miss this one
+		return nil, errClosed("the client")
+	}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	leader, e := l.set(ctx, true)
 	if e != nil {
@@ -212,10 +218,13 @@ func (c *Client) clearWills() {
 	ctx, cancel := context.WithTimeout(c.ctx, patience+trips*c.router.RoundTrip())
 	defer cancel()
 	var all sync.WaitGroup
+	var warn sync.Once
 	for _, l := range wills {
 		all.Go(func() {
 			if err := l.Clear(ctx); err != nil && code.From(err).Class != Fatal {
-				c.cfg.logger.Warn("failed to cancel a last will; it may be published", "stream", l.stream, "error", err)
+				warn.Do(func() {
+					c.cfg.logger.Warn("cancelling last wills was not confirmed; they may be published", "stream", l.stream, "error", err)
+				})
 			}
 			l.forget()
 		})

@@ -201,10 +201,16 @@ func TestCloseCancelsALastWillDespiteLostPackets(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})
+		n.Create(control.StreamSpec{Name: "read"})
+		for range 3 {
+			must(n.Connect().Publisher("read").Publish(t.Context(), client.Record{}))(t)
+		}
 		closeDuring := func(outage time.Duration, will string) {
 			host := b.Network.NewHost()
 			c := n.ConnectFrom(host)
 			must(c.LastRecord(t.Context(), "s", client.Record{Value: []byte(will)}, time.Minute))(t)
+			// The final commit has 2 s too. If it waited for the will, Drain could leave it no time.
+			take(t, must(c.Subscribe(t.Context(), "read", client.Durable(will), client.FromEarliest()))(t), 3)
 			b.Network.Cut(host, netip.Addr{})
 			time.AfterFunc(outage, b.Network.Heal)
 			began := time.Now()
