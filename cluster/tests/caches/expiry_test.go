@@ -62,6 +62,8 @@ func TestExpiryIsReported(t *testing.T) {
 	k := c.Cache("c")
 	b := newBook(t, 1, clk)
 	w := b.watch("w", k, all, true)
+	// A later snapshot would reflect the deletion, which is then no event.
+	w.has("a complete snapshot", func(ch client.Change) bool { return ch.Kind == client.SnapshotComplete })
 	ctx := within(t)
 	put := func(key string, ttl time.Duration, opts ...client.PutOption) {
 		t.Helper()
