@@ -315,7 +315,10 @@ func TestRotationUnderLoadLocksOutARemovedNode(t *testing.T) {
 	// The thief takes c, and d replaces it.
 	d := startRotating(t, "d", "--join", invitation(a.Process))
 	c.Kill()
-	shows(t, a.Process, "node remove c", func(string) bool { return true })
+	await.True(t, "the removal of c", func() bool {
+		r := a.Command(nil, "node", "remove", "c")
+		return r.Code == 0 || r.Code == notThere // an attempt that timed out may have removed it
+	})
 	awaitVoters(t, a.Process, "a", "b", "d")
 	stolen, oldSigners, open := lootOf(t, c, b), signingKeyIDs(a.Process), invitation(a.Process)
 	if !stolen.passesForServer(first.CA) {
