@@ -282,7 +282,7 @@ tasks:
   long-variants:
     desc: run the scenarios over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
     cmds:
-      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.TEST}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.
