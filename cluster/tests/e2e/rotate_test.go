@@ -55,7 +55,9 @@ func startRotating(t *testing.T, name string, args ...string) rotatingNode {
 		t.Fatal(err)
 	}
 	n := rotatingNode{name: name, peer: ports.Address(free[0]), instance: ports.Address(free[1]), kafka: ports.Address(free[2])}
-	n.Process = process.Start(t, process.Config{Args: append([]string{
+	// While shards move under load, any command can take longer than its default timeout.
+	env := []string{"MARGAY_TIMEOUT=30s"}
+	n.Process = process.Start(t, process.Config{Env: env, Args: append([]string{
 		"--name", name, "--set", "cluster.peer_listen=" + n.peer, "--set", "cluster.control_listen=" + n.instance,
 		"--set", "kafka.listen=" + n.kafka,
 	}, args...)})
@@ -326,7 +328,7 @@ func TestRotationUnderLoadLocksOutARemovedNode(t *testing.T) {
 	}
 	progress("after the removal")
 
-	if r := a.Command(nil, "ca", "rotate", "--timeout", "30s"); r.Code != 0 || !strings.Contains(r.Stderr, "Kafka clients") {
+	if r := a.Command(nil, "ca", "rotate"); r.Code != 0 || !strings.Contains(r.Stderr, "Kafka clients") {
 		t.Fatalf("the start of the rotation: %+v", r)
 	}
 	both := a.Must(nil, "ca", "status", "-o", "raw")
@@ -341,7 +343,7 @@ func TestRotationUnderLoadLocksOutARemovedNode(t *testing.T) {
 	progress("with both CAs") // the Kafka client still has only the old one
 	kafka.roots.Store(rootsOf(both))
 
-	a.Must(nil, "ca", "finish", "--timeout", "30s")
+	a.Must(nil, "ca", "finish")
 	last := a.Must(nil, "ca", "status", "-o", "raw")
 	kafka.roots.Store(rootsOf(last))
 	progress("after the rotation")
