@@ -136,3 +136,29 @@ func TestCheckpointsKeepMessageOutcomes(t *testing.T) {
 		t.Log(run(t, plain(Only(1, f, Roll, Crash)), explore.Options{States: 3000, Finish: 4}))
 	}
 }
+
+// S8: of two claims that differ only in their number, a rollback can restore the earlier one. When
+// it reaches the later one, the redriven message still has the consumer's only credit.
+func TestRollbackRestoresTheClaimForWhichThereIsCredit(t *testing.T) {
+	w := New(&Setup{
+		Messages: []Message{{}, {}}, Settings: settings(), Consumers: 1, Credit: 1, Ready: true,
+		Faults: Only(2, Reject, Reschedule, Redrive, WriteFails, Late),
+	})
+	for _, a := range []Action{
+		{Kind: doReject, N: 0},
+		{Kind: doPostpone, N: 1, How: forNoTime}, // its message returns as delivery 2
+		{Kind: doRedrive},
+		{Kind: doReject, N: 2},
+		{Kind: doWriteFails},
+	} {
+		if err := w.Apply(a); err != nil {
+			t.Fatalf("%s: %v", a, err)
+		}
+	}
+	if got, want := w.holder(1), &w.deliveries[1]; got != want {
+		t.Errorf("the holder is %+v, want %+v", got, want)
+	}
+	if err := w.Finish(); err != nil {
+		t.Error(err)
+	}
+}

@@ -4,6 +4,7 @@ package queues
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -162,19 +163,32 @@ func (w *World) writeFails() error {
 // The core restores only those whose consumer is still joined and has credit, and whose message it
 // has not redelivered. Of several claims on one message, it restores the latest that it can.
 func (w *World) restored(v *group.View) {
-	for i := range slices.Backward(w.deliveries) {
+	for i := range w.deliveries {
 		h := &w.deliveries[i]
 		if h.live || h.endedAt <= uint64(len(w.file)) {
 			continue
 		}
 		s, _ := v.StateOf(groupName, h.offset)
-		redelivered := slices.ContainsFunc(w.eff.Hands, func(x group.Hand) bool {
-			return slices.ContainsFunc(x.Items, func(it group.Handed) bool { return it.Offset == h.offset })
-		})
 		same := s.State == group.StateInFlight && s.Deadline == h.deadline && s.Consumer == w.consumers[h.to].name
-		h.live = h.returns && same && !redelivered && w.holder(h.offset) == nil
+		h.live = h.returns && same && claimID(v, h.offset) == h.deliveryID && w.holder(h.offset) == nil
 		h.endedAt = 0
 	}
+}
+
+// claimID returns the delivery number of a message that is in flight. It reads private fields,
+// because two claims can agree in everything that a View shows.
+func claimID(v *group.View, offset uint64) uint64 {
+	g := field(reflect.ValueOf(v), "s", "groups", "byName").MapIndex(reflect.ValueOf(groupName))
+	claim := field(g, "work", "claims", "byOffset").MapIndex(reflect.ValueOf(offset))
+	return field(claim, "deliveryID").Uint()
+}
+
+// field follows a path of field names through structs and pointers to them.
+func field(v reflect.Value, names ...string) reflect.Value {
+	for _, name := range names {
+		v = reflect.Indirect(v).FieldByName(name)
+	}
+	return v
 }
 
 // reread rebuilds the ledger from the written batches.
