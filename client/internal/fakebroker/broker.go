@@ -91,6 +91,9 @@ type Script struct {
 	Newest func(g *wire.GetNewest) *wire.Newest
 	// Holes responds to a HoleList, unless it returns nil. It must be set after [Shard.Reserve].
 	Holes func() wire.Frame
+	// Will responds to a SetLast or ClearLast, unless it returns nil. It must be set if a client can
+	// send one.
+	Will func(request wire.Type) wire.Frame
 	// List is called before the response to a List.
 	List func()
 	// Watch may refuse a Watch.

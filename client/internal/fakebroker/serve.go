@@ -119,6 +119,10 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 			if response := b.current().Holes(); response != nil {
 				_ = lane.SendFrame(h.Corr, response)
 			}
+		case wire.TypeSetLast, wire.TypeClearLast:
+			if response := b.current().Will(h.Type); response != nil {
+				_ = lane.SendFrame(h.Corr, response)
+			}
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
 		case wire.TypePublish:
