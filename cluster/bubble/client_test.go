@@ -57,6 +57,38 @@ func TestUnreadSubscriptionDoesNotBlockAnother(t *testing.T) {
 	})
 }
 
+// After session.write_timeout, 30 s by default, the broker closes the lane. The subscription then
+// resumes from the log, whatever its overflow policy.
+func TestSubscriptionStalledPastTheWriteTimeoutReadsFromTheLog(t *testing.T) {
+	for name, policy := range map[string]client.Policy{
+		"drop new":   client.PolicyDropNew,
+		"drop old":   client.PolicyDropOld,
+		"disconnect": client.PolicyDisconnect,
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				const records = 100 // more than the queue and the transport hold
+				n := b.Start()
+				n.Create(control.StreamSpec{Name: "s"})
+				s := must(n.Connect().Subscribe(t.Context(), "s",
+					client.Overflow(policy), client.QueueLimits(64, 1<<20), client.ReceiveBuffer(32<<10)))(t)
+				defer s.Close()
+				p := n.Connect().Publisher("s")
+				for range records {
+					publish(t, p, client.Record{Value: make([]byte, 100_000)})
+					time.Sleep(100 * time.Millisecond) // a burst would make QUIC widen its windows
+				}
+				time.Sleep(2 * time.Minute)
+				for i, rec := range take(t, s, records) {
+					if rec.Offset != uint64(i) || rec.Gap != nil {
+						t.Fatalf("record %d has offset %d and gap %v", i, rec.Offset, rec.Gap)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestFullCacheRefusesPutsAndTakesDeletes(t *testing.T) {
 	for name, tc := range map[string]struct {
 		spec     control.CacheSpec
