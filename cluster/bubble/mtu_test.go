@@ -23,6 +23,7 @@ type tunnel struct {
 	// kernel carries no traffic. quic-go probes for the MTU only if it can set a real socket's options.
 	kernel                    syscall.Conn
 	delay                     time.Duration
+	loss                      float64
 	mtu, sent, dropped, dials atomic.Int64
 }
 
@@ -48,7 +49,7 @@ func (s tunnelSocket) WriteTo(p []byte, to net.Addr) (int, error) {
 		return len(p), nil
 	}
 	// A connection recognizes acknowledgements by its round-trip time, which is never constant on a real path.
-	s.tunnel.SetWeather(Weather{Delay: s.tunnel.delay + time.Duration(s.tunnel.sent.Add(1))})
+	s.tunnel.SetWeather(Weather{Delay: s.tunnel.delay + time.Duration(s.tunnel.sent.Add(1)), Loss: s.tunnel.loss})
 	return s.PacketConn.WriteTo(p, to)
 }
 
@@ -111,5 +112,48 @@ func narrowPath(t *testing.T, b *Bubble, path *tunnel, size int, chatter time.Du
 	time.Sleep(10 * time.Second)
 	if path.dials.Load() != dials {
 		t.Error("the lost MTU probes of a new connection were taken for another fall")
+	}
+}
+
+// A connection samples its traffic twice a second. If each burst leaves just before a sample, no sample
+// has both the large packets and their acknowledgement.
+func TestPeriodicBurstsAreNotTakenForAFallenMTU(t *testing.T) {
+	kernel := must(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
+	defer kernel.Close()
+	const ms = time.Millisecond
+	// The bursts must not saturate the path: a publisher with a backlog dials for other reasons.
+	delays, sizes := []time.Duration{40 * ms, 75 * ms, 150 * ms}, []int{6000, 2500, 15_000}
+	if testing.Short() {
+		delays, sizes = delays[:1], sizes[:1]
+	}
+	for _, delay := range delays {
+		for _, size := range sizes {
+			for _, loss := range []float64{0, 0.005} {
+				t.Run(fmt.Sprint(size, " bytes at ", delay, " with loss ", loss), func(t *testing.T) {
+					Run(t, 1, func(t *testing.T, b *Bubble) {
+						sendBursts(t, b, &tunnel{Network: b.Network, kernel: kernel, delay: delay, loss: loss}, size)
+					})
+				})
+			}
+		}
+	}
+}
+
+// sendBursts publishes about once a second over a healthy path, and wants no new connection.
+func sendBursts(t *testing.T, b *Bubble, path *tunnel, size int) {
+	path.mtu.Store(1500)
+	n := b.Start(func(c *node.Config) { c.Sockets = path })
+	n.Create(control.StreamSpec{Name: "s"})
+	p := n.Connect(client.WithPacketConn(path.clientSocket)).Publisher("s")
+	rec := client.Record{Value: make([]byte, size)}
+	publish(t, p, rec)
+	dials := path.dials.Load()
+	for range 60 {
+		p.PublishAsync(t.Context(), rec)
+		time.Sleep(990 * time.Millisecond) // drifts through every phase of the samples
+	}
+	must(0, p.Flush(timeout(t, time.Minute)))(t)
+	if redials := path.dials.Load() - dials; redials != 0 {
+		t.Errorf("the client dialed %d more times", redials)
 	}
 }

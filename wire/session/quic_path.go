@@ -125,6 +125,7 @@ type blackHoleDetector struct {
 	heard   bool          // a packet arrived in that time
 	acked   bool          // the previous interval had an acknowledgement
 	paused  bool          // the previous interval was inconclusive, and had no large packet
+	excuses int           // how many more intervals may be inconclusive
 }
 
 // observe takes the next interval and reports whether the path is a black hole.
@@ -137,12 +138,19 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 			*d = blackHoleDetector{}
 			return false
 		}
+		d.excuses--
 		d.failing += sampleEvery
 		d.large += t.largePackets()
 		d.heard, d.acked, d.paused = true, true, t.largePackets() == 0
 		return false
 	}
 	d.paused = false
+	switch {
+	case t.mostlyLost():
+		d.excuses++
+	case t.largePackets() > 0 && !t.mostlyResent(): // an earlier loss is no evidence against a new burst
+		d.excuses = 0
+	}
 	// A packet heard in this interval may be the end of an outage. It counts from the next one.
 	heard := d.heard
 	d.heard = heard || d.failing > 0 && t.packetsReceived > 0
@@ -158,6 +166,10 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 func (d *blackHoleDetector) inconclusive(t traffic, rtt time.Duration) bool {
 	const tripsPerProbe = 5 // MTU discovery's probes look like resends too
 	switch {
+	case d.excuses == 0:
+		// A healthy path looks the same if bursts are sent in one interval and acknowledged in the
+		// next. Only a black hole keeps losing packets, so each loss excuses one interval.
+		return false
 	case d.large <= 1+uint64(d.failing/max(tripsPerProbe*rtt, 1)):
 		return false
 	case t.largePackets() == 0:

@@ -98,6 +98,8 @@ func TestBlackHoleDetector(t *testing.T) {
 		keepalive = traffic{bytesSent: 40, packetsSent: 1, packetsReceived: 1}
 		probe     = traffic{bytesSent: 1400, packetsSent: 1}
 		lost      = traffic{bytesSent: 3000, packetsSent: 4, packetsReceived: 2, bytesLost: 2900, rtt: 1}
+		burst     = traffic{bytesWritten: 6000, bytesSent: 6300, packetsSent: 5}
+		acked     = traffic{bytesSent: 40, packetsSent: 1, packetsReceived: 3, rtt: 1}
 		congested = traffic{bytesWritten: 12e6, bytesSent: 14e6, packetsSent: 1e4, packetsReceived: 500, bytesLost: 1e6, rtt: 1}
 	)
 	for name, tc := range map[string]struct {
@@ -109,15 +111,20 @@ func TestBlackHoleDetector(t *testing.T) {
 		"dead path":                      {[]traffic{resent, resent, quiet, resent, quiet, quiet, resent}, false},
 		"outage ends":                    {[]traffic{resent, resent, quiet, resent, quiet, quiet, lost, quiet}, false},
 		"lost MTU probe":                 {[]traffic{probe, quiet, quiet, quiet, quiet, keepalive, quiet}, false},
+		"bursts before each sample":      {[]traffic{burst, acked, burst, acked, burst, acked, burst}, false},
+		"bursts with one loss":           {[]traffic{burst, lost, burst, acked, burst, acked, burst}, false},
+		"bursts with two losses":         {[]traffic{burst, lost, burst, acked, burst, lost, burst}, false},
 		"congestion":                     {[]traffic{congested, congested, congested, congested, congested, congested, congested}, false},
 	} {
-		var d blackHoleDetector
-		got := false
-		for _, interval := range tc.intervals {
-			got = d.observe(interval, time.Millisecond) || got
-		}
-		if got != tc.want {
-			t.Errorf("%s: black hole = %v", name, got)
+		for _, rtt := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+			var d blackHoleDetector
+			got := false
+			for _, interval := range tc.intervals {
+				got = d.observe(interval, rtt) || got
+			}
+			if got != tc.want {
+				t.Errorf("%s at %v: black hole = %v", name, rtt, got)
+			}
 		}
 	}
 }
