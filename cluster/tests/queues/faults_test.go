@@ -80,18 +80,24 @@ func TestDurationsHoldAfterClockIsCorrected(t *testing.T) {
 					t.Error("an expired message was delivered")
 				}
 			}
-			after := func(what string, d time.Duration) *client.Message {
-				k.nothing(d * 8 / 10)
-				m := k.take(d*4/10 + slack(soon))
+			// The lower bound counts from a request, because its response may be lost and resent.
+			after := func(what string, d time.Duration, requested time.Time) *client.Message {
+				m := k.take(d*12/10 + slack(soon))
 				if m == nil {
 					t.Fatalf("the %s of %v has not ended", what, d)
 				}
+				if took := time.Since(requested); took < d*8/10 {
+					t.Fatalf("the %s of %v ended after %v", what, d, took)
+				}
 				return m
 			}
+			pushed := time.Now()
 			w.pushRecord(client.Record{Value: []byte("job")}, client.Delay(5*time.Second))
-			w.nack(after("delay", 5*time.Second), 0)
-			after("backoff", 100*time.Millisecond)
-			w.ack(after("ack wait", 2*time.Second))
+			job := after("delay", 5*time.Second, pushed)
+			nacked := time.Now()
+			w.nack(job, 0)
+			after("backoff", 100*time.Millisecond, nacked)
+			w.ack(after("ack wait", 2*time.Second, nacked.Add(100*time.Millisecond)))
 			k.Close()
 			w.push("ages out")
 			w.eventually("retention", func() bool { return w.info().Ready == 0 })
