@@ -128,3 +128,22 @@ func TestBlackHoleDetector(t *testing.T) {
 		}
 	}
 }
+
+func TestBlackHoleDetectorWaitsThreeSecondsAndTenRoundTrips(t *testing.T) {
+	lost := traffic{bytesSent: 3000, packetsSent: 4, packetsReceived: 2, bytesLost: 2900, rtt: 1}
+	for rtt, want := range map[time.Duration]time.Duration{
+		time.Millisecond:       3 * time.Second,
+		300 * time.Millisecond: 3 * time.Second,
+		600 * time.Millisecond: 6 * time.Second,
+		2 * time.Second:        20 * time.Second,
+	} {
+		var d blackHoleDetector
+		got := sampleEvery
+		for got < time.Minute && !d.observe(lost, rtt) {
+			got += sampleEvery
+		}
+		if got != want {
+			t.Errorf("round trip of %v: detected after %v, want %v", rtt, got, want)
+		}
+	}
+}
