@@ -121,7 +121,7 @@ func TestPeriodicBurstsAreNotTakenForAFallenMTU(t *testing.T) {
 	kernel := must(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	defer kernel.Close()
 	const ms = time.Millisecond
-	// The bursts must not saturate the path: a publisher with a backlog dials for other reasons.
+	// The bursts must not saturate the path: a backlog makes large batches, which get their own connection.
 	delays, sizes := []time.Duration{40 * ms, 75 * ms, 150 * ms}, []int{6000, 2500, 15_000}
 	if testing.Short() {
 		delays, sizes = delays[:1], sizes[:1]
