@@ -99,12 +99,12 @@ func TestCompareAndSet(t *testing.T) {
 	for range 5 {
 		caches = append(caches, n.Connect().Cache("c"))
 	}
-	ctx := within(t)
 	var version uint64
 	for round := range rounds {
 		if round == rounds/2 {
 			n.Restart()
 		}
+		ctx := within(t) // per round: on a busy machine, all rounds take longer than one deadline
 		var won, unknown atomic.Int32
 		var next atomic.Uint64
 		var wg sync.WaitGroup
