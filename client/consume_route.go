@@ -12,10 +12,6 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// joinPatience is how long Consume waits for one broker of a cluster. The consumer starts without
-// a broker that takes longer, and joins its shards in the background.
-const joinPatience = 3 * time.Second
-
 // route picks a leader and returns those of the shards that it leads. The remaining shards are
 // released for another join.
 func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.Target, []*consumeShard) {
@@ -51,8 +47,8 @@ func (g *Consumer) joinFirst(ctx context.Context, shards []*consumeShard) (*cons
 	first := g.c.rng.IntN(len(shards))
 	shards = slices.Concat(shards[first:], shards[:first])
 	slices.SortStableFunc(shards, func(a, b *consumeShard) int { return a.joinAt.Compare(b.joinAt) })
-	ctx, cancel := context.WithTimeout(ctx, joinPatience)
-	defer cancel()
+	ctx, done := g.firstJoin.attempt(ctx)
+	defer done()
 	l, _, err := g.join(ctx, shards)
 	return l, err
 }
@@ -138,9 +134,9 @@ func (g *Consumer) hasSurplus() bool {
 // shard, where a later join creates the group.
 func (g *Consumer) createGroup(ctx context.Context, notFound *Error) *Error {
 	if g.c.router.Clustered() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, joinPatience)
-		defer cancel()
+		var done func()
+		ctx, done = g.creation.attempt(ctx)
+		defer done()
 	}
 	return g.q.Group(g.group).createMissing(ctx, notFound)
 }

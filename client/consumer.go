@@ -64,6 +64,9 @@ type Consumer struct {
 	resweep           chan struct{} // wakes sweep
 	ending            sync.Once
 
+	firstJoin growingPatience
+	creation  growingPatience // of the group, in any shard
+
 	mu          sync.Mutex
 	err         *Error
 	draining    bool // accepts no more messages

@@ -116,8 +116,8 @@ func (g *Consumer) extendGroup(ctx context.Context, lacking []uint32, err *Error
 	if err.Code != code.NotFound || len(lacking) == 0 {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, joinPatience)
-	defer cancel()
+	ctx, done := g.creation.attempt(ctx)
+	defer done()
 	if err := g.q.Group(g.group).extend(ctx, g.log, lacking...); err != nil {
 		return err
 	}

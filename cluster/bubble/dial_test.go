@@ -4,6 +4,7 @@ package bubble
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 func TestAllWorkOfAClientSharesOneBackoff(t *testing.T) {
@@ -44,4 +46,38 @@ func TestAllWorkOfAClientSharesOneBackoff(t *testing.T) {
 			t.Errorf("the client took %v to return", took)
 		}
 	})
+}
+
+// slowDials delays each new connection of a client.
+func slowDials(b *Bubble, delay time.Duration) client.Option {
+	host := b.Network.NewHost()
+	return client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
+		if !wait.Sleep(ctx, delay) {
+			return nil, ctx.Err()
+		}
+		return b.Network.ClientSocket(host), nil
+	})
+}
+
+// A consumer soon tries another broker, but must wait longer if all of them are slow.
+func TestConsumerStartsInAClusterWithSlowHandshakes(t *testing.T) {
+	for _, delay := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
+		t.Run(delay.String(), func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				x := startBrokers(t, b)
+				x.createSpread(control.PresetQueue)
+				near := x.Connect().Queue("s")
+				const messages = 9
+				for i := range messages {
+					must(near.Push(soon(t), keyRecord(fmt.Sprint(i), "v")))(t)
+				}
+				ctx := timeout(t, 5*time.Minute)
+				workers := must(x.Connect(slowDials(b, delay)).Queue("s").Consume(ctx, "g"))(t)
+				for range messages {
+					m := must(nextMessage(ctx, workers))(t)
+					must(0, m.Ack(ctx))(t)
+				}
+			})
+		})
+	}
 }
