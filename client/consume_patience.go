@@ -13,12 +13,12 @@ const (
 	// joinPatience is how long Consume first waits for one broker of a cluster. The consumer starts
 	// without a broker that takes longer, and joins its shards in the background.
 	joinPatience = 3 * time.Second
-	// maxDoublings must leave time for the link's most patient dial, which is its fourth.
-	maxDoublings = 3
+	// maxDoublings must leave time for the slowest handshake that a link accepts.
+	maxDoublings = 2
 )
 
 // growingPatience bounds the attempts at one step of a consumer. The bound doubles after each timeout,
-// because a timeout also cancels the dial: with a fixed bound, a slow broker would never be reached.
+// because each attempt opens a new lane, which over TLS needs a handshake of its own.
 // The zero value is ready for concurrent use.
 type growingPatience struct{ doublings atomic.Int32 }
 

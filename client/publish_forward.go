@@ -19,6 +19,9 @@ const (
 	directPatience = time.Second
 	// detourTimeout bounds an attempt through one broker. It exceeds that broker's own timeout.
 	detourTimeout = 3 * time.Second
+	// maxDetourTimeout is what that bound grows to while attempts fail. Each opens a new lane, which
+	// over TLS needs a handshake of its own.
+	maxDetourTimeout = 8 * time.Second
 	// detourPause is the pause between two rounds of such attempts.
 	detourPause = 500 * time.Millisecond
 )
@@ -37,9 +40,11 @@ func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogI
 	defer cancel()
 	found := make(chan *leaderLane, 1)
 	search := time.AfterFunc(directPatience, func() {
-		detour := openDetour(ctx, target, log)
+		timeout := detourTimeout
+		detour := openDetour(ctx, target, log, timeout)
 		for detour == nil && wait.Sleep(ctx, detourPause) {
-			detour = openDetour(ctx, target, log)
+			timeout = min(timeout+time.Second, maxDetourTimeout)
+			detour = openDetour(ctx, target, log, timeout)
 		}
 		found <- detour
 		cancel()
@@ -60,9 +65,9 @@ func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogI
 
 // openDetour returns a lane through a broker that reaches the target, or nil if there is none. It
 // checks that first, because a batch sent towards a dead leader would have an unknown outcome.
-func openDetour(ctx context.Context, target *routing.Target, log batch.LogID) *leaderLane {
+func openDetour(ctx context.Context, target *routing.Target, log batch.LogID, timeout time.Duration) *leaderLane {
 	for _, via := range target.Detours() {
-		ctx, cancel := context.WithTimeout(ctx, detourTimeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		l, err := openLeaderLane(ctx, via, routing.Forwarding)
 		if err == nil {
 			err = l.handshake(ctx, func() error {

@@ -191,7 +191,7 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 		}
 		s.superseded.Store(true)
 	case !s.forwarded && s.conn.Silence() >= silentPath:
-		detour := openDetour(ctx, s.target, m.r.info.Log)
+		detour := openDetour(ctx, s.target, m.r.info.Log, detourTimeout)
 		if detour == nil {
 			return
 		}

@@ -4,8 +4,11 @@ package bubble
 
 import (
 	"context"
-	"fmt"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -48,36 +51,103 @@ func TestAllWorkOfAClientSharesOneBackoff(t *testing.T) {
 	})
 }
 
-// slowDials delays each new connection of a client.
-func slowDials(b *Bubble, delay time.Duration) client.Option {
-	host := b.Network.NewHost()
-	return client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
-		if !wait.Sleep(ctx, delay) {
-			return nil, ctx.Err()
-		}
-		return b.Network.ClientSocket(host), nil
-	})
+// slowDials delays each new socket of a client, except those to addresses that it refuses.
+type slowDials struct {
+	delay   time.Duration
+	fast    atomic.Bool  // suspends the delay
+	refused atomic.Value // an address
 }
 
-// A consumer soon tries another broker, but must wait longer if all of them are slow.
-func TestConsumerStartsInAClusterWithSlowHandshakes(t *testing.T) {
-	for _, delay := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
-		t.Run(delay.String(), func(t *testing.T) {
+func (s *slowDials) wait(ctx context.Context, address string) error {
+	if s.refused.Load() == address {
+		return errors.New("no route to host")
+	}
+	if !s.fast.Load() && !wait.Sleep(ctx, s.delay) {
+		return ctx.Err()
+	}
+	return nil
+}
+
+func (s *slowDials) options(b *Bubble) []client.Option {
+	host := b.Network.NewHost()
+	return []client.Option{
+		client.WithPacketConn(func(ctx context.Context, address string) (net.PacketConn, error) {
+			if err := s.wait(ctx, address); err != nil {
+				return nil, err
+			}
+			return b.Network.ClientSocket(host), nil
+		}),
+		client.WithTCPConn(func(ctx context.Context, address string) (net.Conn, error) {
+			if err := s.wait(ctx, address); err != nil {
+				return nil, err
+			}
+			return b.Network.Dial(ctx, "tcp", address)
+		}),
+	}
+}
+
+// withSlowHandshakes runs test in a cluster, over each transport. A session over TLS needs two sockets.
+func withSlowHandshakes(t *testing.T, test func(*testing.T, *brokers, *slowDials)) {
+	for transport, delay := range map[string]time.Duration{"quic": 5 * time.Second, "tls": 3500 * time.Millisecond} {
+		t.Run(transport, func(t *testing.T) {
 			Run(t, 1, func(t *testing.T, b *Bubble) {
 				x := startBrokers(t, b)
-				x.createSpread(control.PresetQueue)
-				near := x.Connect().Queue("s")
-				const messages = 9
-				for i := range messages {
-					must(near.Push(soon(t), keyRecord(fmt.Sprint(i), "v")))(t)
+				if transport == "tls" {
+					x.OverTLS()
 				}
-				ctx := timeout(t, 5*time.Minute)
-				workers := must(x.Connect(slowDials(b, delay)).Queue("s").Consume(ctx, "g"))(t)
-				for range messages {
-					m := must(nextMessage(ctx, workers))(t)
-					must(0, m.Ack(ctx))(t)
-				}
+				test(t, x, &slowDials{delay: delay})
 			})
 		})
 	}
+}
+
+func TestConsumerStartsAfterHandshakesBecomeSlow(t *testing.T) {
+	withSlowHandshakes(t, func(t *testing.T, x *brokers, dials *slowDials) {
+		x.createSpread(control.PresetQueue)
+		must(x.Connect().Queue("s").Push(t.Context(), keyRecord("k", "v")))(t)
+		dials.fast.Store(true)
+		c := x.Connect(dials.options(x.b)...)
+		dials.fast.Store(false)
+		workers := must(c.Queue("s").Consume(timeout(t, 2*time.Minute), "g"))(t)
+		for m, err := range workers.Messages(timeout(t, time.Minute)) {
+			must(0, must(m, err)(t).Ack(t.Context()))(t)
+			return
+		}
+		t.Error("the message did not arrive")
+	})
+}
+
+func TestSubscriberFailsOverDespiteSlowHandshakes(t *testing.T) {
+	withSlowHandshakes(t, func(t *testing.T, x *brokers, dials *slowDials) {
+		x.create(control.PresetStream, control.LogSpec{})
+		x.seed = x.other().cfg.Listen
+		c := x.Connect(dials.options(x.b)...)
+		sub := must(c.Subscribe(timeout(t, time.Minute), "s"))(t)
+		x.leader().Kill()
+		must(x.Connect().Publisher("s").Publish(t.Context(), keyRecord("k", "v")))(t)
+		must(firstRecord(timeout(t, time.Minute), sub))(t)
+	})
+}
+
+func TestPublisherForwardsDespiteSlowHandshakes(t *testing.T) {
+	withSlowHandshakes(t, func(t *testing.T, x *brokers, dials *slowDials) {
+		x.create(control.PresetStream, control.LogSpec{})
+		x.seed = x.other().cfg.Listen
+		dials.refused.Store(x.leader().cfg.Listen)
+		c := x.Connect(dials.options(x.b)...)
+		p := c.Publisher("s", client.WithDeliveryTimeout(2*time.Minute))
+		must(p.Publish(t.Context(), keyRecord("k", "v")))(t)
+	})
+}
+
+func TestSlowHandshakeReportsAnUntrustedCertificate(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		dials := &slowDials{delay: 5 * time.Second}
+		opts := append(dials.options(b), client.WithTLSConfig(&tls.Config{RootCAs: x509.NewCertPool()}))
+		_, err := client.Connect(t.Context(), n.scheme+n.cfg.Listen, opts...)
+		if err == nil || !strings.Contains(err.Error(), "certificate") || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Connect returned %v, want an error about the certificate before the deadline", err)
+		}
+	})
 }

@@ -3,6 +3,7 @@
 package bubble
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ type Node struct {
 	b      *Bubble
 	cfg    node.Config
 	scheme string
+	seed   string // the address that new clients dial, if not the default
 	info   node.Info
 	disk   *memfs.FS
 	faults *faultfs.FS
@@ -240,5 +242,5 @@ func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (
 		client.WithTCPConn(streams),
 		client.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
 	}
-	return client.Connect(ctx, n.scheme+address, append(own, opts...)...)
+	return client.Connect(ctx, n.scheme+cmp.Or(n.seed, address), append(own, opts...)...)
 }

@@ -16,15 +16,12 @@ type dialFunc func(ctx context.Context, address string) (session.Conn, error)
 // dialerFor returns how to dial in the given round of a search, counted from 0, which begins at the
 // address first. The caller must call release after the round.
 func (l *Link) dialerFor(ctx context.Context, first string, round int) (dial dialFunc, release func()) {
-	timeout, earlyLanes := dialTimeout, 0
-	switch {
-	case round == 0: // early lanes may be why a round has failed, and would add to a storm of dials
+	earlyLanes := 0
+	if round == 0 { // early lanes may be why a round has failed, and would add to a storm of dials
 		earlyLanes = 1 + l.cfg.Lanes
-	case round%4 == 3:
-		timeout = patientTimeout
 	}
 	dial = func(ctx context.Context, address string) (session.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		return l.cfg.Dial(ctx, address, earlyLanes)
 	}

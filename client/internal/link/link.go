@@ -25,8 +25,7 @@ const (
 	// so a new attempt finds a restarted broker sooner.
 	dialTimeout = 2 * time.Second
 	// patientTimeout bounds a whole attempt, including authentication: redialing a broker that has
-	// responded would only add to its load. It also replaces dialTimeout in every fourth attempt,
-	// for paths so slow that dialTimeout never is enough.
+	// responded would only add to its load. It is the only bound of a [patientDial].
 	patientTimeout = 8 * time.Second
 	backoffBase    = 20 * time.Millisecond
 	backoffCap     = time.Second
@@ -85,6 +84,9 @@ type Link struct {
 	open    map[*Conn]struct{} // current, and earlier connections that have not ended
 	attempt *attempt
 	closed  bool
+	// Both maps have addresses as keys, and are empty while the link has a connection.
+	failures map[string]code.Error
+	patient  map[string]*patientDial
 }
 
 // attempt is one search for a connection, shared by all waiting callers.
@@ -99,7 +101,10 @@ type attempt struct {
 // New returns a link that has no connection yet.
 func New(cfg Config) *Link {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &Link{cfg: cfg, ctx: ctx, cancel: cancel, open: map[*Conn]struct{}{}}
+	l := &Link{
+		cfg: cfg, ctx: ctx, cancel: cancel, open: map[*Conn]struct{}{},
+		failures: map[string]code.Error{}, patient: map[string]*patientDial{},
+	}
 	l.established.Store(cfg.Established)
 	return l
 }
@@ -167,11 +172,14 @@ func (g *gaveUpError) Unwrap() []error { return []error{g.ended, g.last} }
 func (l *Link) Current() *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.current != nil && l.current.usable() {
+	if l.connected() {
 		return l.current
 	}
 	return nil
 }
+
+// connected reports whether the link has a live connection. The caller holds mu.
+func (l *Link) connected() bool { return l.current != nil && l.current.usable() }
 
 // Close closes the connection and waits for every goroutine of the link.
 func (l *Link) Close() {
@@ -248,7 +256,7 @@ func (l *Link) round(ctx context.Context, addresses []string, start int, dial di
 			started++
 			next = time.After(dialStagger)
 			l.wg.Go(func() {
-				conn, err := l.cfg.Pacer.dial(ctx, address, l.cfg.Rand, func() (*Conn, *code.Error) {
+				conn, err := l.try(ctx, address, dial, func(ctx context.Context, dial dialFunc) (*Conn, *code.Error) {
 					return l.connect(ctx, address, token, expires, dial)
 				})
 				select {
@@ -284,9 +292,10 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 		l.attempt = nil
 	}
 	switch {
-	case conn != nil && (l.current == nil || !l.current.usable()):
+	case conn != nil && !l.connected():
 		l.current, adopted = conn, true
 		l.established.Store(true)
+		l.forgetFailures()
 	case conn != nil: // this search was cancelled, and another finished first
 		a.conn = l.current
 	case l.closed:

@@ -34,7 +34,7 @@ type failing struct {
 
 // probe is one link's attempt to reach a failing address.
 type probe struct {
-	// overdue is when another link may take over. A patient attempt is slow to find a restarted broker.
+	// overdue is when another link may take over. An attempt can stall after the transport's handshake.
 	overdue time.Time
 
 	done chan struct{}
@@ -112,6 +112,13 @@ func (p *Pacer) awaitTurn(ctx context.Context, address string) (_ *probe, pause 
 			return nil, 0, &shared
 		}
 	}
+}
+
+// noteSuccess ends the backoff of an address that responded after its turn.
+func (p *Pacer) noteSuccess(address string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.failing, address)
 }
 
 // noteFailure postpones the next dial of an address. The caller holds mu.

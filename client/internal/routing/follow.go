@@ -22,6 +22,8 @@ const (
 	maxFollowers = 3
 	// followTimeout bounds an attempt to reach one broker before another is tried.
 	followTimeout = 3 * time.Second
+	// laneTimeout also covers opening a lane, which over TLS needs a handshake of its own.
+	laneTimeout = 8 * time.Second
 )
 
 // follower receives route changes from one broker. Router.mu guards its fields.
@@ -95,7 +97,7 @@ func (r *Router) runFollower(f *follower) {
 		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
 		r.mu.Unlock()
 		if wait.Sleep(r.ctx, retry.Next()) && isolated && r.Clustered() {
-			if lane := r.discover(r.ctx); lane != nil { // every address may have changed
+			if lane := r.discover(r.ctx, laneTimeout); lane != nil { // every address may have changed
 				lane.Reset(code.Cancelled)
 			}
 		}
@@ -160,8 +162,8 @@ func (r *Router) writeRequests(f *follower, lane *session.Lane) {
 
 // discover asks a seed for the list of brokers. It returns the lane on which changes follow, which the
 // caller must reset. If it fails, it returns nil, and the followers try again later.
-func (r *Router) discover(ctx context.Context) *session.Lane {
-	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+func (r *Router) discover(ctx context.Context, timeout time.Duration) *session.Lane {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	lane, err := r.openFollowLane(ctx, seeds)
 	if err == nil {
@@ -178,9 +180,11 @@ func (r *Router) discover(ctx context.Context) *session.Lane {
 }
 
 func (r *Router) openFollowLane(ctx context.Context, address string) (*session.Lane, error) {
-	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+	ctx, cancel := context.WithTimeout(ctx, laneTimeout)
 	defer cancel()
-	conn, err := r.conn(ctx, address, Requests)
+	dialing, dialed := context.WithTimeout(ctx, followTimeout)
+	conn, err := r.conn(dialing, address, Requests)
+	dialed()
 	if err != nil {
 		return nil, err
 	}

@@ -102,7 +102,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		r.scheme = scheme + "://"
 	}
 	if r.Clustered() {
-		r.watchSeed(r.discover(ctx))
+		r.watchSeed(r.discover(ctx, followTimeout))
 	}
 	if r.Clustered() && r.Distant() {
 		// Their connections are dialed during the first lookup, and one of them leads to its leader.
