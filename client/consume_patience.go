@@ -13,8 +13,8 @@ const (
 	// joinPatience is how long Consume first waits for one broker of a cluster. The consumer starts
 	// without a broker that takes longer, and joins its shards in the background.
 	joinPatience = 3 * time.Second
-	// maxDoublings must leave time for the slowest handshake that a link accepts.
-	maxDoublings = 2
+	// maxDoublings must leave time for several slow handshakes in sequence.
+	maxDoublings = 3
 )
 
 // growingPatience bounds the attempts at one step of a consumer. The bound doubles after each timeout,

@@ -65,7 +65,7 @@ type Consumer struct {
 	ending            sync.Once
 
 	firstJoin growingPatience
-	creation  growingPatience // of the group, in any shard
+	creation  growingPatience // bounds attempts to create the group in any shard
 
 	mu          sync.Mutex
 	err         *Error

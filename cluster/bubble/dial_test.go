@@ -3,11 +3,14 @@
 package bubble
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -140,14 +143,55 @@ func TestPublisherForwardsDespiteSlowHandshakes(t *testing.T) {
 	})
 }
 
-func TestSlowHandshakeReportsAnUntrustedCertificate(t *testing.T) {
+func TestSlowHandshakesReportAnUntrustedCertificate(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start()
-		dials := &slowDials{delay: 5 * time.Second}
-		opts := append(dials.options(b), client.WithTLSConfig(&tls.Config{RootCAs: x509.NewCertPool()}))
-		_, err := client.Connect(t.Context(), n.scheme+n.cfg.Listen, opts...)
+		x, host := startBrokers(t, b), b.Network.NewHost()
+		delays := map[string]time.Duration{} // each seed fails in another round
+		for name, seconds := range map[string]time.Duration{"b1": 3, "b2": 5, "b3": 7} {
+			delays[x.nodes[name].cfg.Listen] = seconds * time.Second
+		}
+		sockets := client.WithPacketConn(func(ctx context.Context, address string) (net.PacketConn, error) {
+			if !wait.Sleep(ctx, delays[address]) {
+				return nil, ctx.Err()
+			}
+			return b.Network.ClientSocket(host), nil
+		})
+		seeds := x.scheme + strings.Join(slices.Collect(maps.Keys(delays)), ",")
+		distrust := client.WithTLSConfig(&tls.Config{RootCAs: x509.NewCertPool()})
+		_, err := client.Connect(timeout(t, 15*time.Second), seeds, sockets, distrust)
 		if err == nil || !strings.Contains(err.Error(), "certificate") || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Connect returned %v, want an error about the certificate before the deadline", err)
+		}
+	})
+}
+
+func TestSlowHandshakeReportsARetryableCause(t *testing.T) {
+	Run(t, 1, func(t *testing.T, _ *Bubble) {
+		const cause = "no route to host"
+		_, err := client.Connect(t.Context(), "margay://"+address, client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
+			wait.Sleep(ctx, 3*time.Second)
+			return nil, cmp.Or(ctx.Err(), errors.New(cause))
+		}))
+		if err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("Connect returned %v, want %q", err, cause)
+		}
+	})
+}
+
+func TestSlowHandshakeWaitsBrieflyForTheNextCaller(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "s"})
+		dials := &slowDials{delay: 5 * time.Second}
+		c := n.Connect(dials.options(b)...)
+		for _, step := range []struct {
+			pause     time.Duration
+			connected bool
+		}{{0, false}, {time.Minute, false}, {dials.delay, true}} {
+			time.Sleep(step.pause)
+			if _, err := c.Subscribe(timeout(t, time.Second), "s"); (err == nil) != step.connected {
+				t.Fatalf("after %v, Subscribe returned %v; want connected = %t", step.pause, err, step.connected)
+			}
 		}
 	})
 }

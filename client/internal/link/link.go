@@ -25,7 +25,7 @@ const (
 	// so a new attempt finds a restarted broker sooner.
 	dialTimeout = 2 * time.Second
 	// patientTimeout bounds a whole attempt, including authentication: redialing a broker that has
-	// responded would only add to its load. It is the only bound of a [patientDial].
+	// responded would only add to its load. It also bounds a [patientDial].
 	patientTimeout = 8 * time.Second
 	backoffBase    = 20 * time.Millisecond
 	backoffCap     = time.Second
@@ -96,6 +96,8 @@ type attempt struct {
 	waiters int
 	conn    *Conn
 	err     *code.Error // error of the last try; final once done is closed
+
+	patientErrors map[string]code.Error // error of each address's latest patient dial
 }
 
 // New returns a link that has no connection yet.
@@ -122,7 +124,7 @@ func (l *Link) Conn(ctx context.Context) (*Conn, error) {
 	}
 	a := l.attempt
 	if a == nil {
-		a = &attempt{done: make(chan struct{})}
+		a = &attempt{done: make(chan struct{}), patientErrors: map[string]code.Error{}}
 		var actx context.Context
 		actx, a.cancel = context.WithCancel(l.ctx)
 		l.attempt = a

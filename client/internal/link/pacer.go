@@ -5,6 +5,7 @@ package link
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -21,6 +22,8 @@ const forgetAfter = 5 * time.Second
 //
 // The zero value is ready for use. It is safe for concurrent use.
 type Pacer struct {
+	slow atomic.Bool // the latest handshake of a patient dial took longer than dialTimeout
+
 	mu      sync.Mutex
 	failing map[string]*failing
 }
@@ -34,7 +37,7 @@ type failing struct {
 
 // probe is one link's attempt to reach a failing address.
 type probe struct {
-	// overdue is when another link may take over. An attempt can stall after the transport's handshake.
+	// overdue is when another link may take over. An attempt can stall during authentication.
 	overdue time.Time
 
 	done chan struct{}

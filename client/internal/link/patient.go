@@ -4,6 +4,8 @@ package link
 
 import (
 	"context"
+	"errors"
+	"net"
 	"time"
 
 	"margay.dev/wire/code"
@@ -11,14 +13,19 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// A silent broker may be restarting or slow. The first needs frequent new dials, and the second needs one
-// long dial. A link therefore does both, for each address:
+// A silent broker may be restarting or slow. The first needs frequent new dials, and the second
+// needs one long dial. A link therefore does both, for each address:
 //
-//  1. The first dial ends after dialTimeout, or when its callers stop waiting.
-//  2. After a failure, the next dial is patient. Its round moves on after dialTimeout, but the dial
-//     continues until patientTimeout, even without callers: they may retry with short deadlines.
-//  3. Meanwhile, further rounds dial as in step 1, and take the patient dial's result if it comes first.
+//  1. A short dial ends after dialTimeout, or when its callers stop waiting.
+//  2. After a failure, or if the client knows that handshakes are slow, the next dial is patient.
+//     Its round moves on after dialTimeout, but the dial continues until patientTimeout. It does
+//     so even without callers, because they may retry with short deadlines.
+//  3. Meanwhile, rounds make short dials, and take the patient dial's result if it comes first.
 //  4. Once the link has a connection, it discards its patient dials.
+
+// unclaimedLife is how long a patient dial's connection waits for a round. It must exceed the
+// pauses between a caller's retries.
+const unclaimedLife = 5 * time.Second
 
 // patientDial is a connection attempt that can outlive its round and its search.
 type patientDial struct {
@@ -43,19 +50,18 @@ func (l *Link) try(ctx context.Context, address string, dial dialFunc, connect c
 	}
 	racing, cancel := l.untilDecided(ctx, earlier)
 	defer cancel()
-	conn, err := l.cfg.Pacer.dial(racing, address, l.cfg.Rand, func() (*Conn, *code.Error) {
+	conn, err := l.cfg.Pacer.dial(racing, address, l.cfg.Rand, func() (conn *Conn, err *code.Error) {
 		if p, overdue := l.startPatient(address, connect); p != nil {
-			return l.await(racing, address, p, overdue)
+			conn, err = l.await(racing, address, p, overdue)
+		} else {
+			conn, err = connect(racing, dial)
 		}
-		return connect(racing, dial)
+		return conn, l.explain(address, err)
 	})
 	switch {
 	case err == nil:
 		return conn, nil
-	case ctx.Err() != nil: // err only reports the cancellation
-		l.noteFailure(address, errNoResponse(address))
-		return nil, err
-	case racing.Err() != nil:
+	case racing.Err() != nil && ctx.Err() == nil:
 		return l.result(address, earlier)
 	default:
 		l.noteFailure(address, err)
@@ -63,7 +69,21 @@ func (l *Link) try(ctx context.Context, address string, dial dialFunc, connect c
 	}
 }
 
-// untilDecided returns a context that also ends if p, which may be nil, succeeds or fails permanently.
+// explain replaces a timeout with the error of the search's latest patient dial, if that received
+// a response. Short dials never see why a slow broker refuses them.
+func (l *Link) explain(address string, err *code.Error) *code.Error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil || !timedOut(err) || l.attempt == nil {
+		return err
+	}
+	if late, ok := l.attempt.patientErrors[address]; ok && !timedOut(&late) {
+		return &late
+	}
+	return err
+}
+
+// untilDecided returns a context that also ends if p succeeds or fails permanently. p may be nil.
 func (l *Link) untilDecided(ctx context.Context, p *patientDial) (context.Context, context.CancelFunc) {
 	if p == nil {
 		return ctx, func() {}
@@ -90,14 +110,19 @@ func (l *Link) noteFailure(address string, err *code.Error) {
 	}
 }
 
-// startPatient starts a patient dial if the address has failed and has none. It also returns the error of that
-// failure, which says more than that the new dial is overdue.
-func (l *Link) startPatient(address string, connect connectFunc) (*patientDial, *code.Error) {
+// startPatient is step 2, and returns nil if a short dial is due instead. The caller reports
+// overdue if the dial takes longer than dialTimeout.
+func (l *Link) startPatient(address string, connect connectFunc) (_ *patientDial, overdue *code.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	failure, failed := l.failures[address]
-	if !failed || l.patient[address] != nil {
+	needed := failed || l.cfg.Pacer.slow.Load()
+	if !needed || l.connected() || l.patient[address] != nil {
 		return nil, nil
+	}
+	overdue = code.New(code.Unavailable, "connect %s: no response: %w", address, context.DeadlineExceeded)
+	if failed && timedOut(&failure) {
+		overdue = &failure // it names the step that stalls, such as a name lookup
 	}
 	ctx, cancel := context.WithCancel(l.ctx) // connect sets the deadline
 	p := &patientDial{cancel: cancel, responded: make(chan struct{}, 1), done: make(chan struct{})}
@@ -105,23 +130,32 @@ func (l *Link) startPatient(address string, connect connectFunc) (*patientDial, 
 	l.wg.Go(func() {
 		defer cancel()
 		conn, err := connect(ctx, func(ctx context.Context, address string) (session.Conn, error) {
+			began := time.Now()
 			conn, err := l.cfg.Dial(ctx, address, 0)
 			if err == nil {
+				l.cfg.Pacer.slow.Store(time.Since(began) > dialTimeout)
 				wait.Signal(p.responded)
 			}
 			return conn, err
 		})
-		l.endPatient(address, p, conn, err)
+		if err != nil {
+			l.endPatient(address, p, nil, err)
+			return
+		}
+		l.cfg.Pacer.noteSuccess(address)
+		conn.Hold(ctx.Done(), nil) // against a sweep, until a round takes the connection
+		l.endPatient(address, p, conn, nil)
+		wait.Sleep(ctx, unclaimedLife)
+		if unclaimed := l.take(address, p); unclaimed != nil {
+			unclaimed.Drop(code.Closed, "the connection is no longer needed")
+		}
 	})
-	return p, &failure
+	return p, overdue
 }
 
-// endPatient publishes the result of p. A connection stays available for a later round. An error does
-// not, because it may be outdated by then.
+// endPatient publishes the result of p. A connection stays available for a later search. An error
+// does not, because it may be outdated by then.
 func (l *Link) endPatient(address string, p *patientDial, conn *Conn, err *code.Error) {
-	if err == nil {
-		l.cfg.Pacer.noteSuccess(address)
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p.conn, p.err = conn, err
@@ -131,6 +165,9 @@ func (l *Link) endPatient(address string, p *patientDial, conn *Conn, err *code.
 		p.discard()
 	case err != nil:
 		delete(l.patient, address)
+		if l.attempt != nil {
+			l.attempt.patientErrors[address] = *err
+		}
 	}
 }
 
@@ -163,7 +200,7 @@ func (l *Link) result(address string, p *patientDial) (*Conn, *code.Error) {
 	return nil, code.New(code.Unavailable, "connect %s: the connection ended before it was used", address)
 }
 
-// take removes the connection of p, and returns it if it is still usable. p may be nil, or still dialing.
+// take removes the connection of p, and returns it if it is usable. p may be nil or dialing.
 func (l *Link) take(address string, p *patientDial) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -174,6 +211,7 @@ func (l *Link) take(address string, p *patientDial) *Conn {
 	if !p.conn.usable() {
 		p.discard()
 	}
+	p.cancel()
 	conn := p.conn
 	p.conn = nil
 	return conn
@@ -197,6 +235,7 @@ func (p *patientDial) discard() {
 	}
 }
 
-func errNoResponse(address string) *code.Error {
-	return code.New(code.Unavailable, "connect %s: no response", address)
+func timedOut(err error) bool {
+	cause, ok := errors.AsType[net.Error](err)
+	return ok && cause.Timeout()
 }
