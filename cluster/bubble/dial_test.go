@@ -147,8 +147,8 @@ func TestSlowHandshakesReportAnUntrustedCertificate(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x, host := startBrokers(t, b), b.Network.NewHost()
 		delays := map[string]time.Duration{} // each seed fails in another round
-		for name, seconds := range map[string]time.Duration{"b1": 3, "b2": 5, "b3": 7} {
-			delays[x.nodes[name].cfg.Listen] = seconds * time.Second
+		for name, seconds := range map[string]int{"b1": 3, "b2": 5, "b3": 7} {
+			delays[x.nodes[name].cfg.Listen] = time.Duration(seconds) * time.Second
 		}
 		sockets := client.WithPacketConn(func(ctx context.Context, address string) (net.PacketConn, error) {
 			if !wait.Sleep(ctx, delays[address]) {
@@ -187,7 +187,7 @@ func TestSlowHandshakeWaitsBrieflyForTheNextCaller(t *testing.T) {
 		for _, step := range []struct {
 			pause     time.Duration
 			connected bool
-		}{{0, false}, {time.Minute, false}, {dials.delay, true}} {
+		}{{0, false}, {0, false}, {time.Minute, false}, {dials.delay, true}} {
 			time.Sleep(step.pause)
 			if _, err := c.Subscribe(timeout(t, time.Second), "s"); (err == nil) != step.connected {
 				t.Fatalf("after %v, Subscribe returned %v; want connected = %t", step.pause, err, step.connected)
