@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -66,7 +67,7 @@ func connectionLimits() []limitCase {
 			r := w.raw()
 			return reachInFlight(w, r, r)
 		}},
-		{"OutboundBytes", code.Closed, "lane", func(c *node.Config) { c.Session.OutboundBytes = 64 << 10 }, func(w *world) (error, error) {
+		{"OutboundBytes", errEnforced, "", func(c *node.Config) { c.Session.OutboundBytes = 64 << 10 }, func(w *world) (error, error) {
 			r := w.raw()
 			l := r.lane()
 			var err error
@@ -74,7 +75,11 @@ func connectionLimits() []limitCase {
 				err = sendCopies(l, 100, lookupOf("q"))
 				time.Sleep(time.Millisecond)
 			}
-			return err, r.call(lookupOf("q"))
+			// The broker closes the lane after the queued responses. If they do not fit the
+			// client's window, it resets the lane after its write timeout.
+			ended := errors.Is(err, code.Closed) || errors.Is(err, code.Timeout)
+			byBroker := ended && regexp.MustCompile("the peer has (closed|reset) the lane").MatchString(err.Error())
+			return enforcedIf(byBroker, err), r.call(lookupOf("q"))
 		}},
 		{"maxAsked", errEnforced, "", nil, reachPendingSettlements},
 		{"httpConnections", errEnforced, "", nil, reachHTTPConnections(256)},
