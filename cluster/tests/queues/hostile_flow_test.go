@@ -114,10 +114,10 @@ func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 	n := margaytest.Start(t)
 	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Fsync: fastestFsync(), SegmentBytes: new(int64(64 << 10))})
 	q := n.Connect().Queue("q")
-	err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{
+	cfg := client.GroupConfig{
 		AckWait: 300 * time.Millisecond, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond, 20 * time.Millisecond}, OrderByKey: ordered,
-	})
-	if err != nil {
+	}
+	if err := q.Group("g").Ensure(await.Within(t), cfg); err != nil {
 		t.Fatal(err)
 	}
 	l := &ledger{acked: map[client.MessageID]int{}}
@@ -156,6 +156,11 @@ func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 		t.Fatal(err)
 	}
 	wg.Wait()
+	// On a slow machine, short claims would expire before the last consumer reaches their messages.
+	cfg.AckWait = 20 * time.Second
+	if err := q.Group("g").Update(await.Within(t), cfg); err != nil {
+		t.Fatal(err)
+	}
 	g, err := q.Consume(await.Within(t), "g", client.MaxInFlight(100))
 	if err != nil {
 		t.Fatal(err)
