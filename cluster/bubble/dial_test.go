@@ -120,6 +120,22 @@ func TestConsumerStartsAfterHandshakesBecomeSlow(t *testing.T) {
 	})
 }
 
+func TestDefaultDeadlinesAllowSlowHandshakesOverQUIC(t *testing.T) {
+	for name, start := range map[string]func(*testing.T, *client.Client){
+		"Subscribe": func(t *testing.T, c *client.Client) { must(c.Subscribe(t.Context(), "s"))(t) },
+		"Consume":   func(t *testing.T, c *client.Client) { must(c.Queue("s").Consume(t.Context(), "g"))(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				x := startBrokers(t, b)
+				x.createSpread(control.PresetQueue)
+				dials := &slowDials{delay: 5 * time.Second}
+				start(t, x.Connect(dials.options(b)...))
+			})
+		})
+	}
+}
+
 func TestSubscriberFailsOverDespiteSlowHandshakes(t *testing.T) {
 	withSlowHandshakes(t, func(t *testing.T, x *brokers, dials *slowDials) {
 		x.create(control.PresetStream, control.LogSpec{})
