@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -117,6 +118,34 @@ func TestConsumerStartsAfterHandshakesBecomeSlow(t *testing.T) {
 			return
 		}
 		t.Error("the message did not arrive")
+	})
+}
+
+func TestConsumerReachesAddedShardsDespiteSlowHandshakes(t *testing.T) {
+	withSlowHandshakes(t, func(t *testing.T, x *brokers, dials *slowDials) {
+		const shards, messages = 3, 30
+		x.create(control.PresetStream, control.LogSpec{Shards: new(1), Replicas: new(1)})
+		dials.fast.Store(true)
+		workers := must(x.Connect(dials.options(x.b)...).Queue("s").Consume(t.Context(), "g"))(t)
+		dials.fast.Store(false)
+
+		grow := control.LogPatch{Shards: new(shards), MoveKeys: true}
+		must(x.api.Logs(control.PresetStream).Update(t.Context(), "default", "default", "s", 0, grow))(t)
+		// Only push here. A query would create the group in the added shards, which is the consumer's job.
+		q := x.Connect().Queue("s")
+		for i := range messages {
+			must(q.Push(t.Context(), keyRecord(strconv.Itoa(i), "v")))(t)
+		}
+
+		reached := map[uint32]bool{}
+		for m, err := range workers.Messages(timeout(t, 2*time.Minute)) {
+			must(0, must(m, err)(t).Ack(t.Context()))(t)
+			reached[m.Shard] = true
+			if len(reached) == shards {
+				return
+			}
+		}
+		t.Errorf("messages arrived from %d shards, want %d", len(reached), shards)
 	})
 }
 
