@@ -3,8 +3,11 @@
 package tierwrite
 
 import (
+	"bytes"
 	"context"
 	"crypto/md5"
+	"math/rand/v2"
+	"path"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,31 +17,44 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// thinStore returns zeros at 1 Mbit/s.
-type thinStore struct{ tier.Store }
+// thinStore returns ranges of one object at 1 Mbit/s.
+type thinStore struct {
+	tier.Store
+	object []byte
+}
 
-func (thinStore) Get(_ context.Context, _ string, _, length int64) ([]byte, error) {
+func (s thinStore) Get(_ context.Context, _ string, at, length int64) ([]byte, error) {
 	time.Sleep(time.Duration(length) * 8 * time.Microsecond)
-	return make([]byte, length), nil
+	return s.object[at:][:length], nil
 }
 
 func TestExportFromASlowStoreKeepsSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		row := batch.TierRow{SegmentBytes: 5 << 20}
-		row.Hash = tier.HashOf(md5.Sum(make([]byte, row.Size())))
+		object := make([]byte, 5<<20)
+		rand.NewChaCha8([32]byte{}).Read(object) // so that a misplaced piece shows
+		row := batch.TierRow{SegmentBytes: int64(len(object)), Hash: tier.HashOf(md5.Sum(object))}
 		var s Shard
-		s.Writer = &Writer{store: thinStore{}}
+		s.Writer = &Writer{store: thinStore{object: object}}
 		s.Log = &shardlog.Log{}
+		name := path.Base(tier.NameOf(s.ID, s.Log.Shard, row).String())
+		var received []byte
 		last := time.Now()
-		err := s.Export(t.Context(), row, false, func(string, []byte) error {
+		err := s.Export(t.Context(), row, false, func(file string, piece []byte) error {
 			if silence := time.Since(last); silence > exportPatience {
 				t.Errorf("the backup received nothing for %v", silence)
 			}
 			last = time.Now()
+			if file != name || len(piece) > exportPiece {
+				t.Errorf("got %d bytes of %q, want at most %d of %q", len(piece), file, exportPiece, name)
+			}
+			received = append(received, piece...)
 			return nil
 		})
 		if err != nil {
 			t.Error(err)
+		}
+		if !bytes.Equal(received, object) {
+			t.Errorf("the backup received %d bytes that differ from the object's %d", len(received), len(object))
 		}
 	})
 }
