@@ -13,6 +13,9 @@ type mutation struct {
 	old, new string
 	also     []edit // further edits that the mutation needs
 	caught   catcher
+	// hangs is the reason why the catcher can only hang, and cannot fail by itself. If it is empty, a
+	// timeout fails the run. Prefer a deadline or a bound in the test.
+	hangs string
 }
 
 // edit is one replacement in a file.

@@ -4,7 +4,8 @@
 // in a temporary copy of the tree and expects a named test to fail. Most mutations share one build.
 //
 // The mutations are listed in list_*.go. The command fails if one survives, no longer applies or
-// does not compile.
+// does not compile. A timeout also fails it, unless the mutation declares a hang and its test is
+// quick without the mutation.
 package main
 
 import (
@@ -43,7 +44,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("mutations", flag.ContinueOnError)
 	flags.StringVar(&o.only, "only", "", "run only the mutations whose names contain one of these words, separated by commas")
 	flags.IntVar(&o.parallel, "parallel", 1, "mutations at a time, each on a copy of its own")
-	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "timeout per test; a timeout counts as caught")
+	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "timeout per test; reaching it fails the run, unless the mutation declares a hang")
 	flags.IntVar(&o.seeds, "sim", 0, "run the simulator with this many seeds instead of the tests")
 	flags.BoolVar(&o.list, "list", false, "show the list and run nothing")
 	if err := flags.Parse(args); err != nil {
@@ -56,6 +57,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	for i := range chosen {
 		if o.seeds > 0 {
 			chosen[i].caught = bySimulation(o.seeds)
+			chosen[i].hangs = "" // it describes the named test
 		}
 	}
 	if o.list {
@@ -92,6 +94,9 @@ func choose(all []mutation, only string) []mutation {
 func show(out io.Writer, all []mutation) {
 	for _, m := range all {
 		_, _ = fmt.Fprintf(out, "%s\n    %s\n    in %s, must be noticed by %s\n", m.name, m.why, m.file, m.caught)
+		if m.hangs != "" {
+			_, _ = fmt.Fprintf(out, "    which hangs: %s\n", m.hangs)
+		}
 	}
 }
 
@@ -101,7 +106,7 @@ func report(out io.Writer, results []result) error {
 	_, _ = fmt.Fprintln(w, "MUTATION\tVERDICT\tBY\tSECONDS")
 	var bad int
 	for _, r := range results {
-		if r.verdict != caught && r.verdict != hung {
+		if !r.verdict.passes() {
 			bad++
 		}
 		_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\n", r.name, r.verdict, r.by, r.took.Seconds())

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"go/ast"
 	"go/parser"
@@ -87,77 +88,148 @@ func hasTest(t *testing.T, folder, name string) bool {
 	return false
 }
 
-// A small module produces each verdict. Only a failure of the named test counts as caught.
-func TestVerdicts(t *testing.T) {
+// smallModule returns a copy that holds a module with one function, two tests and a stand-in for the
+// simulator. The stand-in prints the simulator's summary, with one violation if Add is wrong.
+func smallModule(t *testing.T) *scratch {
+	t.Helper()
+	t.Setenv("GOWORK", "off")
 	root := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(root, "cmd", "margay"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range map[string]string{
 		"go.mod":       "module small\n\ngo 1.26.0\n",
 		"add.go":       "package small\n\nfunc Add(a, b int) int { return a + b }\n",
 		"add_test.go":  "package small\n\nimport \"testing\"\n\nfunc TestAdd(t *testing.T) {\n\tif Add(1, 2) != 3 {\n\t\tt.Error(\"no\")\n\t}\n}\n",
 		"mute_test.go": "package small\n\nimport \"testing\"\n\nfunc TestMute(*testing.T) {}\n",
+		"end.go": `package small
+			import "os"
+			func exit(code int, text string) int { println(text); os.Exit(code); return 0 }
+			func kill() int { p, _ := os.FindProcess(os.Getpid()); p.Kill(); for {} }`,
+		"cmd/margay/main.go": `package main
+			import ("os"; "small")
+			func main() {
+				if small.Add(1, 2) != 3 { println("1 seeds violate a guarantee"); os.Exit(1) }
+				println("0 seeds violate a guarantee")
+			}`,
 	} {
-		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(root, filepath.FromSlash(name)), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Setenv("GOWORK", "off")
-	s := &scratch{dir: root}
-	m := func(old, is, test string) mutation {
-		return mutation{name: "m", why: "w", file: "add.go", old: old, new: is, caught: by(".", test)}
-	}
+	return &scratch{dir: root}
+}
+
+// smallMutation returns a mutation of the small module.
+func smallMutation(old, is string, c catcher) *mutation {
+	return &mutation{name: "m", why: "w", file: "add.go", old: old, new: is, caught: c}
+}
+
+// Only a failure of the named test, or a violation in the simulator, counts as caught.
+func TestVerdicts(t *testing.T) {
+	s := smallModule(t)
+	add, sim := by(".", "TestAdd"), bySimulation(1)
 	for _, c := range []struct {
-		m    mutation
-		want verdict
+		old, new string
+		by       catcher
+		want     verdict
 	}{
-		{m("a + b", "a - b", "TestAdd"), caught},
-		{m("a + b", "b + a", "TestAdd"), survived},
-		{m("a + b", "a - b", "TestMute"), survived},
-		{m("a + b", "a +", "TestAdd"), broken},
-		{m("a * b", "a - b", "TestAdd"), stale},
-		{m("a", "b", "TestAdd"), stale},
-		{m("return a + b", "for {\n\t}", "TestAdd"), hung},
+		{"a + b", "a - b", add, caught},
+		{"return a + b", `go func() { panic("no") }(); select {}`, add, caught},
+		{"a + b", "b + a", add, survived},
+		{"a + b", "a - b", by(".", "TestMute"), survived},
+		{"a + b", "a +", add, broken},
+		{"a * b", "a - b", add, stale},
+		{"a", "b", add, stale},
+		{"a + b", "kill()", add, odd},
+		{"a + b", `exit(1, "    a logged panic: no")`, add, odd},
+		{"a + b", `exit(1, "--- FAIL: TestAddMore (0.00s)")`, add, odd},
+		{"a + b", `exit(2, "fatal error: runtime: out of memory")`, add, odd},
+		{"func Add", "func init() { panic(1) }\nfunc Add", add, odd},
+		{"a + b", "a - b", sim, caught},
+		{"return a + b", `panic("no")`, sim, caught},
+		{"a + b", "b + a", sim, survived},
+		{"a + b", `func() int { println("panic: no"); return kill() }()`, sim, odd},
+		{"a + b", `exit(130, "0 seeds violate a guarantee")`, sim, odd},
 	} {
-		o := options{timeout: generous}
-		if c.want == hung {
-			o.timeout = 2 * time.Second
+		if r := s.try(t.Context(), smallMutation(c.old, c.new, c.by), outcome{}, options{timeout: generous}); r.verdict != c.want {
+			t.Errorf("%q for %q, by %s: %s, want %s\n%s", c.new, c.old, c.by, r.verdict, c.want, r.detail)
 		}
-		if r := s.try(t.Context(), &c.m, o); r.verdict != c.want {
-			t.Errorf("%q for %q: %s, want %s\n%s", c.m.new, c.m.old, r.verdict, c.want, r.detail)
-		}
-		if b, err := os.ReadFile(filepath.Join(root, "add.go")); err != nil || !bytes.Contains(b, []byte("return a + b")) {
+		if b, err := os.ReadFile(filepath.Join(s.dir, "add.go")); err != nil || !bytes.Contains(b, []byte("return a + b")) {
 			t.Fatalf("the copy was not restored: %s, %v", b, err)
 		}
 	}
-	wantSwitched(t, s)
 }
 
-// wantSwitched installs mutations in the small module, and checks what the shared build decides.
-func wantSwitched(t *testing.T, s *scratch) {
-	t.Helper()
+func TestTimeoutCountsOnlyForADeclaredHangOfAQuickCatcher(t *testing.T) {
+	const timeout = 200 * time.Millisecond
+	s := smallModule(t)
+	for _, c := range []struct {
+		hangs string
+		usual time.Duration
+		want  verdict
+	}{
+		{"", 0, timedOut},
+		{"it spins", timeout / hangFactor, hung},
+		{"it spins", timeout/hangFactor + 1, timedOut},
+	} {
+		m := smallMutation("return a + b", "for {\n\t}", by(".", "TestAdd"))
+		m.hangs = c.hangs
+		if r := s.try(t.Context(), m, outcome{took: c.usual}, options{timeout: timeout}); r.verdict != c.want {
+			t.Errorf("hangs %q, usually %v: %s, want %s\n%s", c.hangs, c.usual, r.verdict, c.want, r.detail)
+		}
+	}
+}
+
+func TestCancelledRunIsNotAHang(t *testing.T) {
+	s := smallModule(t)
+	m := smallMutation("return a + b", "for {\n\t}", by(".", "TestAdd"))
+	m.hangs = "it spins"
+	if _, err := s.installSwitches(t.Context(), []mutation{*m}); err != nil {
+		t.Fatal(err)
+	}
+	base := s.unmutated(t.Context(), m.caught, generous)
+	if base.err != nil || base.took <= 0 {
+		t.Fatalf("without the mutation: %v after %v\n%s", base.err, base.took, base.out)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if r := judge(m, base, s.runCatcher(ctx, m.caught, m.name, generous)); r.verdict != interrupted {
+		t.Errorf("cancelled catcher: %s, want %s", r.verdict, interrupted)
+	}
+	if r := judge(m, base, s.buildCatcher(ctx, m.caught)); r.verdict != interrupted {
+		t.Errorf("cancelled build: %s, want %s", r.verdict, interrupted)
+	}
+}
+
+// The shared build decides a mutation that it catches. Any other gets a build of its own.
+func TestSharedBuild(t *testing.T) {
 	cases := []struct {
 		old, new, test string
 		switched       bool
-		want           verdict // empty if the mutation needs a build of its own
+		want           verdict
 	}{
 		{"a + b", "a - b", "TestAdd", true, caught},
-		{"a + b", "b + a", "TestAdd", true, ""},
-		{"a + b", "a + c", "TestAdd", false, ""},
-		{"a, b int", "b, a int", "TestAdd", false, ""},
+		{"a + b", "b + a", "TestAdd", true, stale},
+		{"a + b", "a + c", "TestAdd", false, stale},
+		{"a, b int", "b, a int", "TestAdd", false, stale},
 		{"a + b", "a * b", "TestNone", true, odd},
 	}
 	var all []mutation
-	for _, c := range cases {
-		all = append(all, mutation{name: "m-" + strconv.Itoa(len(all)), file: "add.go", old: c.old, new: c.new, caught: by(".", c.test)})
+	for i, c := range cases {
+		all = append(all, mutation{name: "m-" + strconv.Itoa(i), file: "add.go", old: c.old, new: c.new, caught: by(".", c.test)})
 	}
-	switched, err := s.installSwitches(t.Context(), all)
+	shared := smallModule(t)
+	own := &scratch{dir: t.TempDir()} // empty, so a mutation that reaches it is stale
+	switched, err := shared.installSwitches(t.Context(), all)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, c := range cases {
 		m := &all[i]
-		r, decided := s.trySwitched(t.Context(), m, switched[m.name], options{timeout: generous})
-		if switched[m.name] != c.switched || decided != (c.want != "") || decided && r.verdict != c.want {
-			t.Errorf("%q for %q: switched %t, decided %t, %s\n%s", c.new, c.old, switched[m.name], decided, r.verdict, r.detail)
+		r := check(t.Context(), shared, own, m, switched[m.name], options{timeout: generous})
+		if switched[m.name] != c.switched || r.verdict != c.want {
+			t.Errorf("%q for %q: switched %t, %s\n%s", c.new, c.old, switched[m.name], r.verdict, r.detail)
 		}
 	}
 }
@@ -167,7 +239,7 @@ func TestReportFailsOnSurvivors(t *testing.T) {
 	if err := report(&out, []result{{name: "a", verdict: caught}, {name: "b", verdict: hung}}); err != nil {
 		t.Error(err)
 	}
-	for _, v := range []verdict{survived, stale, broken, odd} {
+	for _, v := range []verdict{survived, timedOut, interrupted, stale, broken, odd} {
 		if err := report(&out, []result{{name: "a", verdict: caught}, {name: "b", verdict: v, detail: "why"}}); err == nil {
 			t.Errorf("report with verdict %s succeeded, want an error", v)
 		}

@@ -14,17 +14,6 @@ import (
 	"time"
 )
 
-type verdict string
-
-const (
-	caught   verdict = "caught"
-	hung     verdict = "caught: it hangs"
-	survived verdict = "SURVIVED"
-	stale    verdict = "STALE"
-	broken   verdict = "DOES NOT COMPILE"
-	odd      verdict = "RED FOR ANOTHER REASON"
-)
-
 type result struct {
 	name    string
 	verdict verdict
@@ -61,14 +50,11 @@ func runAll(ctx context.Context, root string, all []mutation, o options) ([]resu
 			}
 			defer func() { _ = own.remove() }()
 			for i := range next {
-				if faults[w] = ctx.Err(); faults[w] != nil {
+				if ctx.Err() != nil {
 					return
 				}
 				m, began := &all[i], time.Now()
-				r, decided := shared.trySwitched(ctx, m, switched[m.name], o)
-				if !decided {
-					r = own.try(ctx, m, o)
-				}
+				r := check(ctx, shared, own, m, switched[m.name], o)
 				r.took = time.Since(began)
 				results[i] = r
 				_, _ = fmt.Fprintf(os.Stderr, "%s: %s\n", r.name, r.verdict)
@@ -76,44 +62,54 @@ func runAll(ctx context.Context, root string, all []mutation, o options) ([]resu
 		})
 	}
 	workers.Wait()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	return results, errors.Join(faults...)
 }
 
-// trySwitched runs a catcher in the shared copy: without a mutation, and then with m if it is switched.
-// If that does not catch m, it decides nothing, because a test's child process may lack the variable.
-func (s *scratch) trySwitched(ctx context.Context, m *mutation, switched bool, o options) (r result, decided bool) {
-	r = result{name: m.name, by: m.caught.String()}
-	build := s.once("build "+m.caught.folder, func() (string, error) { return s.buildCatcher(ctx, m.caught) })
-	unmutated := s.once("run "+r.by, func() (string, error) {
-		out, err := build()
-		if err == nil {
-			out, err = s.runCatcher(ctx, m.caught, "", o.timeout)
+// check runs m's catcher without the mutation, and then with it: in the shared copy if m is switched,
+// and in the worker's own copy if that decides nothing.
+func check(ctx context.Context, shared, own *scratch, m *mutation, switched bool, o options) result {
+	base := shared.unmutated(ctx, m.caught, o.timeout)
+	if base.err != nil { // a catcher that always fails would prove nothing
+		detail := fmt.Sprintf("without the mutation: %v\n%s", base.err, tail(base.out))
+		return result{name: m.name, by: m.caught.String(), verdict: odd, detail: detail}
+	}
+	if switched {
+		r := judge(m, base, shared.runCatcher(ctx, m.caught, m.name, o.timeout))
+		// A test's child process may lack the variable, so a survivor gets a build of its own.
+		if r.verdict != survived && r.verdict != odd {
+			return r
 		}
-		if err == nil && m.caught.seeds == 0 && !strings.Contains(out, "--- PASS: "+m.caught.test+" ") {
-			err = errors.New("the test did not run")
+	}
+	return own.try(ctx, m, base, o)
+}
+
+// unmutated builds and runs a catcher without a mutation. Later calls return the first outcome.
+func (s *scratch) unmutated(ctx context.Context, c catcher, timeout time.Duration) outcome {
+	return s.once("run "+c.String(), func() outcome {
+		built := s.once("build "+c.folder, func() outcome { return s.buildCatcher(ctx, c) })
+		if built.err != nil {
+			return built
 		}
-		return out, err
+		ran := s.runCatcher(ctx, c, "", timeout)
+		if ran.err == nil && c.seeds == 0 && !strings.Contains(ran.out, "--- PASS: "+c.test+" ") {
+			ran.err = errors.New("the test did not run")
+		}
+		return ran
 	})
-	if out, err := unmutated(); err != nil { // a catcher that always fails would prove nothing
-		r.verdict, r.detail = odd, fmt.Sprintf("without the mutation: %v\n%s", err, tail(out))
-		return r, true
-	}
-	if !switched {
-		return r, false
-	}
-	out, err := s.runCatcher(ctx, m.caught, m.name, o.timeout)
-	r.verdict = judge(m, out, err)
-	return r, r.verdict == caught || r.verdict == hung
 }
 
-// once returns a function that calls f, unless one with the same key has been called.
-func (s *scratch) once(key string, f func() (string, error)) func() (string, error) {
-	first, _ := s.done.LoadOrStore(key, sync.OnceValues(f))
-	return first.(func() (string, error))
+// once returns the result of f, or that of the first function that was passed with the same key.
+func (s *scratch) once(key string, f func() outcome) outcome {
+	first, _ := s.done.LoadOrStore(key, sync.OnceValue(f))
+	return first.(func() outcome)()
 }
 
-// try applies a mutation to the copy, runs its catcher, and restores the copy.
-func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
+// try applies a mutation to the copy, runs its catcher, and restores the copy. base is the catcher's
+// outcome without the mutation.
+func (s *scratch) try(ctx context.Context, m *mutation, base outcome, o options) (r result) {
 	r = result{name: m.name, by: m.caught.String()}
 	restore, err := s.apply(m)
 	defer func() {
@@ -125,36 +121,11 @@ func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
 		r.verdict, r.detail = stale, err.Error()
 		return r
 	}
-	out, err := s.buildCatcher(ctx, m.caught)
-	if err == nil {
-		out, err = s.runCatcher(ctx, m.caught, "", o.timeout)
+	got := s.buildCatcher(ctx, m.caught)
+	if got.err == nil {
+		got = s.runCatcher(ctx, m.caught, "", o.timeout)
 	}
-	r.verdict = judge(m, out, err)
-	if r.verdict != caught && r.verdict != hung {
-		r.detail = m.why + "\n" + tail(out)
-	}
-	return r
-}
-
-var (
-	errCompile = errors.New("does not compile")
-	errHangs   = errors.New("does not end in time")
-)
-
-func judge(m *mutation, out string, err error) verdict {
-	switch {
-	case err == nil:
-		return survived
-	case errors.Is(err, errCompile):
-		return broken
-	case errors.Is(err, errHangs), strings.Contains(out, "panic: test timed out"):
-		return hung
-	case m.caught.seeds > 0, strings.Contains(out, "--- FAIL: "+m.caught.test),
-		strings.Contains(out, "panic: "), strings.Contains(out, "fatal error: "):
-		return caught
-	default:
-		return odd
-	}
+	return judge(m, base, got)
 }
 
 // binary returns the path of a catcher's program.
@@ -162,16 +133,18 @@ func (s *scratch) binary(c catcher) string { return filepath.Join(s.dir, c.folde
 
 // buildCatcher builds a folder's tests, or the simulator. It trims the copy's paths from the build, so
 // that all copies share the build cache.
-func (s *scratch) buildCatcher(ctx context.Context, c catcher) (string, error) {
+func (s *scratch) buildCatcher(ctx context.Context, c catcher) outcome {
+	args := []string{"test", "-trimpath", "-ldflags=-w", "-vet=off", "-c", "-o", s.binary(c), "./" + c.folder}
 	if c.seeds > 0 {
-		return s.build(ctx, "build", "-trimpath", "-ldflags=-w", "-o", s.binary(c), "./cmd/margay")
+		args = []string{"build", "-trimpath", "-ldflags=-w", "-o", s.binary(c), "./cmd/margay"}
 	}
-	return s.build(ctx, "test", "-trimpath", "-ldflags=-w", "-vet=off", "-c", "-o", s.binary(c), "./"+c.folder)
+	out, err := s.build(ctx, args...)
+	return outcome{out: out, err: err}
 }
 
 // runCatcher runs a catcher that has been built. active names a switched mutation, or is empty. If the
 // program ignores its own timeout, it is killed a little later.
-func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, timeout time.Duration) (string, error) {
+func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, timeout time.Duration) outcome {
 	args := []string{"-test.run", "^" + c.test + "$", "-test.v", "-test.count=1", "-test.timeout", timeout.String()}
 	if !c.long {
 		args = append(args, "-test.short")
@@ -179,27 +152,37 @@ func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, time
 	if c.seeds > 0 {
 		args, timeout = []string{"sim", "--seeds", fmt.Sprint(c.seeds)}, 5*timeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
+	limited, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, s.binary(c), args...)
+	cmd := exec.CommandContext(limited, s.binary(c), args...)
 	cmd.Dir = filepath.Join(s.dir, c.folder)
 	cmd.Env = append(cmd.Environ(), switchVariable+"="+active)
 	cmd.WaitDelay = time.Second
+	began := time.Now()
 	out, err := cmd.CombinedOutput()
-	if err != nil && ctx.Err() != nil {
-		err = errHangs
+	ran := outcome{out: string(out), err: err, took: time.Since(began), timeout: timeout}
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		ran.err = errInterrupted
+	case limited.Err() != nil, strings.Contains(ran.out, "panic: test timed out"):
+		ran.err = errTimeout
 	}
-	return string(out), err
+	return ran
 }
 
 func (s *scratch) build(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = s.dir
 	out, err := cmd.CombinedOutput()
-	if err != nil {
+	switch {
+	case err == nil:
+		return "", nil
+	case ctx.Err() != nil:
+		return "", errInterrupted
+	default:
 		return string(out), fmt.Errorf("%w: %w", errCompile, err)
 	}
-	return "", nil
 }
 
 // tail returns the end of an output, where a failure is reported.

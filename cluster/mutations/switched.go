@@ -167,7 +167,7 @@ func (s *scratch) installSwitches(ctx context.Context, all []mutation) (switched
 		before := len(b.switched)
 		maps.DeleteFunc(b.switched, func(name string, _ bool) bool { return strings.Contains(out, marker(name)) })
 		if len(b.switched) == before {
-			return nil, fmt.Errorf("the tree %w\n%s", err, tail(out))
+			return nil, fmt.Errorf("build the tree: %w\n%s", err, tail(out))
 		}
 	}
 }
