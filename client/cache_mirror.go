@@ -23,9 +23,9 @@ type Mirror struct {
 	done   chan struct{}
 
 	mu   sync.RWMutex
-	tree *btree.Map[string, mirrored]
+	tree *mirrorTree
 	// next is the tree that a snapshot is being loaded into, or nil.
-	next *btree.Map[string, mirrored]
+	next *mirrorTree
 	// applied holds, for each of the watch's shards, the offset below which all changes are
 	// applied.
 	applied []uint64
@@ -57,7 +57,7 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 		return nil, err
 	}
 	m := &Mirror{
-		w: w, done: make(chan struct{}), tree: &btree.Map[string, mirrored]{}, next: &btree.Map[string, mirrored]{},
+		w: w, done: make(chan struct{}), tree: &mirrorTree{}, next: &mirrorTree{},
 		applied: make([]uint64, len(w.shards)),
 	}
 	if err := m.fill(ctx); err != nil {
@@ -126,9 +126,9 @@ func (m *Mirror) run(ctx context.Context) {
 func (m *Mirror) apply(ch *Change) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	tree := m.tree
+	tree := entriesOf(m.tree)
 	if m.next != nil {
-		tree = m.next
+		tree = entriesOf(m.next)
 	}
 	e := &ch.Entry
 	switch ch.Kind {
@@ -146,7 +146,7 @@ func (m *Mirror) apply(ch *Change) {
 	case SnapshotComplete:
 		m.tree, m.next = m.next, nil
 	case Reset: // keep serving the old state until the snapshot is complete
-		m.next = &btree.Map[string, mirrored]{}
+		m.next = &mirrorTree{}
 		clear(m.applied)
 	}
 }
@@ -175,7 +175,7 @@ func (m *Mirror) wake() {
 // missing, even during an outage.
 func (m *Mirror) Get(key string) (Entry, bool) {
 	m.mu.RLock()
-	e, ok := m.tree.Get(key)
+	e, ok := entriesOf(m.tree).Get(key)
 	m.mu.RUnlock()
 	if !ok || e.over(time.Now()) {
 		return Entry{}, false
@@ -188,7 +188,7 @@ func (m *Mirror) Get(key string) (Entry, bool) {
 func (m *Mirror) Range(prefix string) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		m.mu.Lock()
-		now := m.tree.Copy() // shares its nodes until they change
+		now := entriesOf(m.tree).Copy() // shares its nodes until they change
 		m.mu.Unlock()
 		at := time.Now()
 		now.Ascend(prefix, func(key string, e mirrored) bool {
@@ -204,7 +204,7 @@ func (m *Mirror) Range(prefix string) iter.Seq[Entry] {
 func (m *Mirror) Len() int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.tree.Len()
+	return entriesOf(m.tree).Len()
 }
 
 // WaitFor waits until the mirror has at least the given version of a key. Pass it a version from
@@ -219,7 +219,7 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 	ordinal, _ := m.w.ordinal(m.w.r.shardOf(key))
 	for {
 		m.mu.Lock()
-		e, _ := m.tree.Get(key)
+		e, _ := entriesOf(m.tree).Get(key)
 		if m.next == nil && e.Version >= version || m.applied[ordinal] >= version {
 			m.mu.Unlock()
 			return nil
@@ -271,3 +271,9 @@ type mirrored struct {
 }
 
 func (e *mirrored) over(now time.Time) bool { return !e.deadline.IsZero() && !now.Before(e.deadline) }
+
+// mirrorTree is a [btree.Map] without its methods. The compiler would generate those again in every
+// package that uses the client.
+type mirrorTree btree.Map[string, mirrored]
+
+func entriesOf(t *mirrorTree) *btree.Map[string, mirrored] { return (*btree.Map[string, mirrored])(t) }

@@ -6,8 +6,6 @@ import (
 	"container/heap"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"margay.dev/wire/batch"
 )
 
@@ -23,11 +21,11 @@ import (
 // they cannot be stored without their cause. A reply's bytes stay in the log, and out of checkpoints.
 type calls struct {
 	env      *env
-	pending  btree.Map[uint64, batch.Call] // by offset
-	outcomes btree.Map[uint64, outcome]    // by offset
-	reasons  map[uint64]string             // of the outcomes that have one
-	timers   callTimers                    // may have rows that are no longer needed
-	ended    []uint64                      // offsets for [Groups.TakeEndedCalls]
+	pending  offsetMap[batch.Call] // by offset
+	outcomes offsetMap[outcome]    // by offset
+	reasons  map[uint64]string     // of the outcomes that have one
+	timers   callTimers            // may have rows that are no longer needed
+	ended    []uint64              // offsets for [Groups.TakeEndedCalls]
 
 	replyBytes  int64 // size of the kept replies in the log
 	reasonBytes int64
@@ -56,18 +54,18 @@ func (o *outcome) logBytes() int64 {
 // begin makes a message a pending call.
 func (t *calls) begin(c batch.Call) {
 	t.putPending(c)
-	t.env.undo.note(nil, func() { t.pending.Delete(c.Offset) })
+	t.env.undo.note(nil, func() { tree(&t.pending).Delete(c.Offset) })
 }
 
 func (t *calls) putPending(c batch.Call) {
-	t.pending.Set(c.Offset, c)
+	tree(&t.pending).Set(c.Offset, c)
 	if c.Expires != 0 {
 		t.setTimer(c.Offset, c.Expires)
 	}
 }
 
 func (t *calls) putOutcome(offset uint64, o outcome, reason string) {
-	t.outcomes.Set(offset, o)
+	tree(&t.outcomes).Set(offset, o)
 	t.replyBytes += o.logBytes()
 	if reason != "" {
 		if t.reasons == nil {
@@ -80,7 +78,7 @@ func (t *calls) putOutcome(offset uint64, o outcome, reason string) {
 }
 
 func (t *calls) forget(offset uint64) {
-	o, _ := t.outcomes.Delete(offset)
+	o, _ := tree(&t.outcomes).Delete(offset)
 	t.replyBytes -= o.logBytes()
 	t.reasonBytes -= int64(len(t.reasons[offset]))
 	delete(t.reasons, offset)
@@ -91,7 +89,7 @@ func (t *calls) end(c batch.Call, o outcome, reason string) {
 	const second = 1_000_000
 	o.owner = c.Owner
 	o.until = (t.env.asOf + c.Keep + second - 1) / second * second // so that the shard wakes at most once a second
-	t.pending.Delete(c.Offset)
+	tree(&t.pending).Delete(c.Offset)
 	t.putOutcome(c.Offset, o, reason)
 	if !t.env.undo.on {
 		return
@@ -106,7 +104,7 @@ func (t *calls) end(c batch.Call, o outcome, reason string) {
 // endWithin ends a group's pending calls in a span.
 func (t *calls) endWithin(g *Group, offsets span, state batch.CallState, reason string) {
 	var list []batch.Call
-	t.pending.Ascend(offsets.from, func(offset uint64, c batch.Call) bool {
+	tree(&t.pending).Ascend(offsets.from, func(offset uint64, c batch.Call) bool {
 		if offset < offsets.to && c.Group == g.id {
 			list = append(list, c)
 		}
@@ -119,7 +117,7 @@ func (t *calls) endWithin(g *Group, offsets span, state batch.CallState, reason 
 
 // settled ends the calls of a group's entry.
 func (t *calls) settled(g *Group, e batch.Settled) {
-	if t.pending.Len() == 0 {
+	if tree(&t.pending).Len() == 0 {
 		return
 	}
 	state := batch.CallLost
@@ -168,13 +166,13 @@ func (t *calls) removed(g *Group) {
 
 // awaits reports whether a message is a pending call of a group.
 func (t *calls) awaits(g *Group, offset uint64) bool {
-	c, ok := t.pending.Get(offset)
+	c, ok := tree(&t.pending).Get(offset)
 	return ok && c.Group == g.id
 }
 
 // after returns the offset after a group's last pending call, or 0.
 func (t *calls) after(g *Group) (offset uint64) {
-	t.pending.Reverse(func(o uint64, c batch.Call) bool {
+	tree(&t.pending).Reverse(func(o uint64, c batch.Call) bool {
 		if c.Group == g.id {
 			offset = o + 1
 		}
@@ -192,20 +190,20 @@ func (t *calls) addReply(e batch.Reply) {
 // applyReply ends a pending call, or notes the new location of a relocated reply.
 func (t *calls) applyReply(e batch.Reply) {
 	sequence := t.env.undo.sequence
-	if c, ok := t.pending.Get(e.Offset); ok {
+	if c, ok := tree(&t.pending).Get(e.Offset); ok {
 		t.end(c, outcome{state: batch.CallReplied, sequence: sequence, size: uint32(len(e.Value))}, "")
 		return
 	}
-	if was, ok := t.outcomes.Get(e.Offset); ok {
+	if was, ok := tree(&t.outcomes).Get(e.Offset); ok {
 		t.locate(e.Offset, sequence)
 		t.env.undo.note(nil, func() { t.locate(e.Offset, was.sequence) })
 	}
 }
 
 func (t *calls) locate(offset, sequence uint64) {
-	if o, ok := t.outcomes.Get(offset); ok { // else its time has passed meanwhile
+	if o, ok := tree(&t.outcomes).Get(offset); ok { // else its time has passed meanwhile
 		o.sequence = sequence
-		t.outcomes.Set(offset, o)
+		tree(&t.outcomes).Set(offset, o)
 	}
 }
 
@@ -225,12 +223,12 @@ func (t *calls) row(offset uint64, o outcome) batch.Outcome {
 
 // entries returns the table as checkpoint entries.
 func (t *calls) entries() []batch.Entry {
-	rows := make([]batch.Outcome, 0, t.outcomes.Len())
-	t.outcomes.Scan(func(offset uint64, o outcome) bool {
+	rows := make([]batch.Outcome, 0, tree(&t.outcomes).Len())
+	tree(&t.outcomes).Scan(func(offset uint64, o outcome) bool {
 		rows = append(rows, t.row(offset, o))
 		return true
 	})
-	return append(batch.CallEntries(t.pending.Values()), batch.OutcomeEntries(rows)...)
+	return append(batch.CallEntries(tree(&t.pending).Values()), batch.OutcomeEntries(rows)...)
 }
 
 // callTimer is a time at which a call may expire, or its outcome be forgotten (us).
@@ -273,16 +271,16 @@ func (t *calls) turn(groups *registry) {
 	now := t.env.asOf
 	for len(t.timers) > 0 && t.timers[0].at <= now {
 		offset := heap.Pop(&t.timers).(callTimer).offset
-		if o, ok := t.outcomes.Get(offset); ok && o.until <= now {
+		if o, ok := tree(&t.outcomes).Get(offset); ok && o.until <= now {
 			t.forget(offset)
 		}
 		// A claimed message keeps running, and may return to its group afterwards.
-		if c, ok := t.pending.Get(offset); ok && c.Expires != 0 && c.Expires <= now {
+		if c, ok := tree(&t.pending).Get(offset); ok && c.Expires != 0 && c.Expires <= now {
 			groups.byID[c.Group].expireCall(c)
 			t.setTimer(offset, now+recheck)
 		}
 	}
-	if rows := t.pending.Len() + t.outcomes.Len(); len(t.timers) > 2*rows+1024 || rows == 0 {
+	if rows := tree(&t.pending).Len() + tree(&t.outcomes).Len(); len(t.timers) > 2*rows+1024 || rows == 0 {
 		t.resetTimers()
 	}
 	t.charge(t.bytes())
@@ -291,13 +289,13 @@ func (t *calls) turn(groups *registry) {
 // resetTimers drops the timers that are no longer needed.
 func (t *calls) resetTimers() {
 	t.timers = nil
-	t.pending.Scan(func(offset uint64, c batch.Call) bool {
+	tree(&t.pending).Scan(func(offset uint64, c batch.Call) bool {
 		if c.Expires != 0 {
 			t.timers = append(t.timers, callTimer{c.Expires, offset})
 		}
 		return true
 	})
-	t.outcomes.Scan(func(offset uint64, o outcome) bool {
+	tree(&t.outcomes).Scan(func(offset uint64, o outcome) bool {
 		t.timers = append(t.timers, callTimer{o.until, offset})
 		return true
 	})

@@ -22,7 +22,7 @@ const (
 )
 
 func (t *calls) bytes() int64 {
-	return int64(t.pending.Len())*pendingCallBytes + int64(t.outcomes.Len())*outcomeBytes + t.reasonBytes
+	return int64(tree(&t.pending).Len())*pendingCallBytes + int64(tree(&t.outcomes).Len())*outcomeBytes + t.reasonBytes
 }
 
 func (t *calls) charge(bytes int64) {
@@ -43,7 +43,7 @@ func (t *calls) checkMemory(n int) *code.Error {
 		return nil
 	}
 	return code.New(code.TooMany, "the shard has no memory for more calls: %d are pending and %d outcomes are kept; "+
-		"add workers, keep replies for a shorter time, or raise storage.group_memory", t.pending.Len(), t.outcomes.Len()).
+		"add workers, keep replies for a shorter time, or raise storage.group_memory", tree(&t.pending).Len(), tree(&t.outcomes).Len()).
 		With(code.DetailLimit, uint64(limit))
 }
 
@@ -130,10 +130,10 @@ func (s *Groups) BeginCalls(rows []batch.Call) {
 // no call, or its outcome has been forgotten.
 func (s *Groups) Outcome(offset uint64) (batch.Outcome, bool) {
 	t := s.env.calls
-	if c, ok := t.pending.Get(offset); ok {
+	if c, ok := tree(&t.pending).Get(offset); ok {
 		return batch.Outcome{Offset: offset, Owner: c.Owner, State: batch.CallPending}, true
 	}
-	o, ok := t.outcomes.Get(offset)
+	o, ok := tree(&t.outcomes).Get(offset)
 	return t.row(offset, o), ok
 }
 
@@ -150,13 +150,13 @@ func (s *Groups) TakeEndedCalls() []uint64 {
 // reports whether there are any.
 func (s *Groups) PostponeOutcomes(jump int64) bool {
 	t := s.env.calls
-	for _, offset := range t.outcomes.Keys() {
-		o, _ := t.outcomes.Get(offset)
+	for _, offset := range tree(&t.outcomes).Keys() {
+		o, _ := tree(&t.outcomes).Get(offset)
 		o.until += jump
-		t.outcomes.Set(offset, o)
+		tree(&t.outcomes).Set(offset, o)
 	}
 	t.resetTimers()
-	return t.outcomes.Len() > 0
+	return tree(&t.outcomes).Len() > 0
 }
 
 // ReplyBytes returns the size of the replies that the log must keep.
@@ -164,7 +164,7 @@ func (s *Groups) ReplyBytes() int64 { return s.env.calls.replyBytes }
 
 // Replies calls f with the offset of each kept reply, and the sequence of the batch that holds it.
 func (s *Groups) Replies(f func(offset, sequence uint64)) {
-	s.env.calls.outcomes.Scan(func(offset uint64, o outcome) bool {
+	tree(&s.env.calls.outcomes).Scan(func(offset uint64, o outcome) bool {
 		if o.state == batch.CallReplied {
 			f(offset, o.sequence)
 		}
@@ -174,7 +174,7 @@ func (s *Groups) Replies(f func(offset, sequence uint64)) {
 
 // RelocateReply appends a reply again, within a step, if the batch at sequence has the copy that is kept.
 func (s *Groups) RelocateReply(e batch.Reply, sequence uint64) {
-	if o, ok := s.env.calls.outcomes.Get(e.Offset); ok && o.state == batch.CallReplied && o.sequence == sequence {
+	if o, ok := tree(&s.env.calls.outcomes).Get(e.Offset); ok && o.state == batch.CallReplied && o.sequence == sequence {
 		s.env.calls.addReply(e)
 	}
 }

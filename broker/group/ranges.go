@@ -5,16 +5,14 @@ package group
 import (
 	"iter"
 	"math"
-
-	"github.com/tidwall/btree"
 )
 
 // ranges is a set of offsets stored as ranges. The range that starts at 0 is kept outside the tree,
 // which makes settling in order cheap.
 type ranges struct {
-	low   uint64                    // the set contains [0, low)
-	above btree.Map[uint64, uint64] // other ranges, start to end; none are adjacent
-	count uint64                    // offsets in above
+	low   uint64            // the set contains [0, low)
+	above offsetMap[uint64] // other ranges, start to end; none are adjacent
+	count uint64            // offsets in above
 }
 
 // span is the offset range [from, to).
@@ -30,14 +28,14 @@ func (s span) has(offset uint64) bool { return s.from <= offset && offset < s.to
 func (s span) within(other span) span { return span{max(s.from, other.from), min(s.to, other.to)} }
 
 // len is how many ranges there are above the first.
-func (r *ranges) len() int { return r.above.Len() }
+func (r *ranges) len() int { return tree(&r.above).Len() }
 
 // total is how many offsets are in the set.
 func (r *ranges) total() uint64 { return r.low + r.count }
 
 // end returns the offset after the highest one in the set.
 func (r *ranges) end() uint64 {
-	_, to, _ := r.above.Max()
+	_, to, _ := tree(&r.above).Max()
 	return max(to, r.low)
 }
 
@@ -45,7 +43,7 @@ func (r *ranges) has(offset uint64) bool {
 	if offset < r.low {
 		return true
 	}
-	if r.above.Len() == 0 {
+	if tree(&r.above).Len() == 0 {
 		return false
 	}
 	_, to, ok := r.floor(offset)
@@ -54,7 +52,7 @@ func (r *ranges) has(offset uint64) bool {
 
 // floor is the range above low that begins at or below an offset.
 func (r *ranges) floor(offset uint64) (from, to uint64, ok bool) {
-	r.above.Descend(offset, func(f, t uint64) bool {
+	tree(&r.above).Descend(offset, func(f, t uint64) bool {
 		from, to, ok = f, t, true
 		return false
 	})
@@ -67,8 +65,8 @@ func (r *ranges) next(offset uint64) uint64 {
 		return offset
 	}
 	at := uint64(math.MaxUint64)
-	if r.above.Len() > 0 {
-		r.above.Ascend(offset, func(f, _ uint64) bool {
+	if tree(&r.above).Len() > 0 {
+		tree(&r.above).Ascend(offset, func(f, _ uint64) bool {
 			at = f
 			return false
 		})
@@ -102,7 +100,7 @@ func (r *ranges) gaps(from, to uint64) iter.Seq[span] {
 
 // missing is how many offsets within [from, to) are not in the set.
 func (r *ranges) missing(from, to uint64) (n uint64) {
-	if last, end, _ := r.above.Max(); from <= r.low && r.low <= last && last <= to && r.above.Len() > 0 {
+	if last, end, _ := tree(&r.above).Max(); from <= r.low && r.low <= last && last <= to && tree(&r.above).Len() > 0 {
 		return max(to, end) - r.total() // the span includes every gap
 	}
 	r.eachGap(from, to, func(gap span) { n += gap.len() })
@@ -115,7 +113,7 @@ func (r *ranges) eachGap(from, to uint64, f func(span)) {
 	if at >= to {
 		return
 	}
-	r.above.Ascend(at, func(start, end uint64) bool {
+	tree(&r.above).Ascend(at, func(start, end uint64) bool {
 		f(span{at, min(start, to)})
 		at = end
 		return at < to
@@ -142,7 +140,7 @@ func (r *ranges) add(from, to uint64) {
 	for {
 		var f, t uint64
 		ok := false
-		r.above.Ascend(from, func(k, v uint64) bool {
+		tree(&r.above).Ascend(from, func(k, v uint64) bool {
 			f, t, ok = k, v, true
 			return false
 		})
@@ -152,14 +150,14 @@ func (r *ranges) add(from, to uint64) {
 		to = max(to, t)
 		r.drop(f, t)
 	}
-	r.above.Set(from, to)
+	tree(&r.above).Set(from, to)
 	r.count += to - from
 }
 
 // absorb merges the ranges that low has reached into it.
 func (r *ranges) absorb() {
 	for {
-		f, t, ok := r.above.Min()
+		f, t, ok := tree(&r.above).Min()
 		if !ok || f > r.low {
 			return
 		}
@@ -169,7 +167,7 @@ func (r *ranges) absorb() {
 }
 
 func (r *ranges) drop(from, to uint64) {
-	r.above.Delete(from)
+	tree(&r.above).Delete(from)
 	r.count -= to - from
 }
 
@@ -178,10 +176,10 @@ func (r *ranges) remove(from, to uint64) {
 	if from >= to {
 		return
 	}
-	if f, t, ok := r.above.Max(); ok && f < from && to < t { // the router's case, which needs no search
-		r.above.PopMax()
-		r.above.Load(f, from)
-		r.above.Load(to, t)
+	if f, t, ok := tree(&r.above).Max(); ok && f < from && to < t { // the router's case, which needs no search
+		tree(&r.above).PopMax()
+		tree(&r.above).Load(f, from)
+		tree(&r.above).Load(to, t)
 		r.count -= to - from
 		return
 	}
@@ -189,7 +187,7 @@ func (r *ranges) remove(from, to uint64) {
 		end := r.low
 		r.low = from
 		if to < end {
-			r.above.Set(to, end)
+			tree(&r.above).Set(to, end)
 			r.count += end - to
 			return
 		}
@@ -198,11 +196,11 @@ func (r *ranges) remove(from, to uint64) {
 	if f, t, ok := r.floor(from); ok && t > from {
 		r.drop(f, t)
 		if f < from {
-			r.above.Set(f, from)
+			tree(&r.above).Set(f, from)
 			r.count += from - f
 		}
 		if to < t {
-			r.above.Set(to, t)
+			tree(&r.above).Set(to, t)
 			r.count += t - to
 			return
 		}
@@ -210,7 +208,7 @@ func (r *ranges) remove(from, to uint64) {
 	for {
 		var f, t uint64
 		ok := false
-		r.above.Ascend(from, func(k, v uint64) bool {
+		tree(&r.above).Ascend(from, func(k, v uint64) bool {
 			f, t, ok = k, v, true
 			return false
 		})
@@ -219,7 +217,7 @@ func (r *ranges) remove(from, to uint64) {
 		}
 		r.drop(f, t)
 		if to < t {
-			r.above.Set(to, t)
+			tree(&r.above).Set(to, t)
 			r.count += t - to
 			return
 		}
@@ -232,6 +230,6 @@ func (r *ranges) all() iter.Seq[span] {
 		if r.low > 0 && !yield(span{0, r.low}) {
 			return
 		}
-		r.above.Scan(func(f, t uint64) bool { return yield(span{f, t}) })
+		tree(&r.above).Scan(func(f, t uint64) bool { return yield(span{f, t}) })
 	}
 }

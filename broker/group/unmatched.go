@@ -4,8 +4,6 @@ package group
 
 import (
 	"math/bits"
-
-	"github.com/tidwall/btree"
 )
 
 // unmatched is the set of messages that no group selects. A queue keeps them for a later group, as it does
@@ -13,7 +11,7 @@ import (
 type unmatched struct {
 	// words is a sparse bitmap, by offset/64. Ranges would need a limit, and at that limit a queue could
 	// no longer tell which messages to delete.
-	words btree.Map[uint64, uint64]
+	words offsetMap[uint64]
 	count uint64
 	// unknown has the offsets that are yet to be compared with the filters. They are all kept.
 	unknown span
@@ -28,7 +26,7 @@ func (r *router) keepsUnmatched() bool {
 func (u *unmatched) forget() { *u = unmatched{unknown: span{0, endless}} }
 
 func (u *unmatched) has(offset uint64) bool {
-	word, _ := u.words.Get(offset / 64)
+	word, _ := tree(&u.words).Get(offset / 64)
 	return word&(1<<(offset%64)) != 0
 }
 
@@ -36,25 +34,25 @@ func (u *unmatched) set(offset uint64, member bool) {
 	if !member && u.count == 0 {
 		return
 	}
-	word, _ := u.words.Get(offset / 64)
+	word, _ := tree(&u.words).Get(offset / 64)
 	bit := uint64(1) << (offset % 64)
 	switch {
 	case member == (word&bit != 0):
 	case member:
-		u.words.Set(offset/64, word|bit)
+		tree(&u.words).Set(offset/64, word|bit)
 		u.count++
 	case word == bit:
-		u.words.Delete(offset / 64)
+		tree(&u.words).Delete(offset / 64)
 		u.count--
 	default:
-		u.words.Set(offset/64, word&^bit)
+		tree(&u.words).Set(offset/64, word&^bit)
 		u.count--
 	}
 }
 
 // eachWord calls f with the members in a span, 64 offsets at a time, until f returns false.
 func (u *unmatched) eachWord(offsets span, f func(base, word uint64) bool) {
-	u.words.Ascend(offsets.from/64, func(index, word uint64) bool {
+	tree(&u.words).Ascend(offsets.from/64, func(index, word uint64) bool {
 		base := index * 64
 		if base >= offsets.to {
 			return false

@@ -8,7 +8,7 @@ import "margay.dev/broker/group"
 // letters. If the queue has no group, it counts all messages.
 func (c *Core) Depth() uint64 {
 	if c.queue.groups.Len() == 0 {
-		return c.log.ceiling - c.log.start.Offset - c.queue.groups.Deleted() + uint64(c.queue.places.rows.Len())
+		return c.log.ceiling - c.log.start.Offset - c.queue.groups.Deleted() + uint64(rowsOf(&c.queue.places).Len())
 	}
 	return c.queue.groups.Depth()
 }

@@ -63,7 +63,7 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	})
 	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
 	needed := c.queue.neededTest(c.queue.places.end())
-	c.queue.places.rows.Scan(func(o uint64, x place) bool {
+	rowsOf(&c.queue.places).Scan(func(o uint64, x place) bool {
 		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && needed(o) {
 			l.places[o] = x.sequence
 		}
@@ -172,7 +172,7 @@ func (c *compactor) headNeeded(s, next Segment) bool {
 		return true
 	}
 	needed := false
-	c.queue.places.rows.Scan(func(_ uint64, x place) bool {
+	rowsOf(&c.queue.places).Scan(func(_ uint64, x place) bool {
 		needed = x.sequence >= s.BaseSequence && x.sequence < next.BaseSequence
 		return !needed
 	})

@@ -292,7 +292,7 @@ func TestFilteredGroupsGetExactlyTheirMessages(t *testing.T) {
 			}
 			m.release()
 			m.compact()
-			compacted += min(m.c.queue.places.rows.Len(), 1)
+			compacted += min(rowsOf(&m.c.queue.places).Len(), 1)
 			rest := &modelGroup{name: "rest", id: 2, periods: []batch.FilterPeriod{{}}, acked: map[uint64]bool{}}
 			m.command(group.Command{Op: group.Create, Name: rest.name, Group: rest.id})
 			m.drain(rest)

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"unique"
 
-	"github.com/tidwall/btree"
-
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -19,8 +17,8 @@ const placesAgain = 1_000_000
 // places indexes the messages that compaction has relocated, which cannot be found by offset. It is
 // rebuilt from the log when the shard opens, if a message below the log's start may be needed.
 type places struct {
-	rows  btree.Map[uint64, place] // by offset
-	bytes int64                    // total size of the records
+	rows  placeMap // by offset
+	bytes int64    // total size of the records
 	ready bool
 	build *BuildPlaces
 	again int64 // earliest time to retry the build (us)
@@ -80,13 +78,13 @@ func eachPlace(x batch.Batch, keyed bool, f func(place)) error {
 
 // Place implements [group.Carried].
 func (p *places) Place(offset uint64) uint64 {
-	x, _ := p.rows.Get(offset)
+	x, _ := rowsOf(p).Get(offset)
 	return x.sequence
 }
 
 // Below implements [group.Carried].
 func (p *places) Below(offset uint64, f func(group.Message) bool) {
-	p.rows.Scan(func(o uint64, x place) bool { return o < offset && f(x.message) })
+	rowsOf(p).Scan(func(o uint64, x place) bool { return o < offset && f(x.message) })
 }
 
 // Ready implements [group.Carried].
@@ -95,7 +93,7 @@ func (p *places) Ready() bool { return p.ready }
 // KeysBelow implements [group.KeyedCarried].
 func (p *places) KeysBelow(offset uint64, f func(group.Message, []byte)) {
 	buffer := []byte{} // an empty key is not nil
-	p.rows.Scan(func(o uint64, x place) bool {
+	rowsOf(p).Scan(func(o uint64, x place) bool {
 		if o >= offset {
 			return false
 		}
@@ -116,7 +114,7 @@ func (p *places) KeysReady() bool { return p.ready && p.keyed }
 func (p *places) complete() bool { return p.ready && (p.keyed || !p.wantsKeys) }
 
 func (p *places) set(x place) {
-	if was, ok := p.rows.Set(x.message.Offset, x); ok {
+	if was, ok := rowsOf(p).Set(x.message.Offset, x); ok {
 		p.bytes -= int64(was.size)
 	}
 	p.bytes += int64(x.size)
@@ -129,7 +127,7 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 	if !q.cfg.KeepUnsettled || p.complete() || p.build != nil || q.log.lost != nil || now < p.again {
 		return
 	}
-	if p.rows.Len() == 0 && (p.ready || q.log.start.Sequence >= q.log.mark || q.lowestNeeded() >= q.log.start.Offset) {
+	if rowsOf(p).Len() == 0 && (p.ready || q.log.start.Sequence >= q.log.mark || q.lowestNeeded() >= q.log.start.Offset) {
 		p.ready, p.keyed = true, p.wantsKeys
 		if p.keyed {
 			q.groups.Known()
@@ -162,7 +160,7 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 	}
 	needed := q.neededTest(q.log.ceiling)
 	for o, x := range ev.Build.found {
-		if known, ok := p.rows.Get(o); ok {
+		if known, ok := rowsOf(p).Get(o); ok {
 			known.key = cmp.Or(known.key, x.key)
 			p.set(known)
 		} else if !p.ready && needed(o) { // a ready index has dropped the others on purpose
@@ -204,7 +202,7 @@ func (q *groupDriver) neededTest(end uint64) func(offset uint64) bool {
 
 // end returns the offset after the last relocated message.
 func (p *places) end() uint64 {
-	last, _, ok := p.rows.Max()
+	last, _, ok := rowsOf(p).Max()
 	if !ok {
 		return 0
 	}
@@ -238,14 +236,14 @@ func (q *groupDriver) forgetDeleted() {
 
 func (q *groupDriver) forget(match func(offset uint64, x place) bool) {
 	var gone []uint64
-	q.places.rows.Scan(func(o uint64, x place) bool {
+	rowsOf(&q.places).Scan(func(o uint64, x place) bool {
 		if match(o, x) {
 			gone = append(gone, o)
 		}
 		return true
 	})
 	for _, o := range gone {
-		if was, ok := q.places.rows.Delete(o); ok {
+		if was, ok := rowsOf(&q.places).Delete(o); ok {
 			q.places.bytes -= int64(was.size)
 		}
 	}

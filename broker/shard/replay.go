@@ -107,7 +107,7 @@ func (c *Core) Relocated(from uint64, limit int) (RelocatedPage, *code.Error) {
 	case c.cfg.KeepNewest:
 		c.keys.index.AscendRelocated(max(from, c.log.horizon.trimmed), add)
 	case c.cfg.KeepUnsettled:
-		c.queue.places.rows.Ascend(from, func(offset uint64, x place) bool {
+		rowsOf(&c.queue.places).Ascend(from, func(offset uint64, x place) bool {
 			return add(keyindex.Relocated{Offset: offset, Sequence: x.sequence})
 		})
 	}
@@ -133,7 +133,7 @@ func (c *compactor) earliest() uint64 {
 	case c.cfg.KeepNewest && c.keys.ready():
 		return c.keys.earliest
 	case c.cfg.KeepUnsettled && c.queue.places.ready:
-		if oldest, _, ok := c.queue.places.rows.Min(); ok {
+		if oldest, _, ok := rowsOf(&c.queue.places).Min(); ok {
 			return min(oldest, c.log.start.Offset)
 		}
 	case c.cfg.KeepNewest, c.cfg.KeepUnsettled:
@@ -145,7 +145,7 @@ func (c *compactor) earliest() uint64 {
 // pendingEarliest returns the earliest offset of a stream or queue once all pending batches commit.
 func (c *compactor) pendingEarliest() uint64 {
 	start := c.log.pendingStart()
-	c.queue.places.rows.Ascend(c.log.pendingHorizon().offset, func(offset uint64, x place) bool {
+	rowsOf(&c.queue.places).Ascend(c.log.pendingHorizon().offset, func(offset uint64, x place) bool {
 		if x.sequence >= start.Sequence {
 			start.Offset = min(start.Offset, offset)
 		}

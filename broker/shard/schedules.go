@@ -56,9 +56,9 @@ type schedules struct {
 
 	// The fields below index the newest version of each schedule.
 	byID  map[uint64]string
-	names btree.Set[string]
-	due   *btree.BTreeG[dueSchedule] // those with a next tick; nil until there is one
-	first int64                      // the earliest in due, or 0
+	names nameSet
+	due   *dueTree // those with a next tick; nil until there is one
+	first int64    // the earliest in due, or 0
 	bytes int64
 
 	replaying bool        // next is not computed, because a later batch may replace it
@@ -90,7 +90,7 @@ func (t *schedules) nextAt() int64 {
 // pushDue pushes the ticks that are due, the longest overdue first.
 func (t *schedules) pushDue(now int64, eff *Effects) {
 	for at := t.nextAt(); at != 0 && at <= t.log.at(now); at = t.nextAt() {
-		first, _ := t.due.Min()
+		first, _ := dueOf(t).Min()
 		is, _ := t.get(first.name)
 		t.push(now, &is.value, eff)
 	}
@@ -214,15 +214,15 @@ func (t *schedules) index(name string) {
 		return
 	}
 	t.byID[is.value.ID] = name
-	t.names.Insert(name)
+	namesOf(t).Set(name, struct{}{})
 	t.bytes += scheduleSize(name, &is.value.Settings)
 	if is.value.next == 0 {
 		return
 	}
 	if t.due == nil {
-		t.due = btree.NewBTreeGOptions(dueSchedule.before, btree.Options{NoLocks: true})
+		t.due = (*dueTree)(btree.NewBTreeGOptions(dueSchedule.before, btree.Options{NoLocks: true}))
 	}
-	t.due.Set(dueSchedule{is.value.next, name})
+	dueOf(t).Set(dueSchedule{is.value.next, name})
 	t.noteFirst()
 }
 
@@ -232,16 +232,16 @@ func (t *schedules) unindex(name string) {
 		return
 	}
 	delete(t.byID, is.value.ID)
-	t.names.Delete(name)
+	namesOf(t).Delete(name)
 	t.bytes -= scheduleSize(name, &is.value.Settings)
 	if is.value.next != 0 {
-		t.due.Delete(dueSchedule{is.value.next, name})
+		dueOf(t).Delete(dueSchedule{is.value.next, name})
 		t.noteFirst()
 	}
 }
 
 func (t *schedules) noteFirst() {
-	first, _ := t.due.Min()
+	first, _ := dueOf(t).Min()
 	t.first = first.next
 }
 
@@ -280,8 +280,8 @@ func (t *schedules) recovered() {
 
 // entries returns the current state as control entries, in order.
 func (t *schedules) entries() []batch.Entry {
-	out := make([]batch.Entry, 0, t.names.Len())
-	t.names.Scan(func(name string) bool {
+	out := make([]batch.Entry, 0, namesOf(t).Len())
+	namesOf(t).Scan(func(name string, _ struct{}) bool {
 		is, _ := t.get(name)
 		out = append(out, is.value.Schedule)
 		return true

@@ -127,7 +127,7 @@ func (t *schedules) admit(ev *ChangeSchedule, known bool) *code.Error {
 		return code.New(code.BadRequest, "only a queue (a log with keep unsettled) can have schedules")
 	case t.cfg.Schedules == nil || !t.cfg.Schedules():
 		return code.New(code.Unsupported, "schedules need the cluster's format version 5: finish the upgrade first")
-	case t.names.Len() >= t.cfg.MaxSchedules:
+	case namesOf(t).Len() >= t.cfg.MaxSchedules:
 		return code.New(code.TooMany, "the shard has reached its limit of %d schedules: delete one, or use a queue with more shards", t.cfg.MaxSchedules).
 			With(code.DetailLimit, uint64(t.cfg.MaxSchedules))
 	}
@@ -354,7 +354,7 @@ func (t *schedules) list(now int64, ev *ListSchedules, eff *Effects) {
 func (t *schedules) fillPage(now int64, ev *ListSchedules) {
 	page, size := &ev.Page, int64(0)
 	limit := min(cmp.Or(ev.Limit, maxSchedulePage), maxSchedulePage)
-	t.names.Ascend(ev.After, func(name string) bool {
+	namesOf(t).Ascend(ev.After, func(name string, _ struct{}) bool {
 		if name == ev.After || ev.Visible != nil && !ev.Visible(name) {
 			return true
 		}

@@ -42,7 +42,7 @@ func callRules() []mutation {
 			why:  "Q16: a caller would get two replies to one call.",
 			file: "broker/group/settle.go",
 			old:  "if t.Replies && g.env.calls.awaits(g, t.Offset) {",
-			new:  "if _, ended := g.env.calls.outcomes.Get(t.Offset); t.Replies && (ended || g.env.calls.awaits(g, t.Offset)) {",
+			new:  "if _, ended := tree(&g.env.calls.outcomes).Get(t.Offset); t.Replies && (ended || g.env.calls.awaits(g, t.Offset)) {",
 
 			caught: by(sim, "TestCallsSurviveRestarts"),
 		},

@@ -4,8 +4,6 @@ package keyindex
 
 import (
 	"sync"
-
-	"github.com/tidwall/btree"
 )
 
 // Index is the ordered index of a shard's keys. It supports one writer and many concurrent readers.
@@ -15,8 +13,8 @@ import (
 type Index struct {
 	mu       sync.RWMutex
 	items    table
-	ordered  *btree.BTreeG[*item] // every item
-	due      *btree.BTreeG[*item] // the items that expire
+	ordered  *bareTree[*item] // every item
+	due      *bareTree[*item] // the items that expire
 	sequence uint64
 	offset   uint64
 	keyBytes int64
@@ -26,15 +24,11 @@ type Index struct {
 	relocated relocations
 }
 
-// degree of the trees: nodes of 31 to 63 items, which costs least memory for each key and is nowhere slower.
-const degree = 32
-
 // New returns an empty index.
 func New() *Index {
-	o := btree.Options{NoLocks: true, Degree: degree}
 	return &Index{
-		items: newTable(), ordered: btree.NewBTreeGOptions(byKey, o), due: btree.NewBTreeGOptions(byDue, o),
-		relocated: newRelocations(o),
+		items: newTable(), ordered: newTree(byKey), due: newTree(byDue),
+		relocated: newRelocations(),
 	}
 }
 
@@ -102,9 +96,9 @@ func (x *Index) LiveBytes() int64 {
 func (x *Index) insert(key string, e Entry) {
 	it := &item{key: key, Entry: e}
 	x.items.add(it)
-	x.ordered.Set(it)
+	tree(x.ordered).Set(it)
 	if it.Until != 0 {
-		x.due.Set(it)
+		tree(x.due).Set(it)
 	}
 	x.count(it, 1)
 }
@@ -121,18 +115,18 @@ func (x *Index) update(it *item, e Entry) {
 	}
 	x.live += int64(e.Size) - int64(it.Size)
 	if it.Until != 0 && (it.Until != e.Until || x.shared > 0) {
-		x.due.Delete(it)
+		tree(x.due).Delete(it)
 	}
 	queued := it.Until == e.Until && x.shared == 0
 	if x.shared > 0 { // a snapshot holds this one
 		fresh := &item{key: it.key}
 		x.items.swap(it, fresh)
 		it = fresh
-		x.ordered.Set(it)
+		tree(x.ordered).Set(it)
 	}
 	it.Entry = e
 	if it.Until != 0 && !queued {
-		x.due.Set(it)
+		tree(x.due).Set(it)
 	}
 }
 
@@ -144,9 +138,9 @@ func (x *Index) removeOlder(it *item, offset uint64) {
 
 func (x *Index) remove(it *item) {
 	x.items.remove(it)
-	x.ordered.Delete(it)
+	tree(x.ordered).Delete(it)
 	if it.Until != 0 {
-		x.due.Delete(it)
+		tree(x.due).Delete(it)
 	}
 	x.count(it, -1)
 }

@@ -29,8 +29,8 @@ func (x *Index) Bytes() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return baseBytes + x.keyBytes + int64(x.items.cells)*cellBytes +
-		int64(x.items.count)*(itemBytes+orderBytes) + int64(x.due.Len())*orderBytes +
-		int64(x.relocated.byOffset.Len())*relocatedBytes
+		int64(x.items.count)*(itemBytes+orderBytes) + int64(tree(x.due).Len())*orderBytes +
+		int64(tree(x.relocated.byOffset).Len())*relocatedBytes
 }
 
 // allocated estimates the allocator's size class for n bytes. Classes are about an eighth of a

@@ -168,7 +168,7 @@ func (d *decoder) add(key string, e Entry) error {
 	}
 	it := &item{key: key, Entry: e}
 	d.last = it
-	d.x.ordered.Load(it)
+	tree(d.x.ordered).Load(it)
 	d.x.items.add(it)
 	d.x.count(it, 1)
 	if e.Carried {
@@ -200,11 +200,11 @@ func (d *decoder) finish() {
 		return strings.Compare(a.it.key, b.it.key)
 	})
 	for _, one := range d.due {
-		d.x.due.Load(one.it)
+		tree(d.x.due).Load(one.it)
 	}
 	slices.SortFunc(d.relocated, func(a, b Relocated) int { return cmp.Compare(a.Offset, b.Offset) })
 	for _, at := range d.relocated {
-		d.x.relocated.byOffset.Load(at)
+		tree(d.x.relocated.byOffset).Load(at)
 	}
 }
 

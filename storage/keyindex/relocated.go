@@ -2,8 +2,6 @@
 
 package keyindex
 
-import "github.com/tidwall/btree"
-
 // Relocated locates a record that compaction has relocated.
 type Relocated struct {
 	Offset   uint64
@@ -21,16 +19,16 @@ const (
 // after its key is written again, until its batch is deleted, so that a replay that ends before the
 // newer record still finds the key.
 type relocations struct {
-	byOffset   *btree.BTreeG[Relocated]
+	byOffset   *bareTree[Relocated]
 	start      uint64           // entries with a lower sequence are stale
 	tombstones map[uint64]int64 // bytes of relocated tombstones, by sequence
 	added      int              // entries since the last sweep
 	sweepFrom  uint64           // offset at which the next sweep begins
 }
 
-func newRelocations(o btree.Options) relocations {
+func newRelocations() relocations {
 	byOffset := func(a, b Relocated) bool { return a.Offset < b.Offset }
-	return relocations{byOffset: btree.NewBTreeGOptions(byOffset, o), tombstones: map[uint64]int64{}}
+	return relocations{byOffset: newTree(byOffset), tombstones: map[uint64]int64{}}
 }
 
 // add lists the record of e if it is relocated.
@@ -38,8 +36,8 @@ func (r *relocations) add(e Entry, tombstone bool) {
 	if !e.Carried {
 		return
 	}
-	if was, ok := r.byOffset.Set(Relocated{e.Offset, e.Sequence}); ok && was.Sequence > e.Sequence {
-		r.byOffset.Set(was)
+	if was, ok := tree(r.byOffset).Set(Relocated{e.Offset, e.Sequence}); ok && was.Sequence > e.Sequence {
+		tree(r.byOffset).Set(was)
 	}
 	if tombstone {
 		r.tombstones[e.Sequence] += int64(e.Size)
@@ -54,7 +52,7 @@ func (r *relocations) sweep() {
 	var stale []Relocated
 	from, left := r.sweepFrom, sweepSize
 	r.added, r.sweepFrom = 0, 0
-	r.byOffset.Ascend(Relocated{Offset: from}, func(at Relocated) bool {
+	tree(r.byOffset).Ascend(Relocated{Offset: from}, func(at Relocated) bool {
 		if left--; left < 0 {
 			r.sweepFrom = at.Offset
 			return false
@@ -65,7 +63,7 @@ func (r *relocations) sweep() {
 		return true
 	})
 	for _, at := range stale {
-		r.byOffset.Delete(at)
+		tree(r.byOffset).Delete(at)
 	}
 }
 
@@ -99,7 +97,7 @@ func (x *Index) DropRelocated(sequence uint64) {
 func (x *Index) AscendRelocated(from uint64, f func(Relocated) bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	x.relocated.byOffset.Ascend(Relocated{Offset: from}, func(at Relocated) bool {
+	tree(x.relocated.byOffset).Ascend(Relocated{Offset: from}, func(at Relocated) bool {
 		return at.Sequence < x.relocated.start || f(at)
 	})
 }

@@ -7,15 +7,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-
-	"github.com/tidwall/btree"
 )
 
 // Snapshot is an immutable, copy-on-write view of an index. Entries that change while it is open
 // are copied, so close it promptly.
 type Snapshot struct {
 	x        *Index
-	ordered  *btree.BTreeG[*item]
+	ordered  *bareTree[*item]
 	sequence uint64
 	offset   uint64
 	closed   bool
@@ -27,7 +25,7 @@ func (x *Index) Snapshot() *Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.shared++
-	return &Snapshot{x: x, ordered: x.ordered.Copy(), sequence: x.sequence, offset: x.offset}
+	return &Snapshot{x: x, ordered: (*bareTree[*item])(tree(x.ordered).Copy()), sequence: x.sequence, offset: x.offset}
 }
 
 // Close lets the index change its entries in place again. Closing twice is harmless.
@@ -56,8 +54,8 @@ func (s *Snapshot) Encode(w io.Writer, m Meta) error {
 			m.Sequence, m.Offset, s.sequence, s.offset, ErrMark)
 	}
 	e := encoder{w: w}
-	e.header(m, s.ordered.Len())
-	s.ordered.Scan(func(it *item) bool {
+	e.header(m, tree(s.ordered).Len())
+	tree(s.ordered).Scan(func(it *item) bool {
 		if it.Offset >= m.Offset || it.Sequence >= m.Sequence { // Set was called without SetAsOf
 			e.err = fmt.Errorf("key %q at sequence %d, offset %d: %w", it.key, it.Sequence, it.Offset, ErrMark)
 		}

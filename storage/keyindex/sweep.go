@@ -25,7 +25,7 @@ func (s *Sweep) Next(limit int) (removed int, more bool) {
 	defer x.mu.Unlock()
 	var gone []*item
 	looked := 0
-	x.ordered.Ascend(&item{key: s.after}, func(it *item) bool {
+	tree(x.ordered).Ascend(&item{key: s.after}, func(it *item) bool {
 		if s.begun && it.key == s.after {
 			return true
 		}

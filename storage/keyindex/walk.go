@@ -14,7 +14,7 @@ func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e
 	if hasAfter && after >= prefix {
 		from = after
 	}
-	x.ordered.Ascend(&item{key: from}, func(it *item) bool {
+	tree(x.ordered).Ascend(&item{key: from}, func(it *item) bool {
 		if hasAfter { // only the first key can be equal, and comparing the others costs cache misses
 			if hasAfter = false; it.key == after {
 				return true
@@ -29,7 +29,7 @@ func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e
 func (x *Index) Due(now int64, limit int, f func(key string, e Entry) bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	x.due.Scan(func(it *item) bool {
+	tree(x.due).Scan(func(it *item) bool {
 		if it.Until > now || limit <= 0 {
 			return false
 		}
@@ -42,7 +42,7 @@ func (x *Index) Due(now int64, limit int, f func(key string, e Entry) bool) {
 func (x *Index) NextDue() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if it, ok := x.due.Min(); ok {
+	if it, ok := tree(x.due).Min(); ok {
 		return it.Until
 	}
 	return 0
