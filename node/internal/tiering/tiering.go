@@ -10,6 +10,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,6 +18,7 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/node/internal/tiercheck"
+	"margay.dev/router"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -37,6 +39,7 @@ type Host struct {
 type Tier struct {
 	cfg    Config
 	broker func() *broker.Broker
+	usage  atomic.Pointer[usage] // the last result of inUse
 
 	// The remaining fields are nil if the node has no store.
 	store   tier.Store
@@ -138,9 +141,26 @@ func (t *Tier) Close() error {
 	return nil
 }
 
-// inUse reports whether the catalog has a tiered log.
+// usage records whether a routing snapshot has a tiered log.
+type usage struct {
+	routes *router.Map
+	tiered bool
+}
+
+// inUse reports whether the catalog has a tiered log. It is polled every second, so it scans each
+// snapshot only once.
 func (t *Tier) inUse() bool {
-	for l := range t.broker().Routes().Load().All() {
+	routes := t.broker().Routes().Load()
+	u := t.usage.Load()
+	if u == nil || u.routes != routes {
+		u = &usage{routes, hasTieredLog(routes)}
+		t.usage.Store(u)
+	}
+	return u.tiered
+}
+
+func hasTieredLog(routes *router.Map) bool {
+	for l := range routes.All() {
 		if info, ok := l.Info.(*control.Log); ok && info.Tiered {
 			return true
 		}
