@@ -101,7 +101,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	if cfg.apiKey != "" {
 		if c.http, err = control.NewClient(control.ClientConfig{
 			Address: cfg.httpURL, APIKey: cfg.apiKey, TLS: cfg.tls, CA: cfg.ca, UserAgent: clientName,
-			OnMembers: cfg.onMembers, OnCA: cfg.onCA,
+			OnMembers: cfg.onMembers, OnCA: cfg.onCA, Dial: cfg.httpConn,
 		}); err != nil {
 			return nil, err
 		}

@@ -67,6 +67,7 @@ type config struct {
 	bufferBytes int64
 	packetConn  func(ctx context.Context, address string) (net.PacketConn, error)
 	tcpConn     session.NetDial
+	httpConn    func(ctx context.Context, network, address string) (net.Conn, error)
 	local       map[string]func(context.Context) (session.Conn, error) // brokers in this process, by address
 	rng         *rand.Rand
 	tenant      string
@@ -183,6 +184,12 @@ func WithPacketConn(dial func(ctx context.Context, address string) (net.PacketCo
 // for one address must reach the same node.
 func WithTCPConn(dial func(ctx context.Context, address string) (net.Conn, error)) Option {
 	return option(func(c *config) { c.tcpConn = dial })
+}
+
+// WithHTTPConn supplies the TCP connections to the control plane, where the client exchanges its API
+// key for tokens. By default the client dials directly. See also [WithTCPConn].
+func WithHTTPConn(dial func(ctx context.Context, network, address string) (net.Conn, error)) Option {
+	return option(func(c *config) { c.httpConn = dial })
 }
 
 // WithLocalBroker connects to a broker in the same process with dial, instead of over the network.

@@ -136,7 +136,7 @@ func (r *runner) runJob(ctx context.Context, s suite, tests []string, t *tally) 
 	defer cancel()
 	cmd := r.isolated(ctx, append([]string{"exec"}, s.command(tests)...)...)
 	cmd.Dir = s.dir
-	cmd.Env = append(cmd.Environ(), "MARGAY_TEST_SLOW_LINK=1")
+	cmd.Env = append(cmd.Environ(), "MARGAY_TEST_SLOW_LINK=1", "MARGAY_TEST_SOCKETS=1")
 	start := time.Now()
 	printed, err := cmd.CombinedOutput()
 	took := time.Since(start).Round(time.Second)

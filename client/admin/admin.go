@@ -5,6 +5,7 @@ package admin
 import (
 	"context"
 	"iter"
+	"net"
 	"time"
 
 	"margay.dev/client/internal/contexts"
@@ -55,6 +56,8 @@ type Config struct {
 	Tenant, Namespace string
 	// Timeout bounds each request. The default is [control.DefaultTimeout].
 	Timeout time.Duration
+	// Dial supplies the TCP connections, for example through a tunnel. By default the client dials directly.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Client manages the logs and tenants of one node or cluster. It is safe for concurrent use.
@@ -70,6 +73,7 @@ type Client struct {
 func New(cfg Config) (*Client, error) {
 	hc, err := control.NewClient(control.ClientConfig{
 		Address: cfg.HTTP, CA: cfg.CA, APIKey: cfg.APIKey, Token: cfg.Token, Timeout: cfg.Timeout, UserAgent: "margay-go",
+		Dial: cfg.Dial,
 	})
 	if err != nil {
 		return nil, err

@@ -28,8 +28,7 @@ func Run(t *testing.T, seed uint64, test func(t *testing.T, b *Bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bubble{t: t, Seed: seed}
-		b.Network = newNetwork(b.Rand("network"))
-		t.Cleanup(b.Network.close) // registered first, so that it closes after the clients and nodes that use it
+		b.Network = NewNetwork(t, b.Rand("network"))
 		defer func() {
 			if t.Failed() {
 				t.Logf("seed %d", seed)

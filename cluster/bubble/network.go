@@ -5,12 +5,12 @@ package bubble
 import (
 	"container/heap"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/quic-go/quic-go/testutils/simnet"
@@ -25,6 +25,10 @@ type Weather struct {
 	Jitter    time.Duration // up to which more is added; packets overtake each other with it
 	Loss      float64       // share of packets that never arrive
 	Duplicate float64       // share that arrives twice, the second one up to a second later
+
+	// TCPDelay is the delay of each write on TCP connections that are dialed from now on. If it is set,
+	// they buffer writes as sockets do. Otherwise a write blocks until the other end has read it.
+	TCPDelay time.Duration
 }
 
 // Network carries the packets between hosts, and connections of streams.
@@ -38,6 +42,8 @@ type Network struct {
 	listeners map[string]*listener
 	closed    bool
 	running   sync.WaitGroup
+	life      context.Context //nolint:containedctx // ends when the network closes
+	end       context.CancelFunc
 
 	lastHost, lastPort uint16
 }
@@ -45,11 +51,16 @@ type Network struct {
 // cut is a direction in which nothing gets through.
 type cut struct{ from, to netip.Addr }
 
-func newNetwork(rng *rand.Rand) *Network {
-	return &Network{
+// NewNetwork returns a network that closes when the test ends, after everything that is started
+// later. Call it inside a bubble of [testing/synctest]. rng decides the packets' fates.
+func NewNetwork(t testing.TB, rng *rand.Rand) *Network {
+	n := &Network{
 		rng: rng, cuts: map[cut]bool{}, hosts: map[netip.AddrPort]*host{}, listeners: map[string]*listener{},
 		weather: Weather{Delay: 5 * time.Millisecond}, downlinks: map[netip.Addr]*downlink{},
 	}
+	n.life, n.end = context.WithCancel(context.Background())
+	t.Cleanup(n.close)
+	return n
 }
 
 // SetWeather changes how packets are treated from now on.
@@ -123,11 +134,26 @@ func (n *Network) NewHost() netip.Addr {
 
 // ClientSocket opens a socket at a port of a host that is free.
 func (n *Network) ClientSocket(at netip.Addr) net.PacketConn {
+	return n.Socket(n.freePort(at))
+}
+
+func (n *Network) freePort(at netip.Addr) netip.AddrPort {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.lastPort++
-	port := 1024 + n.lastPort%60_000
-	n.mu.Unlock()
-	return n.Socket(netip.AddrPortFrom(at, port))
+	return netip.AddrPortFrom(at, 1024+n.lastPort%60_000)
+}
+
+// bind returns the address of a new listener. Port 0 takes a free one.
+func (n *Network) bind(address string) (netip.AddrPort, error) {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return at, fmt.Errorf("listen %s: %w", address, err)
+	}
+	if at.Port() == 0 {
+		return n.freePort(at.Addr()), nil
+	}
+	return at, nil
 }
 
 // socket ends its host when it is closed.
@@ -281,6 +307,7 @@ func (n *Network) close() {
 	hosts := n.hosts
 	n.hosts = nil
 	n.mu.Unlock()
+	n.end()
 	for _, h := range hosts {
 		h.end()
 	}
@@ -289,11 +316,9 @@ func (n *Network) close() {
 
 // ListenPacket implements node.Sockets.
 func (n *Network) ListenPacket(_ context.Context, _, address string) (net.PacketConn, error) {
-	at, err := netip.ParseAddrPort(address)
+	at, err := n.bind(address)
 	if err != nil {
-		return nil, fmt.Errorf("listen %s: %w", address, err)
+		return nil, err
 	}
 	return n.Socket(at), nil
 }
-
-var errRefused = errors.New("connection refused")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -33,7 +34,7 @@ func (l *controlLink) DialContext(ctx context.Context, network, address string) 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down {
-		return nil, errors.Join(errRefused, conn.Close())
+		return nil, errors.Join(syscall.ECONNREFUSED, conn.Close())
 	}
 	l.conns = append(l.conns, conn)
 	return conn, nil

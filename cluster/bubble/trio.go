@@ -6,33 +6,27 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
-	"time"
 
 	"margay.dev/cluster/internal/trio"
+	"margay.dev/node"
 	"margay.dev/wire/session"
 )
 
 // replicate replaces the node with three brokers on the node's host and disk, so that kills and
 // power cuts hit all of them at once.
 func (n *Node) replicate() {
-	began := time.Now().Add(-time.Hour)
-	network := trio.Network{
-		ControlPlane: "127.0.0.1:7400", Sockets: n.b.Network, Dialer: brokerDialer{n.b.Network, NodeAddress().Addr()},
-		Boot: func() time.Duration { return time.Since(began) },
-	}
-	for i := range network.Brokers {
-		host, port := NodeAddress().Addr(), int(NodeAddress().Port())+10*i
-		at := trio.Addresses{
-			Client: fmt.Sprint(host, ":", port), HTTP: fmt.Sprint("127.0.0.1:", port+1), Peer: fmt.Sprint(host, ":", port+2),
-		}
-		network.Brokers[i] = at
+	host := NodeAddress().Addr()
+	network := trio.Simulated(n.b.Network, n.b.Network.Dialer(host), host)
+	for _, at := range network.Brokers {
 		n.listeners = append(n.listeners, at.Client, at.Peer, at.HTTP)
 	}
 	n.run = trio.New(n.b.t, n.cfg, network).Run
 }
+
+// Dialer returns a dialer whose QUIC connections come from a host.
+func (n *Network) Dialer(from netip.Addr) node.Dialer { return brokerDialer{n, from} }
 
 // brokerDialer opens a broker's connections on the simulated network.
 type brokerDialer struct {

@@ -4,14 +4,13 @@ package bubble
 
 import (
 	"context"
-	"fmt"
 	"net"
-	"net/netip"
 	"sync"
+	"syscall"
 )
 
-// listener takes connections in memory: one of the operating system's would hold up virtual time. Their path is
-// perfect: the death of a process ends them, and nothing else happens to them.
+// listener accepts connections in memory, because a real socket would stop virtual time. The death of
+// a process ends them. Cuts and packet loss do not affect them.
 type listener struct {
 	addr  net.Addr
 	conns chan net.Conn
@@ -24,14 +23,14 @@ type listener struct {
 
 // Listen implements node.Sockets.
 func (n *Network) Listen(_ context.Context, _, address string) (net.Listener, error) {
-	at, err := netip.ParseAddrPort(address)
+	at, err := n.bind(address)
 	if err != nil {
-		return nil, fmt.Errorf("listen %s: %w", address, err)
+		return nil, err
 	}
 	l := &listener{addr: net.TCPAddrFromAddrPort(at), conns: make(chan net.Conn), ended: make(chan struct{})}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listeners[address] = l
+	n.listeners[at.String()] = l
 	return l, nil
 }
 
@@ -39,18 +38,24 @@ func (n *Network) Listen(_ context.Context, _, address string) (net.Listener, er
 func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.listeners[address]
+	delay := n.weather.TCPDelay
 	n.mu.Unlock()
-	refused := &net.OpError{Op: "dial", Net: network, Err: errRefused}
+	refused := &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 	if l == nil {
 		return nil, refused
 	}
 	near, far := net.Pipe()
+	if delay > 0 {
+		near, far = n.delayedPipe(l.addr, delay)
+	}
 	select {
 	case l.conns <- far:
 		return near, nil
 	case <-l.ended:
+		_ = near.Close() // never fails
 		return nil, refused
 	case <-ctx.Done():
+		_ = near.Close()
 		return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
 	}
 }

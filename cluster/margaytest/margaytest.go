@@ -6,6 +6,11 @@
 //	n := margaytest.Start(t)
 //	c := n.Connect()
 //
+// Inside [testing/synctest.Test], the node listens on a network in memory instead, and runs in virtual
+// time. Timeouts then pass at once, and the machine's speed does not matter. Only [Node.Connect],
+// [Node.Control], [Node.ClientOptions] and [Node.Network] reach such a node. Do not call
+// t.Parallel in such a test: the process shares its zstd coders, which cannot pass between bubbles.
+//
 // Two environment variables run the same tests in other configurations. MARGAY_TEST_TRANSPORT=tls
 // selects TLS over TCP instead of QUIC. MARGAY_TEST_BROKERS=3 replaces each node with three brokers
 // that stop and start together, so that logs are replicated. [Node.Address] and [Node.HTTP] then
@@ -26,6 +31,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
 	"margay.dev/wire/control"
@@ -44,6 +50,8 @@ type Node struct {
 	cancel context.CancelFunc
 	done   chan error
 	trio   *trio.Trio // nil for a single node
+
+	network *bubble.Network // nil on the operating system's network
 }
 
 // Option changes how a node is started.
@@ -62,8 +70,11 @@ func Start(t testing.TB, opts ...Option) *Node {
 	for _, o := range opts {
 		o(&n.cfg)
 	}
+	if n.cfg.Sockets == nil && inVirtualTime() {
+		n.simulateNetwork()
+	}
 	if trio.Enabled() {
-		n.trio = trio.New(t, n.cfg, trio.Loopback(t))
+		n.trio = trio.New(t, n.cfg, n.trioNetwork())
 	}
 	n.start()
 	t.Cleanup(n.Stop)
@@ -207,10 +218,23 @@ func (n *Node) Connect(opts ...client.Option) *client.Client {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	cc := n.info.Context
-	c, err := client.Connect(ctx, sessiontest.URL(n.info.Address), append([]client.Option{client.WithContext(cc)}, opts...)...)
+	own := append(n.ClientOptions(), client.WithContext(n.info.Context))
+	c, err := client.Connect(ctx, sessiontest.URL(n.info.Address), append(own, opts...)...)
 	if err != nil {
 		n.t.Fatalf("connect: %v", err)
+	}
+	n.t.Cleanup(c.Close)
+	return c
+}
+
+// Control returns a client of the REST API with all permissions. It is closed when the test ends.
+func (n *Node) Control() *control.Client {
+	n.t.Helper()
+	cfg := n.info.Context.Client()
+	cfg.Dial = n.Network().DialContext
+	c, err := control.NewClient(cfg)
+	if err != nil {
+		n.t.Fatalf("create control client: %v", err)
 	}
 	n.t.Cleanup(c.Close)
 	return c

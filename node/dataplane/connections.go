@@ -118,6 +118,9 @@ func (d *Dialer) dial(ctx context.Context, address string) (session.Conn, error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	trust := d.tlsConfig()
+	if d.Dial != nil {
+		return session.DialTLS(ctx, d.dialTCP, address, trust, session.Config{})
+	}
 	var overTCP session.Conn
 	var tcpErr error
 	tcpEnded := make(chan struct{})

@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"net"
 	"strings"
 	"sync"
 
@@ -27,6 +28,9 @@ type Dialer struct {
 	// Address and ServerName, if set, replace a single node's advertised address, which the node
 	// itself may be unable to reach.
 	Address, ServerName string
+	// Dial, if set, opens the connections to brokers, which then use only TLS over TCP. Tests supply a
+	// simulated network.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	clients sharedClients
 }
@@ -60,10 +64,21 @@ func (d *Dialer) connect(ctx context.Context, b api.Brokers) (*client.Client, er
 	var seeds []string
 	for _, n := range b.Nodes {
 		address := cmp.Or(d.Address, n.Address)
-		seeds = append(seeds, "margay://"+address, "margay+tls://"+address)
+		if d.Dial == nil {
+			seeds = append(seeds, "margay://"+address)
+		}
+		seeds = append(seeds, "margay+tls://"+address)
 	}
 	if len(seeds) == 0 {
 		return nil, code.New(code.Unavailable, "no broker is registered")
 	}
-	return client.Connect(ctx, strings.Join(seeds, ","), client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig()))
+	opts := []client.Option{client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig())}
+	if d.Dial != nil {
+		opts = append(opts, client.WithTCPConn(d.dialTCP))
+	}
+	return client.Connect(ctx, strings.Join(seeds, ","), opts...)
+}
+
+func (d *Dialer) dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return d.Dial(ctx, "tcp", address)
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"testing"
 	"time"
@@ -70,6 +71,23 @@ func Loopback(t testing.TB) Network {
 	return n
 }
 
+// Simulated returns a network in virtual time. The brokers are on one host, ten ports apart, and the
+// first has the default ports.
+func Simulated(sockets node.Sockets, dialer node.Dialer, host netip.Addr) Network {
+	booted := time.Now().Add(-time.Hour)
+	n := Network{
+		ControlPlane: "127.0.0.1:7400", Sockets: sockets, Dialer: dialer,
+		Boot: func() time.Duration { return time.Since(booted) },
+	}
+	for i := range n.Brokers {
+		port := 7420 + 10*i
+		n.Brokers[i] = Addresses{
+			Client: fmt.Sprint(host, ":", port), HTTP: fmt.Sprint("127.0.0.1:", port+1), Peer: fmt.Sprint(host, ":", port+2),
+		}
+	}
+	return n
+}
+
 // Trio is a running control plane and the state of its three brokers.
 type Trio struct {
 	network Network
@@ -124,10 +142,14 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
 	listener, err := c.network.Sockets.Listen(t.Context(), "tcp", c.network.ControlPlane)
 	must(t, err)
 	ready := make(chan controlplane.InstanceInfo, 1)
+	brokers := &dataplane.Dialer{CA: []byte(c.info.Context.CA)}
+	if c.network.Dialer != nil {
+		brokers.Dial = c.network.Dialer.DialContext
+	}
 	instance := controlplane.InstanceConfig{
 		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger, Wall: cfg.Wall,
 		Ready:     func(info controlplane.InstanceInfo) { ready <- info },
-		DataPlane: &dataplane.Dialer{CA: []byte(c.info.Context.CA)},
+		DataPlane: brokers,
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // outlives the brokers
 	g, ctx := errgroup.WithContext(ctx)

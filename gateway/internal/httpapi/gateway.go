@@ -11,6 +11,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
@@ -71,6 +72,8 @@ type Config struct {
 	closeGrace, shardWait, holderLinger time.Duration
 	// maxWaits limits the awaited calls. Tests lower it.
 	maxWaits int64
+	// dialPlane, if set, opens the connections to the control planes. Tests supply a simulated network.
+	dialPlane func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Gateway translates HTTP requests to calls of the Go client. It is safe for concurrent use.

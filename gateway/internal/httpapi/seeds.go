@@ -77,7 +77,9 @@ func (s *seeds) askControlPlane(ctx context.Context, credential string) ([]strin
 
 // controlClient returns a client of the control plane that uses a caller's credential.
 func controlClient(cfg Config, trust *tls.Config, credential string) (*control.Client, error) {
-	k := control.ClientConfig{Address: strings.Join(cfg.ControlPlanes, ","), TLS: trust, UserAgent: "margay-gateway"}
+	k := control.ClientConfig{
+		Address: strings.Join(cfg.ControlPlanes, ","), TLS: trust, UserAgent: "margay-gateway", Dial: cfg.dialPlane,
+	}
 	if isAPIKey(credential) {
 		k.APIKey = credential
 	} else {

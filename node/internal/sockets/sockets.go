@@ -16,6 +16,21 @@ type Network interface {
 	Listen(ctx context.Context, network, address string) (net.Listener, error)
 }
 
+// Dial opens a TCP connection, as [net.Dialer.DialContext] does.
+type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// DialerOf returns the function that connects to the listeners of a simulated network. For the
+// operating system's network it returns nil.
+func DialerOf(n Network) Dial {
+	simulated, ok := n.(interface {
+		Dial(ctx context.Context, network, address string) (net.Conn, error)
+	})
+	if !ok {
+		return nil
+	}
+	return simulated.Dial
+}
+
 // Pair is a UDP socket for QUIC and a TCP socket for TLS, on the same port number.
 type Pair struct {
 	UDP net.PacketConn

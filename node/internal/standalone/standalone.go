@@ -24,6 +24,7 @@ import (
 	"margay.dev/node/internal/hostport"
 	"margay.dev/node/internal/randomid"
 	"margay.dev/node/internal/server"
+	"margay.dev/node/internal/sockets"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -109,6 +110,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 	self := &dataplane.Dialer{
 		Address:    hostport.Advertised("", n.BoundAddress(), s.WildcardHost()),
 		ServerName: hostport.Host(n.Address),
+		Dial:       sockets.DialerOf(n.Config.Sockets),
 	}
 	plane := controlplane.Config{
 		Dir:            datadir.Control(n.Config.Dir),
@@ -282,6 +284,7 @@ func (s *Role) ControlPlane() server.ControlPlane {
 			Address: n.LocalURL(),
 			CA:      []byte(s.context.CA),
 			TLS:     &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostport.Host(n.Address)},
+			Dial:    sockets.DialerOf(n.Config.Sockets),
 		},
 		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting,
 	}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// A direction of a delayed pipe holds at most 4 MiB, as a loopback socket does.
+const (
+	maxChunk  = 16 << 10
+	maxChunks = 256
+)
+
+// tcpConn is an end of a pipe with the addresses of a TCP connection.
+type tcpConn struct {
+	net.Conn
+	local, remote net.Addr
+}
+
+func (c tcpConn) LocalAddr() net.Addr  { return c.local }
+func (c tcpConn) RemoteAddr() net.Addr { return c.remote }
+
+// chunk is a part of a write that is in flight.
+type chunk struct {
+	data []byte
+	due  time.Time
+}
+
+// delayedPipe returns the ends of a connection from loopback to a listener. The delay also lets
+// virtual time pass while a test repeats a request in a loop.
+func (n *Network) delayedPipe(listener net.Addr, delay time.Duration) (near, far net.Conn) {
+	near, nearSide := net.Pipe()
+	far, farSide := net.Pipe()
+	n.forward(nearSide, farSide, delay)
+	n.forward(farSide, nearSide, delay)
+	caller := net.TCPAddrFromAddrPort(n.freePort(netip.AddrFrom4([4]byte{127, 0, 0, 1})))
+	return tcpConn{near, caller, listener}, tcpConn{far, listener, caller}
+}
+
+// forward copies one direction of a connection. Once src has ended and its data has arrived, it closes
+// dst, which ends the other direction.
+func (n *Network) forward(src, dst net.Conn, delay time.Duration) {
+	inFlight := make(chan chunk, maxChunks)
+	n.running.Go(func() {
+		defer close(inFlight)
+		buf := make([]byte, maxChunk)
+		for {
+			size, err := src.Read(buf)
+			if err != nil {
+				return
+			}
+			inFlight <- chunk{bytes.Clone(buf[:size]), time.Now().Add(delay)}
+		}
+	})
+	n.running.Go(func() {
+		defer func() { _ = dst.Close() }() // never fails
+		stop := context.AfterFunc(n.life, func() { _ = dst.Close() })
+		defer stop()
+		for c := range inFlight {
+			time.Sleep(time.Until(c.due))
+			// If the receiver has closed, the data is dropped. Closing src here would lose the
+			// receiver's last writes, which may still be in flight.
+			_, _ = dst.Write(c.data)
+		}
+	})
+}
