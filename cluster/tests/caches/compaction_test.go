@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
@@ -24,6 +25,10 @@ import (
 // After every key has expired and the log has deleted all records, versions continue, even after a
 // restart. A watch at the end gets the next change.
 func TestVersionsContinueAfterEverythingExpires(t *testing.T) {
+	scenario.Run(t, testVersionsContinueAfterEverythingExpires)
+}
+
+func testVersionsContinueAfterEverythingExpires(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	create(t, n, small(1))
@@ -93,6 +98,10 @@ func TestVersionsContinueAfterEverythingExpires(t *testing.T) {
 // Compaction is not a loss. A reader of the whole log gets no gap and reaches the end. Relocated
 // records and expiry tombstones do not appear as missing offsets.
 func TestCompactionIsNotReportedAsLoss(t *testing.T) {
+	scenario.Run(t, testCompactionIsNotReportedAsLoss)
+}
+
+func testCompactionIsNotReportedAsLoss(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
 	c := n.Connect()
@@ -139,7 +148,9 @@ func TestCompactionIsNotReportedAsLoss(t *testing.T) {
 
 // Damage in one shard's segment is reported for that shard's keys, with the file. The other shards
 // are still served and compacted.
-func TestDamageInOneShard(t *testing.T) {
+func TestDamageInOneShard(t *testing.T) { scenario.Run(t, testDamageInOneShard) }
+
+func testDamageInOneShard(t *testing.T) {
 	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	create(t, n, small(2))
@@ -216,13 +227,12 @@ func TestDamageInOneShard(t *testing.T) {
 }
 
 // A segment size that would hold only checkpoints is refused, with the minimum.
-func TestTinySegmentsAreRefused(t *testing.T) {
+func TestTinySegmentsAreRefused(t *testing.T) { scenario.Run(t, testTinySegmentsAreRefused) }
+
+func testTinySegmentsAreRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	for _, size := range []int64{-1, 1, 64, 1000, control.MinSegmentBytes - 1} {
 		_, err := api.CreateCache(within(t), cc.Tenant, cc.Namespace, control.CacheSpec{Name: "tiny", SegmentBytes: &size})

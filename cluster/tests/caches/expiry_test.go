@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
@@ -52,7 +53,9 @@ func wantThere(t *testing.T, b *book, k *client.Cache, key string) client.Entry 
 
 // Each expiry is reported once, whether the TTL is the key's or the cache's default. A key that is
 // overwritten first does not expire, and a deleted one is reported as deleted.
-func TestExpiryIsReported(t *testing.T) {
+func TestExpiryIsReported(t *testing.T) { scenario.Run(t, testExpiryIsReported) }
+
+func testExpiryIsReported(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	spec := small(1)
@@ -114,7 +117,9 @@ func TestExpiryIsReported(t *testing.T) {
 }
 
 // Keys expire even if the cache gets no writes.
-func TestQuietCacheExpires(t *testing.T) {
+func TestQuietCacheExpires(t *testing.T) { scenario.Run(t, testQuietCacheExpires) }
+
+func testQuietCacheExpires(t *testing.T) {
 	const ttl = 50 * time.Millisecond
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
@@ -135,7 +140,9 @@ func TestQuietCacheExpires(t *testing.T) {
 
 // A deadline stays the same across restarts, to the microsecond. A key that expired while the node
 // was down is absent at once, and a resumed watch gets its expiry once.
-func TestDeadlinesOverRestarts(t *testing.T) {
+func TestDeadlinesOverRestarts(t *testing.T) { scenario.Run(t, testDeadlinesOverRestarts) }
+
+func testDeadlinesOverRestarts(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	create(t, n, small(1))
@@ -200,7 +207,9 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 }
 
 // Any TTL is either refused or honored to the microsecond. None causes a wrong immediate expiry.
-func TestExtremeTimesToLive(t *testing.T) {
+func TestExtremeTimesToLive(t *testing.T) { scenario.Run(t, testExtremeTimesToLive) }
+
+func testExtremeTimesToLive(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	create(t, n, control.CacheSpec{Name: "c"})
@@ -252,7 +261,9 @@ func TestExtremeTimesToLive(t *testing.T) {
 
 // Keys with the same deadline become absent together, wherever the sweep is. Each expiry is
 // reported once and the disk space is freed, while writes continue.
-func TestMassExpiry(t *testing.T) {
+func TestMassExpiry(t *testing.T) { scenario.Run(t, testMassExpiry) }
+
+func testMassExpiry(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	spec := small(1)

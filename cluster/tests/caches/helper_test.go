@@ -57,10 +57,7 @@ func create(t testing.TB, n *margaytest.Node, spec control.CacheSpec) {
 func createLog(t testing.TB, n *margaytest.Node, preset string, spec control.LogSpec) {
 	t.Helper()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if _, err := api.Logs(preset).Create(within(t), cc.Tenant, cc.Namespace, spec); err != nil {
 		t.Fatal(err)

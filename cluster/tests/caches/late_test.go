@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
@@ -25,6 +26,7 @@ const largeRequest = 1000
 // keeper is a TCP proxy. Once it is armed, it keeps one large request, and ends all of the client's
 // connections without the broker's knowledge.
 type keeper struct {
+	node     *margaytest.Node
 	least    int // the size of the request to keep
 	armed    atomic.Bool
 	deliver  chan struct{} // closed to let the request go on
@@ -33,24 +35,24 @@ type keeper struct {
 	wg       sync.WaitGroup
 }
 
-func startKeeper(t *testing.T, broker string, least int) (k *keeper, address string) {
-	k = &keeper{least: least, deliver: make(chan struct{}), answered: make(chan struct{})}
-	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+func startKeeper(t *testing.T, node *margaytest.Node, least int) (k *keeper, address string) {
+	k = &keeper{node: node, least: least, deliver: make(chan struct{}), answered: make(chan struct{})}
+	l, err := node.Network().Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close(); k.wg.Wait() })
 	k.wg.Go(func() {
 		for front, err := l.Accept(); err == nil; front, err = l.Accept() {
-			k.wg.Go(func() { k.relay(t, front, broker) })
+			k.wg.Go(func() { k.relay(t, front) })
 		}
 	})
 	return k, l.Addr().String()
 }
 
-func (k *keeper) relay(t *testing.T, front net.Conn, broker string) {
+func (k *keeper) relay(t *testing.T, front net.Conn) {
 	defer front.Close()
-	back, err := new(net.Dialer).DialContext(t.Context(), "tcp", broker)
+	back, err := k.node.Network().DialContext(t.Context(), "tcp", k.node.Address())
 	if err != nil {
 		return
 	}
@@ -113,8 +115,8 @@ func behindKeeper(t *testing.T) (node *margaytest.Node, proxy *keeper, c *client
 	trio.Skip(t, "clients of a cluster bypass the proxy")
 	node, name = margaytest.Start(t), strings.Repeat("n", 63)
 	createLog(t, node, control.PresetQueue, control.LogSpec{Name: "q", Shards: new(1)})
-	proxy, address := startKeeper(t, node.Address(), 2*len(name))
-	c, err := client.Connect(within(t), "margay+tls://"+address, client.WithContext(node.Context()))
+	proxy, address := startKeeper(t, node, 2*len(name))
+	c, err := client.Connect(within(t), "margay+tls://"+address, append(node.ClientOptions(), client.WithContext(node.Context()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +125,10 @@ func behindKeeper(t *testing.T) (node *margaytest.Node, proxy *keeper, c *client
 }
 
 func TestLateDeletionSparesANewCursor(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testLateDeletionSparesANewCursor)
+}
+
+func testLateDeletionSparesANewCursor(t *testing.T) {
 	node, proxy, c, name := behindKeeper(t)
 	ctx, direct := within(t), node.Connect()
 	open := func() {
@@ -149,7 +154,10 @@ func TestLateDeletionSparesANewCursor(t *testing.T) {
 }
 
 func TestRefusedRetryOfARunLeavesItInDoubt(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testRefusedRetryOfARunLeavesItInDoubt)
+}
+
+func testRefusedRetryOfARunLeavesItInDoubt(t *testing.T) {
 	_, proxy, c, name := behindKeeper(t)
 	for _, want := range []client.Class{client.Fatal, client.Unknown} {
 		proxy.armed.Store(want == client.Unknown)
@@ -161,12 +169,15 @@ func TestRefusedRetryOfARunLeavesItInDoubt(t *testing.T) {
 }
 
 func TestLateWriteDoesNotTakeARefusedLock(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testLateWriteDoesNotTakeARefusedLock)
+}
+
+func testLateWriteDoesNotTakeARefusedLock(t *testing.T) {
 	trio.Skip(t, "clients of a cluster bypass the proxy")
 	ctx, node := within(t), margaytest.Start(t)
 	create(t, node, control.CacheSpec{Name: "locks", Shards: new(1)})
-	proxy, address := startKeeper(t, node.Address(), largeRequest)
-	c, err := client.Connect(ctx, "margay+tls://"+address, client.WithContext(node.Context()))
+	proxy, address := startKeeper(t, node, largeRequest)
+	c, err := client.Connect(ctx, "margay+tls://"+address, append(node.ClientOptions(), client.WithContext(node.Context()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +204,10 @@ func TestLateWriteDoesNotTakeARefusedLock(t *testing.T) {
 }
 
 func TestSlowAttemptIsAgedButNotPromoted(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testSlowAttemptIsAgedButNotPromoted)
+}
+
+func testSlowAttemptIsAgedButNotPromoted(t *testing.T) {
 	ctx, node := within(t), margaytest.Start(t)
 	create(t, node, control.CacheSpec{Name: "locks", Shards: new(1)})
 	external := node.Connect().External("locks")

@@ -9,12 +9,15 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
 
 // A replay yields the keys that were written once, long before compaction passed them.
-func TestReplayYieldsEveryLiveKey(t *testing.T) {
+func TestReplayYieldsEveryLiveKey(t *testing.T) { scenario.Run(t, testReplayYieldsEveryLiveKey) }
+
+func testReplayYieldsEveryLiveKey(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c", SegmentBytes: new(int64(64 << 10))})
 	c := n.Connect()

@@ -9,12 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
 
 // Concurrent touches all succeed, even if their requests fit in one batch and their values do not.
-func TestLargeValuesTouchedAtOnce(t *testing.T) {
+func TestLargeValuesTouchedAtOnce(t *testing.T) { scenario.Run(t, testLargeValuesTouchedAtOnce) }
+
+func testLargeValuesTouchedAtOnce(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
 	"margay.dev/wire/wait"
@@ -16,6 +17,10 @@ import (
 // S10: each of 200 watchers, with any selection and start time, converges to the cache. It gets the
 // snapshot, a completion marker (even if the snapshot is empty), and then every change once.
 func TestWatchersConvergeToTheCache(t *testing.T) {
+	scenario.Run(t, testWatchersConvergeToTheCache)
+}
+
+func testWatchersConvergeToTheCache(t *testing.T) {
 	const shards, writers, keys, watchers = 4, 16, 500, 200
 	each := 120
 	if !testing.Short() {
@@ -85,6 +90,10 @@ func TestWatchersConvergeToTheCache(t *testing.T) {
 // A watch that resumes from a compacted position is reset once, gets a marked snapshot, and
 // continues.
 func TestWatchFromACompactedPosition(t *testing.T) {
+	scenario.Run(t, testWatchFromACompactedPosition)
+}
+
+func testWatchFromACompactedPosition(t *testing.T) {
 	overwrites := 3000
 	if !testing.Short() {
 		overwrites = 100_000
@@ -167,7 +176,9 @@ func hasHole(t *testing.T, c *client.Client, shard int, offset uint64) bool {
 
 // A key is deleted at the boundary of a compaction. A watch from before, at or after that offset
 // gets the deletion or a reset, and never keeps the key.
-func TestDeleteAroundCompaction(t *testing.T) {
+func TestDeleteAroundCompaction(t *testing.T) { scenario.Run(t, testDeleteAroundCompaction) }
+
+func testDeleteAroundCompaction(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
 	c := n.Connect()

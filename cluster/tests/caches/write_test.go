@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -21,7 +22,9 @@ import (
 
 // A key can be created if it was deleted, has expired or never existed, also after a restart and
 // after compaction. Of two concurrent creates, one wins.
-func TestCreateIfAbsent(t *testing.T) {
+func TestCreateIfAbsent(t *testing.T) { scenario.Run(t, testCreateIfAbsent) }
+
+func testCreateIfAbsent(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	create(t, n, small(1))
@@ -86,7 +89,9 @@ func TestCreateIfAbsent(t *testing.T) {
 
 // Of fifty compare-and-sets on one version, one wins each round. A counter kept this way counts
 // every win, and Add counts every call. Gets never see a partial update.
-func TestCompareAndSet(t *testing.T) {
+func TestCompareAndSet(t *testing.T) { scenario.Run(t, testCompareAndSet) }
+
+func testCompareAndSet(t *testing.T) {
 	const writers = 50
 	rounds := 12
 	if !testing.Short() {
@@ -147,7 +152,9 @@ func TestCompareAndSet(t *testing.T) {
 }
 
 // An empty value is valid and does not delete the key. An empty key is invalid.
-func TestEmptyValues(t *testing.T) {
+func TestEmptyValues(t *testing.T) { scenario.Run(t, testEmptyValues) }
+
+func testEmptyValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
 	c := n.Connect()
@@ -229,7 +236,9 @@ func TestEmptyValues(t *testing.T) {
 }
 
 // The largest value can be read on every path: alone, with others, in a list, as history and live.
-func TestLargestValues(t *testing.T) {
+func TestLargestValues(t *testing.T) { scenario.Run(t, testLargestValues) }
+
+func testLargestValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")

@@ -36,7 +36,10 @@ func (s *server) acmeKey(name string, texts ...string) string {
 }
 
 func TestACLsShowTheGrantsThatTheUserMayList(t *testing.T) {
-	t.Parallel()
+	simulate(t, testACLsShowTheGrantsThatTheUserMayList)
+}
+
+func testACLsShowTheGrantsThatTheUserMayList(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	admin := s.acmeKey("ui", "admin", "subscribe:prod/*")
 	shop := s.acmeKey("shop", "subscribe:prod/shop-*", "publish:prod/Orders", "subscribe:test/t", "subscribe:prod/keyed:a")
@@ -70,7 +73,10 @@ func TestACLsShowTheGrantsThatTheUserMayList(t *testing.T) {
 }
 
 func TestTenantAdministratorCannotClaimASubject(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTenantAdministratorCannotClaimASubject)
+}
+
+func testTenantAdministratorCannotClaimASubject(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	admin := s.controlAs(s.acmeKey("boss", "admin")).Tenancy()
 	_, created := admin.Keys("acme").Create(within(t), control.APIKeySpec{Name: "k", KeyLogins: control.KeyLogins{Subject: "CN=a"}})

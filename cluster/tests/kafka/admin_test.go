@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/local"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -40,7 +41,10 @@ func (c *socket) alter(topic, name, value string) int16 {
 }
 
 func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTopicsAreCreatedChangedAndDeleted)
+}
+
+func testTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	c := s.dial()
 	create := func(r *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
@@ -83,7 +87,10 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 }
 
 func TestTopicNamesThatMargayForbidsAreKept(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTopicNamesThatMargayForbidsAreKept)
+}
+
+func testTopicNamesThatMargayForbidsAreKept(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	names := []string{"Orders", "_schemas", "orders"}
 	for _, name := range names {
@@ -105,7 +112,10 @@ func TestTopicNamesThatMargayForbidsAreKept(t *testing.T) {
 }
 
 func TestCompactedTopicIsACacheForBothProtocols(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCompactedTopicIsACacheForBothProtocols)
+}
+
+func testCompactedTopicIsACacheForBothProtocols(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("c", 7, "cleanup.policy", "compact")
 	p, cache, ctx := s.franz(kgo.DefaultProduceTopic("c")), s.connect().Cache("c"), within(t)
@@ -135,7 +145,7 @@ func TestCompactedTopicIsACacheForBothProtocols(t *testing.T) {
 func (s *server) oldClientLookup(name string) (lane *session.Lane, info wire.LogInfo, err error) {
 	s.tb.Helper()
 	ctx := within(s.tb)
-	conn, err := session.DialTLS(ctx, nil, s.node.Address(), s.tls(), session.Config{})
+	conn, err := scenario.Dial(ctx, s.node, s.tls(), session.Config{})
 	must(s.tb, err)
 	s.tb.Cleanup(func() { _ = conn.Close(0, "") })
 	lane, err = conn.OpenLane(ctx)
@@ -149,7 +159,10 @@ func (s *server) oldClientLookup(name string) (lane *session.Lane, info wire.Log
 }
 
 func TestNativeCacheRefusesKeyInWrongPartition(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNativeCacheRefusesKeyInWrongPartition)
+}
+
+func testNativeCacheRefusesKeyInWrongPartition(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	ctx := within(t)
 	_, err := s.control.Logs(control.PresetCache).Create(ctx, "default", "default", control.LogSpec{Name: "c", Shards: new(2)})

@@ -16,7 +16,10 @@ import (
 )
 
 func TestLogAppendTimeReplacesTimestampsFromThenOn(t *testing.T) {
-	t.Parallel()
+	simulate(t, testLogAppendTimeReplacesTimestampsFromThenOn)
+}
+
+func testLogAppendTimeReplacesTimestampsFromThenOn(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c, p, past := s.dial(), s.franz(kgo.DefaultProduceTopic("t")), time.UnixMilli(1_600_000_000_000)
@@ -48,7 +51,10 @@ func TestLogAppendTimeReplacesTimestampsFromThenOn(t *testing.T) {
 }
 
 func TestTimestampsBeyondTheTopicsLimitsAreRefused(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTimestampsBeyondTheTopicsLimitsAreRefused)
+}
+
+func testTimestampsBeyondTheTopicsLimitsAreRefused(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "message.timestamp.difference.max.ms", "3600000", "message.timestamp.before.max.ms", "86400000")
 	for shift, want := range map[time.Duration]error{
@@ -63,7 +69,10 @@ func TestTimestampsBeyondTheTopicsLimitsAreRefused(t *testing.T) {
 }
 
 func TestMaxMessageBytesLimitsBatches(t *testing.T) {
-	t.Parallel()
+	simulate(t, testMaxMessageBytesLimitsBatches)
+}
+
+func testMaxMessageBytesLimitsBatches(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "max.message.bytes", "100")
 	c, large := s.dial(), batchOf(noProducer, strings.Repeat("x", 50))
@@ -74,7 +83,10 @@ func TestMaxMessageBytesLimitsBatches(t *testing.T) {
 }
 
 func TestDeleteRecordsFollowsTheCleanupPolicy(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDeleteRecordsFollowsTheCleanupPolicy)
+}
+
+func testDeleteRecordsFollowsTheCleanupPolicy(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "")
 	c := s.dial()

@@ -78,7 +78,10 @@ func expectTable(s *server, when string, want map[string]string, end int64) {
 }
 
 func TestCompactedTopicYieldsEveryLiveKey(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCompactedTopicYieldsEveryLiveKey)
+}
+
+func testCompactedTopicYieldsEveryLiveKey(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	want, end := fillCompacted(s)
 	expectTable(s, "at first", want, end)
@@ -105,8 +108,9 @@ func TestCompactedTopicSurvivesFailoverAndRestart(t *testing.T) {
 	expectTable(s, "after a restart", want, end)
 }
 
-func TestTombstoneRetentionIsAConfig(t *testing.T) {
-	t.Parallel()
+func TestTombstoneRetentionIsAConfig(t *testing.T) { simulate(t, testTombstoneRetentionIsAConfig) }
+
+func testTombstoneRetentionIsAConfig(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("default", 1, "cleanup.policy", "compact")
 	s.createTopic("short", 1, "cleanup.policy", "compact", "delete.retention.ms", "5000")

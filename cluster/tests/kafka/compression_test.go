@@ -55,7 +55,10 @@ func (c *socket) fetchCodecs(version int16, topic string, from, to int64) string
 }
 
 func TestConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConsumersGetOnlyCodecsThatTheyHave)
+}
+
+func testConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	for i, c := range []struct {
 		configs, software string
@@ -90,7 +93,10 @@ func TestConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
 }
 
 func TestCompressionTypeCompressesWhatIsStored(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCompressionTypeCompressesWhatIsStored)
+}
+
+func testCompressionTypeCompressesWhatIsStored(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "compression.type", "lz4")
 	s.produceFilled("t", 1000, "none")
@@ -102,7 +108,10 @@ func TestCompressionTypeCompressesWhatIsStored(t *testing.T) {
 }
 
 func TestCompressionLevelAppliesToFetches(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCompressionLevelAppliesToFetches)
+}
+
+func testCompressionLevelAppliesToFetches(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	var value []byte
 	random := rand.New(rand.NewPCG(1, 1))
@@ -127,7 +136,10 @@ func TestCompressionLevelAppliesToFetches(t *testing.T) {
 }
 
 func TestFetchLimitsCountUncompressedBytes(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFetchLimitsCountUncompressedBytes)
+}
+
+func testFetchLimitsCountUncompressedBytes(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.produceFilled("t", 400_000, "zstd", "zstd", "zstd")
@@ -140,7 +152,10 @@ func TestFetchLimitsCountUncompressedBytes(t *testing.T) {
 }
 
 func TestChangeOfCodecAppliesToTheNextFetch(t *testing.T) {
-	t.Parallel()
+	simulate(t, testChangeOfCodecAppliesToTheNextFetch)
+}
+
+func testChangeOfCodecAppliesToTheNextFetch(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "margay.consumer.codecs", "lz4")
 	s.produceFilled("t", 600_000, "zstd", "zstd")
@@ -155,7 +170,10 @@ func TestChangeOfCodecAppliesToTheNextFetch(t *testing.T) {
 }
 
 func TestConsumerInsideABatchShortensItForNoOther(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConsumerInsideABatchShortensItForNoOther)
+}
+
+func testConsumerInsideABatchShortensItForNoOther(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "compression.type", "lz4")
 	expectCode(t, "produce", s.dial().produce("t", batchOf(noProducer, filler, filler, filler)).ErrorCode, nil)
@@ -168,8 +186,9 @@ func TestConsumerInsideABatchShortensItForNoOther(t *testing.T) {
 	}
 }
 
-func TestConsumersShareAConversion(t *testing.T) {
-	t.Parallel()
+func TestConsumersShareAConversion(t *testing.T) { simulate(t, testConsumersShareAConversion) }
+
+func testConsumersShareAConversion(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.produceFilled("t", 1000, "lz4")

@@ -96,7 +96,10 @@ func (s *server) settings(preset, name string) control.LogDocument {
 }
 
 func TestConfigsOfCommonToolsReadBackUnchanged(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConfigsOfCommonToolsReadBackUnchanged)
+}
+
+func testConfigsOfCommonToolsReadBackUnchanged(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	topics := map[string]string{
 		"plain":       "",
@@ -127,7 +130,10 @@ func TestConfigsOfCommonToolsReadBackUnchanged(t *testing.T) {
 }
 
 func TestConfigsThatCannotBeHonoredAreRefused(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConfigsThatCannotBeHonoredAreRefused)
+}
+
+func testConfigsThatCannotBeHonoredAreRefused(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -153,7 +159,10 @@ func TestConfigsThatCannotBeHonoredAreRefused(t *testing.T) {
 }
 
 func TestRetentionAppliesExactlyWhileThePolicyHasDelete(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRetentionAppliesExactlyWhileThePolicyHasDelete)
+}
+
+func testRetentionAppliesExactlyWhileThePolicyHasDelete(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact,delete")
 	c := s.dial()
@@ -181,8 +190,9 @@ func TestRetentionAppliesExactlyWhileThePolicyHasDelete(t *testing.T) {
 	}
 }
 
-func TestTopicBecomesCompacted(t *testing.T) {
-	t.Parallel()
+func TestTopicBecomesCompacted(t *testing.T) { simulate(t, testTopicBecomesCompacted) }
+
+func testTopicBecomesCompacted(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "retention.ms", "60000")
 	c := s.dial()
@@ -196,7 +206,10 @@ func TestTopicBecomesCompacted(t *testing.T) {
 }
 
 func TestAlterConfigsReplacesAllConfigs(t *testing.T) {
-	t.Parallel()
+	simulate(t, testAlterConfigsReplacesAllConfigs)
+}
+
+func testAlterConfigsReplacesAllConfigs(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "retention.ms", "60000", "compression.type", "lz4")
 	s.createTopic("compacted", 1, "cleanup.policy", "compact")
@@ -221,7 +234,10 @@ func TestAlterConfigsReplacesAllConfigs(t *testing.T) {
 }
 
 func TestConcurrentAndNativeChangesOfConfigsAreKept(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConcurrentAndNativeChangesOfConfigsAreKept)
+}
+
+func testConcurrentAndNativeChangesOfConfigsAreKept(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "retention.ms", "0")
 	const changes = "flush.ms=1 flush.messages=2 preallocate=true compression.type=gzip segment.jitter.ms=3 index.interval.bytes=4"
@@ -239,7 +255,10 @@ func TestConcurrentAndNativeChangesOfConfigsAreKept(t *testing.T) {
 }
 
 func TestDescribeConfigsFillsEveryField(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDescribeConfigsFillsEveryField)
+}
+
+func testDescribeConfigsFillsEveryField(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "retention.ms", "60000")
 	c := s.dial()
@@ -276,7 +295,10 @@ func (c *socket) brokerConfigs() map[string]string {
 }
 
 func TestACLRequestsReportThatSecurityIsDisabled(t *testing.T) {
-	t.Parallel()
+	simulate(t, testACLRequestsReportThatSecurityIsDisabled)
+}
+
+func testACLRequestsReportThatSecurityIsDisabled(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dial()
 	for version := range int16(4) {
 		expectCode(t, "describe", c.call(version, &kmsg.DescribeACLsRequest{}).(*kmsg.DescribeACLsResponse).ErrorCode, kerr.SecurityDisabled)
@@ -302,7 +324,10 @@ func (c *socket) topicCount() int {
 }
 
 func TestTimeoutOfARequestDoesNotDecideWhichTopicsChange(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTimeoutOfARequestDoesNotDecideWhichTopicsChange)
+}
+
+func testTimeoutOfARequestDoesNotDecideWhichTopicsChange(t *testing.T) {
 	const n = 200
 	c := startNode(t, local.KafkaDev).dial()
 	create, remove := manyTopics(n, 1) // no machine is fast enough for this timeout
@@ -321,7 +346,10 @@ func TestTimeoutOfARequestDoesNotDecideWhichTopicsChange(t *testing.T) {
 }
 
 func TestTopicsAreCreatedAfterTheClientLeaves(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTopicsAreCreatedAfterTheClientLeaves)
+}
+
+func testTopicsAreCreatedAfterTheClientLeaves(t *testing.T) {
 	const n = 40
 	s := startNode(t, local.KafkaDev)
 	leaving, c := s.dial(), s.dial()
@@ -333,7 +361,10 @@ func TestTopicsAreCreatedAfterTheClientLeaves(t *testing.T) {
 }
 
 func TestAmbiguousTopicRequestsAreRefused(t *testing.T) {
-	t.Parallel()
+	simulate(t, testAmbiguousTopicRequestsAreRefused)
+}
+
+func testAmbiguousTopicRequestsAreRefused(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dial()
 	create := createRequest("twice", 1)
 	create.Topics = append(create.Topics, create.Topics[0], createRequest("t", 1).Topics[0])

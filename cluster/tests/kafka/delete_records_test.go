@@ -28,7 +28,10 @@ func (c *socket) deleteRecords(topic string, offset int64) kmsg.DeleteRecordsRes
 }
 
 func TestDeleteRecordsTrimsACompactedTopic(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDeleteRecordsTrimsACompactedTopic)
+}
+
+func testDeleteRecordsTrimsACompactedTopic(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	table, _ := fillCompacted(s) // cold/N is relocated, and has the offset 2N+1
 	c, write := s.dial(), s.writer("t")
@@ -99,7 +102,10 @@ func TestDeleteRecordsTrimsACompactedTopic(t *testing.T) {
 }
 
 func TestDeleteRecordsDeletesKeysOfManyPages(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDeleteRecordsDeletesKeysOfManyPages)
+}
+
+func testDeleteRecordsDeletesKeysOfManyPages(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact,delete")
 	cache := s.connect().Cache("t")
@@ -111,7 +117,10 @@ func TestDeleteRecordsDeletesKeysOfManyPages(t *testing.T) {
 }
 
 func TestDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion)
+}
+
+func testDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion(t *testing.T) {
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTransactions })
 	s.createTopic("t", 1, "cleanup.policy", "compact,delete")
 	s.writer("t")(0, "k", "v")

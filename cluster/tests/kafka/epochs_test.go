@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,6 +18,7 @@ import (
 
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -183,7 +185,10 @@ func TestConsumerDetectsAForcedPromotionButNoFailover(t *testing.T) {
 }
 
 func TestEpochsOfATopicBeginAboveThoseOfItsPredecessor(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEpochsOfATopicBeginAboveThoseOfItsPredecessor)
+}
+
+func testEpochsOfATopicBeginAboveThoseOfItsPredecessor(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	c := s.dial()
 	old := c.leaderEpoch()
@@ -191,7 +196,7 @@ func TestEpochsOfATopicBeginAboveThoseOfItsPredecessor(t *testing.T) {
 		t.Fatalf("the leader has the epoch %d", old)
 	}
 	s.produceNumbered("old", 20)
-	eventually(t, "a successor is younger by a tick", func() bool {
+	await.Poll{Every: time.Second}.True(t, "a successor is younger by a tick", func() bool {
 		c.call(5, &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}})
 		return c.leaderEpoch() > old
 	})

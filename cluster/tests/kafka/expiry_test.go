@@ -30,7 +30,10 @@ func awaitExpiry(t *testing.T, cache *client.Cache, key string) {
 }
 
 func TestCompactedTopicWithRetentionExpires(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCompactedTopicWithRetentionExpires)
+}
+
+func testCompactedTopicWithRetentionExpires(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact,delete", "retention.ms", "1000")
 	ctx, cache, c := within(t), s.connect().Cache("t"), s.dial()
@@ -89,7 +92,10 @@ func keyedBatch(key string) []byte {
 }
 
 func TestNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNativeCacheExpiresKafkasRecordsWithoutTombstones)
+}
+
+func testNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	ctx := within(t)
 	_, err := s.control.Logs(control.PresetCache).Create(ctx, control.DefaultTenant, control.DefaultNamespace, control.LogSpec{
@@ -132,7 +138,10 @@ func TestNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 }
 
 func TestNativeTTLLeavesKafkasRecordsInACompactedTopic(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNativeTTLLeavesKafkasRecordsInACompactedTopic)
+}
+
+func testNativeTTLLeavesKafkasRecordsInACompactedTopic(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact")
 	ctx, c := within(t), s.dial()
@@ -151,7 +160,10 @@ func TestNativeTTLLeavesKafkasRecordsInACompactedTopic(t *testing.T) {
 }
 
 func TestMinimumCompactionLagKeepsEveryVersion(t *testing.T) {
-	t.Parallel()
+	simulate(t, testMinimumCompactionLagKeepsEveryVersion)
+}
+
+func testMinimumCompactionLagKeepsEveryVersion(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("lagged", 1, "cleanup.policy", "compact", "segment.bytes", "16384", "min.compaction.lag.ms", "86400000")
 	s.createTopic("plain", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
@@ -168,31 +180,31 @@ func TestMinimumCompactionLagKeepsEveryVersion(t *testing.T) {
 }
 
 func TestNativeTTLGivesKafkaConsumersATombstone(t *testing.T) {
-	t.Parallel()
 	for _, format := range []control.Format{control.FormatTransactions, control.NewestFormat()} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			t.Parallel()
-			s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = format })
-			s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
-			ctx, cache, c, write := within(t), s.connect().Cache("t"), s.dial(), s.writer("t")
-			_, err := cache.Put(ctx, "session", []byte("v"), client.TTL(time.Millisecond))
-			must(t, err)
-			await.True(t, "the expiry to be written", func() bool { return c.listOffset("t", -1) == 2 })
-			if found := c.listOffset("t", 0); found != 1 {
-				t.Errorf("a search by time found offset %d, want the tombstone at 1", found)
-			}
-			expectTombstone := func(when string) {
-				if r := s.fetch("t", 1)[0]; string(r.Key) != "session" || r.Value != nil {
-					t.Errorf("%s: the first record is of %s, want the tombstone", when, r.Key)
+			simulate(t, func(t *testing.T) {
+				s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = format })
+				s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
+				ctx, cache, c, write := within(t), s.connect().Cache("t"), s.dial(), s.writer("t")
+				_, err := cache.Put(ctx, "session", []byte("v"), client.TTL(time.Millisecond))
+				must(t, err)
+				await.True(t, "the expiry to be written", func() bool { return c.listOffset("t", -1) == 2 })
+				if found := c.listOffset("t", 0); found != 1 {
+					t.Errorf("a search by time found offset %d, want the tombstone at 1", found)
 				}
-			}
-			write(0, "hot", "v")
-			expectTombstone("at first")
-			await.True(t, "compaction to relocate the tombstone", func() bool {
-				write(0, "hot", strings.Repeat("x", 16<<10))
-				return c.listOffset("t", -2) > 0
+				expectTombstone := func(when string) {
+					if r := s.fetch("t", 1)[0]; string(r.Key) != "session" || r.Value != nil {
+						t.Errorf("%s: the first record is of %s, want the tombstone", when, r.Key)
+					}
+				}
+				write(0, "hot", "v")
+				expectTombstone("at first")
+				await.True(t, "compaction to relocate the tombstone", func() bool {
+					write(0, "hot", strings.Repeat("x", 16<<10))
+					return c.listOffset("t", -2) > 0
+				})
+				expectTombstone("after compaction")
 			})
-			expectTombstone("after compaction")
 		})
 	}
 }

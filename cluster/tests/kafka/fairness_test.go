@@ -13,7 +13,10 @@ import (
 )
 
 func TestFetchServesThePartitionThatWaitedLongest(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFetchServesThePartitionThatWaitedLongest)
+}
+
+func testFetchServesThePartitionThatWaitedLongest(t *testing.T) {
 	const partitions, busy, batches = 16, 4, 24
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", partitions)
@@ -74,7 +77,10 @@ func TestFetchServesThePartitionThatWaitedLongest(t *testing.T) {
 }
 
 func TestNewGroupWaitsForMembersAsLongAsKafka(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNewGroupWaitsForMembersAsLongAsKafka)
+}
+
+func testNewGroupWaitsForMembersAsLongAsKafka(t *testing.T) {
 	g := startNode(t, local.KafkaTLS).group("g")
 	g.describe() // starts the coordinator
 	began := time.Now()

@@ -45,7 +45,10 @@ func (g *groupClient) fetchRequest(topic string) *kmsg.OffsetFetchRequest {
 }
 
 func TestGroupsAreListedDescribedAndDeleted(t *testing.T) {
-	t.Parallel()
+	simulate(t, testGroupsAreListedDescribedAndDeleted)
+}
+
+func testGroupsAreListedDescribedAndDeleted(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.createTopic("Old", 1)
@@ -84,7 +87,10 @@ func TestGroupsAreListedDescribedAndDeleted(t *testing.T) {
 }
 
 func TestInvalidCommitsAreRefusedAndOldVersionsWork(t *testing.T) {
-	t.Parallel()
+	simulate(t, testInvalidCommitsAreRefusedAndOldVersionsWork)
+}
+
+func testInvalidCommitsAreRefusedAndOldVersionsWork(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	g, c := s.group("g"), s.dial()
@@ -115,7 +121,10 @@ func TestInvalidCommitsAreRefusedAndOldVersionsWork(t *testing.T) {
 }
 
 func TestGroupsFollowGrantsAndNamespaces(t *testing.T) {
-	t.Parallel()
+	simulate(t, testGroupsFollowGrantsAndNamespaces)
+}
+
+func testGroupsFollowGrantsAndNamespaces(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	s.createTopic("mine", 1)
 	s.createTopic("secret", 1)
@@ -157,7 +166,10 @@ func TestGroupsFollowGrantsAndNamespaces(t *testing.T) {
 }
 
 func TestNoKeyReachesTheCacheOfGroups(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNoKeyReachesTheCacheOfGroups)
+}
+
+func testNoKeyReachesTheCacheOfGroups(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.group("g").join("t")
 	if _, err := s.connect().Info(within(t), control.KafkaGroupsLog); !errors.Is(err, code.NotFound) {
@@ -174,6 +186,7 @@ func TestNoKeyReachesTheCacheOfGroups(t *testing.T) {
 	}
 	cfg := s.context.Client()
 	cfg.APIKey = s.newKey("manager", grant("*", token.Manage))
+	cfg.Dial = s.dialContext
 	manager, err := control.NewClient(cfg)
 	must(t, err)
 	defer manager.Close()

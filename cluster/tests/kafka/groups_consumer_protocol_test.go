@@ -148,7 +148,10 @@ func TestConsumerProtocolRebalancesAcrossAFailover(t *testing.T) {
 }
 
 func TestConsumerProtocolFollowsNewTopicsAndPartitions(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConsumerProtocolFollowsNewTopicsAndPartitions)
+}
+
+func testConsumerProtocolFollowsNewTopicsAndPartitions(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	f := s.fleet()
 	s.createTopic("t1", 1) // franz-go joins only once some topic matches
@@ -167,7 +170,10 @@ func TestConsumerProtocolFollowsNewTopicsAndPartitions(t *testing.T) {
 }
 
 func TestGroupChangesItsProtocolOnlyWhileEmpty(t *testing.T) {
-	t.Parallel()
+	simulate(t, testGroupChangesItsProtocolOnlyWhileEmpty)
+}
+
+func testGroupChangesItsProtocolOnlyWhileEmpty(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	g := s.group("g")
@@ -222,7 +228,10 @@ func TestGroupChangesItsProtocolOnlyWhileEmpty(t *testing.T) {
 }
 
 func TestConsumerProtocolFollowsGrantsAndTheSessionTimeout(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConsumerProtocolFollowsGrantsAndTheSessionTimeout)
+}
+
+func testConsumerProtocolFollowsGrantsAndTheSessionTimeout(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	s.createTopic("t", 1)
 	s.createTopic("secret", 1)

@@ -38,6 +38,7 @@ func runFranzGoETL(t *testing.T, test string) {
 		t.Skip("under the race detector, this load outlasts the timeouts of franz-go's test")
 	}
 	binary := filepath.Join(t.TempDir(), "kgo.test")
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see what the go command reads
 	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
 		t.Fatalf("build franz-go's tests: %v\n%s", err, out)
 	}

@@ -28,7 +28,10 @@ func (s *server) dialCoordinator() *socket {
 }
 
 func TestGroupRequestsHaveEveryVersionOfKafka36(t *testing.T) {
-	t.Parallel()
+	simulate(t, testGroupRequestsHaveEveryVersionOfKafka36)
+}
+
+func testGroupRequestsHaveEveryVersionOfKafka36(t *testing.T) {
 	served := map[kmsg.Key]kmsg.ApiVersionsResponseApiKey{}
 	for _, k := range startNode(t, local.KafkaDev).dial().call(0, &kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse).ApiKeys {
 		served[kmsg.Key(k.ApiKey)] = k
@@ -45,7 +48,10 @@ func TestGroupRequestsHaveEveryVersionOfKafka36(t *testing.T) {
 }
 
 func TestRestartedStaticLeaderSkipsTheAssignment(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRestartedStaticLeaderSkipsTheAssignment)
+}
+
+func testRestartedStaticLeaderSkipsTheAssignment(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dialCoordinator()
 	join := func(version int16) *kmsg.JoinGroupResponse {
 		r := c.call(version, &kmsg.JoinGroupRequest{
@@ -71,7 +77,10 @@ func TestRestartedStaticLeaderSkipsTheAssignment(t *testing.T) {
 }
 
 func TestCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
-	t.Parallel()
+	simulate(t, testCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne)
+}
+
+func testCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", partitions)
 	g, c := s.group("g"), s.dialCoordinator()
@@ -119,7 +128,10 @@ func TestCommitsKeepTheirLeaderEpochInEveryVersionThatHasOne(t *testing.T) {
 }
 
 func TestDescribedGroupsHaveAuthorizedOperationsOnRequest(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDescribedGroupsHaveAuthorizedOperationsOnRequest)
+}
+
+func testDescribedGroupsHaveAuthorizedOperationsOnRequest(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dialCoordinator()
 	for asked, want := range map[bool]int32{false: math.MinInt32, true: 1<<3 | 1<<6 | 1<<8} { // read, delete, describe
 		r := c.call(5, &kmsg.DescribeGroupsRequest{Groups: []string{"g"}, IncludeAuthorizedOperations: asked}).(*kmsg.DescribeGroupsResponse)
@@ -147,7 +159,10 @@ func (s *server) commitForAll(groups []string, topic string) {
 }
 
 func TestOneRequestNamesAllGroupsOfATenant(t *testing.T) {
-	t.Parallel()
+	simulate(t, testOneRequestNamesAllGroupsOfATenant)
+}
+
+func testOneRequestNamesAllGroupsOfATenant(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	const existing = 2000

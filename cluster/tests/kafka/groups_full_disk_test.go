@@ -19,7 +19,10 @@ import (
 )
 
 func TestFirstGroupDrainsABacklogOnAFullDiskAndLeavesSomeReserve(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFirstGroupDrainsABacklogOnAFullDiskAndLeavesSomeReserve)
+}
+
+func testFirstGroupDrainsABacklogOnAFullDiskAndLeavesSomeReserve(t *testing.T) {
 	const reserve = 1 << 20
 	disk := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	s := startNode(t, local.KafkaDev, func(c *node.Config) {

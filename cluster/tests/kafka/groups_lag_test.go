@@ -34,6 +34,7 @@ func TestLagOfAPartlyCommittedGroupIsALowerBound(t *testing.T) {
 	if g := awaitLags(t, s.control, "billing", "t/0:4+6"); g.Lag != 6 || g.Uncommitted != 20 || !g.LagIsLowerBound || len(g.Unassigned) != 2 {
 		t.Errorf("got %+v", g)
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	rules, err := os.ReadFile("../../../deploy/monitoring/alerts.yaml")
 	must(t, err)
 	for metric, value := range map[string]string{"margay_kafka_group_lag_records": "6", "margay_kafka_group_uncommitted_records": "20"} {
@@ -100,8 +101,9 @@ func TestHintAtKafkaGroupsWithASlowListing(t *testing.T) {
 	}
 }
 
-func TestListingOfGroupsSpansPages(t *testing.T) {
-	t.Parallel()
+func TestListingOfGroupsSpansPages(t *testing.T) { simulate(t, testListingOfGroupsSpansPages) }
+
+func testListingOfGroupsSpansPages(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 12) // so that pages end at their limit of rows
 	names := make([]string, 1100)
@@ -124,7 +126,10 @@ func TestListingOfGroupsSpansPages(t *testing.T) {
 }
 
 func TestExpiredRecordsAtTheEndAreNoLag(t *testing.T) {
-	t.Parallel()
+	simulate(t, testExpiredRecordsAtTheEndAreNoLag)
+}
+
+func testExpiredRecordsAtTheEndAreNoLag(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("stream", 1)
 	s.createTopic("table", 1, "cleanup.policy", "compact,delete", "retention.ms", "1000")

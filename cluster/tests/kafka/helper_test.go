@@ -82,11 +82,35 @@ func startNode(tb testing.TB, mode string, opts ...margaytest.Option) *server {
 	address := ports.Address(free[0])
 	listen := func(c *node.Config) { c.Kafka = &node.Kafka{Listen: address, Dev: mode == local.KafkaDev} }
 	n := margaytest.Start(tb, append([]margaytest.Option{listen}, opts...)...)
-	s := &server{tb: tb, seeds: []string{address}, secure: mode == local.KafkaTLS, context: n.Context(), connect: n.Connect, node: n}
-	s.control, err = control.NewClient(s.context.Client())
-	must(tb, err)
-	tb.Cleanup(s.control.Close)
-	return s
+	if len(n.ClientOptions()) == 0 && os.Getenv("MARGAY_TEST_SKIP_PROCESSES") != "" {
+		tb.Skip("needs real sockets for its programs or clients, and MARGAY_TEST_SKIP_PROCESSES is set")
+	}
+	return &server{
+		tb: tb, seeds: []string{address}, secure: mode == local.KafkaTLS,
+		context: n.Context(), control: n.Control(), connect: n.Connect, node: n,
+	}
+}
+
+// dialContext opens a TCP connection on the server's network, which may be simulated.
+func (s *server) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if s.node == nil {
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	return s.node.Network().DialContext(ctx, network, address)
+}
+
+// dialKafka opens a connection to a listener, with TLS if the server has it.
+func (s *server) dialKafka(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := s.dialContext(ctx, network, address)
+	if err != nil || !s.secure {
+		return c, err
+	}
+	secured := tls.Client(c, s.tls())
+	// A handshake that began in a read would hold a mutex against the writer, and stop virtual time.
+	if err := secured.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return secured, nil
 }
 
 // startCluster runs three brokers as processes.
@@ -112,8 +136,14 @@ func (s *server) franz(opts ...kgo.Opt) *kgo.Client {
 func (s *server) franzAs(user, key string, opts ...kgo.Opt) *kgo.Client {
 	s.tb.Helper()
 	all := []kgo.Opt{kgo.SeedBrokers(s.seeds...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0)}
+	switch {
+	case s.node != nil:
+		all = append(all, kgo.Dialer(s.dialKafka), kgo.WithDecompressor(newDecompressor()))
+	case s.secure: // unlike a dialer, this lets a test set kgo.DialTimeout
+		all = append(all, kgo.DialTLSConfig(s.tls()))
+	}
 	if s.secure {
-		all = append(all, kgo.DialTLSConfig(s.tls()), kgo.SASL(plain.Auth{User: user, Pass: key}.AsMechanism()))
+		all = append(all, kgo.SASL(plain.Auth{User: user, Pass: key}.AsMechanism()))
 	}
 	c, err := kgo.NewClient(append(all, opts...)...)
 	must(s.tb, err)
@@ -186,7 +216,7 @@ type socket struct {
 // dial connects to the first broker, and does not log in.
 func (s *server) dial() *socket {
 	s.tb.Helper()
-	c, err := new(net.Dialer).DialContext(within(s.tb), "tcp", s.seeds[0])
+	c, err := s.dialContext(within(s.tb), "tcp", s.seeds[0])
 	must(s.tb, err)
 	if s.secure {
 		c = tls.Client(c, s.tls())

@@ -11,7 +11,9 @@ import (
 )
 
 // The test is not parallel, because it measures the whole process, including the clients' sockets.
-func TestIdleConsumersAreCheap(t *testing.T) {
+func TestIdleConsumersAreCheap(t *testing.T) { simulate(t, testIdleConsumersAreCheap) }
+
+func testIdleConsumersAreCheap(t *testing.T) {
 	consumers := 1000
 	if testing.Short() {
 		consumers = 200

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/local"
 	"margay.dev/node"
 	"margay.dev/wire"
@@ -100,6 +101,10 @@ func TestNativeRecordsNeverScatterALog(t *testing.T) {
 }
 
 func TestOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
+	simulate(t, testOperatorDecidesAboutKeysOfUnknownOrigin)
+}
+
+func testOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
 	var log logBuffer
 	s, raise := startHeldBack(t, &log)
 	s.createSharded(control.PresetStream, "orders")
@@ -143,6 +148,10 @@ func TestOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
 }
 
 func TestUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
+	simulate(t, testUndoIsRefusedAfterAKafkaProducerHasScattered)
+}
+
+func testUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
 	s, raise := startHeldBack(t, &logBuffer{})
 	for _, name := range []string{"before", "after"} {
 		s.createSharded(control.PresetStream, name)
@@ -157,6 +166,10 @@ func TestUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
 }
 
 func TestKafkaProducerScattersDuringAnUndo(t *testing.T) {
+	simulate(t, testKafkaProducerScattersDuringAnUndo)
+}
+
+func testKafkaProducerScattersDuringAnUndo(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	c := s.connect()
 	for i := range 8 {
@@ -183,6 +196,10 @@ func TestKafkaProducerScattersDuringAnUndo(t *testing.T) {
 
 // A listener remembers its Scatter. If it sent that before format version 4, an undo erases it.
 func TestMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
+	simulate(t, testMisplacedKeyWithAnErasedDeclarationScattersAgain)
+}
+
+func testMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createSharded(control.PresetStream, "orders")
 	s.misplaceNatively("orders")
@@ -192,7 +209,7 @@ func TestMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
 	ctx := within(t)
 	_, info, err := s.oldClientLookup("orders")
 	must(t, err)
-	conn, err := session.DialTLS(ctx, nil, s.node.Address(), s.tls(), session.Config{})
+	conn, err := scenario.Dial(ctx, s.node, s.tls(), session.Config{})
 	must(t, err)
 	defer func() { _ = conn.Close(0, "") }()
 	listener, err := session.Greet(ctx, conn, "listener", wire.FeatureKafkaProducers)
@@ -229,7 +246,10 @@ func TestClientStopsAskingEveryShardAfterAnUndo(t *testing.T) {
 }
 
 func TestScatteredReadMayExceedASmallFrame(t *testing.T) {
-	t.Parallel()
+	simulate(t, testScatteredReadMayExceedASmallFrame)
+}
+
+func testScatteredReadMayExceedASmallFrame(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createSharded(control.PresetStream, "orders")
 	write := s.writer("orders")

@@ -49,8 +49,9 @@ func grant(resource string, actions ...token.Action) token.Grant {
 	return token.Grant{Actions: actions, Resource: defaultUser + "/" + resource}
 }
 
-func TestLoginNeedsValidUserAndKey(t *testing.T) {
-	t.Parallel()
+func TestLoginNeedsValidUserAndKey(t *testing.T) { simulate(t, testLoginNeedsValidUserAndKey) }
+
+func testLoginNeedsValidUserAndKey(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	key := s.newKey("app", grant("*", token.Publish))
 	for name, c := range map[string][2]string{
@@ -88,7 +89,10 @@ func TestLoginNeedsValidUserAndKey(t *testing.T) {
 }
 
 func TestPlaintextListenerNeedsALoginAndWarns(t *testing.T) {
-	t.Parallel()
+	simulate(t, testPlaintextListenerNeedsALoginAndWarns)
+}
+
+func testPlaintextListenerNeedsALoginAndWarns(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	file, err := os.Create(log)
 	must(t, err)
@@ -116,8 +120,9 @@ func TestPlaintextListenerNeedsALoginAndWarns(t *testing.T) {
 	}
 }
 
-func TestGrantsAndRevocationApply(t *testing.T) {
-	t.Parallel()
+func TestGrantsAndRevocationApply(t *testing.T) { simulate(t, testGrantsAndRevocationApply) }
+
+func testGrantsAndRevocationApply(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	for _, name := range []string{"in", "out", "keyed", "secret"} {
 		s.createTopic(name, 1)

@@ -197,6 +197,7 @@ func (s *loginSite) enroll(way, name string, life time.Duration, grants ...token
 func (s *server) controlAs(key string) *control.Client {
 	cfg := s.context.Client()
 	cfg.APIKey = key
+	cfg.Dial = s.dialContext
 	c, err := control.NewClient(cfg)
 	must(s.tb, err)
 	s.tb.Cleanup(c.Close)

@@ -62,8 +62,9 @@ func TestSaramaReadsWithoutAskingForVersions(t *testing.T) {
 	}
 }
 
-func TestTopicsAreFoundByID(t *testing.T) {
-	t.Parallel()
+func TestTopicsAreFoundByID(t *testing.T) { simulate(t, testTopicsAreFoundByID) }
+
+func testTopicsAreFoundByID(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	s.createTopic("Orders", 1)
 	c := s.dial()
@@ -90,7 +91,10 @@ func TestTopicsAreFoundByID(t *testing.T) {
 }
 
 func TestAuthorizedOperationsFollowTheGrants(t *testing.T) {
-	t.Parallel()
+	simulate(t, testAuthorizedOperationsFollowTheGrants)
+}
+
+func testAuthorizedOperationsFollowTheGrants(t *testing.T) {
 	const (
 		read, write, create, idempotent = 1 << 3, 1 << 4, 1 << 5, 1 << 12
 		describe, change                = 1<<8 | 1<<10, 1<<6 | 1<<7 | 1<<11
@@ -124,8 +128,9 @@ func TestAuthorizedOperationsFollowTheGrants(t *testing.T) {
 	}
 }
 
-func TestInternalTopicsAreRefused(t *testing.T) {
-	t.Parallel()
+func TestInternalTopicsAreRefused(t *testing.T) { simulate(t, testInternalTopicsAreRefused) }
+
+func testInternalTopicsAreRefused(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dial()
 	for _, name := range []string{"__consumer_offsets", "__transaction_state"} {
 		expectCode(t, "describe "+name, c.topicMetadata(9, topicNamed(name)).ErrorCode, kerr.InvalidTopicException)
@@ -138,7 +143,10 @@ func TestInternalTopicsAreRefused(t *testing.T) {
 }
 
 func TestFetchOfAnInvalidNameGetsACodeThatConsumersHandle(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFetchOfAnInvalidNameGetsACodeThatConsumersHandle)
+}
+
+func testFetchOfAnInvalidNameGetsACodeThatConsumersHandle(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dial()
 	expectCode(t, "fetch", c.fetch("no spaces", 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 }

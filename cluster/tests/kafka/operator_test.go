@@ -95,7 +95,7 @@ func expectError(tb testing.TB, what string, err error, want code.Code) {
 // awaitMetrics waits until the control plane's metrics have all the lines.
 func (s *server) awaitMetrics(lines ...string) {
 	s.tb.Helper()
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true}}
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true, DialContext: s.dialContext}}
 	base, _, _ := strings.Cut(s.context.HTTP, ",")
 	eventually(s.tb, fmt.Sprint("the metrics have ", lines), func() bool {
 		t, err := s.control.Token(within(s.tb))
@@ -113,7 +113,10 @@ func (s *server) awaitMetrics(lines ...string) {
 }
 
 func TestOperatorSeesResetsAndDeletesGroup(t *testing.T) {
-	t.Parallel()
+	simulate(t, testOperatorSeesResetsAndDeletesGroup)
+}
+
+func testOperatorSeesResetsAndDeletesGroup(t *testing.T) {
 	const name = "a/b %41"
 	s := startNode(t, local.KafkaDev)
 	expectError(t, "delete before any group exists", deleteGroup(t, s.control, name), code.NotFound)
@@ -190,7 +193,10 @@ func TestOperatorSeesResetsAndDeletesGroup(t *testing.T) {
 }
 
 func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
-	t.Parallel()
+	simulate(t, testOperatorNeedsGrantsOnTheLogsOfAGroup)
+}
+
+func testOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	g := s.group("g")
 	for _, topic := range []string{"mine", "Secret"} {
@@ -202,6 +208,7 @@ func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	keyed.Keys = []string{"k"}
 	cfg := s.context.Client()
 	cfg.APIKey = s.newKey("app", grant("mine", token.Subscribe), grant("*", token.Publish), keyed)
+	cfg.Dial = s.dialContext
 	limited, err := control.NewClient(cfg)
 	must(t, err)
 	defer limited.Close()
@@ -232,8 +239,9 @@ func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	}
 }
 
-func TestResetChangesOnlyTheNamedLog(t *testing.T) {
-	t.Parallel()
+func TestResetChangesOnlyTheNamedLog(t *testing.T) { simulate(t, testResetChangesOnlyTheNamedLog) }
+
+func testResetChangesOnlyTheNamedLog(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	g := s.group("g")
 	s.createTopic("Orders", partitions)
@@ -248,7 +256,7 @@ func TestResetChangesOnlyTheNamedLog(t *testing.T) {
 	must(t, err)
 	r.Header.Set("Authorization", "Bearer "+login.Token)
 	r.Header.Set("Content-Type", "application/json")
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true}}
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true, DialContext: s.dialContext}}
 	response, err := web.Do(r)
 	must(t, err)
 	defer response.Body.Close()

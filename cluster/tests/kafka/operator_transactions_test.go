@@ -31,7 +31,7 @@ func (s *server) findTransactions(c *control.Client) int {
 	s.tb.Helper()
 	login, err := c.Token(within(s.tb))
 	must(s.tb, err)
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true}}
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true, DialContext: s.dialContext}}
 	var page control.KafkaTransactionPage
 	eventually(s.tb, "every coordinator responds", func() bool {
 		r, err := http.NewRequestWithContext(within(s.tb), http.MethodGet, s.context.HTTP+"/v1/kafka-transactions", http.NoBody)
@@ -79,6 +79,7 @@ func TestOperatorSeesAndAbortsTransaction(t *testing.T) {
 	withKey := func(name string, g token.Grant) *control.Client {
 		cfg := s.context.Client()
 		cfg.APIKey = s.newKey(name, g)
+		cfg.Dial = s.dialContext
 		c, err := control.NewClient(cfg)
 		must(t, err)
 		t.Cleanup(c.Close)

@@ -123,7 +123,10 @@ func TestIdempotentKcatOutlivesItsTopic(t *testing.T) {
 }
 
 func TestPipelinedBatchDoesNotOvertakeARefusedFirstBatch(t *testing.T) {
-	t.Parallel()
+	simulate(t, testPipelinedBatchDoesNotOvertakeARefusedFirstBatch)
+}
+
+func testPipelinedBatchDoesNotOvertakeARefusedFirstBatch(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	first, second := batchOf(producerAt{id: 42, sequence: 7}, "a"), batchOf(producerAt{id: 42, sequence: 8}, "b")
@@ -141,10 +144,13 @@ func TestPipelinedBatchDoesNotOvertakeARefusedFirstBatch(t *testing.T) {
 }
 
 func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
+	simulate(t, testShortLivedProducersBlockNoNewcomer)
+}
+
+func testShortLivedProducersBlockNoNewcomer(t *testing.T) {
 	if process.RaceDetector() {
 		t.Skip("under the race detector, this many batches outlast the broker's longest timeout")
 	}
-	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	const connections, each = 50, 202
@@ -183,8 +189,9 @@ func TestShortLivedProducersBlockNoNewcomer(t *testing.T) {
 	}
 }
 
-func TestProduceReportsTheLogStart(t *testing.T) {
-	t.Parallel()
+func TestProduceReportsTheLogStart(t *testing.T) { simulate(t, testProduceReportsTheLogStart) }
+
+func testProduceReportsTheLogStart(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()

@@ -31,7 +31,10 @@ func expectOffset(tb testing.TB, what string, got kmsg.ProduceResponseTopicParti
 }
 
 func TestRetriesGetTheirOriginalOffset(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRetriesGetTheirOriginalOffset)
+}
+
+func testRetriesGetTheirOriginalOffset(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -68,7 +71,10 @@ func (s *server) seedProducer(topic string, id int64, sequence uint64) {
 }
 
 func TestIdempotenceSurvivesTheSequenceWrap(t *testing.T) {
-	t.Parallel()
+	simulate(t, testIdempotenceSurvivesTheSequenceWrap)
+}
+
+func testIdempotenceSurvivesTheSequenceWrap(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.seedProducer("t", 42, 3<<31-2)
@@ -84,7 +90,10 @@ func TestIdempotenceSurvivesTheSequenceWrap(t *testing.T) {
 }
 
 func TestQuotaDelaysPipelinedBatchesWithoutReordering(t *testing.T) {
-	t.Parallel()
+	simulate(t, testQuotaDelaysPipelinedBatchesWithoutReordering)
+}
+
+func testQuotaDelaysPipelinedBatchesWithoutReordering(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	for topic, id := range map[string]int64{"idempotent": 42, "plain": -1} {
 		s.createTopic(topic, 1)
@@ -193,7 +202,10 @@ func TestConsumerIsSentAwayByAnIsolatedLeader(t *testing.T) {
 
 // franz-go starts at sequence 0 again, with the same epoch, if a topic is purged from the client.
 func TestRestartedSequencesAreNotTakenForRetries(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRestartedSequencesAreNotTakenForRetries)
+}
+
+func testRestartedSequencesAreNotTakenForRetries(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	for _, batches := range []int{10, 300} { // inside and beyond the shard's window
 		topic := fmt.Sprint("t", batches)
@@ -212,7 +224,10 @@ func TestRestartedSequencesAreNotTakenForRetries(t *testing.T) {
 
 // The window of retries belongs to the shard, so a new connection does not widen it.
 func TestOnlyTheLastFiveBatchesCanBeRetried(t *testing.T) {
-	t.Parallel()
+	simulate(t, testOnlyTheLastFiveBatchesCanBeRetried)
+}
+
+func testOnlyTheLastFiveBatchesCanBeRetried(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	at := func(sequence int32) []byte { return batchOf(producerAt{id: 42, sequence: sequence}, "x") }

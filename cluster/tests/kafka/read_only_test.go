@@ -30,7 +30,10 @@ func expectNewSite(t *testing.T, request string, message *string) {
 }
 
 func TestReadOnlySiteHasKafkaClientsRetryUntilItIsLifted(t *testing.T) {
-	t.Parallel()
+	simulate(t, testReadOnlySiteHasKafkaClientsRetryUntilItIsLifted)
+}
+
+func testReadOnlySiteHasKafkaClientsRetryUntilItIsLifted(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c, g, p := s.dial(), s.group("g"), s.rawProducer("id")
@@ -82,7 +85,10 @@ func TestReadOnlySiteHasKafkaClientsRetryUntilItIsLifted(t *testing.T) {
 }
 
 func TestReadOnlySiteNamesTheNewSiteToKafkaAdmins(t *testing.T) {
-	t.Parallel()
+	simulate(t, testReadOnlySiteNamesTheNewSiteToKafkaAdmins)
+}
+
+func testReadOnlySiteNamesTheNewSiteToKafkaAdmins(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.makeReadOnly()

@@ -62,7 +62,9 @@ func TestGrantsMatchRealTopicNames(t *testing.T) {
 	all := []token.Action{token.Publish, token.Subscribe, token.Manage}
 	as := s.context
 	as.APIKey = s.newKey("app", grant("shop-*", all...), grant("Payments.EU", all...))
-	rest, err := control.NewClient(as.Client())
+	cfg := as.Client()
+	cfg.Dial = s.dialContext
+	rest, err := control.NewClient(cfg)
 	must(t, err)
 	defer rest.Close()
 	streams := rest.Logs(control.PresetStream)

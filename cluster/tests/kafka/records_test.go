@@ -22,7 +22,10 @@ import (
 )
 
 func TestRecordsKeepTheirContentWithEveryCodec(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRecordsKeepTheirContentWithEveryCodec)
+}
+
+func testRecordsKeepTheirContentWithEveryCodec(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	at := time.UnixMilli(1_700_000_000_123)
 	for name, codec := range map[string]kgo.CompressionCodec{
@@ -50,7 +53,10 @@ func TestRecordsKeepTheirContentWithEveryCodec(t *testing.T) {
 }
 
 func TestKafkaConsumerFollowsNativePublisher(t *testing.T) {
-	t.Parallel()
+	simulate(t, testKafkaConsumerFollowsNativePublisher)
+}
+
+func testKafkaConsumerFollowsNativePublisher(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	consumer, p := s.franz(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(time.Minute)), s.connect().Publisher("t")
@@ -68,7 +74,10 @@ func TestKafkaConsumerFollowsNativePublisher(t *testing.T) {
 }
 
 func TestBatchBeyondTheNativeRecordLimitStaysWhole(t *testing.T) {
-	t.Parallel()
+	simulate(t, testBatchBeyondTheNativeRecordLimitStaysWhole)
+}
+
+func testBatchBeyondTheNativeRecordLimitStaysWhole(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -81,7 +90,10 @@ func TestBatchBeyondTheNativeRecordLimitStaysWhole(t *testing.T) {
 }
 
 func TestProduceWithoutAcksIsStoredAfterTheClientLeaves(t *testing.T) {
-	t.Parallel()
+	simulate(t, testProduceWithoutAcksIsStoredAfterTheClientLeaves)
+}
+
+func testProduceWithoutAcksIsStoredAfterTheClientLeaves(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -117,7 +129,10 @@ func lastOffset(tb testing.TB, p kmsg.FetchResponseTopicPartition) int64 {
 }
 
 func TestFetchPassesExpiredRecordsAtTheEnd(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFetchPassesExpiredRecordsAtTheEnd)
+}
+
+func testFetchPassesExpiredRecordsAtTheEnd(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p := s.connect().Publisher("t")
@@ -149,8 +164,9 @@ func (c *socket) listOffset(topic string, millis int64) int64 {
 	return p.Offset
 }
 
-func TestSeekingAndDeletingRecords(t *testing.T) {
-	t.Parallel()
+func TestSeekingAndDeletingRecords(t *testing.T) { simulate(t, testSeekingAndDeletingRecords) }
+
+func testSeekingAndDeletingRecords(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -193,7 +209,10 @@ func TestSeekingAndDeletingRecords(t *testing.T) {
 }
 
 func TestSmallFetchLimitsStarveNoPartition(t *testing.T) {
-	t.Parallel()
+	simulate(t, testSmallFetchLimitsStarveNoPartition)
+}
+
+func testSmallFetchLimitsStarveNoPartition(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 8)
 	p := s.franz(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(4<<10))
@@ -213,7 +232,10 @@ func TestSmallFetchLimitsStarveNoPartition(t *testing.T) {
 
 // The listener converts records before they are fetched. That must not show in any response.
 func TestFetchesAtRandomOffsetsAndLimitsSkipNothing(t *testing.T) {
-	t.Parallel()
+	simulate(t, testFetchesAtRandomOffsetsAndLimitsSkipNothing)
+}
+
+func testFetchesAtRandomOffsetsAndLimitsSkipNothing(t *testing.T) {
 	const batches, size = 60, 10_000
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 2)

@@ -67,7 +67,10 @@ func TestKcatReadsAllOfATopicThatIsCreatedAgain(t *testing.T) {
 
 // librdkafka ignores a lower number of partitions unless the topic's id has changed.
 func TestTopicThatReturnsWithFewerPartitionsHasANewID(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTopicThatReturnsWithFewerPartitionsHasANewID)
+}
+
+func testTopicThatReturnsWithFewerPartitionsHasANewID(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 4)
 	c := s.dial()
@@ -83,7 +86,10 @@ func TestTopicThatReturnsWithFewerPartitionsHasANewID(t *testing.T) {
 }
 
 func TestPositionInADeletedLogIsRefusedOnce(t *testing.T) {
-	t.Parallel()
+	simulate(t, testPositionInADeletedLogIsRefusedOnce)
+}
+
+func testPositionInADeletedLogIsRefusedOnce(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.produceNumbered("old", 20)
@@ -114,7 +120,10 @@ func TestPositionInADeletedLogIsRefusedOnce(t *testing.T) {
 }
 
 func TestDeleteRecordsRefusesAnOffsetOfADeletedLog(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDeleteRecordsRefusesAnOffsetOfADeletedLog)
+}
+
+func testDeleteRecordsRefusesAnOffsetOfADeletedLog(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.produceNumbered("old", 20)

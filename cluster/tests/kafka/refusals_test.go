@@ -27,7 +27,10 @@ func rawRequest(key kmsg.Key, version int16, body []byte) []byte {
 }
 
 func TestBadRequestsCloseOnlyTheirConnection(t *testing.T) {
-	t.Parallel()
+	simulate(t, testBadRequestsCloseOnlyTheirConnection)
+}
+
+func testBadRequestsCloseOnlyTheirConnection(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	bystander := s.dial()
@@ -62,7 +65,10 @@ func TestBadRequestsCloseOnlyTheirConnection(t *testing.T) {
 }
 
 func TestUnsupportedFeaturesFailAtOnce(t *testing.T) {
-	t.Parallel()
+	simulate(t, testUnsupportedFeaturesFailAtOnce)
+}
+
+func testUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -75,8 +81,9 @@ func TestUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	}
 }
 
-func TestSilentConnectionIsClosed(t *testing.T) {
-	t.Parallel()
+func TestSilentConnectionIsClosed(t *testing.T) { simulate(t, testSilentConnectionIsClosed) }
+
+func testSilentConnectionIsClosed(t *testing.T) {
 	s := startNode(t, local.KafkaTLS, func(c *node.Config) { c.Limits.AuthTimeout = 100 * time.Millisecond })
 	s.secure = false // not even a handshake
 	s.dial().expectClosed()

@@ -161,7 +161,9 @@ func TestReadsByKeySeeWhatKcatOverwrote(t *testing.T) {
 	s.expectValues("orders", want)
 }
 
-func TestScatteredListSpansPages(t *testing.T) {
+func TestScatteredListSpansPages(t *testing.T) { simulate(t, testScatteredListSpansPages) }
+
+func testScatteredListSpansPages(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createSharded(control.PresetStream, "orders")
 	cache, write := s.connect().Cache("orders"), s.writer("orders")
@@ -184,6 +186,10 @@ func TestScatteredListSpansPages(t *testing.T) {
 }
 
 func TestScatteredLogRefusesWhatNeedsOneShardPerKey(t *testing.T) {
+	simulate(t, testScatteredLogRefusesWhatNeedsOneShardPerKey)
+}
+
+func testScatteredLogRefusesWhatNeedsOneShardPerKey(t *testing.T) {
 	var log logBuffer
 	s := startNode(t, local.KafkaDev, log.capture)
 	s.createSharded(control.PresetStream, "orders")
@@ -244,6 +250,10 @@ func TestScatteredLogRefusesWhatNeedsOneShardPerKey(t *testing.T) {
 }
 
 func TestCompactedTombstoneDoesNotReviveAnotherShardsValue(t *testing.T) {
+	simulate(t, testCompactedTombstoneDoesNotReviveAnotherShardsValue)
+}
+
+func testCompactedTombstoneDoesNotReviveAnotherShardsValue(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", scatteredShards, "cleanup.policy", "compact", "segment.bytes", "16384", "delete.retention.ms", "1")
 	c, ctx, write := s.connect(), within(t), s.writer("t")
@@ -277,7 +287,10 @@ func TestCompactedTombstoneDoesNotReviveAnotherShardsValue(t *testing.T) {
 
 // An expiry is later than the value that another shard has received meanwhile, but it is no deletion.
 func TestExpiryDoesNotDeleteAnotherShardsValue(t *testing.T) {
-	t.Parallel()
+	simulate(t, testExpiryDoesNotDeleteAnotherShardsValue)
+}
+
+func testExpiryDoesNotDeleteAnotherShardsValue(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	c, ctx, write := s.connect(), within(t), s.writer("t")
 	caches := s.control.Logs(control.PresetCache)
@@ -317,6 +330,10 @@ func TestExpiryDoesNotDeleteAnotherShardsValue(t *testing.T) {
 }
 
 func TestTrimmedValueDoesNotReviveAnotherShardsValue(t *testing.T) {
+	simulate(t, testTrimmedValueDoesNotReviveAnotherShardsValue)
+}
+
+func testTrimmedValueDoesNotReviveAnotherShardsValue(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createSharded(control.PresetStream, "orders")
 	c, write := s.connect(), s.writer("orders")
@@ -329,6 +346,10 @@ func TestTrimmedValueDoesNotReviveAnotherShardsValue(t *testing.T) {
 }
 
 func TestNativeCacheExplainsItsRefusalOfAMisplacedKey(t *testing.T) {
+	simulate(t, testNativeCacheExplainsItsRefusalOfAMisplacedKey)
+}
+
+func testNativeCacheExplainsItsRefusalOfAMisplacedKey(t *testing.T) {
 	var log logBuffer
 	s := startNode(t, local.KafkaDev, log.capture)
 	s.createSharded(control.PresetCache, "sessions")

@@ -47,8 +47,9 @@ func (c *socket) expectResults(what string, r *kmsg.FetchRequest, want string) *
 	return out
 }
 
-func TestSessionReportsOnlyNews(t *testing.T) {
-	t.Parallel()
+func TestSessionReportsOnlyNews(t *testing.T) { simulate(t, testSessionReportsOnlyNews) }
+
+func testSessionReportsOnlyNews(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 3)
 	c := s.dial()
@@ -87,7 +88,10 @@ func TestSessionReportsOnlyNews(t *testing.T) {
 }
 
 func TestConnectionHasOneSessionUntilItCloses(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConnectionHasOneSessionUntilItCloses)
+}
+
+func testConnectionHasOneSessionUntilItCloses(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -120,7 +124,10 @@ func (f *fetchSizes) small() bool {
 }
 
 func TestIdleConsumerOfManyPartitionsListsNone(t *testing.T) {
-	t.Parallel()
+	simulate(t, testIdleConsumerOfManyPartitionsListsNone)
+}
+
+func testIdleConsumerOfManyPartitionsListsNone(t *testing.T) {
 	perTopic := int32(1000)
 	if testing.Short() || process.RaceDetector() {
 		perTopic = 10

@@ -16,7 +16,10 @@ import (
 )
 
 func TestRemoteStorageConfigsTierATopic(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRemoteStorageConfigsTierATopic)
+}
+
+func testRemoteStorageConfigsTierATopic(t *testing.T) {
 	url := "file://" + t.TempDir()
 	s := startNode(t, local.KafkaDev, margaytest.With(func(c *node.Config) { c.Tier.URL = url }))
 	s.createTopic("old", 1)

@@ -17,8 +17,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestConsumersPassAnAcceptedLoss(t *testing.T) {
-	t.Parallel()
+func TestConsumersPassAnAcceptedLoss(t *testing.T) { simulate(t, testConsumersPassAnAcceptedLoss) }
+
+func testConsumersPassAnAcceptedLoss(t *testing.T) {
 	store := t.TempDir()
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.Tier.URL = "file://" + store })
 	_, err := s.control.ClaimTier(within(t), control.TierClaimRequest{})

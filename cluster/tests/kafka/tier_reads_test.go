@@ -58,7 +58,7 @@ func (s *server) searchLeader(millis int64) (offset int64) {
 	s.tb.Helper()
 	eventually(s.tb, "a broker leads the partition", func() bool {
 		return slices.ContainsFunc(s.seeds, func(seed string) bool {
-			c := (&server{tb: s.tb, seeds: []string{seed}}).dial()
+			c := (&server{tb: s.tb, seeds: []string{seed}, node: s.node}).dial()
 			defer c.Close()
 			found := c.search(8, millis)[0]
 			offset = found.Offset
@@ -149,7 +149,10 @@ func (s *server) expectTimestamps() {
 }
 
 func TestTieredTopicIsReadFromTheStore(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTieredTopicIsReadFromTheStore)
+}
+
+func testTieredTopicIsReadFromTheStore(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.fillTiered()
 	s.expectArchive("first")

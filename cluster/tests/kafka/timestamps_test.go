@@ -35,7 +35,10 @@ func (c *socket) expectFound(version int16, millis, offset, timestamp int64) {
 }
 
 func TestSearchByTimeUsesTheRecordsTimestamps(t *testing.T) {
-	t.Parallel()
+	simulate(t, testSearchByTimeUsesTheRecordsTimestamps)
+}
+
+func testSearchByTimeUsesTheRecordsTimestamps(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	const day = 24 * 3600 * 1000
@@ -72,7 +75,10 @@ func TestSearchByTimeUsesTheRecordsTimestamps(t *testing.T) {
 }
 
 func TestListOffsetsRefusesWhatKafkaRefuses(t *testing.T) {
-	t.Parallel()
+	simulate(t, testListOffsetsRefusesWhatKafkaRefuses)
+}
+
+func testListOffsetsRefusesWhatKafkaRefuses(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	c := s.dial()
@@ -86,7 +92,10 @@ func TestListOffsetsRefusesWhatKafkaRefuses(t *testing.T) {
 }
 
 func TestSearchByTimeFindsRelocatedRecords(t *testing.T) {
-	t.Parallel()
+	simulate(t, testSearchByTimeFindsRelocatedRecords)
+}
+
+func testSearchByTimeFindsRelocatedRecords(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
 	producer, c := s.franz(kgo.ProducerBatchCompression(kgo.NoCompression())), s.dial()

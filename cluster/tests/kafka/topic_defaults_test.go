@@ -32,7 +32,10 @@ func (s *server) dialAs(key string) *socket {
 }
 
 func TestTopicsAreNotCreatedOnUseByDefault(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTopicsAreNotCreatedOnUseByDefault)
+}
+
+func testTopicsAreNotCreatedOnUseByDefault(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	c := s.dialAs(s.context.APIKey)
 	expectCode(t, "use", c.use("t", true), kerr.UnknownTopicOrPartition)

@@ -63,7 +63,10 @@ func (p *rawProducer) writeLarge(topic string) {
 }
 
 func TestEndOffsetMovesOverATransactionInOneStep(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEndOffsetMovesOverATransactionInOneStep)
+}
+
+func testEndOffsetMovesOverATransactionInOneStep(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p, reader := s.rawProducer("id"), s.dial()
@@ -87,7 +90,10 @@ func TestEndOffsetMovesOverATransactionInOneStep(t *testing.T) {
 }
 
 func TestEndOffsetIncludesACommitThatAnotherTopicShows(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEndOffsetIncludesACommitThatAnotherTopicShows)
+}
+
+func testEndOffsetIncludesACommitThatAnotherTopicShows(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("small", 1)
 	s.createTopic("large", 1)
@@ -135,7 +141,10 @@ func (h *listedHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ t
 }
 
 func TestConsumerThatStartsAtTheEndDuringATransactionSkipsNothing(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConsumerThatStartsAtTheEndDuringATransactionSkipsNothing)
+}
+
+func testConsumerThatStartsAtTheEndDuringATransactionSkipsNothing(t *testing.T) {
 	s, p, _ := startProcessor(t)
 	var listed listedHook
 	consumer := s.franz(kgo.ConsumeTopics("out"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.WithHooks(&listed))
@@ -183,7 +192,10 @@ func TestDeadMembersTransactionStopsNoReader(t *testing.T) {
 }
 
 func TestEndOffsetLeavesAFirstTransactionAlone(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEndOffsetLeavesAFirstTransactionAlone)
+}
+
+func testEndOffsetLeavesAFirstTransactionAlone(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p := s.rawProducer("first")
@@ -209,7 +221,10 @@ func (c *socket) endBeforeFetch() int16 {
 }
 
 func TestEndOffsetDoesNotHoldUpAFetch(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEndOffsetDoesNotHoldUpAFetch)
+}
+
+func testEndOffsetDoesNotHoldUpAFetch(t *testing.T) {
 	s, _, _ := startProcessor(t)
 	c := s.dial()
 	// A stall of the machine can spoil an attempt.
@@ -226,7 +241,10 @@ func TestEndOffsetDoesNotHoldUpAFetch(t *testing.T) {
 const awaitOpen = control.KafkaAwaitOpen + "=true"
 
 func TestConfigMakesEndOffsetsWaitForOpenTransactions(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConfigMakesEndOffsetsWaitForOpenTransactions)
+}
+
+func testConfigMakesEndOffsetsWaitForOpenTransactions(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("in", 1)
 	s.createTopic("out", 1, pairs(awaitOpen)...)
@@ -254,7 +272,10 @@ func TestConfigMakesEndOffsetsWaitForOpenTransactions(t *testing.T) {
 
 // An earlier release would ignore the config.
 func TestConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConfigForEndOffsetsNeedsItsFormatVersion)
+}
+
+func testConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTiering })
 	s.createTopic("off", 1, control.KafkaAwaitOpen, "false")
 	c := s.dial()
@@ -264,7 +285,10 @@ func TestConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
 }
 
 func TestSuccessorThatFencesItsPredecessorMissesNoState(t *testing.T) {
-	t.Parallel()
+	simulate(t, testSuccessorThatFencesItsPredecessorMissesNoState)
+}
+
+func testSuccessorThatFencesItsPredecessorMissesNoState(t *testing.T) {
 	s, p, member := startProcessor(t)
 	expectCode(t, "TxnOffsetCommit", p.sendOffset(member, "in", 2), nil)
 	successor := s.rawProducer(p.name)

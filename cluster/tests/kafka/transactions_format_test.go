@@ -37,7 +37,10 @@ func (s *server) expectFormat(want control.Format) {
 }
 
 func TestRefusedTopicKeepsTheFormatVersion(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRefusedTopicKeepsTheFormatVersion)
+}
+
+func testRefusedTopicKeepsTheFormatVersion(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("plain", 1)
 	_, err := s.control.Tenancy().SetQuota(within(t), "default", 0, control.Quota{Logs: 1})
@@ -50,7 +53,10 @@ func TestRefusedTopicKeepsTheFormatVersion(t *testing.T) {
 }
 
 func TestNativeRequestsCheckTheConfigForEndOffsets(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNativeRequestsCheckTheConfigForEndOffsets)
+}
+
+func testNativeRequestsCheckTheConfigForEndOffsets(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	must(t, s.applyConfigs("t", awaitOpen))
 	s.expectFormat(control.FormatAwaitOpen)
@@ -67,7 +73,10 @@ func TestNativeRequestsCheckTheConfigForEndOffsets(t *testing.T) {
 }
 
 func TestHeldFormatRefusesTheConfigBeforeAnyChange(t *testing.T) {
-	t.Parallel()
+	simulate(t, testHeldFormatRefusesTheConfigBeforeAnyChange)
+}
+
+func testHeldFormatRefusesTheConfigBeforeAnyChange(t *testing.T) {
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTiering })
 	s.createTopic("old", 1)
 	for _, stream := range []string{"old", "new"} {

@@ -15,7 +15,10 @@ import (
 )
 
 func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTransactionalIDAndTimeoutLimits)
+}
+
+func testTransactionalIDAndTimeoutLimits(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	longest := strings.Repeat("x", 255)
@@ -40,7 +43,10 @@ func TestTransactionalIDAndTimeoutLimits(t *testing.T) {
 }
 
 func TestSettingCapsTransactionTimeouts(t *testing.T) {
-	t.Parallel()
+	simulate(t, testSettingCapsTransactionTimeouts)
+}
+
+func testSettingCapsTransactionTimeouts(t *testing.T) {
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.Kafka.MaxTransactionTimeout = time.Hour })
 	p := s.rawProducer("id")
 	p.timeout += time.Millisecond

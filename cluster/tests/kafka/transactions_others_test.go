@@ -20,7 +20,10 @@ import (
 // These tests cover what a slow or abandoned transaction does to other clients.
 
 func TestOpenTransactionDoesNotStopRetention(t *testing.T) {
-	t.Parallel()
+	simulate(t, testOpenTransactionDoesNotStopRetention)
+}
+
+func testOpenTransactionDoesNotStopRetention(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	// The time limit only makes the checks frequent.
 	s.createTopic("t", 1, "retention.bytes", fmt.Sprint(4<<20), "retention.ms", "2000")

@@ -24,7 +24,10 @@ import (
 )
 
 func TestTransactionIsInvisibleUntilItsCommit(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTransactionIsInvisibleUntilItsCommit)
+}
+
+func testTransactionIsInvisibleUntilItsCommit(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("in", 1)
 	s.createTopic("out", 1)
@@ -69,7 +72,10 @@ func TestTransactionIsInvisibleUntilItsCommit(t *testing.T) {
 }
 
 func TestNewProducerFencesItsPredecessor(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNewProducerFencesItsPredecessor)
+}
+
+func testNewProducerFencesItsPredecessor(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	old, g := s.rawProducer("id"), s.group("g")
@@ -90,8 +96,9 @@ func TestNewProducerFencesItsPredecessor(t *testing.T) {
 	g.expectOffsets("")
 }
 
-func TestTimeoutAbortsATransaction(t *testing.T) {
-	t.Parallel()
+func TestTimeoutAbortsATransaction(t *testing.T) { simulate(t, testTimeoutAbortsATransaction) }
+
+func testTimeoutAbortsATransaction(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p := s.rawProducer("id")
@@ -115,7 +122,10 @@ func TestTimeoutAbortsATransaction(t *testing.T) {
 // Flink commits a checkpoint's transaction from another process, perhaps twice, and finds the ids that it
 // must abort by the partitions' producers.
 func TestAnotherProcessFindsAndCommitsATransactionAfterARestart(t *testing.T) {
-	t.Parallel()
+	simulate(t, testAnotherProcessFindsAndCommitsATransactionAfterARestart)
+}
+
+func testAnotherProcessFindsAndCommitsATransactionAfterARestart(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	s.rawProducer("idle")
@@ -151,7 +161,10 @@ func TestAnotherProcessFindsAndCommitsATransactionAfterARestart(t *testing.T) {
 // A client that gets no response sends its request again on a new connection. The original may then arrive
 // during the next transaction (KAFKA-17754).
 func TestLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
-	t.Parallel()
+	simulate(t, testLateRequestsDoNotReachTheNextTransaction)
+}
+
+func testLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
 	p, g := s.rawProducer("id"), s.group("g")
@@ -177,7 +190,10 @@ func TestLateRequestsDoNotReachTheNextTransaction(t *testing.T) {
 // Kafka Streams restores a store from its changelog as soon as it has the assignment.
 // Package coordinator shows in virtual time that the assignment does not come earlier.
 func TestNewOwnerGetsItsPartitionOnceTheFormerOwnerCommits(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNewOwnerGetsItsPartitionOnceTheFormerOwnerCommits)
+}
+
+func testNewOwnerGetsItsPartitionOnceTheFormerOwnerCommits(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("in", 1)
 	s.createTopic("changelog", 1)
@@ -219,7 +235,10 @@ func (s *server) isStable(group string) bool {
 }
 
 func TestTransactionEndsAlthoughATopicIsDeleted(t *testing.T) {
-	t.Parallel()
+	simulate(t, testTransactionEndsAlthoughATopicIsDeleted)
+}
+
+func testTransactionEndsAlthoughATopicIsDeleted(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("kept", 1)
 	s.createTopic("gone", 1)
@@ -235,8 +254,9 @@ func TestTransactionEndsAlthoughATopicIsDeleted(t *testing.T) {
 	s.expectRecords("gone")
 }
 
-func TestTransactionsFollowGrants(t *testing.T) {
-	t.Parallel()
+func TestTransactionsFollowGrants(t *testing.T) { simulate(t, testTransactionsFollowGrants) }
+
+func testTransactionsFollowGrants(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	s.createTopic("mine", 1)
 	s.createTopic("secret", 1)

@@ -92,7 +92,10 @@ func TestUnusualRecordsAreReplicatedAndReadByBothProtocols(t *testing.T) {
 }
 
 func TestUnusualRecordsSurviveCompaction(t *testing.T) {
-	t.Parallel()
+	simulate(t, testUnusualRecordsSurviveCompaction)
+}
+
+func testUnusualRecordsSurviveCompaction(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
 	producer, ctx := s.franz(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression())), within(t)
@@ -131,7 +134,10 @@ func TestUnusualRecordsSurviveCompaction(t *testing.T) {
 }
 
 func TestUnusualRecordsAreDeliveredByAQueue(t *testing.T) {
-	t.Parallel()
+	simulate(t, testUnusualRecordsAreDeliveredByAQueue)
+}
+
+func testUnusualRecordsAreDeliveredByAQueue(t *testing.T) {
 	s, ctx := startNode(t, local.KafkaDev), within(t)
 	_, err := s.control.CreateQueue(ctx, "default", "default", control.QueueSpec{Name: "q", Shards: new(1)})
 	must(t, err)
@@ -153,7 +159,10 @@ func TestUnusualRecordsAreDeliveredByAQueue(t *testing.T) {
 }
 
 func TestConfiguredLimitsOfKeysAndHeadersApplyToKafkaProducers(t *testing.T) {
-	t.Parallel()
+	simulate(t, testConfiguredLimitsOfKeysAndHeadersApplyToKafkaProducers)
+}
+
+func testConfiguredLimitsOfKeysAndHeadersApplyToKafkaProducers(t *testing.T) {
 	s := startNode(t, local.KafkaDev, func(c *node.Config) {
 		c.Limits.Records.Key, c.Limits.Records.Headers, c.Limits.Records.HeaderBytes = 32, 2, 100
 	})
@@ -193,7 +202,10 @@ func (l *capturedLog) String() string {
 }
 
 func TestInvalidRecordsAreNamedInTheResponseAndTheLog(t *testing.T) {
-	t.Parallel()
+	simulate(t, testInvalidRecordsAreNamedInTheResponseAndTheLog)
+}
+
+func testInvalidRecordsAreNamedInTheResponseAndTheLog(t *testing.T) {
 	var log capturedLog
 	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	s.createTopic("t", 1, "cleanup.policy", "compact")
@@ -208,7 +220,10 @@ func TestInvalidRecordsAreNamedInTheResponseAndTheLog(t *testing.T) {
 }
 
 func TestInitProducerIDNeedsIDAndEpochTogether(t *testing.T) {
-	t.Parallel()
+	simulate(t, testInitProducerIDNeedsIDAndEpochTogether)
+}
+
+func testInitProducerIDNeedsIDAndEpochTogether(t *testing.T) {
 	c := startNode(t, local.KafkaDev).dial()
 	ask := func(id int64, epoch int16) *kmsg.InitProducerIDResponse {
 		return c.call(4, &kmsg.InitProducerIDRequest{ProducerID: id, ProducerEpoch: epoch}).(*kmsg.InitProducerIDResponse)

@@ -121,10 +121,7 @@ func benchNode(b *testing.B) *margaytest.Node {
 	b.Helper()
 	n := margaytest.Start(b)
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		b.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	spec := control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever), Ack: new(control.AckLeader)}
 	if _, err := api.CreateStream(b.Context(), cc.Tenant, cc.Namespace, spec); err != nil {

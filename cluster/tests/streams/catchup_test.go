@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/storage/vfs"
@@ -23,6 +24,10 @@ const dueNote = 5500 * time.Millisecond
 // A filtered subscription reports its position while it scans a long history without a match. After
 // a disconnect, the reader resumes there instead of restarting the scan.
 func TestFilteredCatchUpReportsItsPosition(t *testing.T) {
+	scenario.Run(t, testFilteredCatchUpReportsItsPosition)
+}
+
+func testFilteredCatchUpReportsItsPosition(t *testing.T) {
 	var slow atomic.Bool
 	read := make(chan struct{}) // closed when the first read of the history may end
 	disk := faultfs.Wrap(vfs.OS(), &faultfs.Rule{

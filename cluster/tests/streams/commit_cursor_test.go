@@ -9,12 +9,17 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
 
 func TestCommitCursorMovesEveryShard(t *testing.T) {
+	scenario.Run(t, testCommitCursorMovesEveryShard)
+}
+
+func testCommitCursorMovesEveryShard(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(4)})
 	c := n.Connect()
@@ -38,6 +43,10 @@ func TestCommitCursorMovesEveryShard(t *testing.T) {
 }
 
 func TestCommitCursorStopsAtATruncation(t *testing.T) {
+	scenario.Run(t, testCommitCursorStopsAtATruncation)
+}
+
+func testCommitCursorStopsAtATruncation(t *testing.T) {
 	trio.Skip(t, "rolls back the only copy")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})

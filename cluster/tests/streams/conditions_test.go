@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
@@ -41,7 +42,7 @@ func wantConflict(t *testing.T, err error, version uint64) {
 // tombstone, has expired or was trimmed, also after a restart. An absent key can always be created.
 func TestVersions(t *testing.T) {
 	for _, storage := range []string{control.StorageDisk, control.StorageMemory} {
-		t.Run(storage, func(t *testing.T) {
+		scenario.Case(t, storage, func(t *testing.T) {
 			var clk clock
 			n := margaytest.Start(t, clk.node())
 			create(t, n, control.StreamSpec{Name: "s", Storage: &storage})
@@ -101,7 +102,9 @@ func TestVersions(t *testing.T) {
 
 // In each shard, all conditions of one PublishBatch call hold or nothing is stored. Shards are
 // independent.
-func TestConditionsOfOneCall(t *testing.T) {
+func TestConditionsOfOneCall(t *testing.T) { scenario.Run(t, testConditionsOfOneCall) }
+
+func testConditionsOfOneCall(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2)})
 	c := n.Connect()
@@ -156,7 +159,9 @@ type increment struct {
 // Many writers compare and set one key concurrently, across restarts. The log must be one chain:
 // each record follows the version that its writer read, exactly one write per version is stored,
 // and every result is accurate.
-func TestCompareAndSet(t *testing.T) {
+func TestCompareAndSet(t *testing.T) { scenario.Run(t, testCompareAndSet) }
+
+func testCompareAndSet(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(16 << 10))})
 	const writers, each = 50, 30
@@ -243,7 +248,9 @@ func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 }
 
 // A flag that does not fit its batch fails only that publish, with a reason.
-func TestBadConditions(t *testing.T) {
+func TestBadConditions(t *testing.T) { scenario.Run(t, testBadConditions) }
+
+func testBadConditions(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	_, _ = n.Connect().Cache("s").Get(within(t), "a") // waits until the key index is built
@@ -299,7 +306,9 @@ func TestBadConditions(t *testing.T) {
 
 // An existing log's key index is built while others publish. A conditional publish waits only for
 // that.
-func TestFirstConditionOfAnOldLog(t *testing.T) {
+func TestFirstConditionOfAnOldLog(t *testing.T) { scenario.Run(t, testFirstConditionOfAnOldLog) }
+
+func testFirstConditionOfAnOldLog(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(256 << 10))})
 	c := n.Connect()

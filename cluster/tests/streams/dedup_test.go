@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -36,7 +37,7 @@ func TestDedupWindow(t *testing.T) {
 		},
 	}
 	for name, happens := range between {
-		t.Run(name, func(t *testing.T) {
+		scenario.Case(t, name, func(t *testing.T) {
 			var clk clock
 			n := margaytest.Start(t, clk.node())
 			create(t, n, control.StreamSpec{Name: "s", DedupWindow: new(control.Duration(100 * time.Second)), SegmentBytes: new(int64(4 << 10))})
@@ -67,10 +68,7 @@ func TestDedupWindow(t *testing.T) {
 func patch(t *testing.T, n *margaytest.Node, name string, p control.StreamPatch) {
 	t.Helper()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	s, err := api.Stream(within(t), cc.Tenant, cc.Namespace, name)
 	if err != nil {
@@ -83,7 +81,9 @@ func patch(t *testing.T, n *margaytest.Node, name string, p control.StreamPatch)
 
 // S7: if many publish with one id, one record is stored, even across restarts. Every
 // acknowledgement has its position.
-func TestDedupIDsOfManyPublishers(t *testing.T) {
+func TestDedupIDsOfManyPublishers(t *testing.T) { scenario.Run(t, testDedupIDsOfManyPublishers) }
+
+func testDedupIDsOfManyPublishers(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(16 << 10))})
 	const publishers, ids = 6, 300
@@ -157,7 +157,9 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 }
 
 // An id counts only within its shard. Records without an id are unaffected.
-func TestDedupIDsAreScopedToAShard(t *testing.T) {
+func TestDedupIDsAreScopedToAShard(t *testing.T) { scenario.Run(t, testDedupIDsAreScopedToAShard) }
+
+func testDedupIDsAreScopedToAShard(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(8)})
 	p := n.Connect().Publisher("s")

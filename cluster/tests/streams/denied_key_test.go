@@ -6,13 +6,16 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
-func TestDeniedKeyFailsAlone(t *testing.T) {
+func TestDeniedKeyFailsAlone(t *testing.T) { scenario.Run(t, testDeniedKeyFailsAlone) }
+
+func testDeniedKeyFailsAlone(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	p := limited(t, n, "default", token.Grant{

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -66,7 +67,9 @@ func cursors(t *testing.T, c *client.Client, stream string) []client.Cursor {
 
 // A durable subscription resumes at its cursor, from any client and after any restart. A new one
 // starts at the requested position.
-func TestDurableResumes(t *testing.T) {
+func TestDurableResumes(t *testing.T) { scenario.Run(t, testDurableResumes) }
+
+func testDurableResumes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	fill(t, n.Connect(), "orders", 0, 10)
@@ -106,7 +109,10 @@ func TestDurableResumes(t *testing.T) {
 
 // The position is committed every second, so a crash repeats at most that much.
 func TestPositionsAreCommittedAutomatically(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testPositionsAreCommittedAutomatically)
+}
+
+func testPositionsAreCommittedAutomatically(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	fill(t, n.Connect(), "orders", 0, 10)
@@ -129,8 +135,9 @@ func TestPositionsAreCommittedAutomatically(t *testing.T) {
 }
 
 // A subscription that has reached its requested end can still be committed, even by a later reader.
-func TestCommitAfterTheEnd(t *testing.T) {
-	t.Parallel()
+func TestCommitAfterTheEnd(t *testing.T) { scenario.Run(t, testCommitAfterTheEnd) }
+
+func testCommitAfterTheEnd(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(4)})
 	fill(t, n.Connect(), "orders", 0, 40)
@@ -152,8 +159,9 @@ func TestCommitAfterTheEnd(t *testing.T) {
 }
 
 // A commit returns even if the receive buffer is full and its response follows unread records.
-func TestCommitWithAFullBuffer(t *testing.T) {
-	t.Parallel()
+func TestCommitWithAFullBuffer(t *testing.T) { scenario.Run(t, testCommitWithAFullBuffer) }
+
+func testCommitWithAFullBuffer(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	c := n.Connect()
@@ -178,7 +186,10 @@ func TestCommitWithAFullBuffer(t *testing.T) {
 
 // A holder that loses its connection or broker keeps the name, and misses and repeats no record.
 func TestDurableOverLostConnections(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testDurableOverLostConnections)
+}
+
+func testDurableOverLostConnections(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	c := n.Connect()
@@ -195,7 +206,9 @@ func TestDurableOverLostConnections(t *testing.T) {
 	}
 }
 
-func TestCursorsAreDeleted(t *testing.T) {
+func TestCursorsAreDeleted(t *testing.T) { scenario.Run(t, testCursorsAreDeleted) }
+
+func testCursorsAreDeleted(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(2)})
 	c := n.Connect()
@@ -225,7 +238,9 @@ func TestCursorsAreDeleted(t *testing.T) {
 }
 
 // A cursor that retention has overtaken gets a gap and resumes at the earliest record.
-func TestRetentionOvertakesACursor(t *testing.T) {
+func TestRetentionOvertakesACursor(t *testing.T) { scenario.Run(t, testRetentionOvertakesACursor) }
+
+func testRetentionOvertakesACursor(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", SegmentBytes: new(int64(4 << 10))})
 	c := n.Connect()
@@ -248,7 +263,9 @@ func TestRetentionOvertakesACursor(t *testing.T) {
 
 // Cancelling a subscription or losing its client promptly frees its resources in the broker: within
 // a second on an idle machine, and always long before the idle timeout.
-func TestDurableIsReleased(t *testing.T) {
+func TestDurableIsReleased(t *testing.T) { scenario.Run(t, testDurableIsReleased) }
+
+func testDurableIsReleased(t *testing.T) {
 	trio.Skip(t, "counts the subscriptions of several shards in one broker's metrics")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(2)})
@@ -272,7 +289,9 @@ func TestDurableIsReleased(t *testing.T) {
 
 // A cursor that is unused for 30 days of the log's time expires. If a clock jump expires a cursor
 // in use, its holder recreates it at its current position.
-func TestCursorsExpire(t *testing.T) {
+func TestCursorsExpire(t *testing.T) { scenario.Run(t, testCursorsExpire) }
+
+func testCursorsExpire(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
@@ -302,7 +321,9 @@ func TestCursorsExpire(t *testing.T) {
 }
 
 // A token without subscribe can neither list nor delete cursors.
-func TestCursorsNeedTheGrant(t *testing.T) {
+func TestCursorsNeedTheGrant(t *testing.T) { scenario.Run(t, testCursorsNeedTheGrant) }
+
+func testCursorsNeedTheGrant(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	subscribe(t, n.Connect(), "orders", client.Durable("ears"))

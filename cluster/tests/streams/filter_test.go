@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
 	"margay.dev/wire/await"
@@ -43,7 +44,7 @@ func deviceKey(i int) string {
 // switch between them and across a restart, with or without compression.
 func TestFilters(t *testing.T) {
 	for _, compression := range []client.Compression{client.NoCompression, client.Zstd} {
-		t.Run(fmt.Sprint("compression ", compression), func(t *testing.T) {
+		scenario.Case(t, fmt.Sprint("compression ", compression), func(t *testing.T) {
 			n := margaytest.Start(t)
 			create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(64 << 10))})
 			const total = 3000
@@ -102,7 +103,9 @@ func byNumber(a, b string) int {
 
 // A filtered subscription without matches still ends at the high-water mark, and its position
 // advances.
-func TestFilteredPosition(t *testing.T) {
+func TestFilteredPosition(t *testing.T) { scenario.Run(t, testFilteredPosition) }
+
+func testFilteredPosition(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -126,7 +129,9 @@ func TestFilteredPosition(t *testing.T) {
 }
 
 // A subscription's filters must be within its token's grant, and so must a publish's key.
-func TestKeyGrants(t *testing.T) {
+func TestKeyGrants(t *testing.T) { scenario.Run(t, testKeyGrants) }
+
+func testKeyGrants(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := limited(t, n, "default", token.Grant{
@@ -166,6 +171,10 @@ func TestKeyGrants(t *testing.T) {
 // An expired record is not delivered, from history or after a restart. A delayed one is delivered
 // at once.
 func TestExpiredRecordsAreNotDelivered(t *testing.T) {
+	scenario.Run(t, testExpiredRecordsAreNotDelivered)
+}
+
+func testExpiredRecordsAreNotDelivered(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()

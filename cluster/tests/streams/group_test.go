@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -149,7 +150,7 @@ func TestPublishersShareFlushes(t *testing.T) {
 			return func() { <-done }
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		scenario.Case(t, name, func(t *testing.T) {
 			g := newGate()
 			n := margaytest.Start(t, g.option())
 			create(t, n, control.StreamSpec{Name: "s"})
@@ -173,7 +174,9 @@ func TestPublishersShareFlushes(t *testing.T) {
 
 // A hundred publishes wait for one flush, and half are cancelled. Those return during the flush,
 // the others return their offsets after it, and nothing leaks.
-func TestHalfOfTheWaitersCancel(t *testing.T) {
+func TestHalfOfTheWaitersCancel(t *testing.T) { scenario.Run(t, testHalfOfTheWaitersCancel) }
+
+func testHalfOfTheWaitersCancel(t *testing.T) {
 	g := newGate()
 	n := margaytest.Start(t, g.option())
 	create(t, n, control.StreamSpec{Name: "s"})

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/router/hash"
 	"margay.dev/wire/await"
@@ -30,8 +31,9 @@ func startGrowing(t *testing.T, shards int) *growing {
 	t.Helper()
 	g := &growing{Node: margaytest.Start(t), t: t}
 	create(t, g.Node, control.StreamSpec{Name: "s", Shards: &shards})
+	cc := g.Context()
 	var err error
-	g.api, err = admin.FromContext(g.Context())
+	g.api, err = admin.New(admin.Config{HTTP: cc.HTTP, APIKey: cc.APIKey, CA: []byte(cc.CA), Dial: g.Network().DialContext})
 	g.must(err)
 	t.Cleanup(g.api.Close)
 	return g
@@ -85,7 +87,10 @@ func expectValues(t *testing.T, what string, s *client.Subscription, want []stri
 }
 
 func TestTokenOfShardZeroOfAGrownStreamResumesOnlyThatShard(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testTokenOfShardZeroOfAGrownStreamResumesOnlyThatShard)
+}
+
+func testTokenOfShardZeroOfAGrownStreamResumesOnlyThatShard(t *testing.T) {
 	g := startGrowing(t, 1)
 	g.grow(4)
 	c := g.Connect()
@@ -106,7 +111,10 @@ func TestTokenOfShardZeroOfAGrownStreamResumesOnlyThatShard(t *testing.T) {
 }
 
 func TestSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testSubscriptionsReadAddedShardsFromTheirStart)
+}
+
+func testSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 	g := startGrowing(t, 2)
 	c := g.Connect()
 	g.oneInEach(2, "old")
@@ -149,7 +157,10 @@ func TestSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 
 // The gateway turns its parameters "last" and "from" into such starts.
 func TestOlderDurableNameIgnoresItsStartInAddedShards(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testOlderDurableNameIgnoresItsStartInAddedShards)
+}
+
+func testOlderDurableNameIgnoresItsStartInAddedShards(t *testing.T) {
 	g := startGrowing(t, 1)
 	c := g.Connect()
 	subscribe(t, c, "s", client.Durable("offsets")).Close()
@@ -171,7 +182,10 @@ func TestOlderDurableNameIgnoresItsStartInAddedShards(t *testing.T) {
 }
 
 func TestCommitCursorLeavesTheReadersOfAddedShardsAlone(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testCommitCursorLeavesTheReadersOfAddedShardsAlone)
+}
+
+func testCommitCursorLeavesTheReadersOfAddedShardsAlone(t *testing.T) {
 	g := startGrowing(t, 1)
 	g.grow(2)
 	c := g.Connect()
@@ -182,7 +196,10 @@ func TestCommitCursorLeavesTheReadersOfAddedShardsAlone(t *testing.T) {
 }
 
 func TestPublisherMovesKeysInOrderAndStoresEachRecordOnce(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testPublisherMovesKeysInOrderAndStoresEachRecordOnce)
+}
+
+func testPublisherMovesKeysInOrderAndStoresEachRecordOnce(t *testing.T) {
 	g := startGrowing(t, 1)
 	c := g.Connect()
 	p, key := c.Publisher("s"), []byte(keyIn(3, 4))
@@ -227,8 +244,9 @@ func TestPublisherMovesKeysInOrderAndStoresEachRecordOnce(t *testing.T) {
 	}
 }
 
-func TestReadsByKeyOfAGrownStream(t *testing.T) {
-	t.Parallel()
+func TestReadsByKeyOfAGrownStream(t *testing.T) { scenario.Run(t, testReadsByKeyOfAGrownStream) }
+
+func testReadsByKeyOfAGrownStream(t *testing.T) {
 	g := startGrowing(t, 1)
 	ctx, k := within(t), g.Connect().Cache("s")
 	rewritten, kept, deleted := keyIn(1, 4), keyIn(2, 4), keyIn(3, 4)
@@ -277,7 +295,10 @@ func TestReadsByKeyOfAGrownStream(t *testing.T) {
 }
 
 func TestNamedPublisherKeepsToTheOriginalShards(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testNamedPublisherKeepsToTheOriginalShards)
+}
+
+func testNamedPublisherKeepsToTheOriginalShards(t *testing.T) {
 	g := startGrowing(t, 2)
 	replay := func(n uint64) *client.Publisher {
 		p := g.Connect().Publisher("s", client.ProducerName("import"))
@@ -305,8 +326,9 @@ func TestNamedPublisherKeepsToTheOriginalShards(t *testing.T) {
 	wantCode(t, err, code.Unsupported, code.ClassFatal)
 }
 
-func TestGroupsExtendToAddedShards(t *testing.T) {
-	t.Parallel()
+func TestGroupsExtendToAddedShards(t *testing.T) { scenario.Run(t, testGroupsExtendToAddedShards) }
+
+func testGroupsExtendToAddedShards(t *testing.T) {
 	g := startGrowing(t, 1)
 	ctx, q := within(t), g.Connect().Queue("s")
 	config := client.GroupConfig{From: client.PlaceLatest(), MaxAttempts: 3}

@@ -38,10 +38,7 @@ func within(t *testing.T) context.Context {
 func create(t *testing.T, n *margaytest.Node, spec control.StreamSpec) {
 	t.Helper()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if _, err := api.Logs(control.PresetStream).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec(spec)); err != nil {
 		t.Fatal(err)
@@ -51,6 +48,12 @@ func create(t *testing.T, n *margaytest.Node, spec control.StreamSpec) {
 	if _, err := c.Offsets(within(t), spec.Name); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// connectWith connects a client that has a token instead of the administrator's key.
+func connectWith(ctx context.Context, n *margaytest.Node, token string) (*client.Client, error) {
+	opts := append(n.ClientOptions(), client.WithCA([]byte(n.Context().CA)), client.WithToken(token))
+	return client.Connect(ctx, n.URL(), opts...)
 }
 
 // fill publishes n records "v0".."vn-1" and waits for all of them.

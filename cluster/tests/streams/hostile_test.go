@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
@@ -47,7 +48,9 @@ func (r *raw) headers(n *margaytest.Node, typ wire.Type, size uint32, count int)
 }
 
 // For every frame type, memory use follows the bytes received, not the declared size.
-func TestHeadersCostNoMemory(t *testing.T) {
+func TestHeadersCostNoMemory(t *testing.T) { scenario.Run(t, testHeadersCostNoMemory) }
+
+func testHeadersCostNoMemory(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n).authenticate(n)
@@ -78,7 +81,7 @@ func TestHeadersCostNoMemory(t *testing.T) {
 func TestHeadersBlockNoOtherClient(t *testing.T) {
 	const mib = 1 << 20
 	for _, size := range []int{2 * mib, mib / 4, mib / 16} {
-		t.Run(fmt.Sprint(size, " bytes"), func(t *testing.T) {
+		scenario.Case(t, fmt.Sprint(size, " bytes"), func(t *testing.T) {
 			n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 				c.Limits = broker.Limits{InFlight: 4 * mib, InFlightConnection: 2 * mib}
 			}))
@@ -99,7 +102,9 @@ func TestHeadersBlockNoOtherClient(t *testing.T) {
 }
 
 // A connection that keeps opening lanes without a token is closed, and they are not read.
-func TestLanesBeforeAuthentication(t *testing.T) {
+func TestLanesBeforeAuthentication(t *testing.T) { scenario.Run(t, testLanesBeforeAuthentication) }
+
+func testLanesBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	r := dial(t, n)
 	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1}, &wire.HelloOk{})
@@ -126,7 +131,9 @@ func TestLanesBeforeAuthentication(t *testing.T) {
 }
 
 // A subscriber cannot request a queue larger than the documented limit, which the error names.
-func TestQueueLimitsAreBounded(t *testing.T) {
+func TestQueueLimitsAreBounded(t *testing.T) { scenario.Run(t, testQueueLimitsAreBounded) }
+
+func testQueueLimitsAreBounded(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n).authenticate(n)
@@ -165,21 +172,21 @@ func (r *raw) next(l *session.Lane) (wire.Header, []byte) {
 
 // A subscription ends when its connection presents a token that no longer allows it.
 func TestSubscriptionEndsWithItsGrant(t *testing.T) {
-	n := margaytest.Start(t)
-	create(t, n, control.StreamSpec{Name: "s"})
-	p := n.Connect().Publisher("s")
 	subscribing := []token.Action{token.Subscribe}
 	for name, c := range map[string]struct {
-		token string
-		ends  code.Code // 0 if it continues
+		tenant string
+		grants []token.Grant
+		ends   code.Code // 0 if it continues
 	}{
-		"another tenant":    {n.Token("stranger", time.Hour), code.NotFound},
-		"without the grant": {n.Token("default", time.Hour, token.Grant{Actions: []token.Action{token.Publish}, Resource: "default/default/s"}), code.PermissionDenied},
-		"other keys":        {n.Token("default", time.Hour, token.Grant{Actions: subscribing, Resource: "default/default/s", Keys: []string{"b/#"}}), code.PermissionDenied},
-		"the same grant":    {n.Token("default", time.Hour, token.Grant{Actions: subscribing, Resource: "default/default/s"}), 0},
+		"another tenant":    {"stranger", nil, code.NotFound},
+		"without the grant": {"default", []token.Grant{{Actions: []token.Action{token.Publish}, Resource: "default/default/s"}}, code.PermissionDenied},
+		"other keys":        {"default", []token.Grant{{Actions: subscribing, Resource: "default/default/s", Keys: []string{"b/#"}}}, code.PermissionDenied},
+		"the same grant":    {"default", []token.Grant{{Actions: subscribing, Resource: "default/default/s"}}, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
-			// A publish is acknowledged before its fan-out, so the previous case's record may still arrive.
+		scenario.Case(t, name, func(t *testing.T) {
+			n := margaytest.Start(t)
+			create(t, n, control.StreamSpec{Name: "s"})
+			p := n.Connect().Publisher("s")
 			prefix := "a/" + name
 			r := dial(t, n).authenticate(n)
 			l := r.lane()
@@ -188,7 +195,7 @@ func TestSubscriptionEndsWithItsGrant(t *testing.T) {
 			r.want(l, &wire.Subscribe{
 				Log: info.Log, Shards: []wire.Start{{}}, Filters: []wire.Filter{{Kind: wire.FilterPattern, Value: prefix + "/#"}},
 			}, &wire.Subscribed{})
-			r.want(r.ctl, &wire.Auth{Token: c.token}, &wire.AuthOk{})
+			r.want(r.ctl, &wire.Auth{Token: n.Token(c.tenant, time.Hour, c.grants...)}, &wire.AuthOk{})
 			if _, err := p.Publish(within(t), client.Record{Key: []byte(prefix + "/1"), Value: []byte("secret")}); err != nil {
 				t.Fatal(err)
 			}
@@ -224,6 +231,10 @@ func flood(t *testing.T, n *margaytest.Node, total, size int) {
 // A subscriber that does not read delays a graceful stop by at most the grace period. Its
 // connection is then closed.
 func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
+	scenario.Run(t, testStopDoesNotWaitForStalledReaders)
+}
+
+func testStopDoesNotWaitForStalledReaders(t *testing.T) {
 	n := margaytest.Start(t) // its grace period is one second
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)
@@ -242,6 +253,10 @@ func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 // R2: a position never passes an unreported loss. Records dropped after the last delivery are
 // reported by the next progress frame at the latest, so records and gaps cover every offset.
 func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
+	scenario.Run(t, testLossIsReportedBeforeThePositionPassesIt)
+}
+
+func testLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
 	n := margaytest.Start(t, keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -41,7 +42,7 @@ func refusedConnection(t *testing.T, n *margaytest.Node) {
 	t.Helper()
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM([]byte(n.Context().CA))
-	c, err := sessiontest.Dial(within(t), n.Address(), &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}, session.Config{})
+	c, err := scenario.Dial(within(t), n, &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}, session.Config{})
 	if err == nil {
 		defer func() { _ = c.Close(0, "") }()
 		select {
@@ -63,7 +64,7 @@ func TestConnectionLimits(t *testing.T) {
 	for name, limits := range map[string]broker.Limits{
 		"total": {Connections: 2}, "address": {Connections: 10, ConnectionsPerAddress: 2},
 	} {
-		t.Run(name, func(t *testing.T) {
+		scenario.Case(t, name, func(t *testing.T) {
 			n := startLimited(t, limits)
 			create(t, n, control.StreamSpec{Name: "s"})
 			await.True(t, "the creator's connection to end", func() bool { return metric(t, n, "margay_connections") == "0" })
@@ -83,14 +84,16 @@ func TestConnectionLimits(t *testing.T) {
 }
 
 // A refused client connects automatically once there is capacity.
-func TestClientWaitsForCapacity(t *testing.T) {
+func TestClientWaitsForCapacity(t *testing.T) { scenario.Run(t, testClientWaitsForCapacity) }
+
+func testClientWaitsForCapacity(t *testing.T) {
 	trio.Skip(t, "the client connects to another broker instead of waiting")
 	n := startLimited(t, broker.Limits{Connections: 1})
 	holder := dial(t, n).authenticate(n)
 	done := make(chan error, 1)
 	go func() {
 		cc := n.Context()
-		c, err := client.Connect(within(t), "", client.WithContext(cc))
+		c, err := client.Connect(within(t), "", append(n.ClientOptions(), client.WithContext(cc))...)
 		if err == nil {
 			c.Close()
 		}
@@ -106,7 +109,9 @@ func TestClientWaitsForCapacity(t *testing.T) {
 }
 
 // A connection that presents no token in time is closed.
-func TestAuthTimeout(t *testing.T) {
+func TestAuthTimeout(t *testing.T) { scenario.Run(t, testAuthTimeout) }
+
+func testAuthTimeout(t *testing.T) {
 	n := startLimited(t, broker.Limits{AuthTimeout: 50 * time.Millisecond})
 	r := dial(t, n)
 	// On a slow link or machine, the timeout passes before the response, or even before this frame.
@@ -123,7 +128,9 @@ func TestAuthTimeout(t *testing.T) {
 }
 
 // A subscription over the limit is refused with the limit. Existing ones continue.
-func TestSubscriptionLimit(t *testing.T) {
+func TestSubscriptionLimit(t *testing.T) { scenario.Run(t, testSubscriptionLimit) }
+
+func testSubscriptionLimit(t *testing.T) {
 	n := startLimited(t, broker.Limits{Subscriptions: 3})
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -154,7 +161,9 @@ func TestSubscriptionLimit(t *testing.T) {
 }
 
 // A lane over the limit waits for another to end, because the transport admits no more.
-func TestLaneLimit(t *testing.T) {
+func TestLaneLimit(t *testing.T) { scenario.Run(t, testLaneLimit) }
+
+func testLaneLimit(t *testing.T) {
 	n := startLimited(t, broker.Limits{}, func(c *node.Config) { c.Session.MaxLanes = 3 })
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n).authenticate(n)
@@ -174,7 +183,9 @@ func TestLaneLimit(t *testing.T) {
 
 // The record limits are announced in the hello, and enforced by the broker and by the client before
 // it sends.
-func TestSizeLimits(t *testing.T) {
+func TestSizeLimits(t *testing.T) { scenario.Run(t, testSizeLimits) }
+
+func testSizeLimits(t *testing.T) {
 	limits := batch.Limits{Batch: 8 << 10, Record: 4 << 10, Key: 16, Headers: 2, HeaderBytes: 64}
 	n := startLimited(t, broker.Limits{Frame: 64 << 10, Records: limits})
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -251,7 +262,7 @@ func TestInFlightLimits(t *testing.T) {
 	for name, limits := range map[string]broker.Limits{
 		"connection": {InFlightConnection: 256 << 10}, "broker": {InFlight: 256 << 10},
 	} {
-		t.Run(name, func(t *testing.T) {
+		scenario.Case(t, name, func(t *testing.T) {
 			n := startLimited(t, limits)
 			create(t, n, control.StreamSpec{Name: "s"})
 			c := n.Connect()

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
@@ -65,7 +66,9 @@ func logged(l *lines) margaytest.Option {
 }
 
 // A connection's log lines have its id, its peer and, once known, its subject.
-func TestConnectionsAreLogged(t *testing.T) {
+func TestConnectionsAreLogged(t *testing.T) { scenario.Run(t, testConnectionsAreLogged) }
+
+func testConnectionsAreLogged(t *testing.T) {
 	var log lines
 	n := margaytest.Start(t, logged(&log))
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -113,7 +116,9 @@ func TestConnectionsAreLogged(t *testing.T) {
 }
 
 // An operator sees which subscriber was too slow.
-func TestSlowConsumerIsLogged(t *testing.T) {
+func TestSlowConsumerIsLogged(t *testing.T) { scenario.Run(t, testSlowConsumerIsLogged) }
+
+func testSlowConsumerIsLogged(t *testing.T) {
 	var log lines
 	n := margaytest.Start(t, logged(&log), keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s"})

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
 	"margay.dev/wire/await"
@@ -29,7 +30,9 @@ func counted(t *testing.T, n *margaytest.Node, sample string, want float64, exac
 }
 
 // The metrics of publishes, subscriptions and logs match the activity.
-func TestMetricsCountActivity(t *testing.T) {
+func TestMetricsCountActivity(t *testing.T) { scenario.Run(t, testMetricsCountActivity) }
+
+func testMetricsCountActivity(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", MinAck: new("leader")})
 	c := n.Connect()
@@ -65,7 +68,7 @@ func TestMetricsCountActivity(t *testing.T) {
 		t.Error("a publish with a subscribe-only token succeeded")
 	}
 	counted(t, n, `margay_errors_total{code="permission_denied"}`, 1, false)
-	if _, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken("no.such.token")); err == nil {
+	if _, err := connectWith(within(t), n, "no.such.token"); err == nil {
 		t.Error("an invalid token was accepted")
 	}
 	counted(t, n, `margay_token_verifications_total{result="invalid"}`, 1, false)
@@ -83,7 +86,7 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 		{client.PolicyCatchUp, `margay_catch_ups_total`},
 		{client.PolicyDisconnect, `margay_slow_consumers_total`},
 	} {
-		t.Run(fmt.Sprint("policy ", c.policy), func(t *testing.T) {
+		scenario.Case(t, fmt.Sprint("policy ", c.policy), func(t *testing.T) {
 			n := margaytest.Start(t, keepStalledReaders)
 			create(t, n, control.StreamSpec{Name: "s"})
 			const queue = 256 << 10

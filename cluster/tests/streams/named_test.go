@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -132,7 +133,7 @@ func (x *importer) once(n int) {
 // node was interrupted.
 func TestNamedProducer(t *testing.T) {
 	for _, skip := range []bool{true, false} {
-		t.Run(fmt.Sprintf("skips %v", skip), func(t *testing.T) {
+		scenario.Case(t, fmt.Sprintf("skips %v", skip), func(t *testing.T) {
 			n := margaytest.Start(t)
 			create(t, n, control.StreamSpec{Name: "s", Shards: new(4), SegmentBytes: new(int64(16 << 10))})
 			x := &importer{t: t, n: n, skip: skip}
@@ -157,7 +158,9 @@ func TestNamedProducer(t *testing.T) {
 
 // An idle producer resumes automatically without duplicates, after retention has deleted all its
 // records and after the shard has evicted it.
-func TestIdleProducer(t *testing.T) {
+func TestIdleProducer(t *testing.T) { scenario.Run(t, testIdleProducer) }
+
+func testIdleProducer(t *testing.T) {
 	var clk clock
 	n := margaytest.Start(t, clk.node())
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10))})

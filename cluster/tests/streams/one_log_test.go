@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
@@ -18,7 +19,7 @@ import (
 // and in order, and a final list matches the stream.
 func TestOneLogIsReadAsAStreamAndByKey(t *testing.T) {
 	for _, keep := range []string{control.KeepAll, control.KeepNewest} {
-		t.Run(keep, func(t *testing.T) {
+		scenario.Case(t, keep, func(t *testing.T) {
 			n := margaytest.Start(t)
 			create(t, n, control.StreamSpec{Name: "it", Shards: new(3), Keep: &keep})
 			testOneLog(t, n.Connect())

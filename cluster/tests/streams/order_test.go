@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/storage/segment"
@@ -38,7 +39,9 @@ func unsteady() vfs.FS {
 }
 
 // Offsets, files, deliveries and acknowledgements have the same order, whatever the disk's timing.
-func TestOneOrder(t *testing.T) {
+func TestOneOrder(t *testing.T) { scenario.Run(t, testOneOrder) }
+
+func testOneOrder(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.FS = unsteady() }))
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(1 << 20))})
 	const publishers, subscribers, maxSize = 32, 4, 100 << 10

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire"
@@ -55,6 +56,10 @@ func idOf(t *testing.T, c *client.Client, stream string) batch.LogID {
 // A last will is published if its connection breaks. It is not if the connection closes gracefully,
 // or the will is cleared or moves to another connection.
 func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
+	scenario.Run(t, testLastWillIsPublishedWhenTheConnectionIsLost)
+}
+
+func testLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
 	c := n.Connect()
@@ -106,13 +111,13 @@ type sockets struct {
 	all  []io.Closer
 }
 
-func (s *sockets) options() []client.Option {
+func (s *sockets) options(network margaytest.Network) []client.Option {
 	return []client.Option{
-		client.WithPacketConn(func(context.Context, string) (net.PacketConn, error) {
-			return add(s, func() (net.PacketConn, error) { return net.ListenPacket("udp", "127.0.0.1:0") })
+		client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
+			return add(s, func() (net.PacketConn, error) { return network.ListenPacket(ctx, "udp", "127.0.0.1:0") })
 		}),
-		client.WithTCPConn(func(_ context.Context, addr string) (net.Conn, error) {
-			return add(s, func() (net.Conn, error) { return net.Dial("tcp", addr) })
+		client.WithTCPConn(func(ctx context.Context, addr string) (net.Conn, error) {
+			return add(s, func() (net.Conn, error) { return network.DialContext(ctx, "tcp", addr) })
 		}),
 	}
 }
@@ -139,8 +144,9 @@ func (s *sockets) die() {
 }
 
 // The same through the client library, whose process dies with its sockets.
-func TestLastWillOfAClient(t *testing.T) {
-	t.Parallel()
+func TestLastWillOfAClient(t *testing.T) { scenario.Run(t, testLastWillOfAClient) }
+
+func testLastWillOfAClient(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Session.Idle = 10 * time.Second }))
 	create(t, n, control.StreamSpec{Name: "presence", Shards: new(4)})
 	s := subscribe(t, n.Connect(), "presence", client.FromEarliest())
@@ -161,7 +167,7 @@ func TestLastWillOfAClient(t *testing.T) {
 	}
 
 	var process sockets
-	dead := n.Connect(process.options()...)
+	dead := n.Connect(process.options(n.Network())...)
 	for _, v := range []string{"dead", "dead too"} {
 		if _, err := dead.LastRecord(within(t), "presence", record(v), time.Minute); err != nil {
 			t.Fatal(err)
@@ -180,7 +186,10 @@ func TestLastWillOfAClient(t *testing.T) {
 // After a restart, a session has its grace period. If it reconnects in time, its will is not
 // published and it learns of the interruption. Otherwise the will is published.
 func TestLastWillsAfterABrokerRestart(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testLastWillsAfterABrokerRestart)
+}
+
+func testLastWillsAfterABrokerRestart(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
 	alive := n.Connect()
@@ -212,6 +221,10 @@ func TestLastWillsAfterABrokerRestart(t *testing.T) {
 // A shard that reopens knows which clients are still connected. They notice nothing, and their
 // wills are not published.
 func TestLastWillsAfterAShardReopens(t *testing.T) {
+	scenario.Run(t, testLastWillsAfterAShardReopens)
+}
+
+func testLastWillsAfterAShardReopens(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
@@ -230,10 +243,7 @@ func TestLastWillsAfterAShardReopens(t *testing.T) {
 	}
 	was := generation()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if _, err := api.UpdateStream(within(t), cc.Tenant, cc.Namespace, "presence", 0, control.StreamPatch{Keep: new(control.KeepUnsettled)}); err != nil {
 		t.Fatal(err)
@@ -248,7 +258,9 @@ func TestLastWillsAfterAShardReopens(t *testing.T) {
 }
 
 // An invalid will is refused at registration, because later there is no client to report to.
-func TestLastWillsAreValidated(t *testing.T) {
+func TestLastWillsAreValidated(t *testing.T) { scenario.Run(t, testLastWillsAreValidated) }
+
+func testLastWillsAreValidated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
 	c := n.Connect()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
@@ -19,7 +20,9 @@ import (
 )
 
 // Bad input gets a typed error with a remedy and fails only itself.
-func TestBadInput(t *testing.T) {
+func TestBadInput(t *testing.T) { scenario.Run(t, testBadInput) }
+
+func testBadInput(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2)})
 	c := n.Connect()
@@ -54,7 +57,7 @@ func TestBadInput(t *testing.T) {
 	if !errors.Is(err, code.NotFound) && !errors.Is(err, code.BadRequest) {
 		t.Errorf("subscribe to a nonexistent shard = %v, want not found or a bad request", err)
 	}
-	_, err = client.Connect(ctx, n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken("not.a.token"))
+	_, err = connectWith(ctx, n, "not.a.token")
 	wantCode(t, err, code.Unauthenticated, code.ClassFatal)
 	if _, err := p.Publish(ctx, client.Record{Value: []byte("still alive")}); err != nil {
 		t.Fatal(err)
@@ -63,7 +66,9 @@ func TestBadInput(t *testing.T) {
 
 // Null, empty and large values, keys and headers are read back unchanged, with or without
 // compression.
-func TestRecordsRoundTrip(t *testing.T) {
+func TestRecordsRoundTrip(t *testing.T) { scenario.Run(t, testRecordsRoundTrip) }
+
+func testRecordsRoundTrip(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	big := make([]byte, 3<<20)
@@ -101,7 +106,9 @@ func TestRecordsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAckLevelsEndToEnd(t *testing.T) {
+func TestAckLevelsEndToEnd(t *testing.T) { scenario.Run(t, testAckLevelsEndToEnd) }
+
+func testAckLevelsEndToEnd(t *testing.T) {
 	copies := 1
 	if trio.Enabled() {
 		copies = 2
@@ -132,7 +139,9 @@ func TestAckLevelsEndToEnd(t *testing.T) {
 
 // A cancelled publish returns at once with class unknown. It is stored at most once, and later
 // publishes are unaffected.
-func TestAbandonedPublishes(t *testing.T) {
+func TestAbandonedPublishes(t *testing.T) { scenario.Run(t, testAbandonedPublishes) }
+
+func testAbandonedPublishes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -185,7 +194,9 @@ func TestAbandonedPublishes(t *testing.T) {
 }
 
 // Publishers survive restarts automatically, and every record is stored exactly once.
-func TestPublishersOverRestarts(t *testing.T) {
+func TestPublishersOverRestarts(t *testing.T) { scenario.Run(t, testPublishersOverRestarts) }
+
+func testPublishersOverRestarts(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(64 << 10))})
 	const publishers, each = 4, 1500
@@ -234,7 +245,9 @@ func TestPublishersOverRestarts(t *testing.T) {
 }
 
 // A batch is atomic within each shard, and has a result for each.
-func TestPublishBatch(t *testing.T) {
+func TestPublishBatch(t *testing.T) { scenario.Run(t, testPublishBatch) }
+
+func testPublishBatch(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(4)})
 	c := n.Connect()

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -40,7 +41,7 @@ func dial(t *testing.T, n *margaytest.Node) *raw {
 	if !pool.AppendCertsFromPEM([]byte(n.Context().CA)) {
 		t.Fatal("the context holds no CA")
 	}
-	c, err := sessiontest.Dial(within(t), n.Address(), &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}, session.Config{})
+	c, err := scenario.Dial(within(t), n, &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}, session.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,11 +72,7 @@ func (r *raw) authenticate(n *margaytest.Node) *raw {
 
 func (r *raw) authenticateWith(n *margaytest.Node, check func(*wire.HelloOk)) *raw {
 	r.t.Helper()
-	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	tok, err := api.Token(within(r.t))
 	if err != nil {
@@ -147,7 +144,9 @@ func (r *raw) alive(l *session.Lane) {
 
 // An unknown feature, type or flag, and a frame that is not a request, each get a response. The
 // connection and its other lanes stay open.
-func TestUnknownFrames(t *testing.T) {
+func TestUnknownFrames(t *testing.T) { scenario.Run(t, testUnknownFrames) }
+
+func testUnknownFrames(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	const newer = wire.Features(1 << 62)
@@ -177,7 +176,9 @@ func TestUnknownFrames(t *testing.T) {
 }
 
 // Before authentication nothing is served, and no memory is allocated for a large frame.
-func TestBeforeAuthentication(t *testing.T) {
+func TestBeforeAuthentication(t *testing.T) { scenario.Run(t, testBeforeAuthentication) }
+
+func testBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n)
@@ -205,7 +206,9 @@ func TestBeforeAuthentication(t *testing.T) {
 }
 
 // Hostile sizes close the connection, use no memory, and affect no other client.
-func TestHostileSizes(t *testing.T) {
+func TestHostileSizes(t *testing.T) { scenario.Run(t, testHostileSizes) }
+
+func testHostileSizes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	bystander := n.Connect()
@@ -245,7 +248,9 @@ func one(t *testing.T) batch.Batch {
 }
 
 // One bad publish fails only itself, whatever is wrong with it.
-func TestBadPublishFailsAlone(t *testing.T) {
+func TestBadPublishFailsAlone(t *testing.T) { scenario.Run(t, testBadPublishFailsAlone) }
+
+func testBadPublishFailsAlone(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2)})
 	r := dial(t, n).authenticate(n)
@@ -302,6 +307,10 @@ func TestBadPublishFailsAlone(t *testing.T) {
 // acknowledged with the original's position. One that skips a sequence fails with the last
 // sequence.
 func TestRetryOverConnectionsAndRestarts(t *testing.T) {
+	scenario.Run(t, testRetryOverConnectionsAndRestarts)
+}
+
+func testRetryOverConnectionsAndRestarts(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	var info wire.LogInfo
@@ -344,7 +353,9 @@ func TestRetryOverConnectionsAndRestarts(t *testing.T) {
 }
 
 // R4: the records of one PublishBatch call for a shard are one batch: stored whole or not at all.
-func TestPublishBatchIsOneBatch(t *testing.T) {
+func TestPublishBatchIsOneBatch(t *testing.T) { scenario.Run(t, testPublishBatchIsOneBatch) }
+
+func testPublishBatchIsOneBatch(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	recs := make([]client.Record, 1000)
@@ -386,7 +397,9 @@ func TestPublishBatchIsOneBatch(t *testing.T) {
 }
 
 // Completed, abandoned and refused requests leak none of a connection's lanes.
-func TestManyLanes(t *testing.T) {
+func TestManyLanes(t *testing.T) { scenario.Run(t, testManyLanes) }
+
+func testManyLanes(t *testing.T) {
 	const window = 64
 	requests := 3000
 	if !testing.Short() {
@@ -430,11 +443,7 @@ func transport(name string) string { return name + `{transport="` + sessiontest.
 // metric reads one metric of the node.
 func metric(t *testing.T, n *margaytest.Node, name string) string {
 	t.Helper()
-	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	tok, err := api.Token(within(t))
 	if err != nil {
@@ -445,7 +454,7 @@ func metric(t *testing.T, n *margaytest.Node, name string) string {
 		t.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+tok.Token)
-	tr := &http.Transport{DisableKeepAlives: true}
+	tr := &http.Transport{DisableKeepAlives: true, DialContext: n.Network().DialContext}
 	res, err := tr.RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
@@ -470,10 +479,12 @@ func metric(t *testing.T, n *margaytest.Node, name string) string {
 }
 
 // Probes need no credential, everything else does.
-func TestOpenRoutes(t *testing.T) {
+func TestOpenRoutes(t *testing.T) { scenario.Run(t, testOpenRoutes) }
+
+func testOpenRoutes(t *testing.T) {
 	trio.Skip(t, "a broker does not serve the REST API")
 	n := margaytest.Start(t)
-	tr := &http.Transport{DisableKeepAlives: true}
+	tr := &http.Transport{DisableKeepAlives: true, DialContext: n.Network().DialContext}
 	for path, want := range map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/v1/tenants/default/namespaces/default/streams": 401} {
 		req, err := http.NewRequestWithContext(within(t), http.MethodGet, n.HTTP()+path, http.NoBody)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -31,6 +32,10 @@ func numbered(i uint64, size int) []byte {
 // contiguous runs, and every hole is reported as a retention gap. No reader hangs or ends early,
 // and one that has caught up has zero lag.
 func TestRetentionUnderPacedReaders(t *testing.T) {
+	scenario.Run(t, testRetentionUnderPacedReaders)
+}
+
+func testRetentionUnderPacedReaders(t *testing.T) {
 	n := margaytest.Start(t, keepStalledReaders)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(64 << 10)), MaxBytes: new(int64(1 << 20))})
 	readers, total, size := 6, uint64(6_000), 4<<10 // 24 MB
@@ -117,6 +122,10 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 // A damaged sealed segment blocks no other shard's retention, and is itself deleted by retention in
 // due course.
 func TestRetentionDropsADamagedSegment(t *testing.T) {
+	scenario.Run(t, testRetentionDropsADamagedSegment)
+}
+
+func testRetentionDropsADamagedSegment(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(16 << 10))})
 	c := n.Connect()
@@ -137,10 +146,7 @@ func TestRetentionDropsADamagedSegment(t *testing.T) {
 	n.StartAgain()
 	c = n.Connect()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	const kept = 32 << 10
 	patch := control.StreamPatch{MaxBytes: new(int64(kept))}
@@ -170,7 +176,9 @@ func TestRetentionDropsADamagedSegment(t *testing.T) {
 
 // A stream with drop_oldest keeps working on a full disk. No publish fails, an overtaken reader
 // gets a gap, and the operator sees what was deleted and why.
-func TestDropOldestEndToEnd(t *testing.T) {
+func TestDropOldestEndToEnd(t *testing.T) { scenario.Run(t, testDropOldestEndToEnd) }
+
+func testDropOldestEndToEnd(t *testing.T) {
 	trio.Skip(t, "fills one disk, and expects that no record is refused")
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
@@ -19,7 +20,9 @@ import (
 )
 
 // Published records are replayed unchanged and in order per shard, also after a restart.
-func TestPublishReplayTail(t *testing.T) {
+func TestPublishReplayTail(t *testing.T) { scenario.Run(t, testPublishReplayTail) }
+
+func testPublishReplayTail(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(4)})
 	c := n.Connect()
@@ -47,7 +50,9 @@ func TestPublishReplayTail(t *testing.T) {
 
 // A replay far larger than any queue delivers everything, in order, to a slow reader, and reaches
 // its end without new traffic.
-func TestLongReplay(t *testing.T) {
+func TestLongReplay(t *testing.T) { scenario.Run(t, testLongReplay) }
+
+func testLongReplay(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(256 << 10))})
 	c := n.Connect()
@@ -64,7 +69,9 @@ func TestLongReplay(t *testing.T) {
 
 // A subscription with UntilMark delivers everything that was committed at its start, and ends
 // without an error.
-func TestUntilMark(t *testing.T) {
+func TestUntilMark(t *testing.T) { scenario.Run(t, testUntilMark) }
+
+func testUntilMark(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(4)})
 	c := n.Connect()
@@ -85,7 +92,9 @@ func TestUntilMark(t *testing.T) {
 
 // Subscribers that start anywhere while records are published each see a contiguous run from their
 // start.
-func TestJoinBetweenHistoryAndLive(t *testing.T) {
+func TestJoinBetweenHistoryAndLive(t *testing.T) { scenario.Run(t, testJoinBetweenHistoryAndLive) }
+
+func testJoinBetweenHistoryAndLive(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(64 << 10))})
 	c := n.Connect()
@@ -149,7 +158,9 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 
 // A deleted or future offset gives a typed error with both ends of the log. It is never skipped
 // silently.
-func TestOffsetOutOfRange(t *testing.T) {
+func TestOffsetOutOfRange(t *testing.T) { scenario.Run(t, testOffsetOutOfRange) }
+
+func testOffsetOutOfRange(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxBytes: new(int64(16 << 10))})
 	c := n.Connect()
@@ -188,7 +199,9 @@ func TestOffsetOutOfRange(t *testing.T) {
 
 // A start by time delivers from the first record at or after that time. After the last record it
 // waits, and invalid times are refused.
-func TestStartByTime(t *testing.T) {
+func TestStartByTime(t *testing.T) { scenario.Run(t, testStartByTime) }
+
+func testStartByTime(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -232,7 +245,9 @@ func TestStartByTime(t *testing.T) {
 }
 
 // Subscribers that never read cost the publisher and the others nothing, and bounded memory.
-func TestSlowSubscribers(t *testing.T) {
+func TestSlowSubscribers(t *testing.T) { scenario.Run(t, testSlowSubscribers) }
+
+func testSlowSubscribers(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -258,8 +273,6 @@ func TestSlowSubscribers(t *testing.T) {
 
 // Each overflow policy has its documented outcome, and a loss is reported with the next delivery.
 func TestOverflowPolicies(t *testing.T) {
-	n := margaytest.Start(t, keepStalledReaders)
-	create(t, n, control.StreamSpec{Name: "s"})
 	for _, c := range []struct {
 		policy client.Policy
 		check  func(t *testing.T, got []client.Record, err error, total int)
@@ -278,7 +291,9 @@ func TestOverflowPolicies(t *testing.T) {
 			wantCode(t, err, code.SlowConsumer, code.ClassRefused)
 		}},
 	} {
-		t.Run(fmt.Sprint("policy ", c.policy), func(t *testing.T) {
+		scenario.Case(t, fmt.Sprint("policy ", c.policy), func(t *testing.T) {
+			n := margaytest.Start(t, keepStalledReaders)
+			create(t, n, control.StreamSpec{Name: "s"})
 			cl := n.Connect()
 			s := subscribe(t, cl, "s", client.Overflow(c.policy), client.QueueLimits(64, 1<<20), client.ReceiveBuffer(32<<10))
 			p := n.Connect().Publisher("s")
@@ -347,7 +362,9 @@ func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 }
 
 // Receives that are cancelled at once lose and leak nothing.
-func TestAbandonedReceives(t *testing.T) {
+func TestAbandonedReceives(t *testing.T) { scenario.Run(t, testAbandonedReceives) }
+
+func testAbandonedReceives(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -380,7 +397,9 @@ func TestAbandonedReceives(t *testing.T) {
 }
 
 // Under retention, slow readers get contiguous runs with reported gaps between them.
-func TestRetentionUnderReaders(t *testing.T) {
+func TestRetentionUnderReaders(t *testing.T) { scenario.Run(t, testRetentionUnderReaders) }
+
+func testRetentionUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(32 << 10)), MaxBytes: new(int64(256 << 10))})
 	c := n.Connect()
@@ -423,7 +442,9 @@ func TestRetentionUnderReaders(t *testing.T) {
 }
 
 // A resume token resumes at exactly its position, on another client and after a restart.
-func TestResumeToken(t *testing.T) {
+func TestResumeToken(t *testing.T) { scenario.Run(t, testResumeToken) }
+
+func testResumeToken(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(3)})
 	c := n.Connect()
@@ -441,7 +462,9 @@ func TestResumeToken(t *testing.T) {
 
 // A memory log's acks report that nothing is flushed. It is empty after a restart, and an earlier
 // position is reported as truncated.
-func TestMemoryLog(t *testing.T) {
+func TestMemoryLog(t *testing.T) { scenario.Run(t, testMemoryLog) }
+
+func testMemoryLog(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "m", Storage: new("memory")})
 	c := n.Connect()
@@ -465,7 +488,9 @@ func TestMemoryLog(t *testing.T) {
 }
 
 // A memory log is bounded. The oldest records are deleted, and publishing continues.
-func TestMemoryLogIsBounded(t *testing.T) {
+func TestMemoryLogIsBounded(t *testing.T) { scenario.Run(t, testMemoryLogIsBounded) }
+
+func testMemoryLogIsBounded(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "m", Storage: new("memory")})
 	c := n.Connect()

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
@@ -22,7 +23,9 @@ import (
 
 // One subscription holds a name. A newer one takes over all shards, the older one is notified, and
 // its later commits change nothing.
-func TestTakeover(t *testing.T) {
+func TestTakeover(t *testing.T) { scenario.Run(t, testTakeover) }
+
+func testTakeover(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(3)})
 	fill(t, n.Connect(), "orders", 0, 30)
@@ -55,7 +58,9 @@ func TestTakeover(t *testing.T) {
 }
 
 // An earlier holder's commit that was in flight on an open lane is refused.
-func TestLateCommitIsRefused(t *testing.T) {
+func TestLateCommitIsRefused(t *testing.T) { scenario.Run(t, testLateCommitIsRefused) }
+
+func testLateCommitIsRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	c := n.Connect()
@@ -107,8 +112,9 @@ func TestLateCommitIsRefused(t *testing.T) {
 }
 
 // If several clients open a name concurrently, one of them ends up holding all of its shards.
-func TestTakeoversAtTheSameTime(t *testing.T) {
-	t.Parallel()
+func TestTakeoversAtTheSameTime(t *testing.T) { scenario.Run(t, testTakeoversAtTheSameTime) }
+
+func testTakeoversAtTheSameTime(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(4)})
 	c := n.Connect()
@@ -159,9 +165,10 @@ func TestTakeoversAtTheSameTime(t *testing.T) {
 
 // Two clients that list the shards in opposite orders do not evict each other. One opens after the
 // other.
-func TestTakeoversInOppositeOrders(t *testing.T) {
+func TestTakeoversInOppositeOrders(t *testing.T) { scenario.Run(t, testTakeoversInOppositeOrders) }
+
+func testTakeoversInOppositeOrders(t *testing.T) {
 	trio.Skip(t, "sends raw frames for several shards to one broker")
-	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(8)})
 	id := idOf(t, n.Connect(), "orders")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
@@ -23,8 +24,7 @@ import (
 // limited returns a client with a token of its own.
 func limited(t *testing.T, n *margaytest.Node, tenant string, grants ...token.Grant) *client.Client {
 	t.Helper()
-	c, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)),
-		client.WithToken(n.Token(tenant, time.Hour, grants...)))
+	c, err := connectWith(within(t), n, n.Token(tenant, time.Hour, grants...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,9 @@ func limited(t *testing.T, n *margaytest.Node, tenant string, grants ...token.Gr
 
 // S12: without a grant, another tenant's log cannot be used or distinguished from a missing one.
 // Within the caller's tenant, a refusal names the missing grant.
-func TestTenantsAreIsolated(t *testing.T) {
+func TestTenantsAreIsolated(t *testing.T) { scenario.Run(t, testTenantsAreIsolated) }
+
+func testTenantsAreIsolated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	stranger := limited(t, n, "acme", token.Grant{Actions: []token.Action{token.Any}, Resource: "acme/*/*"})
@@ -71,6 +73,10 @@ func TestTenantsAreIsolated(t *testing.T) {
 
 // An expired token ends its connection within seconds, unless the client presents another.
 func TestTokenExpiresOnLiveConnection(t *testing.T) {
+	scenario.Run(t, testTokenExpiresOnLiveConnection)
+}
+
+func testTokenExpiresOnLiveConnection(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	grant := token.FullGrant()
@@ -78,7 +84,7 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 	life := time.Second / 2
 	await.Poll{}.NoError(t, "a subscription that begins before its token expires", func() error {
 		life *= 2 // for a slow link or machine
-		c, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken(n.Token("default", life, grant)))
+		c, err := connectWith(within(t), n, n.Token("default", life, grant))
 		if err != nil {
 			return err
 		}
@@ -93,7 +99,9 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 
 // R6: damage closes only its shard, or ends a reader there. The error names the file and position,
 // the files are unchanged, and other shards are served.
-func TestDamageIsContained(t *testing.T) {
+func TestDamageIsContained(t *testing.T) { scenario.Run(t, testDamageIsContained) }
+
+func testDamageIsContained(t *testing.T) {
 	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(4 << 10))})

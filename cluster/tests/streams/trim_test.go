@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
@@ -20,7 +21,9 @@ import (
 
 // A trim moves the start to exactly its offset, even inside a batch. An earlier start fails as out
 // of range with the bounds, offsets continue, and a restart changes nothing.
-func TestTrim(t *testing.T) {
+func TestTrim(t *testing.T) { scenario.Run(t, testTrim) }
+
+func testTrim(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()
@@ -74,7 +77,9 @@ func TestTrim(t *testing.T) {
 }
 
 // A trim by time moves each shard's start to its first record at or after that time.
-func TestTrimByTime(t *testing.T) {
+func TestTrimByTime(t *testing.T) { scenario.Run(t, testTrimByTime) }
+
+func testTrimByTime(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(3)})
 	c := n.Connect()
@@ -110,7 +115,9 @@ func TestTrimByTime(t *testing.T) {
 
 // During trims, slow readers get contiguous runs with reported gaps. No record arrives twice, and
 // no trimmed record arrives after the trim's response.
-func TestTrimUnderReaders(t *testing.T) {
+func TestTrimUnderReaders(t *testing.T) { scenario.Run(t, testTrimUnderReaders) }
+
+func testTrimUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(32 << 10))})
 	c := n.Connect()
@@ -176,7 +183,9 @@ func TestTrimUnderReaders(t *testing.T) {
 }
 
 // Publish and subscribe do not allow a trim. Manage does, and also finds the stream.
-func TestTrimNeedsManage(t *testing.T) {
+func TestTrimNeedsManage(t *testing.T) { scenario.Run(t, testTrimNeedsManage) }
+
+func testTrimNeedsManage(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	fill(t, n.Connect(), "s", 0, 10)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -15,7 +16,10 @@ import (
 
 // Q19
 func TestPublisherGetsOnlyItsOwnReplies(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testPublisherGetsOnlyItsOwnReplies)
+}
+
+func testPublisherGetsOnlyItsOwnReplies(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	all := s.logs(2).Queue("jobs")
 	workers, err := all.Consume(ctx, "workers")

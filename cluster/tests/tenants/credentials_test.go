@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/controlplane/identity"
@@ -42,7 +43,10 @@ func (s *site) readers(ctx context.Context, c *client.Client) map[string]func() 
 }
 
 func TestRevocationEndsLiveConnections(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testRevocationEndsLiveConnections)
+}
+
+func testRevocationEndsLiveConnections(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(3)
 	readers, p := s.readers(ctx, c), c.Publisher("orders")
@@ -61,7 +65,10 @@ func TestRevocationEndsLiveConnections(t *testing.T) {
 }
 
 func TestNarrowedRoleKeepsTheRemainingGrants(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testNarrowedRoleKeepsTheRemainingGrants)
+}
+
+func testNarrowedRoleKeepsTheRemainingGrants(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	s.logs(1)
 	role := control.RoleSpec{Name: "worker", Grants: s.grants("publish,subscribe,consume:prod/*", "manage:prod/*")}
@@ -86,7 +93,7 @@ func (s *site) traffic(c *client.Client) (progress func()) {
 	g.Go(func() error {
 		for p := c.Publisher("orders"); running.Err() == nil; rounds.Add(1) {
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
-			fresh, err := client.Connect(ctx, "", client.WithContext(s.context))
+			fresh, err := client.Connect(ctx, "", append(s.options, client.WithContext(s.context))...)
 			if err == nil {
 				err = errors.Join(errOf(p.Publish(ctx, value(1))), errOf(fresh.Publisher("orders").Publish(ctx, value(1))))
 				fresh.Close()
@@ -106,18 +113,19 @@ func (s *site) traffic(c *client.Client) (progress func()) {
 }
 
 func TestSigningKeyRotatesWithoutAFailedRequest(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testSigningKeyRotatesWithoutAFailedRequest)
+}
+
+func testSigningKeyRotatesWithoutAFailedRequest(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	})
-	s, ctx := siteAt(t, n.Context()), await.Within(t)
+	s, ctx := nodeSite(t, n), await.Within(t)
 	progress := s.traffic(s.logs(3))
-	rest, err := control.NewClient(s.context.Client())
-	s.must(err)
-	defer rest.Close()
+	rest := n.Control()
 	var old control.TokenResponse
-	s.do(func() error { old, err = rest.Exchange(ctx); return err })
+	s.do(func() (err error) { old, err = rest.Exchange(ctx); return err })
 	keys, err := s.admin.SigningKeys(ctx)
 	s.must(err)
 
@@ -137,7 +145,7 @@ func TestClusterCertificatesRotateWithoutAFailedRequest(t *testing.T) {
 		t.Skip("runs four processes")
 	}
 	c := cluster.Start(t, cluster.Config{})
-	s := siteAt(t, c.Context())
+	s := clusterSite(t, c)
 	progress := s.traffic(s.logs(3))
 	for _, name := range append(c.Brokers(), c.ControlPlanes()...) {
 		p := c.Process(name)

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -15,7 +16,10 @@ import (
 
 // Q15
 func TestConsumerOfSomeKeysHasOnlyItsInbox(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testConsumerOfSomeKeysHasOnlyItsInbox)
+}
+
+func testConsumerOfSomeKeysHasOnlyItsInbox(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	all := s.logs(2).Queue("jobs")
 	s.do(func() error {

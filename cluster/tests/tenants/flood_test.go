@@ -22,7 +22,7 @@ import (
 func BenchmarkFloodingTenant(b *testing.B) {
 	for _, brokers := range []int{1, 3} {
 		b.Run(fmt.Sprint("brokers=", brokers), func(b *testing.B) {
-			s := siteAt(b, cluster.Start(b, cluster.Config{Brokers: brokers}).Context())
+			s := startClusterSite(b, cluster.Config{Brokers: brokers})
 			s.setQuota("", control.Quota{BytesIn: 1 << 20})
 			s.logs(brokers)
 			s.must(errOf(s.admin.EnsureStream(b.Context(), admin.StreamSpec{Name: "default/default/quiet"})))

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -54,7 +55,10 @@ func take[T any](all iter.Seq2[T, error], n int, f func(T) error) error {
 }
 
 func TestInboundQuotaChangesUnderLoad(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testInboundQuotaChangesUnderLoad)
+}
+
+func testInboundQuotaChangesUnderLoad(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(1)
 	s.setQuota("acme/prod/orders", control.Quota{BytesIn: 10})
@@ -79,7 +83,6 @@ func TestInboundQuotaChangesUnderLoad(t *testing.T) {
 }
 
 func TestOutboundQuotaPacesEveryReader(t *testing.T) {
-	t.Parallel()
 	const records, size = 30, 70 << 10 // few records fit in one read of the log
 	watch := func(from client.WatchOption) func(context.Context, *client.Client) error {
 		return func(ctx context.Context, c *client.Client) error {
@@ -117,8 +120,7 @@ func TestOutboundQuotaPacesEveryReader(t *testing.T) {
 			return err
 		}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		scenario.Case(t, name, func(t *testing.T) {
 			s, ctx := startSite(t), await.Within(t)
 			s.setQuota("", control.Quota{RecordsOut: 10})
 			c := s.logs(1)
@@ -136,7 +138,10 @@ func TestOutboundQuotaPacesEveryReader(t *testing.T) {
 }
 
 func TestSettlementsAreExemptFromQuotas(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testSettlementsAreExemptFromQuotas)
+}
+
+func testSettlementsAreExemptFromQuotas(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(1)
 	jobs, orders := c.Queue("jobs"), c.Publisher("orders")
@@ -160,7 +165,10 @@ func TestSettlementsAreExemptFromQuotas(t *testing.T) {
 }
 
 func TestLastWillsCountTowardsQuotas(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testLastWillsCountTowardsQuotas)
+}
+
+func testLastWillsCountTowardsQuotas(t *testing.T) {
 	s := startSite(t)
 	c := s.logs(1)
 	register := func(ctx context.Context) error { return errOf(c.LastRecord(ctx, "orders", value(100), time.Minute)) }
@@ -175,7 +183,10 @@ func TestLastWillsCountTowardsQuotas(t *testing.T) {
 
 // The quota is far below the default segment size, so relief cannot come from compaction.
 func TestStoredBytesQuotaIsRelieved(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testStoredBytesQuotaIsRelieved)
+}
+
+func testStoredBytesQuotaIsRelieved(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(1)
 	for _, log := range []string{"orders", "jobs", "state"} {
@@ -200,14 +211,15 @@ func TestStoredBytesQuotaIsRelieved(t *testing.T) {
 	}
 }
 
-func TestConnectionQuota(t *testing.T) {
-	t.Parallel()
+func TestConnectionQuota(t *testing.T) { scenario.Run(t, testConnectionQuota) }
+
+func testConnectionQuota(t *testing.T) {
 	s := startSite(t)
 	boss := s.key("boss", "admin")
 	first := s.connect(boss)
 	s.setQuota("", control.Quota{Connections: 1})
 	s.refusedBy("connections", func(ctx context.Context) error {
-		c, err := client.Connect(ctx, "", client.WithContext(boss))
+		c, err := s.tryConnect(ctx, boss)
 		if err == nil {
 			c.Close()
 		}
@@ -225,7 +237,7 @@ func TestBrokersShareAQuota(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures rates on three processes")
 	}
-	s, ctx := siteAt(t, cluster.Start(t, cluster.Config{}).Context()), await.Within(t)
+	s, ctx := startClusterSite(t, cluster.Config{}), await.Within(t)
 	const limit = 60
 	s.setQuota("", control.Quota{RecordsIn: limit})
 	c := s.logs(3)

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -43,8 +44,9 @@ func (s *site) changeGroup(change func() error, ok func(control.GroupDocument) b
 	})
 }
 
-func TestGroupsOverREST(t *testing.T) {
-	t.Parallel()
+func TestGroupsOverREST(t *testing.T) { scenario.Run(t, testGroupsOverREST) }
+
+func testGroupsOverREST(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	s.must(errOf(s.logs(3).Queue("jobs").PushBatch(ctx, value(1), value(1))))
 	groups := s.groups(s.rest(s.key("manager", "manage:prod/jobs")))
@@ -75,8 +77,9 @@ func TestGroupsOverREST(t *testing.T) {
 	s.refused(code.NotFound, func() error { return errOf(groups.Get(ctx, "workers")) })
 }
 
-func TestDeadLettersOverREST(t *testing.T) {
-	t.Parallel()
+func TestDeadLettersOverREST(t *testing.T) { scenario.Run(t, testDeadLettersOverREST) }
+
+func testDeadLettersOverREST(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	jobs, groups := s.logs(3).Queue("jobs"), s.groups(s.admin)
 	const dead = 210 // three pages
@@ -119,8 +122,9 @@ func TestDeadLettersOverREST(t *testing.T) {
 	}, func(g control.GroupDocument) bool { return g.Totals.Redriven == dead-10 })
 }
 
-func TestCursorsOverREST(t *testing.T) {
-	t.Parallel()
+func TestCursorsOverREST(t *testing.T) { scenario.Run(t, testCursorsOverREST) }
+
+func testCursorsOverREST(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(3)
 	sub, err := c.Subscribe(ctx, "orders", client.Durable("reports"))
@@ -154,8 +158,9 @@ func (s *site) connections(a *admin.Client, tenant string) (all []admin.Connecti
 	return all
 }
 
-func TestConnectionsOverREST(t *testing.T) {
-	t.Parallel()
+func TestConnectionsOverREST(t *testing.T) { scenario.Run(t, testConnectionsOverREST) }
+
+func testConnectionsOverREST(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	p := s.logs(1).Publisher("orders")
 	s.must(errOf(p.Publish(ctx, value(1000))))

@@ -13,13 +13,17 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
 func TestScheduleCountsAgainstQuotas(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testScheduleCountsAgainstQuotas)
+}
+
+func testScheduleCountsAgainstQuotas(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	q, often := s.logs(1).Queue("jobs"), client.ScheduleConfig{Every: 100 * time.Millisecond}
 	info := func() client.ScheduleInfo {
@@ -45,7 +49,10 @@ func TestScheduleCountsAgainstQuotas(t *testing.T) {
 }
 
 func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testPublisherOfSomeKeysHasOnlyTheirSchedules)
+}
+
+func testPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	hourly := client.ScheduleConfig{Every: time.Hour}
 	s.must(errOf(s.logs(2).Queue("jobs").Schedule("theirs").Create(ctx, hourly)))
@@ -69,7 +76,10 @@ func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 }
 
 func TestPublisherCannotReadAScheduleValue(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testPublisherCannotReadAScheduleValue)
+}
+
+func testPublisherCannotReadAScheduleValue(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	secret := client.ScheduleConfig{Every: time.Hour, Value: []byte("secret"), Headers: []client.Header{{Key: "h", Value: []byte("secret")}}}
 	s.must(errOf(s.logs(1).Queue("jobs").Schedule("s").Create(ctx, secret)))
@@ -100,7 +110,10 @@ func TestPublisherCannotReadAScheduleValue(t *testing.T) {
 }
 
 func TestListOfAllSchedulesStaysWithinTheGrants(t *testing.T) {
-	t.Parallel()
+	scenario.Run(t, testListOfAllSchedulesStaysWithinTheGrants)
+}
+
+func testListOfAllSchedulesStaysWithinTheGrants(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	c := s.logs(2)
 	for i := range 34 { // more than one request covers

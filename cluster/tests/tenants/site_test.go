@@ -4,8 +4,11 @@ package tenants
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -27,16 +30,34 @@ type site struct {
 	t       testing.TB
 	context control.Context
 	admin   *admin.Client
+
+	// These reach the site's network. They are nil for a cluster of processes.
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	options []client.Option
 }
 
-func startSite(t testing.TB) *site { return siteAt(t, margaytest.Start(t).Context()) }
+func startSite(t testing.TB) *site { return nodeSite(t, margaytest.Start(t)) }
 
-func siteAt(t testing.TB, k control.Context) *site {
-	k.Tenant, k.Namespace = "acme", "prod"
-	s := &site{t: t, context: k}
-	s.admin = s.rest(k)
-	s.do(func() error { return errOf(s.admin.Tenants().Create(t.Context(), control.ScopeSpec{Name: "acme"})) })
+func nodeSite(t testing.TB, n *margaytest.Node) *site {
+	s := &site{t: t, context: n.Context(), dial: n.Network().DialContext, options: n.ClientOptions()}
+	s.createTenant()
 	return s
+}
+
+func startClusterSite(t testing.TB, cfg cluster.Config) *site {
+	return clusterSite(t, cluster.Start(t, cfg))
+}
+
+func clusterSite(t testing.TB, c *cluster.Cluster) *site {
+	s := &site{t: t, context: c.Context()}
+	s.createTenant()
+	return s
+}
+
+func (s *site) createTenant() {
+	s.context.Tenant, s.context.Namespace = "acme", "prod"
+	s.admin = s.rest(s.context)
+	s.do(func() error { return errOf(s.admin.Tenants().Create(s.t.Context(), control.ScopeSpec{Name: "acme"})) })
 }
 
 func errOf[T any](_ T, err error) error { return err }
@@ -76,6 +97,7 @@ func (s *site) do(f func() error) {
 func (s *site) rest(k control.Context) *admin.Client {
 	a, err := admin.New(admin.Config{
 		HTTP: k.HTTP, APIKey: k.APIKey, CA: []byte(k.CA), Tenant: k.Tenant, Namespace: k.Namespace, Timeout: time.Minute,
+		Dial: s.dial,
 	})
 	s.must(err)
 	s.t.Cleanup(a.Close)
@@ -84,10 +106,15 @@ func (s *site) rest(k control.Context) *admin.Client {
 
 func (s *site) connect(k control.Context, opts ...client.Option) *client.Client {
 	s.t.Helper()
-	c, err := client.Connect(await.Within(s.t), sessiontest.URL(k.Addresses[0]), append([]client.Option{client.WithContext(k)}, opts...)...)
+	c, err := s.tryConnect(await.Within(s.t), k, opts...)
 	s.must(err)
 	s.t.Cleanup(c.Close)
 	return c
+}
+
+func (s *site) tryConnect(ctx context.Context, k control.Context, opts ...client.Option) (*client.Client, error) {
+	all := slices.Concat(s.options, []client.Option{client.WithContext(k)}, opts)
+	return client.Connect(ctx, sessiontest.URL(k.Addresses[0]), all...)
 }
 
 func (s *site) grants(texts ...string) (grants []token.Grant) {

@@ -10,12 +10,15 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
-func TestUsageFollowsGrants(t *testing.T) {
+func TestUsageFollowsGrants(t *testing.T) { scenario.Run(t, testUsageFollowsGrants) }
+
+func testUsageFollowsGrants(t *testing.T) {
 	s := startSite(t)
 	c, ctx := s.logs(2), await.Within(t)
 	s.must(errOf(c.Publisher("orders").Publish(ctx, value(100))))
@@ -60,6 +63,10 @@ func TestUsageFollowsGrants(t *testing.T) {
 }
 
 func TestQuotaUsageCoversEveryLimit(t *testing.T) {
+	scenario.Run(t, testQuotaUsageCoversEveryLimit)
+}
+
+func testQuotaUsageCoversEveryLimit(t *testing.T) {
 	s := startSite(t)
 	c, ctx := s.logs(1), await.Within(t)
 	s.setQuota("", control.Quota{StoredBytes: 1 << 30})

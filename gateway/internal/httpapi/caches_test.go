@@ -9,7 +9,9 @@ import (
 	"testing"
 )
 
-func TestOddKeys(t *testing.T) {
+func TestOddKeys(t *testing.T) { simulate(t, testOddKeys) }
+
+func testOddKeys(t *testing.T) {
 	f := start(t, Config{})
 	keys := []string{"a", "a/", "/a", "a/b", "a//b", "a/../b", ".", "..", "%", "%2F", "%252F", "a b+c;d", "?#&=", "é", "\xff\x00", "\r\nX: y", "<html>", strings.Repeat("\xfe", 4096)}
 	for _, key := range keys {
@@ -35,7 +37,9 @@ func TestOddKeys(t *testing.T) {
 	}
 }
 
-func TestConditionalRequests(t *testing.T) {
+func TestConditionalRequests(t *testing.T) { simulate(t, testConditionalRequests) }
+
+func testConditionalRequests(t *testing.T) {
 	f := start(t, Config{})
 	writer := f.key("writer", "write:default/c")
 	for _, step := range []struct {
@@ -75,7 +79,9 @@ func TestConditionalRequests(t *testing.T) {
 	}
 }
 
-func TestWatchResumes(t *testing.T) {
+func TestWatchResumes(t *testing.T) { simulate(t, testWatchResumes) }
+
+func testWatchResumes(t *testing.T) {
 	f := start(t, Config{})
 	const keys = 2500 // several pages
 	f.want(200, "POST /streams/c/records", numbered(0, keys), "Content-Type", ndjsonType)
@@ -106,6 +112,10 @@ func TestWatchResumes(t *testing.T) {
 }
 
 func TestETagOfADeletedCacheMatchesNothing(t *testing.T) {
+	simulate(t, testETagOfADeletedCacheMatchesNothing)
+}
+
+func testETagOfADeletedCacheMatchesNothing(t *testing.T) {
 	f := start(t, Config{})
 	const key = " /caches/c/keys/k"
 	writer, reader := f.key("writer", "write:default/c"), f.key("reader", "read:default/c")
@@ -129,6 +139,10 @@ func TestETagOfADeletedCacheMatchesNothing(t *testing.T) {
 }
 
 func TestMissingKeyDiffersFromMissingCache(t *testing.T) {
+	simulate(t, testMissingKeyDiffersFromMissingCache)
+}
+
+func testMissingKeyDiffersFromMissingCache(t *testing.T) {
 	f := start(t, Config{})
 	version := func(cache string) string {
 		return f.want(404, "GET /caches/"+cache+"/keys/k", "").header.Get("Margay-Version")

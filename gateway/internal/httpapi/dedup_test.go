@@ -20,6 +20,10 @@ func (f *fixture) grow(shards int) {
 }
 
 func TestIdempotencyKeyOutlastsAddedShards(t *testing.T) {
+	simulate(t, testIdempotencyKeyOutlastsAddedShards)
+}
+
+func testIdempotencyKeyOutlastsAddedShards(t *testing.T) {
 	f := start(t, Config{})
 	f.patch("/streams/s", `{"dedup_window":"1h"}`)
 	firsts := map[int]string{}
@@ -43,7 +47,9 @@ func TestIdempotencyKeyOutlastsAddedShards(t *testing.T) {
 	}
 }
 
-func TestFullDedupTableRefusesByName(t *testing.T) {
+func TestFullDedupTableRefusesByName(t *testing.T) { simulate(t, testFullDedupTableRefusesByName) }
+
+func testFullDedupTableRefusesByName(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /queues", `{"name":"ids","dedup_window":"24h","max_dedup_ids":3}`, "Content-Type", jsonType)
 	f.operator().want(422, "POST /queues", `{"name":"ids2","max_dedup_ids":2000001}`, "Content-Type", jsonType)

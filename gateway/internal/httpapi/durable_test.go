@@ -21,6 +21,10 @@ func (c caller) page(query string) recordPage {
 }
 
 func TestDurablePagesResumeAtTheCommit(t *testing.T) {
+	simulate(t, testDurablePagesResumeAtTheCommit)
+}
+
+func testDurablePagesResumeAtTheCommit(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post, numbered(0, 30), "Content-Type", ndjsonType)
 	gateways := []caller{f.caller, f.another((*httptest.Server).Start)}
@@ -40,12 +44,16 @@ func TestDurablePagesResumeAtTheCommit(t *testing.T) {
 	f.want(204, commitAt+positions[0], "") // a late commit does not rewind
 	f.want(200, post, "new")
 	f.node.Restart()
-	if got := newCaller(t, f.node.HTTP(), f.credential).records("durable=d&from=earliest"); len(got) != 1 || *got[0].Value != "new" {
+	if got := f.callerAt(f.node.HTTP()).records("durable=d&from=earliest"); len(got) != 1 || *got[0].Value != "new" {
 		t.Errorf("after a restart: %+v", got)
 	}
 }
 
 func TestDurableTailSurvivesItsCommits(t *testing.T) {
+	simulate(t, testDurableTailSurvivesItsCommits)
+}
+
+func testDurableTailSurvivesItsCommits(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post+"?key=k", "before")
 	tail := f.tail("/streams/s/records?durable=d")
@@ -73,6 +81,10 @@ func TestDurableTailSurvivesItsCommits(t *testing.T) {
 }
 
 func TestDurableReadReportsTrimmedRecords(t *testing.T) {
+	simulate(t, testDurableReadReportsTrimmedRecords)
+}
+
+func testDurableReadReportsTrimmedRecords(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post+"?key=k", "lost")
 	shard := f.records("durable=d")[0].Shard
@@ -83,7 +95,9 @@ func TestDurableReadReportsTrimmedRecords(t *testing.T) {
 	}
 }
 
-func TestRefusedCommitsMoveNothing(t *testing.T) {
+func TestRefusedCommitsMoveNothing(t *testing.T) { simulate(t, testRefusedCommitsMoveNothing) }
+
+func testRefusedCommitsMoveNothing(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post+"?key=a/1", "v")
 	at := f.page("durable=d").Position

@@ -11,6 +11,10 @@ import (
 )
 
 func TestETagMatchesNothingIfTheCacheIsRecreatedDuringTheRequest(t *testing.T) {
+	simulate(t, testETagMatchesNothingIfTheCacheIsRecreatedDuringTheRequest)
+}
+
+func testETagMatchesNothingIfTheCacheIsRecreatedDuringTheRequest(t *testing.T) {
 	f, ctx := start(t, Config{}), t.Context()
 	k := f.node.Connect().Cache("c")
 	version := must(k.Put(ctx, "k", []byte("old")))

@@ -27,6 +27,10 @@ func (e *events) wantValue(value string) {
 }
 
 func TestExclusiveTailsExcludeEachOther(t *testing.T) {
+	simulate(t, testExclusiveTailsExcludeEachOther)
+}
+
+func testExclusiveTailsExcludeEachOther(t *testing.T) {
 	f := start(t, Config{})
 	for _, value := range []string{"a", "b"} {
 		f.want(200, post+"?key=k", value)
@@ -63,6 +67,10 @@ func TestExclusiveTailsExcludeEachOther(t *testing.T) {
 }
 
 func TestExclusiveTailResumesWithoutCommitting(t *testing.T) {
+	simulate(t, testExclusiveTailResumesWithoutCommitting)
+}
+
+func testExclusiveTailResumesWithoutCommitting(t *testing.T) {
 	f := start(t, Config{holderLinger: time.Millisecond})
 	for _, value := range []string{"a", "b"} {
 		f.want(200, post+"?key=k", value)
@@ -85,6 +93,10 @@ func TestExclusiveTailResumesWithoutCommitting(t *testing.T) {
 }
 
 func TestLastCommitMayFollowTheDisconnection(t *testing.T) {
+	simulate(t, testLastCommitMayFollowTheDisconnection)
+}
+
+func testLastCommitMayFollowTheDisconnection(t *testing.T) {
 	f := start(t, Config{holderLinger: time.Hour})
 	f.want(200, post, "a")
 	tail, commit := f.hold()

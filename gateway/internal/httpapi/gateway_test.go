@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,7 +20,9 @@ import (
 	"margay.dev/wire/token"
 )
 
-func TestBadRequests(t *testing.T) {
+func TestBadRequests(t *testing.T) { simulate(t, testBadRequests) }
+
+func testBadRequests(t *testing.T) {
 	log := must(os.Create(filepath.Join(t.TempDir(), "log")))
 	t.Cleanup(func() { log.Close() })
 	f := start(t, Config{Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
@@ -59,13 +60,15 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-func TestOversizedBody(t *testing.T) {
+func TestOversizedBody(t *testing.T) { simulate(t, testOversizedBody) }
+
+func testOversizedBody(t *testing.T) {
 	f := start(t, Config{})
 	for _, rest := range []string{
 		fmt.Sprintf("Content-Length: %d\r\n\r\n", maxBody+1), // the body is never sent
 		fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", maxBody+1, strings.Repeat("x", maxBody+1)),
 	} {
-		conn := must(net.Dial("tcp", strings.TrimPrefix(f.node.HTTP(), "http://")))
+		conn := must(f.dial(t.Context(), "tcp", strings.TrimPrefix(f.node.HTTP(), "http://")))
 		conn.SetDeadline(time.Now().Add(defaultStallTimeout - time.Second))
 		io.WriteString(conn, "POST "+namespace+"/streams/s/records HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer "+f.credential+"\r\n"+rest)
 		if status, err := bufio.NewReader(conn).ReadString('\n'); !strings.Contains(status, " 413 ") {
@@ -76,7 +79,9 @@ func TestOversizedBody(t *testing.T) {
 	eventually(t, "the memory to be released", func() bool { return f.gateway.bodies.TryAcquire(DefaultBodyMemory) })
 }
 
-func TestPoolIsSharedAndBounded(t *testing.T) {
+func TestPoolIsSharedAndBounded(t *testing.T) { simulate(t, testPoolIsSharedAndBounded) }
+
+func testPoolIsSharedAndBounded(t *testing.T) {
 	f := start(t, Config{MaxClients: 2})
 	var wg sync.WaitGroup
 	for range 16 {
@@ -100,6 +105,10 @@ func TestPoolIsSharedAndBounded(t *testing.T) {
 }
 
 func TestClientIsReplacedAfterManyLogs(t *testing.T) {
+	simulate(t, testClientIsReplacedAfterManyLogs)
+}
+
+func testClientIsReplacedAfterManyLogs(t *testing.T) {
 	f := start(t, Config{})
 	for i := range maxLogs {
 		f.want(404, fmt.Sprintf("GET /caches/c%d/keys/k", i), "")
@@ -108,7 +117,9 @@ func TestClientIsReplacedAfterManyLogs(t *testing.T) {
 	f.want(200, post, "v")
 }
 
-func TestReaderLimit(t *testing.T) {
+func TestReaderLimit(t *testing.T) { simulate(t, testReaderLimit) }
+
+func testReaderLimit(t *testing.T) {
 	f := start(t, Config{MaxReaders: 1})
 	tail := f.tail("/streams/s/records")
 	f.want(429, "POST /queues/q/groups/g/receive", "")
@@ -120,12 +131,14 @@ func TestReaderLimit(t *testing.T) {
 	eventually(t, "a free reader", func() bool { return f.try("GET /caches/c/keys", "").status == http.StatusOK })
 }
 
-func TestRevocationEndsPooledClients(t *testing.T) {
+func TestRevocationEndsPooledClients(t *testing.T) { simulate(t, testRevocationEndsPooledClients) }
+
+func testRevocationEndsPooledClients(t *testing.T) {
 	f := start(t, Config{})
 	const grant = "publish,subscribe,read:*"
 	reader, writer := f.key("reader", grant), f.key("writer", grant)
 	writer.want(200, post, "v")
-	plane := must(control.NewClient(control.ClientConfig{Address: f.node.HTTP(), APIKey: reader.credential}))
+	plane := must(control.NewClient(control.ClientConfig{Address: f.node.HTTP(), APIKey: reader.credential, Dial: f.dial}))
 	defer plane.Close()
 	byToken := f.as(must(plane.Exchange(t.Context())).Token)
 	tails := []*events{reader.tail("/streams/s/records"), reader.tail("/caches/c/keys"), byToken.tail("/streams/s/records")}
@@ -141,9 +154,11 @@ func TestRevocationEndsPooledClients(t *testing.T) {
 	eventually(t, "the clients to close", func() bool { return f.gateway.pool.size() == 0 })
 }
 
-func TestCloseEndsTailsAndPolls(t *testing.T) {
+func TestCloseEndsTailsAndPolls(t *testing.T) { simulate(t, testCloseEndsTailsAndPolls) }
+
+func testCloseEndsTailsAndPolls(t *testing.T) {
 	f := start(t, Config{closeGrace: patience / 2}) // shorter than the poll
-	other := newCaller(t, f.node.HTTP(), f.credential)
+	other := f.callerAt(f.node.HTTP())
 	f.want(200, push, "job")
 	f.receive("")
 	tail := f.tail("/streams/s/records")
@@ -167,7 +182,9 @@ func TestCloseEndsTailsAndPolls(t *testing.T) {
 	}
 }
 
-func TestDocumentsCoverBothAPIs(t *testing.T) {
+func TestDocumentsCoverBothAPIs(t *testing.T) { simulate(t, testDocumentsCoverBothAPIs) }
+
+func testDocumentsCoverBothAPIs(t *testing.T) {
 	f := start(t, Config{})
 	f.base = f.node.HTTP()
 	document, page := f.want(200, "GET /openapi.json", "").body, f.want(200, "GET /docs", "").body
@@ -197,6 +214,10 @@ func TestTokenExpiryEndsTailsAndClaims(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a token to expire")
 	}
+	simulate(t, testTokenExpiryEndsTailsAndClaims)
+}
+
+func testTokenExpiryEndsTailsAndClaims(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, push, "job")
 	brief := f.as(f.node.Token("default", 20*time.Second, token.FullGrant()))

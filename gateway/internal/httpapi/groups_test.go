@@ -13,7 +13,9 @@ import (
 
 const groups = "/queues/q/groups"
 
-func TestGroupRoutesAreBelowQueues(t *testing.T) {
+func TestGroupRoutesAreBelowQueues(t *testing.T) { simulate(t, testGroupRoutesAreBelowQueues) }
+
+func testGroupRoutesAreBelowQueues(t *testing.T) {
 	f := start(t, Config{})
 	f.want(201, "POST "+groups, `{"name":"g"}`, "Content-Type", jsonType)
 	f.want(200, push+"?key=k&header=h:v", "job")
@@ -37,6 +39,10 @@ func TestGroupRoutesAreBelowQueues(t *testing.T) {
 }
 
 func TestDeadLettersNameTheirEncodings(t *testing.T) {
+	simulate(t, testDeadLettersNameTheirEncodings)
+}
+
+func testDeadLettersNameTheirEncodings(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, push+"?key=k&header=h:v", "job")
 	f.want(204, f.receive("")[0].do("reject"), "")
@@ -52,6 +58,10 @@ func TestDeadLettersNameTheirEncodings(t *testing.T) {
 }
 
 func TestGroupConflictNamesTheSettings(t *testing.T) {
+	simulate(t, testGroupConflictNamesTheSettings)
+}
+
+func testGroupConflictNamesTheSettings(t *testing.T) {
 	f := start(t, Config{})
 	const create = "POST /logs/q/groups"
 	f.want(201, create, `{"name":"g"}`, "Content-Type", jsonType)
@@ -63,6 +73,10 @@ func TestGroupConflictNamesTheSettings(t *testing.T) {
 }
 
 func TestReceiveNeedNotCreateItsGroup(t *testing.T) {
+	simulate(t, testReceiveNeedNotCreateItsGroup)
+}
+
+func testReceiveNeedNotCreateItsGroup(t *testing.T) {
 	f := start(t, Config{})
 	queue := f.node.Connect().Queue("q")
 	if r := f.want(404, "POST "+groups+"/wrokers/receive?create=false", ""); !strings.Contains(r.body, "wrokers") {

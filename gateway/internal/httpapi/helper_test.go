@@ -7,12 +7,15 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"margay.dev/client"
 	"margay.dev/cluster"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
@@ -149,10 +152,21 @@ type fixture struct {
 	control *control.Client
 }
 
+// simulate runs a test in virtual time. It must not be parallel; package margaytest gives the reason.
+func simulate(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 24 * time.Hour) // brokers refuse times before 2000, where the clock starts
+		test(t)
+	})
+}
+
 // start runs a node with the stream s, the cache c and the queue q, of two shards each.
 func start(t *testing.T, cfg Config) *fixture {
-	t.Parallel()
 	f := &fixture{}
+	cfg.dialPlane = f.dial
+	cfg.Transport = client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
+		return f.node.Network().ListenPacket(ctx, "udp", "127.0.0.1:0")
+	})
 	f.node = margaytest.Start(t, margaytest.With(func(n *node.Config) {
 		n.Frontend = func(b node.Backend) (node.Frontend, error) {
 			cfg.Brokers, cfg.ControlPlanes, cfg.CA, cfg.Registerer = []string{b.Broker}, []string{b.HTTP}, b.CA, b.Registerer
@@ -164,12 +178,29 @@ func start(t *testing.T, cfg Config) *fixture {
 		t.Skip("only a single node has a built-in gateway")
 	}
 	cc := f.node.Context()
-	f.caller, f.control = newCaller(t, cc.HTTP, cc.APIKey), must(control.NewClient(cc.Client()))
-	t.Cleanup(f.control.Close)
+	f.caller = caller{t: t, credential: cc.APIKey}
+	f.caller, f.control = f.callerAt(cc.HTTP), f.node.Control()
 	for _, preset := range []string{"stream", "cache", "queue"} {
 		f.create(preset)
 	}
 	return f
+}
+
+func (f *fixture) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return f.node.Network().DialContext(ctx, network, address)
+}
+
+// callerAt returns a caller with the fixture's credential and its own connections.
+func (f *fixture) callerAt(url string) caller {
+	c := newCaller(f.t, url, f.credential)
+	c.http.Transport.(*http.Transport).DialContext = f.dial
+	return c
+}
+
+// newServer returns a server on the node's network that has not started.
+func (f *fixture) newServer(h http.Handler) *httptest.Server {
+	listener := must(f.node.Network().Listen(f.t.Context(), "tcp", "127.0.0.1:0"))
+	return &httptest.Server{Listener: listener, Config: &http.Server{Handler: h}}
 }
 
 func (f *fixture) create(preset string) {
@@ -190,8 +221,9 @@ func (f *fixture) another(start func(*httptest.Server)) caller {
 	cfg := f.gateway.cfg
 	cfg.Registerer = nil
 	g := must(New(cfg))
-	server := httptest.NewUnstartedServer(g.Handler(http.NotFoundHandler()))
+	server := f.newServer(g.Handler(http.NotFoundHandler()))
 	start(server)
+	server.Client().Transport.(*http.Transport).DialContext = f.dial
 	f.t.Cleanup(func() { g.Close(); server.Close() })
 	return caller{f.t, server.Client(), server.URL + namespace, f.credential}
 }

@@ -9,7 +9,9 @@ import (
 	"testing"
 )
 
-func TestRepeatedIncrementAddsOnce(t *testing.T) {
+func TestRepeatedIncrementAddsOnce(t *testing.T) { simulate(t, testRepeatedIncrementAddsOnce) }
+
+func testRepeatedIncrementAddsOnce(t *testing.T) {
 	f := start(t, Config{})
 	const add = "POST /caches/c/increment?key=n&delta=5"
 	first := f.want(200, add, "", "Idempotency-Key", "a")
@@ -19,7 +21,7 @@ func TestRepeatedIncrementAddsOnce(t *testing.T) {
 	}
 	f.want(400, add, "", "Idempotency-Key", "")
 	f.node.Restart()
-	again := newCaller(t, f.node.HTTP(), f.credential)
+	again := f.callerAt(f.node.HTTP())
 	if r := again.want(200, add, "", "Idempotency-Key", "a"); r.body != first.body {
 		t.Errorf("after a restart: got %s, want %s", r.body, first.body)
 	}
@@ -31,6 +33,10 @@ func TestRepeatedIncrementAddsOnce(t *testing.T) {
 }
 
 func TestRepeatedPutAndDeleteChangeNothing(t *testing.T) {
+	simulate(t, testRepeatedPutAndDeleteChangeNothing)
+}
+
+func testRepeatedPutAndDeleteChangeNothing(t *testing.T) {
 	f := start(t, Config{})
 	const put, remove, get = "PUT /caches/c/keys/k", "DELETE /caches/c/key?key=k", "GET /caches/c/keys/k"
 	create := func() string {
@@ -51,6 +57,10 @@ func TestRepeatedPutAndDeleteChangeNothing(t *testing.T) {
 }
 
 func TestRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
+	simulate(t, testRepeatedIncrementAfterCompactionFailsAtOnce)
+}
+
+func testRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /caches", `{"name":"small","shards":1,"segment_bytes":4096,"dedup_window":"1h"}`, "Content-Type", jsonType)
 	const add = "POST /caches/small/increment?key=n"

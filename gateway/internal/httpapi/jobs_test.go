@@ -21,7 +21,9 @@ func (c caller) state(group, id string) messageState {
 	return parse[messageState](c.want(200, "GET /queues/q/groups/"+group+"/messages/"+id, "").body)
 }
 
-func TestMessageStateFollowsItsLife(t *testing.T) {
+func TestMessageStateFollowsItsLife(t *testing.T) { simulate(t, testMessageStateFollowsItsLife) }
+
+func testMessageStateFollowsItsLife(t *testing.T) {
 	f := start(t, Config{})
 	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: time.Hour}))
 	id, later := f.pushJob(""), f.pushJob("delay=1h")
@@ -56,6 +58,10 @@ func TestMessageStateFollowsItsLife(t *testing.T) {
 }
 
 func TestExpiredMessageIsNotSettledBeforeItIsDead(t *testing.T) {
+	simulate(t, testExpiredMessageIsNotSettledBeforeItIsDead)
+}
+
+func testExpiredMessageIsNotSettledBeforeItIsDead(t *testing.T) {
 	f := start(t, Config{})
 	q := f.node.Connect().Queue("q")
 	must(0, q.Group("g").Ensure(t.Context(), client.GroupConfig{DeadLetterExpired: true}))
@@ -67,7 +73,9 @@ func TestExpiredMessageIsNotSettledBeforeItIsDead(t *testing.T) {
 	}
 }
 
-func TestMessageChangesSelectGroups(t *testing.T) {
+func TestMessageChangesSelectGroups(t *testing.T) { simulate(t, testMessageChangesSelectGroups) }
+
+func testMessageChangesSelectGroups(t *testing.T) {
 	f := start(t, Config{})
 	for _, group := range []string{"g", "h"} {
 		must(0, f.node.Connect().Queue("q").Group(group).Ensure(t.Context(), client.GroupConfig{}))
@@ -92,7 +100,9 @@ func TestMessageChangesSelectGroups(t *testing.T) {
 	}
 }
 
-func TestPushForAGivenTime(t *testing.T) {
+func TestPushForAGivenTime(t *testing.T) { simulate(t, testPushForAGivenTime) }
+
+func testPushForAGivenTime(t *testing.T) {
 	f := start(t, Config{})
 	// A receive would create the group too, but its consumer may claim a message while it leaves.
 	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{}))
@@ -104,7 +114,7 @@ func TestPushForAGivenTime(t *testing.T) {
 			t.Errorf("%s is due at %v, want %v", id, got, due)
 		}
 	}
-	if got := f.state("g", f.pushJob("at=2001-01-01T00:00:00Z")); got.State != "ready" {
+	if got := f.state("g", f.pushJob("at=2000-01-02T00:00:00Z")); got.State != "ready" {
 		t.Errorf("with a past time: %+v", got)
 	}
 	for _, query := range []string{"at=", "at=2030-01-01T00:00:00", "at=9999-01-01T00:00:00Z", "delay=1s&at=" + at} {
@@ -113,7 +123,9 @@ func TestPushForAGivenTime(t *testing.T) {
 	f.want(400, push, `{"value":1,"delay":"1s","at":"`+at+`"}`, "Content-Type", ndjsonType)
 }
 
-func TestBatchReturnsItsIDs(t *testing.T) {
+func TestBatchReturnsItsIDs(t *testing.T) { simulate(t, testBatchReturnsItsIDs) }
+
+func testBatchReturnsItsIDs(t *testing.T) {
 	f := start(t, Config{})
 	for _, x := range []struct{ query, header string }{{"", "X-None"}, {"", "Idempotency-Key"}, {"sequence=1", "Idempotency-Key"}} {
 		for range 2 { // with a key, the second is a duplicate

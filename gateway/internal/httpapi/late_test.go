@@ -18,10 +18,14 @@ func (r reply) problem() control.ProblemDocument { return parse[control.ProblemD
 // restarted restarts the node, and returns a caller for it.
 func (f *fixture) restarted() caller {
 	f.node.Restart()
-	return newCaller(f.t, f.node.HTTP(), f.credential)
+	return f.callerAt(f.node.HTTP())
 }
 
 func TestRefusedWriteCannotSucceedLater(t *testing.T) {
+	simulate(t, testRefusedWriteCannotSucceedLater)
+}
+
+func testRefusedWriteCannotSucceedLater(t *testing.T) {
 	f := start(t, Config{})
 	f.want(204, "PUT /caches/c/keys/lock", "holder")
 	writes := []struct {
@@ -60,6 +64,10 @@ func TestRefusedWriteCannotSucceedLater(t *testing.T) {
 
 // The gateway tries several versions for such a condition, so it must fence only when it has given up.
 func TestConditionWithSeveralVersionsFencesOnlyItsFailure(t *testing.T) {
+	simulate(t, testConditionWithSeveralVersionsFencesOnlyItsFailure)
+}
+
+func testConditionWithSeveralVersionsFencesOnlyItsFailure(t *testing.T) {
 	f := start(t, Config{})
 	const put = "PUT /caches/c/keys/k"
 	first := f.want(204, put, "1").header.Get("ETag")
@@ -75,6 +83,10 @@ func TestConditionWithSeveralVersionsFencesOnlyItsFailure(t *testing.T) {
 }
 
 func TestNumberedWriteKeepsItsCallersKey(t *testing.T) {
+	simulate(t, testNumberedWriteKeepsItsCallersKey)
+}
+
+func testNumberedWriteKeepsItsCallersKey(t *testing.T) {
 	f := start(t, Config{})
 	const lock = "PUT /caches/c/keys/lock"
 	numbered := func(status, sequence int) reply {
@@ -95,6 +107,10 @@ func TestNumberedWriteKeepsItsCallersKey(t *testing.T) {
 }
 
 func TestLateDeletionSparesACursorThatWasCreatedAgain(t *testing.T) {
+	simulate(t, testLateDeletionSparesACursorThatWasCreatedAgain)
+}
+
+func testLateDeletionSparesACursorThatWasCreatedAgain(t *testing.T) {
 	f := start(t, Config{})
 	const remove = "DELETE /logs/s/cursors/d"
 	repeat := func(c caller) {
@@ -118,6 +134,10 @@ func sentNow() string { return fmt.Sprint(time.Now().UnixMilli()) }
 
 // Earlier releases promised only that each sequence is stored once.
 func TestUndatedCallerPollsALockWithOneSequence(t *testing.T) {
+	simulate(t, testUndatedCallerPollsALockWithOneSequence)
+}
+
+func testUndatedCallerPollsALockWithOneSequence(t *testing.T) {
 	f := start(t, Config{})
 	const lock = "PUT /caches/c/keys/lock"
 	f.want(204, lock, "holder")
@@ -126,7 +146,9 @@ func TestUndatedCallerPollsALockWithOneSequence(t *testing.T) {
 	f.want(204, lock+"?sequence=1", "next", "Idempotency-Key", secret, "If-None-Match", "*")
 }
 
-func TestFullLogFencesARetry(t *testing.T) {
+func TestFullLogFencesARetry(t *testing.T) { simulate(t, testFullLogFencesARetry) }
+
+func testFullLogFencesARetry(t *testing.T) {
 	f := start(t, Config{})
 	sequence := 0
 	var r reply
@@ -149,6 +171,10 @@ func TestFullLogFencesARetry(t *testing.T) {
 }
 
 func TestRepeatedCommandReturnsItsFirstResult(t *testing.T) {
+	simulate(t, testRepeatedCommandReturnsItsFirstResult)
+}
+
+func testRepeatedCommandReturnsItsFirstResult(t *testing.T) {
 	f := start(t, Config{})
 	const group, schedules = "/queues/q/groups/g", "/queues/q/schedules"
 	var repeats []func(caller)
@@ -206,7 +232,9 @@ func TestRepeatedCommandReturnsItsFirstResult(t *testing.T) {
 	check(f.restarted())
 }
 
-func TestExpiredRequestIsRefused(t *testing.T) {
+func TestExpiredRequestIsRefused(t *testing.T) { simulate(t, testExpiredRequestIsRefused) }
+
+func testExpiredRequestIsRefused(t *testing.T) {
 	f := start(t, Config{})
 	var now string
 	for _, age := range []time.Duration{125 * time.Second, -time.Hour} {
@@ -225,7 +253,9 @@ func TestExpiredRequestIsRefused(t *testing.T) {
 	}
 }
 
-func TestGatewayListsItsFeatures(t *testing.T) {
+func TestGatewayListsItsFeatures(t *testing.T) { simulate(t, testGatewayListsItsFeatures) }
+
+func testGatewayListsItsFeatures(t *testing.T) {
 	f := start(t, Config{})
 	anonymous := f.as("")
 	anonymous.base = f.node.HTTP()

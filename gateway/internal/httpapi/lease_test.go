@@ -20,6 +20,10 @@ func (w slowWriter) Write(b []byte) (int, error) {
 }
 
 func TestClaimsAreExtendedWhileTheirResponseIsSent(t *testing.T) {
+	simulate(t, testClaimsAreExtendedWhileTheirResponseIsSent)
+}
+
+func testClaimsAreExtendedWhileTheirResponseIsSent(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /queues/q/groups", `{"name":"g","settings":{"ack_wait":"6s"}}`, "Content-Type", jsonType)
 	f.want(200, push, "job")

@@ -41,7 +41,9 @@ func TestGuardEvictsOnlyTheNewestReadersThatExceedTheLimit(t *testing.T) {
 	}
 }
 
-func TestEvictedTailResumes(t *testing.T) {
+func TestEvictedTailResumes(t *testing.T) { simulate(t, testEvictedTailResumes) }
+
+func testEvictedTailResumes(t *testing.T) {
 	f := start(t, Config{Memory: 1 << 40})
 	tail := f.tail("/streams/s/records")
 	f.want(200, post+"?key=k", "a")
@@ -67,6 +69,10 @@ func (m *memoryGuard) age(d time.Duration) {
 }
 
 func TestIdleTailIsNotEvictedUntilItReadsInBulk(t *testing.T) {
+	simulate(t, testIdleTailIsNotEvictedUntilItReadsInBulk)
+}
+
+func testIdleTailIsNotEvictedUntilItReadsInBulk(t *testing.T) {
 	f := start(t, Config{Memory: 1 << 40})
 	tail := f.tail("/streams/s/records")
 	f.gateway.memory.age(busyFor)
@@ -84,6 +90,10 @@ func TestIdleTailIsNotEvictedUntilItReadsInBulk(t *testing.T) {
 }
 
 func TestEvictedExclusiveTailDoesNotLinger(t *testing.T) {
+	simulate(t, testEvictedExclusiveTailDoesNotLinger)
+}
+
+func testEvictedExclusiveTailDoesNotLinger(t *testing.T) {
 	f := start(t, Config{Memory: 1 << 40, holderLinger: time.Hour})
 	f.want(200, post, "a")
 	tail, _ := f.hold()

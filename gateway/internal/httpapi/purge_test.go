@@ -5,6 +5,10 @@ package httpapi
 import "testing"
 
 func TestRepeatedPurgeKeepsLaterMessages(t *testing.T) {
+	simulate(t, testRepeatedPurgeKeepsLaterMessages)
+}
+
+func testRepeatedPurgeKeepsLaterMessages(t *testing.T) {
 	f := start(t, Config{})
 	f.pushJob("")
 	f.want(204, f.receive("wait=30s")[0].do("ack"), "")

@@ -15,7 +15,9 @@ import (
 
 const push = "POST /queues/q/messages"
 
-func TestReceipts(t *testing.T) {
+func TestReceipts(t *testing.T) { simulate(t, testReceipts) }
+
+func testReceipts(t *testing.T) {
 	f := start(t, Config{})
 	if got := f.receive("wait=0"); got == nil || len(got) > 0 {
 		t.Errorf("an empty queue returned %+v", got)
@@ -49,6 +51,10 @@ func TestAbandonedClaimCountsAsAttempt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a lease to expire")
 	}
+	simulate(t, testAbandonedClaimCountsAsAttempt)
+}
+
+func testAbandonedClaimCountsAsAttempt(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, push, "job")
 	m := f.receive("")[0]
@@ -75,6 +81,10 @@ func receivesFromAllShards(t *testing.T, c caller, shards int) {
 func TestReceiveServesAllShards(t *testing.T) { receivesFromAllShards(t, start(t, Config{}).caller, 2) }
 
 func TestGatewayHoldsOnlyReturnedMessages(t *testing.T) {
+	simulate(t, testGatewayHoldsOnlyReturnedMessages)
+}
+
+func testGatewayHoldsOnlyReturnedMessages(t *testing.T) {
 	f := start(t, Config{})
 	group := f.node.Connect().Queue("q").Group("g")
 	must(0, group.Ensure(t.Context(), client.GroupConfig{AckWait: time.Hour}))
@@ -101,22 +111,29 @@ func (c unannouncedStop) Err() error {
 }
 
 func TestStoppingGatewayReturnsNoMessages(t *testing.T) {
+	simulate(t, testStoppingGatewayReturnsNoMessages)
+}
+
+func testStoppingGatewayReturnsNoMessages(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, push, "job")
 	cfg := f.gateway.cfg
 	cfg.Registerer = nil
 	g := must(New(cfg))
 	g.stopping = unannouncedStop{context.Background(), func() bool { return len(g.readers) > 0 }}
-	server := httptest.NewServer(g.Handler(http.NotFoundHandler()))
+	server := f.newServer(g.Handler(http.NotFoundHandler()))
+	server.Start()
 	defer server.Close()
 	defer g.Close()
-	newCaller(t, server.URL, f.credential).want(503, "POST /queues/q/groups/g/receive?wait=60s", "")
+	f.callerAt(server.URL).want(503, "POST /queues/q/groups/g/receive?wait=60s", "")
 	if got := f.receive("wait=60s"); len(got) != 1 {
 		t.Errorf("another gateway received %+v", got)
 	}
 }
 
-func TestPostponeCountsNoAttempt(t *testing.T) {
+func TestPostponeCountsNoAttempt(t *testing.T) { simulate(t, testPostponeCountsNoAttempt) }
+
+func testPostponeCountsNoAttempt(t *testing.T) {
 	f := start(t, Config{})
 	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{MaxAttempts: 1}))
 	f.want(200, push, "job")

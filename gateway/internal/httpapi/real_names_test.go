@@ -10,6 +10,10 @@ import (
 )
 
 func TestPathsAndPrefixGrantsTakeRealTopicNames(t *testing.T) {
+	simulate(t, testPathsAndPrefixGrantsTakeRealTopicNames)
+}
+
+func testPathsAndPrefixGrantsTakeRealTopicNames(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /streams", `{"name":"Payments.EU","kafka_name":"Payments.EU"}`, "Content-Type", jsonType)
 	stored := "/streams/" + control.StoredName("Payments.EU") + "/records"

@@ -62,6 +62,10 @@ func (c caller) wantOutcome(id, fields string) {
 }
 
 func TestCallReturnsBinaryReplyAndHoldsNoBodyMeanwhile(t *testing.T) {
+	simulate(t, testCallReturnsBinaryReplyAndHoldsNoBodyMeanwhile)
+}
+
+func testCallReturnsBinaryReplyAndHoldsNoBodyMeanwhile(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	response := make(chan reply, 1)
 	go func() { response <- f.try(callQ+"?wait=60s&ttl=0s", "question") }()
@@ -76,7 +80,9 @@ func TestCallReturnsBinaryReplyAndHoldsNoBodyMeanwhile(t *testing.T) {
 	}
 }
 
-func TestOutcomesOfCalls(t *testing.T) {
+func TestOutcomesOfCalls(t *testing.T) { simulate(t, testOutcomesOfCalls) }
+
+func testOutcomesOfCalls(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	tickets, m := f.pushCalls(6)
 	for _, query := range []string{"", "&wait=1ms"} {
@@ -106,7 +112,9 @@ func TestOutcomesOfCalls(t *testing.T) {
 	}
 }
 
-func TestRepeatedCallIsStoredOnce(t *testing.T) {
+func TestRepeatedCallIsStoredOnce(t *testing.T) { simulate(t, testRepeatedCallIsStoredOnce) }
+
+func testRepeatedCallIsStoredOnce(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	const secret = "0123456789abcdef0123456789abcdef"
 	for _, query := range []string{"", "&sequence=1"} {
@@ -133,6 +141,10 @@ func TestRepeatedCallIsStoredOnce(t *testing.T) {
 }
 
 func TestTooLargeReplyLeavesMessageUnsettled(t *testing.T) {
+	simulate(t, testTooLargeReplyLeavesMessageUnsettled)
+}
+
+func testTooLargeReplyLeavesMessageUnsettled(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	tickets, m := f.pushCalls(2)
 	largest := strings.Repeat("x", client.MaxReply)
@@ -149,6 +161,10 @@ func TestTooLargeReplyLeavesMessageUnsettled(t *testing.T) {
 }
 
 func TestMissingGroupAndOutcomeDifferFromMissingQueue(t *testing.T) {
+	simulate(t, testMissingGroupAndOutcomeDifferFromMissingQueue)
+}
+
+func testMissingGroupAndOutcomeDifferFromMissingQueue(t *testing.T) {
 	f := start(t, Config{})
 	for request, want := range map[string]string{
 		callQ: "group", push + "?keep_reply=1m": "group", replyOf("0/7@any"): "ticket",
@@ -166,6 +182,10 @@ func TestMissingGroupAndOutcomeDifferFromMissingQueue(t *testing.T) {
 }
 
 func TestPublisherReadsOnlyItsOwnOutcomes(t *testing.T) {
+	simulate(t, testPublisherReadsOnlyItsOwnOutcomes)
+}
+
+func testPublisherReadsOnlyItsOwnOutcomes(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	ann, bob := f.key("ann", "publish:default/q"), f.key("bob", "publish:default/q")
 	id := parse[callOutcome](ann.want(202, callQ+"?wait=0s&ttl=0s&keep_reply=1h", "v").body).Ticket
@@ -182,6 +202,10 @@ func TestPublisherReadsOnlyItsOwnOutcomes(t *testing.T) {
 }
 
 func TestAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
+	simulate(t, testAwaitReturnsEndedCallsAndFreesItsWaits)
+}
+
+func testAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	tickets, m := f.pushCalls(100)
 	if got := f.await("1ms", tickets...); len(got) != 0 {
@@ -198,6 +222,10 @@ func TestAwaitReturnsEndedCallsAndFreesItsWaits(t *testing.T) {
 }
 
 func TestOnlyACallHasATicketAndItsIDIsNone(t *testing.T) {
+	simulate(t, testOnlyACallHasATicketAndItsIDIsNone)
+}
+
+func testOnlyACallHasATicketAndItsIDIsNone(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	if plain := f.want(200, push, "v").body; strings.Contains(plain, "ticket") {
 		t.Errorf("a plain push: %s", plain)
@@ -211,12 +239,20 @@ func TestOnlyACallHasATicketAndItsIDIsNone(t *testing.T) {
 }
 
 func TestCallThatRepeatsAPlainPushIsAConflict(t *testing.T) {
+	simulate(t, testCallThatRepeatsAPlainPushIsAConflict)
+}
+
+func testCallThatRepeatsAPlainPushIsAConflict(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	f.want(200, push, "v", "Idempotency-Key", "job")
 	f.want(409, callQ, "v", "Idempotency-Key", "job")
 }
 
 func TestAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {
+	simulate(t, testAwaitPagesLargeRepliesWithinItsLimitOfWaits)
+}
+
+func testAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {
 	f := startWithGroup(t, Config{maxWaits: 4 * 3})
 	tickets, messages := f.pushCalls(7)
 	left, value := map[string]bool{}, strings.Repeat("x", maxPageBytes*2/3)
@@ -240,6 +276,10 @@ func TestAwaitPagesLargeRepliesWithinItsLimitOfWaits(t *testing.T) {
 }
 
 func TestMalformedCallsAndRepliesChangeNothing(t *testing.T) {
+	simulate(t, testMalformedCallsAndRepliesChangeNothing)
+}
+
+func testMalformedCallsAndRepliesChangeNothing(t *testing.T) {
 	f := startWithGroup(t, Config{})
 	tickets, m := f.pushCalls(1)
 	for _, query := range []string{"wait=0s", "wait=61s", "wait=-1s", "keep_reply=0s", "keep_reply=31d", "keep_reply=", "reply_from=", "reply_from=A/B", "delay=1h"} {
@@ -263,6 +303,10 @@ func TestMalformedCallsAndRepliesChangeNothing(t *testing.T) {
 }
 
 func TestStoppingGatewayReturnsTheIDOfAStoredCall(t *testing.T) {
+	simulate(t, testStoppingGatewayReturnsTheIDOfAStoredCall)
+}
+
+func testStoppingGatewayReturnsTheIDOfAStoredCall(t *testing.T) {
 	f := startWithGroup(t, Config{closeGrace: patience})
 	response := make(chan reply, 1)
 	go func() { response <- f.try(callQ+"?wait=60s&ttl=0s", "v") }()

@@ -4,7 +4,9 @@ package httpapi
 
 import "testing"
 
-func TestSchedules(t *testing.T) {
+func TestSchedules(t *testing.T) { simulate(t, testSchedules) }
+
+func testSchedules(t *testing.T) {
 	const all, nightly = " /queues/q/schedules", `{"name":"a","cron":"0 3 * * *","zone":"Asia/Tokyo","value":"/w==","encoding":"base64"}`
 	f := start(t, Config{})
 	f.want(200, "POST"+all, nightly)
@@ -43,6 +45,10 @@ func TestSchedules(t *testing.T) {
 }
 
 func TestScheduleRequestsIgnoreNothing(t *testing.T) {
+	simulate(t, testScheduleRequestsIgnoreNothing)
+}
+
+func testScheduleRequestsIgnoreNothing(t *testing.T) {
 	const a = " /queues/q/schedules/a"
 	f := start(t, Config{})
 	const first = `{"name":"a","cron":"0 3 * * *","value":{"n": 1},"headers":[{"key":"x","value":"1"},{"key":"y","value":"2"}]}`
@@ -67,6 +73,10 @@ func TestScheduleRequestsIgnoreNothing(t *testing.T) {
 }
 
 func TestDeclarationsTellZeroFromOmitted(t *testing.T) {
+	simulate(t, testDeclarationsTellZeroFromOmitted)
+}
+
+func testDeclarationsTellZeroFromOmitted(t *testing.T) {
 	const schedules, groups = "POST /queues/q/schedules", "POST /queues/q/groups"
 	f := start(t, Config{})
 	f.want(200, schedules, `{"name":"a","every":"1h","ttl":"1m","priority":1}`)
@@ -81,6 +91,10 @@ func TestDeclarationsTellZeroFromOmitted(t *testing.T) {
 }
 
 func TestListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
+	simulate(t, testListOfAllSchedulesContinuesWithinAQueue)
+}
+
+func testListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
 	f := start(t, Config{})
 	for _, name := range []string{"a", "b", "c"} {
 		f.want(200, "PUT /queues/q/schedules/"+name, `{"every":"1h"}`)
@@ -94,6 +108,10 @@ func TestListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
 }
 
 func TestRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
+	simulate(t, testRepeatedScheduleCommandWithholdsALaterValue)
+}
+
+func testRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
 	const set = "PUT /queues/q/schedules/a"
 	f := start(t, Config{})
 	publisher := f.key("publisher", "publish:default/q")

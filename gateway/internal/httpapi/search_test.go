@@ -49,7 +49,9 @@ func valuesWhere(all []Record, keep func(Record) bool) (values []string) {
 	return values
 }
 
-func TestSearchMergesShardsByTime(t *testing.T) {
+func TestSearchMergesShardsByTime(t *testing.T) { simulate(t, testSearchMergesShardsByTime) }
+
+func testSearchMergesShardsByTime(t *testing.T) {
 	f := start(t, Config{})
 	all := f.publishInTurn(30)
 	check := func(c caller, query string, want []string) {
@@ -90,6 +92,10 @@ func TestSearchMergesShardsByTime(t *testing.T) {
 }
 
 func TestSearchReadsABoundedPartInEachRequest(t *testing.T) {
+	simulate(t, testSearchReadsABoundedPartInEachRequest)
+}
+
+func testSearchReadsABoundedPartInEachRequest(t *testing.T) {
 	f := start(t, Config{})
 	const lines, batches = 10_000, 13
 	var want []string
@@ -114,6 +120,10 @@ func TestSearchReadsABoundedPartInEachRequest(t *testing.T) {
 }
 
 func TestSearchKeepsTheOrderOfLargeRecords(t *testing.T) {
+	simulate(t, testSearchKeepsTheOrderOfLargeRecords)
+}
+
+func testSearchKeepsTheOrderOfLargeRecords(t *testing.T) {
 	f := start(t, Config{})
 	var want []string
 	for i := range 9 {
@@ -129,6 +139,10 @@ func TestSearchKeepsTheOrderOfLargeRecords(t *testing.T) {
 }
 
 func TestPartialSearchNamesTheUnavailableShard(t *testing.T) {
+	simulate(t, testPartialSearchNamesTheUnavailableShard)
+}
+
+func testPartialSearchNamesTheUnavailableShard(t *testing.T) {
 	f := start(t, Config{shardWait: patience})
 	all := f.publishInTurn(30)
 	check := func(query string, missing ...uint32) {
@@ -153,7 +167,7 @@ func TestPartialSearchNamesTheUnavailableShard(t *testing.T) {
 		f.node.Stop()
 		change()
 		f.node.StartAgain()
-		f.caller = newCaller(t, f.node.HTTP(), f.credential)
+		f.caller = f.callerAt(f.node.HTTP())
 	}
 	var intact []byte
 	restartWith(func() {
@@ -181,6 +195,10 @@ func TestPartialSearchNamesTheUnavailableShard(t *testing.T) {
 }
 
 func TestTrimDeletesWhatItsDryRunReported(t *testing.T) {
+	simulate(t, testTrimDeletesWhatItsDryRunReported)
+}
+
+func testTrimDeletesWhatItsDryRunReported(t *testing.T) {
 	f := start(t, Config{})
 	all := f.publishInTurn(20)
 	trim := func(c caller, query string, deleted, kept uint64, stored int) trimResult {

@@ -29,6 +29,10 @@ func keyedLines(n int) string {
 }
 
 func TestSequencedWritesAreStoredOnce(t *testing.T) {
+	simulate(t, testSequencedWritesAreStoredOnce)
+}
+
+func testSequencedWritesAreStoredOnce(t *testing.T) {
 	f := start(t, Config{})
 	write := func(c caller) string {
 		put := c.want(204, "PUT /caches/c/keys/k?sequence=5", "v", "Idempotency-Key", secret, "If-None-Match", "*")
@@ -44,7 +48,7 @@ func TestSequencedWritesAreStoredOnce(t *testing.T) {
 		t.Errorf("another gateway returned\n%s after\n%s", got, first)
 	}
 	f.node.Restart()
-	again := newCaller(t, f.node.HTTP(), f.credential)
+	again := f.callerAt(f.node.HTTP())
 	if got := write(again); got != want {
 		t.Errorf("after a restart: got\n%s after\n%s", got, first)
 	}
@@ -53,7 +57,9 @@ func TestSequencedWritesAreStoredOnce(t *testing.T) {
 	}
 }
 
-func TestBadLineFailsAlone(t *testing.T) {
+func TestBadLineFailsAlone(t *testing.T) { simulate(t, testBadLineFailsAlone) }
+
+func testBadLineFailsAlone(t *testing.T) {
 	f := start(t, Config{})
 	body := `{"value":"a","key":"ok/1"}` + "\n{\n" + `{"value":"b","key":"secret"}` + "\n" +
 		`{"value":"c","key":"ok/2","if_version":9}` + "\n" + `{"value":"d","key":"ok/3"}`
@@ -70,6 +76,10 @@ func TestBadLineFailsAlone(t *testing.T) {
 }
 
 func TestSequencedWriteToAFullLogIsRefusedAsSuch(t *testing.T) {
+	simulate(t, testSequencedWriteToAFullLogIsRefusedAsSuch)
+}
+
+func testSequencedWriteToAFullLogIsRefusedAsSuch(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(200, "PUT /logs/s/quota", `{"stored_bytes":1}`, "Content-Type", jsonType)
 	var r reply
@@ -89,6 +99,10 @@ func TestSequencedWriteToAFullLogIsRefusedAsSuch(t *testing.T) {
 }
 
 func TestMalformedSequencesAreRefused(t *testing.T) {
+	simulate(t, testMalformedSequencesAreRefused)
+}
+
+func testMalformedSequencesAreRefused(t *testing.T) {
 	f := start(t, Config{})
 	for _, query := range []string{
 		"sequence=0", "sequence=", "sequence=x", "sequence=1,2", "sequence=2,1&each=true", "sequence=1,129&each=true",
@@ -106,6 +120,10 @@ func TestMalformedSequencesAreRefused(t *testing.T) {
 }
 
 func TestSequencedRetryKeepsItsShards(t *testing.T) {
+	simulate(t, testSequencedRetryKeepsItsShards)
+}
+
+func testSequencedRetryKeepsItsShards(t *testing.T) {
 	f := start(t, Config{})
 	f.sequenced(200, "sequence=1", keyedLines(20))
 	f.grow(5)

@@ -39,7 +39,9 @@ func (f *fixture) claim(n int) (*client.Group, []message) {
 	return group, got
 }
 
-func TestBatchSettlement(t *testing.T) {
+func TestBatchSettlement(t *testing.T) { simulate(t, testBatchSettlement) }
+
+func testBatchSettlement(t *testing.T) {
 	f := start(t, Config{})
 	_, got := f.claim(1000)
 	list := []string{
@@ -69,12 +71,16 @@ func TestBatchSettlement(t *testing.T) {
 	}
 	eventually(t, "the leases to end", func() bool { return len(f.gateway.readers) == 0 })
 	f.node.Restart()
-	if again := newCaller(t, f.node.HTTP(), f.credential).receive("wait=0s"); len(again) > 0 {
+	if again := f.callerAt(f.node.HTTP()).receive("wait=0s"); len(again) > 0 {
 		t.Errorf("after a restart: %+v", again)
 	}
 }
 
 func TestMalformedSettlementSettlesNothing(t *testing.T) {
+	simulate(t, testMalformedSettlementSettlesNothing)
+}
+
+func testMalformedSettlementSettlesNothing(t *testing.T) {
 	f := start(t, Config{})
 	group, got := f.claim(2)
 	good, m := got[0].item("ack"), got[1]
@@ -102,6 +108,10 @@ func TestMalformedSettlementSettlesNothing(t *testing.T) {
 }
 
 func TestPartlySettledBatchListsTheOtherItems(t *testing.T) {
+	simulate(t, testPartlySettledBatchListsTheOtherItems)
+}
+
+func testPartlySettledBatchListsTheOtherItems(t *testing.T) {
 	f := start(t, Config{})
 	_, got := f.claim(3)
 	f.want(204, got[1].do("ack"), "")

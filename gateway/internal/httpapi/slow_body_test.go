@@ -12,7 +12,9 @@ import (
 	"margay.dev/wire/wait"
 )
 
-func TestBodyTimesOutOnlyIfItStalls(t *testing.T) {
+func TestBodyTimesOutOnlyIfItStalls(t *testing.T) { simulate(t, testBodyTimesOutOnlyIfItStalls) }
+
+func testBodyTimesOutOnlyIfItStalls(t *testing.T) {
 	const timeout = 3 * time.Second
 	f := start(t, Config{StallTimeout: timeout})
 	var sending sync.WaitGroup

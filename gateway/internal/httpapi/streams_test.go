@@ -28,7 +28,9 @@ func numbered(first, end int) string {
 	return b.String()
 }
 
-func TestPagesAndFilters(t *testing.T) {
+func TestPagesAndFilters(t *testing.T) { simulate(t, testPagesAndFilters) }
+
+func testPagesAndFilters(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post, numbered(0, 50), "Content-Type", ndjsonType)
 	seen := map[string]int{}
@@ -46,7 +48,7 @@ func TestPagesAndFilters(t *testing.T) {
 	end := parse[offsetList](f.want(200, "GET /streams/s/offsets", "").body).Items[1].Latest
 	for query, want := range map[string]int{
 		"key=d/1/t&key=d/2/t": 2, "prefix=d/1": 11, "pattern=d/+/t": 50, "pattern=d/7/%23": 1, "key=none": 0,
-		"from=2020-01-01T00:00:00+01:00": 50,
+		"from=2000-01-02T00:00:00+01:00": 50,
 		"last=3":                         6, "last=3&shard=1": 3, "last=999": 50, "from=latest": 0, "from=-1h": 50, "from=2&shard=1": int(end) - 2,
 	} {
 		if got := f.records(query); len(got) != want {
@@ -60,7 +62,9 @@ func TestPagesAndFilters(t *testing.T) {
 	}
 }
 
-func TestPublishToRecreatedStream(t *testing.T) {
+func TestPublishToRecreatedStream(t *testing.T) { simulate(t, testPublishToRecreatedStream) }
+
+func testPublishToRecreatedStream(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post, "old")
 	tail := f.tail("/streams/s/records")
@@ -76,6 +80,10 @@ func TestPublishToRecreatedStream(t *testing.T) {
 }
 
 func TestIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
+	simulate(t, testIdempotencyAcrossGatewaysAndRestart)
+}
+
+func testIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
 	f := start(t, Config{})
 	other := f.another((*httptest.Server).Start)
 	lines := numbered(0, 20) + `{"value":"no key"}`
@@ -91,7 +99,7 @@ func TestIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
 	}
 	repeat(other, 8)
 	f.node.Restart()
-	repeat(newCaller(t, f.node.HTTP(), f.credential), 21)
+	repeat(f.callerAt(f.node.HTTP()), 21)
 	for i := range 5 {
 		f.want(200, fmt.Sprint(post, "?key=", i), "v", "Idempotency-Key", "one")
 	}
@@ -100,7 +108,9 @@ func TestIdempotencyAcrossGatewaysAndRestart(t *testing.T) {
 	}
 }
 
-func TestFailedBatchReportsItsLines(t *testing.T) {
+func TestFailedBatchReportsItsLines(t *testing.T) { simulate(t, testFailedBatchReportsItsLines) }
+
+func testFailedBatchReportsItsLines(t *testing.T) {
 	f := start(t, Config{})
 	r := f.want(400, post, numbered(0, 3)+"\n{oops\n"+numbered(3, 6), "Content-Type", ndjsonType)
 	if !strings.Contains(r.body, "line 5:") || len(f.records("")) > 0 {
@@ -117,7 +127,9 @@ func TestFailedBatchReportsItsLines(t *testing.T) {
 	device.want(403, "GET /streams/s/records", "")
 }
 
-func TestTailKeepsDataInsideEvents(t *testing.T) {
+func TestTailKeepsDataInsideEvents(t *testing.T) { simulate(t, testTailKeepsDataInsideEvents) }
+
+func testTailKeepsDataInsideEvents(t *testing.T) {
 	f := start(t, Config{})
 	tail := f.tail("/streams/s/records")
 	const text = "<script>\r\n\nevent: end\ndata: x\n\n\x00\u2028"
@@ -141,21 +153,27 @@ func TestTailOutlivesServerTimeouts(t *testing.T) {
 	}
 	for name, listen := range map[string]func(*httptest.Server){"http1": (*httptest.Server).Start, "http2": (*httptest.Server).StartTLS} {
 		t.Run(name, func(t *testing.T) {
-			f := start(t, Config{KeepAlive: 50 * time.Millisecond})
-			const timeout = 3 * time.Second
-			tail := f.another(func(s *httptest.Server) {
-				s.EnableHTTP2, s.Config.ReadTimeout, s.Config.WriteTimeout = true, timeout, timeout
-				listen(s)
-			}).tail("/streams/s/records")
-			eventually(t, "a keepalive", func() bool { _, comment := tail.line(); return comment == "keepalive" })
-			time.Sleep(timeout)
-			f.want(200, post, "late")
-			tail.want(eventMessage)
+			simulate(t, func(t *testing.T) {
+				f := start(t, Config{KeepAlive: 50 * time.Millisecond})
+				const timeout = 3 * time.Second
+				tail := f.another(func(s *httptest.Server) {
+					s.EnableHTTP2, s.Config.ReadTimeout, s.Config.WriteTimeout = true, timeout, timeout
+					listen(s)
+				}).tail("/streams/s/records")
+				eventually(t, "a keepalive", func() bool { _, comment := tail.line(); return comment == "keepalive" })
+				time.Sleep(timeout)
+				f.want(200, post, "late")
+				tail.want(eventMessage)
+			})
 		})
 	}
 }
 
 func TestTailOutlivesItsHandlerUntilDisconnect(t *testing.T) {
+	simulate(t, testTailOutlivesItsHandlerUntilDisconnect)
+}
+
+func testTailOutlivesItsHandlerUntilDisconnect(t *testing.T) {
 	f := start(t, Config{KeepAlive: time.Hour})
 	var returned atomic.Bool
 	tail := f.another(func(s *httptest.Server) {
@@ -180,7 +198,9 @@ func TestTailOutlivesItsHandlerUntilDisconnect(t *testing.T) {
 	}
 }
 
-func TestWebSocket(t *testing.T) {
+func TestWebSocket(t *testing.T) { simulate(t, testWebSocket) }
+
+func testWebSocket(t *testing.T) {
 	f := start(t, Config{Origins: []string{"https://app.example"}, KeepAlive: 10 * time.Millisecond})
 	f.want(200, post, "v")
 	url := f.base + "/streams/s/records?from=earliest&access_token=" + f.operator().credential
@@ -212,6 +232,10 @@ func TestStalledReaderIsDroppedAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills socket buffers and waits for a timeout")
 	}
+	simulate(t, testStalledReaderIsDroppedAlone)
+}
+
+func testStalledReaderIsDroppedAlone(t *testing.T) {
 	f := start(t, Config{StallTimeout: 5 * time.Second})
 	stalled, healthy := f.tail("/streams/s/records"), f.tail("/streams/s/records")
 	const n = 100

@@ -15,7 +15,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestIncrement(t *testing.T) {
+func TestIncrement(t *testing.T) { simulate(t, testIncrement) }
+
+func testIncrement(t *testing.T) {
 	f := start(t, Config{})
 	const add = "POST /caches/c/increment?key=a/b"
 	var wg sync.WaitGroup
@@ -49,7 +51,9 @@ func TestIncrement(t *testing.T) {
 	}
 }
 
-func TestTouch(t *testing.T) {
+func TestTouch(t *testing.T) { simulate(t, testTouch) }
+
+func testTouch(t *testing.T) {
 	f := start(t, Config{})
 	const touch = "POST /caches/c/touch?key=k"
 	f.want(404, touch+"&ttl=1h", "")
@@ -67,7 +71,9 @@ func TestTouch(t *testing.T) {
 	}
 }
 
-func TestShardKeyOverridesTheKey(t *testing.T) {
+func TestShardKeyOverridesTheKey(t *testing.T) { simulate(t, testShardKeyOverridesTheKey) }
+
+func testShardKeyOverridesTheKey(t *testing.T) {
 	f := start(t, Config{})
 	shard := parse[ack](f.want(200, post+"?key=order", "v").body).Shard
 	for i := range 8 {
@@ -83,7 +89,9 @@ func TestShardKeyOverridesTheKey(t *testing.T) {
 	}
 }
 
-func TestConditionalPublish(t *testing.T) {
+func TestConditionalPublish(t *testing.T) { simulate(t, testConditionalPublish) }
+
+func testConditionalPublish(t *testing.T) {
 	f := start(t, Config{})
 	const expect = post + "?key=k&if_version="
 	var wg sync.WaitGroup
@@ -139,7 +147,9 @@ func gzipped(text string) string {
 	return b.String()
 }
 
-func TestGzipBodies(t *testing.T) {
+func TestGzipBodies(t *testing.T) { simulate(t, testGzipBodies) }
+
+func testGzipBodies(t *testing.T) {
 	f := start(t, Config{})
 	lines := gzipped(numbered(0, 50))
 	badSum := lines[:len(lines)-8] + "\x00\x00\x00\x00" + lines[len(lines)-4:]
@@ -171,6 +181,10 @@ func TestGzipBodies(t *testing.T) {
 }
 
 func TestPagesMayTraceAndExchangeTokens(t *testing.T) {
+	simulate(t, testPagesMayTraceAndExchangeTokens)
+}
+
+func testPagesMayTraceAndExchangeTokens(t *testing.T) {
 	const origin = "https://app.example"
 	f := start(t, Config{Origins: []string{origin}})
 	root := f.caller
@@ -194,6 +208,10 @@ func TestPagesMayTraceAndExchangeTokens(t *testing.T) {
 }
 
 func TestAPIKeyManagesLogsUntilRevoked(t *testing.T) {
+	simulate(t, testAPIKeyManagesLogsUntilRevoked)
+}
+
+func testAPIKeyManagesLogsUntilRevoked(t *testing.T) {
 	f := start(t, Config{})
 	manager := f.key("manager", "manage:default/*")
 	manager.want(201, "POST /streams", `{"name":"made"}`, "Content-Type", jsonType)
