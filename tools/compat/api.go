@@ -3,16 +3,12 @@
 package main
 
 import (
-	"context"
-	"fmt"
-	"go/token"
 	"go/types"
 	"maps"
 	"slices"
 	"strings"
 
 	"golang.org/x/exp/apidiff"
-	"golang.org/x/tools/go/packages"
 )
 
 // api holds the importable packages of a tree by their paths.
@@ -88,31 +84,4 @@ func onlyMoved(path, message string) bool {
 	}
 	from, to, _ := strings.Cut(unqualified, " to ")
 	return found && from == to && (unqualified != change || moved[path] != nil)
-}
-
-// importable loads the packages of the workspace in dir that another module can import. A package
-// that exports nothing is not API.
-func importable(ctx context.Context, dir string) (api, error) {
-	cfg := &packages.Config{
-		Context: ctx, Dir: dir, Mode: packages.NeedName | packages.NeedTypes,
-		BuildFlags: []string{"-trimpath"}, // both trees then share the build cache
-	}
-	loaded, err := packages.Load(cfg, "work")
-	if err != nil {
-		return nil, fmt.Errorf("load %s: %w", dir, err)
-	}
-	found := api{}
-	for _, p := range loaded {
-		if len(p.Errors) > 0 {
-			return nil, fmt.Errorf("load %s: %w", p.PkgPath, p.Errors[0])
-		}
-		if p.Name != "main" && slices.ContainsFunc(p.Types.Scope().Names(), token.IsExported) &&
-			!slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
-			found[p.PkgPath] = p.Types
-		}
-	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("load %s: no importable packages", dir)
-	}
-	return found, nil
 }
