@@ -54,8 +54,15 @@ func Main(m *testing.M) {
 //  3. If the test's module requires margay.dev/cmd (go get -tool margay.dev/cmd/margay), that
 //     version is built. This works offline and with a vendor directory.
 //  4. Otherwise margay.dev/cmd is downloaded through GOPROXY, at this package's version.
+//
+// If MARGAY_TEST_SKIP_PROCESSES is set, Binary skips the test. Go's test cache does not notice a
+// changed binary, so use -count=1, or give MARGAY_TEST_RUN a new value for each run.
 func Binary(t testing.TB) string {
 	t.Helper()
+	if os.Getenv("MARGAY_TEST_SKIP_PROCESSES") != "" {
+		t.Skip("starts processes, and MARGAY_TEST_SKIP_PROCESSES is set")
+	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // Go caches a result only while the variables that it read are unchanged
 	if path := os.Getenv("MARGAY_TEST_BINARY"); path != "" {
 		return path
 	}

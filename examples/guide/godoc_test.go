@@ -19,6 +19,7 @@ import (
 // This test changes that to "Output:" and runs each example against a new node.
 func TestClientExamples(t *testing.T) {
 	for _, file := range []string{"client/example_test.go", "client/admin/example_test.go"} {
+		_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 		source, err := os.ReadFile(filepath.Join("../..", file))
 		if err != nil {
 			t.Fatal(err)

@@ -34,6 +34,7 @@ func TestGuideShowsThisPackage(t *testing.T) {
 	for _, name := range append(files, "../tracing/main.go") {
 		sources.WriteString(unindented(t, name))
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	pages, err := filepath.Glob(filepath.Join("..", "..", "docs", "guide", "*.md"))
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages of the guide: %v", err)

@@ -13,6 +13,7 @@ import (
 
 // Every client must match these vectors. A key that moved to another shard would lose its order.
 func TestVectors(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	b, err := os.ReadFile("../../wire/testdata/vectors/hash.json")
 	if err != nil {
 		t.Fatal(err)

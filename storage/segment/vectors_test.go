@@ -185,6 +185,7 @@ func TestVectors(t *testing.T) {
 			}
 		}
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	files, err := filepath.Glob(filepath.Join(vectorDir, "*"))
 	if err != nil {
 		t.Fatal(err)

@@ -59,6 +59,15 @@ func TestChecks(t *testing.T) {
 			"S1 is defined twice", "a has no TestGone", "b has no TestLong", "CI skips TestLong",
 			"S4 is not a guarantee", "want ID FOLDER TEST", "S1 has no test",
 		}},
+		"stale test results": {checkCaching, map[string]string{
+			"docs/page.md": "", "m/go.mod": "", "m/testdata/v": "",
+			"m/a/inside_test.go":   `read("../testdata/v"); refuse("../x", "..", "../../x")`,
+			"m/a/declared_test.go": `os.Getenv("MARGAY_TEST_RUN"); read("../../docs/page.md")`,
+			"m/a/literal_test.go":  `read("../../docs/page.md")`,
+			"m/a/joined_test.go":   `read(filepath.Join("..", "..", "docs", name))`,
+			"m/a/root_test.go":     `read("../../" + name)`,
+			"m/a/build_test.go":    `exec.CommandContext(ctx, "go", "build")`,
+		}, []string{"m/a/build_test.go:1", "m/a/joined_test.go:1", "m/a/literal_test.go:1", "m/a/root_test.go:1"}},
 		"no guarantees page": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: does not exist"}},
 		"allowed imports": {checkArrows, map[string]string{
 			"client/c.go":         "package client\nimport (\n\"net\"\n\"margay.dev/wire/batch\"\n\"margay.dev/client/internal/x\"\n)\n",
@@ -88,6 +97,9 @@ func TestChecks(t *testing.T) {
 		"machine-specific paths": {checkWords, map[string]string{
 			"a.md": "see /" + "work/notes\nthe network/" + "work/x\nhttps://example.org/" + "work/x\n",
 		}, []string{"a.md:1: names"}},
+		"B-trees in fields": {checkSource, map[string]string{
+			"a/a.go": spdx + "// Package a does.\npackage a\ntype t struct {\n\trows *btree.Map[int, int]\n}\ntype bare btree.Map[int, int]\n",
+		}, []string{"a/a.go:6: a field has a type of package btree"}},
 		"source": {checkSource, map[string]string{
 			"a/a.go": spdx + "// Package a does.\npackage a\n", "a/b.go": spdx + "package a\n",
 			"b/b.go":      spdx + "package b\n\nvar _ = os.Getenv(\"X\")\n",

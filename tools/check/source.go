@@ -35,11 +35,12 @@ const longFile = 500
 
 var (
 	longReason = regexp.MustCompile(`(?m)^// Long: \S`)
+	btreeField = regexp.MustCompile(`struct \{\n(?:\t.*\n|\n)*?\t\w+ +\*?btree\.`)
 	readsEnv   = regexp.MustCompile(`\bos\.(Getenv|LookupEnv|Environ)\(`)
 )
 
-// checkSource requires a package comment, and warns of long files and of environment reads outside
-// cmd.
+// checkSource requires a package comment, refuses B-trees as fields, and warns of long files and of
+// environment reads outside cmd.
 func checkSource(t *tree) []finding {
 	var found []finding
 	documented := make(map[string]bool)
@@ -58,6 +59,12 @@ func checkSource(t *tree) []finding {
 			found = append(found, finding{
 				path: name, warning: true,
 				message: fmt.Sprintf("has %d lines: split it by idea, or say why in a comment `// Long: …`", n),
+			})
+		}
+		if at := btreeField.FindStringIndex(text); at != nil {
+			found = append(found, finding{
+				path: name, line: 1 + strings.Count(text[:at[1]], "\n"),
+				message: "a field has a type of package btree, which slows down every build: see broker/group/tree.go",
 			})
 		}
 		if !slices.ContainsFunc([]string{"cmd", "tools", "bench", "cluster"}, func(d string) bool { return inside(name, d) }) {

@@ -49,7 +49,7 @@ func (f finding) String() string {
 func (t *tree) check() []finding {
 	var all []finding
 	for _, check := range []func(*tree) []finding{
-		checkLinks, checkSnippets, checkPromises, checkArrows, checkWords, checkSource,
+		checkLinks, checkSnippets, checkPromises, checkCaching, checkArrows, checkWords, checkSource,
 	} {
 		all = append(all, check(t)...)
 	}

@@ -16,6 +16,7 @@ var update = flag.Bool("update", false, "regenerate docs/reference/errors.md")
 // TestReferencePage compares docs/reference/errors.md with the table. `go test ./code -update`
 // rewrites it.
 func TestReferencePage(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	path := filepath.Join("..", "..", "docs", "reference", "errors.md")
 	want := reference()
 	if *update {

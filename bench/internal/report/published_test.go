@@ -9,6 +9,7 @@ import (
 )
 
 func TestPublishedFiguresMatchTheStoredSamples(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	const root = "../../../"
 	r, err := Read(root+"docs/benchmarks", "versus")
 	if err != nil {

@@ -58,6 +58,7 @@ func TestZonesAreOfTheStatedRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	guide, err := os.ReadFile("../../../docs/guide/schedules.md")
 	if err != nil {
 		t.Fatal(err)

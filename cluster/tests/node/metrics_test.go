@@ -114,6 +114,7 @@ func TestMetricsFollowConventions(t *testing.T) {
 // The reference page lists exactly the metrics that a node exports. Run this test with -update to
 // write it.
 func TestMetricsPage(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	path := filepath.Join("..", "..", "..", "docs", "reference", "metrics.md")
 	want := metricsPage(t, scrape(t, margaytest.Start(t)))
 	if *update {

@@ -21,12 +21,12 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
-	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -98,10 +98,7 @@ func TestLogLevelOfARunningNode(t *testing.T) {
 	var level slog.LevelVar
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Level = &level }))
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if d, err := api.SetLogLevel(within(t), "warn"); err != nil || d.Level != "warn" || level.Level() != slog.LevelWarn {
 		t.Fatalf("set: %+v, %v, the level is %v", d, err, level.Level())
@@ -122,7 +119,7 @@ func serverCertificate(t *testing.T, n *margaytest.Node) [32]byte {
 		t.Fatal("the context holds no CA")
 	}
 	var sum [32]byte
-	c, err := sessiontest.Dial(within(t), n.Address(), &tls.Config{
+	c, err := scenario.Dial(within(t), n, &tls.Config{
 		RootCAs: pool, MinVersion: tls.VersionTLS13,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			sum = sha256.Sum256(s.PeerCertificates[0].Raw)
@@ -142,10 +139,7 @@ func TestCertificateRotation(t *testing.T) {
 	var info node.Info
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Ready = func(i node.Info) { info = i } }))
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if _, err := api.CreateStream(within(t), cc.Tenant, cc.Namespace, control.StreamSpec{Name: "s"}); err != nil {
 		t.Fatal(err)

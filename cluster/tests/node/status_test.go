@@ -22,10 +22,7 @@ import (
 func statusOf(t *testing.T, n *margaytest.Node) control.Status {
 	t.Helper()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	s, err := api.Status(within(t))
 	if err != nil {
@@ -37,10 +34,7 @@ func statusOf(t *testing.T, n *margaytest.Node) control.Status {
 func fillStream(t *testing.T, n *margaytest.Node, records int) {
 	t.Helper()
 	cc := n.Context()
-	api, err := control.NewClient(cc.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	api := n.Control()
 	defer api.Close()
 	if _, err := api.CreateStream(within(t), cc.Tenant, cc.Namespace, control.StreamSpec{Name: "s", Shards: new(2)}); err != nil {
 		t.Fatal(err)

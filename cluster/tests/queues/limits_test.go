@@ -129,6 +129,7 @@ func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	for _, c := range frameLimits(nil) {
 		known = append(known, c.row)
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	for test, rows := range limitsTestedElsewhere {
 		known = append(known, strings.Fields(rows)...)
 		dir, name, _ := strings.Cut(test, " ")

@@ -38,6 +38,7 @@ func (s *site) generateClient() string {
 		"run -trimpath github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen -config codegen.yaml openapi.json",
 		"build -trimpath -buildvcs=false -o apiclient .",
 	} {
+		_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see what the go command reads
 		cmd := exec.CommandContext(s.t.Context(), "go", strings.Fields(args)...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -19,6 +19,7 @@ var update = flag.Bool("update", false, "regenerate docs/reference/cli.md")
 
 // The reference page lists the commands with their usage lines and summaries.
 func TestReferencePage(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	name := filepath.Join("..", "..", "..", "docs", "reference", "cli.md")
 	want := referencePage(newRoot())
 	if *update {

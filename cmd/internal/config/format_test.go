@@ -12,6 +12,7 @@ import (
 )
 
 func TestEveryFormatVersionCanBeHeldAndIsInTheGuide(t *testing.T) {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	guide, err := os.ReadFile("../../../docs/guide/upgrade.md")
 	if err != nil {
 		t.Fatal(err)

@@ -33,6 +33,7 @@ func TestPageIsCurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	got, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -65,6 +65,7 @@ func build(t *testing.T) (dir, binary string) {
 	dir = t.TempDir()
 	binary = filepath.Join(dir, "app")
 	write(t, dir, project)
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see what the go command reads
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", binary)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
