@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+)
+
+// event is a line of `go test -json`. See `go doc test2json`.
+type event struct {
+	Action  string
+	Package string
+	Test    string // empty for the package as a whole
+	Output  string
+	Elapsed float64 // seconds
+}
+
+// ends reports whether the event is the result of a test or package.
+func (e event) ends() bool { return e.Action == "pass" || e.Action == "fail" || e.Action == "skip" }
+
+// readEvents calls f for each line. A line that is no event counts as output of the build.
+func readEvents(in io.Reader, f func(event)) error {
+	lines := bufio.NewReader(in)
+	for {
+		line, err := lines.ReadString('\n')
+		if line != "" {
+			var e event
+			if json.Unmarshal([]byte(line), &e) != nil {
+				e = event{Action: "build-output", Output: line}
+			}
+			f(e)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("read test events: %w", err)
+		}
+	}
+}
+
+// result is the outcome of a package or of a top-level test.
+type result struct {
+	folder  string // the package, relative to the repository
+	test    string // empty for a package
+	passed  bool
+	cached  bool // Go has replayed an earlier run, so the time was not spent again
+	seconds float64
+}
+
+func readResults(files []string) ([]result, error) {
+	var all []result
+	for _, name := range files {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		results, err := resultsOf(f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		all = append(all, results...)
+	}
+	return all, nil
+}
+
+// resultsOf returns the results of the packages that have ended. It leaves out what was skipped.
+func resultsOf(in io.Reader) (all []result, err error) {
+	tests := map[string][]result{} // of the packages that are running
+	cached := map[string]bool{}
+	// Go's time for a test leaves out its parallel subtests.
+	subtests := map[[2]string]float64{}
+	err = readEvents(in, func(e event) {
+		if e.Test == "" && strings.HasPrefix(e.Output, "ok ") {
+			cached[e.Package] = strings.Contains(e.Output, "(cached)")
+		}
+		if !e.ends() || e.Action == "skip" {
+			return
+		}
+		top, sub, isSubtest := strings.Cut(e.Test, "/")
+		key := [2]string{e.Package, top}
+		if isSubtest {
+			if !strings.Contains(sub, "/") {
+				subtests[key] += e.Elapsed
+			}
+			return
+		}
+		tests[e.Package] = append(tests[e.Package], result{
+			folder:  strings.TrimPrefix(e.Package, "margay.dev/"),
+			test:    e.Test,
+			passed:  e.Action == "pass",
+			seconds: max(e.Elapsed, subtests[key]),
+		})
+		delete(subtests, key)
+		if e.Test != "" {
+			return
+		}
+		for _, r := range tests[e.Package] {
+			r.cached = cached[e.Package]
+			all = append(all, r)
+		}
+		delete(tests, e.Package)
+	})
+	return all, err
+}

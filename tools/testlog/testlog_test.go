@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// sample is a module whose tests end in every way.
+var sample = map[string]string{
+	"go.mod": "module margay.dev\n",
+	"good/a_test.go": `package good
+import "testing"
+func TestPasses(t *testing.T) { t.Log("chatter") }
+func TestSkips(t *testing.T) { t.Skip("not here") }
+`,
+	"bad/a_test.go": `package bad
+import "testing"
+func TestFails(t *testing.T) { t.Run("case", func(t *testing.T) { t.Error("the cause") }) }
+`,
+	"hangs/a_test.go": `package hangs
+import ("testing"; "time")
+func TestHangs(t *testing.T) { time.AfterFunc(0, func() { panic("out of time") }); select {} }
+`,
+	"broken/a_test.go": "package broken\nvar _ = undefinedName\n",
+}
+
+func write(t *testing.T, path, text string) string {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func testlog(input string, args ...string) (string, error) {
+	var out strings.Builder
+	err := run(args, strings.NewReader(input), &out)
+	return out.String(), err
+}
+
+func TestOutputOfGoTest(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range sample {
+		write(t, filepath.Join(dir, name), text)
+	}
+	cmd := exec.Command("go", "test", "-json", "-vet=off", "./...")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off")
+	events, _ := cmd.Output() // it fails, as it should
+	log := write(t, filepath.Join(dir, "log.json"), string(events))
+
+	out, err := testlog(string(events), "print")
+	if !errors.Is(err, errFailed) || !strings.Contains(err.Error(), "margay.dev/bad TestFails/case") {
+		t.Errorf("got %v, want the name of the failed test", err)
+	}
+	for _, want := range []string{"ok  \tmargay.dev/good", "the cause", "panic: out of time", "undefinedName"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q:\n%s", want, out)
+		}
+	}
+	if strings.Contains(out, "chatter") {
+		t.Errorf("the output has the log of a test that passed:\n%s", out)
+	}
+	if out, _ := testlog(string(events), "print", "-v"); !strings.Contains(out, "chatter") {
+		t.Errorf("the verbose output lacks the log of a test that passed:\n%s", out)
+	}
+
+	for _, c := range []struct{ list, flag, want string }{
+		{"# comment\nS1 good TestPasses\nS1 good TestSkips\n", "-every=false", ""},
+		{"S1 good TestPasses\nS1 good TestSkips\n", "-every", "S1: good TestSkips has not passed"},
+		{"S1 good TestPasses\nS2 good TestSkips\n", "-every=false", "S2: none"},
+		{"S1 bad TestFails\nS1 hangs TestHangs\nS1 bad TestPasses\n", "-every=false", "S1: none"},
+		{"", "-every=false", "no guarantee"},
+	} {
+		_, err := testlog("", "guarantees", c.flag, write(t, filepath.Join(dir, "list"), c.list), log)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q with %s: got %v, want %q", c.list, c.flag, err, c.want)
+		}
+	}
+}
+
+func TestInterruptedRunFails(t *testing.T) {
+	out, err := testlog(`{"Action":"output","Package":"p","Test":"TestA","Output":"last words\n"}`, "print")
+	if !errors.Is(err, errFailed) || out != "last words\n" {
+		t.Errorf("got %q, %v; want the output so far, and a failure", out, err)
+	}
+}
+
+func TestSlowestAddsParallelSubtestsAndLeavesOutCachedResults(t *testing.T) {
+	log := write(t, filepath.Join(t.TempDir(), "log.json"), `
+{"Action":"pass","Package":"margay.dev/a","Test":"TestPlain","Elapsed":3}
+{"Action":"pass","Package":"margay.dev/a","Test":"TestCases/1/x","Elapsed":2}
+{"Action":"pass","Package":"margay.dev/a","Test":"TestCases/1","Elapsed":2}
+{"Action":"pass","Package":"margay.dev/a","Test":"TestCases/2","Elapsed":2}
+{"Action":"pass","Package":"margay.dev/a","Test":"TestCases","Elapsed":0}
+{"Action":"pass","Package":"margay.dev/b","Test":"TestOld","Elapsed":90}
+{"Action":"output","Package":"margay.dev/b","Output":"ok  \tmargay.dev/b\t(cached)\n"}
+{"Action":"pass","Package":"margay.dev/b","Elapsed":0}
+{"Action":"pass","Package":"margay.dev/a","Elapsed":5}
+`)
+	want := `the slowest of 1 packages (1 more were cached):
+     5.0 s  a
+the slowest of 2 tests:
+     4.0 s  a TestCases
+     3.0 s  a TestPlain
+`
+	if out, err := testlog("", "slowest", log); out != want || err != nil {
+		t.Errorf("got %v and\n%s\nwant\n%s", err, out, want)
+	}
+}
