@@ -27,11 +27,18 @@ func untouched(t *testing.T, h *home) {
 	}
 }
 
+// alive reports whether a process has not exited. A zombie has: an orphan stays one if the first
+// process of its container reaps nothing.
+func alive(pid int) bool {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status") // without /proc, the signal decides
+	return !strings.Contains(string(status), "\nState:\tZ") && syscall.Kill(pid, 0) == nil
+}
+
 // gone waits until a process has exited.
 func gone(t *testing.T, pid int) {
 	t.Helper()
 	late := time.Now().Add(patience)
-	for syscall.Kill(pid, 0) == nil {
+	for alive(pid) {
 		if time.Now().After(late) {
 			t.Fatalf("the demo's node, process %d, is still running", pid)
 		}
