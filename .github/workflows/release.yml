@@ -13,31 +13,40 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Compare the tag with cmd/margay/VERSION
         run: diff cmd/margay/VERSION <(echo "${GITHUB_REF_NAME#v}")
 
   check:
     needs: version
-    uses: ./.github/workflows/check.yml
+    runs-on: ubuntu-latest
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/ci
+        with:
+          tasks: full
 
   files:
     needs: check
     runs-on: ubuntu-latest
-    # The tests install Debian packages, and need root for network namespaces and mounts.
     container:
       image: golang:1.26-bookworm
-      options: --privileged
+      options: --privileged --init
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the tests install from a clone
-      - run: git config --global --add safe.directory "$PWD"
-      - run: apt-get update -q && apt-get install -yq --no-install-recommends bzip2
-      - uses: mamba-org/setup-micromamba@v2
-      - run: bash .ci/run test-release release
-      - uses: actions/upload-artifact@v4
+          fetch-depth: 0
+      - uses: ./.github/actions/ci
+        with:
+          tasks: test-release release
+      - uses: actions/upload-artifact@v7
         with:
           name: margay-${{ github.ref_name }}
           path: dist
@@ -51,7 +60,7 @@ jobs:
       matrix:
         arch: [amd64, arm64] # the Dockerfile cross-compiles, so neither needs an emulator
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build an archive for docker load
         run: |
           image="margay:${GITHUB_REF_NAME#v}"
@@ -59,7 +68,7 @@ jobs:
           docker save -o margay-image.tar "$image"
       - if: matrix.arch == 'amd64'
         run: docker run --rm "margay:${GITHUB_REF_NAME#v}" --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: margay-${{ github.ref_name }}-image-${{ matrix.arch }}
           path: margay-image.tar
