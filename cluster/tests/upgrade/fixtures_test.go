@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
@@ -35,6 +37,12 @@ func (h held) logs() []string {
 	if h.Schedules != nil {
 		logs = append(logs, timedQueue)
 	}
+	if h.Filters != nil {
+		logs = append(logs, routedQueue)
+	}
+	if h.Calls != nil {
+		logs = append(logs, callsQueue)
+	}
 	return logs
 }
 
@@ -53,12 +61,31 @@ func (h held) streams() []string {
 	return streams
 }
 
-// kafkaMode returns the listener that a cluster needs to check the fixture.
+// kafkaMode returns the listener that a node or cluster needs to check the fixture.
 func (h held) kafkaMode() string {
-	if h.Kafka == nil {
+	switch {
+	case h.Kafka == nil:
 		return ""
+	case h.Logins != nil: // developer mode has no logins
+		return local.KafkaTLS
 	}
 	return local.KafkaDev
+}
+
+// kafkaSettings returns the further settings of that listener.
+func (h held) kafkaSettings() []string {
+	if h.Logins == nil {
+		return nil
+	}
+	return loginSettings()
+}
+
+// site returns the clients' view of a node or cluster that has that listener.
+func (h held) site(cc control.Context, seeds ...string) site {
+	if h.kafkaMode() == local.KafkaTLS {
+		return secureSite(cc, seeds...)
+	}
+	return site{context: cc, kafka: []kgo.Opt{kgo.SeedBrokers(seeds...)}}
 }
 
 func must(t *testing.T, err error) {
@@ -93,7 +120,7 @@ func saveHeld(t *testing.T, fixture string, h held) {
 	must(t, os.WriteFile(filepath.Join(fixture, "held.json"), append(b, '\n'), 0o600))
 }
 
-// fixturesOf returns every release's fixture of one kind: node, crash, cluster, joined or backup.
+// fixturesOf returns every release's fixture of one kind, such as node or backup.
 func fixturesOf(t *testing.T, kind string) []string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(fixtures, "*", kind))
@@ -111,7 +138,7 @@ func fixtureName(fixture string) string {
 // dropExpiredCA does what a node tells its operator to do after ten years.
 func dropExpiredCA(t *testing.T, dir string) {
 	t.Helper()
-	block, _ := pem.Decode(readFile(t, dir, "ca.pem"))
+	block, _ := pem.Decode(readFile(t, dir, "ca-with-key.pem"))
 	ca, err := x509.ParseCertificate(block.Bytes)
 	if must(t, err); time.Until(ca.NotAfter) < time.Hour {
 		must(t, os.RemoveAll(dir))
@@ -145,7 +172,7 @@ func listenPorts(t *testing.T, c *cluster.Cluster) (ports []int) {
 func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Cluster {
 	t.Helper()
 	cfg := clusterConfig(t)
-	cfg.Kafka, cfg.Settings = want.kafkaMode(), []string{longSessionSetting}
+	cfg.Kafka, cfg.Settings = want.kafkaMode(), append(want.kafkaSettings(), longSessionSetting)
 	if want.Tiered > 0 {
 		cfg.Settings = append(cfg.Settings, storeSetting(copyStore(t, fixture)))
 	}
@@ -183,8 +210,21 @@ func clusterHolds(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	conn := c.Connect()
 	holds(t, c.Context(), conn, want)
 	replicatedCursor(t, c, conn, want)
-	kafkaHolds(t, siteOf(c), want.Kafka, restored)
+	s := want.site(c.Context(), c.KafkaBrokers()...)
+	loginsHold(t, s, want.Logins)
+	kafkaHolds(t, s, want.Kafka, restored)
 	noCopyWasLost(t, c.Context())
+}
+
+// adoptCacheVersions accepts the caches' present versions, because a restore raises them.
+func adoptCacheVersions(t *testing.T, s site, want *held) {
+	t.Helper()
+	api := s.control(t).Logs(control.PresetCache)
+	for i, old := range want.Caches {
+		cache, err := api.Get(within(t), control.DefaultTenant, control.DefaultNamespace, old.Name)
+		must(t, err)
+		want.Caches[i].Version = cache.Version
+	}
 }
 
 // noCopyWasLost fails if a copy was rebuilt, which would hide that its files were refused.
@@ -216,12 +256,12 @@ func TestReleasedBackupRestores(t *testing.T) {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
 			t.Parallel()
 			want := loadHeld(t, fixture)
-			cfg := cluster.Config{Kafka: want.kafkaMode()}
+			cfg := cluster.Config{Kafka: want.kafkaMode(), Settings: want.kafkaSettings()}
 			var storeFlags []string
 			if want.Tiered > 0 { // the store is empty, so every object must come from the backup
 				store, config := t.TempDir(), filepath.Join(t.TempDir(), "margay.yaml")
 				must(t, os.WriteFile(config, []byte("tier:\n  url: file://"+store+"\n"), 0o600))
-				cfg.Settings = []string{storeSetting(store)}
+				cfg.Settings = append(cfg.Settings, storeSetting(store))
 				storeFlags = []string{"--config", config, "--claim-store"}
 			}
 			c := cluster.Start(t, cfg)
@@ -229,11 +269,7 @@ func TestReleasedBackupRestores(t *testing.T) {
 			operator.Restore(t, c, filepath.Join(fixture, "data"), c.ControlPlanes(), storeFlags...)
 			c.Start("cp1")
 			c.Start(c.Brokers()...)
-			for i, old := range want.Caches {
-				cache, err := c.Control().Logs(control.PresetCache).Get(within(t), control.DefaultTenant, control.DefaultNamespace, old.Name)
-				must(t, err)
-				want.Caches[i].Version = cache.Version // a restore raises it
-			}
+			adoptCacheVersions(t, siteOf(c), &want)
 			clusterHolds(t, c, want, true)
 		})
 	}

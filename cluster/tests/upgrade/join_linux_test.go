@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"margay.dev/client"
 	"margay.dev/cluster/child"
@@ -196,14 +195,9 @@ func (o *outsider) margay(args ...string) string {
 	}
 }
 
-func (o *outsider) kafkaLogin(seeds []string) []kgo.Opt {
-	login := plain.Auth{User: "default/default", Pass: o.cc.APIKey}
-	return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(o.trust), kgo.SASL(login.AsMechanism()), kgo.AlwaysRetryEOF()}
-}
-
 func (o *outsider) kafka(seeds []string, opts ...kgo.Opt) *kgo.Client {
 	opts = append(opts, kgo.DefaultProduceTopic("clicks"), kgo.MetadataMinAge(200*time.Millisecond))
-	c, err := kgo.NewClient(append(opts, o.kafkaLogin(seeds)...)...)
+	c, err := kgo.NewClient(append(opts, secureSite(*o.cc, seeds...).kafka...)...)
 	must(o.t, err)
 	o.t.Cleanup(c.Close)
 	return c

@@ -41,7 +41,7 @@ func (o *outsider) site(machines []*machine) site {
 	for _, m := range machines {
 		seeds = append(seeds, m.ip+":9092")
 	}
-	return site{context: *o.cc, kafka: o.kafkaLogin(seeds)}
+	return secureSite(*o.cc, seeds...)
 }
 
 func TestWriteFixturesOfJoinedNodes(t *testing.T) {
@@ -147,7 +147,7 @@ func TestReleasedJoinedClusterOpens(t *testing.T) {
 				if want.CA == nil {
 					cc.CA = string(extendCA(t, m.data()))
 				}
-				m.spawn(process.Binary(t), nodeFlags(i, m, store)...)
+				m.spawn(process.Binary(t), append(nodeFlags(i, m, store), setFlags(want.kafkaSettings())...)...)
 			}
 			for _, m := range machines {
 				m.awaitReady()
@@ -165,6 +165,7 @@ func TestReleasedJoinedClusterOpens(t *testing.T) {
 			}
 			s := o.site(machines)
 			holds(t, *cc, s.connect(t), want)
+			loginsHold(t, s, want.Logins)
 			kafkaHolds(t, s, want.Kafka, false)
 			noCopyWasLost(t, *cc)
 		})

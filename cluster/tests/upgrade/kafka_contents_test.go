@@ -72,7 +72,7 @@ func holdRecords(records []*kgo.Record) (all []heldRecord) {
 func kafkaClient(t *testing.T, s site, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	k, err := kgo.NewClient(append(slices.Concat(s.kafka, opts),
-		kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.RetryTimeout(await.Patience), kgo.RequestRetries(10_000), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
 	must(t, err)

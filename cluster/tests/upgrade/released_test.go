@@ -32,7 +32,8 @@ func needReleased(t *testing.T) {
 }
 
 // releasedFormat returns the highest format version of the released binary, or 0 if that cannot run
-// or route to a cluster. These releases print no version, so it looks for a flag that each added.
+// or route to a cluster. Releases before 0.10.0 all print the same version, so it looks for a flag or
+// command that each added.
 func releasedFormat(t *testing.T) control.Format {
 	t.Helper()
 	help := func(args ...string) string {
@@ -40,14 +41,18 @@ func releasedFormat(t *testing.T) control.Format {
 		must(t, err)
 		return string(out)
 	}
+	commands := help()
+	hasCommand := func(name string) bool { return regexp.MustCompile(`(?m)^\s+` + name + `\s`).MatchString(commands) }
 	switch serve := help("serve"); {
+	case hasCommand("standby"):
+		return control.FormatStandby
 	case strings.Contains(serve, "--max-format"):
 		return control.FormatTiering
 	case strings.Contains(serve, "--join"):
 		return control.FormatTransactions
 	case strings.Contains(serve, "--kafka-dev"):
 		return control.FormatElections
-	case regexp.MustCompile(`(?m)^\s+broker\s`).MatchString(help()):
+	case hasCommand("broker"):
 		return control.FormatBase
 	}
 	return 0

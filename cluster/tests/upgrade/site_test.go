@@ -3,10 +3,14 @@
 package upgrade_test
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
@@ -26,6 +30,7 @@ const (
 type site struct {
 	context  control.Context
 	kafka    []kgo.Opt // the seeds and any login; nil without a listener
+	listener []kgo.Opt // the seeds and TLS, for another login; nil in developer mode
 	released bool      // a released binary serves it
 }
 
@@ -35,6 +40,23 @@ func siteOf(c *cluster.Cluster) site {
 		s.kafka = []kgo.Opt{kgo.SeedBrokers(seeds...)}
 	}
 	return s
+}
+
+// secureSite returns a site whose Kafka listeners need TLS and a login. It logs in with the context's key.
+func secureSite(cc control.Context, seeds ...string) site {
+	trust := &tls.Config{RootCAs: x509.NewCertPool()}
+	trust.RootCAs.AppendCertsFromPEM([]byte(cc.CA))
+	listener := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(trust), kgo.AlwaysRetryEOF()}
+	login := plain.Auth{User: "default/default", Pass: cc.APIKey}
+	return site{context: cc, listener: listener, kafka: append(slices.Clip(listener), kgo.SASL(login.AsMechanism()))}
+}
+
+// setFlags returns the flags for settings of the form KEY=VALUE.
+func setFlags(settings []string) (flags []string) {
+	for _, setting := range settings {
+		flags = append(flags, "--set", setting)
+	}
+	return flags
 }
 
 func freeAddress(t *testing.T) string {

@@ -14,10 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/wire/await"
@@ -43,6 +42,11 @@ type held struct {
 	Schedules []client.ScheduleInfo `json:"schedules,omitempty"`
 	Tiered    int                   `json:"tiered,omitempty"` // number of records in the tiered stream
 	CA        *control.CAAuthority  `json:"ca,omitempty"`     // the CA that a rotation has given joined nodes
+
+	Filters    *heldFilters `json:"filters,omitempty"`
+	Calls      *heldCalls   `json:"calls,omitempty"`
+	Logins     []heldLogin  `json:"logins,omitempty"`
+	StandbyKey string       `json:"standby_key,omitempty"` // the API key with which a standby follows the node
 }
 
 func within(t *testing.T) context.Context {
@@ -63,17 +67,35 @@ func TestReleases(t *testing.T) {
 	}
 	for _, fixture := range append(all, fixturesOf(t, "node")...) {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
-			want, address := loadHeld(t, fixture), freeAddress(t)
-			n := startOn(t, copyFixture(t, fixture), func(c *node.Config) {
-				if want.Kafka != nil {
-					c.Kafka = &node.Kafka{Listen: address, Dev: true, SessionTimeout: longSession}
-				}
-			})
-			holds(t, n.Context(), n.Connect(), want)
-			cursorResumes(t, n.Connect(), want)
-			kafkaHolds(t, site{context: n.Context(), kafka: []kgo.Opt{kgo.SeedBrokers(address)}}, want.Kafka, false)
+			t.Parallel()
+			nodeHolds(t, copyFixture(t, fixture), loadHeld(t, fixture), false)
 		})
 	}
+}
+
+// nodeHolds starts a single node on a directory, and checks that it has everything that a fixture held.
+// restored is set if the directory comes from a restore or a promotion.
+func nodeHolds(t *testing.T, data string, want held, restored bool) {
+	t.Helper()
+	address := freeAddress(t)
+	n := startOn(t, data, func(c *node.Config) {
+		switch want.kafkaMode() {
+		case local.KafkaDev:
+			c.Kafka = &node.Kafka{Listen: address, Dev: true, SessionTimeout: longSession}
+		case local.KafkaTLS:
+			c.Kafka = &node.Kafka{
+				Listen: address, SessionTimeout: longSession, Mechanisms: loginMechanisms, InitialRebalanceDelay: new(time.Duration(0)),
+			}
+		}
+	})
+	s := want.site(n.Context(), address)
+	if restored {
+		adoptCacheVersions(t, s, &want)
+	}
+	holds(t, n.Context(), n.Connect(), want)
+	cursorResumes(t, n.Connect(), want)
+	loginsHold(t, s, want.Logins)
+	kafkaHolds(t, s, want.Kafka, restored)
 }
 
 // startFixture starts a node on a copy of a fixture.
@@ -96,7 +118,8 @@ func startOn(t *testing.T, dir string, opts ...margaytest.Option) *margaytest.No
 	return margaytest.Start(t, append(opts, margaytest.With(func(c *node.Config) { c.Dir = dir }))...)
 }
 
-// holds checks that a node or cluster has everything that a fixture held, except its cursor.
+// holds checks that a node or cluster has everything that a fixture held, except its cursor and
+// what needs a Kafka listener.
 func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	t.Helper()
 	got := read(t, c, "orders", "versions")
@@ -115,6 +138,8 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	settings(t, cc, &want)
 	queue(ctx, t, c, want.Queue)
 	schedulesHold(t, site{context: cc}, want.Schedules)
+	filtersHold(t, site{context: cc}, want.Filters)
+	callsHold(t, site{context: cc}, want.Calls)
 	tieredHolds(t, site{context: cc}, want.Tiered)
 	p := c.Publisher("versions")
 	if _, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("late")}, client.IfVersion(1)); err == nil {

@@ -56,6 +56,7 @@ func fillSite(t *testing.T, s site, format control.Format) held {
 		h.Kafka = fillKafka(t, s, format)
 		h.Caches = caches(t, s.admin(t))
 	}
+	h.Filters, h.Calls, h.Logins = fillFilters(t, s, format), fillCalls(t, s, format), fillLogins(t, s, format)
 	return h
 }
 
@@ -70,6 +71,9 @@ func TestWriteFixturesOfNode(t *testing.T) {
 		s.context = p.Context()
 	}
 	h := fillSite(t, s, format)
+	if format >= control.FormatStandby { // the same release added incremental backups
+		writeCopies(t, p, s, &h)
+	}
 	p.Stop()
 	keep(t, newFixture(t, "node", h), "data", p.Data())
 }

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:11101
+http: http://127.0.0.1:11102
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByjCCAW+gAwIBAgIQAbUQDy4MGxRt3+QCDjeCmTAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExBiM2I4NjM4NzFlZGUyZjYxMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    YjNiODYzODcxZWRlMmY2MTAeFw0yNzAxMDIwODA3MzRaFw0zNjEyMzAwOTA3MzRa
+    MEMxGTAXBgNVBAoTEGIzYjg2Mzg3MWVkZTJmNjExJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiBiM2I4NjM4NzFlZGUyZjYxMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    Hbwkl0nK4aUNmlSBw7v153OIbpQyzkdiq/f/KHXcb/EGerv2dLqM43y2o3rqL0QT
+    fDvtwEjwe5K2suotoM0oQKNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFLZCub8dEJi9/78aoSmXDO+tzHJUMAoGCCqGSM49
+    BAMCA0kAMEYCIQDoka48hPPu1kOGB4W9A7CSx/acI3PHxtXFY4ioPR1PkgIhAMda
+    rWAIwBS1Fd3qPvf6MIspQ4cRDHtnytFSN3VBXvJG
+    -----END CERTIFICATE-----
+api_key: mgk_6tzdv66xrndhiae4_gw442orwmbfq6cdgwb37ivk7bz3pgpkiqd7lnkefcyfa7eljy2va
+tenant: default
+namespace: default
