@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs the programs that `./task test-containers` needs in addition to those of
-# install-tools.sh. It starts no service: the tests run their own engines.
+# install-tools.sh. It starts no service: the tests run their own engines. In a container, it also
+# prepares the cgroups for them.
 set -eu
 cd "$(dirname "$0")/.."
 PATH=$PATH:/usr/sbin
@@ -36,3 +37,5 @@ if [ ! -x bin/kubernetes/bin/kubelet ]; then
   micromamba create -qy -p "$PWD/bin/kubernetes" --override-channels -c conda-forge \
     kubernetes-node=1.34 kubernetes-server=1.34 kubernetes-client=1.34 etcd coredns
 fi
+
+deploy/nest-cgroups.sh
