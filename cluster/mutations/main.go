@@ -44,7 +44,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("mutations", flag.ContinueOnError)
 	flags.StringVar(&o.only, "only", "", "run only the mutations whose names contain one of these words, separated by commas")
 	flags.IntVar(&o.parallel, "parallel", 1, "mutations at a time, each on a copy of its own")
-	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "timeout per test; reaching it fails the run, unless the mutation declares a hang")
+	// The default exceeds await.Patience, so that a test that waits in vain fails by itself.
+	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "timeout per test; reaching it fails the run, unless the mutation declares a hang")
 	flags.IntVar(&o.seeds, "sim", 0, "run the simulator with this many seeds instead of the tests")
 	flags.BoolVar(&o.list, "list", false, "show the list and run nothing")
 	if err := flags.Parse(args); err != nil {
