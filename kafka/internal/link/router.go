@@ -39,7 +39,7 @@ type Router struct {
 // Close ends the connections. It must not run concurrently with other methods.
 func (b *Router) Close() {
 	for _, link := range b.links.results {
-		if n, err := link(); err == nil {
+		if n, err := link.get(); err == nil {
 			n.Close()
 		}
 	}
