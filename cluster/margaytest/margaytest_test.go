@@ -4,8 +4,10 @@ package margaytest_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"margay.dev/client"
@@ -54,3 +56,29 @@ func Test(t *testing.T) {
 }
 
 //go:fix inline
+
+func TestNodeRunsInVirtualTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := margaytest.Start(t)
+		if len(n.ClientOptions()) == 0 {
+			t.Fatal("the node has real sockets, which would stop the clock")
+		}
+		spec := control.CacheSpec{Name: "c"}
+		if _, err := n.Control().CreateCache(t.Context(), control.DefaultTenant, control.DefaultNamespace, spec); err != nil {
+			t.Fatal(err)
+		}
+		cache := n.Connect().Cache("c")
+		if _, err := cache.Put(t.Context(), "k", []byte("v"), client.TTL(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(59 * time.Minute) // the client renews its token meanwhile
+		n.Restart()
+		if e, err := cache.Get(t.Context(), "k"); err != nil || string(e.Value) != "v" {
+			t.Errorf("before the TTL: got %q, %v", e.Value, err)
+		}
+		time.Sleep(2 * time.Minute)
+		if _, err := cache.Get(t.Context(), "k"); !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("after the TTL: got %v, want ErrNotFound", err)
+		}
+	})
+}

@@ -23,8 +23,11 @@ import (
 const latency = 500 * time.Microsecond
 
 // inVirtualTime reports whether the caller runs in a bubble of testing/synctest. That package has no
-// function for this, but documents that a bubble's clock starts on 2000-01-01.
-func inVirtualTime() bool { return time.Now().UTC().Year() == 2000 }
+// function for this. Only there does [time.Now] lack a monotonic reading, which Round(0) strips.
+func inVirtualTime() bool {
+	now := time.Now()
+	return now == now.Round(0) //nolint:staticcheck,revive // Equal would ignore the reading
+}
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 

@@ -32,7 +32,8 @@ func Run(t *testing.T, test func(*testing.T)) {
 	}
 	t.Setenv(socketsVariable, "") // only to panic in a parallel test
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 24 * time.Hour) // brokers refuse times before 2000, where the clock starts
+		// The clock starts in 2000. Brokers refuse earlier times, and count Kafka's epochs from 2025.
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
 		test(t)
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,7 +17,6 @@ import (
 
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
-	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -196,7 +194,7 @@ func testEpochsOfATopicBeginAboveThoseOfItsPredecessor(t *testing.T) {
 		t.Fatalf("the leader has the epoch %d", old)
 	}
 	s.produceNumbered("old", 20)
-	await.Poll{Every: time.Second}.True(t, "a successor is younger by a tick", func() bool {
+	eventually(t, "a successor is younger by a tick", func() bool {
 		c.call(5, &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}})
 		return c.leaderEpoch() > old
 	})

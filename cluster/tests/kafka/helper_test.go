@@ -138,7 +138,7 @@ func (s *server) franzAs(user, key string, opts ...kgo.Opt) *kgo.Client {
 	all := []kgo.Opt{kgo.SeedBrokers(s.seeds...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0)}
 	switch {
 	case s.node != nil:
-		all = append(all, kgo.Dialer(s.dialKafka), kgo.WithDecompressor(newDecompressor()))
+		all = append(all, kgo.Dialer(s.dialKafka), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}))
 	case s.secure: // unlike a dialer, this lets a test set kgo.DialTimeout
 		all = append(all, kgo.DialTLSConfig(s.tls()))
 	}

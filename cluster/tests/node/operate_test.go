@@ -97,7 +97,6 @@ func TestMetricsAndProfilesNeedACredential(t *testing.T) {
 func TestLogLevelOfARunningNode(t *testing.T) {
 	var level slog.LevelVar
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Level = &level }))
-	cc := n.Context()
 	api := n.Control()
 	defer api.Close()
 	if d, err := api.SetLogLevel(within(t), "warn"); err != nil || d.Level != "warn" || level.Level() != slog.LevelWarn {

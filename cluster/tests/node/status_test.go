@@ -21,7 +21,6 @@ import (
 
 func statusOf(t *testing.T, n *margaytest.Node) control.Status {
 	t.Helper()
-	cc := n.Context()
 	api := n.Control()
 	defer api.Close()
 	s, err := api.Status(within(t))

@@ -155,7 +155,8 @@ type fixture struct {
 // simulate runs a test in virtual time. It must not be parallel; package margaytest gives the reason.
 func simulate(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 24 * time.Hour) // brokers refuse times before 2000, where the clock starts
+		// The clock starts in 2000. Brokers refuse earlier times, and count Kafka's epochs from 2025.
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
 		test(t)
 	})
 }

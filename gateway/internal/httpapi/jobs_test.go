@@ -114,7 +114,7 @@ func testPushForAGivenTime(t *testing.T) {
 			t.Errorf("%s is due at %v, want %v", id, got, due)
 		}
 	}
-	if got := f.state("g", f.pushJob("at=2000-01-02T00:00:00Z")); got.State != "ready" {
+	if got := f.state("g", f.pushJob("at=2001-01-01T00:00:00Z")); got.State != "ready" {
 		t.Errorf("with a past time: %+v", got)
 	}
 	for _, query := range []string{"at=", "at=2030-01-01T00:00:00", "at=9999-01-01T00:00:00Z", "delay=1s&at=" + at} {

@@ -48,7 +48,7 @@ func testPagesAndFilters(t *testing.T) {
 	end := parse[offsetList](f.want(200, "GET /streams/s/offsets", "").body).Items[1].Latest
 	for query, want := range map[string]int{
 		"key=d/1/t&key=d/2/t": 2, "prefix=d/1": 11, "pattern=d/+/t": 50, "pattern=d/7/%23": 1, "key=none": 0,
-		"from=2000-01-02T00:00:00+01:00": 50,
+		"from=2020-01-01T00:00:00+01:00": 50,
 		"last=3":                         6, "last=3&shard=1": 3, "last=999": 50, "from=latest": 0, "from=-1h": 50, "from=2&shard=1": int(end) - 2,
 	} {
 		if got := f.records(query); len(got) != want {

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build synctests
-
 package kafka
 
 import (
+	"runtime/debug"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -14,13 +15,28 @@ import (
 )
 
 // simulate runs a test in virtual time. Its clients must be franz-go's, Margay's or raw sockets.
-func simulate(t *testing.T, test func(*testing.T)) { scenario.Run(t, test) }
+//
+// Without the build tag synctests, the test runs on the real clock. franz-go then holds mutexes while
+// it waits, which would stop virtual time.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	if !hasBuildTag("synctests") {
+		test(t)
+		return
+	}
+	scenario.Run(t, test)
+}
+
+func hasBuildTag(tag string) bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), tag)
+	})
+}
 
 // decompressor is franz-go's, except for zstd. franz-go closes its zstd decoders in a finalizer, which
 // runs outside the bubble and so would crash the process.
 type decompressor struct{ kgo.Decompressor }
-
-func newDecompressor() kgo.Decompressor { return decompressor{kgo.DefaultDecompressor()} }
 
 func (d decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	if codec != kgo.CodecZstd {
