@@ -9,20 +9,20 @@ env:
   GORACE: atexit_sleep_ms=10 suppressions="{{.ROOT_DIR}}/tools/race-suppressions.txt"
 
 vars:
-  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
+  # `test` runs the packages of these modules, and `test-scenarios` the rest.
+  QUICK: "^margay.dev/(wire|router|storage|client|broker|controlplane|kafka|node|otelmargay)(/|$)"
   # The benchmarks' own tests run weekly. The report's tests stay, because they check the README's figures.
   BENCH: "^margay.dev/bench/"
-  # `go test` starts packages in the given order, so the longest come first.
-  LONGEST: ./cluster/tests/kafka ./cluster/tests/e2e
-  # The tests of a system package that `test` runs instead of `test-system`.
-  KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
+  # Nearly all tests of these packages start processes, so `test-scenarios` does not build them.
+  PROCESSES: "^margay.dev/(cluster(/(local|process|tests/(e2e|restapi|upgrade)))?|cmd/(margay|internal/deploytest)|examples/(fleet|payments))$"
+  # These let weeks pass in virtual time, so only `test-system` runs them.
+  SLOW: ^Test(UnusedCursorsExpire|IdleProducersResume)$
   # At full length these compute for hours, and the race detector would multiply that.
   SIMULATIONS: "^margay.dev/(broker/shard|cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
   OVER_TLS: ./cluster/tests/node ./cluster/margaytest
-  # GOGC speeds up the compiler, but must not reach the tests.
-  # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
-  # -w is in GOFLAGS so that the programs which tests build also link without DWARF.
-  TEST: env GOGC=400 GOFLAGS="$GOFLAGS -ldflags=-w" go test -exec 'env -u GOGC' -count=1 -vet=off -short -timeout 25m
+  # Go reuses the results of TEST. docs/contributing/testing.md says why that is sound.
+  TEST: "{{.ROOT_DIR}}/tools/test.sh"
+  FRESH: "{{.TEST}} -count=1"
   # The binary of the process tests. Without it, each package links its own.
   BINARY: '{{env "MARGAY_TEST_BINARY" | default (print .ROOT_DIR "/bin/margay")}}'
   MODULES:
@@ -46,6 +46,11 @@ tasks:
     cmds:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
+  compile:
+    desc: compile every package and its tests, so that the linter and the tests do not both do it
+    cmds:
+      - GOGC=400 go list -export -test work >/dev/null
+
   release:
     desc: build archives, Debian packages, checksums, a module proxy, a wheel and an npm package in dist (`-- -targets host` for this platform only)
     cmds:
@@ -58,39 +63,64 @@ tasks:
     env: { MARGAY_TEST_PYTHON: "{{.PYTHON}}" }
     cmds:
       - ../../sdk/python/install-tools.sh
-      - GOWORK=off {{.TEST}} -exec=env -parallel 3 . {{.CLI_ARGS}}
+      - GOWORK=off {{.FRESH}} -parallel 3 . {{.CLI_ARGS}}
 
   test:
-    desc: run the module, single-node and three-broker tests, and three real Kafka clients; needs only Go
-    deps: [build]
-    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
+    desc: run the tests of the product's modules, with Postgres and an S3 server; needs only Go
+    vars:
+      # Many of these tests wait, so more packages run at once than there are cores.
+      JOBS: { sh: "echo $(($(getconf _NPROCESSORS_ONLN) + 2))" }
     cmds:
       - tools/postgres.sh install
       - tools/seaweedfs.sh install
-      - tools/seaweedfs.sh run tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
-      - "{{.TEST}} ./cluster/tests/kafka -run '{{.KAFKA_CLIENTS}}' {{.CLI_ARGS}}"
+      - tools/seaweedfs.sh run tools/postgres.sh run {{.TEST}} -p {{.JOBS}} $(go list work | grep -E '{{.QUICK}}') {{.CLI_ARGS}}
 
-  test-system:
-    desc: run the slower suites (scenarios, killed processes, simulations, examples and tools); needs only Go
-    deps: [build]
+  test-scenarios:
+    desc: run the scenarios and simulations, and the tests of the gateway, the commands and the tools, without starting margay; needs only Go
+    env: { MARGAY_TEST_SKIP_PROCESSES: "1" }
     vars:
-      PACKAGES: "{{.LONGEST}} $(go list work | grep -E '{{.SYSTEM}}' | grep -vE '{{.BENCH}}|/cmd/margay$') ./bench/internal/report"
+      # `go test` starts packages in the given order, so the longest comes first.
+      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.PROCESSES}}|/tests/kafka$') ./bench/internal/report"
     cmds:
       - tools/postgres.sh install
-      - cd tools && GOWORK=off {{.TEST}} ./...
-      - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.TEST}} -skip '{{.KAFKA_CLIENTS}}' {{.PACKAGES}} {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.TEST}} -skip '{{.SLOW}}' {{.PACKAGES}} {{.CLI_ARGS}}
+      - "{{.TEST}} -tags synctests ./cluster/tests/kafka {{.CLI_ARGS}}"
+      - cd tools && GOWORK=off {{.FRESH}} ./... {{.CLI_ARGS}}
+
+  test-processes:
+    desc: run a kill, a failover, a join, a promotion, the Kafka clients and the releases' data on real processes
+    deps: [build]
+    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
+    vars:
+      LISTED: { sh: "awk '/^[a-z]/ { print $3 }' tools/check/gate.txt | paste -sd '|' -" }
+    cmds:
+      - tools/postgres.sh install
+      - tools/postgres.sh run {{.FRESH}} -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e {{.CLI_ARGS}}
+      - "{{.FRESH}} -tags synctests -run '^({{.LISTED}})$' ./cluster/tests/kafka {{.CLI_ARGS}}"
+
+  test-system:
+    desc: run all tests that start processes, and the slowest scenarios; needs only Go
+    deps: [build]
+    vars:
+      # Every package whose tests can start margay, so that none is forgotten.
+      PACKAGES: >-
+        $(go list -test -f '{{"{{range .Deps}}{{if eq . \"margay.dev/cluster/process\"}}{{$.ImportPath}}{{end}}{{end}}"}}' work |
+        sed -n 's/\.test$//p' | grep -vE '{{.BENCH}}|/cmd/margay$|/tests/kafka$')
+    cmds:
+      - tools/postgres.sh install
+      - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.FRESH}} -tags synctests ./cluster/tests/kafka {{.CLI_ARGS}}
+      - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.FRESH}} ./cluster/tests/e2e {{.PACKAGES}} {{.CLI_ARGS}}
       # These tests start their own binary as margay, and take MARGAY_TEST_BINARY for an earlier release.
-      - tools/postgres.sh run {{.TEST}} ./cmd/margay {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.FRESH}} ./cmd/margay {{.CLI_ARGS}}
+      - "{{.TEST}} -run '{{.SLOW}}' ./cluster/bubble {{.CLI_ARGS}}"
 
   test-bench:
     desc: test the benchmark programs
     cmds:
-      - "{{.TEST}} ./bench/... {{.CLI_ARGS}}"
+      - "{{.FRESH}} ./bench/... {{.CLI_ARGS}}"
 
   test-race:
     desc: test the broker, the client and the Kafka listener under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
-    deps: [build]
-    env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     vars:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
       SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
@@ -109,7 +139,19 @@ tasks:
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
       - tools/postgres.sh install
-      - tools/postgres.sh run env GOGC=400 bin/tools/compat {{.CLI_ARGS}}
+      - tools/postgres.sh run bin/tools/compat {{.CLI_ARGS}}
+
+  compat-api:
+    desc: compare every importable package with each release
+    cmds:
+      - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
+      - GOGC=400 bin/tools/compat -api
+
+  compat-upgrade:
+    desc: upgrade a cluster of the newest release under load
+    cmds:
+      - task: compat
+        vars: { CLI_ARGS: "-tests -- -run ^TestReleasedBinaryUpgradesUnderLoad$/^brokers_first$" }
 
   compat-all:
     desc: run `compat` against the binaries of all releases
@@ -122,7 +164,7 @@ tasks:
     deps: [build]
     env: { MARGAY_TEST_TRANSPORT: tls, MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
-      - tools/postgres.sh run {{.TEST}} {{.OVER_TLS}} {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.FRESH}} {{.OVER_TLS}} {{.CLI_ARGS}}
 
   web:
     desc: format the console's source and rebuild its embedded assets; needs Node.js
@@ -132,15 +174,21 @@ tasks:
       - npm run format
       - npm run build
 
-  test-web:
-    desc: lint the console, check that its assets are current, and test it in a browser; needs Node.js, Chromium and kcat
+  lint-web:
+    desc: lint and type-check the console, and check that its assets are current; needs Node.js
     dir: web
-    deps: [build]
+    run: once
     cmds:
       - npm ci
       - npm run lint
       - npm run build -- --outDir ../bin/console
       - diff -rq ../bin/console ../gateway/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
+
+  test-web:
+    desc: run `lint-web`, and test the console in a browser; needs Node.js, Chromium and kcat
+    dir: web
+    deps: [build, lint-web]
+    cmds:
       - npm test
 
   sdk:
@@ -157,9 +205,25 @@ tasks:
       - sdk/python/install-tools.sh
       - npm ci --prefix sdk/typescript
 
-  test-sdk:
-    desc: lint, type-check and test the Python and TypeScript clients; needs Node.js, Chromium and micromamba
+  lint-sdk:
+    desc: lint and type-check the Python and TypeScript clients, and check the latter's output; needs Node.js and micromamba
+    deps: [sdk-tools]
+    cmds:
+      - cd sdk/python && {{.PYTHON}} -m ruff check && {{.PYTHON}} -m ruff format --check && {{.PYTHON}} -m mypy
+      - cd sdk/typescript && npm run lint
+      - rm -rf bin/sdk && cd sdk/typescript && npm run build -- --outDir ../../bin/sdk
+      - diff -rq bin/sdk sdk/typescript/dist || { echo 'sdk/typescript/dist is out of date; run ./task sdk'; exit 1; }
+
+  test-sdk-basics:
+    desc: run one file of each of those clients' tests
     deps: [build, sdk-tools]
+    cmds:
+      - cd sdk/python && {{.PYTHON}} -m pytest -q tests/test_writes.py
+      - cd sdk/typescript && node --import tsx --test --test-reporter=spec test/client.test.ts
+
+  test-sdk:
+    desc: run `lint-sdk`, and test the Python and TypeScript clients; needs Chromium too
+    deps: [build, lint-sdk]
     cmds:
       - task: test-sdk-languages
 
@@ -171,18 +235,12 @@ tasks:
     internal: true
     dir: sdk/python
     cmds:
-      - "{{.PYTHON}} -m ruff check"
-      - "{{.PYTHON}} -m ruff format --check"
-      - "{{.PYTHON}} -m mypy"
       - "{{.PYTHON}} -m pytest -q"
 
   test-typescript:
     internal: true
     dir: sdk/typescript
     cmds:
-      - npm run lint
-      - rm -rf ../../bin/sdk && npm run build -- --outDir ../../bin/sdk
-      - diff -rq ../../bin/sdk dist || { echo 'sdk/typescript/dist is out of date; run ./task sdk'; exit 1; }
       - npm test
 
   test-python-joined:
@@ -225,14 +283,14 @@ tasks:
     env: { MARGAY_TEST_KAFKA_CLIENTS: "{{.ROOT_DIR}}/bin/kafka-clients" }
     cmds:
       - cluster/tests/kafka/install-clients.sh "$MARGAY_TEST_KAFKA_CLIENTS"
-      - "{{.TEST}} -v ./cluster/tests/kafka -run 'Clients|Kafkajs|Rsyslog' {{.CLI_ARGS}}"
+      - "{{.FRESH}} -v ./cluster/tests/kafka -run 'Clients|Kafkajs|Rsyslog' {{.CLI_ARGS}}"
 
   test-deploy:
     desc: test the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh
     deps: [build]
     env: { MARGAY_TEST_DEPLOY: "{{.ROOT_DIR}}/bin/margay" }
     cmds:
-      - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -count=1 ./cmd/internal/deploytest {{.CLI_ARGS}}
+      - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.FRESH}} ./cmd/internal/deploytest {{.CLI_ARGS}}
 
   test-containers:
     desc: build the image, and run it under Docker and a kubelet; needs root, and installs Debian and conda-forge packages
@@ -241,7 +299,7 @@ tasks:
     cmds:
       - deploy/install-tools.sh
       - deploy/install-engines.sh
-      - PATH="$PWD/bin/deploy/bin:$PWD/bin/kubernetes/bin:$PATH" tools/postgres.sh run {{.TEST}} -timeout 60m -v ./cmd/internal/deploytest {{.CLI_ARGS}}
+      - PATH="$PWD/bin/deploy/bin:$PWD/bin/kubernetes/bin:$PATH" tools/postgres.sh run {{.FRESH}} -timeout 60m -v ./cmd/internal/deploytest {{.CLI_ARGS}}
 
   test-replicated:
     desc: run the stream, cache and queue scenarios on three brokers instead of one node
@@ -282,11 +340,11 @@ tasks:
   long-variants:
     desc: run the scenarios over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
     cmds:
-      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.TEST}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.FRESH}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
-      - tools/postgres.sh run {{.TEST}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
+      - tools/postgres.sh run {{.FRESH}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.
-      - "{{.TEST}} -short=false -run 'TestFranzGo.*ETL|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
+      - "{{.FRESH}} -short=false -run 'TestFranzGo.*ETL|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }

@@ -19,11 +19,12 @@ import (
 )
 
 // allReleases lists the released commits, oldest first.
-const allReleases = "e111407,161514a,c1645427,6567854b,e2901bff"
+const allReleases = "e111407,161514a,c1645427,6567854b,e2901bff,2d971ed0"
 
 type options struct {
 	releases []string // commits whose API is compared
 	live     []string // those of them whose binary is tested
+	skipAPI  bool     // only the live releases are used
 	fixtures bool     // the live releases write their fixtures instead
 	testArgs []string // further arguments of `go test`
 }
@@ -32,10 +33,11 @@ func main() {
 	releases := flag.String("release", allReleases, "the released `commits`, oldest first and separated by commas")
 	live := flag.String("live", "", "the `commits` whose binaries are built and tested, or all (default: the newest release)")
 	apiOnly := flag.Bool("api", false, "compare the API only")
+	testsOnly := flag.Bool("tests", false, "run the tests only")
 	fixtures := flag.Bool("fixtures", false, "write the upgrade fixtures with the live releases' binaries instead of testing them")
 	flag.Parse()
 
-	o := options{releases: strings.Split(*releases, ","), fixtures: *fixtures, testArgs: flag.Args()}
+	o := options{releases: strings.Split(*releases, ","), skipAPI: *testsOnly, fixtures: *fixtures, testArgs: flag.Args()}
 	if *live == "" { // the check of each change leaves out variants of the slowest tests
 		o.testArgs = append([]string{"-short"}, o.testArgs...)
 	}
@@ -72,12 +74,7 @@ func selectLive(releases []string, list string) ([]string, error) {
 }
 
 func run(ctx context.Context, o options) error {
-	current, err := importable(ctx, ".")
-	if err != nil {
-		return err
-	}
-	errs := []error{checkList(".", current)}
-	var live []release
+	var all, live []release
 	for _, commit := range o.releases {
 		if !hasCommit(ctx, commit) {
 			fmt.Printf("compat: SKIPPED a release: this copy lacks commit %s; "+
@@ -88,20 +85,26 @@ func run(ctx context.Context, o options) error {
 		if err != nil {
 			return err
 		}
-		errs = append(errs, r.checkAPI(ctx, current))
+		all = append(all, r)
 		if slices.Contains(o.live, commit) {
 			live = append(live, r)
 		}
 	}
 	// The tests take minutes, so a broken API is reported without them.
-	if err := errors.Join(append(errs, ctx.Err())...); err != nil || len(live) == 0 {
-		return err
+	if !o.skipAPI {
+		if err := checkAPIs(ctx, all); err != nil {
+			return err
+		}
+	}
+	if len(live) == 0 {
+		return nil
 	}
 
 	binary, err := currentBinary(ctx)
 	if err != nil {
 		return err
 	}
+	var errs []error
 	for _, r := range live {
 		tests := []string{"-run", "^TestReleasedBinary"}
 		if o.fixtures {
@@ -110,4 +113,17 @@ func run(ctx context.Context, o options) error {
 		errs = append(errs, r.test(ctx, binary, append(tests, o.testArgs...)))
 	}
 	return errors.Join(errs...)
+}
+
+// checkAPIs compares this tree's importable packages with api.txt and with each release.
+func checkAPIs(ctx context.Context, releases []release) error {
+	current, err := importable(ctx, ".")
+	if err != nil {
+		return err
+	}
+	errs := []error{checkList(".", current)}
+	for _, r := range releases {
+		errs = append(errs, r.checkAPI(ctx, current))
+	}
+	return errors.Join(append(errs, ctx.Err())...)
 }

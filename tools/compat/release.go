@@ -73,11 +73,9 @@ func (r release) test(ctx context.Context, currentBinary string, args []string) 
 	if err := build(ctx, r.dir, binary); err != nil {
 		return err
 	}
-	// The task sets GOGC for the compiler. It must not reach the brokers under test. The tests
-	// mostly wait, so more of them run at once than a small machine has cores.
-	all := []string{"test", "-trimpath", "-vet=off", "-ldflags=-w", "-exec", "env -u GOGC", "-count=1", "-parallel=4", "-timeout=20m"}
-	all = append(all, "./cluster/tests/upgrade", "-released", binary, "-released-source", r.dir)
-	if err := command(ctx, []string{"MARGAY_TEST_BINARY=" + currentBinary}, "go", append(all, args...)...); err != nil {
+	// The tests mostly wait, so more of them run at once than a small machine has cores.
+	all := []string{"-short=false", "-count=1", "-parallel=4", "./cluster/tests/upgrade", "-released", binary, "-released-source", r.dir}
+	if err := command(ctx, []string{"MARGAY_TEST_BINARY=" + currentBinary}, "tools/test.sh", append(all, args...)...); err != nil {
 		return fmt.Errorf("release %s: %w", r.commit, err)
 	}
 	return nil
@@ -97,7 +95,8 @@ func currentBinary(ctx context.Context) (string, error) {
 
 // build builds the margay of a tree. Go does not link again if the binary is up to date.
 func build(ctx context.Context, tree, binary string) error {
-	return command(ctx, nil, "go", "build", "-C", tree, "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", binary, "./cmd/margay")
+	faster := []string{"GOGC=400"} // fewer collections in the compiler
+	return command(ctx, faster, "go", "build", "-C", tree, "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", binary, "./cmd/margay")
 }
 
 // command runs a program with additional environment variables.

@@ -2,11 +2,11 @@
 
 // Command testlog reads the output of `go test -json`.
 //
-//	testlog print                              prints standard input as `go test` would
-//	testlog slowest FILE...                    lists the slowest packages and tests
-//	testlog guarantees [-every] LIST FILE...   checks that the tests of the guarantees have passed
+//	testlog print [-v]                      prints standard input as `go test` would
+//	testlog slowest FILE...                 lists the slowest packages and tests
+//	testlog require [-every] LIST FILE...   checks that the listed tests have passed
 //
-// It exits with 1 if a test has failed or a guarantee lacks a test, and with 2 for other errors.
+// It exits with 1 if a test has failed or a required one has not passed, and with 2 for other errors.
 package main
 
 import (
@@ -33,10 +33,10 @@ func main() {
 
 func run(args []string, in io.Reader, out io.Writer) error {
 	if len(args) == 0 {
-		return errors.New("a command is required: print, slowest or guarantees")
+		return errors.New("a command is required: print, slowest or require")
 	}
 	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
-	every := flags.Bool("every", false, "require every listed test, instead of one for each guarantee")
+	every := flags.Bool("every", false, "require every listed test, instead of one for each subject")
 	verbose := flags.Bool("v", false, "print the output of tests that pass too")
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
@@ -51,17 +51,17 @@ func run(args []string, in io.Reader, out io.Writer) error {
 		}
 		printSlowest(out, results)
 		return nil
-	case "guarantees":
+	case "require":
 		list, err := os.ReadFile(flags.Arg(0))
 		if err != nil {
-			return fmt.Errorf("read the tests of the guarantees: %w", err)
+			return fmt.Errorf("read the required tests: %w", err)
 		}
 		results, err := readResults(flags.Args()[1:])
 		if err != nil {
 			return err
 		}
-		return checkGuarantees(out, string(list), results, *every)
+		return requirePassed(string(list), results, *every)
 	default:
-		return fmt.Errorf("unknown command %q: want print, slowest or guarantees", args[0])
+		return fmt.Errorf("unknown command %q: want print, slowest or require", args[0])
 	}
 }

@@ -75,9 +75,10 @@ func TestOutputOfGoTest(t *testing.T) {
 		{"S1 good TestPasses\nS1 good TestSkips\n", "-every", "S1: good TestSkips has not passed"},
 		{"S1 good TestPasses\nS2 good TestSkips\n", "-every=false", "S2: none"},
 		{"S1 bad TestFails\nS1 hangs TestHangs\nS1 bad TestPasses\n", "-every=false", "S1: none"},
-		{"", "-every=false", "no guarantee"},
+		{"", "-every=false", "no test"},
+		{"S1 TestPasses\n", "-every", "want SUBJECT FOLDER TEST"},
 	} {
-		_, err := testlog("", "guarantees", c.flag, write(t, filepath.Join(dir, "list"), c.list), log)
+		_, err := testlog("", "require", c.flag, write(t, filepath.Join(dir, "list"), c.list), log)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q with %s: got %v, want %q", c.list, c.flag, err, c.want)
 		}

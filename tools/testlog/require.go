@@ -5,16 +5,14 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
 )
 
-// checkGuarantees requires that a listed test of each guarantee has passed, or all of them if every
-// is set. A test that was skipped or not selected has not passed. The lines of list are
-// "ID FOLDER TEST", which tools/check has validated.
-func checkGuarantees(out io.Writer, list string, results []result, every bool) error {
+// requirePassed checks that a listed test of each subject has passed, or all of them if every is set.
+// A test that was skipped or not selected has not passed. The lines of list are "SUBJECT FOLDER TEST".
+func requirePassed(list string, results []result, every bool) error {
 	passed := map[[2]string]bool{}
 	for _, r := range results {
 		if r.passed {
@@ -25,8 +23,11 @@ func checkGuarantees(out io.Writer, list string, results []result, every bool) e
 	var missing []string
 	for line := range strings.Lines(list) {
 		fields := strings.Fields(line)
-		if len(fields) != 3 || strings.HasPrefix(line, "#") {
+		if len(fields) == 0 || strings.HasPrefix(line, "#") {
 			continue
+		}
+		if len(fields) != 3 {
+			return fmt.Errorf("line %q: want SUBJECT FOLDER TEST", strings.TrimSpace(line))
 		}
 		id, ok := fields[0], passed[[2]string{fields[1], fields[2]}]
 		tested[id] = tested[id] || ok
@@ -35,7 +36,7 @@ func checkGuarantees(out io.Writer, list string, results []result, every bool) e
 		}
 	}
 	if len(tested) == 0 {
-		return errors.New("the list has no guarantee")
+		return errors.New("the list has no test")
 	}
 	for _, id := range slices.Sorted(maps.Keys(tested)) {
 		if !tested[id] {
@@ -43,8 +44,7 @@ func checkGuarantees(out io.Writer, list string, results []result, every bool) e
 		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("the check of the guarantees %w:\n  %s", errFailed, strings.Join(missing, "\n  "))
+		return fmt.Errorf("the check of the required tests %w:\n  %s", errFailed, strings.Join(missing, "\n  "))
 	}
-	_, err := fmt.Fprintf(out, "each of the %d guarantees has a test that passed\n", len(tested))
-	return err
+	return nil
 }
