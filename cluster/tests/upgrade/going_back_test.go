@@ -3,6 +3,7 @@
 package upgrade_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,7 +44,9 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			if holdAt(format) != nil {
 				holders = []string{holder}
 			}
-			awaitFormat(t, r.Control(), format, holders...)
+			awaitFormat(t, r.Control(), min(format, control.FormatAutomatic), holders...)
+			// These raise the version to 7 if the release has it, so that the other contents are stored in that one.
+			filters, calls := fillFilters(t, siteOf(r.Cluster), format), fillCalls(t, siteOf(r.Cluster), format)
 			tiered := fillTiered(t, siteOf(r.Cluster), format)
 			schedules := fillSchedules(t, siteOf(r.Cluster), format)
 			var meanwhile *heldKafka
@@ -60,6 +63,8 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			kafkaHolds(t, returned, meanwhile, false)
 			tieredHolds(t, returned, tiered)
 			schedulesHold(t, returned, schedules)
+			filtersHold(t, returned, filters)
+			callsHold(t, returned, calls)
 		})
 	}
 }
@@ -123,10 +128,14 @@ func TestReleasedBinaryReturnsToANodeOnlyWhileTheFormatIsHeld(t *testing.T) {
 	old.Stop()
 
 	p = process.Start(t, process.Config{Data: old.Data()})
-	closeWayBack(t, p.Control(), format)
+	closed := closeWayBack(t, p.Control(), format)
 	p.Stop()
-	_, refusal := startReleasedOrRefusal(t, p.Data())
-	wantReason(t, "the upgraded directory", refusal)
+	if closed {
+		_, refusal := startReleasedOrRefusal(t, p.Data())
+		wantReason(t, "the upgraded directory", refusal)
+	} else {
+		p = old
+	}
 	p.Start()
 	runSteps(t, *released, p, "margay", []step{{command: "get flags hits", want: "7"}})
 }
@@ -154,12 +163,17 @@ func TestReleasedBinaryServesWhatThisTreeCreated(t *testing.T) {
 		c.Start(name)
 		c.Await("orders", local.Online)
 	}
+	raise := []string{"format", "raise", fmt.Sprint(control.NewestFormat()), "--yes"}
 	goBack("b1")
-	if out := operator.Run(t, c.Context(), 4, "format", "raise", "7", "--yes"); !strings.Contains(out, "b1 runs a release") {
+	if format == control.NewestFormat() {
+		raiseToNewest(t, c.Control())
+	} else if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, "b1 runs a release") {
 		t.Errorf("the refusal does not name the released broker: %s", out)
 	}
 	goBack("cp1")
-	if out := operator.Run(t, c.Context(), 4, "format", "raise", "7", "--yes"); !strings.Contains(out, "upgrade") {
+	if format == control.NewestFormat() {
+		awaitFormat(t, c.Control(), format)
+	} else if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, "upgrade") {
 		t.Errorf("the released control plane's refusal has no remedy: %s", out)
 	}
 	step{command: "sub orders --from earliest --end", want: "a"}.run(t, *released, c.ContextFile(), "")
@@ -176,12 +190,13 @@ func TestReleasedBinaryServesARestoredBackupOrRefusesToStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, backup := process.Start(t, source), t.TempDir()
+			var tooNew bool
 			if name == "newest" {
-				closeWayBack(t, p.Control(), format)
+				tooNew = closeWayBack(t, p.Control(), format)
 			}
 			runSteps(t, source.Binary, p, "margay", append(slices.Clip(writeSteps), step{command: "backup " + backup}))
 			check := step{command: "restore --check " + backup}
-			if name == "newest" {
+			if tooNew {
 				check.code = 4
 				wantReason(t, "the backup", check.run(t, *released, "", ""))
 			} else {
@@ -190,7 +205,7 @@ func TestReleasedBinaryServesARestoredBackupOrRefusesToStart(t *testing.T) {
 
 			onNode, onCluster := servesRestoredNode(t, backup), servesRestoredCluster(t, backup)
 			// Only a release that can name the disks of restored copies serves a restored cluster.
-			wantNode := name != "newest"
+			wantNode := !tooNew
 			wantCluster := wantNode && format >= control.FormatTransactions
 			if onNode != wantNode || onCluster != wantCluster {
 				t.Errorf("the release serves the node: %t, and the cluster: %t; want %t and %t", onNode, onCluster, wantNode, wantCluster)

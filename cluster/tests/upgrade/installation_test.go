@@ -54,13 +54,16 @@ func holdAt(format control.Format) []string {
 	return []string{"--max-format", fmt.Sprint(format)}
 }
 
-// closeWayBack waits until the format version is above the release's. If that takes a demand, it makes one.
-func closeWayBack(t *testing.T, api *control.Client, release control.Format) {
+// closeWayBack raises the format version above the release's, with a demand if it needs one. If the release
+// serves the newest version, it raises the version to that, and returns false.
+func closeWayBack(t *testing.T, api *control.Client, release control.Format) (closed bool) {
 	t.Helper()
-	awaitFormat(t, api, control.FormatAutomatic)
-	if release >= control.FormatAutomatic {
+	if release < control.FormatAutomatic {
+		awaitFormat(t, api, control.FormatAutomatic)
+	} else {
 		raiseToNewest(t, api)
 	}
+	return release < control.NewestFormat()
 }
 
 func raiseToNewest(t *testing.T, api *control.Client) {

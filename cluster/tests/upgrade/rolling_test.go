@@ -126,7 +126,8 @@ func (r *rolling) check() {
 // Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
 // then leads, so that old and new brokers meet in both roles. Leaders are killed between the steps.
 // At the end, the format version must rise, the replicas must elect leaders without the control plane,
-// and the release must refuse the data. If it has the Kafka listener, Kafka clients run too.
+// and the release must refuse the data unless it serves the newest version. If it has the Kafka listener,
+// Kafka clients run too.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -147,6 +148,11 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.addSchedules()
 			}
 			tiered := fillTiered(t, siteOf(r.Cluster), format)
+			var filters *heldFilters
+			var calls *heldCalls
+			if name != "joined" { // these need format version 7, to which that cluster rises only at the end
+				filters, calls = fillFilters(t, siteOf(r.Cluster), format), fillCalls(t, siteOf(r.Cluster), format)
+			}
 			r.progress()
 			for i, name := range order {
 				r.replace(name, process.Binary(t))
@@ -165,7 +171,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					r.progress()
 				}
 			}
-			closeWayBack(t, r.Control(), format)
+			closed := closeWayBack(t, r.Control(), format)
 			if format < control.FormatSchedules {
 				r.addSchedules()
 			}
@@ -177,12 +183,21 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.Start(planes...)
 			}
 			r.progress()
-			r.refusesToGoBack(order[0])
-			r.refusesToGoBack(order[len(order)-1])
+			for _, name := range []string{order[0], order[len(order)-1]} {
+				if closed {
+					r.refusesToGoBack(name)
+				} else {
+					r.replace(name, *released)
+				}
+			}
 			r.check()
 			tieredHolds(t, siteOf(r.Cluster), tiered)
+			filtersHold(t, siteOf(r.Cluster), filters)
+			callsHold(t, siteOf(r.Cluster), calls)
 			r.use("b4", *released)
-			if _, err := r.Cluster.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
+			if _, err := r.Cluster.Cluster.Add(within(t)); !closed {
+				must(t, err)
+			} else if err == nil || !strings.Contains(err.Error(), "upgrade it") {
 				t.Errorf("a released broker joins the upgraded cluster: %v", err)
 			}
 		})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
 )
 
 var releasedSource = flag.String("released-source", "", "directory with the release's source; `./task compat` unpacks it")
@@ -73,7 +74,13 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "node_modules", ".package-lock.json")); err != nil {
 		runIn(t, dir, "npm", "ci")
 	}
-	runIn(t, dir, "node_modules/.bin/tsx", "--test", "--test-reporter=spec", "--test-concurrency=2",
+	args := []string{
+		"--test", "--test-reporter=spec", "--test-concurrency=2",
 		"--test-name-pattern=^(?!<root>|settings have a typed and a REST spelling)", // a match of the root would select all
-		"test/client.test.ts", "test/worker.test.ts")
+		"test/client.test.ts", "test/worker.test.ts",
+	}
+	if releasedFormat(t) >= control.FormatCalls {
+		args = append(args, "test/calls.test.ts", "test/filters.test.ts")
+	}
+	runIn(t, dir, "node_modules/.bin/tsx", args...)
 }
