@@ -15,9 +15,14 @@ type (
 // These return a tree with its methods. They are no methods, because their results would then be
 // reachable.
 
-func rowsOf(p *places) *btree.Map[uint64, place] { return (*btree.Map[uint64, place])(&p.rows) }
+func rowsOf(p *places) *btree.Map[uint64, place] {
+	return (*btree.Map[uint64, place])(&p.rows)
+}
+
 func namesOf(t *schedules) *btree.Map[string, struct{}] {
 	return (*btree.Map[string, struct{}])(&t.names)
 }
 
-func dueOf(t *schedules) *btree.BTreeG[dueSchedule] { return (*btree.BTreeG[dueSchedule])(t.due) }
+func dueOf(t *schedules) *btree.BTreeG[dueSchedule] {
+	return (*btree.BTreeG[dueSchedule])(t.due)
+}

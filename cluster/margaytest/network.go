@@ -26,7 +26,7 @@ const latency = 500 * time.Microsecond
 // function for this. Only there does [time.Now] lack a monotonic reading, which Round(0) strips.
 func inVirtualTime() bool {
 	now := time.Now()
-	return now == now.Round(0) //nolint:staticcheck,revive // Equal would ignore the reading
+	return now == now.Round(0) //nolint:staticcheck // Equal would ignore the reading
 }
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }

@@ -6,9 +6,9 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/controlplane"
 	"margay.dev/kafka"
 	"margay.dev/node/internal/agent"
+	"margay.dev/node/internal/server"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
@@ -70,7 +70,7 @@ func (d clusterDirectory) VerifyIDToken(ctx context.Context, tenant, provider, i
 }
 
 // localDirectory is the [kafka.Directory] of a single node, which needs no stand-in tokens.
-type localDirectory struct{ *controlplane.Server }
+type localDirectory struct{ server.LocalLogins }
 
 func (d localDirectory) KnownLogin(name brokerapi.LoginName) (brokerapi.Login, kafka.VerifiedKey) {
 	return d.FindLogin(name), kafka.VerifiedKey{}

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"margay.dev/broker"
-	"margay.dev/controlplane"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/frontend"
 	"margay.dev/node/internal/peernet"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/token"
 )
 
 // Role is the part of a node that differs between a single node, a cluster's broker and a joined node.
@@ -74,9 +75,17 @@ type ControlPlane struct {
 		EnableKafkaTransactions(context.Context) error
 	}
 	// Local is the control plane of a single node. It is nil in a cluster.
-	Local *controlplane.Server
+	Local LocalLogins
 	// EnableRouting is [broker.Config.EnableRouting].
 	EnableRouting func(context.Context) error
+}
+
+// LocalLogins is the part of a single node's control plane that checks logins. A field of the concrete
+// type would make the compiler generate the catalog's generic methods in every package that uses a node.
+type LocalLogins interface {
+	FindLogin(name brokerapi.LoginName) brokerapi.Login
+	LoginToken(ctx context.Context, ref brokerapi.LoginRef) (brokerapi.LoginToken, error)
+	Identify(ctx context.Context, tenant, provider, idToken string) (token.Claims, []string, error)
 }
 
 // FrontendRole is a [Role] that serves [Config.Frontend]. Other roles ignore that setting.
