@@ -15,8 +15,11 @@ vars:
   BENCH: "^margay.dev/bench/"
   # Nearly all tests of these packages start processes, so `test-scenarios` does not build them.
   PROCESSES: "^margay.dev/(cluster(/(local|process|tests/(e2e|restapi|upgrade)))?|cmd/(margay|internal/deploytest)|examples/(fleet|payments))$"
-  # These let weeks pass in virtual time, so only `test-system` runs them.
-  SLOW: ^Test(UnusedCursorsExpire|IdleProducersResume)$
+  # The tests of cluster/bubble that need the most CPU. Only `test-system` runs them.
+  SLOW: "^Test(UnusedCursorsExpire|IdleProducersResume|RetentionByAgeOverDays|LastWills|StoreBill\
+    |OutageOfTheWholeStoreMovesNoLeader|BrokerWithSlowLinksHandsOver|LeaderWhoseDiskKeepsStallingIsReplaced\
+    |RepairedLogIsReplicated|EveryCopyDamagedInADifferentSegment|SlowTransferBetweenBrokersDoesNotTimeOut\
+    |TokenGraceCoversOnlyTokensThatExpireInTheOutage)$"
   # At full length these compute for hours, and the race detector would multiply that.
   SIMULATIONS: "^margay.dev/(broker/shard|cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
   OVER_TLS: ./cluster/tests/node ./cluster/margaytest
@@ -95,7 +98,7 @@ tasks:
       LISTED: { sh: "awk '/^[a-z]/ { print $3 }' tools/check/gate.txt | paste -sd '|' -" }
     cmds:
       - tools/postgres.sh install
-      - tools/postgres.sh run {{.FRESH}} -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.FRESH}} -parallel 3 -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e {{.CLI_ARGS}}
       - "{{.FRESH}} -tags synctests -run '^({{.LISTED}})$' ./cluster/tests/kafka {{.CLI_ARGS}}"
 
   test-system:
