@@ -13,8 +13,8 @@ vars:
   QUICK: "^margay.dev/(wire|router|storage|client|broker|controlplane|kafka|node|otelmargay)(/|$)"
   # The benchmarks' own tests run weekly. The report's tests stay, because they check the README's figures.
   BENCH: "^margay.dev/bench/"
-  # Nearly all tests of these packages start processes, so `test-scenarios` does not build them.
-  PROCESSES: "^margay.dev/(cluster(/(local|process|tests/(e2e|restapi|upgrade)))?|cmd/(margay|internal/deploytest)|examples/(fleet|payments))$"
+  # Nearly all tests of these packages start processes or run on the real clock, so `test-system` runs them.
+  SYSTEM: "^margay.dev/(cluster(/(local|process|tests/(e2e|restapi|upgrade)))?|cmd/(margay|internal/deploytest)|examples/.*)$"
   # The tests of cluster/bubble that need the most CPU. Only `test-system` runs them.
   SLOW: "^Test(UnusedCursorsExpire|IdleProducersResume|RetentionByAgeOverDays|LastWills|StoreBill\
     |OutageOfTheWholeStoreMovesNoLeader|BrokerWithSlowLinksHandsOver|LeaderWhoseDiskKeepsStallingIsReplaced\
@@ -52,7 +52,7 @@ tasks:
   compile:
     desc: compile every package and its tests, so that the linter and the tests do not both do it
     cmds:
-      - GOGC=400 go list -export -test work >/dev/null
+      - go list -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -export -test work >/dev/null
 
   release:
     desc: build archives, Debian packages, checksums, a module proxy, a wheel and an npm package in dist (`-- -targets host` for this platform only)
@@ -80,10 +80,10 @@ tasks:
 
   test-scenarios:
     desc: run the scenarios and simulations, and the tests of the gateway, the commands and the tools, without starting margay; needs only Go
-    env: { MARGAY_TEST_SKIP_PROCESSES: "1" }
+    env: { MARGAY_TEST_SKIP_PROCESSES: "1", GOGC: "400" } # small heaps would be collected constantly
     vars:
       # `go test` starts packages in the given order, so the longest comes first.
-      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.PROCESSES}}|/tests/kafka$') ./bench/internal/report"
+      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.SYSTEM}}|/tests/kafka$') ./bench/internal/report"
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} -skip '{{.SLOW}}' {{.PACKAGES}} {{.CLI_ARGS}}
@@ -98,15 +98,15 @@ tasks:
       LISTED: { sh: "awk '/^[a-z]/ { print $3 }' tools/check/gate.txt | paste -sd '|' -" }
     cmds:
       - tools/postgres.sh install
-      - tools/postgres.sh run {{.FRESH}} -parallel 3 -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e {{.CLI_ARGS}}
-      - "{{.FRESH}} -tags synctests -run '^({{.LISTED}})$' ./cluster/tests/kafka {{.CLI_ARGS}}"
+      - tools/postgres.sh run {{.FRESH}} -parallel 3 -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e ./cluster/tests/kafka {{.CLI_ARGS}}
 
   test-system:
     desc: run all tests that start processes, and the slowest scenarios; needs only Go
     deps: [build]
     vars:
-      # Every package whose tests can start margay, so that none is forgotten.
+      # Besides SYSTEM, every package whose tests can start margay, so that none is forgotten.
       PACKAGES: >-
+        $(go list work | grep -E '{{.SYSTEM}}' | grep -v '/cmd/margay$')
         $(go list -test -f '{{"{{range .Deps}}{{if eq . \"margay.dev/cluster/process\"}}{{$.ImportPath}}{{end}}{{end}}"}}' work |
         sed -n 's/\.test$//p' | grep -vE '{{.BENCH}}|/cmd/margay$|/tests/kafka$')
     cmds:

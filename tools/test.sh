@@ -18,7 +18,7 @@ done
 export MARGAY_TEST_RUN=$$.$RANDOM.$RANDOM
 # In GOFLAGS, this also lets the programs that tests build link without DWARF.
 export GOFLAGS="${GOFLAGS:-} -ldflags=-w"
-# GOGC speeds up the compiler, but must not reach the tests. -exec could remove it, but disables the
-# test cache. The linter runs vet.
-go test -json -toolexec 'env GOGC=400' -vet=off -short -timeout 25m "$@" |
+# The compiler is faster without collections, but that setting must not reach the tests. -exec could
+# remove it, but disables the test cache. The linter runs vet.
+go test -json -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -vet=off -short -timeout 25m "$@" |
   tee "$events" | "$testlog" print -v=$verbose
