@@ -154,7 +154,7 @@ tasks:
     desc: upgrade a cluster of the newest release under load
     cmds:
       - task: compat
-        vars: { CLI_ARGS: "-tests -- -run ^TestReleasedBinaryUpgradesUnderLoad$/^brokers_first$" }
+        vars: { CLI_ARGS: "-tests -- -run ^TestReleasedBinaryUpgradesUnderLoad$ -skip /^joined$" }
 
   compat-all:
     desc: run `compat` against the binaries of all releases
@@ -308,7 +308,7 @@ tasks:
     desc: run the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
-      - go test -trimpath -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
+      - go test -count=1 -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
 
   test-slow-link:
     desc: run the scenarios and both SDKs' tests at 80 ms, 10 Mbit/s and 0.5% loss (`-- -only kafka/`); needs Linux, root, iproute2 and what `test-sdk` needs
@@ -330,20 +330,21 @@ tasks:
   long-simulations:
     desc: run the simulations and model checks at full length, with 20,000 seeds
     cmds:
-      - go test -timeout 180m $(go list work | grep -E '{{.SIMULATIONS}}') {{.CLI_ARGS}}
+      - go test -count=1 -timeout 180m $(go list work | grep -E '{{.SIMULATIONS}}') {{.CLI_ARGS}}
 
   long-race:
     desc: run all other tests at full length, under the race detector; needs gcc
     cmds:
       - tools/seaweedfs.sh install
-      - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -race -timeout 120m $(go list work | grep -vE '{{.SIMULATIONS}}') {{.CLI_ARGS}}
+      - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -count=1 -race -timeout 120m $(go list work | grep -vE '{{.SIMULATIONS}}') {{.CLI_ARGS}}
       # These two simulations run the product's goroutines concurrently.
-      - CGO_ENABLED=1 go test -race -short -timeout 120m ./cluster/bubble ./storage/storagetest {{.CLI_ARGS}}
+      - CGO_ENABLED=1 go test -count=1 -race -short -timeout 120m ./cluster/bubble ./storage/storagetest {{.CLI_ARGS}}
 
   long-variants:
-    desc: run the scenarios over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
+    desc: run the scenarios on real sockets, over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
     cmds:
-      - CGO_ENABLED=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.FRESH}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - MARGAY_TEST_SOCKETS=1 MARGAY_TEST_SKIP_PROCESSES=1 {{.FRESH}} ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/tenants ./gateway/internal/httpapi
+      - CGO_ENABLED=1 MARGAY_TEST_SOCKETS=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.FRESH}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.FRESH}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.

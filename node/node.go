@@ -92,8 +92,9 @@ type Config struct {
 	Listeners []func(context.Context, Host) (session.Listener, error)
 }
 
-// Sockets opens a node's listeners. Tests supply a simulated network. If it also has a method Dial
-// with the signature of [net.Dialer.DialContext], a single node reaches its own ports through that.
+// Sockets opens a node's listeners. Tests supply a simulated network. If it also has a method
+// DialSimulated with the signature of [net.Dialer.DialContext], a single node reaches its own ports
+// through that.
 type Sockets interface {
 	ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error)
 	Listen(ctx context.Context, network, address string) (net.Listener, error)

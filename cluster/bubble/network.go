@@ -144,8 +144,12 @@ func (n *Network) freePort(at netip.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(at, 1024+n.lastPort%60_000)
 }
 
-// bind returns the address of a new listener. Port 0 takes a free one.
+// bind returns the address of a new listener. Port 0 takes a free one, and localhost or an empty host
+// means loopback.
 func (n *Network) bind(address string) (netip.AddrPort, error) {
+	if host, port, err := net.SplitHostPort(address); err == nil && (host == "" || host == "localhost") {
+		address = net.JoinHostPort("127.0.0.1", port)
+	}
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return at, fmt.Errorf("listen %s: %w", address, err)

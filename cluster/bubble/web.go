@@ -60,6 +60,11 @@ func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, 
 	}
 }
 
+// DialSimulated is [Network.Dial], under the name that [margay.dev/node.Sockets] looks for.
+func (n *Network) DialSimulated(ctx context.Context, network, address string) (net.Conn, error) {
+	return n.Dial(ctx, network, address)
+}
+
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:

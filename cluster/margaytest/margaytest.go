@@ -6,10 +6,10 @@
 //	n := margaytest.Start(t)
 //	c := n.Connect()
 //
-// Inside [testing/synctest.Test], the node listens on a network in memory instead, and runs in virtual
-// time. Timeouts then pass at once, and the machine's speed does not matter. Only [Node.Connect],
-// [Node.Control], [Node.ClientOptions] and [Node.Network] reach such a node. Do not call
-// t.Parallel in such a test: the process shares its zstd coders, which cannot pass between bubbles.
+// Inside [testing/synctest.Test], the node runs in virtual time. Timeouts then pass at once, and the
+// machine's speed does not matter. Each such node has its own network in memory, which only
+// [Node.Connect], [Node.Admin], [Node.Control], [Node.ClientOptions] and [Node.Network] reach. The test
+// may not be parallel: the process shares its zstd coders, which cannot pass between bubbles.
 //
 // Two environment variables run the same tests in other configurations. MARGAY_TEST_TRANSPORT=tls
 // selects TLS over TCP instead of QUIC. MARGAY_TEST_BROKERS=3 replaces each node with three brokers
@@ -31,6 +31,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
@@ -235,6 +236,18 @@ func (n *Node) Control() *control.Client {
 	c, err := control.NewClient(cfg)
 	if err != nil {
 		n.t.Fatalf("create control client: %v", err)
+	}
+	n.t.Cleanup(c.Close)
+	return c
+}
+
+// Admin returns an admin client with all permissions. It is closed when the test ends.
+func (n *Node) Admin() *admin.Client {
+	n.t.Helper()
+	cc := n.info.Context
+	c, err := admin.New(admin.Config{HTTP: cc.ControlPlanes(), APIKey: cc.APIKey, CA: []byte(cc.CA), Dial: n.Network().DialContext})
+	if err != nil {
+		n.t.Fatalf("create admin client: %v", err)
 	}
 	n.t.Cleanup(c.Close)
 	return c

@@ -6,6 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,8 +66,7 @@ func TestNodeRunsInVirtualTime(t *testing.T) {
 		if len(n.ClientOptions()) == 0 {
 			t.Fatal("the node has real sockets, which would stop the clock")
 		}
-		spec := control.CacheSpec{Name: "c"}
-		if _, err := n.Control().CreateCache(t.Context(), control.DefaultTenant, control.DefaultNamespace, spec); err != nil {
+		if _, err := n.Admin().EnsureCache(t.Context(), control.CacheSpec{Name: "c"}); err != nil {
 			t.Fatal(err)
 		}
 		cache := n.Connect().Cache("c")
@@ -79,6 +81,30 @@ func TestNodeRunsInVirtualTime(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		if _, err := cache.Get(t.Context(), "k"); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("after the TTL: got %v, want ErrNotFound", err)
+		}
+	})
+}
+
+// fatal records how a test would have ended.
+type fatal struct {
+	testing.TB
+	message string
+}
+
+func (f *fatal) Fatal(args ...any) {
+	f.message = fmt.Sprint(args...)
+	runtime.Goexit()
+}
+
+func TestParallelTestInVirtualTimeIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := &fatal{TB: t}
+		var started sync.WaitGroup
+		started.Go(func() { margaytest.Start(f) })
+		started.Wait()
+		if !strings.Contains(f.message, "t.Parallel") {
+			t.Errorf("got %q, want a refusal that names t.Parallel", f.message)
 		}
 	})
 }

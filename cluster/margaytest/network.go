@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"testing"
 	"time"
 
 	"margay.dev/client"
@@ -33,10 +34,22 @@ func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 
 // simulateNetwork gives the node a network of its own. A real socket would stop virtual time.
 func (n *Node) simulateNetwork() {
+	refuseParallel(n.t)
 	n.t.Cleanup(emptyPools)
 	n.network = bubble.NewNetwork(n.t, rand.New(rand.NewPCG(1, 1))) // without faults, the seed has no effect
 	n.network.SetWeather(bubble.Weather{Delay: latency, TCPDelay: latency})
 	n.cfg.Sockets = n.network
+}
+
+// refuseParallel ends a parallel test, which would share pools with another bubble; see [emptyPools].
+func refuseParallel(t testing.TB) {
+	t.Helper()
+	defer func() {
+		if recover() != nil {
+			t.Fatal("start node in virtual time: neither the test nor its parent may call t.Parallel")
+		}
+	}()
+	t.Setenv("MARGAY_TEST_VIRTUAL", "1") // the only method that detects a parallel test, by a panic
 }
 
 // emptyPools empties every [sync.Pool], which takes two collections. Pooled zstd coders hold channels,

@@ -33,6 +33,7 @@ func Create(ctx context.Context) (*Server, error) { return pgserver.Create(ctx) 
 // is skipped, or fails if CI is "true".
 func New(t testing.TB) *Server {
 	t.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see the server
 	s, err := Create(t.Context())
 	if errors.Is(err, ErrNotInstalled) && os.Getenv("CI") != "true" {
 		t.Skip(err)
@@ -86,6 +87,7 @@ func removeLater(t testing.TB, s *Server) {
 // and [New] otherwise.
 func URL(t testing.TB) string {
 	t.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see the server
 	if url := os.Getenv(Env); url != "" {
 		return Schema(t, url)
 	}

@@ -36,6 +36,7 @@ type Server struct {
 // [Env] is not set, the test is skipped.
 func Start(t testing.TB) Server {
 	t.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see the server
 	program := os.Getenv(Env)
 	if program == "" {
 		t.Skip("needs SeaweedFS: run the test through tools/seaweedfs.sh")

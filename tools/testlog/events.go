@@ -70,34 +70,55 @@ func readResults(files []string) ([]result, error) {
 	return all, nil
 }
 
+// subtests sums up the direct subtests of a test.
+type subtests struct {
+	ended, skipped int
+	seconds        float64 // Go's time for the parent leaves out parallel subtests
+}
+
+func (s subtests) with(end event) subtests {
+	s.ended++
+	s.seconds += end.Elapsed
+	if end.Action == "skip" {
+		s.skipped++
+	}
+	return s
+}
+
+// allSkipped reports whether the parent has tested nothing, although Go counts it as passed.
+func (s subtests) allSkipped() bool { return s.ended > 0 && s.skipped == s.ended }
+
 // resultsOf returns the results of the packages that have ended. It leaves out what was skipped.
 func resultsOf(in io.Reader) (all []result, err error) {
 	tests := map[string][]result{} // of the packages that are running
 	cached := map[string]bool{}
-	// Go's time for a test leaves out its parallel subtests.
-	subtests := map[[2]string]float64{}
+	subtestsOf := map[[2]string]subtests{} // by package and top-level test
 	err = readEvents(in, func(e event) {
 		if e.Test == "" && strings.HasPrefix(e.Output, "ok ") {
 			cached[e.Package] = strings.Contains(e.Output, "(cached)")
 		}
-		if !e.ends() || e.Action == "skip" {
+		if !e.ends() {
 			return
 		}
 		top, sub, isSubtest := strings.Cut(e.Test, "/")
 		key := [2]string{e.Package, top}
 		if isSubtest {
 			if !strings.Contains(sub, "/") {
-				subtests[key] += e.Elapsed
+				subtestsOf[key] = subtestsOf[key].with(e)
 			}
+			return
+		}
+		subs := subtestsOf[key]
+		delete(subtestsOf, key)
+		if e.Action == "skip" || e.Action == "pass" && subs.allSkipped() {
 			return
 		}
 		tests[e.Package] = append(tests[e.Package], result{
 			folder:  strings.TrimPrefix(e.Package, "margay.dev/"),
 			test:    e.Test,
 			passed:  e.Action == "pass",
-			seconds: max(e.Elapsed, subtests[key]),
+			seconds: max(e.Elapsed, subs.seconds),
 		})
-		delete(subtests, key)
 		if e.Test != "" {
 			return
 		}

@@ -18,6 +18,7 @@ var sample = map[string]string{
 import "testing"
 func TestPasses(t *testing.T) { t.Log("chatter") }
 func TestSkips(t *testing.T) { t.Skip("not here") }
+func TestCasesSkip(t *testing.T) { t.Run("case", func(t *testing.T) { t.Skip("not here") }) }
 `,
 	"bad/a_test.go": `package bad
 import "testing"
@@ -75,6 +76,7 @@ func TestOutputOfGoTest(t *testing.T) {
 		{"S1 good TestPasses\nS1 good TestSkips\n", "-every", "S1: good TestSkips has not passed"},
 		{"S1 good TestPasses\nS2 good TestSkips\n", "-every=false", "S2: none"},
 		{"S1 bad TestFails\nS1 hangs TestHangs\nS1 bad TestPasses\n", "-every=false", "S1: none"},
+		{"S1 good TestCasesSkip\n", "-every=false", "S1: none"},
 		{"", "-every=false", "no test"},
 		{"S1 TestPasses\n", "-every", "want SUBJECT FOLDER TEST"},
 	} {

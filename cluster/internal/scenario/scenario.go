@@ -17,8 +17,6 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-const socketsVariable = "MARGAY_TEST_SOCKETS"
-
 // Run runs a test in virtual time, where its nodes have simulated networks. The test may not call
 // t.Run. Neither it nor its parent may call t.Parallel; package margaytest gives the reason.
 //
@@ -26,11 +24,10 @@ const socketsVariable = "MARGAY_TEST_SOCKETS"
 // instead. It therefore may not call [synctest.Wait], or wait for minutes.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	if os.Getenv(socketsVariable) != "" {
+	if os.Getenv("MARGAY_TEST_SOCKETS") != "" {
 		test(t)
 		return
 	}
-	t.Setenv(socketsVariable, "") // only to panic in a parallel test
 	synctest.Test(t, func(t *testing.T) {
 		// The clock starts in 2000. Brokers refuse earlier times, and count Kafka's epochs from 2025.
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))

@@ -31,11 +31,7 @@ func startGrowing(t *testing.T, shards int) *growing {
 	t.Helper()
 	g := &growing{Node: margaytest.Start(t), t: t}
 	create(t, g.Node, control.StreamSpec{Name: "s", Shards: &shards})
-	cc := g.Context()
-	var err error
-	g.api, err = admin.New(admin.Config{HTTP: cc.HTTP, APIKey: cc.APIKey, CA: []byte(cc.CA), Dial: g.Network().DialContext})
-	g.must(err)
-	t.Cleanup(g.api.Close)
+	g.api = g.Admin()
 	return g
 }
 

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -152,8 +153,13 @@ type fixture struct {
 	control *control.Client
 }
 
-// simulate runs a test in virtual time. It must not be parallel; package margaytest gives the reason.
+// simulate runs a test in virtual time, or on real sockets if MARGAY_TEST_SOCKETS is set. The test may
+// not be parallel.
 func simulate(t *testing.T, test func(*testing.T)) {
+	if os.Getenv("MARGAY_TEST_SOCKETS") != "" {
+		test(t)
+		return
+	}
 	synctest.Test(t, func(t *testing.T) {
 		// The clock starts in 2000. Brokers refuse earlier times, and count Kafka's epochs from 2025.
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))

@@ -23,12 +23,12 @@ type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 // operating system's network it returns nil.
 func DialerOf(n Network) Dial {
 	simulated, ok := n.(interface {
-		Dial(ctx context.Context, network, address string) (net.Conn, error)
+		DialSimulated(ctx context.Context, network, address string) (net.Conn, error)
 	})
 	if !ok {
 		return nil
 	}
-	return simulated.Dial
+	return simulated.DialSimulated
 }
 
 // Pair is a UDP socket for QUIC and a TCP socket for TLS, on the same port number.
