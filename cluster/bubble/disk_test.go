@@ -105,7 +105,7 @@ func TestNothingIsVisibleBeforeItIsFlushed(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, r := range tr.readers {
 			if got := r.matching(""); got != 10 {
-				t.Errorf("reader %s has %d records, want the 10 that are flushed", r.name, got)
+				t.Fatalf("reader %s has %d records, want the 10 that are flushed", r.name, got)
 			}
 		}
 		n.PowerCut(nil)

@@ -26,7 +26,7 @@ func logRules() []mutation {
 				"	eff.Append = append(eff.Append, b)\n	eff.Committed = append(eff.Committed, Committed{Batch: b, To: e.to})\n",
 			}},
 
-			caught: by("cluster/bubble", "TestFailingFlushes"),
+			caught: by("cluster/bubble", "TestNothingIsVisibleBeforeItIsFlushed"),
 		},
 		{
 			name: "read-from-the-log-beyond-the-mark",

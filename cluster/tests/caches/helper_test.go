@@ -21,6 +21,8 @@ import (
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/router/hash"
+	"margay.dev/storage/vfs"
+	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -46,6 +48,18 @@ func (c *clock) now() time.Time          { return time.UnixMicro(c.at.Load()) }
 func (c *clock) advance(d time.Duration) { c.at.Add(d.Microseconds()) }
 func (c *clock) node() margaytest.Option {
 	return margaytest.With(func(cfg *node.Config) { cfg.Wall = c.now })
+}
+
+// slowFlushes makes each flush of a segment take time. In virtual time it otherwise takes none, so a
+// request rarely meets a write that has not committed.
+func slowFlushes() margaytest.Option {
+	disk := faultfs.Wrap(vfs.OS())
+	disk.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Hook: func(call faultfs.Call) {
+		if strings.HasSuffix(call.Name, ".seg") {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}})
+	return margaytest.With(func(cfg *node.Config) { cfg.FS = disk })
 }
 
 // create creates a cache.

@@ -97,7 +97,7 @@ func testCompareAndSet(t *testing.T) {
 	if !testing.Short() {
 		rounds = 200
 	}
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, slowFlushes())
 	create(t, n, small(3))
 	b := newBook(t, 3, nil)
 	var caches []*client.Cache
