@@ -5,7 +5,7 @@ package shard
 import "github.com/tidwall/btree"
 
 // These are B-trees without their methods, for use in fields. The compiler generates those methods
-// again in every package that can reach such a field, which doubles the time of a build.
+// again in every package that can reach such a field, which slows down each build.
 type (
 	placeMap btree.Map[uint64, place]
 	nameSet  btree.Map[string, struct{}] // a btree.Set would hold a Map with its methods

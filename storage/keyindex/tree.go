@@ -8,7 +8,7 @@ import "github.com/tidwall/btree"
 const degree = 32
 
 // bareTree is a [btree.BTreeG] without its methods, for use in fields. The compiler generates those
-// methods again in every package that can reach such a field, which doubles the time of a build.
+// methods again in every package that can reach such a field, which slows down each build.
 type bareTree[T any] btree.BTreeG[T]
 
 func newTree[T any](less func(a, b T) bool) *bareTree[T] {
