@@ -35,6 +35,7 @@ type pathMonitor struct {
 	timer    *time.Timer
 	last     quic.ConnectionStats
 	detector blackHoleDetector
+	linger   time.Duration // how much longer sampling continues without a large packet
 }
 
 // wrote records that a stream accepted n bytes.
@@ -60,7 +61,13 @@ func (m *pathMonitor) check() {
 	m.armed.Store(false)
 	t := m.sample()
 	blackHole := m.detect && m.detector.observe(t, m.last.SmoothedRTT)
-	active := t.largePackets() > 0 || m.detector.failing > 0
+	// An interval can fall between two resends of a lost packet, and a resend is not a write. If sampling
+	// ended at the first quiet interval, nothing would start it again.
+	m.linger = max(m.linger-sampleEvery, 0)
+	if t.largePackets() > 0 {
+		m.linger = verdictAfter(m.last.SmoothedRTT)
+	}
+	active := m.linger > 0 || m.detector.failing > 0
 	m.mu.Unlock()
 	switch {
 	case blackHole:
@@ -158,8 +165,11 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	d.large += t.largePackets()
 	d.acked = acked
 	const probes = 3 // MTU discovery loses this many packets on a healthy path
-	return heard && d.large > probes && d.failing >= max(blackHoleAfter, 10*rtt)
+	return heard && d.large > probes && d.failing >= verdictAfter(rtt)
 }
+
+// verdictAfter returns how long large packets must fail on a path with a round-trip time.
+func verdictAfter(rtt time.Duration) time.Duration { return max(blackHoleAfter, 10*rtt) }
 
 // inconclusive reports whether an interval without a sign of loss may still belong to a black hole. On a
 // long path, an interval can fall between two resends, or between a resend and the news of its loss.

@@ -3,61 +3,105 @@
 package session
 
 import (
+	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
-	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
-// widePath returns a connection that has discovered 1500-byte packets, and the client's socket.
-func widePath(t *testing.T) (Conn, *narrow) {
-	path := newNarrow(t, 1472)
-	b := overQUIC.listen(t, Config{}, echo)
-	c, err := DialQUIC(t.Context(), path, b.Listener.Addr().String(), b.Client, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close(0, "") })
-	l := open(t, c)
-	await.True(t, "full packets", func() bool {
-		_, _, err := ask(l, 1, make([]byte, 2000))
-		return err == nil && path.largest.Load() > 1430
-	})
-	return c, path
+// tunnel is a simulated socket that silently loses datagrams above its MTU, and delays the others.
+type tunnel struct {
+	net.PacketConn
+	// Conn carries no traffic. quic-go probes for the MTU only if it can set a real socket's options.
+	syscall.Conn
+	delay              time.Duration
+	mtu, largest, sent atomic.Int64
+	// shortened ends the delay. The connection's timeouts stay long for a while, as after a busy moment.
+	shortened atomic.Bool
+	inFlight  sync.WaitGroup
 }
 
-// A 2 kB write returns at once, so no blocked writer can notice that it never arrives.
+func (s *tunnel) WriteTo(p []byte, addr net.Addr) (int, error) {
+	if int64(len(p)) > s.mtu.Load() {
+		return len(p), nil
+	}
+	s.largest.Store(max(s.largest.Load(), int64(len(p))))
+	p = bytes.Clone(p)
+	// A connection recognizes acknowledgements by its round-trip time, which is never constant on a
+	// real path.
+	delay := time.Duration(s.sent.Add(1)) * time.Microsecond
+	if !s.shortened.Load() {
+		delay += s.delay
+	}
+	s.inFlight.Go(func() {
+		time.Sleep(delay)
+		_, _ = s.PacketConn.WriteTo(p, addr)
+	})
+	return len(p), nil
+}
+
+// A 2 kB write returns at once, so no blocked writer can notice that it never arrives. The pause moves
+// the write through the interval between two samples, and the delay spreads its resends over them.
 func TestSmallWriteAfterMTUFalls(t *testing.T) {
-	t.Parallel()
-	var all sync.WaitGroup
-	defer all.Wait()
-	for _, chatter := range []time.Duration{time.Hour, 3 * time.Second, time.Second, 200 * time.Millisecond, 50 * time.Millisecond, time.Millisecond} {
-		c, path := widePath(t)
-		small, large := open(t, c), open(t, c)
-		path.mtu.Store(1280 - 28)
-		all.Go(func() {
-			for {
-				select {
-				case <-time.After(chatter):
-					_, _, _ = ask(small, 1, nil)
-				case <-c.Done():
-					return
-				}
+	const ms = time.Millisecond
+	kernel := udp(t)
+	defer kernel.Close()
+	for _, chatter := range []time.Duration{time.Hour, 3 * time.Second, time.Second, 200 * ms, 20 * ms} {
+		for _, delay := range []time.Duration{0, 40 * ms, 110 * ms, 250 * ms} {
+			for pause := 10 * ms; pause < sampleEvery; pause += 100 * ms {
+				t.Run(fmt.Sprint("small frames every ", chatter, " at ", delay, " after ", pause), func(t *testing.T) {
+					inBubble(t, 0, func(t *testing.T, _ *network, server, client net.PacketConn) {
+						path := &tunnel{PacketConn: client, Conn: kernel, delay: delay}
+						defer path.inFlight.Wait()
+						writeAfterMTUFalls(t, server, path, pause, chatter)
+					})
+				})
 			}
-		})
-		all.Go(func() {
-			defer c.Close(0, "")
-			defer time.AfterFunc(stalled, func() { _ = c.Close(0, "") }).Stop()
-			began := time.Now()
-			if _, _, err := ask(large, 1, make([]byte, 2000)); err != nil {
-				wantCode(t, "small frames every "+chatter.String(), err, code.Unavailable)
+		}
+	}
+}
+
+func writeAfterMTUFalls(t *testing.T, server net.PacketConn, path *tunnel, pause, chatter time.Duration) {
+	path.mtu.Store(1400)
+	b := listenOn(t, server, Config{}, echo)
+	defer b.Close()
+	var chatting sync.WaitGroup
+	defer chatting.Wait()
+	c := dialBubble(t, b, path, Config{})
+	defer func() { _ = c.Close(0, "") }()
+	small, large := open(t, c), open(t, c)
+	for asked := 0; asked < 3 || path.largest.Load() < 1350; asked++ {
+		if _, _, err := ask(large, 1, make([]byte, 2000)); err != nil || asked == 1000 {
+			t.Fatalf("the packets did not grow in %d requests: %v", asked, err)
+		}
+	}
+	time.Sleep(time.Minute) // the monitor rests, so that the next write begins an interval
+	path.shortened.Store(true)
+	healthy := open(t, c)
+	chatting.Go(func() { _, _, _ = ask(healthy, 1, make([]byte, 6000)) })
+	time.Sleep(pause)
+	path.mtu.Store(1280 - 28)
+	chatting.Go(func() {
+		for {
+			select {
+			case <-time.After(chatter):
+				_, _, _ = ask(small, 1, nil)
+			case <-c.Done():
+				return
 			}
-			t.Logf("small frames every %v: %v after %v", chatter, c.Err(), time.Since(began))
-		})
+		}
+	})
+	defer time.AfterFunc(stalled, func() { _ = c.Close(0, "") }).Stop()
+	// The request may succeed: quic-go can split it into small packets when it resends it.
+	if _, _, err := ask(large, 1, make([]byte, 2000)); err != nil {
+		wantCode(t, "a request that the path drops", err, code.Unavailable)
 	}
 }
 
