@@ -18,6 +18,7 @@ import (
 	"margay.dev/client/admin"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -54,7 +55,7 @@ func take(t *testing.T, meanwhile func(*admin.Client) error) *Backup {
 		t.Fatal(err)
 	}
 	defer c.REST.Close()
-	b, err := Take(t.Context(), c, t.TempDir(), Options{}, new(Progress))
+	b, err := Take(t.Context(), c, disk.OS(), t.TempDir(), Options{}, new(Progress))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func TestShardsAddedMeanwhileAreCopied(t *testing.T) {
 // A broker that is restored again has forgotten its votes, so it must get a new disk identity.
 func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	b := take(t, func(*admin.Client) error { return nil })
-	disk := func() string {
+	diskID := func() string {
 		to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []control.Node{{ID: "b1"}}, Broker: "b1"}
 		if err := b.Restore(t.Context(), to, new(Progress), new(Progress)); err != nil {
 			t.Fatal(err)
@@ -97,7 +98,7 @@ func TestEachRestoreIsAnotherDisk(t *testing.T) {
 		defer d.Close()
 		return d.Disk()
 	}
-	if first := disk(); first == disk() {
+	if first := diskID(); first == diskID() {
 		t.Errorf("both directories have the id %s", first)
 	}
 }
@@ -105,7 +106,7 @@ func TestEachRestoreIsAnotherDisk(t *testing.T) {
 func TestRepairedShardIsNotRestoredToReplicas(t *testing.T) {
 	b := take(t, func(*admin.Client) error { return nil })
 	id := b.logs[0].ID
-	w := &fileWriter{dir: shardDir(b.dir, control.ShardRef{Log: id})}
+	w := &fileWriter{fsys: b.fsys, dir: shardDir(b.dir, control.ShardRef{Log: id})}
 	gaps := []byte(`{"format": 1, "gaps": [{"from_sequence": 5, "to_sequence": 9}]}`)
 	if err := errors.Join(w.write(storage.GapsName, gaps), w.close()); err != nil {
 		t.Fatal(err)

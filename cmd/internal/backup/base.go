@@ -10,11 +10,11 @@ import (
 	"errors"
 	"io"
 	"maps"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
@@ -56,7 +56,7 @@ type continuation struct {
 }
 
 func (c *continuation) run(ctx context.Context, leader string, base []file) error {
-	if err := errors.Join(os.RemoveAll(c.newDir), vfs.MakeDir(vfs.OS(), c.dir, c.newDir)); err != nil {
+	if err := errors.Join(disk.RemoveAll(c.fsys, c.newDir), vfs.MakeDir(c.fsys, c.dir, c.newDir)); err != nil {
 		return err
 	}
 	w, err := c.takeSegments(ctx, base)
@@ -66,10 +66,10 @@ func (c *continuation) run(ctx context.Context, leader string, base []file) erro
 	if err := c.follow(ctx, leader, w); err != nil {
 		return err
 	}
-	if err := shardcopy.Settle(c.newDir, w.Range()); err != nil {
+	if err := shardcopy.Settle(c.fsys, c.newDir, w.Range()); err != nil {
 		return err
 	}
-	names, err := vfs.OS().List(c.newDir) // the segments in order, and then the gaps
+	names, err := c.fsys.List(c.newDir) // the segments in order, and then the gaps
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (c *continuation) run(ctx context.Context, leader string, base []file) erro
 	}
 	objects, err := c.takeObjects(ctx, leader, base)
 	c.manifest.Logs[c.ref.Log][c.ref.Shard] = append(files, objects...)
-	return errors.Join(err, shardcopy.Flush(c.newDir))
+	return errors.Join(err, disk.Flush(c.fsys, c.newDir))
 }
 
 // takeSegments takes over the base's segments, and returns a writer at their end.
@@ -94,7 +94,7 @@ func (c *continuation) takeSegments(ctx context.Context, base []file) (*shardcop
 			return nil, err
 		}
 	}
-	at, err := shardcopy.Scan(c.newDir)
+	at, err := shardcopy.Scan(c.fsys, c.newDir)
 	if err != nil {
 		return nil, err
 	}
@@ -103,26 +103,26 @@ func (c *continuation) takeSegments(ctx context.Context, base []file) (*shardcop
 	for _, f := range base {
 		if f.Name >= tail {
 			delete(c.shared, f.Name)
-			err = errors.Join(err, os.Remove(filepath.Join(c.newDir, f.Name)))
+			err = errors.Join(err, c.fsys.Remove(filepath.Join(c.newDir, f.Name)))
 		}
 	}
 	if err == nil && at.Size > 0 {
-		err = shardcopy.CopyFile(filepath.Join(c.baseDir, tail), filepath.Join(c.newDir, tail), at.Size)
+		err = disk.Copy(c.fsys, filepath.Join(c.baseDir, tail), filepath.Join(c.newDir, tail), at.Size)
 	}
 	if err != nil {
 		return nil, err
 	}
-	bases, err := shardcopy.Segments(c.newDir)
-	return shardcopy.NewWriter(c.newDir, c.ref, at, bases), err
+	bases, err := shardcopy.Segments(c.fsys, c.newDir)
+	return shardcopy.NewWriter(c.fsys, c.newDir, c.ref, at, bases), err
 }
 
 // share verifies a file of the base, so that its damage does not spread, and adds it to the new backup.
 func (c *continuation) share(ctx context.Context, f file) error {
-	if err := f.read(ctx, c.baseDir, func([]byte) error { return nil }); err != nil {
+	if err := f.read(ctx, c.fsys, c.baseDir, func([]byte) error { return nil }); err != nil {
 		return err
 	}
 	c.shared[f.Name] = f
-	return shardcopy.Share(filepath.Join(c.baseDir, f.Name), filepath.Join(c.newDir, f.Name))
+	return disk.Share(c.fsys, filepath.Join(c.baseDir, f.Name), filepath.Join(c.newDir, f.Name))
 }
 
 // follow writes the shard's feed until it reaches its first target.
@@ -209,7 +209,8 @@ func (c *continuation) fetch(ctx context.Context, leader string, row tier.Name) 
 	}
 	defer s.Close()
 	name := path.Base(row.String())
-	if err := shardcopy.FetchObject(ctx, s, row, filepath.Join(c.newDir, name), func(n int) { c.progress.Bytes.Add(int64(n)) }); err != nil {
+	count := func(n int) { c.progress.Bytes.Add(int64(n)) }
+	if err := shardcopy.FetchObject(ctx, s, row, c.fsys, filepath.Join(c.newDir, name), count); err != nil {
 		return file{}, err
 	}
 	return c.describe(ctx, name)
@@ -220,11 +221,11 @@ func (c *continuation) describe(ctx context.Context, name string) (file, error) 
 	if f, ok := c.shared[name]; ok {
 		return f, nil
 	}
-	f, err := os.OpenFile(filepath.Join(c.newDir, name), os.O_RDWR, 0)
+	f, err := c.fsys.OpenFile(filepath.Join(c.newDir, name))
 	if err != nil {
 		return file{}, err
 	}
 	sum := sha256.New()
-	size, err := io.Copy(sum, f)
+	size, err := io.Copy(sum, disk.Reader(f))
 	return file{Name: name, Bytes: size, SHA256: hex.EncodeToString(sum.Sum(nil))}, errors.Join(err, f.Sync(), f.Close(), ctx.Err())
 }

@@ -11,17 +11,18 @@ import (
 	"hash"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage/vfs"
 )
 
 // fileWriter creates files in a directory, one after the other, that only their owner can read.
 type fileWriter struct {
+	fsys  vfs.FS
 	dir   string
 	files []file // the last is the open one
-	open  *os.File
+	open  vfs.File
 	sum   hash.Hash
 }
 
@@ -31,15 +32,16 @@ func (w *fileWriter) write(name string, data []byte) (err error) {
 		if err := w.finish(); err != nil {
 			return err
 		}
-		w.open, err = os.OpenFile(filepath.Join(w.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		w.open, err = disk.Create(w.fsys, filepath.Join(w.dir, name))
 		if err != nil {
 			return err
 		}
 		w.files, w.sum = append(w.files, file{Name: name}), sha256.New()
 	}
-	w.files[len(w.files)-1].Bytes += int64(len(data))
+	last := &w.files[len(w.files)-1]
+	_, err = w.open.WriteAt(data, last.Bytes)
+	last.Bytes += int64(len(data))
 	w.sum.Write(data)
-	_, err = w.open.Write(data)
 	return err
 }
 
@@ -53,27 +55,28 @@ func (w *fileWriter) finish() error {
 }
 
 // close makes the files and their names durable.
-func (w *fileWriter) close() error { return errors.Join(w.finish(), vfs.OS().SyncDir(w.dir)) }
+func (w *fileWriter) close() error { return errors.Join(w.finish(), w.fsys.SyncDir(w.dir)) }
 
 // read passes the file in dir to use, in pieces, and then verifies its size and checksum.
-func (f file) read(ctx context.Context, dir string, use func([]byte) error) error {
+func (f file) read(ctx context.Context, fsys vfs.FS, dir string, use func([]byte) error) error {
 	if !validName(f.Name) {
 		return fmt.Errorf("%w: %q is not the name of a shard's file", ErrDamaged, f.Name)
 	}
 	name := filepath.Join(dir, f.Name)
-	switch info, err := os.Stat(name); {
+	switch info, err := fsys.Stat(name); {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
 	case err != nil:
 		return err
-	case info.Size() != f.Bytes:
-		return fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, name, info.Size(), f.Bytes)
+	case info.Size != f.Bytes:
+		return fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, name, info.Size, f.Bytes)
 	}
-	r, err := os.Open(name)
+	opened, err := fsys.OpenRead(name)
 	if err != nil {
 		return err
 	}
-	defer r.Close() //nolint:errcheck // only read
+	defer opened.Close() //nolint:errcheck // only read
+	r := disk.Reader(opened)
 	sum, buf := sha256.New(), make([]byte, min(f.Bytes, 1<<20))
 	for left := f.Bytes; left > 0; left -= int64(len(buf)) {
 		buf = buf[:min(left, int64(len(buf)))]

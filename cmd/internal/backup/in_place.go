@@ -7,10 +7,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
@@ -20,8 +20,10 @@ import (
 
 // RestoreInPlace makes a single node of a directory that already has the shards and objects where a node
 // keeps them. The caller holds its lock. An interrupted call can be repeated.
-func RestoreInPlace(ctx context.Context, dir string, catalog *control.CatalogExport, logs []control.Log, shards []storage.ShardRef) error {
-	if _, err := storage.ReadIdentity(vfs.OS(), dir); !errors.Is(err, storage.ErrIncomplete) {
+func RestoreInPlace(
+	ctx context.Context, fsys vfs.FS, dir string, catalog *control.CatalogExport, logs []control.Log, shards []storage.ShardRef,
+) error {
+	if _, err := storage.ReadIdentity(fsys, dir); !errors.Is(err, storage.ErrIncomplete) {
 		return errors.Join(fmt.Errorf("%s may be a node's directory: %w", dir, storage.ErrExist), err)
 	}
 	to := &Target{Dir: dir}
@@ -31,14 +33,14 @@ func RestoreInPlace(ctx context.Context, dir string, catalog *control.CatalogExp
 	}
 	// No node has run without an identity file, so this is at most the catalog of an interrupted call.
 	controlDir := filepath.Join(dir, controlName)
-	if err := os.RemoveAll(controlDir); err != nil {
+	if err := disk.RemoveAll(fsys, controlDir); err != nil {
 		return err
 	}
 	if err := plan.WriteCatalog(ctx, controlDir, ""); err != nil {
 		return err
 	}
-	if _, err := os.Stat(node.DefaultTierDir(dir)); err == nil || anyTiered(logs) {
-		store := tier.NewDir(vfs.OS(), node.DefaultTierDir(dir))
+	if _, err := fsys.Stat(node.DefaultTierDir(dir)); err == nil || anyTiered(logs) {
+		store := tier.NewDir(fsys, node.DefaultTierDir(dir))
 		if err := store.Create(); err != nil {
 			return err
 		}
@@ -46,5 +48,5 @@ func RestoreInPlace(ctx context.Context, dir string, catalog *control.CatalogExp
 			return err
 		}
 	}
-	return storage.AdoptDir(vfs.OS(), dir, to.identity(plan), int(plan.Format()), shards)
+	return storage.AdoptDir(fsys, dir, to.identity(plan), int(plan.Format()), shards)
 }

@@ -10,17 +10,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -103,29 +104,30 @@ func (m *manifest) hasObjects() bool {
 	return false
 }
 
-func (m *manifest) write(dir string) error {
+func (m *manifest) write(fsys vfs.FS, dir string) error {
 	body, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
-	w := &fileWriter{dir: dir}
+	w := &fileWriter{fsys: fsys, dir: dir}
 	text := fmt.Appendf(nil, headerFormat+"\n%s\n", m.version(), sha256.Sum256(body), body)
 	return errors.Join(w.write(manifestName, text), w.close())
 }
 
 // Backup is a backup whose manifest is intact.
 type Backup struct {
+	fsys     vfs.FS // also of the directories that it is restored to, or is the base of
 	dir, id  string
 	manifest manifest
 	logs     []control.Log
 }
 
 // Open reads the manifest in dir. [Backup.Check] verifies the other files.
-func Open(dir string) (*Backup, error) {
-	if _, err := os.Stat(dir); err != nil {
+func Open(fsys vfs.FS, dir string) (*Backup, error) {
+	if _, err := fsys.Stat(dir); err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(filepath.Join(dir, manifestName))
+	text, err := disk.ReadFile(fsys, filepath.Join(dir, manifestName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s has no %s", ErrDamaged, dir, manifestName)
 	}
@@ -142,7 +144,7 @@ func Open(dir string) (*Backup, error) {
 	if sum := sha256.Sum256(body); err != nil || version < format || !bytes.Equal(sum[:], want) {
 		return nil, fmt.Errorf("%w: %s does not match its checksum", ErrDamaged, manifestName)
 	}
-	b := &Backup{dir: dir, id: fmt.Sprintf("%x", want)}
+	b := &Backup{fsys: fsys, dir: dir, id: fmt.Sprintf("%x", want)}
 	if err := json.Unmarshal(body, &b.manifest); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
 	}

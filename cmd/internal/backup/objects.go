@@ -9,7 +9,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -178,7 +177,7 @@ func (b *Backup) putObjects(ctx context.Context, store tier.Store, objects []obj
 	return forEach(ctx, objects, func(ctx context.Context, i int) error {
 		o, sum := objects[i], md5.New()
 		dir := shardDir(b.dir, o.shard)
-		err := o.read(ctx, dir, func(data []byte) error {
+		err := o.read(ctx, b.fsys, dir, func(data []byte) error {
 			sum.Write(data)
 			return nil
 		})
@@ -186,12 +185,12 @@ func (b *Backup) putObjects(ctx context.Context, store tier.Store, objects []obj
 			return err
 		}
 		err = request(ctx, o.Bytes, func(ctx context.Context) error {
-			body, err := os.Open(filepath.Join(dir, o.Name))
+			body, err := b.fsys.OpenRead(filepath.Join(dir, o.Name))
 			if err != nil {
 				return err
 			}
 			defer body.Close() //nolint:errcheck // only read
-			return store.Put(ctx, o.name(), body, o.Bytes, tier.MD5(sum.Sum(nil)))
+			return store.Put(ctx, o.name(), disk.Reader(body), o.Bytes, tier.MD5(sum.Sum(nil)))
 		})
 		p.Objects.Add(1)
 		p.Bytes.Add(o.Bytes)

@@ -68,8 +68,8 @@ func (to *Target) plan(id string, catalog *control.CatalogExport, logs []control
 }
 
 func (to *Target) identity(plan *controlplane.RestorePlan) storage.Identity {
-	disk := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
-	return storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: disk}
+	random := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
+	return storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: random}
 }
 
 // CheckClock refuses a copy that was taken in the future, because generations are derived from the clock.
@@ -88,7 +88,7 @@ func (b *Backup) Check(ctx context.Context, p *Progress) error {
 			if f.InStore {
 				continue
 			}
-			err := f.read(ctx, shardDir(b.dir, ref), func(data []byte) error {
+			err := f.read(ctx, b.fsys, shardDir(b.dir, ref), func(data []byte) error {
 				p.Bytes.Add(int64(len(data)))
 				return nil
 			})
@@ -113,7 +113,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 		return err
 	}
 	if to.Dir != "" {
-		if err := storage.CheckEmpty(vfs.OS(), to.Dir); err != nil {
+		if err := storage.CheckEmpty(b.fsys, to.Dir); err != nil {
 			return err
 		}
 	}
@@ -175,7 +175,7 @@ func (b *Backup) restoreBroker(
 		}
 	}
 	written.TotalShards.Store(int64(len(held)))
-	return storage.InstallDir(vfs.OS(), to.Dir, to.identity(plan), func(d *storage.Dir) error {
+	return storage.InstallDir(b.fsys, to.Dir, to.identity(plan), func(d *storage.Dir) error {
 		if err := d.RaiseFormat(int(plan.Format())); err != nil {
 			return err
 		}
@@ -197,7 +197,7 @@ func (b *Backup) checkGaps(replicas int) error {
 			if cmp.Or(replicas, l.Replicas) == 1 || len(files) == 0 {
 				continue
 			}
-			gaps, err := storage.ReadGaps(vfs.OS(), shardDir(b.dir, control.ShardRef{Log: l.ID, Shard: uint32(i)}))
+			gaps, err := storage.ReadGaps(b.fsys, shardDir(b.dir, control.ShardRef{Log: l.ID, Shard: uint32(i)}))
 			if err != nil {
 				return err
 			}
@@ -214,10 +214,10 @@ func (b *Backup) checkGaps(replicas int) error {
 func (b *Backup) restoreShard(
 	ctx context.Context, d *storage.Dir, ref control.ShardRef, files []file, p *Progress,
 ) error {
-	w := &fileWriter{dir: d.ShardDir(ref.Log, ref.Shard)}
+	w := &fileWriter{fsys: d.FS(), dir: d.ShardDir(ref.Log, ref.Shard)}
 	err := vfs.MakeDir(d.FS(), d.Path(), w.dir)
 	for i := 0; i < len(files) && err == nil; i++ {
-		err = files[i].read(ctx, shardDir(b.dir, ref), func(data []byte) error {
+		err = files[i].read(ctx, b.fsys, shardDir(b.dir, ref), func(data []byte) error {
 			p.Bytes.Add(int64(len(data)))
 			return w.write(files[i].Name, data)
 		})

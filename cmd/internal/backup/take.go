@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
@@ -38,6 +38,7 @@ type Options struct {
 // taking is one run of [Take].
 type taking struct {
 	from     *copies.Client
+	fsys     vfs.FS
 	dir      string
 	options  Options
 	progress *Progress
@@ -48,11 +49,11 @@ type taking struct {
 // Take writes a backup to dir, which must be missing or empty. The backup holds every write that
 // was committed before the call, except in memory logs and in what the options leave out.
 // After an error, it removes the files that it wrote.
-func Take(ctx context.Context, from *copies.Client, dir string, o Options, p *Progress) (*Backup, error) {
-	if err := storage.CheckEmpty(vfs.OS(), dir); err != nil {
+func Take(ctx context.Context, from *copies.Client, fsys vfs.FS, dir string, o Options, p *Progress) (*Backup, error) {
+	if err := storage.CheckEmpty(fsys, dir); err != nil {
 		return nil, err
 	}
-	t := &taking{from: from, dir: dir, options: o, progress: p}
+	t := &taking{from: from, fsys: fsys, dir: dir, options: o, progress: p}
 	t.manifest = manifest{Time: time.Now().UTC(), Logs: map[batch.LogID][][]file{}}
 	logs, err := t.readCatalog(ctx)
 	if err != nil {
@@ -67,20 +68,20 @@ func Take(ctx context.Context, from *copies.Client, dir string, o Options, p *Pr
 		}
 	}
 	logs = slices.DeleteFunc(logs, func(l control.Log) bool { return slices.Contains(o.Exclude, l.FullName()) })
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(fsys, dir); err != nil {
 		return nil, err
 	}
 	shards := filepath.Join(dir, "shards")
-	if err := os.Mkdir(shards, 0o700); err != nil { // fails if another backup is writing here
+	if err := disk.Mkdir(fsys, shards); err != nil { // fails if another backup is writing here
 		return nil, err
 	}
 	if err = t.copyLogs(ctx, logs); err == nil {
 		err = t.finish(ctx)
 	}
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(filepath.Join(dir, manifestName)), os.RemoveAll(shards))
+		return nil, errors.Join(err, disk.RemoveAll(fsys, filepath.Join(dir, manifestName)), disk.RemoveAll(fsys, shards))
 	}
-	return Open(dir)
+	return Open(fsys, dir)
 }
 
 func (t *taking) readCatalog(ctx context.Context) (_ []control.Log, err error) {
@@ -153,8 +154,8 @@ func (t *taking) copyShard(ctx context.Context, leader string, ref control.Shard
 		return err
 	}
 	defer s.Close()
-	w := &fileWriter{dir: shardDir(t.dir, ref)}
-	if err := errors.Join(os.RemoveAll(w.dir), vfs.MakeDir(vfs.OS(), t.dir, w.dir)); err != nil {
+	w := &fileWriter{fsys: t.fsys, dir: shardDir(t.dir, ref)}
+	if err := errors.Join(disk.RemoveAll(t.fsys, w.dir), vfs.MakeDir(t.fsys, t.dir, w.dir)); err != nil {
 		return err
 	}
 	var inStore []file
@@ -225,10 +226,10 @@ func (t *taking) finish(ctx context.Context) error {
 	for id := range t.manifest.Logs {
 		if !live[id] {
 			delete(t.manifest.Logs, id)
-			if err := os.RemoveAll(filepath.Dir(shardDir(t.dir, control.ShardRef{Log: id}))); err != nil {
+			if err := disk.RemoveAll(t.fsys, filepath.Dir(shardDir(t.dir, control.ShardRef{Log: id}))); err != nil {
 				return err
 			}
 		}
 	}
-	return errors.Join(t.manifest.write(t.dir), vfs.OS().SyncDir(filepath.Join(t.dir, "..")))
+	return errors.Join(t.manifest.write(t.fsys, t.dir), t.fsys.SyncDir(filepath.Join(t.dir, "..")))
 }

@@ -16,7 +16,6 @@ import (
 
 	"margay.dev/kafka/reconcile"
 	"margay.dev/storage"
-	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -104,7 +103,7 @@ func (p *promotion) readPartitions(ctx context.Context) (map[control.ShardRef]*r
 // withLog opens a shard's log, unless it has none. replay may be nil.
 func (p *promotion) withLog(ref control.ShardRef, replay func(batch.Batch) error, use func(*storage.Disk) error) error {
 	dir := filepath.Join(p.dir, "shards", ref.Log.String(), fmt.Sprint(ref.Shard))
-	log, _, err := storage.Open(storage.Options{FS: vfs.OS(), Dir: dir, ID: ref.Log, Shard: ref.Shard}, replay)
+	log, _, err := storage.Open(storage.Options{FS: p.fsys, Dir: dir, ID: ref.Log, Shard: ref.Shard}, replay)
 	switch {
 	case errors.Is(err, storage.ErrNotExist):
 		return nil

@@ -16,11 +16,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
 	"margay.dev/cmd/internal/backup"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/controlplane/identity"
 	"margay.dev/storage"
@@ -44,8 +44,8 @@ type Options struct {
 }
 
 // Run promotes the stopped standby in dir. If that has been done, it returns the report again.
-func Run(ctx context.Context, dir string, o Options) (_ *Report, err error) {
-	switch done, err := finished(dir); {
+func Run(ctx context.Context, fsys vfs.FS, dir string, o Options) (_ *Report, err error) {
+	switch done, err := finished(fsys, dir); {
 	case err != nil:
 		return nil, err
 	case done != nil && o.Switch != nil: // the switch may have been abandoned since
@@ -53,55 +53,55 @@ func Run(ctx context.Context, dir string, o Options) (_ *Report, err error) {
 	case done != nil:
 		return done, nil
 	}
-	d, err := standby.Open(dir)
+	d, err := standby.Open(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	p := &promotion{Options: o, dir: dir, standby: d, state: d.State()}
+	p := &promotion{Options: o, fsys: fsys, dir: dir, standby: d, state: d.State()}
 	if err := p.run(ctx); err != nil {
 		return nil, err
 	}
 	if o.Switch != nil {
 		o.Switch.retire(ctx, p.state.Name, p.report)
 	}
-	return p.report, removeStandby(dir)
+	return p.report, removeStandby(fsys, dir)
 }
 
 // Drill promotes a copy of the standby in dir, which may be running. to must be missing or empty.
-func Drill(ctx context.Context, dir, to string, o Options) (*Report, error) {
-	state, err := standby.Read(dir)
+func Drill(ctx context.Context, fsys vfs.FS, dir, to string, o Options) (*Report, error) {
+	state, err := standby.Read(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := o.check(&state); err != nil { // before anything is copied
 		return nil, err
 	}
-	if err := standby.Clone(ctx, dir, to); err != nil {
+	if err := standby.Clone(ctx, fsys, dir, to); err != nil {
 		return nil, err
 	}
 	o.drill = true
-	return Run(ctx, to, o)
+	return Run(ctx, fsys, to, o)
 }
 
 // finished returns the report of a directory that has become a node's, or else nil.
-func finished(dir string) (*Report, error) {
-	r, err := readReport(dir)
+func finished(fsys vfs.FS, dir string) (*Report, error) {
+	r, err := readReport(fsys, dir)
 	if r == nil {
 		return nil, err
 	}
-	switch _, err := storage.ReadIdentity(vfs.OS(), dir); {
+	switch _, err := storage.ReadIdentity(fsys, dir); {
 	case errors.Is(err, storage.ErrIncomplete):
 		return nil, nil
 	case err != nil:
 		return nil, err
 	}
 	r.Repeated = true
-	return r, removeStandby(dir)
+	return r, removeStandby(fsys, dir)
 }
 
-func removeStandby(dir string) error {
-	return errors.Join(os.RemoveAll(filepath.Join(dir, "standby")), vfs.OS().SyncDir(dir))
+func removeStandby(fsys vfs.FS, dir string) error {
+	return errors.Join(disk.RemoveAll(fsys, filepath.Join(dir, "standby")), fsys.SyncDir(dir))
 }
 
 // check refuses what the options do not permit. It returns the CA of [Options.Certs], if that is set.
@@ -150,6 +150,7 @@ func readAuthority(certs string, catalog *control.CatalogExport) ([]byte, error)
 // promotion is one run of steps 1 to 5.
 type promotion struct {
 	Options
+	fsys    vfs.FS
 	dir     string
 	standby *standby.Dir
 	state   standby.State
@@ -161,7 +162,7 @@ func (p *promotion) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	earlier, err := readReport(p.dir) // under the lock
+	earlier, err := readReport(p.fsys, p.dir) // under the lock
 	if err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (p *promotion) run(ctx context.Context) error {
 	p.report = newReport(&p.state, time.Now())
 	p.report.Planned, p.report.ReadOnlyVersion = p.Switch != nil, readOnly
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
-	p.report.checkObjects(ctx, p.dir, &p.state)
+	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {
 		return err
@@ -192,7 +193,7 @@ func (p *promotion) run(ctx context.Context) error {
 	if earlier != nil && !earlier.Planned {
 		p.report.Findings = earlier.Findings
 	}
-	if err := p.report.write(p.dir); err != nil {
+	if err := p.report.write(p.fsys, p.dir); err != nil {
 		return err
 	}
 	if err := p.standby.SetAsideDeleted(); err != nil {
@@ -209,5 +210,5 @@ func (p *promotion) run(ctx context.Context) error {
 			stored = append(stored, storage.ShardRef{Log: s.Ref.Log, Shard: s.Ref.Shard})
 		}
 	}
-	return backup.RestoreInPlace(ctx, p.dir, &p.state.Catalog, p.state.Logs, stored)
+	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, p.state.Logs, stored)
 }

@@ -8,12 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/kafka/reconcile"
 	"margay.dev/node"
@@ -86,8 +86,8 @@ func newReport(s *standby.State, now time.Time) *Report {
 }
 
 // checkObjects warns of missing objects, and of those beyond a shard's end, which a copy leaves that was catching up.
-func (r *Report) checkObjects(ctx context.Context, dir string, s *standby.State) {
-	store := tier.NewDir(vfs.OS(), node.DefaultTierDir(dir))
+func (r *Report) checkObjects(ctx context.Context, fsys vfs.FS, dir string, s *standby.State) {
+	store := tier.NewDir(fsys, node.DefaultTierDir(dir))
 	for _, shard := range s.Shards {
 		objects, _ := store.List(ctx, tier.ShardPrefix(shard.Ref.Log, shard.Ref.Shard)) // the store may not exist
 		covered, later := shard.ObjectsFrom, false
@@ -119,24 +119,24 @@ func (r *Report) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (r *Report) write(dir string) error {
+func (r *Report) write(fsys vfs.FS, dir string) error {
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFile(vfs.OS(), filepath.Join(dir, ReportName), append(text, '\n'))
+	return vfs.WriteFile(fsys, filepath.Join(dir, ReportName), append(text, '\n'))
 }
 
 // IsDrill reports whether [Drill] has created a data directory.
-func IsDrill(dir string) bool {
-	r, err := readReport(dir)
+func IsDrill(fsys vfs.FS, dir string) bool {
+	r, err := readReport(fsys, dir)
 	return err == nil && r != nil && r.Drill
 }
 
 // readReport returns nil if no promotion has begun.
-func readReport(dir string) (*Report, error) {
+func readReport(fsys vfs.FS, dir string) (*Report, error) {
 	name := filepath.Join(dir, ReportName)
-	text, err := os.ReadFile(name)
+	text, err := disk.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

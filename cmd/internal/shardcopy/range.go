@@ -10,11 +10,10 @@ package shardcopy
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -48,11 +47,8 @@ func anyHas(ranges []Range, base uint64) bool {
 }
 
 // Segments returns the base sequences of a directory's segments, in order. The directory may be missing.
-func Segments(dir string) (bases []uint64, _ error) {
-	names, err := vfs.OS().List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+func Segments(fsys vfs.FS, dir string) (bases []uint64, _ error) {
+	names, err := disk.List(fsys, dir)
 	for _, name := range names {
 		if base, suffix, ok := segment.ParseName(name); ok && suffix == segment.Suffix {
 			bases = append(bases, base)
@@ -64,17 +60,17 @@ func Segments(dir string) (bases []uint64, _ error) {
 func segmentPath(dir string, base uint64) string { return filepath.Join(dir, segment.Name(base)) }
 
 // Scan returns the range of all files in a directory. It reads the newest segment.
-func Scan(dir string) (r Range, _ error) {
-	bases, err := Segments(dir)
+func Scan(fsys vfs.FS, dir string) (r Range, _ error) {
+	bases, err := Segments(fsys, dir)
 	if err != nil {
 		return r, err
 	}
-	if r.Gaps, err = storage.ReadGaps(vfs.OS(), dir); err != nil {
+	if r.Gaps, err = storage.ReadGaps(fsys, dir); err != nil {
 		return r, err
 	}
 	for _, base := range slices.Backward(bases) {
 		var start storage.StartFinder
-		scan, err := scanFile(dir, base, func(b batch.Batch, _ int64) error {
+		scan, err := scanFile(fsys, dir, base, func(b batch.Batch, _ int64) error {
 			r.Digest = wire.BatchDigest(b)
 			return start.Visit(b)
 		})
@@ -94,8 +90,8 @@ func Scan(dir string) (r Range, _ error) {
 	return Range{}, nil
 }
 
-func scanFile(dir string, base uint64, visit func(batch.Batch, int64) error) (segment.Scan, error) {
-	f, err := vfs.OS().OpenRead(segmentPath(dir, base))
+func scanFile(fsys vfs.FS, dir string, base uint64, visit func(batch.Batch, int64) error) (segment.Scan, error) {
+	f, err := fsys.OpenRead(segmentPath(dir, base))
 	if err != nil {
 		return segment.Scan{}, err
 	}
@@ -108,8 +104,8 @@ func scanFile(dir string, base uint64, visit func(batch.Batch, int64) error) (se
 }
 
 // WriteIndex writes the index of a sealed segment, which a broker would otherwise build when it starts.
-func WriteIndex(dir string, base uint64) error {
-	scan, err := scanFile(dir, base, nil)
+func WriteIndex(fsys vfs.FS, dir string, base uint64) error {
+	scan, err := scanFile(fsys, dir, base, nil)
 	if err != nil {
 		return err
 	}
@@ -117,38 +113,37 @@ func WriteIndex(dir string, base uint64) error {
 		return fmt.Errorf("%w: %s fails its checksums", ErrDamaged, segmentPath(dir, base))
 	}
 	x := segment.Index{ID: scan.Header.ID, Shard: scan.Header.Shard, Summary: scan.Summary, Entries: scan.Sparse.Sealed()}
-	return os.WriteFile(filepath.Join(dir, segment.IndexName(base)), x.Append(nil), 0o600)
+	return disk.WriteUnflushed(fsys, filepath.Join(dir, segment.IndexName(base)), x.Append(nil))
 }
 
 // Trim durably removes all bytes after newest, and the segments that are neither in it nor in older. It
 // returns the remaining segments. After [ErrDamaged], nothing has changed.
-func Trim(dir string, newest, older Range) (kept []uint64, _ error) {
-	bases, err := Segments(dir)
+func Trim(fsys vfs.FS, dir string, newest, older Range) (kept []uint64, _ error) {
+	bases, err := Segments(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := older.excess(dir, bases); err != nil {
+	if _, err := older.excess(fsys, dir, bases); err != nil {
 		return nil, err
 	}
-	excess, err := newest.excess(dir, bases)
+	excess, err := newest.excess(fsys, dir, bases)
 	if err != nil {
 		return nil, err
 	}
 	if excess > 0 {
-		tail := segmentPath(dir, newest.Tail)
-		if err := errors.Join(os.Truncate(tail, newest.Size), Flush(tail)); err != nil {
+		if err := disk.Truncate(fsys, segmentPath(dir, newest.Tail), newest.Size); err != nil {
 			return nil, err
 		}
 	}
-	kept, err = removeOthers(dir, bases, []Range{newest, older})
+	kept, err = removeOthers(fsys, dir, bases, []Range{newest, older})
 	if err != nil || len(kept) == len(bases) {
 		return kept, err
 	}
-	return kept, vfs.OS().SyncDir(dir)
+	return kept, fsys.SyncDir(dir)
 }
 
 // excess checks that both ends of the range exist, and returns the bytes that follow it in its last file.
-func (r *Range) excess(dir string, bases []uint64) (int64, error) {
+func (r *Range) excess(fsys vfs.FS, dir string, bases []uint64) (int64, error) {
 	if r.Size == 0 {
 		return 0, nil
 	}
@@ -157,24 +152,24 @@ func (r *Range) excess(dir string, bases []uint64) (int64, error) {
 			return 0, fmt.Errorf("%w: %s is missing", ErrDamaged, segmentPath(dir, base))
 		}
 	}
-	info, err := os.Stat(segmentPath(dir, r.Tail))
+	info, err := fsys.Stat(segmentPath(dir, r.Tail))
 	if err != nil {
 		return 0, err
 	}
-	if info.Size() < r.Size {
-		return 0, fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, segmentPath(dir, r.Tail), info.Size(), r.Size)
+	if info.Size < r.Size {
+		return 0, fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, segmentPath(dir, r.Tail), info.Size, r.Size)
 	}
-	return info.Size() - r.Size, nil
+	return info.Size - r.Size, nil
 }
 
-func removeOthers(dir string, bases []uint64, keep []Range) (kept []uint64, _ error) {
+func removeOthers(fsys vfs.FS, dir string, bases []uint64, keep []Range) (kept []uint64, _ error) {
 	for _, base := range bases {
 		if anyHas(keep, base) {
 			kept = append(kept, base)
 			continue
 		}
 		index := filepath.Join(dir, segment.IndexName(base))
-		if err := errors.Join(os.RemoveAll(index), os.RemoveAll(segmentPath(dir, base))); err != nil {
+		if err := errors.Join(disk.RemoveAll(fsys, index), disk.RemoveAll(fsys, segmentPath(dir, base))); err != nil {
 			return bases, err
 		}
 	}
@@ -182,15 +177,15 @@ func removeOthers(dir string, bases []uint64, keep []Range) (kept []uint64, _ er
 }
 
 // Settle makes a directory the log of one range, for [storage.Open].
-func Settle(dir string, r Range) error {
-	if _, err := Trim(dir, r, Range{}); err != nil {
+func Settle(fsys vfs.FS, dir string, r Range) error {
+	if _, err := Trim(fsys, dir, r, Range{}); err != nil {
 		return err
 	}
 	if len(r.Gaps) == 0 {
-		return os.RemoveAll(filepath.Join(dir, storage.GapsName))
+		return disk.RemoveAll(fsys, filepath.Join(dir, storage.GapsName))
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(fsys, dir); err != nil {
 		return err
 	}
-	return storage.WriteGaps(vfs.OS(), dir, r.Gaps)
+	return storage.WriteGaps(fsys, dir, r.Gaps)
 }

@@ -9,42 +9,43 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 )
 
 // Verify reads a range, and calls damaged for each segment that is missing or has a bad batch. It passes
 // each batch's size to pace, and ends with its error. A writer may append meanwhile.
-func Verify(dir string, r Range, pace func(int) error, damaged func(base uint64, err error)) error {
+func Verify(fsys vfs.FS, dir string, r Range, pace func(int) error, damaged func(base uint64, err error)) error {
 	visit := func(b batch.Batch, _ int64) error { return pace(len(b)) }
-	return checkChain(dir, r, func(base uint64) (uint64, error) { return scannedEnd(dir, base, visit) }, damaged)
+	return checkChain(fsys, dir, r, func(base uint64) (uint64, error) { return scannedEnd(fsys, dir, base, visit) }, damaged)
 }
 
 // CheckSealed returns [ErrDamaged] if a sealed segment of a range is missing or short. It reads only the
 // segments that lack a matching index.
-func CheckSealed(dir string, r Range) error {
+func CheckSealed(fsys vfs.FS, dir string, r Range) error {
 	endOf := func(base uint64) (uint64, error) {
 		if base == r.Tail { // Trim checks its size
 			return r.Length, nil
 		}
-		if end, ok := indexedEnd(dir, base); ok {
+		if end, ok := indexedEnd(fsys, dir, base); ok {
 			return end, nil
 		}
-		return scannedEnd(dir, base, nil)
+		return scannedEnd(fsys, dir, base, nil)
 	}
 	var first error
-	err := checkChain(dir, r, endOf, func(_ uint64, damage error) { first = cmp.Or(first, damage) })
+	err := checkChain(fsys, dir, r, endOf, func(_ uint64, damage error) { first = cmp.Or(first, damage) })
 	return cmp.Or(err, first)
 }
 
 // checkChain calls damaged for each segment that ends before the next one begins.
-func checkChain(dir string, r Range, endOf func(base uint64) (uint64, error), damaged func(base uint64, err error)) error {
-	bases, err := Segments(dir)
+func checkChain(fsys vfs.FS, dir string, r Range, endOf func(base uint64) (uint64, error), damaged func(base uint64, err error)) error {
+	bases, err := Segments(fsys, dir)
 	if err != nil || r.Size == 0 {
 		return err
 	}
@@ -69,8 +70,8 @@ func checkChain(dir string, r Range, endOf func(base uint64) (uint64, error), da
 }
 
 // scannedEnd returns the sequence after a segment's intact batches.
-func scannedEnd(dir string, base uint64, visit func(batch.Batch, int64) error) (uint64, error) {
-	scan, err := scanFile(dir, base, visit)
+func scannedEnd(fsys vfs.FS, dir string, base uint64, visit func(batch.Batch, int64) error) (uint64, error) {
+	scan, err := scanFile(fsys, dir, base, visit)
 	unusable := errors.Is(err, fs.ErrNotExist) || scan.HeaderErr != nil
 	if unusable {
 		return base, nil
@@ -79,14 +80,14 @@ func scannedEnd(dir string, base uint64, visit func(batch.Batch, int64) error) (
 }
 
 // indexedEnd returns the sequence after a segment, if its index describes a file of that size.
-func indexedEnd(dir string, base uint64) (end uint64, ok bool) {
-	text, _ := os.ReadFile(filepath.Join(dir, segment.IndexName(base))) // a missing index does not parse
+func indexedEnd(fsys vfs.FS, dir string, base uint64) (end uint64, ok bool) {
+	text, _ := disk.ReadFile(fsys, filepath.Join(dir, segment.IndexName(base))) // a missing index does not parse
 	x, _, err := segment.ParseIndexHeader(text)
 	if err != nil {
 		return 0, false
 	}
-	info, err := os.Stat(segmentPath(dir, base))
-	return x.Summary.Next, err == nil && info.Size() == x.Summary.Size
+	info, err := fsys.Stat(segmentPath(dir, base))
+	return x.Summary.Next, err == nil && info.Size == x.Summary.Size
 }
 
 // pacer is a writer that passes the size of each write to a function.
@@ -96,14 +97,14 @@ func (pace pacer) Write(b []byte) (int, error) { return len(b), pace(len(b)) }
 
 // VerifyObject returns [ErrDamaged] unless a file has the hash in an object's name. It calls pace as
 // [Verify] does.
-func VerifyObject(file string, name tier.Name, pace func(int) error) error {
-	f, err := os.Open(file)
+func VerifyObject(fsys vfs.FS, file string, name tier.Name, pace func(int) error) error {
+	f, err := fsys.OpenRead(file)
 	if err != nil {
 		return err
 	}
 	defer f.Close() //nolint:errcheck // only read
 	sum := md5.New()
-	if _, err := io.Copy(io.MultiWriter(sum, pacer(pace)), f); err != nil {
+	if _, err := io.Copy(io.MultiWriter(sum, pacer(pace)), disk.Reader(f)); err != nil {
 		return err
 	}
 	if tier.HashOf(tier.MD5(sum.Sum(nil))) != name.Hash {

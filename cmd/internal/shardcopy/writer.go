@@ -6,12 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -25,8 +26,9 @@ var ErrInvalid = errors.New("the broker sent invalid data")
 // After a restart of the feed, the new segments have higher sequences than the old ones. Both ranges
 // therefore share the directory, until the caller removes the old one.
 type Writer struct {
-	dir string
-	ref control.ShardRef
+	fsys vfs.FS
+	dir  string
+	ref  control.ShardRef
 
 	end     Range          // of all that was written
 	cursor  segment.Cursor // at end
@@ -38,14 +40,14 @@ type Writer struct {
 
 // Changes lists the files that a writer has changed.
 type Changes struct {
-	Unflushed []string // files and directories, for [Flush]
+	Unflushed []string // files and directories, for [disk.Flush]
 	Sealed    []uint64 // base sequences of segments, for [WriteIndex]
 }
 
 // NewWriter returns a writer that continues a range. bases is the result of [Trim]. The parent of dir's
 // parent must exist durably.
-func NewWriter(dir string, ref control.ShardRef, at Range, bases []uint64) *Writer {
-	return &Writer{dir: dir, ref: ref, end: at, stable: at, cursor: cursorAt(&at), bases: bases}
+func NewWriter(fsys vfs.FS, dir string, ref control.ShardRef, at Range, bases []uint64) *Writer {
+	return &Writer{fsys: fsys, dir: dir, ref: ref, end: at, stable: at, cursor: cursorAt(&at), bases: bases}
 }
 
 func cursorAt(r *Range) segment.Cursor {
@@ -79,7 +81,7 @@ func (w *Writer) RemoveOthers(keep ...Range) (err error) {
 			w.changes.Unflushed = slices.DeleteFunc(w.changes.Unflushed, func(name string) bool { return name == segmentPath(w.dir, base) })
 		}
 	}
-	w.bases, err = removeOthers(w.dir, w.bases, keep)
+	w.bases, err = removeOthers(w.fsys, w.dir, w.bases, keep)
 	return err
 }
 
@@ -135,7 +137,7 @@ func (w *Writer) appendSome(run []byte) (size int, _ error) {
 			return 0, err
 		}
 	}
-	if err := w.write(&end, 0, run[:size]); err != nil {
+	if err := w.write(&end, vfs.FS.OpenFile, run[:size]); err != nil {
 		return 0, err
 	}
 	end.Length, end.Offset, end.Generation = cursor.Sequence, cursor.Offset, cursor.Generation
@@ -173,7 +175,7 @@ func (w *Writer) roll(end *Range) error {
 	if end.Size > 0 {
 		w.changes.Sealed = append(w.changes.Sealed, end.Tail)
 	} else {
-		if err := os.MkdirAll(w.dir, 0o700); err != nil {
+		if err := disk.MkdirAll(w.fsys, w.dir); err != nil {
 			return err
 		}
 		w.changed(filepath.Dir(w.dir))
@@ -183,17 +185,18 @@ func (w *Writer) roll(end *Range) error {
 	w.changed(w.dir)
 	end.Tail, end.Size = end.Length, 0
 	w.bases = append(w.bases, end.Tail)
-	return w.write(end, os.O_CREATE|os.O_EXCL, segment.Header{ID: w.ref.Log, Shard: w.ref.Shard, Base: end.Tail}.Append(nil))
+	return w.write(end, disk.Create, segment.Header{ID: w.ref.Log, Shard: w.ref.Shard, Base: end.Tail}.Append(nil))
 }
 
-func (w *Writer) write(end *Range, flags int, data []byte) error {
-	f, err := os.OpenFile(segmentPath(w.dir, end.Tail), os.O_WRONLY|flags, 0o600)
+func (w *Writer) write(end *Range, open func(vfs.FS, string) (vfs.File, error), data []byte) error {
+	name := segmentPath(w.dir, end.Tail)
+	f, err := open(w.fsys, name)
 	if err != nil {
 		return err
 	}
 	_, err = f.WriteAt(data, end.Size)
 	end.Size += int64(len(data))
-	w.changed(f.Name())
+	w.changed(name)
 	return errors.Join(err, f.Close())
 }
 

@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
@@ -36,8 +36,8 @@ type DeletedLog struct {
 	At   time.Time   `json:"at"`
 }
 
-func readCatalog(name string) (*catalog, error) {
-	text, err := os.ReadFile(name)
+func readCatalog(fsys vfs.FS, name string) (*catalog, error) {
+	text, err := disk.ReadFile(fsys, name)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (c *catalog) write(r root) error {
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFile(vfs.OS(), r.own(catalogName), text)
+	return vfs.WriteFile(r.fsys, r.own(catalogName), text)
 }
 
 // shards iterates over the shards that have files.

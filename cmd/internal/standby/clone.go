@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
@@ -24,9 +24,9 @@ const clonePasses = 20
 
 // Clone copies a standby's directory to one that is missing or empty. The standby may be running. On the
 // same file system, the two share sealed segments and objects through hard links.
-func Clone(ctx context.Context, dir, to string) error {
-	source, target := root(dir), root(to)
-	if err := errors.Join(source.checkStandby(), storage.CheckEmpty(vfs.OS(), to)); err != nil {
+func Clone(ctx context.Context, fsys vfs.FS, dir, to string) error {
+	source, target := root{fsys, dir}, root{fsys, to}
+	if err := errors.Join(source.checkStandby(), storage.CheckEmpty(fsys, to)); err != nil {
 		return err
 	}
 	if err := source.checkUsable(); err != nil {
@@ -38,7 +38,7 @@ func Clone(ctx context.Context, dir, to string) error {
 	err := clone(ctx, source, target)
 	if err != nil {
 		for _, name := range []string{"standby", "shards", "tier"} {
-			err = errors.Join(err, os.RemoveAll(target.path(name)))
+			err = errors.Join(err, disk.RemoveAll(fsys, target.path(name)))
 		}
 	}
 	return err
@@ -69,18 +69,18 @@ func clone(ctx context.Context, source, target root) error {
 				return err
 			}
 		}
-		if latest, err = readLedger(source.own(ledgerName)); err != nil {
+		if latest, err = readLedger(source.fsys, source.own(ledgerName)); err != nil {
 			return err
 		}
 		// The standby records a deletion before it makes it, so the ledger shows if a listing may lack files.
 		pending = slices.DeleteFunc(pending, func(ref control.ShardRef) bool {
 			was, copied := cloned.shards[ref]
 			now := latest.shards[ref]
-			swept := now.Start != was.Start && exists(source.objects(ref))
+			swept := now.Start != was.Start && disk.Exists(source.fsys, source.objects(ref))
 			return copied && !swept && now.Diverged == was.Diverged
 		})
 	}
-	if err := vfs.WriteFile(vfs.OS(), target.own(ledgerName), cloned.snapshot()); err != nil {
+	if err := vfs.WriteFile(source.fsys, target.own(ledgerName), cloned.snapshot()); err != nil {
 		return err
 	}
 	return c.write(target)
@@ -89,10 +89,10 @@ func clone(ctx context.Context, source, target root) error {
 // cloneShard returns [fs.ErrNotExist] if the standby has deleted a file of the record.
 func cloneShard(ctx context.Context, source, target root, r *record) error {
 	from, to := source.shard(r.ref()), target.shard(r.ref())
-	if err := os.RemoveAll(to); err != nil || r.Complete.Size == 0 {
+	if err := disk.RemoveAll(source.fsys, to); err != nil || r.Complete.Size == 0 {
 		return err
 	}
-	bases, err := shardcopy.Segments(from)
+	bases, err := shardcopy.Segments(source.fsys, from)
 	if err = errors.Join(err, target.makeDir(to)); err != nil {
 		return err
 	}
@@ -104,21 +104,21 @@ func cloneShard(ctx context.Context, source, target root, r *record) error {
 			continue
 		}
 		name, index := segment.Name(base), segment.IndexName(base)
-		if err := errors.Join(shardcopy.Share(filepath.Join(from, name), filepath.Join(to, name)), ctx.Err()); err != nil {
+		if err := errors.Join(disk.Share(source.fsys, filepath.Join(from, name), filepath.Join(to, name)), ctx.Err()); err != nil {
 			return err
 		}
-		_ = shardcopy.Duplicate(filepath.Join(from, index), filepath.Join(to, index)) // a missing index is rebuilt
+		_ = disk.Duplicate(source.fsys, filepath.Join(from, index), filepath.Join(to, index)) // a missing index is rebuilt
 	}
 	tail := segment.Name(r.Complete.Tail)
-	if err := shardcopy.CopyFile(filepath.Join(from, tail), filepath.Join(to, tail), r.Complete.Size); err != nil {
+	if err := disk.Copy(source.fsys, filepath.Join(from, tail), filepath.Join(to, tail), r.Complete.Size); err != nil {
 		return err
 	}
-	return errors.Join(shardcopy.Flush(to), cloneObjects(ctx, source, target, r.ref()), ctx.Err())
+	return errors.Join(disk.Flush(source.fsys, to), cloneObjects(ctx, source, target, r.ref()), ctx.Err())
 }
 
 func cloneObjects(ctx context.Context, source, target root, ref control.ShardRef) error {
 	from, to := source.objects(ref), target.objects(ref)
-	names, err := list(from)
+	names, err := disk.List(source.fsys, from)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -126,12 +126,12 @@ func cloneObjects(ctx context.Context, source, target root, ref control.ShardRef
 		return err
 	}
 	for _, name := range names {
-		if strings.HasSuffix(name, vfs.TempSuffix) || exists(filepath.Join(to, name)) {
+		if strings.HasSuffix(name, vfs.TempSuffix) || disk.Exists(source.fsys, filepath.Join(to, name)) {
 			continue
 		}
-		if err := errors.Join(shardcopy.Share(filepath.Join(from, name), filepath.Join(to, name)), ctx.Err()); err != nil {
+		if err := errors.Join(disk.Share(source.fsys, filepath.Join(from, name), filepath.Join(to, name)), ctx.Err()); err != nil {
 			return err
 		}
 	}
-	return shardcopy.Flush(to)
+	return disk.Flush(source.fsys, to)
 }

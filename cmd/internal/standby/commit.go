@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/vfs"
 )
@@ -107,24 +107,19 @@ func (f *follower) beginCommit() (write func() error) {
 // commit flushes files, and then appends the line that depends on them to the ledger.
 func (r root) commit(unflushed map[string]bool, line []byte) error {
 	if len(unflushed) > 0 {
-		if free, err := vfs.OS().Free(string(r)); err == nil && free < diskReserve {
+		if free, err := r.fsys.Free(r.dir); err == nil && free < diskReserve {
 			return fmt.Errorf("%s has less than %d MiB free: %w", r, diskReserve>>20, vfs.ErrFull)
 		}
 	}
 	var g errgroup.Group
 	g.SetLimit(flushers)
 	for name := range unflushed {
-		g.Go(func() error { return shardcopy.Flush(name) })
+		g.Go(func() error { return disk.Flush(r.fsys, name) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(r.own(ledgerName), os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(line)
-	return errors.Join(err, file.Sync(), file.Close())
+	return disk.Append(r.fsys, r.own(ledgerName), line)
 }
 
 // endCommit applies the commit in flight to the ledger in memory, unless it has failed.
@@ -164,7 +159,7 @@ func (f *follower) onCommit(result error) error {
 func (f *follower) rewriteLedger() error {
 	text := f.ledger.snapshot()
 	f.commits.capacity = len(text) + ledgerSlack
-	return vfs.WriteFile(vfs.OS(), f.root.own(ledgerName), text)
+	return vfs.WriteFile(f.root.fsys, f.root.own(ledgerName), text)
 }
 
 // lastCommit ends a run whose workers have stopped, and returns its error.
@@ -191,7 +186,7 @@ func (f *follower) writeIndexes(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case s := <-f.commits.unindexed:
-			if err := shardcopy.WriteIndex(s.dir, s.base); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := shardcopy.WriteIndex(f.root.fsys, s.dir, s.base); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				f.Logger.Warn("cannot index a segment", "error", err)
 			}
 		}

@@ -12,12 +12,12 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/node"
 	"margay.dev/storage"
@@ -43,39 +43,39 @@ const (
 	acceptName  = "resync-catalog"
 )
 
-// root is the path of a standby's directory.
-type root string
+// root is a standby's directory.
+type root struct {
+	fsys vfs.FS
+	dir  string
+}
 
-func (r root) path(name string) string { return filepath.Join(string(r), name) }
-func (r root) own(name string) string  { return filepath.Join(string(r), "standby", name) }
+func (r root) String() string { return r.dir }
+
+func (r root) path(name string) string { return filepath.Join(r.dir, name) }
+func (r root) own(name string) string  { return filepath.Join(r.dir, "standby", name) }
 
 func (r root) shard(ref control.ShardRef) string {
-	return filepath.Join(string(r), "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
+	return filepath.Join(r.dir, "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
 }
 
 func (r root) objects(ref control.ShardRef) string {
-	return filepath.Join(node.DefaultTierDir(string(r)), tier.ShardPrefix(ref.Log, ref.Shard))
+	return filepath.Join(node.DefaultTierDir(r.dir), tier.ShardPrefix(ref.Log, ref.Shard))
 }
 
 func (r root) object(name tier.Name) string {
-	return filepath.Join(node.DefaultTierDir(string(r)), name.String())
+	return filepath.Join(node.DefaultTierDir(r.dir), name.String())
 }
 
 // lost returns a new place for files that are set aside. It has the layout of r.
 func (r root) lost() root {
-	return root(filepath.Join(string(r), storage.LostName, "standby-"+time.Now().UTC().Format("20060102T150405.000Z")))
+	return root{r.fsys, filepath.Join(r.dir, storage.LostName, "standby-"+time.Now().UTC().Format("20060102T150405.000Z"))}
 }
 
-func (r root) makeDir(dir string) error { return vfs.MakeDir(vfs.OS(), string(r), dir) }
-
-func exists(name string) bool {
-	_, err := os.Stat(name)
-	return err == nil
-}
+func (r root) makeDir(dir string) error { return vfs.MakeDir(r.fsys, r.dir, dir) }
 
 // promoted reports whether the directory is a node's, or is becoming one.
 func (r root) promoted() bool {
-	return exists(r.path("promotion.json")) || exists(r.path("identity.json"))
+	return disk.Exists(r.fsys, r.path("promotion.json")) || disk.Exists(r.fsys, r.path("identity.json"))
 }
 
 // checkUsable refuses a directory that is neither a standby's nor empty.
@@ -83,13 +83,13 @@ func (r root) checkUsable() error {
 	if r.promoted() {
 		return fmt.Errorf("%s is %w: it belongs to a node, or was promoted", r, ErrNotStandby)
 	}
-	if exists(r.own(ledgerName)) {
+	if disk.Exists(r.fsys, r.own(ledgerName)) {
 		return nil
 	}
 	// An interrupted start leaves empty directories, and the store may be a mount point.
 	harmless := []string{"LOCK", "lost+found", "standby", "shards", "tier", ledgerName + vfs.TempSuffix}
-	for _, dir := range []string{string(r), r.own(""), r.path("shards"), node.DefaultTierDir(string(r))} {
-		names, err := list(dir)
+	for _, dir := range []string{r.dir, r.own(""), r.path("shards"), node.DefaultTierDir(r.dir)} {
+		names, err := disk.List(r.fsys, dir)
 		if err != nil {
 			return err
 		}
@@ -102,24 +102,15 @@ func (r root) checkUsable() error {
 	return nil
 }
 
-// list returns the sorted names in a directory, which may be missing.
-func list(dir string) ([]string, error) {
-	names, err := vfs.OS().List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return names, err
-}
-
 // create makes the directories that are missing. Only their owner may read the catalog's secrets.
 func (r root) create() error {
-	if err := errors.Join(os.MkdirAll(r.own(""), 0o700), os.MkdirAll(r.path("shards"), 0o700)); err != nil {
+	if err := errors.Join(disk.MkdirAll(r.fsys, r.own("")), disk.MkdirAll(r.fsys, r.path("shards"))); err != nil {
 		return err
 	}
-	if err := vfs.OS().SyncDir(r.path("..")); err != nil && !errors.Is(err, fs.ErrPermission) {
+	if err := r.fsys.SyncDir(r.path("..")); err != nil && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return vfs.OS().SyncDir(string(r))
+	return r.fsys.SyncDir(r.dir)
 }
 
 // Dir is a standby's directory, locked against other processes.
@@ -131,15 +122,16 @@ type Dir struct {
 }
 
 // Open locks an existing standby's directory. If a standby runs in it, the error is [vfs.ErrLocked].
-func Open(dir string) (*Dir, error) {
-	if err := root(dir).checkStandby(); err != nil {
+func Open(fsys vfs.FS, dir string) (*Dir, error) {
+	r := root{fsys, dir}
+	if err := r.checkStandby(); err != nil {
 		return nil, err
 	}
-	return lock(root(dir))
+	return lock(r)
 }
 
 func (r root) checkStandby() error {
-	_, err := os.Stat(r.own(catalogName))
+	_, err := r.fsys.Stat(r.own(catalogName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is %w", r, ErrNotStandby)
 	}
@@ -147,7 +139,7 @@ func (r root) checkStandby() error {
 }
 
 func lock(r root) (*Dir, error) {
-	held, err := vfs.OS().Lock(r.path("LOCK"))
+	held, err := r.fsys.Lock(r.path("LOCK"))
 	if err != nil {
 		return nil, err
 	}
@@ -160,14 +152,14 @@ func lock(r root) (*Dir, error) {
 
 // load reads the ledger and the catalog. Both are empty in a new directory.
 func (r root) load() (*ledger, *catalog, error) {
-	l, err := readLedger(r.own(ledgerName)) // first, so that the catalog is as recent as the ledger claims
-	if errors.Is(err, fs.ErrNotExist) && !exists(r.own(catalogName)) {
+	l, err := readLedger(r.fsys, r.own(ledgerName)) // first, so that the catalog is as recent as the ledger claims
+	if errors.Is(err, fs.ErrNotExist) && !disk.Exists(r.fsys, r.own(catalogName)) {
 		l, err = &ledger{shards: map[control.ShardRef]record{}}, nil
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err := readCatalog(r.own(catalogName))
+	c, err := readCatalog(r.fsys, r.own(catalogName))
 	if errors.Is(err, fs.ErrNotExist) && len(l.shards) == 0 {
 		c, err = &catalog{Format: format, Created: time.Now().UTC()}, nil
 	}
@@ -215,9 +207,9 @@ func (d *Dir) Settle() error {
 		if r.Damaged {
 			continue
 		}
-		err := shardcopy.Settle(d.root.shard(ref), r.Complete)
+		err := shardcopy.Settle(d.root.fsys, d.root.shard(ref), r.Complete)
 		if err == nil {
-			err = shardcopy.CheckSealed(d.root.shard(ref), r.Complete)
+			err = shardcopy.CheckSealed(d.root.fsys, d.root.shard(ref), r.Complete)
 		}
 		if errors.Is(err, shardcopy.ErrDamaged) {
 			r.markDamaged(err)
@@ -250,7 +242,7 @@ func (r root) moveShard(ref control.ShardRef, to root) error {
 }
 
 func (d *Dir) saveLedger() error {
-	return vfs.WriteFile(vfs.OS(), d.root.own(ledgerName), d.ledger.snapshot())
+	return vfs.WriteFile(d.root.fsys, d.root.own(ledgerName), d.ledger.snapshot())
 }
 
 // saveUnfinished keeps the batches beyond a complete copy, because the primary may be lost.
@@ -259,7 +251,7 @@ func (d *Dir) saveUnfinished(r *record, lost root) error {
 		return nil
 	}
 	from, to := d.root.shard(r.ref()), lost.shard(r.ref())
-	bases, err := shardcopy.Segments(from)
+	bases, err := shardcopy.Segments(d.root.fsys, from)
 	if err = errors.Join(err, d.root.makeDir(to)); err != nil {
 		return err
 	}
@@ -267,13 +259,13 @@ func (d *Dir) saveUnfinished(r *record, lost root) error {
 		if !r.Written.Has(base) || base < r.Complete.Tail {
 			continue
 		}
-		keep := shardcopy.Share
+		keep := disk.Share
 		if r.Complete.Has(base) { // it is about to be truncated
-			keep = shardcopy.Duplicate
+			keep = disk.Duplicate
 		}
-		if err := keep(filepath.Join(from, segment.Name(base)), filepath.Join(to, segment.Name(base))); err != nil {
+		if err := keep(d.root.fsys, filepath.Join(from, segment.Name(base)), filepath.Join(to, segment.Name(base))); err != nil {
 			return err
 		}
 	}
-	return shardcopy.Flush(to)
+	return disk.Flush(d.root.fsys, to)
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
@@ -77,12 +79,12 @@ type follower struct {
 
 // Run follows the primary until ctx ends, and then returns nil. dir must be missing, empty or a standby's.
 // If it is a standby's, Run waits for a primary that is unreachable.
-func Run(ctx context.Context, dir string, o Options) error {
-	r := root(dir)
+func Run(ctx context.Context, fsys vfs.FS, dir string, o Options) error {
+	r := root{fsys, dir}
 	if err := r.checkUsable(); err != nil {
 		return err
 	}
-	if !exists(r.own(catalogName)) {
+	if !disk.Exists(fsys, r.own(catalogName)) {
 		if _, err := readHead(ctx, o.Source.REST); err != nil { // so that a wrong key leaves nothing behind
 			return err
 		}

@@ -9,11 +9,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
-	"os"
 	"slices"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -87,8 +88,8 @@ type ledger struct {
 	damage error // set if a line was lost, so that a shard without a record may have files
 }
 
-func readLedger(name string) (*ledger, error) {
-	text, err := os.ReadFile(name)
+func readLedger(fsys vfs.FS, name string) (*ledger, error) {
+	text, err := disk.ReadFile(fsys, name)
 	if err != nil {
 		return nil, err
 	}

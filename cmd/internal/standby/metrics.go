@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/httpserver"
 )
 
@@ -20,6 +21,7 @@ const scrapeTimeout = 10 * time.Second
 
 // collector reads the directory at each scrape, so that the lag also rises if the standby hangs.
 type collector struct {
+	fsys                          vfs.FS
 	dir                           string
 	lag, shards, copying, stopped *prometheus.Desc
 }
@@ -31,7 +33,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 }
 
 func (c *collector) Collect(out chan<- prometheus.Metric) {
-	s, err := Read(c.dir)
+	s, err := Read(c.fsys, c.dir)
 	if err != nil {
 		out <- prometheus.NewInvalidMetric(c.lag, err)
 		return
@@ -44,12 +46,15 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // ServeMetrics adds the metrics of the standby in dir to a registry, and serves that until stop is called.
-func ServeMetrics(ctx context.Context, address, dir string, registry *prometheus.Registry, log *slog.Logger) (stop func(), _ error) {
+func ServeMetrics(
+	ctx context.Context, address string, fsys vfs.FS, dir string, registry *prometheus.Registry, log *slog.Logger,
+) (stop func(), _ error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	registry.MustRegister(&collector{
+		fsys:    fsys,
 		dir:     dir,
 		lag:     prometheus.NewDesc("margay_standby_lag_seconds", "How far the durable copy is behind the primary.", nil, nil),
 		shards:  prometheus.NewDesc("margay_standby_shards", "Shards that the standby is to copy.", nil, nil),

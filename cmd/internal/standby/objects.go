@@ -5,12 +5,12 @@ package standby
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
@@ -56,7 +56,7 @@ func (f *follower) onRow(s *shard, e *wire.CopyEvent) error {
 		s.gone(name)
 		return nil
 	}
-	if info, err := os.Stat(f.root.object(name)); err == nil && uint64(info.Size()) == e.Value {
+	if info, err := f.root.fsys.Stat(f.root.object(name)); err == nil && uint64(info.Size) == e.Value {
 		f.commits.unflushed[f.root.objects(s.ref)] = true // an earlier run may have been killed before that
 		return nil
 	}
@@ -89,7 +89,7 @@ func (f *follower) onFetched(job fetch, err error) error {
 	delete(f.fetches.inFlight, job.name)
 	s := f.shards[job.shard()]
 	switch {
-	case shardcopy.IsFull(err):
+	case disk.IsFull(err):
 		return err
 	case s == nil, s.link == nil:
 	case err == nil:
@@ -147,8 +147,9 @@ func (f *follower) fetchObject(ctx context.Context, streams fetcher, job fetch) 
 	if err := f.root.makeDir(dir); err != nil {
 		return err
 	}
-	err := shardcopy.FetchObject(ctx, streams[job.broker], job.name, f.root.object(job.name), func(n int) { f.objectBytes.Add(uint64(n)) })
-	return errors.Join(err, shardcopy.Flush(dir))
+	count := func(n int) { f.objectBytes.Add(uint64(n)) }
+	err := shardcopy.FetchObject(ctx, streams[job.broker], job.name, f.root.fsys, f.root.object(job.name), count)
+	return errors.Join(err, disk.Flush(f.root.fsys, dir))
 }
 
 // sweep deletes a shard's objects that end at or before a log start that is in the ledger.
@@ -158,11 +159,11 @@ func (f *follower) sweep(s *shard, start uint64) error {
 	}
 	s.swept = start
 	dir := f.root.objects(s.ref)
-	files, err := list(dir)
+	files, err := disk.List(f.root.fsys, dir)
 	for _, file := range files {
 		name, ok := tier.ParseName(tier.ShardPrefix(s.ref.Log, s.ref.Shard) + strings.TrimSuffix(file, vfs.TempSuffix))
 		if ok && name.To <= start {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, file)))
+			err = errors.Join(err, disk.RemoveAll(f.root.fsys, filepath.Join(dir, file)))
 		}
 	}
 	return err

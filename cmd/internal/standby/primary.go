@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -132,7 +132,7 @@ func (f *follower) onPoll(ctx context.Context, p poll) error {
 			return err
 		}
 	}
-	accepted := f.catalog.Diverged != "" && exists(f.root.own(acceptName))
+	accepted := f.catalog.Diverged != "" && disk.Exists(f.root.fsys, f.root.own(acceptName))
 	if p.export != nil || accepted {
 		if err := f.judgeCatalog(accepted); err != nil {
 			return err
@@ -165,7 +165,7 @@ func (f *follower) judgeCatalog(accepted bool) error {
 		next = *held
 		next.Diverged = reason
 	}
-	if err := os.RemoveAll(f.root.own(acceptName)); err != nil { // consent covers one divergence
+	if err := disk.RemoveAll(f.root.fsys, f.root.own(acceptName)); err != nil { // consent covers one divergence
 		return err
 	}
 	if err := next.write(f.root); err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
@@ -119,9 +120,9 @@ func TestOnlyALateShardsProgressExtendsACatchUp(t *testing.T) {
 	late, current := control.ShardRef{Shard: 0}, control.ShardRef{Shard: 1}
 	for busy, want := range map[control.ShardRef]error{late: nil, current: code.Unavailable} {
 		l := &ledger{header: header{CatalogAsOf: 200}, shards: map[control.ShardRef]record{late: {AsOf: 50}, current: {AsOf: 200}}}
-		f := newFollower(&Dir{root: root(t.TempDir()), ledger: l, catalog: &catalog{logs: []control.Log{{Shards: 2}}}}, Options{})
+		f := newFollower(&Dir{root: root{disk.OS(), t.TempDir()}, ledger: l, catalog: &catalog{logs: []control.Log{{Shards: 2}}}}, Options{})
 		must(t, f.listShards(0))
-		f.shards[busy].writer = shardcopy.NewWriter("", busy, shardcopy.Range{Length: 7}, nil)
+		f.shards[busy].writer = shardcopy.NewWriter(f.root.fsys, "", busy, shardcopy.Range{Length: 7}, nil)
 		f.objectBytes.Add(7)
 		g := &goal{asOf: began, progressed: began, patience: time.Minute}
 		if done, err := g.reached(f, began.Add(time.Hour)); done || !errors.Is(err, want) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/wait"
@@ -63,7 +64,7 @@ func (f *follower) verify(ctx context.Context, pace func(int) error) (err error)
 }
 
 func (f *follower) verifySegments(ctx context.Context, s *shard, files shardcopy.Range, pace func(int) error) error {
-	return shardcopy.Verify(f.root.shard(s.ref), files, pace, func(base uint64, damage error) {
+	return shardcopy.Verify(f.root.fsys, f.root.shard(s.ref), files, pace, func(base uint64, damage error) {
 		f.post(ctx, func() error {
 			// The segment may have been removed on purpose meanwhile.
 			if slices.ContainsFunc(s.ranges(), func(r shardcopy.Range) bool { return r.Has(base) }) {
@@ -76,7 +77,7 @@ func (f *follower) verifySegments(ctx context.Context, s *shard, files shardcopy
 
 // verifyObjects ignores missing objects, because each attachment to a leader copies those again.
 func (f *follower) verifyObjects(ctx context.Context, s *shard, pace func(int) error) error {
-	files, err := list(f.root.objects(s.ref))
+	files, err := disk.List(f.root.fsys, f.root.objects(s.ref))
 	if err != nil {
 		return err
 	}
@@ -85,7 +86,7 @@ func (f *follower) verifyObjects(ctx context.Context, s *shard, pace func(int) e
 		if !ok { // a transfer in flight
 			continue
 		}
-		switch err := shardcopy.VerifyObject(f.root.object(name), name, pace); {
+		switch err := shardcopy.VerifyObject(f.root.fsys, f.root.object(name), name, pace); {
 		case errors.Is(err, shardcopy.ErrDamaged):
 			f.post(ctx, func() error {
 				f.onDamage(s, err)

@@ -36,7 +36,7 @@ func (f *follower) loadShard(r record) (*shard, error) {
 	var bases []uint64
 	var err error
 	if !r.Damaged {
-		bases, err = shardcopy.Trim(dir, r.written(), r.Complete)
+		bases, err = shardcopy.Trim(f.root.fsys, dir, r.written(), r.Complete)
 	}
 	if errors.Is(err, shardcopy.ErrDamaged) {
 		f.Logger.Error("a shard has stopped; `margay standby resync` copies it again", "error", err)
@@ -45,7 +45,7 @@ func (f *follower) loadShard(r record) (*shard, error) {
 		return nil, err
 	}
 	s := &shard{
-		ref: r.ref(), writer: shardcopy.NewWriter(dir, r.ref(), r.written(), bases),
+		ref: r.ref(), writer: shardcopy.NewWriter(f.root.fsys, dir, r.ref(), r.written(), bases),
 		progress: progress{complete: point{files: r.Complete, start: r.Start, asOf: r.AsOf}},
 		damaged:  r.Damaged, diverged: r.Diverged, problem: r.Problem,
 	}

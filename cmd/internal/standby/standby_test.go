@@ -17,6 +17,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -69,19 +70,19 @@ func TestCloneUnderLoadAndCatchUp(t *testing.T) {
 	var standby errgroup.Group
 	defer standby.Wait()
 	defer stop()
-	standby.Go(func() error { return Run(ctx, dir, o) })
+	standby.Go(func() error { return Run(ctx, disk.OS(), dir, o) })
 
 	for range 4 {
 		publish()
 		began := time.Now()
 		await.True(t, "the standby", func() bool {
 			publish()
-			s, _ := Read(dir)
+			s, _ := Read(disk.OS(), dir)
 			return s.AsOf().After(began)
 		})
 		drill := t.TempDir()
-		must(t, Clone(ctx, dir, drill))
-		d, err := Open(drill)
+		must(t, Clone(ctx, disk.OS(), dir, drill))
+		d, err := Open(disk.OS(), drill)
 		must(t, err)
 		next, asOf := settled(t, d), d.State().Shards[0].AsOf
 		if int(next) < len(acked) && acked[next].Before(asOf) {
@@ -89,13 +90,13 @@ func TestCloneUnderLoadAndCatchUp(t *testing.T) {
 		}
 		must(t, d.Close())
 	}
-	if _, err := Open(dir); !errors.Is(err, vfs.ErrLocked) {
+	if _, err := Open(disk.OS(), dir); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("opening a running standby: %v", err)
 	}
 	stop()
 	must(t, standby.Wait())
 
-	d, err := Open(dir)
+	d, err := Open(disk.OS(), dir)
 	must(t, err)
 	defer d.Close()
 	for ref, r := range d.ledger.shards { // what a power cut may leave

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"time"
 
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
@@ -48,11 +49,12 @@ type Shard struct {
 }
 
 // Read describes a standby's directory. The standby may be running.
-func Read(dir string) (State, error) {
-	if err := root(dir).checkStandby(); err != nil {
+func Read(fsys vfs.FS, dir string) (State, error) {
+	r := root{fsys, dir}
+	if err := r.checkStandby(); err != nil {
 		return State{}, err
 	}
-	l, c, err := root(dir).load()
+	l, c, err := r.load()
 	if err != nil {
 		return State{}, err
 	}

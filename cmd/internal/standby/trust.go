@@ -4,9 +4,9 @@ package standby
 
 import (
 	"encoding/json"
-	"os"
 	"sync/atomic"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage/vfs"
 )
 
@@ -18,9 +18,9 @@ type savedTrust struct {
 
 // LearnedCA returns the CAs that have replaced those of a context while the standby in dir ran, or "". If the
 // context's CAs have changed since, the result is "" too, so that an operator can always withdraw trust.
-func LearnedCA(dir, given string) string {
+func LearnedCA(fsys vfs.FS, dir, given string) string {
 	var saved savedTrust
-	text, _ := os.ReadFile(root(dir).own(trustName)) // without it, the context's CAs apply
+	text, _ := disk.ReadFile(fsys, root{fsys, dir}.own(trustName)) // without it, the context's CAs apply
 	if json.Unmarshal(text, &saved) != nil || saved.Given != given {
 		return ""
 	}
@@ -43,5 +43,5 @@ func (t *Trust) save(r root) error {
 		return nil
 	}
 	text, _ := json.Marshal(t.unsaved.Swap(nil)) // strings always encode
-	return vfs.WriteFile(vfs.OS(), r.own(trustName), text)
+	return vfs.WriteFile(r.fsys, r.own(trustName), text)
 }

@@ -7,12 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -31,13 +30,14 @@ type upkeep struct {
 // Resync records the operator's decision to follow the primary wherever the copy has diverged from it, and
 // returns the state that the decision covers. A standby acts on it within seconds, or at its next start: it
 // moves those shards to lost/, and copies them again.
-func Resync(dir string) (State, error) {
-	s, err := Read(dir)
+func Resync(fsys vfs.FS, dir string) (State, error) {
+	r := root{fsys, dir}
+	s, err := Read(fsys, dir)
 	if err != nil {
 		return s, err
 	}
 	if s.CatalogDiverged {
-		if err := root(dir).request(acceptName, nil); err != nil {
+		if err := r.request(acceptName, nil); err != nil {
 			return s, err
 		}
 	}
@@ -50,27 +50,27 @@ func Resync(dir string) (State, error) {
 	if len(refs) == 0 {
 		return s, nil
 	}
-	return s, root(dir).request(resyncName, refs)
+	return s, r.request(resyncName, refs)
 }
 
 // request writes a file that the standby can read even if it runs as another user.
 func (r root) request(name string, refs []control.ShardRef) error {
 	text, _ := json.Marshal(refs) // ids and numbers always encode
 	temp := r.own(name + vfs.TempSuffix)
-	if err := errors.Join(os.WriteFile(temp, text, 0o600), os.Chmod(temp, 0o644), shardcopy.Flush(temp)); err != nil {
+	if err := errors.Join(disk.WriteUnflushed(r.fsys, temp, text), disk.MakePublic(r.fsys, temp), disk.Flush(r.fsys, temp)); err != nil {
 		return err
 	}
-	return os.Rename(temp, r.own(name))
+	return r.fsys.Rename(temp, r.own(name))
 }
 
 // takeResync consumes the operator's request, so that it cannot apply to a later divergence.
 func (r root) takeResync() (refs []control.ShardRef, _ error) {
-	text, err := os.ReadFile(r.own(resyncName))
+	text, err := disk.ReadFile(r.fsys, r.own(resyncName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err == nil {
-		err = errors.Join(json.Unmarshal(text, &refs), os.Remove(r.own(resyncName)))
+		err = errors.Join(json.Unmarshal(text, &refs), r.fsys.Remove(r.own(resyncName)))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", r.own(resyncName), err)
@@ -141,7 +141,7 @@ func (f *follower) setAside(shards []*shard) error {
 			f.ledger.shards[s.ref] = record{Log: s.ref.Log, Shard: s.ref.Shard}
 		}
 	}
-	f.Logger.Warn("moved diverged shards aside", "shards", len(shards), "to", string(lost))
+	f.Logger.Warn("moved diverged shards aside", "shards", len(shards), "to", lost.dir)
 	f.upkeep.caughtUp = false
 	if err := f.rewriteLedger(); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (f *follower) setAside(shards []*shard) error {
 
 // move durably moves a directory of files, if it exists. The store may be on another file system.
 func (r root) move(from, to string) error {
-	names, err := list(from)
+	names, err := disk.List(r.fsys, from)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -159,14 +159,14 @@ func (r root) move(from, to string) error {
 		return err
 	}
 	for _, name := range names {
-		if err := shardcopy.Share(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+		if err := disk.Share(r.fsys, filepath.Join(from, name), filepath.Join(to, name)); err != nil {
 			return err
 		}
 	}
-	if err := shardcopy.Flush(to); err != nil {
+	if err := disk.Flush(r.fsys, to); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(from), shardcopy.Flush(filepath.Dir(from)))
+	return errors.Join(disk.RemoveAll(r.fsys, from), disk.Flush(r.fsys, filepath.Dir(from)))
 }
 
 func (f *follower) forget(s *shard) {
@@ -199,7 +199,8 @@ func (f *follower) purge() error {
 	}
 	for id := range expired {
 		ref := control.ShardRef{Log: id}
-		if err := errors.Join(os.RemoveAll(filepath.Dir(f.root.shard(ref))), os.RemoveAll(filepath.Dir(f.root.objects(ref)))); err != nil {
+		segments, objects := filepath.Dir(f.root.shard(ref)), filepath.Dir(f.root.objects(ref))
+		if err := errors.Join(disk.RemoveAll(f.root.fsys, segments), disk.RemoveAll(f.root.fsys, objects)); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -43,7 +44,7 @@ that of a single node includes the CA's private key.`,
 				return exit.Misuse("DIR must not be empty")
 			}
 			if cmd.Flags().Changed("base") {
-				if o.Base, err = backup.Open(base); err != nil {
+				if o.Base, err = backup.Open(disk.OS(), base); err != nil {
 					return backupFailure(fmt.Errorf("--base: %w", err), "no backup was written")
 				}
 			}
@@ -57,7 +58,7 @@ that of a single node includes the CA's private key.`,
 				}
 				var p backup.Progress
 				stop := a.LongProgress(func() string { return backupProgress("copied", &p) })
-				b, err := backup.Take(cmd.Context(), c, args[0], o, &p)
+				b, err := backup.Take(cmd.Context(), c, disk.OS(), args[0], o, &p)
 				stop()
 				switch {
 				case err == nil:

@@ -15,6 +15,7 @@ import (
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 	"margay.dev/storage/tier"
@@ -126,7 +127,7 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 }
 
 func (a *app) restore(cmd *cobra.Command, dir string, f *restoreFlags) error {
-	b, err := backup.Open(dir)
+	b, err := backup.Open(disk.OS(), dir)
 	if err != nil {
 		return backupFailure(err, "no existing data was changed")
 	}

@@ -24,6 +24,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/promote"
@@ -364,7 +365,7 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 		}
 	}
 	// A drill has its primary's CA, so it would pass for that node at a new address and get its commands.
-	if promote.IsDrill(data) {
+	if promote.IsDrill(disk.OS(), data) {
 		use = " --context " + command.QuoteForShell(file)
 		a.Warn("this node is a drill, so commands reach it only with%s", use)
 		return file, file, use, nil

@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/cmd/internal/standby"
@@ -96,7 +97,7 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	t.OnCA = f.Trust.Learn
 	return a.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
 		if f.metrics != "" {
-			stop, err := standby.ServeMetrics(ctx, f.metrics, f.dir, node.NewRegistry(a.Build().Version), f.Logger)
+			stop, err := standby.ServeMetrics(ctx, f.metrics, disk.OS(), f.dir, node.NewRegistry(a.Build().Version), f.Logger)
 			if err != nil {
 				return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --metrics"}
 			}
@@ -107,7 +108,7 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 			started := map[string]any{"name": f.Name, "data": f.dir, "pid": os.Getpid()}
 			return errors.Join(a.PrintOutcome(started, f.dir, fmt.Sprintf("the standby %s has started in %s", f.Name, f.dir)), a.Flush())
 		}
-		err := standby.Run(ctx, f.dir, f.Options)
+		err := standby.Run(ctx, disk.OS(), f.dir, f.Options)
 		if errors.Is(err, code.Unavailable) {
 			return command.Reached(err, t.HTTP)
 		}
@@ -121,7 +122,7 @@ func (a *app) primaryOf(dir string) (*command.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.LearnedCA = standby.LearnedCA(dir, t.CA)
+	t.LearnedCA = standby.LearnedCA(disk.OS(), dir, t.CA)
 	return t, nil
 }
 
@@ -133,7 +134,7 @@ func standbyFailure(err error) error {
 	switch _, coded := errors.AsType[*code.Error](err); {
 	case errors.Is(err, vfs.ErrLocked):
 		f.Err, f.Do = fmt.Errorf("the directory is in use: %w", err), "stop that process, or choose another --data"
-	case shardcopy.IsFull(err):
+	case disk.IsFull(err):
 		f.Do = "free disk space or enlarge the volume, and start the standby again"
 	case errors.Is(err, standby.ErrNotStandby):
 		f.Data, f.Do = "nothing was changed", "check --data; a new standby needs a new or empty directory"

@@ -16,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/copies"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/promote"
@@ -111,9 +112,9 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	dir := f.data
 	if f.drill != "" {
 		dir = f.drill
-		r, err = promote.Drill(ctx, f.data, dir, f.Options)
+		r, err = promote.Drill(ctx, disk.OS(), f.data, dir, f.Options)
 	} else {
-		r, err = promote.Run(ctx, dir, f.Options)
+		r, err = promote.Run(ctx, disk.OS(), dir, f.Options)
 	}
 	if err != nil {
 		return f.failure(err)
@@ -141,7 +142,7 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 }
 
 func isStandby(dir string) bool {
-	_, err := standby.Read(dir)
+	_, err := standby.Read(disk.OS(), dir)
 	return err == nil
 }
 

@@ -12,9 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/standby"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
@@ -76,14 +78,14 @@ func standbyStatusOf(s *standby.State) standbyStatus {
 }
 
 // onStandbyDir completes a command that calls use with --data, and then prints the resulting state.
-func onStandbyDir(cmd *cobra.Command, use func(dir string) (standby.State, error), show func(*standby.State) error) *cobra.Command {
+func onStandbyDir(cmd *cobra.Command, use func(vfs.FS, string) (standby.State, error), show func(*standby.State) error) *cobra.Command {
 	dir := cmd.Flags().String("data", "", "the standby's directory")
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if *dir == "" {
 			return exit.Misuse("--data is required")
 		}
-		s, err := use(*dir)
+		s, err := use(disk.OS(), *dir)
 		if errors.Is(err, standby.ErrNotStandby) {
 			return &exit.Error{Err: err, Code: exit.NotThere, Do: "check --data"}
 		}
