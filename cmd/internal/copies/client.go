@@ -40,6 +40,8 @@ type Client struct {
 	Wait    time.Duration // for a shard or replica to become available
 	// Seeds are the brokers of the user's context, as host:port.
 	Seeds []string
+	// Connect, if set, opens the connections to brokers instead of the operating system's network.
+	Connect func(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error)
 
 	nodes atomic.Pointer[[]control.NodeDocument]
 }
@@ -141,9 +143,12 @@ func (s *Stream) start(ctx context.Context, broker string) error {
 	trust := c.TLS.Clone()
 	trust.RootCAs = cmp.Or(c.REST.LearnedRoots(), trust.RootCAs) // the CA may have been rotated
 	cfg := session.Config{LaneWindow: laneWindow, OutboundBytes: maxQueued}
-	if c.TCP {
+	switch {
+	case c.Connect != nil:
+		s.conn, err = c.Connect(ctx, address, trust, cfg)
+	case c.TCP:
 		s.conn, err = session.DialTLS(ctx, nil, address, trust, cfg)
-	} else {
+	default:
 		s.conn, err = session.DialQUIC(ctx, nil, address, trust, cfg)
 	}
 	if err != nil {
