@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/control"
