@@ -52,5 +52,6 @@ func mutations() []mutation {
 	for _, part := range [][]mutation{storageRules(), journalRules(), damageRules(), backupRules(), tierRules(), tierStoreRules(), storeRecoveryRules(), tierCheckRules(), manifestRules(), keyIndexRules(), cacheRules(), replayRules(), historyRules(), cleanupRules(), logRules(), lateRequestRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), filterRules(), callRules(), scheduleRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), hostElectionRules(), controlPlaneRules(), clockRules(), catalogRules(), joinRules(), kafkaRules(), simulatorRules()} {
 		all = append(all, part...)
 	}
+	all = append(all, switchRules()...)
 	return append(all, readOnlyRules()...)
 }
