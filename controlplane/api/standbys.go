@@ -16,14 +16,19 @@ const reportStandbyID = "report-standby"
 // primary is a [Cluster] that standbys can follow and take over from.
 type primary interface {
 	CatalogHead(ctx context.Context) (control.CatalogHead, error)
+	CatalogHistory(ctx context.Context, version uint64, tag string) (control.CatalogHistory, error)
 	ReportStandby(ctx context.Context, name string, r control.StandbyReport) error
 	ForgetStandby(ctx context.Context, name string) error
 	Standbys(ctx context.Context, now time.Time) ([]control.Standby, error)
 	DescribeSite(status *control.Status, now time.Time)
 	ReadOnly(ctx context.Context) (control.ReadOnlyStatus, error)
 	SetReadOnly(ctx context.Context, newSite string) (control.ReadOnlyStatus, error)
-	HandOver(ctx context.Context, r control.HandoverRequest) (control.ReadOnlyStatus, error)
 	LiftReadOnly(ctx context.Context) error
+}
+
+type historyInput struct {
+	Version uint64 `query:"version" doc:"The version of an earlier head"`
+	Tag     string `query:"tag" maxLength:"100" doc:"Its tag. Without one, the result is never forked"`
 }
 
 func (a *API) registerStandbys(p primary) {
@@ -33,6 +38,12 @@ func (a *API) registerStandbys(p primary) {
 		summary: "Summarize the catalog, to learn whether it has changed",
 	}, func(ctx context.Context, _ *struct{}) (*payload[control.CatalogHead], error) {
 		return respond(p.CatalogHead(ctx))
+	})
+	serve(a, route{
+		id: "get-catalog-history", method: http.MethodGet, path: control.CatalogHistoryPath, tag: tag, needs: orBackup(nil),
+		summary: "Learn whether the catalog descends from an earlier head, and which logs it has deleted since",
+	}, func(ctx context.Context, in *historyInput) (*payload[control.CatalogHistory], error) {
+		return respond(p.CatalogHistory(ctx, in.Version, in.Tag))
 	})
 	serve(a, route{
 		id: "list-standbys", method: http.MethodGet, path: control.StandbysPath, tag: tag, needs: orBackup(nil),
@@ -70,13 +81,7 @@ func (a *API) registerReadOnly(p primary) {
 		return respond(p.SetReadOnly(ctx, in.Body.NewSite))
 	})
 	serve(a, route{
-		id: "hand-over", method: http.MethodPut, path: control.HandoverPath, tag: tag,
-		summary: "Make the node or cluster read-only, and record the standby that takes over. A second standby is refused.",
-	}, func(ctx context.Context, in *payload[control.HandoverRequest]) (*payload[control.ReadOnlyStatus], error) {
-		return respond(p.HandOver(ctx, in.Body))
-	})
-	serve(a, route{
-		id: "lift-read-only", method: http.MethodDelete, path: path, tag: tag, summary: "Accept changes again, and end any handover",
+		id: "lift-read-only", method: http.MethodDelete, path: path, tag: tag, summary: "Accept changes again",
 	}, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		return nil, p.LiftReadOnly(ctx)
 	})

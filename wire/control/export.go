@@ -6,6 +6,10 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
+	"strconv"
+
+	"margay.dev/wire/batch"
 )
 
 // CatalogPath is the route that exports the catalog.
@@ -50,6 +54,7 @@ const CatalogHeadPath = CatalogPath + "/head"
 type CatalogHead struct {
 	Cluster         string `json:"cluster"`
 	Version         uint64 `json:"version"`
+	Tag             string `json:"tag,omitempty" doc:"Random. A catalog that returns to an earlier state repeats versions, but not their tags"`
 	RestoredVersion uint64 `json:"restored_version,omitempty" doc:"Differs after each restore or promotion"`
 	Generation      uint64 `json:"generation" doc:"Highest generation of any shard"`
 	Contents        string `json:"contents" doc:"Changes with the export, except for audit entries, events and the last use of keys"`
@@ -60,4 +65,20 @@ type CatalogHead struct {
 // audited. Call it before [Client.ExportCatalog], so that no change is missed.
 func (c *Client) CatalogHead(ctx context.Context) (CatalogHead, error) {
 	return fetch[CatalogHead](ctx, c, http.MethodGet, CatalogHeadPath, 0, nil)
+}
+
+// CatalogHistoryPath is the route of the [CatalogHistory].
+const CatalogHistoryPath = CatalogPath + "/history"
+
+// CatalogHistory relates the current catalog to an earlier [CatalogHead].
+type CatalogHistory struct {
+	Forked  bool          `json:"forked" doc:"The catalog never had that version and tag. Only the latest 1,024 versions are compared"`
+	Deleted []batch.LogID `json:"deleted" doc:"Logs that were deleted after that version. Beyond the latest 1,024 versions, only the latest 10,000 are known"`
+}
+
+// CatalogHistory reports whether the catalog descends from an earlier head, and which logs it has deleted
+// since. If the head has no tag, Forked is false. Releases up to 0.10 lack this call, and give heads no tag.
+func (c *Client) CatalogHistory(ctx context.Context, since CatalogHead) (CatalogHistory, error) {
+	query := url.Values{"version": {strconv.FormatUint(since.Version, 10)}, "tag": {since.Tag}}
+	return fetch[CatalogHistory](ctx, c, http.MethodGet, CatalogHistoryPath+"?"+query.Encode(), 0, nil)
 }

@@ -259,12 +259,11 @@ func (d *driver) driveCluster() {
 		200 raise-format {"version":7}
 		400 raise-format {"version":6}
 		200 get-catalog-head
+		200 get-catalog-history
 		204 report-standby b {"lag_seconds":0.5,"shards":1}
 		200 list-standbys
 		204 forget-standby b
 		200 set-read-only {"new_site":"b.example"}
-		200 hand-over {"id":"b","standby":"b"}
-		409 hand-over {"id":"c"}
 		200 get-read-only
 		204 lift-read-only
 		200 set-log-level {"level":"warn"}

@@ -30,30 +30,29 @@ func (c *Coordinator) CatalogHead(ctx context.Context) (control.CatalogHead, err
 	return c.store.Summary(ctx)
 }
 
+// CatalogHistory relates the current catalog to an earlier version and its tag.
+func (c *Coordinator) CatalogHistory(ctx context.Context, version uint64, tag string) (control.CatalogHistory, error) {
+	return c.store.History(ctx, store.Head{Version: version, Tag: tag})
+}
+
 // ReportStandby stores a report, unless the stored one is recent and similar.
 func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.StandbyReport) error {
 	if err := c.NeedFormat(ctx, control.FormatStandby, "a standby's report"); err != nil {
 		return err
 	}
 	r.Stopped = max(r.Stopped, len(r.StoppedShards))
-	var heard heardReport
-	err := c.store.Transact(ctx, func(tx *store.Tx) error {
+	return c.store.Transact(ctx, func(tx *store.Tx) error {
 		record, known := tx.Standbys.Of("")[name]
-		heard = heardReport{Standby: store.Standby{StandbyReport: r, ReportedAt: tx.Now()}, rowVersion: record.Version}
 		switch {
 		case !known && len(tx.Standbys.Of("")) >= maxStandbys:
 			return code.New(code.TooMany, "there can be at most %d standbys: run `margay standby forget`", maxStandbys).WithClass(code.ClassFatal)
 		case known && tx.Now().Sub(record.Spec.ReportedAt).Abs() < standbyRefresh && similar(record.Spec.StandbyReport, r):
 			return nil
 		}
-		record.Spec = heard.Standby
-		heard.rowVersion = tx.Standbys.Put(tx, "", name, record).Version
+		record.Spec = store.Standby{StandbyReport: r, ReportedAt: tx.Now()}
+		tx.Standbys.Put(tx, "", name, record)
 		return nil
 	})
-	if err == nil {
-		c.standbys.put(name, heard)
-	}
-	return err
 }
 
 func similar(a, b control.StandbyReport) bool {
@@ -75,7 +74,7 @@ func (c *Coordinator) ForgetStandby(ctx context.Context, name string) error {
 // Standbys describes the standbys at a time, from the current catalog and in order of name.
 func (c *Coordinator) Standbys(ctx context.Context, now time.Time) (all []control.Standby, err error) {
 	err = c.store.View(ctx, func(st *store.State) error {
-		all = standbysOf(st, c.standbys.all(), now)
+		all = standbysOf(st, now)
 		return nil
 	})
 	return all, err
@@ -89,7 +88,7 @@ func (c *Coordinator) DescribeSite(status *control.Status, now time.Time) {
 		status.ReadOnly = &mode
 		warnings = append(warnings, readOnlyWarning(mode))
 	}
-	c.store.Cached(func(st *store.State) { status.Standbys = standbysOf(st, c.standbys.all(), now) })
+	c.store.Cached(func(st *store.State) { status.Standbys = standbysOf(st, now) })
 	for _, s := range status.Standbys {
 		if trouble := troubleOf(s, now); trouble != "" {
 			warnings = append(warnings, control.StatusWarning{Name: control.WarningStandby, Reason: "standby " + s.Name + " " + trouble})
@@ -99,19 +98,16 @@ func (c *Coordinator) DescribeSite(status *control.Status, now time.Time) {
 	status.Warnings = warnings[:min(len(warnings), maxUnwell)]
 }
 
-func standbysOf(st *store.State, heard map[string]heardReport, now time.Time) (all []control.Standby) {
+func standbysOf(st *store.State, now time.Time) (all []control.Standby) {
 	records := st.Standbys.Of("")
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		latest, overdue := latestReport(records[name], heard[name])
-		s := control.Standby{Name: name, State: control.StandbyFollowing, ReportedAt: latest.ReportedAt, StandbyReport: latest.StandbyReport}
+		stored := records[name].Spec
+		s := control.Standby{Name: name, State: control.StandbyFollowing, ReportedAt: stored.ReportedAt, StandbyReport: stored.StandbyReport}
 		// A report from the future, after the clock was set back, must not count as fresh until then.
-		age := now.Sub(s.ReportedAt).Abs()
-		if age > overdue {
-			s.LagSeconds += age.Seconds()
-		}
-		switch {
+		switch age := now.Sub(s.ReportedAt).Abs(); {
 		case age >= control.StandbySilence:
 			s.State = control.StandbySilent
+			s.LagSeconds += age.Seconds()
 		case s.Fault != "" || s.Stopped > 0:
 			s.State = control.StandbyStopped
 		case s.Copying > 0:

@@ -44,6 +44,7 @@ type State struct {
 	signingKeys map[string]signingKey
 	commits     []Head  // the latest maxCommits, oldest first
 	journal     []delta // the latest maxJournal, oldest first
+	deletions   deletions
 
 	created, deleted uint64 // see [Store.NameVersions]
 }
@@ -69,6 +70,7 @@ func newState(seal cipher.AEAD) *State {
 	st := &State{
 		Format:    control.FormatBase,
 		realNames: new(sync.Map),
+		deletions: deletions{},
 		Logs:      map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
 		Nodes: map[string]Node{}, Removed: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
 		seal: seal, apiKeys: map[string]catalog.APIKey{}, signingKeys: map[string]signingKey{},
@@ -199,7 +201,11 @@ func (st *State) commit(c commitRow, d *delta) {
 		st.deleted = c.Version
 	}
 	st.Head = c.Head
+	if len(st.commits) == maxCommits {
+		delete(st.deletions, st.commits[0].Version)
+	}
 	st.commits = appendBounded(st.commits, c.Head, maxCommits)
+	st.deletions.add(&c)
 	for _, id := range c.RemovedLogs {
 		if !st.Logs[id].Deleted { // otherwise putLog has counted it
 			st.deleted = c.Version

@@ -47,7 +47,7 @@ func (s *Store) Summary(ctx context.Context) (result control.CatalogHead, err er
 
 // summarize must ignore audit entries and the use of keys, or each export would call for the next.
 func (st *State) summarize() control.CatalogHead {
-	h := control.CatalogHead{Cluster: st.Meta.Cluster, Version: st.Head.Version, RestoredVersion: st.Meta.RestoredVersion}
+	h := control.CatalogHead{Cluster: st.Meta.Cluster, Version: st.Head.Version, Tag: st.Head.Tag, RestoredVersion: st.Meta.RestoredVersion}
 	var contents, placement digest
 	contents.add(h.Cluster, h.RestoredVersion, st.RequiredFormat(), st.Transactions)
 	for id, l := range st.Logs {

@@ -70,6 +70,9 @@ func (tx *Tx) RemoveLog(id batch.LogID) {
 	tx.writes[rowID{KindLog, id.String()}] = nil
 	tx.deleteShards(id)
 	tx.commit.RemovedLogs = append(tx.commit.RemovedLogs, id)
+	if !tx.Logs[id].Deleted {
+		tx.commit.Spared = append(tx.commit.Spared, id)
+	}
 }
 
 func (tx *Tx) deleteShards(id batch.LogID) {
@@ -114,10 +117,12 @@ func (tx *Tx) removeAPIKey(id string) {
 // rows encodes the writes, together with the row that describes the commit.
 func (tx *Tx) rows() ([]Row, error) {
 	tx.commit.Head = tx.next
-	tx.writes[rowID{KindCommit, NumberKey(tx.next.Version)}] = tx.commit
 	if len(tx.commits) == maxCommits {
-		tx.writes[rowID{KindCommit, NumberKey(tx.commits[0].Version)}] = nil
+		oldest := tx.commits[0].Version
+		tx.commit.Carried = tx.deletions.worthCarrying(oldest)
+		tx.writes[rowID{KindCommit, NumberKey(oldest)}] = nil
 	}
+	tx.writes[rowID{KindCommit, NumberKey(tx.next.Version)}] = tx.commit
 	rows := make([]Row, 0, len(tx.writes))
 	for id, v := range tx.writes {
 		row := Row{Kind: id.kind, Key: id.key}
