@@ -82,7 +82,7 @@ type FeedKind uint8
 // The kinds of [CopyEvent].
 const (
 	FeedRoundEnd   FeedKind = iota // shards without an event in the round were unchanged
-	FeedOffer                      // the broker leads the shard, in generation Value
+	FeedOffer                      // the broker leads the shard, in generation Value; Data has a [CopyOffer]
 	FeedRestart                    // the next batches are deleted; the oldest file follows
 	FeedBatches                    // Data has the next committed batches
 	FeedGap                        // Data has a range that a repair deleted, as in gaps.json

@@ -105,9 +105,20 @@ func (f *Feed) offer(r *round, led iter.Seq2[control.ShardRef, Source]) {
 			continue
 		}
 		if v, err := source.View(); err == nil {
-			r.send(wire.CopyEvent{Kind: wire.FeedOffer, Log: ref.Log, Shard: ref.Shard, Value: v.Generation})
+			offer := offerOf(v, source)
+			r.send(wire.CopyEvent{Kind: wire.FeedOffer, Log: ref.Log, Shard: ref.Shard, Value: v.Generation, Data: offer.Append(r.buf[:0])})
 		}
 	}
+}
+
+func offerOf(v *shard.View, source Source) wire.CopyOffer {
+	o := wire.CopyOffer{Start: v.Start.Sequence, StartOffset: v.Start.Offset, Earliest: v.Earliest, LastLoss: v.LastLoss}
+	// The gaps before the log's start count too: a copy may still hold those batches.
+	_, gaps := source.Files()
+	for _, g := range gaps {
+		o.Repairs = append(o.Repairs, [2]uint64{g.FromSequence, g.ToSequence})
+	}
+	return o
 }
 
 // step advances one shard, and reports whether it has more to send. A failure removes only that shard.
