@@ -3,17 +3,11 @@
 package bubble
 
 import (
-	"context"
-	"fmt"
-	"log/slog"
-	"net/netip"
 	"testing"
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
-	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -29,40 +23,12 @@ type brokers struct {
 
 // startBrokers applies the edits at each start of a broker.
 func startBrokers(t *testing.T, b *Bubble, edits ...func(*node.Config)) *brokers {
-	b.Network.SetWeather(Weather{Delay: time.Millisecond})
-	began := time.Now().Add(-time.Hour)
-	network := trio.Network{
-		ControlPlane: "127.0.0.1:7400", Sockets: b.Network, Dialer: brokerDialer{Network: b.Network},
-		Boot: func() time.Duration { return time.Since(began) },
-	}
-	for i := range network.Brokers {
-		host := fmt.Sprint("10.0.0.", i+2)
-		network.Brokers[i] = trio.Addresses{Client: host + ":7420", Peer: host + ":7422", HTTP: fmt.Sprint("127.0.0.1:", 7431+i)}
-	}
-	cfg := node.Config{
-		Dir: t.TempDir(), Version: "test", Sockets: b.Network,
-		Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
-	}
-	cluster := trio.New(t, cfg, network)
-	x := &brokers{Node: &Node{b: b, scheme: "margay://", info: cluster.Info()}, t: t, nodes: map[string]*Node{}}
-	run := func(ctx context.Context, cfg node.Config) error {
-		for _, edit := range edits {
-			edit(&cfg)
-		}
-		return node.Run(ctx, cfg)
-	}
-	for i, at := range network.Brokers {
-		n := &Node{b: b, cfg: cluster.Config(i, cfg), disk: memfs.New(b.Rand("disk")), run: run, listeners: []string{at.Client, at.Peer, at.HTTP}}
-		n.cfg.Cluster.Dialer, n.cfg.Cluster.PeerTLS = brokerDialer{b.Network, n.host()}, false
-		n.Boot()
-		t.Cleanup(n.Stop)
-		x.nodes[n.cfg.Cluster.Name] = n
-	}
+	x := &brokers{t: t}
+	x.Node, x.nodes = b.StartBrokers(edits...)
+	x.seed = "" // new clients begin with b1
 	x.api = x.API()
 	return x
 }
-
-func (n *Node) host() netip.Addr { return netip.MustParseAddrPort(n.cfg.Listen).Addr() }
 
 // waitUntil polls a condition in virtual time.
 var waitUntil = await.Poll{Every: 100 * time.Millisecond, Limit: time.Minute}.True

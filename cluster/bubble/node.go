@@ -183,6 +183,9 @@ func (n *Node) silence() (end func()) {
 // Disk returns the node's disk. Faults injected into it last until the node restarts.
 func (n *Node) Disk() *memfs.FS { return n.disk }
 
+// Dir returns the node's data directory on [Node.Disk].
+func (n *Node) Dir() string { return n.cfg.Dir }
+
 // Faults puts rules on the disk.
 func (n *Node) Faults() *faultfs.FS { return n.faults }
 

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"time"
+
+	"margay.dev/cluster/internal/trio"
+	"margay.dev/node"
+	"margay.dev/storage/vfs/memfs"
+)
+
+// StartBrokers starts a control plane, and the brokers b1, b2 and b3 on separate hosts and disks. It applies
+// the edits at each start of a broker. entry is only for connecting to the cluster.
+func (b *Bubble) StartBrokers(edits ...func(*node.Config)) (entry *Node, brokers map[string]*Node) {
+	t := b.t
+	b.Network.SetWeather(Weather{Delay: time.Millisecond})
+	began := time.Now().Add(-time.Hour)
+	network := trio.Network{
+		ControlPlane: "127.0.0.1:7400", Sockets: b.Network, Dialer: brokerDialer{Network: b.Network},
+		Boot: func() time.Duration { return time.Since(began) },
+	}
+	for i := range network.Brokers {
+		host := fmt.Sprint("10.0.0.", i+2)
+		network.Brokers[i] = trio.Addresses{Client: host + ":7420", Peer: host + ":7422", HTTP: fmt.Sprint("127.0.0.1:", 7431+i)}
+	}
+	cfg := node.Config{
+		Dir: t.TempDir(), Version: "test", Sockets: b.Network,
+		Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
+	cluster := trio.New(t, cfg, network)
+	brokers = map[string]*Node{}
+	run := func(ctx context.Context, cfg node.Config) error {
+		for _, edit := range edits {
+			edit(&cfg)
+		}
+		return node.Run(ctx, cfg)
+	}
+	for i, at := range network.Brokers {
+		n := &Node{b: b, cfg: cluster.Config(i, cfg), disk: memfs.New(b.Rand("disk")), run: run, listeners: []string{at.Client, at.Peer, at.HTTP}}
+		n.cfg.Cluster.Dialer, n.cfg.Cluster.PeerTLS = brokerDialer{b.Network, n.host()}, false
+		n.Boot()
+		t.Cleanup(n.Stop)
+		brokers[n.cfg.Cluster.Name] = n
+	}
+	seeds := make([]string, len(network.Brokers))
+	for i, at := range network.Brokers {
+		seeds[i] = at.Client
+	}
+	return &Node{b: b, scheme: "margay://", seed: strings.Join(seeds, ","), info: cluster.Info()}, brokers
+}
+
+func (n *Node) host() netip.Addr { return netip.MustParseAddrPort(n.cfg.Listen).Addr() }
