@@ -2,7 +2,10 @@
 
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // mutation is a change to the source that breaks one rule.
 type mutation struct {
@@ -52,6 +55,5 @@ func mutations() []mutation {
 	for _, part := range [][]mutation{storageRules(), journalRules(), damageRules(), backupRules(), tierRules(), tierStoreRules(), storeRecoveryRules(), tierCheckRules(), manifestRules(), keyIndexRules(), cacheRules(), replayRules(), historyRules(), cleanupRules(), logRules(), lateRequestRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), filterRules(), callRules(), scheduleRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), hostElectionRules(), controlPlaneRules(), clockRules(), catalogRules(), joinRules(), kafkaRules(), simulatorRules()} {
 		all = append(all, part...)
 	}
-	all = append(all, switchRules()...)
-	return append(all, readOnlyRules()...)
+	return slices.Concat(all, readOnlyRules(), standbyDeletionRules())
 }

@@ -206,10 +206,17 @@ func TestStandbyStopsAtAFullDiskAndResumes(t *testing.T) {
 	s.awaitCurrent()
 	s.end(syscall.SIGTERM)
 	publish(t, p.Connect().Publisher("s"), "", strings.Repeat("x", 500<<10))
-	const script = mount + ` && cp -r "$1" "$0/d" && { cat /dev/zero >"$0/filler" 2>/dev/null; truncate -s -100K "$0/filler"
-		"$2" standby --context "$3" --data "$0/d"; echo "exit $?"; cp -r "$0/d/." "$1"; }`
-	out, _ := exec.CommandContext(within(t), "unshare", "-rm", "sh", "-c", script, t.TempDir(), s.dir, process.Binary(t), s.context).CombinedOutput()
-	if !strings.Contains(string(out), "exit 4") || !strings.Contains(string(out), "free disk space") {
+	// await polls the status until it has a text, or the standby has ended.
+	const script = mount + ` && cp -r "$1" "$0/d" && cat /dev/zero >"$0/filler" 2>/dev/null
+		truncate -s -100K "$0/filler"
+		await() { until "$2" standby status --data "$1/d" 2>&1 | grep "$3"; do kill -0 $! || exit; sleep 0.1; done; }
+		"$2" standby --context "$3" --data "$0/d" &
+		await "$0" "$2" "free disk space"
+		rm "$0/filler"
+		await "$0" "$2" "^following"
+		kill $! && wait && cp -r "$0/d/." "$1" && echo resumed`
+	shell := exec.CommandContext(within(t), "unshare", "-rmpf", "--kill-child", "sh", "-c", script, t.TempDir(), s.dir, process.Binary(t), s.context)
+	if out, _ := shell.CombinedOutput(); !strings.HasSuffix(string(out), "resumed\n") {
 		t.Errorf("on a full disk:\n%s", out)
 	}
 	s.start()

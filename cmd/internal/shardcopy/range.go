@@ -42,6 +42,17 @@ type Range struct {
 // Has reports whether the segment with a base sequence belongs to the range.
 func (r *Range) Has(base uint64) bool { return r.Size > 0 && r.First <= base && base <= r.Tail }
 
+// Holds reports whether the range has a batch from one sequence up to another, at or after the log's start.
+func (r *Range) Holds(from, to uint64) bool {
+	from, to = max(from, r.First, r.Needed), min(to, r.Length)
+	for _, g := range r.Gaps { // in order
+		if g.FromSequence <= from {
+			from = max(from, g.ToSequence)
+		}
+	}
+	return r.Size > 0 && from < to
+}
+
 func anyHas(ranges []Range, base uint64) bool {
 	return slices.ContainsFunc(ranges, func(r Range) bool { return r.Has(base) })
 }

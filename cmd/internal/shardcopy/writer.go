@@ -21,11 +21,19 @@ import (
 // ErrInvalid means that an event is malformed, or does not continue the copy. The writer stays usable.
 var ErrInvalid = errors.New("the broker sent invalid data")
 
+// ErrLost means that the leader's log begins after batches that the copy has, although no committed entry
+// has deleted them. The writer stays usable.
+var ErrLost = errors.New("the primary has lost batches that the copy has")
+
 // Writer appends one shard's events to its directory. It is not safe for concurrent use.
 //
 // After a restart of the feed, the new segments have higher sequences than the old ones. Both ranges
 // therefore share the directory, until the caller removes the old one.
 type Writer struct {
+	// Holds, if set, reports whether the caller's copy has a live batch in a range of sequences. [Writer.Apply]
+	// then refuses to follow a loss of them, with [ErrLost].
+	Holds func(from, to uint64) bool
+
 	fsys vfs.FS
 	dir  string
 	ref  control.ShardRef
@@ -125,8 +133,15 @@ func (w *Writer) appendSome(run []byte) (size int, _ error) {
 			end = Range{First: b.Sequence(), Length: b.Sequence()}
 			cursor = cursorAt(&end)
 		}
+		inCheckpoint := b.IsCheckpointStart() || cursor.InCheckpoint()
+		needed := max(end.Needed, start.Start.Sequence)
 		if err := errors.Join(cursor.Accept(b), start.Visit(b)); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		if inCheckpoint && !end.opensWith(batch.Batch(run)) {
+			if err := w.checkRepeatedStart(needed, start.Start.Sequence); err != nil {
+				return 0, err
+			}
 		}
 		last = b
 		size += len(b)
@@ -145,6 +160,22 @@ func (w *Writer) appendSome(run []byte) (size int, _ error) {
 	end.Needed = max(end.Needed, start.Start.Sequence)
 	w.moveTo(end, cursor)
 	return size, nil
+}
+
+// opensWith reports whether a run of batches belongs to the range's oldest segment.
+func (r *Range) opensWith(first batch.Batch) bool {
+	return r.Size == 0 || r.Tail == r.First && !first.IsCheckpointStart()
+}
+
+// checkRepeatedStart compares the start in a checkpoint with the one that the entries before it have set.
+//
+// A trim, retention and compaction each move the start by an entry of their own, which later checkpoints
+// repeat. Only a leader that has found its oldest files missing raises it in a checkpoint.
+func (w *Writer) checkRepeatedStart(decided, repeated uint64) error {
+	if repeated > decided && w.Holds != nil && w.Holds(decided, repeated) {
+		return fmt.Errorf("%w: it begins at batch %d instead of %d", ErrLost, repeated, decided)
+	}
+	return nil
 }
 
 func (w *Writer) moveTo(end Range, cursor segment.Cursor) {
@@ -246,5 +277,6 @@ func (w *Writer) reach(localStart uint64) error {
 			w.stable.First, w.end.First = base, base
 		}
 	}
+	w.stable, w.end = w.stable.withoutTrimGap(), w.end.withoutTrimGap()
 	return nil
 }

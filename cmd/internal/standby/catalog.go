@@ -27,13 +27,18 @@ type catalog struct {
 	Diverged string                `json:"diverged,omitempty"` // why the primary's catalog is refused
 
 	logs []control.Log
+	// history is the primary's account of how an offered catalog relates to the one that the standby held.
+	// It is nil if the primary's release gives none.
+	history *control.CatalogHistory
 }
 
-// DeletedLog is a log that the primary has deleted, and whose files the standby still keeps.
+// DeletedLog is a log that the primary no longer lists, and whose files the standby still keeps.
 type DeletedLog struct {
 	ID   batch.LogID `json:"id"`
 	Name string      `json:"name"`
 	At   time.Time   `json:"at"`
+	// Marked is set if the primary has a mark of the deletion. Otherwise the files are never erased.
+	Marked bool `json:"marked,omitempty"`
 }
 
 func readCatalog(fsys vfs.FS, name string) (*catalog, error) {
@@ -89,8 +94,7 @@ func (c *catalog) byID() map[batch.LogID]*control.Log {
 	return logs
 }
 
-// divergence returns why next is not a later version of c, or "" if it is. Only in a later version does
-// the absence of a log prove its deletion: a tombstone may vanish before the standby sees it.
+// divergence returns why next is not a later version of c, or "" if it is.
 func (c *catalog) divergence(next *catalog) string {
 	switch {
 	case c.Head.Cluster == "":
@@ -99,8 +103,19 @@ func (c *catalog) divergence(next *catalog) string {
 		return "the primary was restored or promoted since the copy was made"
 	case next.Head.Version < c.Head.Version:
 		return fmt.Sprintf("the primary's catalog has version %d, which is older than the copy's %d", next.Head.Version, c.Head.Version)
-	case len(c.logs) > 0 && !c.sharesID(next):
-		return "the primary has none of the copy's logs and keys, so it may be another cluster of the same name"
+	case next.history == nil: // only the contents can show a fork
+		if len(c.logs) > 0 && !c.sharesID(next) {
+			return "the primary has none of the copy's logs and keys, so it may be another cluster of the same name"
+		}
+	case next.history.Forked:
+		return fmt.Sprintf("the primary's catalog has returned to a state before the copy's version %d", c.Head.Version)
+	default:
+		// The primary forgets old tags, so the logs are checked too.
+		for _, d := range c.dropped(next, time.Time{}) {
+			if !d.Marked {
+				return "the primary lacks the log " + d.Name + ", and has no mark of its deletion"
+			}
+		}
 	}
 	held := c.byID()
 	for _, l := range next.logs {
@@ -129,10 +144,24 @@ func (c *catalog) sharesID(other *catalog) bool {
 func (c *catalog) deletedBy(next *catalog, sameHistory bool, now time.Time) []DeletedLog {
 	live := next.byID()
 	deleted := slices.DeleteFunc(slices.Clone(c.Deleted), func(d DeletedLog) bool { return live[d.ID] != nil })
-	for _, l := range c.logs {
-		if sameHistory && live[l.ID] == nil && l.Storage != control.StorageMemory {
-			deleted = append(deleted, DeletedLog{ID: l.ID, Name: l.FullName(), At: now.UTC()})
-		}
+	if sameHistory {
+		deleted = append(deleted, c.dropped(next, now)...)
 	}
 	return deleted
+}
+
+// dropped returns the logs with files that c lists and next does not.
+func (c *catalog) dropped(next *catalog, now time.Time) (dropped []DeletedLog) {
+	live, marked := next.byID(), map[batch.LogID]bool{}
+	if next.history != nil {
+		for _, id := range next.history.Deleted {
+			marked[id] = true
+		}
+	}
+	for _, l := range c.logs {
+		if live[l.ID] == nil && l.Storage != control.StorageMemory {
+			dropped = append(dropped, DeletedLog{ID: l.ID, Name: l.FullName(), At: now.UTC(), Marked: marked[l.ID]})
+		}
+	}
+	return dropped
 }

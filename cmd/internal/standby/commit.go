@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"time"
 
@@ -24,8 +23,6 @@ const (
 	idleInterval = 500 * time.Millisecond
 	// flushers is the number of concurrent flushes. A file system combines them.
 	flushers = 32
-	// diskReserve is the space that stays free for a promotion.
-	diskReserve = 32 << 20
 	// ledgerSlack is how much the ledger may grow beyond twice its first entry.
 	ledgerSlack = 256 << 10
 	// maxUnindexed bounds the sealed segments that wait for their index.
@@ -80,7 +77,7 @@ func (f *follower) beginCommit() (write func() error) {
 	c.began = time.Now()
 	c.inFlight = &entry{header: header{
 		Time: c.began.UnixMicro(), CatalogAsOf: f.catalogAsOf, Links: map[uint64]int64{}, Running: true, Problem: f.unreachable,
-		Verified: f.verified, Name: cmp.Or(f.Name, f.ledger.Name),
+		Verified: f.verified, Name: cmp.Or(f.Name, f.ledger.Name), Full: len(f.space.starved) > 0,
 	}}
 	for id, l := range f.links {
 		c.inFlight.Links[id] = l.asOf
@@ -106,11 +103,6 @@ func (f *follower) beginCommit() (write func() error) {
 
 // commit flushes files, and then appends the line that depends on them to the ledger.
 func (r root) commit(unflushed map[string]bool, line []byte) error {
-	if len(unflushed) > 0 {
-		if free, err := r.fsys.Free(r.dir); err == nil && free < diskReserve {
-			return fmt.Errorf("%s has less than %d MiB free: %w", r, diskReserve>>20, vfs.ErrFull)
-		}
-	}
 	var g errgroup.Group
 	g.SetLimit(flushers)
 	for name := range unflushed {

@@ -245,6 +245,9 @@ func (d *Dir) saveLedger() error {
 	return vfs.WriteFile(d.root.fsys, d.root.own(ledgerName), d.ledger.snapshot())
 }
 
+// excessPiece is how much of a segment [Dir.Settle] copies at a time.
+const excessPiece = 4 << 20
+
 // saveUnfinished keeps the batches beyond a complete copy, because the primary may be lost.
 func (d *Dir) saveUnfinished(r *record, lost root) error {
 	if r.Written == nil || r.Written.Length == r.Complete.Length {
@@ -259,11 +262,12 @@ func (d *Dir) saveUnfinished(r *record, lost root) error {
 		if !r.Written.Has(base) || base < r.Complete.Tail {
 			continue
 		}
-		keep := disk.Share
-		if r.Complete.Has(base) { // it is about to be truncated
-			keep = disk.Duplicate
+		if r.Complete.Has(base) { // it is about to be truncated, and a copy of it may not fit
+			err = shardcopy.MoveExcess(d.root.fsys, from, r.Complete, to, min(excessPiece, d.root.free(d.root.dir)/2))
+		} else {
+			err = disk.Share(d.root.fsys, filepath.Join(from, segment.Name(base)), filepath.Join(to, segment.Name(base)))
 		}
-		if err := keep(d.root.fsys, filepath.Join(from, segment.Name(base)), filepath.Join(to, segment.Name(base))); err != nil {
+		if err != nil {
 			return err
 		}
 	}

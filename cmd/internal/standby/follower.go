@@ -75,6 +75,7 @@ type follower struct {
 	commits commits
 	fetches fetches
 	upkeep  upkeep
+	space   space
 }
 
 // Run follows the primary until ctx ends, and then returns nil. dir must be missing, empty or a standby's.
@@ -141,7 +142,7 @@ func newFollower(d *Dir, o Options) *follower {
 		Options: o, Dir: d, began: time.Now(), lastEvent: time.Now(),
 		inbox: make(chan func() error, inboxSize), reportNow: make(chan struct{}, 1),
 		shards: map[control.ShardRef]*shard{}, brokers: map[string]context.CancelFunc{}, links: map[uint64]*link{},
-		commits: newCommits(), fetches: newFetches(),
+		commits: newCommits(), fetches: newFetches(), space: space{starved: map[*shard]bool{}},
 	}
 }
 
@@ -169,6 +170,7 @@ func (f *follower) load() error {
 	if err := f.listShards(f.catalogAsOf); err != nil {
 		return err
 	}
+	f.measureSpace()
 	return f.rewriteLedger() // which also drops a torn line
 }
 
@@ -185,6 +187,7 @@ func (f *follower) loop(ctx context.Context, g *goal) error {
 			err = handle()
 		case <-ticker.C:
 			ticker.Reset(f.tickInterval())
+			f.measureSpace()
 			f.requestRounds()
 			f.startFetches()
 			f.commitIfDue()
@@ -216,6 +219,20 @@ func (f *follower) post(ctx context.Context, handle func() error) {
 	case f.inbox <- handle:
 	case <-ctx.Done():
 	}
+}
+
+// ask has the loop call get, and returns its result. If ctx ends first, it returns the zero value.
+func ask[T any](ctx context.Context, f *follower, get func() T) (result T) {
+	results := make(chan T, 1)
+	f.post(ctx, func() error {
+		results <- get()
+		return nil
+	})
+	select {
+	case result = <-results:
+	case <-ctx.Done():
+	}
+	return result
 }
 
 func (f *follower) newID() uint64 {

@@ -30,6 +30,8 @@ type record struct {
 	Complete shardcopy.Range  `json:"complete"`          // the files that a promotion uses
 	Written  *shardcopy.Range `json:"written,omitempty"` // where copying resumes; nil for Complete
 	Start    uint64           `json:"start,omitempty"`   // the log's start in Complete; earlier objects are deleted
+	// TrimmedTo is the offset at Start, if a full disk made the copy delete ahead of its own entries.
+	TrimmedTo uint64 `json:"trimmed_to,omitempty"`
 
 	AsOf int64  `json:"as_of,omitempty"` // Complete has all that was committed before this time
 	Link uint64 `json:"link,omitempty"`  // if set, that link's time replaces AsOf
@@ -63,6 +65,7 @@ type header struct {
 	Verified    int64            `json:"verified,omitempty"` // when the last finished verification began
 	Name        string           `json:"name,omitempty"`     // under which the standby last reported
 	Running     bool             `json:"running,omitempty"`
+	Full        bool             `json:"full,omitempty"` // some shards wait for disk space
 	Problem     string           `json:"problem,omitempty"`
 }
 

@@ -122,7 +122,7 @@ func (f *follower) onEvent(l *link, e *wire.CopyEvent) error {
 		f.endRound(l, int64(e.Stamp))
 	case s == nil: // the broker's catalog is ahead; it repeats the offer
 	case e.Kind == wire.FeedOffer:
-		f.onOffer(l, s, e.Value)
+		f.onOffer(l, s, e)
 	case s.link == l && s.attachment == e.ID:
 		f.lastEvent = time.Now()
 		return f.onShardEvent(s, e)

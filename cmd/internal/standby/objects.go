@@ -35,6 +35,7 @@ type fetches struct {
 
 type fetch struct {
 	name   tier.Name
+	size   int64
 	broker string
 }
 
@@ -54,6 +55,7 @@ func (f *follower) onRow(s *shard, e *wire.CopyEvent) error {
 	s.tiered = true
 	if e.Kind == wire.FeedObjectGone {
 		s.gone(name)
+		delete(s.sizes, name)
 		return nil
 	}
 	if info, err := f.root.fsys.Stat(f.root.object(name)); err == nil && uint64(info.Size) == e.Value {
@@ -61,6 +63,10 @@ func (f *follower) onRow(s *shard, e *wire.CopyEvent) error {
 		return nil
 	}
 	s.lack(name)
+	if s.sizes == nil {
+		s.sizes = map[tier.Name]int64{}
+	}
+	s.sizes[name] = int64(e.Value)
 	f.fetches.needy[s] = true
 	return nil
 }
@@ -77,16 +83,28 @@ func (f *follower) startFetches() {
 			if len(f.fetches.inFlight) == fetchers {
 				return
 			}
-			if !f.fetches.inFlight[name] {
-				f.fetches.inFlight[name] = true
-				f.fetches.jobs <- fetch{name: name, broker: s.link.broker}
+			if f.fetches.inFlight[name] {
+				continue
 			}
+			job := fetch{name: name, size: s.sizes[name], broker: s.link.broker}
+			free := f.freeForObjects()
+			if f.space.fetching > 0 && !f.fits(free, job.size, diskReserve) { // those bytes may count twice
+				return
+			}
+			if !f.admit(s, free, job.size) {
+				break
+			}
+			f.space.fetching += job.size
+			f.fetches.inFlight[name] = true
+			f.fetches.jobs <- job
 		}
 	}
 }
 
 func (f *follower) onFetched(job fetch, err error) error {
 	delete(f.fetches.inFlight, job.name)
+	f.space.fetching -= job.size
+	f.measureSpace()
 	s := f.shards[job.shard()]
 	switch {
 	case disk.IsFull(err):
@@ -94,7 +112,11 @@ func (f *follower) onFetched(job fetch, err error) error {
 	case s == nil, s.link == nil:
 	case err == nil:
 		s.fetched(job.name)
+		delete(s.sizes, job.name)
 		s.problem = ""
+		if s.reachedAt != 0 {
+			f.noteSated(s)
+		}
 		f.changed(s)
 	default:
 		if _, needed := s.find(job.name); needed {

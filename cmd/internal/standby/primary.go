@@ -28,8 +28,9 @@ const (
 type poll struct {
 	began   time.Time
 	head    control.CatalogHead
-	export  *control.CatalogExport // nil if the contents are those of the previous poll
-	brokers []control.NodeDocument // nil if they are unchanged
+	export  *control.CatalogExport  // nil if the contents are those of the previous poll
+	history *control.CatalogHistory // of the export; nil if the primary's release has none
+	brokers []control.NodeDocument  // nil if they are unchanged
 }
 
 func readHead(ctx context.Context, rest *control.Client) (control.CatalogHead, error) {
@@ -40,7 +41,8 @@ func readHead(ctx context.Context, rest *control.Client) (control.CatalogHead, e
 	return head, err
 }
 
-func pollPrimary(ctx context.Context, rest *control.Client, last control.CatalogHead) (p poll, err error) {
+// pollPrimary reads what has changed since the last poll. held is the head of the standby's catalog.
+func pollPrimary(ctx context.Context, rest *control.Client, last, held control.CatalogHead) (p poll, err error) {
 	p.began = time.Now()
 	if p.head, err = readHead(ctx, rest); err != nil {
 		return p, err
@@ -58,12 +60,39 @@ func pollPrimary(ctx context.Context, rest *control.Client, last control.Catalog
 		return p, err
 	}
 	p.export = &export
-	// An export does not name its history, so the heads on both sides of it must agree.
-	after, err := readHead(ctx, rest)
-	if err == nil && (export.Cluster != p.head.Cluster || after.RestoredVersion != p.head.RestoredVersion || export.Version < p.head.Version) {
-		err = code.New(code.Unavailable, "the primary was replaced during the export of its catalog")
+	// This follows the export, so that it has the mark of each log that the export lacks.
+	if p.history, err = readHistory(ctx, rest, held); err != nil {
+		return p, err
 	}
-	return p, err
+	return p, checkUnreplaced(ctx, rest, &p)
+}
+
+// readHistory returns nil if the primary's release keeps no history.
+func readHistory(ctx context.Context, rest *control.Client, since control.CatalogHead) (*control.CatalogHistory, error) {
+	h, err := rest.CatalogHistory(ctx, since)
+	if errors.Is(err, code.NotFound) {
+		return nil, nil
+	}
+	return &h, err
+}
+
+// checkUnreplaced fails unless the catalog still has the history with which a poll began. An export does not
+// name its own.
+func checkUnreplaced(ctx context.Context, rest *control.Client, p *poll) error {
+	after, err := readHead(ctx, rest)
+	if err != nil {
+		return err
+	}
+	since, err := readHistory(ctx, rest, p.head)
+	if err != nil {
+		return err
+	}
+	replaced := p.export.Cluster != p.head.Cluster || after.RestoredVersion != p.head.RestoredVersion
+	rolledBack := p.export.Version < p.head.Version || since != nil && since.Forked
+	if replaced || rolledBack {
+		return code.New(code.Unavailable, "the primary was replaced during the export of its catalog")
+	}
+	return nil
 }
 
 func sameContents(a, b control.CatalogHead) bool {
@@ -74,7 +103,9 @@ func sameContents(a, b control.CatalogHead) bool {
 func (f *follower) watchCatalog(ctx context.Context) {
 	var last control.CatalogHead
 	for {
-		p, err := pollPrimary(ctx, f.Source.REST, last)
+		// The loop replies once it has judged the previous poll, so this one is related to the right head.
+		held := ask(ctx, f, func() control.CatalogHead { return f.catalog.Head })
+		p, err := pollPrimary(ctx, f.Source.REST, last, held)
 		pause := catalogInterval - time.Since(p.began)
 		if p.export != nil {
 			pause = max(pause, min(exportRest*time.Since(p.began), retryPause))
@@ -127,7 +158,7 @@ func (f *follower) onPoll(ctx context.Context, p poll) error {
 		f.unreachable = ""
 	}
 	if p.export != nil {
-		f.offered = &catalog{Format: format, Created: f.catalog.Created, Head: p.head, Export: *p.export}
+		f.offered = &catalog{Format: format, Created: f.catalog.Created, Head: p.head, Export: *p.export, history: p.history}
 		if err := f.offered.decode(); err != nil {
 			return err
 		}
@@ -189,27 +220,21 @@ func (f *follower) judgeCatalog(accepted bool) error {
 func (f *follower) report(ctx context.Context) {
 	failing := false
 	for wait.SleepOrWake(ctx, control.StandbyReportInterval, f.reportNow) {
-		reports := make(chan control.StandbyReport, 1)
-		f.post(ctx, func() error {
-			if f.offered != nil { // the primary is known to be the right one
-				s := f.State()
-				reports <- s.Report(time.Now())
+		r := ask(ctx, f, func() *control.StandbyReport {
+			if f.offered == nil { // the primary may be the wrong one
+				return nil
 			}
-			close(reports)
-			return nil
+			s := f.State()
+			return new(s.Report(time.Now()))
 		})
-		select {
-		case <-ctx.Done():
-		case r, ok := <-reports:
-			if !ok {
-				continue
-			}
-			err := f.Source.REST.ReportStandby(ctx, f.Name, r)
-			if err != nil && !failing && ctx.Err() == nil {
-				f.Logger.Warn("cannot report the lag to the primary", "error", err)
-			}
-			failing = err != nil
+		if r == nil {
+			continue
 		}
+		err := f.Source.REST.ReportStandby(ctx, f.Name, *r)
+		if err != nil && !failing && ctx.Err() == nil {
+			f.Logger.Warn("cannot report the lag to the primary", "error", err)
+		}
+		failing = err != nil
 	}
 }
 

@@ -15,6 +15,7 @@ type point struct {
 	files      shardcopy.Range
 	start      uint64 // the log's start
 	localStart uint64 // the batches below it are only in objects
+	trimmedTo  uint64 // see [record.TrimmedTo]
 	asOf       int64
 }
 

@@ -12,6 +12,9 @@ import (
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs"
+	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -90,6 +93,74 @@ func TestOnlyALaterCatalogIsFollowed(t *testing.T) {
 	} {
 		if held.divergence(next) == "" {
 			t.Errorf("%s: followed", name)
+		}
+	}
+}
+
+func TestOnlyAMarkedLogCountsAsDeleted(t *testing.T) {
+	id := batch.LogID{1}
+	at := func(version uint64, history *control.CatalogHistory, logs ...control.Log) *catalog {
+		rows := []control.CatalogRow{{Kind: "api_key", Key: "k"}}
+		return &catalog{Head: control.CatalogHead{Cluster: "c", Version: version}, Export: control.CatalogExport{Rows: rows}, logs: logs, history: history}
+	}
+	held := at(10, nil, control.Log{ID: id})
+	for name, c := range map[string]struct {
+		history          *control.CatalogHistory
+		followed, marked bool
+	}{
+		"marked":             {&control.CatalogHistory{Deleted: []batch.LogID{id}}, true, true},
+		"another log's mark": {&control.CatalogHistory{Deleted: []batch.LogID{{2}}}, false, false},
+		"marked in a fork":   {&control.CatalogHistory{Forked: true, Deleted: []batch.LogID{id}}, false, true},
+		"an earlier release": {nil, true, false},
+	} {
+		next := at(11, c.history)
+		reason, dropped := held.divergence(next), held.dropped(next, time.Time{})
+		if (reason == "") != c.followed || len(dropped) != 1 || dropped[0].Marked != c.marked {
+			t.Errorf("%s: the reason is %q, and the logs are %+v", name, reason, dropped)
+		}
+	}
+}
+
+func TestOnlyAMarkedLogIsErased(t *testing.T) {
+	for _, marked := range []bool{false, true} {
+		r, ref := root{memfs.New(nil), "/b"}, control.ShardRef{Log: batch.LogID{1}}
+		must(t, errors.Join(r.create(), r.makeDir(r.shard(ref)), vfs.WriteFile(r.fsys, r.shard(ref)+"/file", nil)))
+		deleted := &catalog{Deleted: []DeletedLog{{ID: ref.Log, Marked: marked}}}
+		f := newFollower(&Dir{root: r, ledger: &ledger{}, catalog: deleted}, Options{})
+		f.shards[ref] = &shard{ref: ref}
+		must(t, f.purge())
+		if disk.Exists(r.fsys, r.shard(ref)) || disk.Exists(r.fsys, r.path("lost")) == marked {
+			t.Errorf("marked %v: the files are in the wrong place", marked)
+		}
+	}
+}
+
+func TestOnlyATrimIsFollowedAhead(t *testing.T) {
+	for name, c := range map[string]struct {
+		offer       wire.CopyOffer
+		keyed, want bool
+	}{
+		"trim":               {wire.CopyOffer{StartOffset: 9, Earliest: 9, LastLoss: 3}, false, true},
+		"cache":              {wire.CopyOffer{StartOffset: 9, Earliest: 9}, true, false},
+		"relocated messages": {wire.CopyOffer{StartOffset: 9, Earliest: 8}, false, false},
+		"forced promotion":   {wire.CopyOffer{StartOffset: 9, Earliest: 9, LastLoss: 4}, false, false},
+	} {
+		if got := startDeletesAll(&c.offer, c.keyed, 3); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestFullStandbyIgnoresTheTrimOfAnotherHistory(t *testing.T) {
+	for kind, want := range map[wire.FeedKind]uint64{wire.FeedRestart: 7, wire.FeedDiverged: 0, wire.FeedEnded: 0} {
+		f := newFollower(&Dir{root: root{memfs.New(nil), "/b"}}, Options{})
+		s, err := f.loadShard(record{})
+		must(t, err)
+		s.offer = wire.CopyOffer{Start: 7}
+		f.space.starved[s] = true
+		must(t, f.store(s, &wire.CopyEvent{Kind: kind}))
+		if s.complete.start != want {
+			t.Errorf("after an event of kind %d, the start is %d, want %d", kind, s.complete.start, want)
 		}
 	}
 }

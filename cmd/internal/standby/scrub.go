@@ -44,7 +44,7 @@ func (f *follower) scrub(ctx context.Context) {
 // are verified on arrival. The error is for files that could not be read.
 func (f *follower) verify(ctx context.Context, pace func(int) error) (err error) {
 	began := time.Now()
-	for s, ranges := range f.storedRanges(ctx) {
+	for s, ranges := range ask(ctx, f, f.storedRanges) {
 		for _, files := range ranges {
 			err = errors.Join(err, f.verifySegments(ctx, s, files, pace))
 		}
@@ -109,35 +109,22 @@ func (s *shard) ranges() []shardcopy.Range {
 	return []shardcopy.Range{complete, later}
 }
 
-// storedRanges asks the loop for the files of the catalog's shards.
-func (f *follower) storedRanges(ctx context.Context) map[*shard][]shardcopy.Range {
-	result := make(chan map[*shard][]shardcopy.Range, 1)
-	f.post(ctx, func() error {
-		ranges := map[*shard][]shardcopy.Range{}
-		for _, s := range f.shards {
-			if s.name != "" && !s.damaged {
-				ranges[s] = s.ranges()
-			}
+// storedRanges returns the files of the catalog's shards.
+func (f *follower) storedRanges() map[*shard][]shardcopy.Range {
+	ranges := map[*shard][]shardcopy.Range{}
+	for _, s := range f.shards {
+		if s.name != "" && !s.damaged {
+			ranges[s] = s.ranges()
 		}
-		result <- ranges
-		return nil
-	})
-	select {
-	case ranges := <-result:
-		return ranges
-	case <-ctx.Done():
-		return nil
 	}
+	return ranges
 }
 
 func (f *follower) onDamage(s *shard, damage error) {
 	if f.shards[s.ref] != s || s.damaged { // it has been moved aside, or reported
 		return
 	}
-	f.detach(s)
+	f.stop(s, damage.Error())
 	s.complete.asOf = 0
-	s.damaged, s.diverged = true, true
-	s.problem = damage.Error()
-	f.changed(s)
-	f.Logger.Error("a shard has stopped; `margay standby resync` copies it again", "log", s.name, "shard", s.ref.Shard, "reason", s.problem)
+	s.damaged = true
 }

@@ -30,6 +30,7 @@ type State struct {
 	Name    string // under which the standby last reported
 	Created time.Time
 	Running bool
+	Full    bool   // some shards wait for disk space
 	Problem string // why the catalog is not followed, or why the standby ended
 }
 
@@ -40,6 +41,9 @@ type Shard struct {
 	Length, NextOffset, Generation uint64
 	// The batches from ObjectsFrom up to ObjectsTo are only in objects. Both are zero unless the log is tiered.
 	ObjectsFrom, ObjectsTo uint64
+	// TrimTo is nonzero if the log still lists objects that the primary has trimmed, and the copy has deleted.
+	// It is the offset of that trim.
+	TrimTo uint64
 	// AsOf is a time before which the primary committed nothing that the copy lacks. It is zero until the
 	// first copy is complete.
 	AsOf     time.Time
@@ -73,7 +77,10 @@ func stateOf(l *ledger, c *catalog) State {
 		Catalog: c.Export, RestoredVersion: c.Head.RestoredVersion, Logs: c.logs, Deleted: c.Deleted,
 		CatalogAsOf: timeOf(l.CatalogAsOf), CatalogDiverged: c.Diverged != "", Created: c.Created,
 		Running: l.Running && time.Since(timeOf(l.Time)) < silence, Problem: cmp.Or(l.Problem, c.Diverged),
-		Verified: cmp.Or(timeOf(l.Verified), c.Created), Name: l.Name,
+		Verified: cmp.Or(timeOf(l.Verified), c.Created), Name: l.Name, Full: l.Full,
+	}
+	if l.Full {
+		s.Problem = cmp.Or(s.Problem, problemFull)
 	}
 	for ref, log := range c.shards {
 		r := l.record(ref)
@@ -84,6 +91,7 @@ func stateOf(l *ledger, c *catalog) State {
 		}
 		if log.Tiered {
 			shard.ObjectsFrom, shard.ObjectsTo = r.Start, r.Complete.First
+			shard.TrimTo = r.TrimmedTo
 		}
 		s.Shards = append(s.Shards, shard)
 	}
@@ -104,7 +112,7 @@ func (s *State) AsOf() time.Time {
 // Report summarizes the state. While a shard has no complete copy, the lag is the standby's age.
 func (s *State) Report(now time.Time) control.StandbyReport {
 	r := control.StandbyReport{Shards: len(s.Shards), LagSeconds: max(0, now.Sub(cmp.Or(s.AsOf(), s.Created)).Seconds())}
-	if s.CatalogDiverged {
+	if s.CatalogDiverged || s.Full {
 		r.Fault = s.Problem
 	}
 	for _, shard := range s.Shards {

@@ -174,20 +174,30 @@ func (f *follower) forget(s *shard) {
 	delete(f.shards, s.ref)
 	delete(f.ledger.shards, s.ref)
 	delete(f.commits.dirty, s)
+	delete(f.space.starved, s)
 	delete(f.commits.unflushed, f.root.objects(s.ref))
 }
 
-// purge removes the logs that were deleted long enough ago.
+// purge removes the logs that were deleted long enough ago. It erases only those whose deletion the primary
+// has marked, and moves the others to lost/.
 func (f *follower) purge() error {
-	expired := map[batch.LogID]bool{}
+	expired, unmarked := map[batch.LogID]bool{}, map[batch.LogID]bool{}
 	for _, d := range f.catalog.Deleted {
 		if time.Since(d.At) >= f.KeepDeleted {
-			expired[d.ID] = true
-			f.Logger.Info("removing a deleted log", "log", d.Name, "deleted", d.At)
+			expired[d.ID], unmarked[d.ID] = true, !d.Marked
+			f.Logger.Info("removing a deleted log", "log", d.Name, "deleted", d.At, "erased", d.Marked)
 		}
 	}
 	if len(expired) == 0 {
 		return nil
+	}
+	lost := f.root.lost()
+	for _, s := range f.shards {
+		if unmarked[s.ref.Log] {
+			if err := f.root.moveShard(s.ref, lost); err != nil {
+				return err
+			}
+		}
 	}
 	for _, s := range f.shards {
 		if expired[s.ref.Log] {

@@ -64,7 +64,7 @@ func standbyState(stopped bool, asOf time.Time) string {
 func standbyStatusOf(s *standby.State) standbyStatus {
 	r := s.Report(time.Now())
 	status := standbyStatus{
-		Cluster: s.Catalog.Cluster, State: standbyState(!s.Running || s.CatalogDiverged || r.Stopped > 0, s.AsOf()),
+		Cluster: s.Catalog.Cluster, State: standbyState(!s.Running || s.Full || s.CatalogDiverged || r.Stopped > 0, s.AsOf()),
 		Running: s.Running, AsOf: s.AsOf(), LagSeconds: r.LagSeconds, Copying: r.Copying, Stopped: r.Stopped,
 		Problem: s.Problem, Shards: []standbyShard{}, Deleted: s.Deleted,
 	}
@@ -103,7 +103,8 @@ func (a *app) standbyStatusCommand() *cobra.Command {
 		Short: "Show how far a standby's copy is behind",
 		Long: `Read a standby's directory, whether or not the standby runs. The copy has every write that the primary
 committed before the time shown. The text lists the shards that need attention, and the JSON all.
-The exit code is 4 if the standby is not running, or has stopped following a shard or the catalog.`,
+The exit code is 4 if the standby is not running, lacks disk space, or has stopped following a shard or
+the catalog.`,
 		Example: "  margay standby status --data standby\n  margay standby status --data standby --output json",
 	}, standby.Read, func(state *standby.State) error {
 		if err := a.printStandbyStatus(state); err != nil {
@@ -123,6 +124,9 @@ func standbyVerdict(s *standby.State) error {
 	case !s.Running:
 		e.Err = errors.New("the standby is not running")
 		e.Do = "start it with `margay standby`"
+	case s.Full:
+		e.Err = errors.New("the standby's disk is full")
+		e.Do = "free disk space, or trim or delete logs on the primary; the standby then resumes"
 	default:
 		return nil
 	}
