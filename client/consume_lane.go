@@ -177,6 +177,10 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
 		s.begun, s.told, s.ackWait = 0, 0, wait
 		s.arrived = 0
+		s.fork = 0
+		if at := slices.IndexFunc(ok.Forks, func(f wire.ShardFork) bool { return f.Shard == s.id }); at >= 0 {
+			s.fork = ok.Forks[at].Generation
+		}
 	}
 	l.transit.receiptAt = time.Now()
 	l.g.updateAckWait()

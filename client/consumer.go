@@ -92,6 +92,7 @@ type consumeShard struct {
 	id      uint32
 	lane    *consumeLane // nil while there is none
 	claims  settle.Claims
+	fork    uint64        // first generation whose messages may reuse offsets, or 0
 	ackWait time.Duration // 0 until the shard is first joined
 	damaged bool          // the shard last ended as quarantined and has delivered nothing since
 	// begun is the highest delivery number that the application has received on this lane, and told

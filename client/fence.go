@@ -6,7 +6,8 @@ import "cmp"
 
 // Fence is a fencing token that orders a group's deliveries within a shard. A redelivery has a
 // greater fence. An external store can remember the greatest fence for a message and reject late
-// writes with a smaller one.
+// writes with a smaller one. Store it under [Message.DedupID]. If a restore undoes a reset of the group,
+// later fences are smaller until the group is reset again.
 type Fence struct {
 	Resets     uint32 // the number of times the group was reset
 	Generation uint64 // the shard's leader epoch

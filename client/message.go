@@ -16,7 +16,8 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// MessageID identifies a message within its queue.
+// MessageID identifies a message within its queue. If the queue loses messages, as by a restore, new ones
+// get their ids. Use [Message.DedupID] to deduplicate.
 type MessageID struct {
 	Shard  uint32
 	Offset uint64
@@ -58,6 +59,7 @@ type Message struct {
 	g          *Consumer
 	from       *delivery
 	deliveryID uint64
+	afterFork  bool // a lost message may have had the same offset
 
 	// Under Consumer.mu.
 	op         wire.SettleOp // 0 until it is settled
@@ -82,6 +84,7 @@ func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Messa
 	} else {
 		m.Generation, m.AppendTime = g.buffer.records.Generation(), time.UnixMicro(g.buffer.records.AppendTime())
 	}
+	m.afterFork = d.shard.fork != 0 && m.Generation >= d.shard.fork
 	m.restore()
 	return m
 }
@@ -100,11 +103,20 @@ func (m *Message) Suspect() bool {
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
 // no duplicate. For several records, add a distinct suffix to each.
+//
+// Unlike [Message.ID], it is new for a message that reuses the offset of a lost one, as after a restore or
+// a forced promotion. That needs brokers of a release after 0.10. The id has at most 85 bytes.
 func (m *Message) DedupID() string {
 	m.g.mu.Lock()
 	group := m.from.claims.Group
 	m.g.mu.Unlock()
-	return fmt.Sprintf("q%016x.%d.%d", group, m.Shard, m.Offset)
+	// Applications have stored these ids, so neither form may change.
+	id := fmt.Sprintf("q%016x.%d.%d", group, m.Shard, m.Offset)
+	if !m.afterFork {
+		return id
+	}
+	// Two copies of a log choose their generations independently. The time separates them if they choose the same.
+	return fmt.Sprintf("%s.g%x.t%x", id, m.Generation, uint64(m.AppendTime.UnixMicro()))
 }
 
 // Deadline returns when the claim expires unless it is extended. At the broker it expires slightly

@@ -64,3 +64,38 @@ func TestRestoreNeverReusesGeneration(t *testing.T) {
 	now = now.Add(time.Hour)
 	above("untouched original, as after a snapshot rollback", dir)
 }
+
+// The broker has read the logs by the time of its first request, so a grant would open them without their forks.
+func TestGrantIsRefusedIfItHasToRecordForks(t *testing.T) {
+	dir, ctx := t.TempDir(), t.Context()
+	if fileMark(dir) == "" {
+		t.Skip("this system has no marks")
+	}
+	s, err := New(ctx, Config{Dir: dir, Node: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	l, _, err := s.EnsureStream(ctx, "default", "default", control.StreamSpec{Name: "s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	refs := []control.ShardRef{{Log: l.ID}}
+	if _, err := s.Lead(ctx, "n1", refs); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(dir, markName)); err != nil {
+		t.Fatal(err)
+	}
+	s.grantor = newGrantor(s.store, dir) // as after a start whose write has failed
+
+	if granted, err := s.Lead(ctx, "n1", refs); err == nil {
+		t.Errorf("the first request was granted %v", granted)
+	}
+	if snap, err := s.store.Snapshot(ctx); err != nil || !snap.Logs[0].Forked {
+		t.Errorf("the log is not forked: %+v, %v", snap, err)
+	}
+	if granted, err := s.Lead(ctx, "n1", refs); len(granted) != 1 {
+		t.Errorf("the second request was granted %v: %v", granted, err)
+	}
+}

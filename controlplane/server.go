@@ -115,6 +115,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if _, err := s.grantor.recordForks(ctx); err != nil {
+		s.cfg.Logger.Warn("recording that the data directory is a copy failed; the shards stay closed until that succeeds", "error", err)
+	}
 	hosts := s.cfg.Hosts
 	if host, _, err := net.SplitHostPort(s.cfg.Address); err == nil {
 		hosts = append([]string{host}, hosts...)

@@ -78,7 +78,18 @@ type Consumed struct {
 	// AckWaitUs is the time allowed to settle a message or extend its claim, in microseconds.
 	AckWaitUs uint64
 	Shards    []Consuming
+	// Forks lists those of the shards that have a fork. Flag FlagForks, which requires [FeatureForks].
+	Forks []ShardFork
 }
+
+// ShardFork gives the first generation whose records may reuse a shard's offsets, because it may
+// have lost records. The dedup ids of such records have a longer form.
+type ShardFork struct {
+	Shard      uint32
+	Generation uint64
+}
+
+const shardForkSize = 4 + 8
 
 // Consuming gives the generation and reset count that a shard's claim tokens belong to.
 type Consuming struct {
@@ -92,8 +103,22 @@ const consumingSize = 4 + 8 + 4
 // Type returns TypeConsumed.
 func (*Consumed) Type() Type { return TypeConsumed }
 
+// Flags returns FlagForks if there are forks.
+func (f *Consumed) Flags() uint8 {
+	if len(f.Forks) > 0 {
+		return FlagForks
+	}
+	return 0
+}
+
 // Size returns the size of the body.
-func (f *Consumed) Size() int { return 8 + 8 + 4 + consumingSize*len(f.Shards) }
+func (f *Consumed) Size() int {
+	n := 8 + 8 + 4 + consumingSize*len(f.Shards)
+	if len(f.Forks) > 0 {
+		n += 4 + shardForkSize*len(f.Forks)
+	}
+	return n
+}
 
 // Append appends the body.
 func (f *Consumed) Append(dst []byte) []byte {
@@ -105,17 +130,38 @@ func (f *Consumed) Append(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint64(dst, s.Generation)
 		dst = binary.LittleEndian.AppendUint32(dst, s.Resets)
 	}
+	if len(f.Forks) > 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Forks)))
+	}
+	for _, fork := range f.Forks {
+		dst = binary.LittleEndian.AppendUint32(dst, fork.Shard)
+		dst = binary.LittleEndian.AppendUint64(dst, fork.Generation)
+	}
 	return dst
 }
 
-// Parse reads the body.
-func (f *Consumed) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *Consumed) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *Consumed) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeConsumed}
+	c.flags(flags)
 	f.GroupID = c.id()
 	f.AckWaitUs = c.u64()
 	f.Shards = f.Shards[:0]
 	for n := c.count(consumingSize); n > 0 && c.err == nil; n-- {
 		f.Shards = append(f.Shards, Consuming{Shard: c.u32(), Generation: c.u64(), Resets: c.u32()})
+	}
+	f.Forks = f.Forks[:0]
+	if flags&FlagForks != 0 {
+		n := c.count(shardForkSize)
+		if n == 0 {
+			c.fail(ErrValue)
+		}
+		for ; n > 0 && c.err == nil; n-- {
+			f.Forks = append(f.Forks, ShardFork{Shard: c.u32(), Generation: c.id()})
+		}
 	}
 	return c.done()
 }

@@ -69,6 +69,8 @@ const (
 	FeatureGroupFilters Features = 1 << 31
 	// FeatureCalls: Call, AwaitCall and SettleReply.
 	FeatureCalls Features = 1 << 32
+	// FeatureForks: the broker may send Consumed with FlagForks.
+	FeatureForks Features = 1 << 33
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -47,6 +47,8 @@ const (
 	FlagShardCount uint8 = 1 << 0
 	// FlagStagedTimes of Newest: a time for each entry follows the entries.
 	FlagStagedTimes uint8 = 1 << 1
+	// FlagForks of Consumed: a list of forks ends the body.
+	FlagForks uint8 = 1 << 0
 	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
@@ -80,6 +82,8 @@ func (t Type) flags() uint8 {
 		return FlagKeys | FlagPartitioner | FlagFirstShards
 	case TypeNewest:
 		return FlagShardCount | FlagStagedTimes
+	case TypeConsumed:
+		return FlagForks
 	case TypeMessages:
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:

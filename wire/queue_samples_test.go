@@ -28,6 +28,9 @@ func queueSamples(log batch.LogID) []sample {
 			Log: log, Group: "w", Consumer: strings.Repeat("n", MaxName), MaxInFlight: MaxInFlight, Concurrency: 1<<32 - 1, Shards: []uint32{1<<32 - 1},
 		}},
 		{"consumed", 23, &Consumed{GroupID: 1 << 63, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 1 << 40, 3}}}},
+		{"consumed_forks", 23, &Consumed{
+			GroupID: 1, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 1 << 40, 3}}, Forks: []ShardFork{{2, 1 << 39}},
+		}},
 		{"messages", 0, &Messages{Shard: 2, Generation: 7, Resets: 3, HandOut: 41, Batch: []byte("\x01\x02\x03")}},
 		{"messages_offer", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Offer: true, Batch: []byte("\x01")}},
 		{"messages_slice", 0, &Messages{

@@ -364,6 +364,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypePublish, FlagExternal, "external"},
 		{TypePublish, FlagProbe, "probe"},
 		{TypePublish, FlagAttempt, "attempt"},
+		{TypeConsumed, FlagForks, "forks"},
 		{TypeGroupCommand, FlagSettings, "settings"},
 		{TypeGroupInfos, FlagUnmatched, "unmatched"},
 		{TypeCursorList, FlagShard, "shard"},

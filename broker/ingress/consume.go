@@ -55,6 +55,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Stats:  &l.conn.srv.metrics.queues,
 		Quota:  l.conn.srv.account(f.Log),
 		Notify: wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupChanges),
+		Forks:  wire.Features(l.conn.features.Load()).Has(wire.FeatureForks),
 		Keys:   patterns,
 	})
 	if err != nil {

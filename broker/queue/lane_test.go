@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/queue"
+	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -490,6 +491,25 @@ func TestIdleConsumerGetsProgress(t *testing.T) {
 		synctest.Wait()
 		if len(r.c.notes) != 6 {
 			t.Fatalf("got %v", r.c.notes)
+		}
+	})
+}
+
+// forked is a shard that has a fork.
+type forked struct{ queue.Shard }
+
+func (forked) View() shard.View { return shard.View{Generation: generation, Fork: generation} }
+
+// A released client refuses a frame with an unknown flag.
+func TestForksAreSentOnlyToConsumersThatAcceptThem(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for accepts, want := range map[bool][]wire.ShardFork{false: nil, true: {{Shard: 1, Generation: generation}}} {
+			parts := []queue.Part{{ID: 0, Shard: newFake(t, 0)}, {ID: 1, Shard: forked{newFake(t, 1)}}}
+			_, ok, err := queue.Open(t.Context(), newConsumer(t), &wire.Consume{Group: "g", MaxInFlight: 1, Concurrency: 1},
+				parts, queue.Config{Stats: &queue.Stats{}, Forks: accepts})
+			if err != nil || !slices.Equal(ok.Forks, want) {
+				t.Errorf("got %+v and %v, want the forks %v", ok, err, want)
+			}
 		}
 	})
 }

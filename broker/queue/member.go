@@ -21,6 +21,7 @@ type member struct {
 	id         uint32
 	shard      Shard
 	generation uint64
+	fork       uint64 // see [shard.View.Fork]
 	credit     *creditShare
 	consumer   group.Consumer
 	forget     func() // unregisters the OnEnd callback
@@ -55,7 +56,8 @@ type delivery struct {
 }
 
 func newMember(l *Lane, p Part, f *wire.Consume) *member {
-	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: p.Shard.View().Generation, joinDone: make(chan struct{}), forget: func() {}}
+	v := p.Shard.View()
+	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: v.Generation, fork: v.Fork, joinDone: make(chan struct{}), forget: func() {}}
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,

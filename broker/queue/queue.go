@@ -66,6 +66,8 @@ type Config struct {
 	Stats *Stats
 	// Notify is set if the consumer accepts [wire.GroupChanged] and [wire.Messages.Offer].
 	Notify bool
+	// Forks is set if the consumer accepts [wire.Consumed.Forks].
+	Forks bool
 	// Quota limits the rate of deliveries. The zero value sets no limit.
 	Quota quota.Account
 	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.
@@ -155,6 +157,9 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 		}
 		ok.GroupID, ok.AckWaitUs = m.joined.ID, uint64(m.joined.AckWait)
 		ok.Shards = append(ok.Shards, wire.Consuming{Shard: m.id, Generation: m.generation, Resets: m.joined.Resets})
+		if m.fork != 0 && l.cfg.Forks {
+			ok.Forks = append(ok.Forks, wire.ShardFork{Shard: m.id, Generation: m.fork})
+		}
 	}
 	return ok, nil
 }

@@ -84,6 +84,7 @@ func (c *Core) Replay(b batch.Batch) error {
 func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.log.restore(length, nextOffset)
 	c.log.needsCheckpoint = needsCheckpoint
+	c.log.fork.due = c.log.fork.due || c.log.mayHaveLostTail()
 	c.lasts.allSilent()
 	c.schedules.recovered()
 	c.slots.releases.resume()
@@ -118,7 +119,9 @@ func (c *Core) replayControl(b batch.Batch) error {
 				c.log.addGeneration(generation{g.Generation, g.Sequence, g.Offset, g.Lossy})
 			}
 		case batch.Producer:
-			c.producers.load(e)
+			if isFork := c.log.fork.replay(e); !isFork {
+				c.producers.load(e)
+			}
 		case batch.KafkaProducer:
 			c.producers.loadEpoch(e)
 		case batch.Placement:

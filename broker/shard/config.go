@@ -42,6 +42,8 @@ type Config struct {
 	Replicas []string
 	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
 	Forced bool
+	// Forked means that the log may have lost records although its batches do not show that, as after a restore.
+	Forked bool
 	// Floor is ignored.
 	//
 	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
@@ -90,6 +92,11 @@ func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields(
 func (cfg *Config) routes() bool { return cfg.Filters != nil && cfg.Filters() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
+
+// hasWeakDurability reports whether a crash or a failover can remove committed records.
+func (cfg *Config) hasWeakDurability() bool {
+	return cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum
+}
 
 func (cfg *Config) setDefaults() {
 	if cfg.SegmentBytes <= 0 {

@@ -111,8 +111,8 @@ func (seq *sequencer) addGeneration(g generation) {
 // lastLoss returns the latest generation that may have begun without some committed records, or 0.
 // Under weak settings, that is true of every generation.
 func (seq *sequencer) lastLoss() uint64 {
-	if cfg := seq.cfg; cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum {
-		return cfg.Generation
+	if seq.cfg.hasWeakDurability() {
+		return seq.cfg.Generation
 	}
 	return seq.lastLossy
 }

@@ -24,6 +24,7 @@ func (c *Core) Seed(now int64, s Seed) (batches []batch.Batch, aborted int) {
 	c.log.restore(end.Sequence, end.Offset)
 	c.log.replayStart(s.Start, nil)
 	c.log.tier.beginAt(end)
+	c.log.fork.due = true // the records that were never uploaded are lost
 	c.loseTrimmed(now, s.Start.Offset)
 	aborted = c.slots.abandon()
 	return c.Relist(now, s), aborted

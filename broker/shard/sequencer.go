@@ -34,6 +34,7 @@ type sequencer struct {
 	segment   segmentStats
 	gens      generations
 	lastLossy uint64 // latest generation with a lossy opening
+	fork      fork
 
 	openings   *batch.Generations // copy of gens that views share
 	lastShared generation         // last of gens when that copy was made
@@ -110,7 +111,7 @@ func (seq *sequencer) open(now int64, eff *Effects) {
 		o.Lossy, o.LossySequence, o.LossyOffset = true, seq.length, seq.nextOffset
 	}
 	seq.addGeneration(generation{seq.cfg.Generation, seq.length, seq.nextOffset, o.Lossy})
-	seq.control(now, eff, o)
+	seq.control(now, eff, append([]batch.Entry{o}, seq.forkEntries()...)...)
 	eff.Flush = eff.Flush || !seq.cfg.Memory
 }
 
@@ -162,6 +163,7 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 		seq.tables.begin()
 	}
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
+	entries = append(entries, seq.forkEntries()...)
 	entries = append(entries, seq.tierEntries()...)
 	entries = append(entries, seq.tables.snapshot()...)
 	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {

@@ -308,7 +308,7 @@ func New(cfg Config) *Core {
 	cfg.setDefaults()
 	c := &Core{cfg: &cfg}
 	c.log = &sequencer{
-		cfg: c.cfg, tables: c, needsCheckpoint: true,
+		cfg: c.cfg, tables: c, needsCheckpoint: true, fork: fork{due: cfg.Forked || cfg.Forced},
 		durable: durability{cfg: c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}},
 	}
 	c.replies = &responder{log: c.log}

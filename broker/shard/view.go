@@ -25,6 +25,7 @@ type View struct {
 	Groups      int
 	Routing     bool            // a group has messages that are yet to be compared with its filter
 	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
+	Fork        uint64          // first generation whose records may reuse offsets, or 0; constant within a generation
 	Keys        *keyindex.Index // nil if no index is ready
 	Horizon     uint64          // in a cache, compaction has removed no tombstone at or above this offset
 	Trimmed     uint64          // in a cache, a trim has deleted the records below this offset
@@ -51,6 +52,7 @@ func (c *Core) View() View {
 		Unreadable: c.slots.releases.unreadable(),
 		Trimmed:    c.log.horizon.trimmed,
 
+		Fork:          c.log.forkGeneration(),
 		Routing:       c.queue.groups.Routing(),
 		ScheduleBytes: c.schedules.bytes,
 		Manifest:      c.log.manifest(),

@@ -956,7 +956,8 @@ FRAMES = {
     ),
     63: (
         "consumed",
-        [("group_id", "id"), ("ack_wait_us", "Q"), ("shards", [("shard", "I"), ("generation", "Q"), ("resets", "I")])],
+        [("group_id", "id"), ("ack_wait_us", "Q"), ("shards", [("shard", "I"), ("generation", "Q"), ("resets", "I")])]
+        + [("forks", [("shard", "I"), ("generation", "id")], 1)],
     ),
     64: (
         "messages",

@@ -154,6 +154,10 @@ type Log struct {
 	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
 	SegmentAge   time.Duration // 0: the broker's default
 
+	// Forked is set if the log may have lost records in a way that its shards' files do not show, as by
+	// a restore. Their next leaders then give new messages other dedup ids. It cannot be unset.
+	Forked bool `json:",omitempty"`
+
 	CreatedAt time.Time
 	Version   uint64 // catalog version of the last change; used as the ETag
 	// Deleted marks a tombstone, which stays in the snapshot until every broker has removed the

@@ -170,7 +170,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow, MaxDedupIDs: int(l.MaxDedupIDs),
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
-		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes,
+		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes, Forked: l.Forked,
 	}
 	c.GroupMemory = f.GroupMemory
 	f.Limits.Apply(&c)

@@ -69,9 +69,9 @@ func FirstChange(log storage.Log, from uint64) (offset *uint64, err error) {
 
 func isOpening(b batch.Batch) bool {
 	entries, err := b.Entries()
-	if err != nil || len(entries) != 1 {
+	if err != nil || len(entries) == 0 {
 		return false
 	}
-	_, ok := entries[0].(batch.Opening)
+	_, ok := entries[0].(batch.Opening) // only the shard's fork can follow it
 	return ok
 }

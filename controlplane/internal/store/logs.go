@@ -67,8 +67,13 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 			return err
 		}
 		l = have
-		if err := change(&l); err != nil || l == have {
+		if err := change(&l); err != nil {
 			return err
+		}
+		// A shard that is down, or has not been written since a crash, would reopen as if it had lost nothing.
+		l.Forked = have.Forked || hasWeakDurability(&have) && !hasWeakDurability(&l)
+		if l == have {
+			return nil
 		}
 		if l.ID != have.ID || catalog.NameOf(&l) != n || l.Shards != have.Shards || l.Deleted {
 			return errors.New("id, name and shards cannot change")

@@ -110,6 +110,7 @@ type logRow struct {
 	FirstShards      int    `json:"first_shards,omitempty"`
 	NextShards       int    `json:"next_shards,omitempty"`
 	MaxDedupIDs      int64  `json:"max_dedup_ids,omitempty"`
+	Forked           bool   `json:"forked,omitempty"`
 
 	Tiered        bool  `json:"tiered,omitempty"`
 	LocalMaxAgeUS int64 `json:"local_max_age_us,omitempty"`
@@ -129,7 +130,7 @@ func newLogRow(l *Log) logRow {
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, MaxDedupIDs: l.MaxDedupIDs,
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		Tiered: l.Tiered, LocalMaxAgeUS: l.LocalMaxAge.Microseconds(), LocalMaxBytes: l.LocalMaxBytes,
-		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy,
+		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy, Forked: l.Forked,
 	}
 }
 
@@ -154,7 +155,7 @@ func (r *logRow) log() Log {
 		Partitioner: r.Partitioner, KafkaName: r.KafkaName, MaxDedupIDs: r.MaxDedupIDs,
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
 		Tiered: r.Tiered, LocalMaxAge: us(r.LocalMaxAgeUS), LocalMaxBytes: r.LocalMaxBytes,
-		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy,
+		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy, Forked: r.Forked,
 	}}
 }
 
