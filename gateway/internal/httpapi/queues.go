@@ -68,10 +68,11 @@ type extendInput struct {
 }
 
 type message struct {
-	ID       string    `json:"id" doc:"SHARD/OFFSET, the same in every delivery"`
+	ID       string    `json:"id" doc:"SHARD/OFFSET, the same in every delivery. After a loss, a new message can have that of a lost one"`
 	Attempt  int       `json:"attempt" doc:"Starts at 1"`
 	Receipt  string    `json:"receipt" doc:"Settles or extends this delivery"`
 	Deadline time.Time `json:"deadline" doc:"When the claim expires"`
+	DedupID  string    `json:"dedup_id" doc:"The same in every delivery to this group, and new if the id is reused. Use it as the Idempotency-Key of a result"`
 	Record
 }
 
@@ -175,7 +176,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	for i, text := range l.hold(claimed) {
 		m := claimed[i]
 		list.ExpiresIn = min(list.ExpiresIn, max(time.Until(m.Deadline()).Milliseconds(), 0))
-		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), viewRecord(&m.Record)})
+		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), m.DedupID(), viewRecord(&m.Record)})
 	}
 	defer l.extendWhileSending(waiting, claimed)()
 	return c.ok(list)

@@ -47,6 +47,24 @@ func testReceipts(t *testing.T) {
 	eventually(t, "the leases to end", func() bool { return len(f.gateway.readers) == 0 })
 }
 
+func TestDeliveriesOfAMessageShareADedupID(t *testing.T) {
+	simulate(t, testDeliveriesOfAMessageShareADedupID)
+}
+
+func testDeliveriesOfAMessageShareADedupID(t *testing.T) {
+	f := start(t, Config{})
+	f.want(200, push, "job")
+	first := f.receive("")[0]
+	f.want(204, first.do("release"), "")
+	again := f.receive("")[0]
+	f.want(204, again.do("ack"), "")
+	f.want(200, push, "job")
+	other := f.receive("")[0]
+	if !strings.HasPrefix(first.DedupID, "q") || again.DedupID != first.DedupID || other.DedupID == first.DedupID {
+		t.Errorf("got the dedup ids %q and %q, and %q for another message", first.DedupID, again.DedupID, other.DedupID)
+	}
+}
+
 func TestAbandonedClaimCountsAsAttempt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a lease to expire")

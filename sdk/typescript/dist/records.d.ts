@@ -120,15 +120,21 @@ export interface StoredMessage extends StoredRecord {
     id: string;
     attempt: number;
     receipt: string;
+    dedup_id?: string;
 }
 /** A delivery of a queue's message. */
 export declare class Message extends StreamRecord {
     #private;
-    /** SHARD/OFFSET, the same in every delivery. */
+    /** SHARD/OFFSET, the same in every delivery. After a loss, a new message can have a lost one's. */
     readonly id: string;
     /** The number of this attempt, from 1. */
     readonly attempt: number;
     constructor(data: StoredMessage, claim: AbortController);
+    /**
+     * The same in every delivery to this group, and new if `id` is reused. Use it as the
+     * `idempotencyKey` of a result. Throws if the gateway is of release 0.10 or earlier.
+     */
+    get dedupId(): string;
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal(): AbortSignal;
 }

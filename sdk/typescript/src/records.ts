@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { duration } from "./errors.js";
+import { duration, MargayError } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 
 /** A key, a value or a header's value. Text is stored as UTF-8. */
@@ -270,21 +270,34 @@ export interface StoredMessage extends StoredRecord {
   id: string;
   attempt: number;
   receipt: string;
+  dedup_id?: string;
 }
 
 /** A delivery of a queue's message. */
 export class Message extends StreamRecord {
-  /** SHARD/OFFSET, the same in every delivery. */
+  /** SHARD/OFFSET, the same in every delivery. After a loss, a new message can have a lost one's. */
   readonly id: string;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
+  readonly #dedupId: string | undefined;
   readonly #claim: AbortController;
 
   constructor(data: StoredMessage, claim: AbortController) {
     super(data);
     this.id = data.id;
     this.attempt = data.attempt;
+    this.#dedupId = data.dedup_id;
     this.#claim = claim;
+  }
+
+  /**
+   * The same in every delivery to this group, and new if `id` is reused. Use it as the
+   * `idempotencyKey` of a result. Throws if the gateway is of release 0.10 or earlier.
+   */
+  get dedupId(): string {
+    if (this.#dedupId) return this.#dedupId;
+    // A substitute would differ between gateways, or repeat after a loss.
+    throw new MargayError("unsupported", "the gateway reports no dedup ids: upgrade it");
   }
 
   /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */

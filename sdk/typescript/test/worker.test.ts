@@ -37,6 +37,7 @@ test("a worker survives a crash, and reports the lost claim", async () => {
   await server.start();
   await runUntil(worker, async () => (await counts(queue)).acked === 1);
   assert.deepEqual([seen[0]?.signal.aborted, seen[1]?.id], [true, seen[0]?.id]);
+  assert.equal(seen[1]?.dedupId, seen[0]?.dedupId);
 });
 
 // Each test has its own queue, and mostly waits: a worker takes up to a second to stop.

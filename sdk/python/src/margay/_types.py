@@ -258,7 +258,8 @@ class Message(Record):
     """A delivery of a queue's message.
 
     Attributes:
-        id: SHARD/OFFSET, the same in every delivery.
+        id: SHARD/OFFSET, the same in every delivery. After a loss, such as a restore, a new message
+            can have the id of a lost one.
         attempt: The number of this attempt, from 1.
         claim_lost: Becomes true if the claim has ended. Another worker may then have the message.
     """
@@ -268,6 +269,18 @@ class Message(Record):
         self.id: str = data["id"]
         self.attempt: int = data["attempt"]
         self.claim_lost = False
+
+    @property
+    def dedup_id(self) -> str:
+        """The same in every delivery to this group, and new if `id` is reused.
+
+        Use it as the `idempotency_key` of a result. Raises MargayError if the gateway is of release
+        0.10 or earlier.
+        """
+        dedup_id: str | None = self._data.get("dedup_id")
+        if not dedup_id:  # a substitute would differ between gateways, or repeat after a loss
+            raise MargayError("unsupported", "the gateway reports no dedup ids: upgrade it")
+        return dedup_id
 
 
 class Reply(_Content):
