@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ func run(ctx context.Context, out *log.Logger) error {
 	if err != nil {
 		return err
 	}
-	out.Printf("bob leads, with a higher token: %v", bob > ann)
+	out.Printf("bob leads, with a higher token: %v", bob.compare(ann) > 0)
 	held, err := renew(ctx, locks, "reports", "bob", bob)
 	if err != nil {
 		return err
@@ -68,21 +69,44 @@ func run(ctx context.Context, out *log.Logger) error {
 		return fmt.Errorf("ann's late renewal did not conflict: %w", err)
 	}
 
-	_, err = locks.Delete(ctx, "reports", client.IfVersion(held)) // resign, so that the others need not wait
+	_, err = locks.Delete(ctx, "reports", held.unchanged()) // resign, so that the others need not wait
 	return err
 }
 
-// elect returns once this candidate leads. The version of the key is the token of its term: it is higher than that of any
-// term before.
-func elect(ctx context.Context, locks *client.Cache, office, me string) (token uint64, err error) {
+// token names a write of the key. A version alone would not do: after a restore or a forced promotion,
+// versions repeat, in a higher generation.
+type token struct{ generation, version uint64 }
+
+func (t token) compare(other token) int {
+	return cmp.Or(cmp.Compare(t.generation, other.generation), cmp.Compare(t.version, other.version))
+}
+
+func (t token) unchanged() client.Condition { return client.IfVersionOf(t.version, t.generation) }
+
+// claim writes the key if the condition holds, and returns the token of that write.
+func claim(ctx context.Context, locks *client.Cache, office, me string, only client.Condition) (token, error) {
+	version, err := locks.Put(ctx, office, []byte(me), only, client.TTL(term))
+	if err != nil {
+		return token{}, err
+	}
+	e, err := locks.Get(ctx, office) // Put does not return the generation
+	if err == nil && (e.Version != version || string(e.Value) != me) {
+		err = errors.New("the lease has already ended")
+	}
+	return token{e.Generation, e.Version}, err
+}
+
+// elect returns once this candidate leads. The result is the fencing token of its term: it is higher than
+// that of any term before.
+func elect(ctx context.Context, locks *client.Cache, office, me string) (token, error) {
 	for {
-		token, err = locks.Put(ctx, office, []byte(me), client.IfAbsent(), client.TTL(term))
+		won, err := claim(ctx, locks, office, me, client.IfAbsent())
 		leads, _, conflict := client.CurrentVersion(err)
 		if !conflict {
-			return token, err
+			return won, err
 		}
 		if err := vacant(ctx, locks, office, leads); err != nil {
-			return 0, err
+			return token{}, err
 		}
 	}
 }
@@ -104,21 +128,21 @@ func vacant(ctx context.Context, locks *client.Cache, office string, behind uint
 }
 
 // renew extends the lease. Call it several times per term, and stop working if it fails. It
-// returns the version for the next renewal; the fencing token does not change.
-func renew(ctx context.Context, locks *client.Cache, office, me string, version uint64) (uint64, error) {
-	return locks.Put(ctx, office, []byte(me), client.IfVersion(version), client.TTL(term))
+// returns the token for the next renewal; the fencing token does not change.
+func renew(ctx context.Context, locks *client.Cache, office, me string, held token) (token, error) {
+	return claim(ctx, locks, office, me, held.unchanged())
 }
 
 // store is the protected resource. It rejects tokens lower than the highest it has seen.
 type store struct {
-	newest uint64
+	newest token
 	text   string
 }
 
-func (s *store) write(token uint64, text string) error {
-	if token < s.newest {
-		return fmt.Errorf("token %d is older than %d", token, s.newest)
+func (s *store) write(t token, text string) error {
+	if t.compare(s.newest) < 0 {
+		return fmt.Errorf("token %v is older than %v", t, s.newest)
 	}
-	s.newest, s.text = token, text
+	s.newest, s.text = t, text
 	return nil
 }

@@ -18,3 +18,11 @@ what ann does now is refused; the report is "by bob"
 		t.Errorf("the example printed\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestLeaderAfterALossOutranksALostOne(t *testing.T) {
+	var s store
+	lost, next := token{generation: 1, version: 90}, token{generation: 2, version: 40}
+	if s.write(lost, "lost") != nil || s.write(next, "next") != nil || s.write(lost, "late") == nil {
+		t.Errorf("the store has %q, want only the late write refused", s.text)
+	}
+}

@@ -62,9 +62,10 @@ The recorded reason is the exit status and the last line of the command's standa
 
 The command's environment includes MARGAY_QUEUE, MARGAY_GROUP, MARGAY_ID (SHARD/OFFSET),
 MARGAY_SHARD, MARGAY_OFFSET, MARGAY_ATTEMPT (from 1), MARGAY_APPEND_TIME, MARGAY_DEDUP_ID (the same
-on every delivery, for deduplicating what the command publishes), MARGAY_KEY if there is a key,
-MARGAY_HEADERS (JSON, as in 'margay consume') and MARGAY_HEADER_NAME for each header. Binary values
-are base64-encoded and marked by a variable with the suffix _ENCODING.
+on every delivery, for deduplicating what the command publishes; unlike MARGAY_ID, it does not repeat
+after a restore), MARGAY_KEY if there is a key, MARGAY_HEADERS (JSON, as in 'margay consume') and
+MARGAY_HEADER_NAME for each header. Binary values are base64-encoded and marked by a variable with
+the suffix _ENCODING.
 
 The worker extends its claim on the message until the command exits or reaches --run-timeout. If the
 claim is lost, for example in a long network outage, the command is terminated because another
