@@ -5,6 +5,7 @@
 package faultfs
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -24,6 +25,7 @@ const (
 	OpenRead    Op = "open read"
 	Remove      Op = "remove"
 	Rename      Op = "rename"
+	Link        Op = "link"
 	MkdirAll    Op = "mkdir"
 	List        Op = "list"
 	Stat        Op = "stat"
@@ -42,7 +44,7 @@ const (
 // Mutates reports whether the call may change what is stored, or make it durable.
 func (o Op) Mutates() bool {
 	switch o {
-	case Create, Remove, Rename, MkdirAll, SyncDir, Lock, WriteAt, Truncate, Sync, Preallocate:
+	case Create, Remove, Rename, Link, MkdirAll, SyncDir, Lock, WriteAt, Truncate, Sync, Preallocate:
 		return true
 	default:
 		return false
@@ -52,8 +54,8 @@ func (o Op) Mutates() bool {
 // Call is one call as a rule sees it.
 type Call struct {
 	Op     Op
-	Name   string // of a rename: the old name
-	To     string // of a rename: the new name
+	Name   string // of a rename or link: the old name
+	To     string // of a rename or link: the new name
 	Offset int64  // of a read or write
 	Size   int64  // bytes to read or write, or the size asked for
 	N      int    // how many calls the rule has matched, this one included
@@ -63,7 +65,7 @@ type Call struct {
 // nothing.
 type Rule struct {
 	Ops  []Op                   // the calls it matches; none means all
-	Path func(name string) bool // the names it matches (either name of a rename); nil means all
+	Path func(name string) bool // the names it matches (either name of a rename or link); nil means all
 	Skip int                    // how many matching calls pass before it acts
 	Max  int                    // on how many calls it acts; 0 means on all that follow
 
@@ -189,6 +191,19 @@ func (f *FS) Rename(oldName, newName string) error {
 		return err
 	}
 	return f.inner.Rename(oldName, newName)
+}
+
+// Link gives a file a second name. If the wrapped file system has no such method, the error is
+// [errors.ErrUnsupported].
+func (f *FS) Link(oldName, newName string) error {
+	inner, ok := f.inner.(interface{ Link(_, _ string) error })
+	if !ok {
+		return &os.PathError{Op: string(Link), Path: oldName, Err: errors.ErrUnsupported}
+	}
+	if _, err := f.inject(Call{Op: Link, Name: oldName, To: newName}); err != nil {
+		return err
+	}
+	return inner.Link(oldName, newName)
 }
 
 // MkdirAll implements vfs.FS.

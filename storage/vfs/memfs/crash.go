@@ -36,19 +36,24 @@ func (m *FS) Crash(rng *rand.Rand) *FS {
 	}
 	left := New(m.rng)
 	left.capacity = m.capacity
-	left.root = left.crashDir(m.root.dir, view, rng)
+	left.root = left.crashDir(m.root.dir, view, map[*node]*node{}, rng)
 	return left
 }
 
-func (m *FS) crashDir(d *directory, view func(*directory) map[string]*node, rng *rand.Rand) *node {
+// crashDir copies a directory. files has the copy of each file so far, so that its links stay one file.
+func (m *FS) crashDir(d *directory, view func(*directory) map[string]*node, files map[*node]*node, rng *rand.Rand) *node {
 	kept, left := view(d), newDir()
 	for _, name := range slices.Sorted(maps.Keys(kept)) {
 		n := kept[name]
 		if n.dir != nil {
-			left.dir.entries[name] = m.crashDir(n.dir, view, rng)
+			left.dir.entries[name] = m.crashDir(n.dir, view, files, rng)
 			continue
 		}
-		now := &node{file: n.file.crash(rng), links: 1}
+		if files[n] == nil {
+			files[n] = &node{file: n.file.crash(rng)}
+		}
+		now := files[n]
+		now.links++
 		left.dir.entries[name] = now
 		m.recount(now)
 	}

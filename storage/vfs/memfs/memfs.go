@@ -245,6 +245,29 @@ func (m *FS) Rename(oldName, newName string) error {
 	return nil
 }
 
+// Link gives a file a second name. Like any name, that is durable after SyncDir of its parent, which does not
+// flush the file.
+func (m *FS) Link(oldName, newName string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n, err := m.lookup("link", oldName)
+	if err != nil {
+		return err
+	}
+	if n.file == nil {
+		return fail("link", oldName, errIsDir)
+	}
+	dir, base, err := m.parent("link", newName)
+	if err != nil {
+		return err
+	}
+	if _, ok := dir.entries[base]; ok {
+		return fail("link", newName, vfs.ErrExist)
+	}
+	m.change(entry{dir, base, n})
+	return nil
+}
+
 // MkdirAll makes dir and its missing parents.
 func (m *FS) MkdirAll(dir string) error {
 	m.mu.Lock()
