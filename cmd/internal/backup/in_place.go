@@ -32,11 +32,10 @@ func RestoreInPlace(
 		return err
 	}
 	// No node has run without an identity file, so this is at most the catalog of an interrupted call.
-	controlDir := filepath.Join(dir, controlName)
-	if err := disk.RemoveAll(fsys, controlDir); err != nil {
+	if err := disk.RemoveAll(fsys, filepath.Join(dir, controlName)); err != nil {
 		return err
 	}
-	if err := plan.WriteCatalog(ctx, controlDir, ""); err != nil {
+	if err := writeNodeCatalog(ctx, plan, fsys, dir); err != nil {
 		return err
 	}
 	if _, err := fsys.Stat(node.DefaultTierDir(dir)); err == nil || anyTiered(logs) {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
 	"margay.dev/node"
 	"margay.dev/storage"
@@ -144,7 +145,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 
 // completeNode adds the catalog to a single node's directory, and its default store if it uses that.
 func (b *Backup) completeNode(ctx context.Context, plan *controlplane.RestorePlan, to *Target, d *storage.Dir, p *Progress) error {
-	if err := plan.WriteCatalog(ctx, filepath.Join(d.Path(), controlName), ""); err != nil {
+	if err := writeNodeCatalog(ctx, plan, d.FS(), d.Path()); err != nil {
 		return err
 	}
 	if to.Store != nil || !b.Tiered() {
@@ -161,6 +162,11 @@ func (b *Backup) completeNode(ctx context.Context, plan *controlplane.RestorePla
 		to.warn("tier.url is not set, so the objects of tiered streams are in %s: start the node without tier.url too.", node.DefaultTierDir(to.Dir))
 	}
 	return tier.Claim(ctx, tier.Private(store), ownerOf(plan, to))
+}
+
+// writeNodeCatalog durably creates the catalog and the CA in a single node's directory.
+func writeNodeCatalog(ctx context.Context, plan *controlplane.RestorePlan, fsys vfs.FS, dir string) error {
+	return disk.WriteWithOS(fsys, filepath.Join(dir, controlName), func(osDir string) error { return plan.WriteCatalog(ctx, osDir, "") })
 }
 
 // restoreBroker creates a broker's data directory. It calls complete before the directory becomes valid.
@@ -215,7 +221,7 @@ func (b *Backup) restoreShard(
 	ctx context.Context, d *storage.Dir, ref control.ShardRef, files []file, p *Progress,
 ) error {
 	w := &fileWriter{fsys: d.FS(), dir: d.ShardDir(ref.Log, ref.Shard)}
-	err := vfs.MakeDir(d.FS(), d.Path(), w.dir)
+	err := d.FS().MkdirAll(w.dir)
 	for i := 0; i < len(files) && err == nil; i++ {
 		err = files[i].read(ctx, b.fsys, shardDir(b.dir, ref), func(data []byte) error {
 			p.Bytes.Add(int64(len(data)))
@@ -225,7 +231,7 @@ func (b *Backup) restoreShard(
 	if err := errors.Join(err, w.close()); err != nil {
 		return err
 	}
-	// Opening the log builds its indexes, and shows that this release can read it.
+	// Opening the log flushes the names of its directories, builds its indexes, and shows that this release can read it.
 	log, _, err := storage.Open(storage.Options{FS: d.FS(), Dir: w.dir, ID: ref.Log, Shard: ref.Shard}, nil)
 	if errors.Is(err, storage.ErrNotExist) { // it ended within its first checkpoint
 		return nil

@@ -68,7 +68,7 @@ func Take(ctx context.Context, from *copies.Client, fsys vfs.FS, dir string, o O
 		}
 	}
 	logs = slices.DeleteFunc(logs, func(l control.Log) bool { return slices.Contains(o.Exclude, l.FullName()) })
-	if err := disk.MkdirAll(fsys, dir); err != nil {
+	if err := disk.MakeRoot(fsys, dir); err != nil {
 		return nil, err
 	}
 	shards := filepath.Join(dir, "shards")
@@ -231,5 +231,5 @@ func (t *taking) finish(ctx context.Context) error {
 			}
 		}
 	}
-	return errors.Join(t.manifest.write(t.fsys, t.dir), t.fsys.SyncDir(filepath.Join(t.dir, "..")))
+	return t.manifest.write(t.fsys, t.dir)
 }

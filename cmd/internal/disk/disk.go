@@ -3,13 +3,14 @@
 // Package disk has the file operations that a standby, a promotion, a backup and a restore add to
 // [vfs.FS]. Programs pass [OS]. Tests pass a file system whose power they can cut.
 //
-// The files that this package creates are for their owner alone. No function flushes a directory, except
-// [Flush].
+// The files that this package creates are for their owner alone. A function flushes only what its
+// comment says.
 package disk
 
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"math"
 	"path/filepath"
 	"syscall"
@@ -25,6 +26,21 @@ type Linker interface {
 	// Link gives a file a second name, which is durable after SyncDir of its parent. It fails if newName
 	// exists.
 	Link(oldName, newName string) error
+}
+
+// Importer is a simulated file system that can take over files of the real one.
+type Importer interface {
+	// Import calls write with a new directory of the operating system, and durably copies that to dir.
+	Import(dir string, write func(osDir string) error) error
+}
+
+// WriteWithOS has code that cannot use a [vfs.FS] create dir, such as the catalog's database, which maps its
+// file. write must flush what it creates. Unless fsys is an [Importer], write gets dir itself.
+func WriteWithOS(fsys vfs.FS, dir string, write func(osDir string) error) error {
+	if importer, ok := fsys.(Importer); ok {
+		return importer.Import(dir, write)
+	}
+	return write(dir)
 }
 
 // IsFull reports whether an error of this package or of vfs means that the disk or a quota is full.
@@ -80,6 +96,37 @@ func Flush(fsys vfs.FS, name string) error {
 		return err
 	}
 	return errors.Join(f.Sync(), f.Close())
+}
+
+// MakeRoot is like [MkdirAll], and makes dir durable in its parent, with any parents that it creates. It
+// skips a parent that this user may not read.
+func MakeRoot(fsys vfs.FS, dir string) error {
+	parents := []string{filepath.Join(dir, "..")}
+	for last := parents[0]; !Exists(fsys, last) && last != filepath.Dir(last); {
+		last = filepath.Dir(last)
+		parents = append(parents, last)
+	}
+	if err := MkdirAll(fsys, dir); err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		if err := fsys.SyncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveDurably is like [RemoveAll], and flushes the parent, unless that is missing too. It flushes even if
+// the name is missing, because a killed process may have removed it.
+func RemoveDurably(fsys vfs.FS, name string) error {
+	if err := RemoveAll(fsys, name); err != nil {
+		return err
+	}
+	if err := fsys.SyncDir(filepath.Dir(name)); !errors.Is(err, vfs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // Truncate sets a file's size, and flushes it.

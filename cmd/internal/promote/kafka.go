@@ -100,7 +100,7 @@ func (p *promotion) readPartitions(ctx context.Context) (map[control.ShardRef]*r
 	return partitions, err
 }
 
-// withLog opens a shard's log, unless it has none. replay may be nil.
+// withLog opens a shard's log, unless it has none, and flushes what use appends. replay may be nil.
 func (p *promotion) withLog(ref control.ShardRef, replay func(batch.Batch) error, use func(*storage.Disk) error) error {
 	dir := filepath.Join(p.dir, "shards", ref.Log.String(), fmt.Sprint(ref.Shard))
 	log, _, err := storage.Open(storage.Options{FS: p.fsys, Dir: dir, ID: ref.Log, Shard: ref.Shard}, replay)
@@ -146,10 +146,6 @@ func (p *promotion) appendTo(ref control.ShardRef, batches []batch.Batch) error 
 			next.Sequence++
 			next.BaseOffset = b.NextOffset()
 		}
-		if err := log.Append(batches...); err != nil {
-			return err
-		}
-		_, err := log.Flush()
-		return err
+		return log.Append(batches...)
 	})
 }

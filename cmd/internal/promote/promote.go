@@ -96,12 +96,17 @@ func finished(fsys vfs.FS, dir string) (*Report, error) {
 	case err != nil:
 		return nil, err
 	}
+	// A killed run may not have flushed the identity file. Until that is durable, only the standby's own
+	// files let the promotion be repeated.
+	if err := fsys.SyncDir(dir); err != nil {
+		return nil, err
+	}
 	r.Repeated = true
 	return r, removeStandby(fsys, dir)
 }
 
 func removeStandby(fsys vfs.FS, dir string) error {
-	return errors.Join(disk.RemoveAll(fsys, filepath.Join(dir, "standby")), fsys.SyncDir(dir))
+	return disk.RemoveDurably(fsys, filepath.Join(dir, "standby"))
 }
 
 // check refuses what the options do not permit. It returns the CA of [Options.Certs], if that is set.

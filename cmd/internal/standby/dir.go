@@ -104,10 +104,10 @@ func (r root) checkUsable() error {
 
 // create makes the directories that are missing. Only their owner may read the catalog's secrets.
 func (r root) create() error {
-	if err := errors.Join(disk.MkdirAll(r.fsys, r.own("")), disk.MkdirAll(r.fsys, r.path("shards"))); err != nil {
+	if err := disk.MakeRoot(r.fsys, r.dir); err != nil {
 		return err
 	}
-	if err := r.fsys.SyncDir(r.path("..")); err != nil && !errors.Is(err, fs.ErrPermission) {
+	if err := errors.Join(disk.MkdirAll(r.fsys, r.own("")), disk.MkdirAll(r.fsys, r.path("shards"))); err != nil {
 		return err
 	}
 	return r.fsys.SyncDir(r.dir)
@@ -143,11 +143,23 @@ func lock(r root) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.flushLedger(); err != nil {
+		return nil, errors.Join(err, held.Close())
+	}
 	d := &Dir{root: r, lock: held}
 	if d.ledger, d.catalog, err = r.load(); err != nil {
 		return nil, errors.Join(err, held.Close())
 	}
 	return d, nil
+}
+
+// flushLedger makes durable what a killed process has written to the ledger. The holder of the lock deletes
+// what the ledger does not name, so a power cut must not bring back an earlier one.
+func (r root) flushLedger() error {
+	if !disk.Exists(r.fsys, r.own(ledgerName)) {
+		return nil
+	}
+	return errors.Join(disk.Flush(r.fsys, r.own(ledgerName)), r.fsys.SyncDir(r.own("")))
 }
 
 // load reads the ledger and the catalog. Both are empty in a new directory.
@@ -192,6 +204,10 @@ func (d *Dir) Settle() error {
 	for ref := range d.catalog.shards { // a new shard may have files and no record yet
 		d.ledger.shards[ref] = d.ledger.record(ref)
 	}
+	d.ledger.Settling = true
+	if err := d.saveLedger(); err != nil { // before any file that it names is cut
+		return err
+	}
 	lost := d.root.lost()
 	for ref, r := range d.ledger.shards {
 		if err := d.saveUnfinished(&r, lost); err != nil {
@@ -199,9 +215,6 @@ func (d *Dir) Settle() error {
 		}
 		r.Written = nil
 		d.ledger.shards[ref] = r
-	}
-	if err := d.saveLedger(); err != nil { // before any file that it names is removed
-		return err
 	}
 	for ref, r := range d.ledger.shards {
 		if r.Damaged {
@@ -218,6 +231,7 @@ func (d *Dir) Settle() error {
 			return err
 		}
 	}
+	d.ledger.Settling = false
 	return d.saveLedger()
 }
 

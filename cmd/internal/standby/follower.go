@@ -161,12 +161,16 @@ func (f *follower) load() error {
 		if r.AsOf > now {
 			r.AsOf = 0
 		}
+		if f.ledger.Settling { // a promotion was interrupted, so copying resumes at the complete range
+			r.Written = nil
+		}
 		s, err := f.loadShard(r)
 		if err != nil {
 			return err
 		}
 		f.ledger.shards[ref] = s.record()
 	}
+	f.ledger.Settling = false
 	if err := f.listShards(f.catalogAsOf); err != nil {
 		return err
 	}

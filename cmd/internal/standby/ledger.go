@@ -65,7 +65,8 @@ type header struct {
 	Verified    int64            `json:"verified,omitempty"` // when the last finished verification began
 	Name        string           `json:"name,omitempty"`     // under which the standby last reported
 	Running     bool             `json:"running,omitempty"`
-	Full        bool             `json:"full,omitempty"` // some shards wait for disk space
+	Full        bool             `json:"full,omitempty"`     // some shards wait for disk space
+	Settling    bool             `json:"settling,omitempty"` // [Dir.Settle] may have moved parts of each record's Written
 	Problem     string           `json:"problem,omitempty"`
 }
 

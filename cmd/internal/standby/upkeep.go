@@ -60,7 +60,7 @@ func (r root) request(name string, refs []control.ShardRef) error {
 	if err := errors.Join(disk.WriteUnflushed(r.fsys, temp, text), disk.MakePublic(r.fsys, temp), disk.Flush(r.fsys, temp)); err != nil {
 		return err
 	}
-	return r.fsys.Rename(temp, r.own(name))
+	return errors.Join(r.fsys.Rename(temp, r.own(name)), r.fsys.SyncDir(r.own("")))
 }
 
 // takeResync consumes the operator's request, so that it cannot apply to a later divergence.
@@ -152,8 +152,11 @@ func (f *follower) setAside(shards []*shard) error {
 // move durably moves a directory of files, if it exists. The store may be on another file system.
 func (r root) move(from, to string) error {
 	names, err := disk.List(r.fsys, from)
-	if err != nil || len(names) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(names) == 0 { // an interrupted call may have left the directory, which a node would report
+		return disk.RemoveDurably(r.fsys, from)
 	}
 	if err := r.makeDir(to); err != nil {
 		return err
@@ -166,7 +169,7 @@ func (r root) move(from, to string) error {
 	if err := disk.Flush(r.fsys, to); err != nil {
 		return err
 	}
-	return errors.Join(disk.RemoveAll(r.fsys, from), disk.Flush(r.fsys, filepath.Dir(from)))
+	return disk.RemoveDurably(r.fsys, from)
 }
 
 func (f *follower) forget(s *shard) {
@@ -210,7 +213,7 @@ func (f *follower) purge() error {
 	for id := range expired {
 		ref := control.ShardRef{Log: id}
 		segments, objects := filepath.Dir(f.root.shard(ref)), filepath.Dir(f.root.objects(ref))
-		if err := errors.Join(disk.RemoveAll(f.root.fsys, segments), disk.RemoveAll(f.root.fsys, objects)); err != nil {
+		if err := errors.Join(disk.RemoveDurably(f.root.fsys, segments), disk.RemoveDurably(f.root.fsys, objects)); err != nil {
 			return err
 		}
 	}
