@@ -26,6 +26,8 @@ type Tier struct {
 	Addressing string
 	// Encryption is sent with each upload: AES256, aws:kms or aws:kms:dsse. KMSKeyID may name the KMS key.
 	Encryption, KMSKeyID string
+	// Lifecycle is "check", the default, or "ignore". The check refuses uploads that a rule would delete.
+	Lifecycle string
 
 	// AccessKeyID and SecretAccessKey are a fixed key.
 	AccessKeyID, SecretAccessKey string

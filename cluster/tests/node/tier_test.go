@@ -7,6 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +22,7 @@ import (
 	"margay.dev/node"
 	"margay.dev/node/s3test"
 	"margay.dev/storage/tier"
+	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
@@ -126,10 +131,24 @@ func TestSingleNodeTiersToS3(t *testing.T) {
 		t.Skip("SeaweedFS takes 17 s to start")
 	}
 	server := s3test.Start(t)
+	target, err := url.Parse(server.Endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// As for a key from before the brokers read a bucket's rules.
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	withoutRules := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("lifecycle") {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(withoutRules.Close)
 	start := func() *margaytest.Node {
 		return margaytest.Start(t, margaytest.With(func(c *node.Config) {
 			c.Tier = node.Tier{
-				URL: "s3://" + server.Bucket + "/prod", Endpoint: server.Endpoint,
+				URL: "s3://" + server.Bucket + "/prod", Endpoint: withoutRules.URL,
 				AccessKeyID: server.AccessKeyID, SecretAccessKey: server.SecretAccessKey,
 			}
 		}))
@@ -140,6 +159,9 @@ func TestSingleNodeTiersToS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	outgrowDisk(t, n)
+	await.True(t, "the warning of unchecked rules", func() bool {
+		return strings.Contains(fmt.Sprint(statusOf(t, n).Warnings), "are unchecked")
+	})
 	wantRefusal(t, createTiered(t, start()), statusOf(t, n).Cluster)
 }
 

@@ -22,6 +22,7 @@ type Tier struct {
 	Addressing string `yaml:"addressing" unset:"virtual for Amazon, Google and Alibaba, otherwise path" doc:"Where requests name the bucket: path for HOST/BUCKET, or virtual for BUCKET.HOST"`
 	Encryption string `yaml:"encryption" unset:"the bucket's default" doc:"Server-side encryption that each upload asks for: AES256, aws:kms or aws:kms:dsse"`
 	KMSKeyID   string `yaml:"kms_key_id" unset:"the server's choice" doc:"KMS key of that encryption"`
+	Lifecycle  string `yaml:"lifecycle" unset:"check" doc:"With check, uploads fail if a lifecycle rule of the bucket would delete them. With ignore, you vouch that no rule does"`
 
 	AccessKeyID          string `yaml:"access_key_id" unset:"none" doc:"Id of a fixed key. S3 needs exactly one of this, credentials_file, web_identity_token_file, instance_role_endpoint and container_role_endpoint"`
 	SecretAccessKey      string `yaml:"secret_access_key" unset:"none" secret:"true" doc:"Secret of that key"`
@@ -42,7 +43,7 @@ func (t *Tier) Node() node.Tier {
 		AccessKeyID: t.AccessKeyID, SecretAccessKey: t.SecretAccessKey, CredentialsFile: t.CredentialsFile,
 		WebIdentityTokenFile: t.WebIdentityTokenFile, RoleARN: t.RoleARN, STSEndpoint: t.STSEndpoint,
 		InstanceRoleEndpoint: t.InstanceRoleEndpoint, ContainerRoleEndpoint: t.ContainerRoleEndpoint, ContainerTokenFile: t.ContainerTokenFile,
-		Addressing: t.Addressing, Encryption: t.Encryption, KMSKeyID: t.KMSKeyID,
+		Addressing: t.Addressing, Encryption: t.Encryption, KMSKeyID: t.KMSKeyID, Lifecycle: t.Lifecycle,
 	}
 }
 

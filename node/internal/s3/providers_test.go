@@ -64,7 +64,11 @@ func TestRequestsGoToTheEndpoint(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) { // so that both signatures have the same time
 			s := openInMemory(t, c.host, c.cfg, func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Host+r.URL.Path != c.want || r.Host != r.URL.Host {
+				want := c.want
+				if r.URL.Query().Has("lifecycle") {
+					want = strings.TrimSuffix(want, "x")
+				}
+				if r.URL.Host+r.URL.Path != want || r.Host != r.URL.Host {
 					t.Errorf("got %s with the host %s, want %s", r.URL, r.Host, c.want)
 				}
 				signed := signer.SignV4(*r.Clone(t.Context()), "id", "secret", "", cmp.Or(c.cfg.Region, "eu-west-1"))

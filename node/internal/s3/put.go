@@ -21,23 +21,36 @@ import (
 // Put implements [tier.Store]. The server compares the body with sum. If body is no [io.Seeker], Put makes
 // one attempt. If a lifecycle rule will delete the object, the error matches [tier.ErrExpiring].
 func (s *Store) Put(ctx context.Context, name string, body io.Reader, size int64, sum tier.MD5) error {
-	if err := s.put(ctx, s.prefix+name, body, size, sum); err != nil {
+	if err := s.put(ctx, tier.Object{Name: name, Size: size}, body, sum); err != nil {
 		return fmt.Errorf("put %s in %s: %w", name, s, err)
 	}
 	return nil
 }
 
-func (s *Store) put(ctx context.Context, key string, body io.Reader, size int64, sum tier.MD5) error {
+func (s *Store) put(ctx context.Context, o tier.Object, body io.Reader, sum tier.MD5) error {
 	if err := s.keys.await(ctx); err != nil {
 		return err
 	}
+	// Before the upload too, because SeaweedFS fixes an object's expiry when it stores it.
+	if err := s.checkExpiry(ctx, o, nil); err != nil {
+		return err
+	}
+	header, err := s.upload(ctx, s.prefix+o.Name, body, o.Size, sum)
+	if err != nil {
+		return err
+	}
+	return s.checkExpiry(ctx, o, header)
+}
+
+// upload returns the header of the successful response.
+func (s *Store) upload(ctx context.Context, key string, body io.Reader, size int64, sum tier.MD5) (header http.Header, err error) {
 	attempts := 1
 	seeker, repeatable := body.(io.Seeker)
 	if repeatable {
 		attempts = maxAttempts
 	}
 	rest := &io.LimitedReader{R: body, N: size}
-	return retry(ctx, attempts, func(ctx context.Context, a *attempt) error {
+	err = retry(ctx, attempts, func(ctx context.Context, a *attempt) error {
 		if read := size - rest.N; read > 0 {
 			if _, err := seeker.Seek(-read, io.SeekCurrent); err != nil {
 				return err
@@ -50,11 +63,10 @@ func (s *Store) put(ctx context.Context, key string, body io.Reader, size int64,
 		if err != nil {
 			return s.explain(err)
 		}
-		if err := expiryOf(a.header); err != nil {
-			return err
-		}
+		header = a.header
 		return s.confirm(ctx, a, info, sum)
 	})
+	return header, err
 }
 
 func (s *Store) putOptions() minio.PutObjectOptions {

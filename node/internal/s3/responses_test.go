@@ -39,6 +39,8 @@ func sound(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
 	case r.Method == http.MethodDelete:
 		w.WriteHeader(http.StatusNoContent)
+	case r.URL.Query().Has("lifecycle"):
+		sendError(w, http.StatusNotFound, "NoSuchLifecycleConfiguration")
 	case r.URL.Query().Has("list-type"):
 		page := r.URL.Query().Get("continuation-token") + "x"
 		fmt.Fprintf(w, `<ListBucketResult><Contents><Key>a/%s</Key></Contents><IsTruncated>%t</IsTruncated>
@@ -181,7 +183,7 @@ func TestSlowUploadReportsItsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		data := strings.Repeat("x", 1<<20)
 		sum := md5.Sum([]byte(data))
-		s := openInMemory(t, "store.test", Config{}, func(w http.ResponseWriter, r *http.Request) {
+		s := openInMemory(t, "store.test", Config{Lifecycle: IgnoreLifecycle}, func(w http.ResponseWriter, r *http.Request) {
 			for err := error(nil); err == nil; _, err = io.CopyN(io.Discard, r.Body, wait.Step) {
 				time.Sleep(time.Second)
 			}

@@ -37,6 +37,9 @@ type attempt struct {
 
 type attemptKey struct{}
 
+// documentKey may hold a *[]byte in a request's context. It receives the body of a response with status 200.
+type documentKey struct{}
+
 // retry is the policy of every request. It repeats try after a network error, a silence or an overloaded
 // server. If it runs out of attempts or time, the error matches [tier.ErrUnavailable].
 func retry(ctx context.Context, attempts int, try func(context.Context, *attempt) error) error {
@@ -90,6 +93,9 @@ func (t retrier) sendBuffered(r *http.Request, a *attempt) (_ *http.Response, er
 	}
 	if a.transient {
 		return nil, fmt.Errorf("%s responded with status %d: %.200q", r.URL.Host, response.StatusCode, body)
+	}
+	if document, wanted := r.Context().Value(documentKey{}).(*[]byte); wanted && response.StatusCode == http.StatusOK {
+		*document = body
 	}
 	response.Body = io.NopCloser(bytes.NewReader(body))
 	return response, nil

@@ -37,19 +37,25 @@ type Config struct {
 	CA       string // file with the certificates that verify the endpoints; default the system's
 
 	// Addressing is [PathStyle] or [VirtualHost]. By default, only well-known endpoints get virtual hosts.
-	Addressing  string
+	Addressing string
+	// Lifecycle is [CheckLifecycle], the default, or [IgnoreLifecycle].
+	Lifecycle string
+
 	Encryption  Encryption
 	Credentials Credentials
 }
 
 // Store implements [tier.Store].
 type Store struct {
-	cfg         Config
-	prefix      string // the start of every key; empty, or ends with a slash
-	core        *minio.Core
-	keys        *keyring
-	transport   http.RoundTripper
-	ownerExpiry atomic.Pointer[error] // the result of [Store.Expiry]
+	cfg       Config
+	prefix    string // the start of every key; empty, or ends with a slash
+	core      *minio.Core
+	keys      *keyring
+	transport http.RoundTripper
+
+	reading     atomic.Pointer[reading] // the latest attempt to read the lifecycle rules; never nil
+	readingTurn chan struct{}           // capacity 1; held during an attempt
+	ownerExpiry atomic.Pointer[error]   // the result of [Store.Expiry]
 }
 
 // Open returns a store. It sends no request.
@@ -68,6 +74,8 @@ func Open(cfg Config) (*Store, error) {
 // open prepares a store that sends all requests through transport, including those for keys.
 func (s *Store) open(transport http.RoundTripper) (err error) {
 	s.transport = transport
+	s.reading.Store(new(reading))
+	s.readingTurn = make(chan struct{}, 1)
 	if s.cfg.Prefix != "" {
 		s.prefix = s.cfg.Prefix + "/"
 	}
@@ -129,7 +137,7 @@ func (s *Store) Get(ctx context.Context, name string, offset, length int64) ([]b
 		return nil, fmt.Errorf("get %s from %s: %w", name, s, err)
 	}
 	if name == tier.OwnerName {
-		s.ownerExpiry.Store(new(expiryOf(header)))
+		s.noteOwner(ctx, len(data), header)
 	}
 	return data, nil
 }
@@ -144,33 +152,12 @@ func (s *Store) Verify(ctx context.Context, o tier.Object) error {
 	case strings.Contains(header.Get("X-Amz-Restore"), "expiry-date"):
 		err = fmt.Errorf("%w, and is restored only for a time", tier.ErrArchived)
 	default:
-		err = expiryOf(header)
+		err = s.checkExpiry(ctx, o, header)
 	}
 	if err != nil {
 		return fmt.Errorf("verify %s in %s: %w", o.Name, s, err)
 	}
 	return nil
-}
-
-// Expiry returns an error if the latest read of the store's owner showed a rule that deletes objects. It
-// sends no request. Such a rule fails no read, because the records must stay readable.
-func (s *Store) Expiry() error {
-	if err := s.ownerExpiry.Load(); err != nil && *err != nil {
-		return fmt.Errorf("keep %s in %s: %w", tier.OwnerName, s, *err)
-	}
-	return nil
-}
-
-// expiryOf returns an error if a response announces the deletion of its object.
-func expiryOf(header http.Header) error {
-	rule := header.Get("X-Amz-Expiration")
-	if !strings.Contains(rule, "expiry-date") { // a directory bucket sends "NotImplemented"
-		rule = header.Get("X-Goog-Expiration")
-	}
-	if rule == "" {
-		return nil
-	}
-	return fmt.Errorf("%w (%#.200q): remove the rule from the bucket, and limit streams with --max-age", tier.ErrExpiring, rule)
 }
 
 func (s *Store) get(ctx context.Context, name string, offset, length int64) (data []byte, header http.Header, err error) {

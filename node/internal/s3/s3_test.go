@@ -67,6 +67,7 @@ func TestOnSeaweedFS(t *testing.T) {
 			}
 		}
 	})
+	t.Run("LifecycleRuleIsFound", func(t *testing.T) { testRuleOnSeaweedFS(t, server) })
 	t.Run("WrongSettingsAreNamed", func(t *testing.T) {
 		for want, cfg := range map[string]Config{
 			`bucket "absent"`:          {Bucket: "absent", Credentials: key},

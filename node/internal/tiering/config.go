@@ -34,6 +34,7 @@ type Config struct {
 	CA                   string
 	Addressing           string
 	Encryption, KMSKeyID string
+	Lifecycle            string
 
 	AccessKeyID, SecretAccessKey               string
 	CredentialsFile                            string
@@ -100,8 +101,8 @@ func (t *Config) parse() (dir string, bucket *s3.Config, _ error) {
 	default:
 		dir = path.Clean(u.Path)
 	}
-	if t.Endpoint+t.Region+t.CA+t.Addressing+t.Encryption+t.KMSKeyID != "" || t.credentials() != (s3.Credentials{}) {
-		return "", nil, errors.New("tier.endpoint, tier.region, tier.ca, tier.addressing, encryption and credentials " +
+	if t.Endpoint+t.Region+t.CA+t.Addressing+t.Encryption+t.KMSKeyID+t.Lifecycle != "" || t.credentials() != (s3.Credentials{}) {
+		return "", nil, errors.New("tier.endpoint, tier.region, tier.ca, tier.addressing, tier.lifecycle, encryption and credentials " +
 			"apply only if tier.url begins with s3://")
 	}
 	return dir, nil, nil
@@ -115,6 +116,7 @@ func (t *Config) parseS3(u *url.URL) (*s3.Config, error) {
 		CA:          t.CA,
 		Credentials: t.credentials(),
 		Addressing:  t.Addressing,
+		Lifecycle:   t.Lifecycle,
 		Encryption:  s3.Encryption{Algorithm: t.Encryption, KMSKeyID: t.KMSKeyID},
 	}
 	faults := []error{cfg.Credentials.Validate()}
@@ -123,6 +125,9 @@ func (t *Config) parseS3(u *url.URL) (*s3.Config, error) {
 	}
 	if cfg.Prefix == "." || cfg.Prefix != "" && !fs.ValidPath(cfg.Prefix) {
 		faults = append(faults, fmt.Errorf("tier.url: the prefix %.100q has an empty or relative part", cfg.Prefix))
+	}
+	if t.Lifecycle != "" && t.Lifecycle != s3.CheckLifecycle && t.Lifecycle != s3.IgnoreLifecycle {
+		faults = append(faults, errors.New("tier.lifecycle must be check or ignore"))
 	}
 	var err error
 	cfg.Endpoint, err = parseEndpoint("tier.endpoint", t.Endpoint, "https://s3.eu-west-1.amazonaws.com")

@@ -199,6 +199,11 @@ func (t *Tier) AddStatus(s *control.Status, maxWarnings int) {
 		check.Reason = err.Error()
 	}
 	s.Checks = append(s.Checks, check)
+	if store, ok := t.store.(interface{ Warning() string }); ok && len(s.Warnings) < maxWarnings {
+		if reason := store.Warning(); reason != "" {
+			s.Warnings = append(s.Warnings, control.StatusWarning{Name: control.WarningTier, Reason: reason})
+		}
+	}
 	for _, w := range stats.Warnings[:min(len(stats.Warnings), maxWarnings-len(s.Warnings))] {
 		s.Warnings = append(s.Warnings, control.StatusWarning{
 			Name:   control.WarningTier,
