@@ -73,7 +73,8 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 				"want", cfg.SocketBuffer, "cause", err)
 		}
 	}
-	transport := cfg.transport(pc)
+	transport, stray := cfg.transport(pc), make(strays, 1)
+	transport.Tracer = stray
 	release := func() error {
 		err := closeTransport(transport)
 		if own {
@@ -87,7 +88,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 		_ = release() // the dial error is more useful
 		return nil, err
 	}
-	return newQUICConn(qc, pc, cfg, release), nil
+	return newQUICConn(qc, pc, cfg, stray, release), nil
 }
 
 func splitAddress(addr string) (string, uint16, error) {

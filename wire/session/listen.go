@@ -136,7 +136,7 @@ func (l *quicListener) Accept(ctx context.Context) (Conn, error) {
 	if err != nil {
 		return nil, convert("accept", err)
 	}
-	c := newQUICConn(qc, l.transport.Conn, l.cfg, nil)
+	c := newQUICConn(qc, l.transport.Conn, l.cfg, nil, nil)
 	c.release = func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -69,9 +69,9 @@ type quicConn struct {
 	ended    chan struct{}
 }
 
-func newQUICConn(conn *quic.Conn, pc net.PacketConn, cfg Config, release func() error) *quicConn {
+func newQUICConn(conn *quic.Conn, pc net.PacketConn, cfg Config, stray strays, release func() error) *quicConn {
 	c := &quicConn{conn: conn, release: release, ended: make(chan struct{})}
-	c.shared = newShared(cfg, quicLink{conn})
+	c.shared = newShared(cfg, quicLink{conn, stray})
 	_, discovers := pc.(syscall.Conn) // MTU discovery needs a real socket
 	c.path = &pathMonitor{conn: conn, stats: cfg.Stats, detect: discovers}
 	cfg.Stats.OpenConns.Add(1)
@@ -139,7 +139,10 @@ func (c *quicConn) Err() error {
 func (c *quicConn) RemoteAddr() net.Addr { return c.conn.RemoteAddr() }
 func (c *quicConn) LocalAddr() net.Addr  { return c.conn.LocalAddr() }
 
-type quicLink struct{ conn *quic.Conn }
+type quicLink struct {
+	conn   *quic.Conn
+	strays strays // nil for an accepted connection
+}
 
 func (l quicLink) abort(why code.Code, msg string) {
 	_ = l.conn.CloseWithError(quic.ApplicationErrorCode(why), msg) // always nil

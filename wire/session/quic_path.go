@@ -71,7 +71,7 @@ func (m *pathMonitor) check() {
 	m.mu.Unlock()
 	switch {
 	case blackHole:
-		quicLink{m.conn}.abort(code.Unavailable, ErrPathNarrowed.Error())
+		quicLink{conn: m.conn}.abort(code.Unavailable, ErrPathNarrowed.Error())
 	case active:
 		m.arm()
 	}

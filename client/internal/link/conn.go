@@ -185,6 +185,15 @@ func (c *Conn) serve(done context.Context) {
 		defer cancel()
 		c.ping(ctx)
 	})
+	wg.Go(func() {
+		if !c.awaitReplacement(ctx) {
+			return
+		}
+		c.Drop(code.Unavailable, "another server has taken over the broker's address")
+		if replaced := c.link.cfg.Replaced; replaced != nil {
+			replaced()
+		}
+	})
 	why := code.New(code.Unavailable, "the client is done with the connection")
 	select {
 	case <-ctx.Done():

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
+)
+
+// A restarted broker ends its earlier QUIC connections with a stateless reset. A promoted or restored node
+// that takes over the address sends one too, but has another key, so the reset arrives as a stray packet.
+// The client then collects the proof itself:
+//
+//  1. It pings, and waits for any packet of the connection.
+//  2. It dials the address, which verifies the server's certificate.
+//  3. If that succeeds and the connection still has received nothing, the broker has been replaced.
+//
+// Silence alone would not do. A connection must outlast a short partition or a frozen broker, because
+// claims and last wills end with it.
+
+const (
+	// ackPatience is the wait of step 1, in addition to round trips. It exceeds QUIC's delay of an ack.
+	ackPatience = 100 * time.Millisecond
+	// strayPause limits the dials that forged packets can cause.
+	strayPause = time.Second
+)
+
+// awaitReplacement returns true once another server has the broker's address, or false when ctx ends.
+func (c *Conn) awaitReplacement(ctx context.Context) bool {
+	for {
+		select {
+		case <-c.control.Strays():
+		case <-ctx.Done():
+			return false
+		}
+		silent := c.probe(ctx, ackPatience)
+		if silent() && c.acceptsDials(ctx) && silent() {
+			return true
+		}
+		if !wait.Sleep(ctx, strayPause) {
+			return false
+		}
+	}
+}
+
+// probe pings, and waits for patience and two round trips. The returned function reports whether the
+// connection has received no packet since. Over TLS it reports false.
+func (c *Conn) probe(ctx context.Context, patience time.Duration) (silent func() bool) {
+	before, counted := c.control.PacketsReceived()
+	c.reply(corrPing, &wire.Ping{})
+	waited := wait.Sleep(ctx, patience+2*c.RoundTrip())
+	return func() bool {
+		now, _ := c.control.PacketsReceived()
+		return counted && waited && now == before
+	}
+}
+
+// acceptsDials reports whether a trusted server completes a handshake at the connection's address.
+func (c *Conn) acceptsDials(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, patientTimeout)
+	defer cancel()
+	other, err := c.link.cfg.Dial(ctx, c.Address, 0)
+	if err != nil {
+		return false
+	}
+	_ = other.Close(code.Closed, "the connection is no longer needed") // nothing was sent
+	return true
+}
+
+// DropIfSilent pings, and drops a QUIC connection that then receives no packet within patience and two
+// round trips.
+func (c *Conn) DropIfSilent(ctx context.Context, patience time.Duration) {
+	if silent := c.probe(ctx, patience); silent() {
+		c.Drop(code.Unavailable, "the broker is silent, and another has been replaced")
+	}
+}
