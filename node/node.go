@@ -110,6 +110,8 @@ type Info struct {
 	Context control.Context // the node's addresses and CA, with an API key
 	Member  string          // the node's name if it is in a cluster of joined nodes
 	Fresh   bool            // the data directory was new
+	// Identity tells the node's cluster from others, and from its restored or promoted copies.
+	Identity control.ClusterIdentity
 	// Issue signs a token with the node's key.
 	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
 	// ReloadCertificates reads the server's certificate again and reports whether it changed.

@@ -63,6 +63,9 @@ type Config struct {
 	// CA returns the PEM certificates that each token lists, or "". It may be nil.
 	CA func() string
 
+	// Identity returns the cluster's identity. If it is nil, there is no operation to ask.
+	Identity func() control.ClusterIdentity
+
 	Gateways []string // URLs for [control.GatewaysHeader]; if empty, the header is omitted
 }
 
@@ -91,6 +94,9 @@ func New(cfg Config) (*API, error) {
 	a.huma = humachi.New(a.router, a.config())
 	a.huma.UseMiddleware(a.audit, a.authenticate, a.prepare)
 	a.registerTokens()
+	if cfg.Identity != nil {
+		a.registerIdentity()
+	}
 	a.registerLogs()
 	a.registerTenancy()
 	a.registerLogLevel()

@@ -147,6 +147,7 @@ func (d *driver) driveTenancy() {
 	d.run(`
 		200 create-token {"api_key":%q}
 		200 get-jwks
+		200 get-identity
 		201 create-tenant {"name":"acme"}
 		200 get-tenant acme
 		200 list-tenants

@@ -45,7 +45,7 @@ func (s *site) walkRoutes() {
 	backup := s.token(s.key("default", "standby", "backup"))
 	weak := map[string]string{"operator": owner} // by the permission that the token lacks
 	for id, op := range s.operations {
-		if id == "create-token" || id == "get-jwks" {
+		if id == "create-token" || id == "get-jwks" || id == "get-identity" {
 			continue
 		}
 		call := func(name, bearer string) response {
@@ -139,7 +139,7 @@ func (s *site) walkGateway(forged, neighbor string) {
 
 // walkOtherRoutes covers the open routes, and those outside the OpenAPI document.
 func (s *site) walkOtherRoutes(tenant, operator string) {
-	for _, path := range []string{"/livez", "/readyz", "/openapi.json", "/docs", "/.well-known/jwks.json"} {
+	for _, path := range []string{"/livez", "/readyz", "/openapi.json", "/docs", "/.well-known/jwks.json", "/v1/identity"} {
 		if r := s.send(http.MethodGet, s.url+path, "", ""); r.status != http.StatusOK || strings.Contains(r.body, "neighbor") {
 			s.t.Errorf("%s: %d %.300s", path, r.status, r.body)
 		}

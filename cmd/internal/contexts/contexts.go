@@ -99,18 +99,28 @@ func (s Store) Use(name string) error {
 	if _, err := s.Load(name); err != nil {
 		return err
 	}
-	// Renamed into place, so that a command that runs at the same time reads the old name or the new.
-	f, err := os.CreateTemp(s.dir, "."+currentFile+".*")
-	if err != nil {
+	if err := replaceFile(filepath.Join(s.dir, currentFile), []byte(name+"\n")); err != nil {
 		return fmt.Errorf("use context %s: %w", name, err)
 	}
-	_, err = f.WriteString(name + "\n")
+	return nil
+}
+
+// replaceFile renames the new file into place, so that a concurrent command reads the old text or the new.
+func replaceFile(path string, text []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
 	err = errors.Join(err, f.Sync(), f.Close()) // flushed, or a power cut could leave the new name empty
 	if err == nil {
-		err = os.Rename(f.Name(), filepath.Join(s.dir, currentFile))
+		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		return fmt.Errorf("use context %s: %w", name, errors.Join(err, os.Remove(f.Name())))
+		return errors.Join(err, os.Remove(f.Name()))
 	}
 	return nil
 }

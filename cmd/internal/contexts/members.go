@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,8 +15,9 @@ import (
 
 // This file remembers the members of a joined cluster for contexts that are given as files. Such a file
 // may be shared or read-only, so it is never changed. The members are stored by the cluster's CA, which
-// also verifies them, and by each URL that is known to lead to them. The CA alone does not identify a
-// cluster: a restored copy or a promoted standby has the same one, and accepts the same keys.
+// also verifies them, and by its identity. They are also stored by each URL that has led to them, for older
+// releases and for contexts whose cluster is not recorded. Such a URL may now belong to a restored copy or a
+// promoted standby, which has the same CA and accepts the same keys.
 
 func (s Store) membersPath(ca, url string) string {
 	return filepath.Join(s.dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca+url))))
@@ -38,8 +38,8 @@ func keysOf(ca string) []string {
 	return slices.Compact(keys)
 }
 
-// Members returns the result of the last [Store.SaveMembers] for the cluster of a context, if any. listed
-// is the context's HTTP field.
+// Members returns the result of the last [Store.SaveMembers] for one of a context's URLs, if any. listed is
+// the context's HTTP field.
 func (s Store) Members(ca, listed string) (instances, brokers []string) {
 	urls := strings.FieldsFunc(listed, func(r rune) bool { return r == ',' })
 	return s.loadMembers(ca, append([]string{listed}, urls...))
@@ -50,11 +50,14 @@ func (s Store) MembersByCA(ca string) (instances, brokers []string) {
 	return s.loadMembers(ca, []string{""})
 }
 
-// PredatesMembersByCA reports whether a file has not changed since release 0.9 saved the members for a CA.
-func (s Store) PredatesMembersByCA(ca, file string) bool {
-	saved, savedErr := os.Stat(s.membersPath(ca, ""))
-	own, ownErr := os.Stat(file)
-	return savedErr == nil && ownErr == nil && own.ModTime().Before(saved.ModTime())
+// MembersOf returns the result of the last [Store.SaveMembers] for a cluster, if any.
+func (s Store) MembersOf(ca string, id control.ClusterIdentity) (instances, brokers []string) {
+	return s.loadMembers(ca, []string{identityKey(id)})
+}
+
+// identityKey takes the place of a URL, and equals none.
+func identityKey(id control.ClusterIdentity) string {
+	return fmt.Sprintf("cluster %q %d", id.Cluster, id.RestoredVersion)
 }
 
 func (s Store) loadMembers(ca string, urls []string) (instances, brokers []string) {
@@ -76,10 +79,14 @@ func (s Store) membersPaths(ca string, urls []string) (paths []string) {
 }
 
 // SaveMembers replaces the URLs of the instances and the addresses of the brokers of a context's cluster.
-// They also apply to other contexts that list one of those instances.
-func (s Store) SaveMembers(ca, listed string, instances, brokers []string) error {
+// id is zero if the cluster could not be asked.
+func (s Store) SaveMembers(ca, listed string, id control.ClusterIdentity, instances, brokers []string) error {
 	members := &control.Context{HTTP: strings.Join(instances, ","), Addresses: brokers}
-	for _, path := range s.membersPaths(ca, append([]string{listed}, instances...)) {
+	keys := append([]string{listed}, instances...)
+	if id != (control.ClusterIdentity{}) {
+		keys = append(keys, identityKey(id))
+	}
+	for _, path := range s.membersPaths(ca, keys) {
 		old, err := control.LoadContext(path)
 		if err == nil && old.HTTP == members.HTTP && slices.Equal(old.Addresses, brokers) {
 			continue

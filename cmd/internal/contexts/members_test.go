@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
 )
 
 func newCA(t *testing.T, cluster string) string {
@@ -35,7 +36,7 @@ func TestMembersOutliveARotationOfTheCA(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		store, err := contexts.Locate(func(string) string { return dir })
-		if err := errors.Join(err, store.SaveMembers(c.saved, "http://a:7421", []string{"https://b:7423"}, []string{"b:7420"})); err != nil {
+		if err := errors.Join(err, store.SaveMembers(c.saved, "http://a:7421", control.ClusterIdentity{}, []string{"https://b:7423"}, []string{"b:7420"})); err != nil {
 			t.Fatal(err)
 		}
 		if _, brokers := store.Members(c.asked, "http://a:7421"); len(brokers) != c.want {

@@ -45,6 +45,14 @@ func (s *Store) Summary(ctx context.Context) (result control.CatalogHead, err er
 	return result, wrap(err, "summarize catalog")
 }
 
+// Identity returns the cluster's identity as last loaded. It needs no database.
+func (s *Store) Identity() (id control.ClusterIdentity) {
+	s.Cached(func(st *State) {
+		id = control.ClusterIdentity{Cluster: st.Meta.Cluster, RestoredVersion: st.Meta.RestoredVersion}
+	})
+	return id
+}
+
 // summarize must ignore audit entries and the use of keys, or each export would call for the next.
 func (st *State) summarize() control.CatalogHead {
 	h := control.CatalogHead{Cluster: st.Meta.Cluster, Version: st.Head.Version, Tag: st.Head.Tag, RestoredVersion: st.Meta.RestoredVersion}

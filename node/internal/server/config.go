@@ -97,6 +97,7 @@ type Info struct {
 	Member  string
 	Fresh   bool
 
+	Identity           control.ClusterIdentity
 	Issue              func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
 	ReloadCertificates func() (bool, error)
 }

@@ -19,6 +19,9 @@ func (n *Node) Info() Info {
 		Fresh:              n.Fresh,
 		ReloadCertificates: n.ReloadCertificates,
 	}
+	if owner, known := n.Broker.TierOwner(); known { // it is known without a store too
+		info.Identity = control.ClusterIdentity{Cluster: owner.Cluster, RestoredVersion: owner.RestoredVersion}
+	}
 	n.Role.Describe(&info)
 	for _, l := range n.Listeners {
 		l.Describe(&info)

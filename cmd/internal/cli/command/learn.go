@@ -3,6 +3,8 @@
 package command
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -21,7 +23,7 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 	}
 	if isContextFile(a.Global.Context) {
 		if t.Listed != "" && t.CA != "" { // --address may lead to a copy of the cluster
-			_ = store.SaveMembers(t.CA, t.Listed, instances, brokers) // the command works without it
+			_ = a.rememberForFile(store, t, instances, brokers) // the command works without it
 		}
 		return
 	}
@@ -29,42 +31,84 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 	if err != nil || a.Global.Context != "" && a.Global.Context != t.Name || c.HTTP != t.Listed || c.CA != t.CA {
 		return
 	}
-	if addMembers(c, instances, brokers) {
-		_ = store.Save(c) // the command works without it, and the next one tries again
-	}
+	_ = a.rememberInContext(store, t, c, instances, brokers) // the command works without it, and the next one tries again
 }
 
-// recallMembers adds the members that earlier commands have learned to a context that is given as a file.
-func (a *App) recallMembers(t *Target) {
-	store, err := contexts.Locate(a.Getenv)
-	if err != nil || !isContextFile(a.Global.Context) || t.HTTP == "" || t.CA == "" {
-		return
+func (a *App) rememberForFile(store contexts.Store, t *Target, instances, brokers []string) error {
+	recorded, used := store.Identity(t.asListed())
+	savedInstances, savedBrokers := savedMembers(store, t, recorded)
+	if used && slices.Equal(savedInstances, instances) && slices.Equal(savedBrokers, brokers) {
+		return nil
 	}
-	instances, brokers := savedMembers(store, t, a.Global.Context)
-	own := t.HTTP
-	// A plain port comes last, because it cannot prove that it still belongs to the cluster. It is not
-	// dropped, because the cluster may have been restored as a single node with the same CA.
-	if addMembers(&t.Context, instances, brokers) && !strings.Contains(own, "https://") {
-		t.HTTP = strings.TrimPrefix(strings.TrimPrefix(t.HTTP, own)+","+own, ",")
+	id, _, ok := a.identifyMembers(t, recorded, instances)
+	if !ok {
+		return nil
 	}
+	if err := store.SaveMembers(t.CA, t.Listed, id, instances, brokers); err != nil {
+		return err
+	}
+	return store.SaveIdentity(t.asListed(), id)
 }
 
-// savedMembers returns the members of t's cluster, but not those of a copy at other addresses.
-func savedMembers(store contexts.Store, t *Target, file string) (instances, brokers []string) {
-	instances, brokers = store.Members(t.CA, t.Listed)
-	if instances != nil {
-		return instances, brokers
+// rememberInContext adds the members to c. If they are those of a copy, and none of c's addresses responds
+// for the original, the name passes to the copy.
+func (a *App) rememberInContext(store contexts.Store, t *Target, c *control.Context, instances, brokers []string) error {
+	recorded, used := store.Identity(c)
+	next := cloneContext(c)
+	added := addMembers(next, instances, brokers)
+	if used && !added {
+		return nil
 	}
-	instances, brokers = store.MembersByCA(t.CA)
-	if slices.ContainsFunc(brokers, t.has) {
-		return instances, brokers
+	id, replies, ok := a.identifyMembers(t, recorded, instances)
+	if !ok {
+		return nil
 	}
-	// The file may name only nodes that were removed since. The file of a new copy is newer, and a running
-	// copy responds.
-	if store.PredatesMembersByCA(t.CA, file) && !anyListens(t.HTTP) {
-		return instances, brokers
+	if differ(id, recorded) {
+		if err := a.setAside(store, c); err != nil {
+			return err
+		}
+		// The original may return at the silent addresses. Its brokers refuse the copy's tokens.
+		next.HTTP = strings.Join(slices.DeleteFunc(splitURLs(next.HTTP), func(url string) bool {
+			return replies[url] != id && !slices.Contains(instances, url)
+		}), ",")
 	}
-	return nil, nil
+	if err := store.SaveIdentity(next, id); err != nil || !added {
+		return err
+	}
+	return store.Save(next)
+}
+
+// identifyMembers returns the cluster of the instances that a token has listed. If it might not be the one
+// that t's other addresses belong to, ok is false.
+func (a *App) identifyMembers(t *Target, recorded control.ClusterIdentity, instances []string) (id control.ClusterIdentity, _ replies, ok bool) {
+	ca := cmp.Or(t.LearnedCA, t.CA)
+	all := a.ask(ca, append(splitURLs(t.HTTP), instances...), func(url string, id control.ClusterIdentity) bool {
+		// A copy takes a context only after a full wait for the original.
+		return slices.Contains(instances, url) && !differ(id, recorded)
+	})
+	// A node that has lost its volume starts a new cluster on its plain port.
+	verified := maps.Clone(all)
+	maps.DeleteFunc(verified, func(url string, _ control.ClusterIdentity) bool { return !strings.HasPrefix(url, "https://") })
+	if len(verified) == 0 {
+		verified = all
+	}
+	id, ok = verified.agreed()
+	if !ok {
+		a.Warn("warning: the context leads to both a cluster and a restored or promoted copy of it; stop one of them, or correct its addresses")
+	}
+	// If the recorded cluster could be asked and this one cannot, it may be an older release's copy.
+	return id, all, ok && (id != unknown || recorded == unknown)
+}
+
+// asListed returns the context as it was loaded, as far as its record depends on that.
+func (t *Target) asListed() *control.Context {
+	return &control.Context{HTTP: t.Listed, APIKey: t.APIKey, CA: t.CA}
+}
+
+func cloneContext(c *control.Context) *control.Context {
+	clone := *c
+	clone.Addresses = slices.Clone(c.Addresses)
+	return &clone
 }
 
 // addMembers appends the members that a context lacks, and reports whether there were any.

@@ -3,24 +3,24 @@
 package command
 
 import (
-	"context"
 	"crypto/x509"
-	"net"
-	"net/url"
+	"errors"
 	"slices"
-	"strings"
-	"time"
 
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/wire/control"
 )
 
 // SaveLocal makes the node known to the user's commands. A machine without a home directory (a
-// container) still serves: DATA/context.yaml has everything a client needs.
-func (a *App) SaveLocal(c *control.Context, file string) (where, use string) {
+// container) still serves: DATA/context.yaml has everything a client needs. id is the node's cluster.
+func (a *App) SaveLocal(c *control.Context, id control.ClusterIdentity, file string) (where, use string) {
 	withFile := " --context " + QuoteForShell(file)
 	store, err := contexts.Locate(a.Getenv)
-	if err == nil && othersContext(store, c) {
+	if err == nil {
+		err = a.freeName(store, c, id)
+	}
+	a.RecordIdentity(c, id) // after freeName, which may need the earlier record of the same URLs and key
+	if errors.Is(err, errOthersContext) {
 		a.Warn("the context %q belongs to another node and was not changed; this node's context is in %s\n"+
 			"to use that instead, run `margay context add %[1]s %[3]s`", c.Name, file, QuoteForShell(file))
 		return file, withFile
@@ -39,46 +39,52 @@ func (a *App) SaveLocal(c *control.Context, file string) (where, use string) {
 	return where, ""
 }
 
-// othersContext reports whether the context of this name belongs to another cluster at another
-// address, or to a running copy of this one. Replacing it would send every later command to this node.
-func othersContext(store contexts.Store, c *control.Context) bool {
+// RecordIdentity records which cluster a node's context belongs to, for the commands that get it as a file.
+func (a *App) RecordIdentity(c *control.Context, id control.ClusterIdentity) {
+	if store, err := contexts.Locate(a.Getenv); err == nil && id != unknown {
+		_ = store.SaveIdentity(c, id) // without the record, commands ask
+	}
+}
+
+// errOthersContext means that a context's name is taken by another cluster, or by a running copy of this one.
+var errOthersContext = errors.New("the context belongs to another node")
+
+// freeName returns nil once c, whose cluster is id, may replace the stored context of its name. Every later
+// command then goes to this node.
+func (a *App) freeName(store contexts.Store, c *control.Context, id control.ClusterIdentity) error {
 	old, err := store.Load(c.Name)
-	switch {
-	case err != nil, slices.Equal(old.Addresses, c.Addresses):
-		return false
-	case old.CA != c.CA && !succeeds(c.CA, old.CA):
-		return true
-	case old.APIKey == c.APIKey: // this node has moved; a restored or promoted one gets a new key
-		return false
-	case old.HTTP == c.HTTP, slices.ContainsFunc(c.Addresses, (&Target{Context: *old}).has): // a fellow member
-		return false
+	if err != nil || slices.Equal(old.Addresses, c.Addresses) { // it reaches no other node
+		return nil //nolint:nilerr // an unreadable context is replaced
 	}
-	return anyListens(old.HTTP) // a copy takes the place of an original that is gone
+	recorded, _ := store.Identity(old)
+	if recorded != unknown && recorded == id { // this node has moved, or is a fellow member
+		return nil
+	}
+	if unrelated(recorded, id) || !sharesCA(old, c) {
+		return errOthersContext
+	}
+	for _, reply := range a.ask(old.CA, splitURLs(old.ControlPlanes()), nil) {
+		if reply == unknown || reply != id { // an older release may be the original too
+			return errOthersContext
+		}
+	}
+	// A copy takes the place of an original that has stopped. That may return, so its context is kept.
+	return a.setAside(store, old)
 }
 
-// anyListens reports whether one of the comma-separated URLs accepts a connection. It sends nothing.
-func anyListens(urls string) bool {
-	dialer := net.Dialer{Timeout: time.Second}
-	for address := range strings.SplitSeq(urls, ",") {
-		u, err := url.Parse(address)
-		if err != nil {
-			continue
-		}
-		if conn, err := dialer.DialContext(context.Background(), "tcp", u.Host); err == nil {
-			_ = conn.Close() // nothing was written
-			return true
-		}
+// setAside keeps a context whose name passes to another history.
+func (a *App) setAside(store contexts.Store, old *control.Context) error {
+	name, err := store.SetAside(*old)
+	if err == nil {
+		a.Warn("the context %q now leads to other addresses, which may be those of a restored or promoted copy; the earlier one is kept as %q", old.Name, name)
 	}
-	return false
+	return err
 }
 
-// succeeds reports whether next has a CA that a rotation has created for a cluster in old.
-func succeeds(next, old string) bool {
-	for _, ca := range control.ParseCAs([]byte(next)) {
-		sameCluster := func(other *x509.Certificate) bool { return other.Subject.CommonName == ca.Subject.CommonName }
-		if control.CAGeneration(ca) > 1 && slices.ContainsFunc(control.ParseCAs([]byte(old)), sameCluster) {
-			return true
-		}
-	}
-	return false
+// sharesCA reports whether two contexts trust a common certificate. If not, neither reaches the other's nodes.
+func sharesCA(a, b *control.Context) bool {
+	others := control.ParseCAs([]byte(b.CA))
+	return a.CA == b.CA || slices.ContainsFunc(control.ParseCAs([]byte(a.CA)), func(ca *x509.Certificate) bool {
+		return slices.ContainsFunc(others, ca.Equal)
+	})
 }

@@ -3,36 +3,70 @@
 package command
 
 import (
-	"net/http"
-	"net/http/httptest"
+	"slices"
 	"testing"
 
-	"margay.dev/cmd/internal/contexts"
 	"margay.dev/wire/control"
 )
 
 func TestCopyTakesTheLocalContextOnlyFromAStoppedOriginal(t *testing.T) {
-	server := httptest.NewServer(http.NotFoundHandler())
-	defer server.Close()
-	const nowhere = "http://127.0.0.1:0"
+	const refused, replaced, setAside = "refused", "replaced", "set aside"
 	for name, c := range map[string]struct {
-		original, key string
-		brokers       []string
-		refused       bool
+		recorded, running, own control.ClusterIdentity
+		atMember               bool // the node has an address of the stored context
+		want                   string
 	}{
-		"a copy of a running node": {server.URL, "new", []string{"b:7420"}, true},
-		"a copy of a stopped node": {nowhere, "new", []string{"b:7420"}, false},
-		"the node has moved":       {server.URL, "old", []string{"b:7420"}, false},
-		"a fellow member":          {server.URL, "new", []string{"b:7420", "a:7420"}, false},
+		"a copy of a running node":         {original, original, restored, false, refused},
+		"a copy at a member's address":     {original, original, restored, true, refused},
+		"the same, without a record":       {unknown, original, restored, true, refused},
+		"a copy of an older release":       {unknown, unknown, restored, true, refused},
+		"a copy of a stopped node":         {original, down, restored, false, setAside},
+		"a stopped node without a record":  {unknown, down, restored, true, setAside},
+		"another cluster with the same CA": {original, down, stranger, false, refused},
+		"the node has moved":               {original, down, original, false, replaced},
+		"a fellow member":                  {original, original, original, true, replaced},
 	} {
-		saved := &control.Context{Name: "local", Addresses: []string{"a:7420"}, HTTP: c.original, CA: "shared", APIKey: "old"}
-		store, err := contexts.Locate(appWith(t, Globals{}, saved).Getenv)
-		if err != nil {
-			t.Fatal(err)
-		}
-		own := &control.Context{Name: "local", Addresses: c.brokers, HTTP: "http://b:7421", CA: "shared", APIKey: c.key}
-		if refused := othersContext(store, own); refused != c.refused {
-			t.Errorf("%s: refused is %t", name, refused)
-		}
+		t.Run(name, func(t *testing.T) {
+			node, other := newHost(t, c.own), newHost(t, c.running)
+			old, own := contextOf("key", other), contextOf("key", node)
+			if c.atMember {
+				old = contextOf("key", node, other)
+			}
+			u := newUser(t, old)
+			u.RecordIdentity(old, c.recorded)
+			u.SaveLocal(own, c.own, "context.yaml")
+
+			has := func(name string, want *control.Context) bool {
+				saved, err := u.store.Load(name)
+				return err == nil && saved.HTTP == want.HTTP
+			}
+			got := map[string]bool{
+				refused:  has("local", old) && !has("local-old", old),
+				replaced: has("local", own) && !has("local-old", old),
+				setAside: has("local", own) && has("local-old", old),
+			}
+			if !got[c.want] {
+				t.Errorf("got %v, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestEachRestoreKeepsTheEarlierContexts(t *testing.T) {
+	u := newUser(t)
+	for version := range uint64(3) {
+		u.SaveLocal(contextOf("key", newHost(t, down)), control.ClusterIdentity{Cluster: "c", RestoredVersion: version}, "context.yaml")
+	}
+	if names, err := u.store.List(); err != nil || !slices.Equal(slices.Sorted(slices.Values(names)), []string{"local", "local-old", "local-old-2"}) {
+		t.Errorf("the contexts are %v: %v", names, err)
+	}
+}
+
+func TestUnrecordedContextWithAnotherCAIsKept(t *testing.T) {
+	old := contextOf("key", newHost(t, down))
+	old.CA = ""
+	u := newUser(t, old)
+	if where, _ := u.SaveLocal(contextOf("key", newHost(t, stranger)), stranger, "context.yaml"); where != "context.yaml" {
+		t.Errorf("the context was saved in %s", where)
 	}
 }

@@ -159,7 +159,7 @@ func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
 	if err != nil {
 		return err
 	}
-	_, use := c.SaveLocal(cc, c.contextFile())
+	_, use := c.SaveLocal(cc, c.Identify(cc), c.contextFile())
 	if err := c.act(ctx, "status", nil); err != nil || c.Format() != output.Text {
 		return err
 	}

@@ -364,13 +364,14 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 			return "", "", "", err
 		}
 	}
-	// A drill has its primary's CA, so it would pass for that node at a new address and get its commands.
+	// Unlike other copies, a drill must not get the commands for a primary that has stopped.
 	if promote.IsDrill(disk.OS(), data) {
+		a.RecordIdentity(&c, info.Identity)
 		use = " --context " + command.QuoteForShell(file)
 		a.Warn("this node is a drill, so commands reach it only with%s", use)
 		return file, file, use, nil
 	}
-	where, use = a.SaveLocal(&c, file)
+	where, use = a.SaveLocal(&c, info.Identity, file)
 	return file, where, use, nil
 }
 
