@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 )
 
@@ -38,7 +39,7 @@ func TestClientReturnsPromptlyToANodeWithAnotherResetKey(t *testing.T) {
 }
 
 func TestClientLeavesAClusterThatOneNodeHasReplaced(t *testing.T) {
-	for seed := range uint64(6) { // the client's connections and the leader vary
+	for seed := range uint64(6) { // the client's first connection varies
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			Run(t, seed, func(t *testing.T, b *Bubble) {
 				x := startBrokers(t, b)
@@ -55,7 +56,9 @@ func TestClientLeavesAClusterThatOneNodeHasReplaced(t *testing.T) {
 				cache := c.Cache("s")
 				must(cache.Put(t.Context(), "k", []byte("old")))(t)
 				must(cache.Get(t.Context(), "k"))(t)
+				s := must(c.Subscribe(t.Context(), "s"))(t)
 				time.Sleep(time.Second)
+				taken := x.other().cfg.Listen // the leader's address stays silent
 				for _, n := range x.nodes {
 					b.Network.CutOff(n.host()) // so that no broker says goodbye, or elects a leader
 				}
@@ -64,13 +67,19 @@ func TestClientLeavesAClusterThatOneNodeHasReplaced(t *testing.T) {
 				}
 				b.Network.Heal()
 
-				single := b.Start()
+				single := b.Start(func(c *node.Config) { c.Listen = taken })
+				single.seed = taken
 				api.Store(single.API())
 				must(single.API().Logs(control.PresetCache).Create(t.Context(), "default", "default", control.LogSpec{Name: "s"}))(t)
 				must(single.Connect().Cache("s").Put(t.Context(), "k", []byte("new")))(t)
 				began := time.Now()
+				must(c.Info(timeout(t, time.Minute), "s"))(t) // on the first connection
 				if e := must(cache.Get(timeout(t, time.Minute), "k"))(t); string(e.Value) != "new" || time.Since(began) > 10*time.Second {
 					t.Errorf("got %q after %v", e.Value, time.Since(began))
+				}
+				// The new node's cache has another id, so the subscription ends once it reaches that node.
+				if _, err := firstRecord(timeout(t, time.Minute), s); time.Since(began) > 10*time.Second {
+					t.Errorf("the subscription has waited for %v: %v", time.Since(began), err)
 				}
 			})
 		})

@@ -31,6 +31,7 @@ func TestContextOfACopyAtAMembersAddressReachesTheCopy(t *testing.T) {
 	a := newMember(t, "a")
 	a.Start()
 	early, backup := a.Context(), filepath.Join(home, "backup")
+	key := strings.TrimSpace(a.Must(nil, "key", "create", "app", "--grant=manage:*/*", "-o", "raw"))
 	a.Must(nil, "backup", backup)
 	token := invitation(a, "--count", "2")
 	b := newMember(t, "b", "--join", token)
@@ -40,11 +41,14 @@ func TestContextOfACopyAtAMembersAddressReachesTheCopy(t *testing.T) {
 	run(early, "stream", "create", "later")
 
 	a.Kill()
+	// Without a leader, the original's responses would be stale, and the copy's would be preferred anyway.
+	shows(t, b, "stream create elected", func(string) bool { return true })
 	data := filepath.Join(home, "copy")
 	run(early, "restore", backup, "--data", data)
 	restored := process.Start(t, process.Config{Data: data, Args: []string{"--listen", a.Address(), "--http", strings.TrimPrefix(a.HTTP(), "http://")}})
 	own, err := control.LoadContext(restored.ContextFile())
 	ok(own, err)
+	own.APIKey = key // both clusters accept it
 	if out := run(*own, "stream", "list"); strings.Contains(out, "later") {
 		t.Errorf("the copy's context has reached the original: %s", out)
 	}
