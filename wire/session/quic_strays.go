@@ -35,10 +35,10 @@ func (l *Lane) Strays() <-chan struct{} {
 }
 
 // PacketsReceived counts the packets that the lane's connection has received over QUIC. A peer that has the
-// connection acknowledges packets even while its application is stalled. Over TLS, counted is false.
-func (l *Lane) PacketsReceived() (n uint64, counted bool) {
+// connection acknowledges packets even while its application is stalled. Over TLS it returns zero.
+func (l *Lane) PacketsReceived() uint64 {
 	if k, ok := l.shared.link.(quicLink); ok {
-		return k.conn.ConnectionStats().PacketsReceived, true
+		return k.conn.ConnectionStats().PacketsReceived
 	}
-	return 0, false
+	return 0
 }

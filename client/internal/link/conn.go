@@ -186,12 +186,8 @@ func (c *Conn) serve(done context.Context) {
 		c.ping(ctx)
 	})
 	wg.Go(func() {
-		if !c.awaitReplacement(ctx) {
-			return
-		}
-		c.Drop(code.Unavailable, "another server has taken over the broker's address")
-		if replaced := c.link.cfg.Replaced; replaced != nil {
-			replaced()
+		if c.awaitReplacement(ctx) {
+			c.Drop(code.Unavailable, "another server has taken over the broker's address")
 		}
 	})
 	why := code.New(code.Unavailable, "the client is done with the connection")

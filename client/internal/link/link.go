@@ -62,8 +62,6 @@ type Config struct {
 	Forwarding bool
 	// PathNarrowed, if set, is called when a connection has ended with [session.ErrPathNarrowed].
 	PathNarrowed func()
-	// Replaced, if set, is called when another server has taken over a connection's address.
-	Replaced func()
 	// Client names the library to the broker.
 	Client string
 	// Pacer is shared by the links of a client. It is required.

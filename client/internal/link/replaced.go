@@ -37,7 +37,7 @@ func (c *Conn) awaitReplacement(ctx context.Context) bool {
 		case <-ctx.Done():
 			return false
 		}
-		silent := c.probe(ctx, ackPatience)
+		silent := c.probe(ctx)
 		if silent() && c.acceptsDials(ctx) && silent() {
 			return true
 		}
@@ -47,15 +47,14 @@ func (c *Conn) awaitReplacement(ctx context.Context) bool {
 	}
 }
 
-// probe pings, and waits for patience and two round trips. The returned function reports whether the
-// connection has received no packet since. Over TLS it reports false.
-func (c *Conn) probe(ctx context.Context, patience time.Duration) (silent func() bool) {
-	before, counted := c.control.PacketsReceived()
+// probe pings, and waits for the acknowledgement. The returned function reports whether the
+// connection has received no packet since.
+func (c *Conn) probe(ctx context.Context) (silent func() bool) {
+	before := c.control.PacketsReceived()
 	c.reply(corrPing, &wire.Ping{})
-	waited := wait.Sleep(ctx, patience+2*c.RoundTrip())
+	waited := wait.Sleep(ctx, ackPatience+2*c.RoundTrip())
 	return func() bool {
-		now, _ := c.control.PacketsReceived()
-		return counted && waited && now == before
+		return waited && c.control.PacketsReceived() == before
 	}
 }
 
@@ -69,12 +68,4 @@ func (c *Conn) acceptsDials(ctx context.Context) bool {
 	}
 	_ = other.Close(code.Closed, "the connection is no longer needed") // nothing was sent
 	return true
-}
-
-// DropIfSilent pings, and drops a QUIC connection that then receives no packet within patience and two
-// round trips.
-func (c *Conn) DropIfSilent(ctx context.Context, patience time.Duration) {
-	if silent := c.probe(ctx, patience); silent() {
-		c.Drop(code.Unavailable, "the broker is silent, and another has been replaced")
-	}
 }

@@ -86,7 +86,6 @@ type Router struct {
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
 	r.cfg.Lanes, r.cfg.PathNarrowed = requestLanes, r.pathNarrowed
-	r.cfg.Replaced = r.brokerReplaced
 	r.seed = link.New(r.cfg)
 	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
 	r.links = map[linkKey]*link.Link{{seeds, Requests}: r.seed}

@@ -89,23 +89,6 @@ func (r *Router) pathNarrowed() {
 	r.startSweep()
 }
 
-// replacedPatience is how long a broker may be silent once another has been replaced.
-const replacedPatience = time.Second
-
-// brokerReplaced ends the connections to silent brokers. A promoted or restored node may take the place of a
-// whole cluster, and then nothing responds at the other addresses.
-func (r *Router) brokerReplaced() {
-	conns := r.conns()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.links == nil {
-		return
-	}
-	for _, c := range conns {
-		r.wg.Go(func() { c.DropIfSilent(r.ctx, replacedPatience) })
-	}
-}
-
 // Ping pings on every connection. The returned function reports whether any broker has responded.
 func (r *Router) Ping() (responded func() bool) {
 	conns := r.conns()
