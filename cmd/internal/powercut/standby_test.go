@@ -21,6 +21,7 @@ import (
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/promote"
 	"margay.dev/cmd/internal/standby"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -183,16 +184,29 @@ func wantRemoved(t *testing.T, m *machine, parent string, logs ...string) {
 	}
 }
 
-// wantResumed requires that a standby catches up from a disk, and that all it then has is durable.
+// wantResumed requires that a standby catches up from a disk, and that its live data is then durable.
 func (p *primary) wantResumed(history string, d *memfs.FS) {
 	p.t.Helper()
 	stop := p.follow(d, time.Second)
 	shown := awaitState(p.t, d, "the standby to resume after "+history, current())
 	must(p.t, stop())
 	left := d.Crash(nil)
-	if err := errors.Join(checkKept(left, standbyDir, piecesOf(d, standbyDir)), checkCopy(left, standbyDir, &shown, false)); err != nil {
+	if err := errors.Join(checkKept(left, standbyDir, livePieces(d, &shown)), checkCopy(left, standbyDir, &shown, false)); err != nil {
 		p.t.Fatalf("a standby has resumed after %s, and has then lost power: %v", history, err)
 	}
+}
+
+// livePieces returns a standby's data without the objects that the primary has deleted. If a killed run has
+// left one of those unflushed, no later run needs it.
+func livePieces(fsys vfs.FS, s *standby.State) map[piece]bool {
+	pieces := piecesOf(fsys, standbyDir)
+	maps.DeleteFunc(pieces, func(p piece, _ bool) bool {
+		name, isObject := tier.ParseName(strings.TrimPrefix(p.place, "tier/"))
+		return isObject && !slices.ContainsFunc(s.Shards, func(shard standby.Shard) bool {
+			return shard.Ref.Log == name.Log && name.To > shard.ObjectsFrom
+		})
+	})
+	return pieces
 }
 
 func stopped(s *standby.State) bool {
