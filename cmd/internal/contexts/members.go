@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/pem"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -48,6 +49,13 @@ func (s Store) Members(ca, listed string) (instances, brokers []string) {
 // MembersByCA returns the members that release 0.9 has saved. They may belong to any copy of the cluster.
 func (s Store) MembersByCA(ca string) (instances, brokers []string) {
 	return s.loadMembers(ca, []string{""})
+}
+
+// PredatesMembersByCA reports whether a file has not changed since release 0.9 saved the members for a CA.
+func (s Store) PredatesMembersByCA(ca, file string) bool {
+	saved, savedErr := os.Stat(s.membersPath(ca, ""))
+	own, ownErr := os.Stat(file)
+	return savedErr == nil && ownErr == nil && own.ModTime().Before(saved.ModTime())
 }
 
 // MembersOf returns the result of the last [Store.SaveMembers] for a cluster, if any.

@@ -36,7 +36,7 @@ func (a *App) rememberMembers(t *Target, instances, brokers []string) {
 
 func (a *App) rememberForFile(store contexts.Store, t *Target, instances, brokers []string) error {
 	recorded, used := store.Identity(t.asListed())
-	savedInstances, savedBrokers := savedMembers(store, t, recorded)
+	savedInstances, savedBrokers := a.savedMembers(store, t, recorded)
 	if used && slices.Equal(savedInstances, instances) && slices.Equal(savedBrokers, brokers) {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -159,6 +160,20 @@ func TestContextOfACopyGetsNoMembersOfTheOriginal(t *testing.T) {
 			a.serve(down)
 			u.expect("a stopped copy at a member's address", contextOf("new", a), a)
 		})
+	}
+}
+
+func TestOldContextOfARemovedNodeKeepsItsMembers(t *testing.T) {
+	for id, isOriginal := range map[control.ClusterIdentity]bool{down: true, restored: false} {
+		u, own, member := newUser(t), newHost(t, id), newHost(t, original)
+		u.target(contextOf("key", own))
+		if err := os.Chtimes(u.Global.Context, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		u.saveAsReleased("", member)
+		if got := u.target(nil); got.has(member.broker) != isOriginal {
+			t.Errorf("with %v at its own address, the file leads to %v", id, got.Addresses)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ func (a *App) recallMembers(t *Target) {
 	file := t.asListed()
 	r := recall{own: splitURLs(t.HTTP)}
 	r.recorded, r.used = store.Identity(file)
-	instances, brokers := savedMembers(store, t, r.recorded)
+	instances, brokers := a.savedMembers(store, t, r.recorded)
 	if !addMembers(cloneContext(&t.Context), instances, brokers) {
 		return
 	}
@@ -43,7 +43,7 @@ func (a *App) recallMembers(t *Target) {
 
 // savedMembers returns the members of the recorded cluster. Without a record, it returns those of the
 // cluster that was last seen at one of t's addresses.
-func savedMembers(store contexts.Store, t *Target, recorded control.ClusterIdentity) (instances, brokers []string) {
+func (a *App) savedMembers(store contexts.Store, t *Target, recorded control.ClusterIdentity) (instances, brokers []string) {
 	if recorded != unknown {
 		return store.MembersOf(t.CA, recorded)
 	}
@@ -52,7 +52,9 @@ func savedMembers(store contexts.Store, t *Target, recorded control.ClusterIdent
 		return instances, brokers
 	}
 	instances, brokers = store.MembersByCA(t.CA)
-	if slices.ContainsFunc(brokers, t.has) {
+	// Release 0.9 recorded nothing else, and a file of its time may name only nodes that were removed since.
+	// Its age merely selects whom to ask.
+	if slices.ContainsFunc(brokers, t.has) || store.PredatesMembersByCA(t.CA, a.Global.Context) {
 		return instances, brokers
 	}
 	return nil, nil
