@@ -5,6 +5,15 @@ package main
 func standbyDeletionRules() []mutation {
 	return []mutation{
 		{
+			name: "standby-drop-a-segment-before-its-object",
+			why:  "A standby would delete records of which it has no other copy.",
+			file: "cmd/internal/standby/progress.go",
+			old:  "return min(leaders, p.missing[0].From)",
+			new:  "return leaders",
+
+			caught: by("cmd/internal/standby", "TestSegmentStaysUntilItsObjectHasArrived"),
+		},
+		{
 			name: "standby-follow-a-repair",
 			why:  "Compaction on the primary would delete the only copy of the keys that it has lost.",
 			file: "cmd/internal/standby/shard.go",

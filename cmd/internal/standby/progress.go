@@ -59,6 +59,15 @@ func (p *progress) wrote(files shardcopy.Range) {
 	}
 }
 
+// localStart returns the sequence below which the copy may drop its segments, given the leader's. A segment
+// stays until its object has arrived, because the primary may be lost before that.
+func (p *progress) localStart(leaders uint64) uint64 {
+	if len(p.missing) > 0 {
+		return min(leaders, p.missing[0].From)
+	}
+	return leaders
+}
+
 func (p *progress) reach(at point) {
 	p.reachedAt = at.asOf
 	p.waiting = append(p.waiting[:min(len(p.waiting), 1)], at)

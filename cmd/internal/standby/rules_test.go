@@ -60,6 +60,21 @@ func TestPointWaitsForItsObjects(t *testing.T) {
 	want(6)
 }
 
+func TestSegmentStaysUntilItsObjectHasArrived(t *testing.T) {
+	f := newFollower(&Dir{root: root{memfs.New(nil), "/b"}}, Options{})
+	s := &shard{link: &link{}}
+	s.writer = shardcopy.NewWriter(nil, "", s.ref, shardcopy.Range{Needed: 20, Tail: 20, Size: 1, Length: 25}, []uint64{0, 10, 20})
+	late := tier.Name{From: 10, To: 20}
+	s.lack(late)
+	for _, want := range []uint64{10, 20} {
+		must(t, f.store(s, &wire.CopyEvent{Kind: wire.FeedReached, Value: 20}))
+		if first := s.writer.Range().First; first != want {
+			t.Errorf("the files begin at %d, want %d", first, want)
+		}
+		s.fetched(late)
+	}
+}
+
 func TestOldCopyStaysUntilTheNewOneIsWhole(t *testing.T) {
 	var p progress
 	p.wrote(shardcopy.Range{Length: 5})

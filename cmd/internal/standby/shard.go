@@ -196,7 +196,11 @@ func (f *follower) store(s *shard, e *wire.CopyEvent) error {
 	if e.Kind == wire.FeedBatches && !f.admit(s, f.space.free, int64(len(e.Data))) {
 		return nil
 	}
-	if err := s.writer.Apply(e); err != nil {
+	applied := *e
+	if e.Kind == wire.FeedReached {
+		applied.Value = s.localStart(e.Value)
+	}
+	if err := s.writer.Apply(&applied); err != nil {
 		return err
 	}
 	return f.track(s, e)
