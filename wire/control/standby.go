@@ -50,11 +50,12 @@ type StoppedShard struct {
 	Reason string `json:"reason" maxLength:"500"`
 }
 
-// Standby is the latest stored report of a standby. If it is silent, LagSeconds includes the silence.
+// Standby is the latest known report of a standby. If the next one is overdue, LagSeconds includes the
+// time since ReportedAt.
 type Standby struct {
 	Name       string    `json:"name"`
 	State      string    `json:"state" enum:"following,copying,stopped,silent"`
-	ReportedAt time.Time `json:"reported_at" doc:"A report that changes little is stored only every 20 s"`
+	ReportedAt time.Time `json:"reported_at" doc:"Other instances than the one that gets the reports may learn of one only every 20 s"`
 	StandbyReport
 }
 

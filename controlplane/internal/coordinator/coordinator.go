@@ -60,6 +60,7 @@ type Coordinator struct {
 	measurements *measurements
 	tier         *tierOrders
 	storeJobs    storeJobs
+	standbys     heardStandbys
 
 	mu      sync.Mutex
 	reports map[string]report

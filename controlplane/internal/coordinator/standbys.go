@@ -41,18 +41,24 @@ func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.
 		return err
 	}
 	r.Stopped = max(r.Stopped, len(r.StoppedShards))
-	return c.store.Transact(ctx, func(tx *store.Tx) error {
+	var heard heardReport
+	err := c.store.Transact(ctx, func(tx *store.Tx) error {
 		record, known := tx.Standbys.Of("")[name]
+		heard = heardReport{Standby: store.Standby{StandbyReport: r, ReportedAt: tx.Now()}, rowVersion: record.Version}
 		switch {
 		case !known && len(tx.Standbys.Of("")) >= maxStandbys:
 			return code.New(code.TooMany, "there can be at most %d standbys: run `margay standby forget`", maxStandbys).WithClass(code.ClassFatal)
 		case known && tx.Now().Sub(record.Spec.ReportedAt).Abs() < standbyRefresh && similar(record.Spec.StandbyReport, r):
 			return nil
 		}
-		record.Spec = store.Standby{StandbyReport: r, ReportedAt: tx.Now()}
-		tx.Standbys.Put(tx, "", name, record)
+		record.Spec = heard.Standby
+		heard.rowVersion = tx.Standbys.Put(tx, "", name, record).Version
 		return nil
 	})
+	if err == nil {
+		c.standbys.put(name, heard)
+	}
+	return err
 }
 
 func similar(a, b control.StandbyReport) bool {
@@ -74,7 +80,7 @@ func (c *Coordinator) ForgetStandby(ctx context.Context, name string) error {
 // Standbys describes the standbys at a time, from the current catalog and in order of name.
 func (c *Coordinator) Standbys(ctx context.Context, now time.Time) (all []control.Standby, err error) {
 	err = c.store.View(ctx, func(st *store.State) error {
-		all = standbysOf(st, now)
+		all = standbysOf(st, c.standbys.all(), now)
 		return nil
 	})
 	return all, err
@@ -88,7 +94,7 @@ func (c *Coordinator) DescribeSite(status *control.Status, now time.Time) {
 		status.ReadOnly = &mode
 		warnings = append(warnings, readOnlyWarning(mode))
 	}
-	c.store.Cached(func(st *store.State) { status.Standbys = standbysOf(st, now) })
+	c.store.Cached(func(st *store.State) { status.Standbys = standbysOf(st, c.standbys.all(), now) })
 	for _, s := range status.Standbys {
 		if trouble := troubleOf(s, now); trouble != "" {
 			warnings = append(warnings, control.StatusWarning{Name: control.WarningStandby, Reason: "standby " + s.Name + " " + trouble})
@@ -98,16 +104,19 @@ func (c *Coordinator) DescribeSite(status *control.Status, now time.Time) {
 	status.Warnings = warnings[:min(len(warnings), maxUnwell)]
 }
 
-func standbysOf(st *store.State, now time.Time) (all []control.Standby) {
+func standbysOf(st *store.State, heard map[string]heardReport, now time.Time) (all []control.Standby) {
 	records := st.Standbys.Of("")
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		stored := records[name].Spec
-		s := control.Standby{Name: name, State: control.StandbyFollowing, ReportedAt: stored.ReportedAt, StandbyReport: stored.StandbyReport}
+		latest, overdue := latestReport(records[name], heard[name])
+		s := control.Standby{Name: name, State: control.StandbyFollowing, ReportedAt: latest.ReportedAt, StandbyReport: latest.StandbyReport}
 		// A report from the future, after the clock was set back, must not count as fresh until then.
-		switch age := now.Sub(s.ReportedAt).Abs(); {
+		age := now.Sub(s.ReportedAt).Abs()
+		if age > overdue {
+			s.LagSeconds += age.Seconds()
+		}
+		switch {
 		case age >= control.StandbySilence:
 			s.State = control.StandbySilent
-			s.LagSeconds += age.Seconds()
 		case s.Fault != "" || s.Stopped > 0:
 			s.State = control.StandbyStopped
 		case s.Copying > 0:

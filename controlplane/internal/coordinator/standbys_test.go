@@ -13,6 +13,13 @@ import (
 	"margay.dev/wire/control"
 )
 
+func (r *rig) permitStandbys() {
+	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
+		tx.RaiseFormat(control.FormatStandby, 0)
+		return nil
+	}))
+}
+
 func (r *rig) expectStandby(state, warning string) {
 	r.t.Helper()
 	var s control.Status
@@ -25,10 +32,7 @@ func (r *rig) expectStandby(state, warning string) {
 
 func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
-		r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
-			tx.RaiseFormat(control.FormatStandby, 0)
-			return nil
-		}))
+		r.permitStandbys()
 		report := func(s control.StandbyReport) { r.must(r.ReportStandby(r.ctx, "b", s)) }
 		before := r.store.Head().Version
 		for range 24 {
@@ -56,5 +60,40 @@ func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 			r.must(r.ReportStandby(r.ctx, fmt.Sprint("s", i), control.StandbyReport{}))
 		}
 		r.refused(r.ReportStandby(r.ctx, "b", control.StandbyReport{}), code.TooMany, "at most")
+	})
+}
+
+func TestLagIncludesTheAgeOfAnOverdueReport(t *testing.T) {
+	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+		r.permitStandbys()
+		first, second := r.Coordinator, New(r.store, r.log, nil)
+		expectLag := func(c *Coordinator, want float64) {
+			t.Helper()
+			var status control.Status
+			c.DescribeSite(&status, time.Now())
+			listed, err := c.Standbys(r.ctx, time.Now())
+			r.must(err)
+			if listed[0].LagSeconds != want || status.Standbys[0].LagSeconds != want {
+				t.Fatalf("the list has %+v and the status %+v, want a lag of %v", listed, status.Standbys, want)
+			}
+		}
+		report := func(c *Coordinator) {
+			r.must(c.ReportStandby(r.ctx, "b", control.StandbyReport{LagSeconds: 0.5}))
+			time.Sleep(control.StandbyReportInterval)
+		}
+		for range 12 { // the last stored report is the ninth
+			report(first)
+			expectLag(first, 0.5)
+			expectLag(second, 0.5)
+		}
+		time.Sleep(3 * time.Second)
+		expectLag(first, 8.5)
+		time.Sleep(27 * time.Second)
+		expectLag(first, 35.5)
+		expectLag(second, 50.5)
+
+		report(second) // what the first instance has heard is now outdated
+		expectLag(first, 0.5)
+		expectLag(second, 0.5)
 	})
 }
